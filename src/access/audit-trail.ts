@@ -78,8 +78,9 @@ export class AuditTrail {
   }
 
   /**
-   * Whether to record this access to a key. `bytes` is null for a command that can touch any key. With `isPrefix`, the
-   * command covers all keys that start with the bytes, so it also matches rules with a longer prefix.
+   * Whether to record this access to a key. `bytes` holds the key, or is null for a command that can touch any key.
+   * With `isPrefix`, `bytes` holds a prefix, and the command covers all keys that start with it. A command on `user:`
+   * then also matches an audit rule for `user:admin:`.
    */
   samples(user: string, bytes: Uint8Array | null, start = 0, end = 0, isPrefix = false): boolean {
     for (const counting of this.rules) {

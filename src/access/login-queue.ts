@@ -1,6 +1,6 @@
 /**
  * Queues login attempts, so that password guessing is slow and doesn't affect other clients. Valid tokens skip the
- * queue, and so may passwords that are already known to be correct (`mayPass`).
+ * queue. A password that is already known to be correct skips it if `mayPass` allows that.
  *
  * Each host has its own queue (a `Line`). One attempt is checked at a time, starting with the host that has the fewest
  * failures. The reply to a failed attempt is delayed, and the host's queue is blocked until then.
@@ -17,7 +17,7 @@ const FORGET_MS = 60_000;
 const HOSTS_MAX = 4096;
 const WAITING_MAX = 20_000;
 const WAITING_OF_HOST_MAX = 256;
-/** After this many failed logins from a host, the length of its queue is limited to the same number. */
+/** Once a host has this many failed logins, its queue holds at most this many attempts. */
 const FAILURES_TOLERATED = 4;
 
 export interface Attempt {

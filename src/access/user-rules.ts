@@ -57,7 +57,7 @@ export function withRule(
 function storedForm(word: string, isRedisName: IsRedisName): string {
   if (word.length > RULE_LENGTH_MAX)
     throw new RuleError(`A rule can have at most ${RULE_LENGTH_MAX} characters`);
-  // The replacement character indicates bytes that weren't valid UTF-8.
+  // Bytes that weren't valid UTF-8 have been decoded as U+FFFD.
   if (/[\s\p{Cc}\uFFFD]/u.test(word)) throw new RuleError('Syntax error');
   if (isChannelRule(word)) return word;
   if (isKeyRule(word)) {

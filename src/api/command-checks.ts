@@ -134,8 +134,8 @@ export function noPermissionText(command: Command, verdict: number): string {
 // Audit and deletion records.
 
 /**
- * The maximum number of keys collected for one audit trail line. It is more than a line can hold, so if any keys are
- * left out here, the line is always marked as truncated.
+ * The maximum number of keys collected for one audit trail line. A line can't hold this many keys, so a command that
+ * reaches this limit always gets a line that is marked as truncated.
  */
 const AUDITED_KEYS_MAX = 2049;
 const DETAIL_BYTES_MAX = 256;
@@ -146,8 +146,8 @@ export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MA
 }
 
 /**
- * Returns the command's keys that the audit trail samples, or all of its keys if `trail` is null. Returns null if there
- * are no such keys.
+ * Returns those keys of the command that the audit trail chooses to record, or all of them if `trail` is null. Returns
+ * null if there are no such keys.
  */
 export function sampledKeysOf(
   command: Command,

@@ -10,9 +10,9 @@
  * nothing. The unsent bytes include replies that haven't been written to the stream yet. The connection or pipeline
  * that owns the stream buffers those, and passes in their size.
  *
- * What happens to a reply that doesn't fit depends on the protocol, so it isn't decided here. A gRPC client gets an
- * error for just that operation, and retries it (grpc/pipeline.ts). Redis clients don't retry, so RESP drops the reply
- * and reads the value again later (resp/reply-queue.ts).
+ * What happens to a reply that would exceed the output limit depends on the protocol, so it isn't decided here. A gRPC
+ * client gets an error for just that operation, and retries it (grpc/pipeline.ts). Redis clients don't retry, so RESP
+ * drops the reply and reads the value again later (resp/reply-queue.ts).
  */
 import type { MonoMs } from '../base/index.js';
 import type { CommandGateway } from '../gateway/index.js';
@@ -45,7 +45,7 @@ export interface OutputLimits {
 
 export interface FlowControlDeps {
   readonly stream: ClientStream;
-  /** The reader of the stream, which gets a turn when reading can resume. */
+  /** The connection or pipeline that reads from the stream. Its `turn` method is called when reading can resume. */
   readonly owner: TurnTaker;
   readonly turns: StreamTurns;
   readonly gateway: CommandGateway;
@@ -96,7 +96,7 @@ export class StreamFlowControl {
   }
 
   hasTooMuchUnsent(keptBytes: number): boolean {
-    // Only a full stream calls `onDrain`, so waiting for a stream that isn't full to drain could take forever.
+    // Count the stream's buffer only if it is full. Otherwise no `onDrain` call would come to end the pause.
     const streamBytes = this.isFull ? this.deps.stream.bufferedBytes() : 0;
     return keptBytes + streamBytes > UNSENT_BYTES_PAUSE;
   }
@@ -194,9 +194,9 @@ export interface StreamTurnsDeps {
 }
 
 /**
- * Gives each client stream that has work to do one chance to run (a turn) per event loop iteration. That way, a
- * stream's replies are sent in one write per turn, and no client holds up the rest. A result from a shard may give a
- * stream an extra, early turn before the next iteration. Early turns use the current iteration's work budget.
+ * Runs each client stream that has work to do once per turn (iteration) of the event loop. That way, a stream's replies
+ * are sent in one write per turn, and no client holds up the rest. A stream that receives a result from a shard may run
+ * again without waiting for the next turn. This is called an early turn, and it uses the current turn's work budget.
  *
  * When the gateway has capacity again, paused streams get turns in the order in which they paused, so that none
  * starves.

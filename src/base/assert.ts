@@ -2,8 +2,9 @@
  * Assertions. They stay enabled in production, because a broken invariant in a replicated log is worse than a crash.
  *
  * A failed assertion is always a bug. Operational errors (a full disk, a malformed frame, a lost peer) are return
- * values or `QuorateError`s instead. Only two places handle an `InvariantError`. The server's top-level handler logs it
- * and exits with code 70, and the simulator reports the seed.
+ * values or `QuorateError`s instead. An `InvariantError` normally reaches the server's top-level handler, which logs it
+ * and exits with code 70. The simulator reports the seed instead. If a shard's state machine throws one, the process
+ * keeps running (docs/decisions/0073-apply-failures.md).
  */
 
 export class InvariantError extends Error {

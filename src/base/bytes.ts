@@ -327,7 +327,10 @@ export function writeU32(b: Uint8Array, at: number, value: number): void {
   b[at + 3] = value;
 }
 
-/** Decodes UTF-8; malformed sequences become U+FFFD. */
+/**
+ * Decodes UTF-8. Malformed sequences become U+FFFD, but encoded surrogates and overlong 3- and 4-byte forms are
+ * accepted.
+ */
 export function decodeUtf8(b: Uint8Array, start = 0, end = b.length): string {
   let text = '';
   let i = start;

@@ -2,11 +2,12 @@
  * A single memory budget for partially received commands and messages, shared by all connections and protocols. Without
  * it, a few clients that each send 55 MiB of a 56 MiB command and then stall could use up all memory.
  *
- * When the budget is exhausted, connections stop reading and wait. Those that hold the least memory resume first. One
- * sender has priority and keeps reading, even beyond the budget, until its command is complete. This lets commands of
- * any size get through. Priority normally goes to the sender whose command started first. While senders are waiting, a
- * sender that sends less than `SENDER_BYTES_MIN` in `CHECK_MS` is rejected as too slow. If the rejected sender had
- * priority, the newest waiting sender gets it.
+ * A sender is a connection or call with an incomplete command. When the budget is exhausted, the node stops reading
+ * from senders, and they wait. Those that hold the least memory resume first. One sender has priority: the node keeps
+ * reading from it, even beyond the budget, until its command is complete. This lets commands of any size get through.
+ * Priority normally goes to the sender whose command started first. While others are waiting, a sender that sends less
+ * than `SENDER_BYTES_MIN` in `CHECK_MS` is rejected as too slow. If the rejected sender had priority, the newest
+ * waiting sender gets it.
  *
  * Invariant: the total is at most `bytesMax`, plus one command of the maximum size, plus one read per connection.
  */

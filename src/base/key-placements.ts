@@ -18,7 +18,7 @@ import { slotOfKey, type Slot } from './ids.js';
 export const PLACEMENTS_MAX = 64;
 /** Pass this as the database to `slotOf` to get the key's hash slot, ignoring all placements. */
 export const UNPLACED = -1;
-/** A slot that no shard owns. */
+/** A dummy slot number. It is outside the valid range, so no shard owns it. */
 export const NO_HOME: Slot = 0xffff;
 const PREFIX_BYTES_MAX = 255;
 const DATABASES = 16;
@@ -83,7 +83,9 @@ export class KeyPlacements {
     return this.match(database, bytes, start, end)?.slot ?? slotOfKey(bytes, start, end);
   }
 
-  /** Returns the placement that determines the slot of this key and of every key that starts with it. */
+  /**
+   * Returns the placement that covers this key, if any. The same placement covers all keys that begin with this key.
+   */
   match(database: number, bytes: Uint8Array, start = 0, end = bytes.length): KeyPlacement | undefined {
     if (this.isEmpty || database === UNPLACED) return undefined;
     const ofDatabase = this.ofDatabases[database];
@@ -194,7 +196,7 @@ export function describePlaced({ database, prefix }: PlacedKeys): string {
   return database === undefined ? `prefix ${prefix}` : `database ${database}`;
 }
 
-/** The presets of `quorate place NAME`, which are the keys that each job queue library uses by default. */
+/** The presets of `quorate place NAME`. Each gives the prefix or database that a job queue library uses by default. */
 export const PLACEMENT_PRESETS: Readonly<Record<string, PlacedKeys & { readonly title: string }>> = {
   bullmq: { title: 'BullMQ', prefix: 'bull:' },
   bull: { title: 'Bull', prefix: 'bull:' },

@@ -1,7 +1,7 @@
 /**
  * Linked keys are keys in different slots that one atomic request has used together. A shard split could slow down or
- * break such requests (docs/decisions/0114-balancing.md). Links are tracked by database and prefix, because the next
- * request will use different keys.
+ * break such requests (docs/decisions/0114-balancing.md). Links are tracked by database and prefix rather than by key,
+ * because later requests of the same kind are likely to use other keys with that prefix.
  *
  *   list:  u8 count | (u16 databases | string16 prefix | u64 usedMs)…
  */
@@ -11,8 +11,8 @@ import { type KeyPlacements, placeCommandOf } from './key-placements.js';
 import { hasSlot, hasSlots, type SlotRange } from './ownership.js';
 
 /**
- * How long a link is remembered, which is long enough to cover a weekly job. The value affects results, so changing it
- * requires a new cluster version.
+ * How long a link is remembered, which is long enough to cover a weekly job. The value affects the results of
+ * replicated commands, so changing it requires a new cluster version.
  */
 export const LINK_KEPT_MS = 8 * 24 * 3_600_000;
 export const LINK_PREFIX_BYTES_MAX = 48;
@@ -114,7 +114,7 @@ export function placeCommandsOf(link: LinkedKeys): string[] {
 const SEPARATION =
   /^transactions or scripts have been using keys with the prefix (\S+) together in shard (\d+),/;
 
-/** Returns the message that explains why a hand-over from this shard is rejected. */
+/** Returns the message that explains why a hand-over (a transfer of keys to another shard) is rejected. */
 export function separationText(link: LinkedKeys, shard: GroupId): string {
   return separationWith(describeLink(link), shard, ` with: ${placeCommandsOf(link).join('; ')}`);
 }

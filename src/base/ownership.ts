@@ -16,7 +16,10 @@ export interface SlotRange {
   readonly lastSlot: Slot;
 }
 
-/** The only valid empty range. A shard has it before its split commits and after it has been merged away. */
+/**
+ * The only valid empty range. A shard created by a split has this range until the split commits. So does a shard that
+ * has been merged into another.
+ */
 export const NO_SLOTS: SlotRange = { firstSlot: 1, lastSlot: 0 };
 
 export const ALL_SLOTS: SlotRange = { firstSlot: 0, lastSlot: SLOT_COUNT - 1 };
@@ -79,8 +82,8 @@ export interface Ownership extends OwnedKeys {
   /** The map version at which this ownership took effect, or 0 for the shard's initial ownership. */
   readonly epoch: MapVersion;
   /**
-   * What the shard will own if the current hand-over attempt commits. Each attempt has its own `epoch`. Null if the
-   * shard isn't taking part in a hand-over.
+   * What the shard will own if the current hand-over attempt commits. Each attempt gives the shard a new `epoch`. Null
+   * if the shard isn't taking part in a hand-over.
    */
   readonly next: OwnedKeys | null;
 }

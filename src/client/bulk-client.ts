@@ -89,8 +89,8 @@ interface Staged {
 
 /**
  * The contents of a key. A collection is read in pieces (base/elements.ts), and has one `KeyState` per piece. The
- * pieces arrive in order. All pieces from one read share the same `key` object, so its identity tells them apart from
- * the pieces of another read of that key.
+ * pieces arrive in order. All pieces from one read share the same `key` object. If a key is read twice, comparing these
+ * objects with `===` shows which read a piece belongs to.
  */
 export interface KeyState {
   readonly database: number;
@@ -228,7 +228,7 @@ export class BulkClient {
     return sizes;
   }
 
-  /** Whether `key` is a staging key in which this writer is assembling a collection. */
+  /** Whether `key` is a staging key in which a collection is being assembled with this `writer` token (see `write`). */
   isStaging(key: Uint8Array, writer: number): boolean {
     return [...this.staged.values()].some((each) => each.writer === writer && equalBytes(each.key, key));
   }
@@ -243,8 +243,9 @@ export class BulkClient {
 
   /**
    * Writes these states, and returns the keys that the cluster rejected. If a key appears twice, the later state wins.
-   * A read-only cluster still accepts writes that carry the token in its `readOnly` setting. `writer` is that token, or
-   * 0 to write as an ordinary client. Rejects with READ_ONLY if a shard's setting has a different token.
+   * A read-only cluster has a token in its `readOnly` setting, and still accepts writes that carry this token. `writer`
+   * is that token, or 0 to write as an ordinary client. Rejects with READ_ONLY if a shard's setting has a different
+   * token.
    */
   async write(states: readonly KeyState[], writer = 0): Promise<RejectedKey[]> {
     const groups = groupBy(states, ({ key, database }) => this.shardOf(key, database) * 256 + database);
@@ -290,10 +291,10 @@ export class BulkClient {
    * Yields the keys' current contents one response at a time, so the values don't all have to fit in memory. It works
    * best if the keys are in one shard.
    *
-   * A value that is too large for one response is read in several requests, which must all see the same version. If
-   * that fails in every attempt, the key is skipped and passed to `onChanging`. This happens to a string that keeps
-   * changing. For a collection, the leader retains the version being read, so an attempt fails only if the leader
-   * discards that version early.
+   * A value that is too large for one response is read in several requests, which must all see the same version. If the
+   * versions differ in every attempt, the key is skipped and passed to `onChanging`. A string is skipped if it keeps
+   * changing. Changes to a collection do no harm, because the leader retains the version being read. An attempt to
+   * read a collection fails only if the leader discards that version early.
    */
   async *readInShard(
     database: number,

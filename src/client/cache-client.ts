@@ -119,9 +119,9 @@ export interface CacheClient extends KeyClient {
    */
   wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store;
   /**
-   * Invalidates all values with this tag, in all namespaces and processes, with a single write. Near caches in other
-   * processes catch up within their `maxStale`. If the call rejects, the values may not have been invalidated, so call
-   * it again.
+   * Invalidates all values with this tag, in all namespaces and processes, with a single write. Other processes may
+   * still serve a local copy from their near cache for up to its `maxStale`. If the call rejects, the values may not
+   * have been invalidated, so call it again.
    */
   invalidateTag(tag: string, options?: InvalidateOptions): Promise<void>;
 

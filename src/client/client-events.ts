@@ -27,8 +27,8 @@ export interface ClientEventMap {
   /** A loader finished. `error` is undefined if it succeeded. */
   load: KeyEvent & { readonly durationMs: number; readonly error: unknown };
   /**
-   * A value was loaded and returned but couldn't be stored, or a background refresh failed while taking the lease that
-   * lets it load the key.
+   * A value was loaded and returned, but couldn't be stored. Also emitted if a background refresh gets an error while
+   * taking the lease that it needs to load the key.
    */
   notStored: KeyEvent & { readonly error: unknown };
   /** The namespace's codec or schema rejected a stored value. */

@@ -70,7 +70,8 @@ export interface ClientTlsOptions {
  *
  * - `linearizable`, `quorum`, `lease` and `follower` all return the last acknowledged value.
  * - `quorum` never relies on clocks, even if the cluster's `reads` setting is `lease`.
- * - `lease` uses the leader's lease if the cluster's `reads` setting is `lease`.
+ * - `linearizable` and `lease` behave the same. If the `reads` setting is `lease`, they use the leader's lease.
+ *   Otherwise, they work like `quorum`.
  * - `follower` is served by any replica. The replica asks the leader for its commit index, and replies once it has
  *   applied the log up to there.
  * - `stale` is served by any replica, with data that is out of date by at most `maxStaleness`.

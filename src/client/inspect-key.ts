@@ -71,7 +71,10 @@ export interface Removal {
   readonly cause: 'deleted' | 'expired' | 'evicted' | 'cleared' | 'no_trace' | 'unknown';
   /** The shard's version at the time of the removal, or null if the change feed has no record of the removal. */
   readonly version: number | null;
-  /** Whether the feed shows that the key existed. A `cleared` event alone doesn't prove that. */
+  /**
+   * Whether the feed shows that the key existed. A `cleared` event alone doesn't prove that, because it only says that
+   * all of the shard's keys were deleted.
+   */
   readonly hasExisted: boolean;
 }
 
@@ -123,8 +126,8 @@ async function readWithHistory(
     if (stored !== null) return { stored, removal: null };
     const { removal, writtenAt } = await readHistory(cache, key);
     if (writtenAt === null) return { stored, removal };
-    // The feed showed the same last write before and after the read that found the key missing. So the key has expired,
-    // and the shard hasn't removed it yet.
+    // The read found the key missing. Yet before and after that read, the key's last event in the feed was the same
+    // write, not a removal. So the key has expired, and the shard hasn't removed it yet.
     if (writtenAt === earlierWrite)
       return { stored, removal: { cause: 'expired', version: null, hasExisted: true } };
     earlierWrite = writtenAt;

@@ -146,8 +146,9 @@ const tagNumbers = new Uint32Array(SLOT_COUNT);
 let tagsTried = 0;
 
 /**
- * Returns a hash tag, with its braces, that maps a key to this slot. The client uses it to put its own keys into a
- * specific shard. All client versions must find the same tag, because they share these keys.
+ * Returns a hash tag, with its braces, that maps a key to this slot. The client uses the tag to put an internal key,
+ * such as a lease, into a specific shard. Different clients share these keys, so all client versions must find the same
+ * tag.
  */
 export function hashTagOf(slot: Slot): string {
   while (tagNumbers[slot] === 0) tagNumbers[slotOfKey(encodeUtf8(String(++tagsTried)))] ||= tagsTried;

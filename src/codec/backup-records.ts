@@ -4,8 +4,8 @@
  *   entry   u64 index | u64 term | u32 length | data
  *   key     u8 kind | u8 database | u64 milliseconds | u16 key length | u32 value length | key | value
  *
- * An entry that isn't for the state machine has no data. If the top bit of a key's kind is set, the value is one piece
- * of a collection (base/elements.ts).
+ * Raft's own entries, such as membership changes, are stored without data. If the top bit of a key's kind is set, the
+ * value is one piece of a collection (base/elements.ts).
  */
 import { ByteReader, ShortBytesError, type ByteWriter, type LogIndex, type Term } from '../base/index.js';
 

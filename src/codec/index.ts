@@ -1,4 +1,7 @@
-/** Level 2 (see docs/architecture.md): encodes values as bytes and decodes them. Each format has a version byte. */
+/**
+ * Level 2 in the import hierarchy (see docs/architecture.md): encodes values as bytes and decodes them. Each format has
+ * a version byte.
+ */
 export * from './backup-records.js';
 export * from './configuration.js';
 export { MalformedFrame } from './malformed.js';

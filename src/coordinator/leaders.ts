@@ -43,7 +43,8 @@ export interface LeaderBalanceDeps {
  *
  * Some nodes shouldn't lead any groups, and transfer all of them:
  *   - A node that is low on disk space, because it rejects writes.
- *   - A node that is being drained. Its replicas move after its leadership has moved (plan-driver.ts).
+ *   - A node that is being drained. It gives up leadership first, and then its replicas move to other nodes
+ *     (plan-driver.ts).
  *   - A node that most other nodes can't reach. If it still reaches a quorum, no election replaces it, even though
  *     clients and the coordinator can't reach it.
  */

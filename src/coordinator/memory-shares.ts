@@ -47,9 +47,9 @@ const MOVE_RATIO = 0.1;
 const HEADROOM_RATIO = 1 / 16;
 const HAND_OVER_MOVE_RATIO = 1 / 64;
 /**
- * During a hand-over, some shards on a node wait for more memory. If the node lacks at most this fraction of the extra
- * memory, they just take what is already free. If it lacks more, the other shards' shares are reduced, even by amounts
- * that would normally be too small to write.
+ * During a hand-over, some shards on a node wait for more memory. If the node's shortfall is at most this fraction of
+ * the memory that they wait for, those shards just take what is already free. If the shortfall is larger, the other
+ * shards' shares are reduced, even by amounts that would normally be too small to write.
  */
 const LACKING_RATIO = 1 / 8;
 /** A hand-over's copy leaves this fraction of the target shard's budget free for that shard's clients. */
@@ -89,8 +89,8 @@ export interface Copy {
   readonly evictedRatioMax?: number;
   /**
    * The shards' first reports since the copy started. A shard that is used as a cache fills all the memory that it is
-   * given, including the memory meant for the copy. Whatever evictable data a shard has gained since these reports
-   * therefore has lower priority than the copy.
+   * given, including the memory meant for the copy. The copy therefore takes priority over any evictable data that a
+   * shard has gained since these reports.
    */
   readonly firstUses?: ReadonlyMap<GroupId, ShardUse>;
 }
@@ -214,7 +214,8 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     const limit = limitOn(limits, node, d) ?? 0;
     const neededSum = sumOf(groups.map(needed));
     // Tolerate a small shortfall during a hand-over. No share can grow while a change to another share on the node is
-    // unconfirmed. If shares were adjusted after every client write, a target would therefore never get any memory.
+    // unconfirmed. If shares were adjusted after every client write, some change would always be unconfirmed, and the
+    // copy's target shard would never get any memory.
     const tolerated = isHandingOver ? (neededSum - sumOf(groups.map(written))) * LACKING_RATIO : 0;
     if (limit === 0 || neededSum - tolerated <= limit) continue;
     // Small reductions are normally skipped. Write them here, because otherwise the shares would exceed the node's
@@ -361,8 +362,8 @@ interface Need {
   readonly evictable: number;
   readonly gained: number;
   /**
-   * The data that remains to be copied to the shard. `comingEvictable` is the part that sources on this node can evict,
-   * so it shrinks when their shares do. `comingKept` is the rest.
+   * The data that remains to be copied to the shard. `comingEvictable` is the part that is evictable and comes from
+   * source shards on this node. That part shrinks when their shares do. `comingKept` is the rest.
    */
   readonly comingKept: number;
   readonly comingEvictable: number;

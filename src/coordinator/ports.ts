@@ -29,7 +29,8 @@ export interface CopyMemory {
   /** Why the copy can't fit. Null if it fits or that isn't known yet. */
   whyOutOfMemory(): string | null;
   /**
-   * Whether the targets have memory for more keys, given the keys and bytes that the current attempt has already read.
+   * Whether the receiving shards have memory for more keys. `keys` and `bytes` are the amounts that the current attempt
+   * at the copy has read so far.
    */
   hasRoom(keys: number, bytes: number): boolean;
 }

@@ -440,7 +440,7 @@ export class ShardRoute {
   /** Handles of the writes that wait to be resolved. */
   private inDoubt: number[] = [];
   /**
-   * For each connection, the sequence of its latest command that ran or may have run. It is recorded only if the
+   * For each connection, the sequence number of its latest command that ran or may have run. It is recorded only if the
    * connection has other pending commands. The map is weak because connections close.
    */
   private lastRun = new WeakMap<PendingCounts, number>();
@@ -458,7 +458,7 @@ export class ShardRoute {
     return this.inDoubt.length > 0;
   }
 
-  /** Whether `targetFor` depends on the time. */
+  /** Whether `leader` may still be avoided. If not, the caller can skip `targetFor` and needn't read the clock. */
   mayAvoid(leader: NodeId): boolean {
     return leader === this.avoided;
   }

@@ -1,7 +1,7 @@
 /**
  * Reroutes an encoded request according to its keys and a newer shard map. If the keys are now in multiple shards, the
- * request is divided into pieces, just as its front end would have done. The pieces' results are joined into the single
- * result that the front end expects.
+ * request is divided into pieces, just as the front end that received it from the client (RESP, for example) would have
+ * done. The pieces' results are joined into the single result that the front end expects.
  */
 import {
   areSameSlots,
@@ -60,7 +60,7 @@ import type { ResultSink } from './pending-commands.js';
 const ARRAY_HEAD_BYTES = 5;
 /**
  * Each piece of a divided XREAD repeats the options, so this limits the number of streams multiplied by the number of
- * options. The limit is enough for the 4,096 streams that a new cross-shard XREAD may read.
+ * options. The limit is enough for 4,096 streams, which is the most keys that a blocking command may have.
  */
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
 
@@ -118,8 +118,8 @@ export interface Parsed {
 export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Division | Indivisible {
   const parsed = parse(request);
   if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
-  // Don't divide a command on all keys, such as DBSIZE. The front end also sent it to other shards, so only the front
-  // end can work out what remains to be done.
+  // A command that applies to all keys, such as DBSIZE, isn't divided. The front end also sent it to other shards, so
+  // only the front end can work out what remains to be done.
   if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
   const division = divideCommand(parsed, origin, map);
   if (division === 'severalShards' && parsed.command?.name === 'xread' && origin.sink.divides !== undefined)
@@ -338,7 +338,7 @@ function divideNested(
   return divideCommand(parsed, keys.length === 0 ? { ...origin, slot: origin.keys.firstSlot } : origin, map);
 }
 
-/** Returns one transaction per shard that only compares the watched keys' versions. */
+/** Returns one transaction per shard. Each only compares the versions of that shard's watched keys. */
 export function piecesOfWatches(watched: readonly Key[], map: ShardMap): Piece[] {
   const keys = watched.filter(({ database }) => database !== WRITER_DATABASE);
   const { groupOf, groupSlots } = groupByShard(slotsOf(keys, map), map);

@@ -30,9 +30,9 @@ export interface CommandGateway {
    * submitted.
    *
    * While its keys are moving between shards, the command waits, and then runs on the shard that has them. A command
-   * without keys goes to the shard that has its slot. The exception is a command that applies to all of a shard's keys,
-   * such as DBSIZE. It either runs on exactly the keys that the current map assigns to the shard, or fails with
-   * `STALE_MAP` if the map changes.
+   * without keys follows `slot` to its new shard. A command on all of a shard's keys, such as DBSIZE, is not rerouted.
+   * It runs on exactly the keys that the current map assigns to the shard, or fails with `STALE_MAP` if the map
+   * changes.
    *
    * @param flags For a write, 0 or `AWAITS_OUTCOME`. For a read, the result of `readFlags`. A follower or stale read
    *   sees the writes submitted before it, and may also see writes submitted after it.
@@ -50,9 +50,9 @@ export interface CommandGateway {
     span?: Span | null,
   ): void;
   /**
-   * Like `submit`, but the command runs in the given shard or fails with `STALE_MAP`. This works even if the shard has
-   * no slots. The method is for clients with sessions, because only the shard that got the first attempt can recognize
-   * a retry.
+   * Like `submit`, but the command runs in the given shard or fails with `STALE_MAP`. The shard doesn't need to own any
+   * slots. The method is for clients with sessions, because only the shard that got the first attempt can recognize a
+   * retry.
    */
   submitToShard(
     shard: GroupId,
@@ -67,12 +67,12 @@ export interface CommandGateway {
   ): void;
   /**
    * Runs a command, script or transaction whose keys may be in any shards, as one strictly serializable transaction
-   * (docs/decisions/0116-transactions-across-shards.md). The request must have no flags, and is copied. The result is
-   * the same as a single shard would return. The request runs after the sink's earlier commands and before its later
-   * ones.
+   * (docs/decisions/0116-transactions-across-shards.md). `request` is copied, and the flags byte in its encoding must
+   * be 0. The result is the same as a single shard would return. The request runs after the sink's earlier commands and
+   * before its later ones.
    *
-   * @param slots For a transaction, the slot in which each command runs if it has no keys. A command on all of a
-   *   shard's keys fails with `STALE_MAP` if keys move first.
+   * @param slots If `request` is a transaction, one slot for each of its commands. A command without keys runs in that
+   *   slot. A command on all of a shard's keys fails with `STALE_MAP` if keys move before it runs.
    */
   submitAtomic(
     request: Uint8Array,

@@ -8,8 +8,8 @@
  * - Each command gets exactly one response, never from inside `submit`. The response arrives by the deadline, unless
  *   the command has `AWAITS_OUTCOME`.
  * - A command is resent only if its last attempt can never be applied.
- * - If a write's result is lost, it is looked up in the node's session (session-writes.ts). If that isn't possible, the
- *   result is OUTCOME_UNKNOWN.
+ * - If a write's result is lost, the gateway looks it up in this node's session, where the shard stores the replies to
+ *   the node's writes (session-writes.ts). If that isn't possible, the result is OUTCOME_UNKNOWN.
  *
  * See command-router.ts for ordering within a shard, and rerouting/rerouter.ts for commands whose keys move to another
  * shard.
@@ -86,8 +86,8 @@ const POLL_MS = 10;
 /** How often deadlines are checked. */
 const SWEEP_MS = 20;
 /**
- * The timeout of the node's own writes, such as those that settle a pop (confirm its delivery) or undo it. Those two
- * are retried when it expires.
+ * The timeout of the node's own writes. For example, after a pop such as LPOP, the node either confirms that the reply
+ * was delivered or undoes the pop. Both of those writes are retried if they time out.
  */
 const OWN_WRITE_MS = 2000;
 
@@ -346,7 +346,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.rerouter.holdAtomic(row, request, slots);
   }
 
-  /** Runs a coordinator command in the given shard, whichever slots it has. `done` receives a copy of the result. */
+  /** Runs a coordinator command in the given shard, without routing by slot. `done` gets a copy of the result. */
   askShard(
     shard: GroupId,
     command: Uint8Array,
@@ -454,9 +454,9 @@ export class Gateway implements CommandGateway, CommandSink {
     if (view !== null) {
       const { heldFrom } = sink.unanswered;
       table.setRouting(row, view, slot);
-      // Most commands carry the shard's route tag, which lets the shard detect an outdated shard map. A follower or
-      // stale read needs no tag, so it doesn't wait for the leader to report one. Such a read is held only if its
-      // connection's earlier commands are being rerouted.
+      // Most commands carry the shard's route tag, which lets the shard detect an outdated shard map. They are held
+      // until the shard's leader has reported that tag. A follower or stale read needs no tag, so it is held only if
+      // its connection's earlier commands are being rerouted.
       const mayPass = mayReadLocally && (allowsAnyStaleness || heldFrom === NEVER);
       if (view.openedAt >= heldFrom && rerouted === null && !mayPass)
         return this.rerouter.hold(row, bytes, start, end);
@@ -693,7 +693,10 @@ export class Gateway implements CommandGateway, CommandSink {
   }
 }
 
-/** A write in a client's session must stay with the shard that has the session's record. */
+/**
+ * Whether the command may be resent to another shard if its keys move. A write in a client's session may not, because
+ * only the original shard has the session's record.
+ */
 function isReroutable(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start] as number;
   const isClientCommand = isCall(op) || isScript(op) || isTransaction(op);

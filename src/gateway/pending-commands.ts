@@ -52,8 +52,7 @@ export const Mark = {
   awaitsOutcome: 4,
   /**
    * An attempt may have run, but its response was lost. The gateway then asks the shard for the write's outcome
-   * (`resolve`). If the shard rejects that request, the mark stays, because that doesn't prove that the write had no
-   * effect.
+   * (`resolve`). The mark stays if the shard rejects `resolve`, because the write itself may still have run.
    */
   inDoubt: 8,
   /** The deadline has passed or the caller is gone. The outcome is still needed, but the write isn't resent. */
@@ -80,13 +79,13 @@ export class ShardView {
    */
   tag = 0;
   /**
-   * This view's number in the order in which views were confirmed to be open, or `NEVER` if it hasn't been yet. A view
-   * is open if its shard is unsealed and agrees with the map.
+   * A view is open if its shard is unsealed and agrees with the map. Views get increasing numbers as they are confirmed
+   * to be open. This is the view's number, or `NEVER` until it is confirmed.
    */
   openedAt = NEVER;
   /** What the shard is about to own, if it is sealed. */
   next: OwnedKeys | null = null;
-  /** The epoch that the shard has reported. */
+  /** The map version at which the shard's current ownership of keys took effect, as reported by the shard. */
   epoch: MapVersion = 0;
   /** False once another view has replaced this one. */
   isCurrent = true;
@@ -131,15 +130,15 @@ export class PendingTable {
   /** Each write's sequence in the node's own session, or 0 if it has none. */
   private sessionSequences = new Float64Array(this.capacity);
   private sessions: (WriteSession | null)[] = [];
-  /** Copies of the writes in the node's session that may have to be resent or undone. They have no session fields. */
+  /** Copies of session writes that may have to be resent or undone, as they were before being wrapped in a session. */
   private commands: (Uint8Array | null)[] = [];
   private marks = new Uint8Array(this.capacity);
   /** The view and slot by which each command was routed. A command without a view is never rerouted. */
   private views: (ShardView | null)[] = [];
   private slots = new Int32Array(this.capacity);
   /**
-   * Each sink's rows form a linked list whose head is in the sink, so a closed connection's commands are found without
-   * a scan.
+   * A sink receives results, for example for one connection. Each sink's rows form a linked list whose head is in the
+   * sink, so a closed connection's commands are found without a scan.
    */
   private nextOfSink = new Int32Array(this.capacity);
   private previousOfSink = new Int32Array(this.capacity);
@@ -556,8 +555,8 @@ export interface ResultSink {
   /** Counts the sink's pending commands. The gateway maintains it. */
   readonly unanswered: PendingCounts;
   /**
-   * If set, the sink receives a `Pop` whenever a plain pop took something. For other sinks, a result counts as
-   * delivered immediately.
+   * If set, the sink receives a `Pop` whenever a plain pop took something, and uses it to report whether the reply was
+   * sent to the client. If not set, the gateway treats the reply as sent immediately.
    */
   readonly settlesPops?: true;
   /**
@@ -604,8 +603,8 @@ export class PendingCounts {
   /** The newest command's row, or -1 if there is none. The gateway's table maintains it. */
   firstRow = -1;
   /**
-   * Keeps new commands from overtaking those that are being rerouted. A new command is also held in the rerouter if its
-   * shard's `ShardView.openedAt` is at least this value.
+   * Keeps new commands from overtaking those that are being rerouted. The rerouter holds a new command unless its shard
+   * was already open when the rerouting began (`ShardView.openedAt` < `heldFrom`).
    */
   heldFrom = NEVER;
   /**

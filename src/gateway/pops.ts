@@ -27,8 +27,8 @@ import {
 } from './pending-commands.js';
 
 /**
- * Before a pop is undone, the elements of its connection's later pops have to be put back. This is the longest wait for
- * the results of those pops.
+ * To restore a list's order, a connection's pops are undone last to first. Undoing a pop therefore waits for the
+ * results of the connection's later pops, but no longer than this.
  */
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
@@ -62,7 +62,10 @@ class TakenPop implements Pop {
     readonly order: number,
     readonly sink: ResultSink,
     readonly command: Uint8Array,
-    /** Null if the shard has recorded the pop as unsettled, in which case the shard can undo it without the result. */
+    /**
+     * The pop's result, which is needed to undo it. Null if the shard has itself recorded how to undo the pop, as it
+     * does under a `redeliver` rule.
+     */
     readonly result: Uint8Array | null,
   ) {}
 
@@ -196,8 +199,8 @@ class PutBackQueue implements ResultSink {
     this.sent = [];
     const counts = readPutBackResult(bytes, start, end, sent.length);
     if (counts !== null) deps.putBack.inc(counts.undoneCount);
-    // If the outcome is unknown, the pops aren't retried. The outcome is unknown only if the session has expired. In
-    // that case, the shard itself undoes the pops that it has recorded.
+    // A `putBack` command with an unknown outcome isn't retried. Its outcome is unknown only if the session has
+    // expired. In that case, the shard itself undoes the pops that it has recorded.
     const doneCount =
       counts?.doneCount ??
       (isDefiniteFailure(bytes, start) || isLockedResult(bytes, start) ? 0 : sent.length);

@@ -10,8 +10,9 @@
  * A write is never resent while it is in doubt, so it can't be applied after a later write. After a failover, the
  * gateway only has to resend the rejected commands in their original order.
  *
- * A forwarded write normally uses a session. If this node leads the shard, the replica's own log shows the outcome, so
- * only writes that must not lose their replies use a session. Pops, such as LPOP, are an example.
+ * A forwarded write normally uses a session. If this node leads the shard, the replica's own log shows whether a write
+ * was committed, so most writes need no session. The exceptions are writes whose replies must never be lost, such as
+ * LPOP and other pops.
  */
 import {
   ByteReader,
@@ -218,7 +219,8 @@ export class SessionWrites {
 
   /**
    * Keeps looking up the outcome of a pop, or of a write with `AWAITS_OUTCOME`, past its deadline. A pop's caller gets
-   * OUTCOME_UNKNOWN, and any elements that the pop removed will be put back. Returns false for all other writes.
+   * OUTCOME_UNKNOWN now, but the lookup continues so that any elements that the pop removed can be put back. Returns
+   * false for all other writes.
    */
   private extendDeadline(row: number): boolean {
     const { table, answers, router, abandoned, now } = this.deps;

@@ -3,8 +3,8 @@
  * has meanwhile moved to another shard. For the shards that this node leads, this module sends stranded pops to their
  * keys' new owners (docs/decisions/0113-feeds-and-pops-across-hand-overs.md).
  *
- * Invariant: the old shard settles (forgets) a pop only after the new owner has committed the pop's elements, so they
- * arrive at least once.
+ * Invariant: the old shard keeps a record of the pop until the new owner has committed the pop's elements, so they
+ * arrive at least once. Deleting that record is called settling the pop.
  */
 import { ByteWriter, type GroupId } from '../base/index.js';
 import type { Replica } from '../group/index.js';

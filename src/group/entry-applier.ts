@@ -1,15 +1,15 @@
 /**
  * Applies committed entries to a replica's state machine and sends the results to clients. Between entries, it serves
- * the reads whose read index has been applied. An entry with large values takes effect immediately, but the next entry
- * waits until the state machine has copied and hashed those values. That work is spread over as many turns of the
- * node's main loop as needed.
+ * the reads whose read index has been applied. An entry with large values takes effect immediately, because the state
+ * machine serves those values from the entry's own bytes at first. The next entry waits until the state machine has
+ * copied and hashed them. That work is spread over as many turns of the node's main loop as needed.
  *
  * An entry with long-running requests pauses regularly, so that heartbeats and other shards aren't blocked. It counts
  * as applied only when it finishes, and nothing reads the state until then. A long-running read also pauses, and no
  * entry is applied until it finishes.
  *
  * Invariants: entries are applied in index order without gaps. The reply to a write is sent only after this replica has
- * applied the write. A write batch is applied only after the reads that its connections sent earlier are answered.
+ * applied the write. If a connection sends a read and then a write, the read is answered before the write is applied.
  */
 import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../base/index.js';
 import type { EntryResults } from '../ports/index.js';
@@ -250,8 +250,9 @@ export class EntryApplier implements EntryResults {
     const term = this.entry?.term ?? replica.raft.termAt(index);
     const position = replica.machine.runningPosition ?? -1;
     if (batch !== null) this.deps.proposals.fail(position);
-    // An entry can also contain reads. Such a read runs only on the replica where its client is waiting. Replaying the
-    // entry skips the read and won't throw again, so the replica doesn't have to halt.
+    // An entry can also contain reads. Such a read runs only on the replica where its client is waiting. No client
+    // waits when the entry is replayed, so the read is skipped then and can't throw again. So if a read threw, the
+    // replica doesn't have to halt.
     const isRead = batch !== null && position >= 0 && isReadAt(batch, position);
     return new MachineFailure(cause, isRead ? null : { index, term, position });
   }

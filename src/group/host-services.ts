@@ -22,8 +22,8 @@ export interface HostServices {
   readonly stages: CommandStages | null;
   readonly fatal: Fatal;
   /**
-   * True if the process is about to exit. A state machine that can't read its cold tier calls `fatal` and then throws.
-   * The replica uses this flag to tell such an exception from a bug in the state machine.
+   * True if the process is about to exit. A state machine that can't read its items from disk calls `fatal` and then
+   * throws. The replica uses this flag to tell such an exception from a bug in the state machine.
    */
   readonly isExiting?: boolean;
   /**
@@ -39,7 +39,10 @@ export interface HostServices {
   whenDurable(run: () => void): void;
   /** Returns the node that hosts a replica, or 0 if it is unknown. */
   nodeOf(group: GroupId, replica: ReplicaId): NodeId;
-  /** Whether a node has stopped responding. When the node comes back, the groups that quiesced without it are woken. */
+  /**
+   * Whether a node has stopped responding. An idle group may stop its heartbeats (quiesce) without waiting for such a
+   * node, and is woken when the node comes back.
+   */
   isNodeDown(node: NodeId): boolean;
   /**
    * In a read round, a leader confirms that it still leads before it answers reads. This is the node that acknowledges

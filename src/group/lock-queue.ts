@@ -14,7 +14,8 @@
  * - A `prepare` doesn't overtake a command that is waiting for the same key, unless that command is blocked by a stuck
  *   transaction (see `STUCK_AFTER_MS`).
  * - A `prepare` that waited for a stuck transaction from the same driver is returned to the driver to be resent.
- *   Otherwise a dead driver's queued transactions would take the lock one after another.
+ *   A dead driver won't resend it. Without this rule, that driver's queued transactions would each take the lock and
+ *   get stuck.
  */
 import { copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
@@ -44,9 +45,9 @@ export const LOCK_WAIT_MS_MAX = 4000;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
 /**
- * While the shard has locks, a lane's scripts leave the queue one at a time. So if a script is queued behind this many
- * commands in its lane, new `prepare` requests must wait. Once the existing locks are released, the shard has none, and
- * the lane's commands can leave together.
+ * While the shard has locks, a lane's scripts leave the queue one at a time, so a backlog can build up. If a script is
+ * queued behind this many commands in its lane, new `prepare` requests must wait. The shard thus becomes free of locks
+ * once the existing ones are released, and the lane's commands can then leave together.
  */
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
@@ -271,8 +272,8 @@ export class LockQueue {
     if (isPrepare) this.claimed.add(queued.claim);
     else if (lane !== NO_LANE) this.backlogs.set(lane, 0);
     // The read queue keeps reads in order only if they have the same sink (the object that receives the result). This
-    // command's sink is now `queued` instead of its connection. The command therefore goes through the log, with flags
-    // that keep it after earlier reads and after writes that are waiting for memory.
+    // command's sink is now its `QueuedCommand` instead of its connection. The command therefore goes through the log,
+    // with flags that keep it after earlier reads and after writes that are waiting for memory.
     this.pass(command, queued, token, withFlag(CommandFlag.readInLog, CommandFlag.afterReads));
   }
 

@@ -22,9 +22,9 @@ const CLOCK_SKEW_MS_MAX = 500;
  * Returns how many milliseconds a group's log time is ahead of the wall clock time that most nodes agree on, or 0 if
  * the difference is within normal clock skew.
  *
- * `trustedWallMs` is this node's wall clock, or the median of the peers' clocks if this node is far ahead of them. It
- * is never later than the time that most nodes agree on. So if the log time isn't ahead of `trustedWallMs`, the result
- * is 0 without looking at the peers' clocks.
+ * `trustedWallMs` is this node's wall clock, or the median of the peers' clocks if this node is far ahead of them. The
+ * agreed time (`clusterWallMs`) also corrects a clock that is far behind, so it is never earlier than `trustedWallMs`.
+ * If the log time isn't ahead of `trustedWallMs`, the result is therefore 0, and the agreed time needn't be computed.
  */
 export function aheadOfClusterTimeMs(
   logTimeMs: number,

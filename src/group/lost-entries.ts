@@ -8,8 +8,8 @@ import type { Message, Raft, StepVerdict } from '../raft/index.js';
 type Heartbeat = Extract<Message, { readonly type: 'heartbeat' }>;
 
 /**
- * How many consecutive heartbeats must have a commit index beyond the end of the local log before the replica counts as
- * having lost entries. A single such heartbeat could come from a faulty peer.
+ * The replica counts as having lost entries after this many consecutive heartbeats whose commit index is beyond the end
+ * of the local log. A single such heartbeat could come from a faulty peer.
  */
 const HEARTBEATS_MIN = 10;
 

@@ -74,7 +74,10 @@ export interface Machine extends StateMachine {
   cancelRead?(): void;
   /** The bytes allocated by a paused write or read, or 0 if nothing is paused. */
   readonly requestMemoryBytes?: number;
-  /** Returns the log time in milliseconds at which the next item expires, or Infinity if no item has a TTL. */
+  /**
+   * Returns a lower bound for the time of the next expiration, or Infinity if no item has a TTL. The time is in
+   * milliseconds of log time, the clock that the timestamps in log entries define.
+   */
   nextDueMs(): number;
   /** Returns statistics for metrics. Absent if the state machine stores no items. */
   figures?(): MachineStats;
@@ -110,8 +113,8 @@ export interface Machine extends StateMachine {
   /** The change feed. Absent for the meta group. */
   readonly feed?: ChangeFeed;
   /**
-   * Reads the item that a feed event wrote. Returns false if a later event has replaced it. `into` is a view that is
-   * valid until the next call.
+   * Points `into` at the item that a change feed event refers to. Returns false if a later event has replaced the item.
+   * `into` is valid only until the next call.
    */
   itemOf?(hash: number, version: number, into: Item): boolean;
   /** Visits one page of items. Start with `cursor` 0, then pass the previous result until it is 0 again. */
@@ -141,7 +144,7 @@ export interface MachineMemory extends ValueLengths {
    */
   readonly links: readonly LinkedKeys[];
   /**
-   * Removes and returns the links that read requests have recorded, for an `addLinks` command. Null if there are none.
+   * Removes and returns the links recorded during reads, for use in an `addLinks` command. Null if there are none.
    */
   takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`, which deletes keys in slots that the shard doesn't own. */
@@ -165,8 +168,8 @@ export interface MachineMemory extends ValueLengths {
   readonly rules: ShardRules;
   /**
    * Writes the next command that enforces a key prefix rule. It either applies new rules to existing keys, or evicts
-   * items from a prefix that is over its limit. Writes nothing if no item to evict was found. Returns false if the next
-   * call should wait for a tick.
+   * items from a prefix that is over its limit. Writes nothing if no item to evict was found. Returns false if the
+   * caller should skip this rule until a later timer tick.
    */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /**

@@ -88,8 +88,8 @@ export class ReadBatch {
   asOfMs: MonoMs = -Infinity;
   /**
    * Whether every read in the batch has a witness, which is a follower that forwarded the read while it still
-   * recognized this leader. A witness and the leader must form a quorum. The leader then needs no round of messages to
-   * confirm that it still leads (`Raft.isConfirmedBy`).
+   * recognized this leader. A follower counts as a witness only if it and the leader together form a quorum. With a
+   * witness, the leader needs no round of messages to confirm that it still leads (`Raft.isConfirmedBy`).
    */
   isWitnessed = false;
   /**

@@ -28,13 +28,13 @@ export interface ReplicaContext {
   readonly halt: Halt | null;
   /** A snapshot is replacing the state. */
   readonly isInstalling: boolean;
-  /** Returns the leader's log time, which is used to timestamp entries and to expire items. */
+  /** Returns the time that the leader uses to timestamp log entries and to expire items. */
   logTimeMs(): WallMs;
   /**
    * Calls `run` as soon as no entry is partly applied, which is usually immediately. `run` is also called if the
    * replica stops or a snapshot replaces the state, so `run` must check for both cases.
    */
   betweenEntries(run: () => void): void;
-  /** Schedules the replica for processing in the host's next turn. */
+  /** Schedules the replica for the next turn of the loop that processes all of this node's replicas (src/host). */
   markDirty(): void;
 }

@@ -5,8 +5,8 @@
  *   peer messages   -> step ────────────┴-> core -> Ready ───┼-> committed entries -> apply -> replies
  *   ticks ──────────────────────────────────┘                └-> read indexes -> read -> replies
  *
- * The host calls the methods in the "one turn" section in the order in which they appear. The replica has no timers of
- * its own.
+ * A Ready is one batch of the core's output, as in etcd's Raft library. The host calls the methods in the "one turn"
+ * section in the order in which they appear. The replica has no timers of its own.
  */
 import {
   assert,
@@ -57,8 +57,8 @@ import { Proposals, WriteQueue } from './writes/write-queue.js';
 import { LockQueue } from './lock-queue.js';
 
 /**
- * The number of items that compaction of a shard's in-memory hash tables moves in an idle tick. This takes about
- * 0.1 ms.
+ * Idle ticks are used to compact a shard's in-memory hash tables. One tick moves at most this many items, which takes
+ * about 0.1 ms.
  */
 const MAINTAIN_ITEMS_MAX = 200;
 /**
@@ -78,7 +78,7 @@ export interface ReplicaHost extends HostServices {
   onWriteSubmitted(replica: Replica): void;
   /**
    * The replica has processed a Ready and, if `mustPersist` is set, added its records to the node's next log write.
-   * Once they are durable, the host calls `onPersisted(number)` and sends the messages.
+   * Once the records are durable, the host calls `onPersisted(number)` and sends the messages.
    */
   afterPersist(
     replica: Replica,

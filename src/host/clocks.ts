@@ -26,8 +26,8 @@ interface PeerClock {
  *
  * Each peer's clock is stored relative to this node's monotonic clock. A jump of the local wall clock is therefore
  * detected immediately, without waiting for the next frames. Otherwise a leader would put wrong timestamps on entries
- * until those frames arrive. That couldn't be undone, because timestamps in the log never go backward. The stored value
- * also stays valid while a peer is silent, because clocks drift apart by at most a few seconds per day.
+ * until those frames arrive. That couldn't be undone, because timestamps in the log never go backward. A peer's stored
+ * clock also stays valid while the peer is silent, because clocks drift apart by at most a few seconds per day.
  *
  * However, all clocks can jump together, for example when the time is set on a VM host or a time server. Readings from
  * before the jump are then outdated. If all peers that have reported since the jump agree with this node, only those
@@ -68,9 +68,9 @@ export class ClockOffsets {
   }
 
   /**
-   * Like `medianMs`, but used to decide what time it is. A median needs three clocks. If only two are live, the clock
-   * of the node that went silent most recently is added. However wrong that clock is by now, the median of the three
-   * lies between the two live clocks.
+   * Like `medianMs`, but used to decide what time it is. A median needs three clocks. If only two nodes are live,
+   * the clock of the node that went silent most recently is added. However wrong that clock is by now, the median of
+   * the three lies between the clocks of the two live nodes.
    *
    * This median must not decide which nodes may be leaders. If the silent node's clock were the median, both live nodes
    * could be considered wrong, and neither could campaign.
@@ -188,7 +188,7 @@ export interface ClockWatchDeps {
  *
  *   wrong                              other nodes campaign first, and this node rejects leadership transfers
  *   wrong for `WRONG_CLOCK_GRACE_MS`   this node transfers leadership to nodes whose clocks are correct
- *   a step                             is logged and counted, along with its effect on the shards that this node leads
+ *   a step                             this node logs and counts the step, and its effect on the shards that it leads
  *
  * A wrong clock must never leave a group without a leader, even if all of the group's live replicas have wrong clocks.
  * A node with a wrong clock therefore still campaigns if no other node has done so for a while.

@@ -5,7 +5,7 @@ import type { Clock, Logger } from '../ports/index.js';
 import type { RaftStatus } from '../raft/index.js';
 import type { LeaderTransfers } from './leader-transfers.js';
 
-/** The number of leadership transfers to attempt before the leader steps down without a transferee. */
+/** The number of leadership transfers to attempt before the leader steps down and leaves it to an election. */
 const TRANSFERS_MAX = 3;
 
 export interface DiskStallDeps {

@@ -513,8 +513,8 @@ const RESTART_MS_MAX = 30_000;
  * catch up, so they postpone work that can wait: snapshots for replica moves (group/snapshots/snapshot-sender.ts) and
  * non-urgent checkpoints (group/snapshots/replica-checkpoints.ts).
  *
- * Invariant: work is postponed for at most half of the time, however often nodes restart. That is enough for a rolling
- * restart.
+ * Invariant: work is postponed for at most half of the time, however often nodes restart. This allowance is enough to
+ * cover a rolling restart.
  */
 export class RestartWatch {
   /** The start of the current period. */

@@ -6,14 +6,16 @@
  * The transferee must be a voter that is replicating, was recently active, and hasn't reported lost data. Its node must
  * be up, with a correct clock and enough disk space, and must not be shutting down. If several voters qualify, these
  * criteria apply in order:
- *   1. Its node isn't shedding leadership. A node that is being drained would soon transfer leadership again.
+ *   1. Its node isn't shedding leadership. A node sheds leadership if it is being drained or most nodes can't reach it,
+ *      so it would soon pass the group on again.
  *   2. It has had the fewest failed transfers in this term.
  *   3. It is the group's preferred leader.
  *   4. It is missing the fewest entries.
  *   5. Its node has received the fewest transfers from this node.
  *
- * Each attempt can briefly block the group's writes. After a failed attempt, the same replica is therefore retried with
- * exponential backoff. The delay doesn't grow if the leader is shutting down or an administrator is waiting.
+ * Each attempt can briefly block the group's writes. A replica that failed to take over is therefore skipped for a
+ * while, with exponential backoff. The delay doesn't grow if the leader is shutting down or an administrator is
+ * waiting.
  */
 import type { Counter, GroupId, MetricsRegistry, MonoMs, NodeId, ReplicaId, Term } from '../base/index.js';
 import type { Replica } from '../group/index.js';

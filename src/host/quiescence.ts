@@ -43,7 +43,7 @@ export class HostQuiescence {
 
   /**
    * Whether the message is an outdated offer to quiesce. The sender may have stepped down after making the offer, and
-   * the frame that announces this can arrive first.
+   * the frame that announces the step-down can arrive before the offer.
    */
   isOldOffer(from: NodeId, header: RaftFrameHeader, message: Message): boolean {
     return message.type === 'heartbeat' && message.quiesce && !this.liveness.isCurrent(from, header);
@@ -123,7 +123,8 @@ export class HostQuiescence {
 }
 
 /**
- * The delay before the first voter campaigns. By then the other voters know that the leader has exited, and will vote.
+ * How long the first voter waits to start an election after the leader's process has exited. By then the other voters
+ * know that the leader has exited, and will vote.
  */
 const FIRST_CAMPAIGN_DELAY_TICKS = 2;
 /**
@@ -167,8 +168,8 @@ const LINK_UP_TIMEOUT_FACTOR = 4;
  * A node's boot number increases with each restart. Frames with a lower boot number than the last one seen are normally
  * delayed frames from the node's earlier process, and stop within this time. If they keep arriving for longer, the
  * node's boot number has really decreased, and the frames are accepted. A decrease is possible because a node whose
- * disk has lost data takes its boot number from the wall clock. If that happens twice, and the clock was too far ahead
- * the first time, the second number is lower.
+ * disk has lost data takes its boot number from the wall clock. If the node loses data twice, and its clock was too far
+ * ahead the first time, the second number is lower.
  */
 const LATE_FRAMES_MS_MAX = 5_000;
 
@@ -176,7 +177,7 @@ interface Peer {
   bootNumber: number;
   /** How many times the node's current process has lost leadership of a group. */
   endings: number;
-  /** When the first frame from that process arrived. */
+  /** When the first frame from the node's current process arrived. */
   heardSinceMs: MonoMs;
   heardAtMs: MonoMs;
   /** The link went down, and no frame has arrived since. */
@@ -379,8 +380,8 @@ export class TickScheduler {
 
 const ANNOUNCE_MS = 2000;
 /**
- * The maximum number of groups that a frame header lists as no longer led by this node. If a peer missed the
- * announcement of a group that has since dropped off the list, the peer wakes every group that this node led.
+ * The maximum number of groups that a frame header lists as no longer led by this node. A group may drop off the list
+ * before a peer has seen it there. That peer then wakes every group that this node led.
  */
 const GROUPS_MAX = 64;
 

@@ -58,8 +58,9 @@ export interface MessageInboxDeps {
  * Buffers Raft messages from other nodes until the next turn (one pass of the node's work loop, turn-loop.ts). The turn
  * delivers them to their replicas. Messages that no local replica can accept are dropped and counted.
  *
- * Large appends are held while the next log write is full, along with later appends for the same groups. A log write
- * therefore contains little more than one large value, and other messages aren't delayed.
+ * Once the next log write has reached `LOG_WRITE_BYTES_MAX`, large appends are held back for a later write. So are
+ * later appends for the same groups. A log write therefore contains little more than one large value, and other
+ * messages aren't delayed.
  */
 export class MessageInbox implements RaftFrameVisitor {
   private readonly messages = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
@@ -161,9 +162,9 @@ export class MessageInbox implements RaftFrameVisitor {
     const { store, droppedMessages, onUnknownReplica } = this.deps;
     const wasRemoved = message.to <= store.tombstoneOf(group);
     droppedMessages.note(from, wasRemoved ? 'removed_replica' : 'unknown_replica', group, message);
-    // The message may cause a new replica to be created. Before that replica replays the log, it needs the shard map's
-    // list of requests to skip (`quorate shard skip`). If the sender has a newer map, wait until this node has fetched
-    // it.
+    // The message may cause a new replica to be created. Before that replica replays the log, it must know which
+    // requests an operator has excluded with `quorate shard skip`. The shard map lists them. If the sender has a newer
+    // map, wait until this node has fetched it.
     if (group !== META_GROUP && header.mapVersion > this.deps.mapVersion()) return;
     onUnknownReplica(group, message, from);
   }
@@ -186,9 +187,9 @@ export class MessageInbox implements RaftFrameVisitor {
 }
 
 /**
- * A frame is sent as soon as it exceeds this size, without waiting for the end of the turn. The limit leaves space for
- * one more append below the size at which a link splits a frame into pieces. A split frame would queue behind large
- * frames, which would delay its heartbeats.
+ * A frame is sent as soon as it exceeds this size, without waiting for the end of the turn. Even with the append that
+ * takes it over this limit, the frame is too small for the peer connection to split it into pieces. A split frame would
+ * queue behind large frames, which would delay its heartbeats.
  */
 const FRAME_BYTES_MAX = 120 * 1024;
 

@@ -109,9 +109,10 @@ export class SnapshotTransfers {
         offer.transfer,
         `not needed: the replica is already at index ${appliedIndex}, term ${term}`,
       );
-      // The leader believes that this replica needs entries that the leader has discarded, so it can't probe with an
-      // append and could repeat the offer forever. So pass the offer to this replica's Raft core as a snapshot message.
-      // The core's response tells the leader how far this replica's log is known to match.
+      // The leader believes that this replica needs entries that the leader has discarded. It therefore sends no append
+      // whose response would correct that belief, and could repeat the offer forever. So pass the offer to this
+      // replica's Raft core as a snapshot message. The core's response tells the leader how far this replica's log is
+      // known to match.
       if (offer.term >= term && this.agreesWithLog(offer, replica)) replica.step(snapshotMessage(offer));
       return;
     }

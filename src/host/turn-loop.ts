@@ -290,13 +290,14 @@ export class TurnLoop {
     const untilMs = clock.monoMs() + APPLY_MS_MAX;
     let hasAppliedLarge = false;
     for (const replica of visited) {
-      // Each replica applies at least one entry even if time has run out. However, a large entry must then wait for the
-      // next turn if another replica has already applied a large entry in this turn.
+      // Each replica applies at least one entry even if time has run out. The exception is a large entry: it waits for
+      // the next turn if time has run out and another replica has already applied a large entry in this turn.
       const isLarge = replica.isNextEntryLarge;
       const mustWait = isLarge && hasAppliedLarge && clock.monoMs() >= untilMs;
       hasAppliedLarge ||= isLarge;
       const hasMore = mustWait || replica.applyCommitted(untilMs) || replica.hasReady;
-      // A new leader, or one that is transferring leadership, holds commands back. That may have ended since step 2.
+      // A new leader, or one that is transferring leadership, holds commands back. Since step 2, it may have become
+      // free to handle them.
       const hasCommands = replica.hasOpenReads || (replica.hasClientWork && !store.writing);
       if (hasMore || hasCommands) this.markDirty(replica);
     }

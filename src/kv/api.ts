@@ -105,9 +105,10 @@ export interface Kv extends StateMachine, ValueLengths {
    */
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   /**
-   * Loads the table memory for the next few read commands in `bytes` into the CPU cache, starting at read number
-   * `first`. `ends` holds the end offset of each read, which is also where the next read starts. Returns the read
-   * number to pass as `first` next time. Don't call this while a read is paused. The reads' bytes must never change.
+   * Warms the CPU cache with the parts of the table that the next few reads will access. `bytes` holds the read
+   * commands, and `first` is the number of the one to start with. `ends` holds the end offset of each read, which is
+   * also where the next read starts. Returns the read number to pass as `first` next time. Don't call this while a read
+   * is paused. The reads' bytes must never change.
    */
   prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number;
   /**
@@ -132,11 +133,16 @@ export interface Kv extends StateMachine, ValueLengths {
   /** A lower bound for the next expiry, in milliseconds of log time. Infinity if no item has an expiry. */
   nextDueMs(): number;
 
-  /** This same object. Write admission reads the memory figures through it, to keep the shard within its budget. */
+  /**
+   * Refers to this `Kv` itself. The code that admits writes reads the memory figures through this property, to keep the
+   * shard within its budget.
+   */
   readonly memory: Kv;
   /** Memory of the table and the evictor. */
   readonly memoryBytes: number;
-  /** The part of `memoryBytes` that is garbage, but still needed by a snapshot or a verification that is being read. */
+  /**
+   * The part of `memoryBytes` that is garbage, but can't be freed while a snapshot or a verification still reads it.
+   */
   readonly pinnedBytes: number;
   /** The sum of the items' charges. An item's charge is the bytes that it counts toward the budget. */
   readonly charge: number;
@@ -206,9 +212,10 @@ export interface Kv extends StateMachine, ValueLengths {
   /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
   readonly feed: ChangeFeed;
   /**
-   * Finds the item that a feed event wrote. Returns false if a later change has replaced the item. Fills `into`, which
-   * is valid until the state changes. The event must be newer than the last hand-over, because an item that came from
-   * another shard may have the same hash and version as an older event.
+   * Finds the item that a feed event wrote, given the event's key hash and version. Returns false if a later change has
+   * replaced the item. Fills `into`, which is valid until the state changes. The event must be newer than the last
+   * hand-over of keys between shards. Otherwise, this could find an item from another shard that happens to have the
+   * same hash and version.
    */
   itemOf(hash: number, version: number, into: Item): boolean;
   /** Visits the items of one page of one database (`Databases.sweep`). */

@@ -2,8 +2,8 @@
  * Measures key usage on one node, across all its shards and protocols (docs/decisions/0065-key-sampling.md). It isn't
  * part of the replicated state and never affects a result. There are two samples:
  *
- *   - Accesses are sampled at random, about `SAMPLES_PER_ROUND` between two calls of `advance`. They yield hot keys,
- *     load per slot, and reads and misses per prefix. Under light load, every access is sampled.
+ *   - Accesses are sampled at random. There are a few rounds per second, each with about `SAMPLES_PER_ROUND` samples.
+ *     These yield hot keys, load per slot, and reads and misses per prefix. Under light load, every access is sampled.
  *   - Some keys, selected by hash, are tracked to see when they expire or are evicted. This shows why reads miss.
  *
  * A command that is in neither sample costs a decrement and a few comparisons.
@@ -72,7 +72,10 @@ class TimeWindows<T> {
 }
 
 const SAMPLES_PER_ROUND = 24;
-/** The sampler tracks about `FOLLOWED_KEYS` of the existing keys, but never more than one in `FOLLOWED_ONE_IN_MIN`. */
+/**
+ * The sampler tracks one key out of every N. N is chosen so that roughly `FOLLOWED_KEYS` keys are tracked, but it is at
+ * least `FOLLOWED_ONE_IN_MIN`.
+ */
 const FOLLOWED_ONE_IN_MIN = 16;
 const FOLLOWED_KEYS = 1024;
 
@@ -501,9 +504,9 @@ export type MissCause =
  * Records the expiry time or the eviction of sampled keys, so that misses can be explained. Keys are identified by
  * hash, in a fixed-size table where a newer key replaces an older one.
  *
- * The evicted keys form a ghost list, which extends the real cache but has no values. A key's `bytesInFront` is the
- * total size of the keys that were evicted after it and haven't been written since. With that much more memory, the key
- * would still be cached.
+ * The evicted keys form a ghost list: a record of what a larger cache would still hold, without the values. A key's
+ * `bytesInFront` is the total size of the keys that were evicted after it and haven't been written since. With that
+ * much more memory, the key would still be cached.
  */
 class MissCauses {
   private readonly hashes = new Uint32Array(SLOTS);
@@ -569,7 +572,7 @@ class MissCauses {
     this.blockBytes[block % BLOCKS] = (this.blockBytes[block % BLOCKS] as number) + bytes;
   }
 
-  /** The bytes evicted after a key in this block. Assumes that the key is in the middle of the block. */
+  /** The bytes evicted since a key's own eviction. The key is assumed to be in the middle of `block`. */
   private bytesSince(block: number): number {
     const { newestBlock, blockBytes } = this;
     if (newestBlock - block >= BLOCKS) return Infinity;

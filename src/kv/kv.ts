@@ -95,9 +95,8 @@ class ShardKv implements Kv, LocalState {
   private readonly skippedIn: KvOptions['skippedIn'];
   private entry: RunningEntry | null = null;
   /**
-   * Work debt is recent heavy work, which lowers the budget of later requests (work-budget.ts). This is the debt of
-   * reads that run as part of a log entry. Each such read runs on only one replica, so this debt isn't part of the
-   * state.
+   * The work debt of reads that run as part of a log entry. Work debt is recent heavy work, which lowers the budget of
+   * later requests (work-budget.ts). Each such read runs on only one replica, so this debt isn't part of the state.
    */
   private readonly readDebt: WorkDebt;
   // For the running read: where its result begins, and the time passed to `readAt` (or 0).
@@ -295,8 +294,9 @@ class ShardKv implements Kv, LocalState {
 
   private recordHash(): void {
     const { context } = this.writes;
-    // Skip the state hash while a large value's digest is deferred, such as after an append, because computing it takes
-    // a pass over the whole value. A `mark` command asks for the hash after its entry, so that hash is never skipped.
+    // Skip the state hash while a large value hasn't been hashed yet, such as after an append, because hashing the
+    // value takes a full pass over it. A `mark` command asks for the hash after its entry, so that hash is never
+    // skipped.
     if (!this.state.databases.isSummed && !context.isMarked) return;
     context.isMarked = false;
     hashState(this.state, this.digest);
@@ -436,7 +436,7 @@ class ShardKv implements Kv, LocalState {
       if (rule?.eviction === 'never') sum += rule.usage.bytesInMemory;
       else if (database !== undefined && isQueue) sum += state.chargeOfDatabase(database);
     }
-    // Keys may have been counted twice, under both a placed prefix and a placed database.
+    // A key may have been counted twice, if both its prefix and its database are pinned to this shard by placements.
     return Math.min(sum, state.charge);
   }
 
@@ -475,7 +475,7 @@ class ShardKv implements Kv, LocalState {
   }
 
   addsNothing(): boolean {
-    // A lookup would disturb a paused request.
+    // `addsNothing` looks up the key, which would disturb a paused request.
     return !this.isApplying && addsNothing(this.state);
   }
 

@@ -25,8 +25,8 @@ export class LockConflict {}
 export const LOCK_CONFLICT = new LockConflict();
 
 /**
- * A writer's weight in the counts of lock holders. A reader has weight 1, so a writer outweighs all of a shard's
- * readers combined.
+ * A writer's weight in the counts of lock holders. A reader has weight 1, and fewer readers than this are expected.
+ * A count of at least `WRITER` is therefore taken to mean that a writer holds the lock.
  */
 const WRITER = 1 << 15;
 

@@ -6,8 +6,8 @@
  *   none --first write before expiry--> open --expires in log time--> expired --next sweep (every 5 s)--> none
  *
  * After a shard recovers from a lost quorum (`recovered` in internal-commands.ts), it rejects all sessions granted
- * before the recovery. The cutoff time is recorded as session 0, a number that no client can use. Session 0 is kept
- * until all rejected sessions would have expired.
+ * before the recovery. The cutoff time is stored as the start time of a special session with the number 0, which no
+ * client can use. Session 0 is kept until all rejected sessions would have expired.
  *
  * Replies are stored in full. Long replies share a fixed amount of memory. While that memory is full, a write that
  * removes and returns data is rejected before it runs (docs/decisions/0106-kept-replies.md).
@@ -44,8 +44,8 @@ const NODES_FACTOR = 2;
 export const LONG_REPLY_BYTES_MAX = 16 * 1024 * 1024;
 /**
  * While the memory for long replies is full, a session that holds fewer bytes than this may still store more. This
- * applies until the total reaches twice the memory limit (four times for a node's session). That way, inactive sessions
- * that have filled the memory don't block active ones.
+ * applies until the long replies of all sessions reach twice the memory limit (four times for a node's session). That
+ * way, inactive sessions that have filled the memory don't block active ones.
  */
 export const SESSION_SHARE_BYTES = 64 * 1024;
 /** While the memory for long replies is full, long replies are dropped once they reach this age. */
@@ -171,7 +171,7 @@ export class Sessions {
     else this.addReply(session, sequence, NOT_KEPT, 0, NOT_KEPT.length, 0);
   }
 
-  /** Records the write that was admitted last as an unsettled pop. */
+  /** Records that the most recently admitted write is an unsettled pop: its reply may not have reached the client. */
   addUnsettled(undo: Uint8Array, index: LogIndex): void {
     this.pops.add(this.fields.session, this.fields.sequence, undo, index);
   }
@@ -329,7 +329,7 @@ const PLACE_BYTES = 1 + SHORT_REPLY_BYTES_MAX;
 const LONG = 255;
 const TWO_32 = 4294967296;
 /**
- * For each spare slot that a session may keep, it may also keep this many bytes of its buffer for long replies. A
+ * The size that a session's long-reply buffer may keep while unused, in bytes per spare slot (see `SPARE_PLACES`). A
  * larger buffer is shrunk as soon as most of it is unused.
  */
 const LONG_SPARE_BYTES_PER_PLACE = 128;

@@ -48,7 +48,7 @@ export class WorkBudget {
    */
   sliceEnd = 0;
   memoryBytesLeft = 0;
-  /** If the budget has fewer steps left than a full slice, the slice is cut short by this many steps. */
+  /** The steps that were cut from the current slice because the budget had less than a full slice left. Usually 0. */
   private spareSliceSteps = 0;
   private memoryBytesMax = 0;
 
@@ -73,7 +73,7 @@ export class WorkBudget {
     return this.memoryBytesMax - this.memoryBytesLeft;
   }
 
-  /** The steps that are left in the slice, which the next request may use. */
+  /** The steps left until the next pause. When a request ends, the next request continues the same slice. */
   get sliceStepsLeft(): number {
     return this.stepsLeft - this.sliceEnd + this.spareSliceSteps;
   }
@@ -97,8 +97,8 @@ export class WorkBudget {
   }
 
   /**
-   * Checks that the request can afford this many steps, without charging them. Use it before work that is only charged
-   * once it is too late to stop.
+   * Checks that the request can afford this many steps, without charging them. Call this before work that can't be
+   * stopped halfway and is charged afterward.
    * @throws BudgetExceededError
    */
   ensure(steps: number): void {
@@ -197,7 +197,7 @@ export const ARGUMENT_STEPS = 4;
 export const REJECTION_STEPS = 400;
 /** The cost of replacing a table with an empty one. */
 export const CLEAR_STEPS = 2000;
-/** The cost of keeping the old table for a rollback, which means that the new table needs fresh memory. */
+/** The extra cost of a flush that may be rolled back. The old table is kept, so the empty one needs fresh memory. */
 export const DETACH_STEPS = 5000;
 /** The cost of updating one key prefix rule when a database is flushed or swapped. */
 export const RULE_STEPS = 30;

@@ -13,7 +13,8 @@
  * The other commands are in node-commands.ts, plan-commands.ts, hand-overs.ts, recoveries.ts and events.ts. state.ts
  * describes the encoding of users and skipped requests.
  *
- * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for command kinds 1 to 8)
+ * Result: u8 0 | u32 id | [encoded state]                 applied; id is the affected plan or node (0: none), and only
+ *                                                         command kinds 1 to 8 return the new state
  *         u8 6                                            malformed; nothing changed
  *         u8 7 | u8 reason | string16 message | u32 0     rejected; nothing changed (like a shard's `failed` result)
  */
@@ -251,9 +252,9 @@ function inFormerOrder(known: GroupMembers, members: GroupMembers): GroupMembers
 // another node, having no voters, or raising its version or replica ids by too much.
 
 /**
- * The maximum number of a group's configuration versions that the meta group may have missed. The meta group initiates
- * most changes itself. A group changes on its own only to replace a replica that may have lost data. That takes three
- * versions.
+ * How far a report may raise a group's configuration version, unless the group was recovered. Real increases are small,
+ * because the meta group initiates most changes itself. A group changes on its own only to replace a replica that may
+ * have lost data. That takes three versions.
  */
 const VERSIONS_MISSED_MAX = 1_000;
 /**

@@ -131,7 +131,7 @@ export interface NewEvent {
   readonly kind: string;
   readonly node: NodeId;
   readonly shard: GroupId;
-  /** How many events were folded into this one. */
+  /** How many events this one stands for. A node merges events of one kind when they occur too often. */
   readonly count: number;
   readonly text: string;
 }
@@ -193,8 +193,9 @@ export function eventText(text: string): string {
 }
 
 /**
- * The name of the read-only setting (settings/cluster-values.ts). Its value may end with a number that identifies the
- * one client that may still write. Events omit that number, because it is meaningless to people.
+ * The name of the setting that makes the cluster read-only (settings/cluster-values.ts). Its value may end with a
+ * number that identifies the one client that may still write. Events omit that number, because it is meaningless to
+ * people.
  */
 const READ_ONLY = 'readOnly';
 /**

@@ -202,7 +202,7 @@ function changedProblem({ routingVersion = 0 }: MetaState, seen: MapVersion): st
 
 /**
  * Why a new shard can't be created on these nodes, or null if it can. The message can end up in the replicated state as
- * a plan's note, so its wording is part of the cluster version.
+ * a plan's note, so changing its wording requires a new cluster version.
  */
 function newShardProblem(state: MetaState, nodes: readonly NodeId[]): string | null {
   if (state.shards.filter(hasSlots).length >= SHARDS_MAX) return `a cluster has at most ${SHARDS_MAX} shards`;
@@ -376,8 +376,9 @@ function withNewRouting(state: MetaState): MetaState {
 }
 
 /**
- * Aborts a hand-over that hasn't committed. The new epoch unseals the shards, so that they serve the moving keys again.
- * A split's new shard has never had a client, so it is retired immediately.
+ * Aborts a hand-over that hasn't committed. The shards may already be sealed, which means that they have stopped
+ * serving the moving keys. The new epoch makes them serve those keys again. A split's new shard has never had a client,
+ * so it is retired immediately.
  */
 export function abortHandOver(state: MetaState, plan: HandOverPlan, note: string, nowMs: WallMs): MetaState {
   const { handOver } = plan;

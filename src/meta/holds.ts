@@ -15,9 +15,10 @@ export const HOLD_PREFIX = 'hold:';
 
 /**
  * This hold is set when the meta group is recovered after losing its majority (recoveries.ts). It never expires, and is
- * removed once the shards have confirmed that the map includes all their hand-overs. While the hold exists, a shard may
- * get a new epoch only when a hand-over commits. A shard's epoch is the map version since which it has owned its
- * current keys.
+ * removed once the shards have confirmed that the map includes all their hand-overs.
+ *
+ * Each shard has an epoch: the map version since which it has owned its current keys. Epochs are compared to detect
+ * missing hand-overs, so while this hold exists, a shard may get a new epoch only when a hand-over commits.
  */
 export const RECOVERY_HOLD = `${HOLD_PREFIX}recovery`;
 export const UNCONFIRMED = 'the meta group was recovered, and some shards have not confirmed their slots yet';

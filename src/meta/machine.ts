@@ -124,7 +124,7 @@ export class MetaMachine implements StateMachine {
     };
   }
 
-  /** Does nothing, because the state is small and the node keeps using it until it is replaced. */
+  /** Does nothing, because the state is small, and the node still needs the old state until a new one is loaded. */
   discardState(): void {}
 
   loader(): SnapshotLoader {

@@ -6,8 +6,8 @@
  *   forget:   u32 node | u64 boot number | string16 nonce       removes a node that is gone and holds no data,
  *                                                               unless it has restarted since
  *
- * Invariants: a node's boot number never decreases, a removed node stays removed, and a node can't leave if it is
- * needed for the configured number of replicas.
+ * Invariants: a node's boot number never decreases, a removed node stays removed, and a node can't leave if too few
+ * nodes would remain to hold the configured number of replicas.
  */
 import {
   ByteWriter,

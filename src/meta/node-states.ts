@@ -115,8 +115,8 @@ export function noSuchNode(state: MetaState, id: NodeId): string {
 // ---- upgrade ----------------------------------------------------------------------------------------------------
 //
 // Rules for the cluster version (docs/decisions/0015-cluster-version.md): which nodes may join, and whether the version
-// can be raised. Both are decided when a command is applied, from the state in the log, so it doesn't matter whether a
-// raise or a node's registration comes first.
+// can be raised. Both are decided when a command is applied, from the state in the log. So if a raise races with the
+// registration of a node that doesn't support the new version, whichever comes second in the log is rejected.
 
 /** Reads the operand of the `raise` command, which is the new cluster version as a u32. */
 export function readRaise(r: ByteReader): number {

@@ -1,11 +1,14 @@
 /**
- * Commands that change plans (docs/decisions/0016-coordinator.md). Whether a step is allowed is decided when the
- * command is applied, from the state in the log. Concurrent administrators or a stale coordinator therefore can't leave
- * anything half done.
+ * Commands that change plans (docs/decisions/0016-coordinator.md). A plan is a recorded change to the cluster, such as
+ * draining a node. Each of its moves adds or drops replicas of one group.
+ *
+ * Whether a step is allowed is decided when the command is applied, from the state in the log. Concurrent
+ * administrators or a stale coordinator therefore can't leave anything half done.
  *
  *   begin:   u32 plan (0 for a new plan) | u8 kind | u32 node | string16 note | moves
- *            (With a plan id, the moves are added to that plan. A second drain of a node returns the running plan.
- *            A recovery uses only the shard and the node; see recoveries.ts.)
+ *            (With a plan id, the moves are added to that plan. Draining a node that is already being drained returns
+ *            the running plan. A recovery has one move, which only identifies the shard and the node to recover it
+ *            from; see recoveries.ts.)
  *   advance: u32 plan | u32 move | u8 from | u8 to | u32 count | u32 replica… | string16 note
  *            (The ids of the replicas that the move adds, in order. An empty list leaves them unchanged.)
  *   action:  u32 plan | u8 action

@@ -1,6 +1,6 @@
 /**
  * The coordinator's plans and their progress (docs/decisions/0016-coordinator.md). A plan is a list of moves. A move
- * changes one group's members in several phases, each of which is committed here before it is executed.
+ * changes one group's members in several phases. Each phase is committed in the meta group before it is executed.
  *
  *   plan: u32 id | u8 kind | u8 state | u32 node | u64 begun ms | u64 ended ms | string16 note | u32 count | move…
  *         | u8 has hand-over
@@ -118,7 +118,10 @@ export interface Plan {
 export const HAND_OVER_PHASES = ['waiting', 'creating', 'copying', 'cleaning', 'over'] as const;
 export type HandOverPhase = (typeof HAND_OVER_PHASES)[number];
 
-/** Either slots move from `source` to `target`, or the cluster gets new `placements`. */
+/**
+ * A request to move keys between shards. Either slots move from `source` to `target`, or the cluster gets new
+ * `placements`, which are rules that keep a prefix or database in one shard.
+ */
 export interface WantedHandOver {
   readonly source: GroupId;
   /** For a split, 0 until the new shard is created. */
@@ -127,7 +130,7 @@ export interface WantedHandOver {
   /** For a split, the new shard's nodes, with the preferred leader first. */
   readonly nodes: readonly NodeId[];
   readonly placements: KeyPlacements | null;
-  /** The hand-over may separate keys that have been used together. */
+  /** Allows the hand-over to separate keys that a transaction or another atomic request has used together. */
   readonly isForced: boolean;
   /** True for a split that the balancer started. The balancer may merge the shards again later. */
   readonly isAutomatic?: boolean;
@@ -138,8 +141,8 @@ export interface HandOver extends WantedHandOver {
   /** The log time at which the hand-over entered this phase. */
   readonly sinceMs: WallMs;
   /**
-   * The epoch of the participating shards: a map version that is raised when an attempt starts, commits or is aborted.
-   * 0 before the first attempt.
+   * The shard map's version when an attempt to copy the keys last started, committed or was aborted. The source and
+   * target shards use it to reject commands from older attempts. 0 before the first attempt.
    */
   readonly epoch: MapVersion;
   readonly attempts: number;

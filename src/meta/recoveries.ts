@@ -8,15 +8,16 @@
  *     The meta group itself was recovered from one replica. The operands are its new members and that node's
  *     newest cluster state.
  *   - adoptShards: cluster state
- *     Restores hand-overs (transfers of keys between shards) that the recovered state is missing. The operand is a
- *     cluster state from before that recovery, which has them.
+ *     Restores hand-overs (transfers of keys between shards) that the meta group lost in its own recovery. The operand
+ *     is an older cluster state that still has those hand-overs.
  *   - confirmOwnership: u64 highest epoch
- *     Confirms that no shard with slots has applied a hand-over that the shard map is missing. Hand-overs raise the
- *     epochs of their shards, so the highest epoch identifies the map that the shards were compared with.
+ *     The coordinator has compared every shard that owns slots with the shard map, and none has applied a hand-over
+ *     that the map is missing. The operand identifies that map by its highest epoch. An epoch is the version of a
+ *     shard's set of keys, and hand-overs raise it.
  *
  * Each recovery of the meta group starts a new history of the cluster state. The history's number is in the upper part
- * of the meta group's configuration version. If two nodes were recovered independently, the higher number wins
- * (docs/decisions/0027-one-cluster-state.md).
+ * of the meta group's configuration version. If the meta group was recovered on two nodes independently, the higher
+ * number wins (docs/decisions/0027-one-cluster-state.md).
  */
 import {
   ByteWriter,
@@ -101,8 +102,8 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
 // ---- hand-overs missing from the recovered state (docs/decisions/0115-changing-shards.md) -------------------------
 
 /**
- * A hold blocks hand-overs (holds.ts). This adds the recovery hold and removes all other holds. Those were taken by
- * running restores, which then fail.
+ * A hold blocks hand-overs (holds.ts). This function adds the recovery hold, which lasts until `confirmOwnership`. It
+ * removes all other holds, so the running restores that took them fail.
  */
 function withRecoveryHold(settings: MetaState['settings']): MetaState['settings'] {
   const others = settings.filter(({ name }) => !name.startsWith(HOLD_PREFIX));
@@ -174,8 +175,8 @@ export function encodeConfirmOwnership(seen: MetaState): Uint8Array {
 }
 
 /**
- * Removes the recovery hold, and gives every shard an epoch in the new history. That cancels any hand-over attempts
- * that the map doesn't include, and invalidates older maps.
+ * Removes the recovery hold, and gives every shard an epoch in the new history. A shard accepts only its highest epoch,
+ * so this cancels any hand-over attempts that the map doesn't include. It also invalidates older maps.
  */
 export function applyConfirmOwnership(state: MetaState, r: ByteReader): MetaOutcome {
   if (r.u64() !== highestEpochOf(state) || !isOwnershipUnconfirmed(state))

@@ -22,9 +22,9 @@ export function replacementsOf(state: MetaState, id: NodeId): MetaNode[] {
 }
 
 /**
- * Updates the entry after a node's start was registered. If a replaced node returns with its data, the roles are
- * reversed: the node that had taken its address now counts as replaced. An in-memory cluster needs no entry, because
- * its nodes never return.
+ * Updates `nodes:replaced` after a starting node has registered. If a replaced node returns with its data, the roles
+ * are reversed: the node that had taken its address now counts as replaced. An in-memory cluster needs no entry,
+ * because its nodes never return.
  */
 export function withReplacements(state: MetaState, started: NodeId, isNew: boolean): MetaState {
   const before = replacedIds(state);

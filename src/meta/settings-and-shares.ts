@@ -5,8 +5,8 @@
  *   settings: u32 count | (name | value)…, names ascending
  *   shares:   u32 count | (u32 group | u64 version | u64 bytesMax | u64 itemsMax)…, groups ascending
  *
- * Values are strings. They are validated only where they are set (settings/cluster-settings.ts), so that an older build
- * can store values that only a newer build understands.
+ * Values are strings. They are validated before a change is proposed (settings/cluster-settings.ts), and not here, so
+ * that an older build can store values that only a newer build understands.
  */
 import type { ByteReader, ByteWriter, GroupId, MapVersion } from '../base/index.js';
 

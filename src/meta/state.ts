@@ -77,13 +77,16 @@ export interface MetaShard extends GroupMembers, SlotRange {
   /** See `Ownership.epoch`. Absent until the epoch first changes. */
   readonly epoch?: MapVersion;
   /**
-   * The slots that the shard's log started with. Absent if the shard was created with the cluster and its slots never
-   * changed.
+   * The slots that the shard had when its log started. Absent if the shard was created with the cluster and its slots
+   * never changed.
    */
   readonly initialSlots?: SlotRange;
   /** When the shard handed over its last slots. */
   readonly mergedAtMs?: WallMs;
-  /** The balancer created this shard and may merge it into another. Only an operator can remove other shards. */
+  /**
+   * The balancer created this shard and may merge it into another. Without this flag, only an operator can remove the
+   * shard.
+   */
   readonly isAutomatic?: boolean;
 }
 
@@ -107,11 +110,12 @@ export interface MetaState extends MemoryState, CoordinationState {
   readonly skipped?: readonly SkippedRequest[];
   /** The prefixes and databases whose keys are kept together in one shard. May be absent if there are none. */
   readonly placements?: KeyPlacements;
-  /** The map version at which a key last changed its shard or slot. Absent if that has never happened. */
+  /** The map version of the last change that moved keys to another shard or slot. Absent if that has never happened. */
   readonly routingVersion?: MapVersion;
   /**
    * `routingChanges` counts the changes that moved keys to another shard or slot. `placementChanges` counts those that
-   * were caused by a placement. SCAN cursors use these counts because they have no space for a map version.
+   * were caused by a change to `placements`. SCAN cursors use these counts because they have no space for a map
+   * version.
    */
   readonly routingChanges?: number;
   readonly placementChanges?: number;

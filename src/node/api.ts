@@ -111,8 +111,8 @@ export interface ReplicaStatus {
   /** Why the replica halted. Absent unless its state machine threw while applying an entry. */
   readonly halt?: HaltReport | undefined;
   /**
-   * The power losses after which the replica resumed. Each is identified by the OS boot id of the machine's next start
-   * (replicas/power-loss.ts).
+   * The power losses after which the replica resumed, although it may have lost writes. Each is identified by the boot
+   * id that the OS assigned when the machine started again (replicas/power-loss.ts).
    */
   readonly resumedAfter?: readonly string[];
   /** Snapshots that this leader is sending to followers, with their progress. */

@@ -135,8 +135,8 @@ export interface ClusterNodeOptions {
   /** Whether a file of this size fits on the disk without using the reserved space. */
   readonly hasRoomFor: (bytes: number) => boolean;
   /**
-   * Called when the meta group refuses to accept this process as a member. `wasMember` means that the node was removed
-   * while it was running.
+   * Called when the meta group rejects this process's registration as a member. `wasMember` means that the cluster
+   * accepted this process earlier, so the node was removed while it was running.
    */
   readonly onRefused: (refusal: QuorateError, wasMember: boolean) => void;
   /** See `CreateNodeOptions`. */
@@ -573,7 +573,8 @@ export class ClusterNode {
       access,
       new LeaderBalance({
         host,
-        // A shard in a hand-over has no preferred leader, because a leader change would restart the copy.
+        // While keys are copied between shards (a hand-over), those shards have no preferred leader, because a leader
+        // change would restart the copy.
         preferredLeader: (group) =>
           host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
         pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,

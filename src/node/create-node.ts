@@ -1,8 +1,9 @@
 /**
- * Creates a node from its ports and settings. The server, embedded nodes and the simulator all use this code unchanged.
+ * Creates a node from its settings and its `ports`, which are the interfaces to the clock, timers, disk and network.
+ * The server, embedded nodes and the simulator all use this code unchanged.
  *
  *   1. Open the log store. Reject the data directory if it is corrupt or belongs to another node.
- *   2. Durably store a higher boot number.
+ *   2. Increase the boot number, which counts the node's starts, and store it durably.
  *   3. Listen for control calls.
  *   4. If the node is a cluster member, load its replicas and serve. Otherwise, wait to create or join a cluster
  *      (bootstrap.ts).
@@ -246,7 +247,7 @@ class QuorateNode implements Node {
   private closeStore(): void {
     const { store, cold } = this;
     this.cold = null;
-    // Close the cold tier first, because the log's lock also protects the cold tier's directory.
+    // The cold tier stores values on disk. Close it before the log, because the log's lock also protects its directory.
     if (cold !== null) return cold.store.close(() => this.closeStore());
     if (store === null) return this.onStopped();
     store.close((error) => {
@@ -294,7 +295,10 @@ class QuorateNode implements Node {
     });
   }
 
-  /** Listens for control calls and HTTP first, because the OS may assign their ports, which the node must advertise. */
+  /**
+   * Listens for control calls and HTTP. This must come before `identify`, which works out the addresses to advertise,
+   * because the OS may choose the port numbers.
+   */
   private listen(then: () => void, done: (error: Error) => void): void {
     const { ports, settings } = this;
     const control = atClientsPort(withCallLog(this.control, ports), {
@@ -348,8 +352,8 @@ class QuorateNode implements Node {
     const instanceId = identity.instanceId ?? prefix + toHex(this.ports.entropy.bytes(8));
     const storedBoot = values.get(VALUE_BOOT);
     this.bootNumber = (storedBoot === undefined ? 0 : decodeNumber(storedBoot)) + 1;
-    // The lost part of the log may have held the latest boot number. The wall clock time is higher than any real boot
-    // count, so use that.
+    // If part of the log was lost, the latest boot number may have been lost with it. Use the wall clock time then,
+    // which is higher than any real boot count.
     if (store.hasLostBatches)
       this.bootNumber = Math.max(this.bootNumber, Math.floor(this.ports.clock.wallMs()));
     store.putNodeValue(VALUE_INSTANCE, encodeText(instanceId));
@@ -499,7 +503,7 @@ class QuorateNode implements Node {
     const former = state.nodes.find(
       (node) => node.id !== nodeId && node.state !== 'removed' && node.addresses.peer === peer,
     );
-    // The cluster automatically replaces a former in-memory node.
+    // Don't warn for in-memory nodes. They always restart as new nodes, and the cluster replaces the former one.
     if (former === undefined || this.settings.storage === 'memory') return;
     this.ports.logger.warn('this is a new node at the address of an existing node', {
       nodeId,

@@ -40,8 +40,8 @@ const QUORUM_CHECK_MS = 250;
 const LATER_STEPS_MS = 5000;
 
 /**
- * How long to wait for shards to record whether the elements that this node popped reached a client. Elements that
- * didn't are put back.
+ * After a pop such as LPOP, this node tells the shard whether the reply was sent to the client. If it wasn't, the
+ * elements are put back. This is how long shutdown waits for the shards to record those outcomes.
  */
 const POPS_MS_MAX = 2000;
 
@@ -110,8 +110,8 @@ export class GracefulShutdown {
   }
 
   /**
-   * A new link on the `forward` channel means that the node has restarted. If it is still shutting down, it announces
-   * that again.
+   * Treats a new link on the `forward` channel as a sign that `node` has restarted. If `node` has only reconnected and
+   * is still shutting down, it repeats its announcement.
    */
   onLinkUp(node: NodeId): void {
     this.stopping.delete(node);

@@ -1,6 +1,6 @@
 /**
- * Level 10 (see docs/architecture.md): one node, built from ports and settings. The composition roots and the simulator
- * start it with `createNode`.
+ * Level 10 (see docs/architecture.md): one node. `createNode` builds it from settings and ports (interfaces for the
+ * clock, timers, disk and network). The entry points in roots/ and the simulator call that function.
  */
 export type { CreateNode, Node, NodePorts, CreateNodeOptions, NodeStatus, ReplicaStatus } from './api.js';
 export { createNode } from './create-node.js';

@@ -117,7 +117,8 @@ export class Readiness {
       .filter((group) => !served.isBlocked(group))
       .filter((group) => !isSure || (served.hasMajority(group) && !catchUp.isDamaged(group)));
     if (electing.length > 0) return [describeMissing(electing)];
-    // Peers send leader hints to a removed node for a few seconds, so knowing the leaders doesn't prove membership.
+    // Knowing the leaders doesn't prove that this node is still a member. For a few seconds, peers also tell a removed
+    // node who the leaders are.
     if (!isSure && this.deps.mayBeRemoved) return ["the cluster hasn't confirmed this node's membership yet"];
     // Leave out groups that have no leader. Their replicas can't catch up, and one lost shard must not stop the node
     // from serving the other shards.
@@ -162,8 +163,9 @@ export class CatchUp {
   /** For each group, the commit index that its leader reported after this node started. */
   private readonly targets = new Map<GroupId, LogIndex>();
   /**
-   * Groups in which this node has been a voter at some point since it started. Groups stay in this set, because a
-   * corrupt voter is first rebuilt as a learner, and readiness must still wait for it.
+   * Groups in which this node has been a voter at some point since it started. Readiness waits only for these groups.
+   * They are never removed from the set, because a corrupt voter becomes a learner while it is rebuilt, and readiness
+   * must keep waiting for that replica.
    */
   private readonly voting = new Set<GroupId>();
   private isAsking = false;

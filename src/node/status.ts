@@ -24,7 +24,7 @@ const WAITING_STATUS: NodeStatus = {
 /** The status of a node that isn't a member yet. An in-memory server doesn't need `init`, so its message differs. */
 export function waitingStatus({ storage }: NodeSettings): NodeStatus {
   const missing = [
-    'not a member of a cluster yet: waiting to join one, or to create one once all --join servers are up and waiting',
+    'not a member of a cluster yet: waiting to join; a new cluster is created if all --join servers are up and also waiting',
   ];
   return storage === 'memory' ? { ...WAITING_STATUS, missing } : WAITING_STATUS;
 }

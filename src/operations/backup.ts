@@ -23,7 +23,7 @@ export interface BackupListing extends Partial<BackupSummary> {
   /** `complete` means that all files exist. */
   readonly state: 'complete' | 'corrupt' | 'unreadable' | 'unfinished';
   readonly problem: string | null;
-  /** How many restorable cuts an archive has added to the backup, and the time of the last one. */
+  /** For an archive: how many restorable cuts were added after the initial backup, and the time of the last one. */
   readonly cuts?: number;
   readonly lastCutMs?: number;
 }
@@ -35,7 +35,7 @@ export interface TargetListing {
   readonly gaps: readonly Period[];
 }
 
-/** Reads only the file list and each backup's first manifest. Needs no cluster and no key. */
+/** Reads only the file list and each backup's `manifest.json`. Needs no cluster and no encryption key. */
 export async function listBackups(target: Target): Promise<TargetListing> {
   const catalog = await target.catalog();
   const backups = [

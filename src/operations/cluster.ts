@@ -14,8 +14,9 @@ import type {
 } from '../ports/index.js';
 
 /**
- * Default timeouts. For backups and restores, this is how long to retry without progress. For operations that copy
- * keys, such as import and export, it limits one call and is long enough for a leader election.
+ * Default timeouts. `backup` is how long a backup or restore retries without progress. `copy` limits each call of an
+ * operation that copies keys, such as import or export, and is long enough for a leader election. `promotion` is how
+ * long `quorate promote` waits for a following cluster to catch up.
  */
 export const TIMEOUTS_MS = { backup: 60_000, copy: 30_000, promotion: 30_000 } as const;
 /** How many nodes are queried concurrently. */
@@ -122,8 +123,8 @@ export class AdminClient {
   }
 
   /**
-   * Calls the first address that responds. After a failure, that address moves to the end of the list. If a call that
-   * changes something is interrupted, it rejects with `interrupted()`.
+   * Calls the first address that responds. After a failure, that address moves to the end of the list. If the user
+   * cancels a call that changes something, the call rejects with `interrupted()`.
    */
   async call<M extends ControlMethod>(
     method: M,
@@ -152,7 +153,7 @@ export class AdminClient {
     }
   }
 
-  /** The address may belong to a node of another cluster by now. */
+  /** Throws if the response names a different cluster than earlier ones did. Addresses can be reused. */
   private checkCluster(address: string, answer: object): void {
     const { clusterId = '' } = answer as { clusterId?: string };
     if (clusterId === '') return;
@@ -165,9 +166,9 @@ export class AdminClient {
   }
 
   /**
-   * Finds the first address that responds and belongs to a cluster. This happens before the actual call, so that no
-   * call is sent twice. All addresses are probed at once, which also reveals whether any of them belongs to another
-   * cluster.
+   * Finds the first address that responds and belongs to a cluster. It probes with status calls, because trying the
+   * actual call on one address after another could run that call twice. All addresses are probed at once, which also
+   * reveals whether any of them belongs to another cluster.
    */
   private async findNode(): Promise<string> {
     if (this.addresses.length === 0) this.addresses = await this.ports.defaultEndpoints();

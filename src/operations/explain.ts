@@ -49,8 +49,9 @@ export interface Placement {
 export interface ExplainedEntry extends Pick<InspectedEntry, 'kind' | 'codec' | 'freshMs'> {
   readonly compressed: boolean;
   /**
-   * The SDK stores each tag as a key, called its marker, and invalidates the tag by deleting or changing that key. If a
-   * tag's state is `hard`, the tag has invalidated the entry, and `gone` explains what happened to the marker.
+   * The tags that the value was written with. The SDK stores each tag as a key, called its marker, and invalidates the
+   * tag by deleting or changing that key. `soft` means that the value is out of date but can still be served. `hard`
+   * means that the value counts as missing, and `gone` then explains what happened to the marker.
    */
   readonly tags: readonly { name: string; state: 'valid' | 'soft' | 'hard'; gone: Gone | null }[];
 }
@@ -59,7 +60,7 @@ export interface Gone {
   readonly cause: Removal['cause'] | 'never_seen';
   readonly version: number | null;
   readonly existed: boolean;
-  /** The number of changes that the shard's leader retains, or null if unknown. */
+  /** How many of the shard's recent changes its leader retains, or null if unknown. Older removals can't be traced. */
   readonly keptChanges: number | null;
   /**
    * If the key was `deleted` or `cleared`, the client requests that may have done it, newest first. Null if no node was
@@ -87,8 +88,8 @@ export interface ExplainOptions {
   /** The cluster's nodes, if the caller knows them. */
   readonly nodes?: readonly Node[];
   /**
-   * Permissions that the user is known to lack. Those calls are skipped, so that they leave no denials in the audit
-   * trail.
+   * Permissions that the user is known to lack. Calls that need these permissions are skipped, so that they leave no
+   * denials in the audit trail.
    */
   readonly lacks?: { readonly rules: string | null; readonly trace: string | null };
 }

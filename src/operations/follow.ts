@@ -1,7 +1,8 @@
 /**
- * Keeps a cluster in sync as a read-only copy of a source, and promotes it (docs/decisions/0058-import-and-follow.md).
- * The follower reports its progress to the cluster. After a failure, it resumes from the last position that is known to
- * be applied.
+ * Keeps a cluster in sync as a read-only copy of Redis or of another cluster. Promoting the cluster ends the copying
+ * and makes it writable (docs/decisions/0058-import-and-follow.md). Here, "follower" means the process that copies, not
+ * a Raft follower. It reports its progress to the cluster. After a failure, it resumes from the last position that is
+ * known to be applied.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -173,8 +174,8 @@ export interface FollowingDeps {
 }
 
 /**
- * Runs a mirror until the copy is complete or the cluster is promoted. Reports progress to the user and to the cluster,
- * and after a failure restarts from the last confirmed position.
+ * Copies the source's changes with a `Mirror` until the cluster is promoted or the caller interrupts. Reports progress
+ * to the user and to the cluster, and after a failure restarts from the last confirmed position.
  */
 class Following {
   /**
@@ -289,8 +290,8 @@ class Following {
   }
 
   /**
-   * Stores the problems (skipped keys and warnings) before the time up to which the source has been copied. Otherwise,
-   * the cluster could briefly show an incomplete copy as complete.
+   * First stores the problems (skipped keys and warnings), and then the time up to which the source has been copied. In
+   * the opposite order, the cluster could briefly show an incomplete copy as complete.
    */
   private async reportToCluster(completeAtMs: number | null): Promise<void> {
     const { admin, claim, tally } = this.deps;
@@ -430,7 +431,10 @@ async function untilCaughtUp(admin: AdminClient, onProgress: OnProgress): Promis
   }
 }
 
-/** Reading a setting makes a node fetch the latest map. Unreachable nodes get it from the other nodes later. */
+/**
+ * Makes each node see that the cluster is writable. Reading a setting from a node makes it fetch the latest cluster
+ * state. Unreachable nodes get that state from the other nodes later.
+ */
 async function refreshAllNodes(admin: AdminClient): Promise<void> {
   const { nodes } = await admin.call('cluster', { forwarded: false });
   const request = { action: 'get', name: 'readOnly', value: '' } as const;

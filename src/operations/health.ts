@@ -13,7 +13,7 @@ export function shardsWithSlots({ shards }: Pick<ClusterResponse, 'shards'>): Sh
   return shards.filter((shard) => shard.id !== 0 && hasSlots(shard));
 }
 
-/** Unhealthy groups, each in the most severe list that applies. The meta group is shard 0. */
+/** Unhealthy shards by problem. A shard is listed only under its most severe problem. The meta group is shard 0. */
 export interface WeakShards {
   /** Too few replicas are alive to elect a leader. */
   readonly lost: readonly ShardInfo[];

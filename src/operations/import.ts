@@ -1,4 +1,7 @@
-/** Runs a one-time import from any source: checks the source, claims the cluster and copies the keys. */
+/**
+ * Runs a one-time import from any source: checks the source, makes the cluster read-only for everyone else
+ * (copies/claim.ts) and copies the keys.
+ */
 import { QuorateError } from '../base/errors/index.js';
 import { NO_PLACEMENTS } from '../base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
@@ -170,8 +173,8 @@ export async function checkEntries(file: AsyncIterable<readonly SourceEntry[]>):
 
 /**
  * Reads the next entries while the previous ones are being written. Unless the import is a merge, the cluster's
- * existing keys are deleted first. That waits until the input has produced a key or ended properly, so a pipe from a
- * failed command deletes nothing.
+ * existing keys are deleted first. The deletion waits until the input has produced a key or ended properly. So if the
+ * input is piped from a command that fails before its first key, nothing is deleted.
  */
 async function copyEntries(
   file: AsyncIterable<readonly SourceEntry[]>,

@@ -16,7 +16,7 @@ export function diskFailuresOf(status: StatusResponse): number {
   return typeof diskFailures === 'number' ? diskFailures : 0;
 }
 
-/** Addresses that don't reach the expected node (node/cluster/addresses.ts). */
+/** One message for each address at which the expected node can't be reached (node/cluster/addresses.ts). */
 export function addressProblemsOf(status: StatusResponse): readonly string[] {
   const { addressProblems } = parseStatus(status);
   return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];

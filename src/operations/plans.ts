@@ -22,7 +22,7 @@ export function dangerOf(request: AdminRequest): string | undefined {
   }
 }
 
-/** Phases in which everything has been sent. */
+/** The phases in which a replica move has no more data to send. */
 export const SENT_PHASES: ReadonlySet<string> = new Set(['switching', 'cleaning', 'done', 'aborted']);
 
 export function isOver({ state }: PlanInfo): boolean {

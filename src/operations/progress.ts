@@ -12,7 +12,7 @@ export const BACKUP_RATE = 32 * 1024 * 1024;
 export const ARCHIVE_DEFAULTS_MS = { interval: 10_000, every: 6 * 3_600_000 } as const;
 /** By default, a cut pauses writes for less than this, even if the node that is taking it crashes. */
 export const CUT_PAUSE_MS = 200;
-/** Work that has been idle may catch up on this much unused time, and so briefly exceed its rate limit. */
+/** After an idle period, work may briefly exceed its rate limit, by this many milliseconds' worth of bytes. */
 const BURST_MS = 100;
 const REPORT_MS = 500;
 const YIELD_MS = 10;

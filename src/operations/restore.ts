@@ -49,7 +49,10 @@ import { count, shellWord, timeText } from './text.js';
 
 /** Progress is recorded at most this often, because each update is sent to all nodes. */
 const RECORD_MS = 1000;
-/** Keys that expire within this time may already have expired on a leader whose clock is ahead. */
+/**
+ * The final key count doesn't require keys that expire within this time. They may already have expired on a leader
+ * whose clock is ahead.
+ */
 const CLOCK_MARGIN_MS = 60_000;
 
 /**
@@ -120,7 +123,7 @@ interface Job {
   readonly former: RestoreState | null;
   readonly settings: SettingsPlan;
   readonly users: Uint8Array;
-  /** Each placement keeps a prefix or database in one shard. They are restored only when the settings are. */
+  /** Each placement keeps a prefix or database in one shard. Placements are restored only if settings are too. */
   readonly placements: MetaBackup['placements'];
 }
 
@@ -307,7 +310,7 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
   const record = await begin(job);
   const pace = new Pace(calls.admin.ports, hold.onProgress, options.rate);
   const keepsExisting = options.into !== undefined && options.replace !== true;
-  // No placement can be added or removed from now on.
+  // Now that the restore is recorded, the cluster refuses to add or remove placements, so this list stays valid.
   const placements = await calls.placements();
   const writer = new BatchWriter(calls, placements, record.state.id, keepsExisting ? 'add' : 'put');
   const selection = new KeySelection(options, nowMs, writer.add);
@@ -444,7 +447,7 @@ async function checkCount(
   const keys = await countKeys(calls, id);
   // A rule can give keys a TTL or shorten their TTL, so with such a rule, only a weaker check is possible.
   if (await hasTtlRule(calls)) return demand(persistentKeys, keys, 'without a TTL');
-  // Count the keys without a TTL separately. In the total, keys with a TTL could make up for missing keys without one.
+  // Count the keys without a TTL separately. In the total count, keys with a TTL could hide their loss.
   await demand(persistentKeys, await countKeys(calls, id, 'count_persistent'), 'without a TTL');
   const elapsedMs = (await clusterTimeMs(calls)) - nowMs + CLOCK_MARGIN_MS;
   await demand(persistentKeys + selection.keysOutliving(elapsedMs), keys, 'that have not expired');
@@ -484,8 +487,8 @@ function resultOf(
 }
 
 /**
- * `aborted` is the backup whose restore was canceled. `effect` describes the result, and is null if there is no
- * unfinished restore.
+ * Cancels the unfinished restore. Returns the id of its backup as `aborted`, and a description of the outcome as
+ * `effect`. Both are null if no restore is unfinished. In a dry run, `aborted` is always null.
  */
 export async function abortRestore(
   admin: AdminClient,

@@ -32,8 +32,8 @@ export interface CacheFailure {
 export interface MessageStream {
   readonly remoteAddress: string;
   /**
-   * The request's tracing span, or null if the request isn't traced. Present only if all of the stream's operations
-   * belong to one request, as in the HTTP API.
+   * The request's tracing span, or null if the request isn't traced. The field is undefined unless all of the stream's
+   * operations belong to one request, as they do in the HTTP API.
    */
   readonly span?: Span | null;
   /** The correlation id of the request that `span` describes. */

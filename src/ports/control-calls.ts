@@ -114,7 +114,10 @@ export type ControlHandler = <M extends ControlMethod>(
 
 /** The handlers for one client's calls. They enforce the user's permissions. */
 export interface CallHandlers {
-  /** Why the client isn't logged in, or null if it is. A cache call can fail with this before its request is read. */
+  /**
+   * Why the client isn't logged in, or null if it is. The listener can use this failure to reject a call without
+   * reading its request.
+   */
   readonly refusal: CacheFailure | null;
   readonly control: ControlHandler;
   /** Rejects every call with `NOT_INITIALIZED` until the node is a member of a cluster. */
@@ -125,7 +128,10 @@ export interface CallHandlers {
 export interface RpcHandlers {
   /** Called for each call with its `authorization` header, or '' if it has none. `done` may be called synchronously. */
   logIn(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void;
-  /** Handles `hello` without a login, so that nodes that contact each other aren't counted as clients. */
+  /**
+   * Handles `hello` without a login. Other nodes send `hello` to this listener, and a login would count them as
+   * clients.
+   */
   readonly answerHello?: ControlHandler;
   /** Whether the connection needs to log in and hasn't done so. Such a connection is closed after a timeout. */
   readonly needsLogin: (caller: Caller) => boolean;

@@ -158,7 +158,7 @@ export interface ColdStore {
   createSpace(): ColdSpace;
   /**
    * Whether writers should pause because too many records are waiting for the disk. If so, `resume` is called when they
-   * can continue. A function that was passed in several times is called only once.
+   * can continue. If several calls pass the same `resume` function, it is called only once.
    */
   mustWait(resume: () => void): boolean;
 }

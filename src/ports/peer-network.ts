@@ -45,8 +45,8 @@ export interface PeerHandlers {
    */
   onEnded?(node: NodeId): void;
   /**
-   * The handshake with a node that this node dialed ended in a rejection. See codec/peer/handshake.ts for the values of
-   * `reason`.
+   * This node dialed node `by`, and one of the two rejected the other during the handshake. See codec/peer/handshake.ts
+   * for the values of `reason`.
    */
   onRefused?(by: NodeId, reason: string): void;
   /** A different node from this cluster responded at the expected node's address. */

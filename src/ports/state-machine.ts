@@ -75,7 +75,7 @@ export interface StateMachine {
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void;
   /**
    * Whether the last entry has work left, because it is paused or has large values that still have to be copied and
-   * hashed. The next `apply` would do all of that work synchronously.
+   * hashed. If `apply` is called now, it first does all of that work synchronously.
    */
   readonly isApplying?: boolean;
   /** The last entry is only partly applied. The state must not be read, hashed or checkpointed. */

@@ -30,12 +30,13 @@ export interface Span {
 
 export interface Tracer {
   /**
-   * Starts the span for a client's request. Returns null if the request isn't sampled, logged or part of a client
-   * trace.
+   * Starts the span for a client's request. A request gets a span if its client is being traced. It also gets one if it
+   * is sampled or logged, up to a rate limit. Otherwise, this returns null.
    *
    * @param traceParent The value that the client sent, or empty. A valid value decides whether the request is sampled.
    * @param client The client's address.
-   * @param correlationId Pass it if the request already has one. Without a valid `traceParent`, it is the trace's id.
+   * @param correlationId The request's correlation ID, if it already has one. It becomes the trace ID unless
+   *   `traceParent` is valid.
    */
   beginRequest(
     protocol: 'resp' | 'grpc' | 'http',

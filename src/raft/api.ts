@@ -83,8 +83,8 @@ export interface Raft {
   setNearestNode(node: NodeId): void;
   /**
    * Whether a read that the follower `witness` forwarded may use the current commit index without a read round. `term`
-   * is the follower's `witnessTerm`, taken after the read arrived at the follower's node. The result is true if that is
-   * this leader's term and the two replicas form a quorum.
+   * is the follower's `witnessTerm`, taken after the read arrived at the follower's node. Returns true if `leaderReady`
+   * is true, `term` is this leader's term, and the leader and the follower together form a quorum.
    */
   isConfirmedBy(witness: ReplicaId, term: Term): boolean;
   /** Sets the host's monotonic time, which only leases use. Call this before any other input. */

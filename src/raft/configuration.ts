@@ -225,8 +225,8 @@ function problemOf(
 }
 
 /**
- * Checks that no node ends up with two voters, because losing such a node could cost the group its majority. A node can
- * also store only one replica per group.
+ * Checks that no node ends up with two voters, because losing such a node could cost the group its majority. Besides, a
+ * node can't store more than one replica of a group.
  */
 function checkOneVoterPerNode(
   current: Configuration,

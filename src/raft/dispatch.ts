@@ -115,8 +115,8 @@ export function stepMessage(state: RaftState, message: Message): StepVerdict {
 }
 
 /**
- * Passes a `removed` message on to the host. The message is only a hint, and the host verifies that the replica was
- * really removed.
+ * A `removed` message says that this replica is no longer in the group. It is only a hint, so it is passed on to the
+ * host (the code that runs this replica), which verifies it.
  */
 function handleRemoved(state: RaftState, message: MessageOf<'removed'>): void {
   const { configurationVersion } = message;

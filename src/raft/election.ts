@@ -312,7 +312,10 @@ export function tickTransfer(state: RaftState): void {
   if (state.transferElapsed >= state.options.electionTicks) state.endTransfer();
 }
 
-/** A lag of up to this many entries counts as zero, because replicating them takes less time than the transfer. */
+/**
+ * A lag of up to this many entries counts as zero, because sending so few entries takes less time than the leadership
+ * transfer itself.
+ */
 const CLOSE_ENTRIES = 64;
 
 /**
@@ -327,7 +330,7 @@ export function transferCandidates({ followers, configuration }: RaftStatus): Fo
   );
 }
 
-/** Returns how many entries the transferee must receive while writes wait, or 0 if it is only slightly behind. */
+/** Returns how many entries a follower is behind, not counting the first `CLOSE_ENTRIES`. */
 export function transferLag({ match }: FollowerStatus, { lastIndex }: RaftStatus): number {
   return Math.max(0, lastIndex - match - CLOSE_ENTRIES);
 }

@@ -1,6 +1,7 @@
 /**
- * The core's view of a replica's log: the terms of all entries, the most recent entries (the in-memory "tail"), and the
- * commit, applied and persisted indexes.
+ * The Raft core's view of a replica's log: the terms of all entries, the most recent entries (the in-memory "tail"),
+ * and the commit, applied and persisted indexes. The core does no I/O. It hands entries to its caller, the *host*, to
+ * be persisted and applied.
  *
  *   truncated <= applied <= applying <= commit <= last      persisted <= handed <= last
  *   applying <= persisted, except while a snapshot is being installed
@@ -39,8 +40,8 @@ export function areLarge(entries: readonly Entry[]): boolean {
 }
 
 /**
- * Large entries stay in the tail until they are applied, but only while the total size of the tail's committed entries
- * is within this limit.
+ * A large entry normally stays in the tail until it is applied. It may be evicted earlier if the tail's committed
+ * entries add up to more than this many bytes.
  */
 const UNAPPLIED_BYTES_MAX = 32 * 1024 * 1024;
 /**
@@ -440,7 +441,7 @@ export class TermRuns {
   }
 
   /**
-   * Searches backward from `index`, and returns the first index whose term is at most `term`. The skipped entries have
+   * Returns the highest index, up to `index`, whose term is at most `term`. The skipped entries have
    * higher terms, so they can't match a log that has `term` at `index`. Conflict resolution can thus skip a whole term
    * at a time. The result is never below the base.
    */

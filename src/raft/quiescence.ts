@@ -9,7 +9,7 @@
  *
  * A quiesced replica ignores ticks. Invariants: a quiesced replica is either the leader or follows a known leader. A
  * leader is quiesced only while every member has agreed during the current idle period or is reported down by the host.
- * An agreement isn't binding. Waking up is always safe and only costs a few heartbeats.
+ * A follower that has agreed may still wake up at any time. Waking up is always safe and only costs a few heartbeats.
  */
 import type { ReplicaId } from '../base/index.js';
 import type { MessageOf, Progress, RaftState } from './state.js';
@@ -69,8 +69,8 @@ function isIdle(state: RaftState): boolean {
 function isAgreed(state: RaftState, isGone: IsGone): boolean {
   for (const follower of state.followers) {
     if (hasAgreed(state, follower)) continue;
-    // A suspect follower may have lost data and must be replaced. It reports that in its heartbeat responses, so stay
-    // awake unless it is down.
+    // A suspect follower may have lost data and must be replaced. It reports its condition in response to heartbeats,
+    // so the leader stays awake unless that follower is down.
     if (follower.suspect && !isGone(follower.id)) return false;
     if (follower.silentRounds < SILENT_ROUNDS_MAX && !isGone(follower.id)) return false;
   }
@@ -161,9 +161,10 @@ function isLateAgreement(state: RaftState, message: Message): boolean {
 }
 
 /**
- * Whether the message wakes a quiesced follower. Messages from candidates don't, because candidates also contact the
- * leader. Nor do messages from stale leaders, which step down on their own. If the follower has to adopt a higher term,
- * `becomeFollower` wakes it.
+ * Whether the message wakes a quiesced follower. A stale leader's message doesn't, because that leader steps down on
+ * its own. A candidate's message does only during a leadership transfer. In other elections, the candidate also
+ * contacts the leader, which then wakes the group. If the follower has to adopt a higher term, `becomeFollower` wakes
+ * it.
  */
 function isWakingFollower(state: RaftState, message: Message): boolean {
   if (message.term < state.term) return false;

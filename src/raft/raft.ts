@@ -219,8 +219,8 @@ class RaftReplica implements Raft {
   }
 
   /**
-   * The result is dropped if the fetch is no longer pending, which happens when the term, the follower's next index or
-   * the log has changed.
+   * Receives the entries that the core asked the host to fetch from the log store. They are dropped if the fetch is no
+   * longer pending, which happens when the term, the follower's next index or the log has changed.
    */
   onFetched(fetchId: number, entries: readonly Entry[] | null): void {
     const { state } = this;

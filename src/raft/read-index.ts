@@ -24,8 +24,9 @@ export function witnessTerm(state: RaftState): Term {
 }
 
 /**
- * Whether a forwarded read can skip the read round. It can if the follower `witness` was in the leader's term after the
- * read arrived, and the two replicas form a quorum. See `Raft.isConfirmedBy`.
+ * Whether a forwarded read can skip the read round. `witness` is the follower on the node that forwarded the read, and
+ * `term` is that follower's term after the read reached its node. No round is needed if `term` is the leader's term,
+ * and the witness and the leader form a quorum. See `Raft.isConfirmedBy`.
  */
 export function isConfirmedBy(state: RaftState, witness: ReplicaId, term: Term): boolean {
   return state.leaderReady && term === state.term && isQuorumOfTwo(state.configuration, state.id, witness);

@@ -5,7 +5,7 @@
 import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId, type Term } from '../base/index.js';
 import type { LeaseOptions, RaftOptions, ReadOutcome } from './types.js';
 
-/** A read that another replica requested. That replica chose the context. */
+/** A read that another replica requested. `context` is that replica's id for the request. */
 export interface RemoteRead {
   readonly from: ReplicaId;
   readonly context: number;
@@ -65,8 +65,8 @@ export class ReadRounds {
   /** The number of waiting reads, whether or not they are in a round. */
   waiting = 0;
   /**
-   * The node that acknowledges rounds fastest. If its voter forms a quorum with the leader, rounds may be sent to that
-   * voter alone. 0 means that rounds go to all voters.
+   * The node that acknowledges rounds fastest. If the voter on that node and the leader together form a quorum, rounds
+   * may be sent to that voter alone. 0 means that rounds go to all voters.
    */
   nearestNode: NodeId = 0;
 
@@ -181,8 +181,8 @@ interface IndexRequest {
 }
 
 /**
- * Request ids start at a random multiple of `IDS_PER_START`, and there are `START_IDS` such multiples. The product of
- * the two is a safe integer.
+ * Request ids start at `random(START_IDS) * IDS_PER_START`. The two constants are small enough for that product to be a
+ * safe integer.
  */
 const START_IDS = 2 ** 30;
 const IDS_PER_START = 2 ** 22;
@@ -190,9 +190,9 @@ const IDS_PER_START = 2 ** 22;
 /**
  * A follower's pending requests to the leader for a read index (Raft thesis, section 6.4, last paragraph).
  *
- * Every attempt has a unique id, and ids start at a random number. A response is therefore ignored if its request was
- * aborted or was sent before a restart. Requests are aborted when the leader or term changes, and after an election
- * timeout.
+ * A response counts only if its id matches a pending request. Every attempt gets a new id, so a late response to an
+ * aborted request is ignored. Ids start at a random number, so a response to a request from before a restart is ignored
+ * too. Requests are aborted when the leader or term changes, and after an election timeout.
  */
 export class IndexRequests {
   /** The pending requests by id, oldest first. */
@@ -255,7 +255,7 @@ const ROUNDS_KEPT_MAX = 64;
  *
  * This class implements both the voter's and the leader's side, since a replica can be either. The host sets the time
  * (`noteTime`) before each input. If that time is outdated when a round is opened, the lease expires early, which is
- * safe. A promise is measured from the message's arrival or later, so it is never too short.
+ * safe. A voter's time is set after the round's message has arrived, so its promise is never too short.
  *
  * A leader loses its lease when it steps down or the configuration changes. After sending `timeout_now`, it can't hold
  * a lease for the rest of the term, because the resulting election ignores promises and may start at any time.

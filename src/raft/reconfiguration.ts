@@ -22,8 +22,8 @@ import {
 export function proposeChange(state: RaftState, change: MembershipChange): ChangeResult {
   const refusal = refusalOf(state, change);
   if (refusal !== null) return refusal;
-  // Wake the group even if the change is rejected below. The cause, such as a lagging learner, can only clear up while
-  // the group is awake.
+  // An idle group stops its ticks and heartbeats. Wake it even if the change is rejected below, because a lagging
+  // learner, for example, can catch up only while the group is awake.
   wake(state, false);
   const planned = planChange(state.configuration, change);
   if (!planned.ok) return refused('invalid', planned.problem);

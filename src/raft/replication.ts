@@ -29,8 +29,9 @@ export function proposeEntry(state: RaftState, data: Uint8Array): ProposeResult 
   return { kind: 'appended', index, term: state.term };
 }
 
-// Sending entries. They come from the tail (the recent entries in memory) or are fetched from the log store, and are
-// sent either as a probe or within the follower's flow control window.
+// Sending entries. They come from the tail (the recent entries in memory) or are fetched from the log store. Until the
+// leader knows where a follower's log matches its own, it sends one append at a time, called a probe. After that, it
+// sends as many appends as the follower's flow control window allows.
 //
 // The host (the code that drives Raft) collects Raft's pending output in a batch called a Ready. Append messages are
 // built once per Ready, not on each proposal or acknowledgment. This packs the proposals and the new commit index of
@@ -440,7 +441,8 @@ export function handleSnapshotSent(state: RaftState, follower: Progress, index: 
   follower.becomeProbe(ok ? index + 1 : follower.match + 1);
   // Wait until the follower acknowledges the snapshot or responds to a heartbeat.
   follower.paused = true;
-  // Installing may take longer than a heartbeat. A probe rejected during that time must not trigger another snapshot.
+  // Installing may take longer than a heartbeat interval, and the follower rejects probes until it is done. Ignore
+  // those rejections for one election timeout, so that they don't trigger another snapshot.
   follower.installUntilTick = ok ? state.ticks + state.options.electionTicks : 0;
 }
 

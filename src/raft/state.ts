@@ -61,7 +61,7 @@ export class RaftState {
   readonly requests: IndexRequests;
   /** The state of leader leases, or null if they are disabled. */
   readonly lease: Lease | null;
-  /** Managed by quiescence.ts. Losing the leader also wakes the replica. */
+  /** Managed by quiescence.ts, except that election.ts wakes the replica when it loses its leader. */
   readonly quiescence: QuiescenceState = {
     quiesced: false,
     offering: false,
@@ -109,7 +109,7 @@ export class RaftState {
   /** The target of the leadership transfer in progress, or 0. */
   transferTarget: ReplicaId = 0;
   transferElapsed = 0;
-  /** The transferee has nearly caught up, so proposals are rejected. */
+  /** The transfer target has nearly caught up. The leader rejects proposals so that the target can finish. */
   isTransferring = false;
 
   /** This replica received TimeoutNow, and will campaign once it has applied all committed entries. */
@@ -185,8 +185,8 @@ export class RaftState {
     // The lease was granted by the old configuration's voters.
     this.lease?.void();
     // A new replica may replay configurations from before it joined. Those don't mean that it was removed, and can be
-    // recognized because their `highestId` is below its id. A real removal is reported again after a restart, in case
-    // the restart happened before the host confirmed the removal.
+    // recognized because their `highestId` is below its id. A real removal is reported to the host (the code that
+    // drives this replica). It is reported again after a restart, in case the host hadn't confirmed it yet.
     if (!this.isMember && this.id <= configuration.highestId)
       this.outbox.removedFromVersion = configuration.version;
   }
@@ -362,7 +362,7 @@ export class Progress {
   suspect = false;
   /** The configuration version in the peer's last message. Never decreases. */
   configurationVersion = 0;
-  /** The newest read round that the peer acknowledged. */
+  /** The newest read round that the peer acknowledged. A round confirms leadership for reads (read-index.ts). */
   roundAnswered = 0;
   /** The newest read round that the peer acknowledged with a promise to honor the leader's lease (`Lease`). */
   roundPromised = 0;

@@ -34,8 +34,8 @@ function tickOther(state: RaftState): void {
     return;
   }
   if (state.isSoleVoter) {
-    // No other replica can become leader, so campaign immediately. One campaign is enough, because it only waits for
-    // the local disk.
+    // No other replica can become leader, so campaign immediately. The campaign never needs a retry, because it waits
+    // only for the local disk.
     if (state.role === 'follower') startElection(state, false);
     return;
   }
@@ -79,8 +79,8 @@ function tickLeader(state: RaftState, decide: boolean): void {
   if (state.heartbeatElapsed < state.options.heartbeatTicks) return;
   state.heartbeatElapsed = 0;
   state.heartbeatDue = true;
-  // With leases, each heartbeat is accompanied by a read round that renews the lease. Skip the round after an offer to
-  // quiesce, because the round would wake the followers that just agreed.
+  // With leases, each heartbeat is accompanied by a read round that renews the lease. If the leader then offers to
+  // quiesce the idle group, `tryQuiesce` cancels the round, which would wake the followers again.
   state.reads.requestRetry(state.lease !== null && !state.quiescence.offering);
 }
 

@@ -2,12 +2,13 @@
  * Emits an event for each step of a replica, so that a run can be checked against a model of Raft
  * (docs/internals/testing.md). Production has no tracer. Every caller checks for null first, so no events are built.
  *
- * In the model, a replica sends itself two kinds of message that the core doesn't send: a candidate's own vote, and a
- * leader's acknowledgment of its own entries. The core hands out its output in batches, called Readys. Each of these
- * two messages is reported as sent when the Ready with the vote or the entries is taken, and as received when that
- * Ready is durable. PreVote and read rounds aren't in the model, so they aren't reported. Messages that the core drops
- * without processing aren't reported either. All other messages are reported as sent when they go into a Ready. To keep
- * the events in order, the code that drives the core must therefore take Readys after every input.
+ * In the model, a replica sends itself two kinds of message that the Raft core (the code in this directory) doesn't
+ * send. One is a candidate's own vote, and the other is a leader's acknowledgment of its own entries. The core hands
+ * out its output in batches, called Readys. Each of these two messages is reported as sent when the Ready with the vote
+ * or the entries is taken, and as received when that Ready is durable. PreVote and read rounds aren't in the model, so
+ * they aren't reported. Messages that the core drops without processing aren't reported either. All other messages are
+ * reported as sent when they go into a Ready. To keep the events in order, the code that drives the core must therefore
+ * take Readys after every input.
  */
 import type { LogIndex, ReadyNumber, ReplicaId, Term } from '../base/index.js';
 import { membersOf } from './configuration.js';

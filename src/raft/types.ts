@@ -66,9 +66,9 @@ export interface MembershipChange {
   /** Members to be removed. */
   readonly remove?: readonly ReplicaId[];
   /**
-   * Set to correct a false record: other nodes list this configuration for the group, but the group never had it. The
-   * new configuration gets a higher version than the false one, and at least the same `highestId`. If this is set, the
-   * lists may be empty.
+   * A false configuration that this change corrects: other nodes have recorded it for the group, but the group never
+   * had it. The new configuration gets a higher version than the false one, and at least the same `highestId`. If this
+   * field is set, the lists above may all be empty.
    */
   readonly supersedes?: Pick<Configuration, 'version' | 'highestId'>;
 }

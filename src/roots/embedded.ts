@@ -59,8 +59,8 @@ export interface EmbeddedNode extends NodeUrls {
   /** The node's id, as shown by `quorate status`. It changes if an in-memory cluster is lost and starts over. */
   readonly id: number;
   /**
-   * A connected client. `stop` closes it. It stays open if this node has a fatal error, because it may still be able to
-   * use other nodes.
+   * A connected client. `stop` closes it. If this node has a fatal error, the client stays open, because it may still
+   * be able to use other nodes.
    */
   readonly client: CacheClient;
   /**

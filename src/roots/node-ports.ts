@@ -75,7 +75,7 @@ export interface RealNodePorts extends NodePorts {
 
 /**
  * Replaces `memory.max: auto` with a number. `servers` is the number of servers that share the machine. `processes` is
- * the number of processes that this server runs. The resulting `memory.max` is their total.
+ * the number of processes that this server runs. The resulting `memory.max` is the total for those processes.
  */
 export function resolveMemory(settings: NodeSettings, servers: number, processes = 1): NodeSettings {
   if (settings.memory.max !== 'auto') return settings;

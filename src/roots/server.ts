@@ -62,8 +62,7 @@ import {
 import { processesOf, runSupervisor } from './supervisor.js';
 
 /**
- * How often a supervised node reports its readiness. The first interval applies once it is ready, the second while it
- * is starting.
+ * How often a supervised node reports its readiness to the supervisor. It reports more often while it is starting.
  */
 const REPORT_READY_MS = 1_000;
 const REPORT_STARTING_MS = 100;

@@ -66,9 +66,9 @@ export interface ClusterSettings {
   readonly movesBytesPerSecondMax: number;
   /** The longest write pause when leadership is transferred for a move. */
   readonly movesPauseMsMax: number;
-  /** How fast a split, merge or placement copies keys. */
+  /** How fast keys are copied to another shard, for example in a split or merge. */
   readonly shardsCopyBytesPerSecondMax: number;
-  /** How long the shard that a merge has emptied is kept. */
+  /** How long the emptied shard is kept after a merge. */
   readonly shardsRetireAfterMs: number;
   /** How long a node must be down before its replicas are rebuilt elsewhere. Infinity means never. */
   readonly repairAfterMs: number;
@@ -259,7 +259,7 @@ export const CLUSTER_SETTINGS = {
     read: timeBetween(10, 5000),
   },
   'shards.copyBytesPerSecondMax': {
-    help: 'maximum rate at which a split, merge or placement copies keys to their new shard; under load, it slows to as little as 1/32 of this',
+    help: 'maximum rate at which keys are copied to another shard, for example in a split or merge; under load, copying slows to as little as 1/32 of this',
     fallback: '32mb',
     accepts: 'a size of at least 1kb, such as 32mb',
     read: (text) => {
@@ -291,11 +291,11 @@ export const CLUSTER_SETTINGS = {
   'backup.ageMsMax': {
     help: 'how old the last backup can be before quorate doctor reports it as overdue and an alert fires',
     fallback: AUTO,
-    accepts: `a duration such as 26h, ${OFF}, or ${AUTO} (2.5 times the last backup's schedule interval, or 48h without a schedule)`,
+    accepts: `${OFF}, ${AUTO}, or a duration such as 26h (${AUTO} means 2.5 times the interval between scheduled backups, or 48h if the last backup had no schedule)`,
     read: (text) => [AUTO, OFF].find((word) => word === text.toLowerCase()) ?? backupAgeMs(text),
   },
   'archive.lagMsMax': {
-    help: "how old an archive's newest restorable point (cut) can be before quorate doctor reports it and an alert fires; applies only if an archive has ever run",
+    help: "maximum age of the archive's latest restorable point; above this, quorate doctor reports a problem and an alert fires; applies only if quorate backup archive has ever run",
     fallback: '300000',
     accepts: `a duration of at least 3m, or ${OFF}`,
     read: (text) => (text.toLowerCase() === OFF ? OFF : archiveLagMs(text)),
@@ -314,7 +314,7 @@ export const CLUSTER_SETTINGS = {
   'metrics.prefixes': {
     help: 'key prefixes for which /metrics reports the hit rate and memory use; prefixes that have a rule are reported too',
     fallback: OFF,
-    accepts: `up to ${METRICS_PREFIXES_MAX} comma-separated prefixes that each end at their first colon, such as "session:,cart:", or ${OFF}`,
+    accepts: `${OFF}, or up to ${METRICS_PREFIXES_MAX} comma-separated prefixes such as "session:,cart:" (each must end with a colon and contain no other colon)`,
     read: wordOr(OFF, parseMetricsPrefixes),
   },
   'scripts.enabled': {
@@ -327,7 +327,9 @@ export const CLUSTER_SETTINGS = {
     fallback: OFF,
     ...oneOf(['on', OFF]),
   },
-  'allow.resp': allowList('the Redis listeners; NETWORK@PORT applies to only one of them'),
+  'allow.resp': allowList(
+    'the Redis listeners; an entry written as NETWORK@PORT applies only to the listener on that port',
+  ),
   'allow.grpc': allowList('the gRPC listener'),
   'allow.http': allowList('the HTTP listener'),
   'allow.peer': allowList('the peer port, which other nodes use'),
@@ -355,12 +357,12 @@ export const CLUSTER_SETTINGS = {
     ...ONE_LINE,
   },
   'readOnly.check': {
-    help: 'used by quorate promote to ask the follower to verify the copy, and by the follower to reply',
+    help: 'used by quorate promote to ask the process that follows the source to verify the copy, and by that process to reply',
     fallback: OFF,
     ...ONE_LINE,
   },
   'readOnly.followed': {
-    help: 'the source that this cluster copies from, or used to, with `quorate follow` or `quorate import --follow`; after `quorate promote`, the cluster can follow again only once this setting is reset',
+    help: 'the source that `quorate follow` or `quorate import --follow` is copying or has copied into this cluster; after `quorate promote`, the cluster can follow again only once this setting is reset',
     fallback: OFF,
     ...ONE_LINE,
   },

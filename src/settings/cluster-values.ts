@@ -82,8 +82,9 @@ export function wantsKeyspaceEvents(events: string, eventClass: string): boolean
 
 // ---- read-only ------------------------------------------------------------------------------------------------------
 //
-// The value of the `readOnly` cluster setting: why clients can't write, and the token of the one program that can
-// (docs/decisions/0057-read-only-cluster.md). Both are in one setting, so that they change atomically.
+// The value of the `readOnly` cluster setting: the reason why clients can't write, and optionally a token. The token
+// identifies the only program that may still write, such as a restore (docs/decisions/0057-read-only-cluster.md). The
+// reason and the token share one setting, so that they change atomically.
 //
 //   REASON    or    REASON [writer TOKEN]
 
@@ -125,7 +126,10 @@ export function readReadOnly(text: string): string | null {
 
 export const METRICS_PREFIXES_MAX = 64;
 
-/** Whether metrics can report this prefix: at most 58 printable ASCII characters, ending at the first colon. */
+/**
+ * Whether metrics can report this prefix. It must have 2 to 58 printable ASCII characters, and its only colon must be
+ * the last character.
+ */
 export function isMetricsPrefix(prefix: string): boolean {
   return /^[!-~]{2,58}$/.test(prefix) && prefix.indexOf(':') === prefix.length - 1;
 }

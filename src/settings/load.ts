@@ -4,8 +4,8 @@
  * environment.
  *
  * Settings that were given as flags are stored in the data directory because, unlike the file and the environment, a
- * flag may be missing at the next start. `data` itself is never stored. Stored paths are absolute, and paths in the
- * file are relative to the file.
+ * flag may be missing at the next start. The `data` setting (the data directory's path) is never stored. Stored paths
+ * are absolute, and paths in the file are relative to the file.
  */
 import { parse as parseYaml, stringify } from 'yaml';
 import { checkAddresses, checkTls, deriveAddress, LISTENERS } from './addresses.js';
@@ -30,8 +30,8 @@ import {
 } from './values.js';
 
 /**
- * The source of a setting's value. `derived` means from the gRPC address, and `opentelemetry` from an `OTEL_*`
- * variable.
+ * The source of a setting's value. A `derived` value is computed from the gRPC address. An `opentelemetry` value comes
+ * from an `OTEL_*` variable.
  */
 export type SettingOrigin =
   | 'flag'

@@ -5,8 +5,8 @@ import type { NodeSettings } from './schema.js';
 //
 // Divides up the memory that a node may use in addition to its shards' hash tables, so that the process stays below
 // `memory.max` x 1.15 + 256 MiB (docs/decisions/0011-budgets.md). The program itself needs about 120 MiB of the
-// 256 MiB. Half of the rest is allocated here, and the other half is left for untracked memory: frames, batches and
-// garbage.
+// 256 MiB. Half of the remaining 136 MiB is divided up here, and the other half is left for untracked memory: frames,
+// batches and garbage.
 //
 // Invariant: raising `memory.max` never reduces any part, and no part gets more than it would have without a limit.
 
@@ -46,14 +46,15 @@ const INFLIGHT_BYTES_MIN = 8 * MIB;
 const INPUT_BYTES_MAX = 256 * MIB;
 
 /**
- * At or above this `memory.max`, garbage fits into the additional 15%. The node then limits neither the size of V8's
- * young generation nor the memory in dead buffers (unused buffers that V8 hasn't freed yet).
+ * At or above this `memory.max`, garbage fits into the 15% that the process may use beyond the setting. The node then
+ * limits neither the size of V8's young generation nor the memory in dead buffers (unused buffers that V8 hasn't freed
+ * yet).
  */
 const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
 
 /**
  * At or above this `memory.max`, V8's old generation may triple between collections. This costs about 70 MiB but saves
- * CPU time. Otherwise V8 starts a full collection whenever a few megabytes of buffers have been allocated, which is
+ * CPU time. By default, V8 starts a full collection whenever a few megabytes of buffers have been allocated, which is
  * about once a second under load.
  */
 const RARE_COLLECTIONS_FROM_BYTES = 2048 * MIB;
@@ -79,7 +80,10 @@ export interface MemoryPlan {
   readonly deadBufferBytesMax: number;
 }
 
-/** `memoryMax` is the `memory.max` setting. 0 means no limit, and so does `auto` if the machine's memory is unknown. */
+/**
+ * `memoryMax` is the `memory.max` setting. 0 means no limit, and so does an `auto` that the caller hasn't replaced with
+ * a number.
+ */
 export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
   if (memoryMax === 0 || memoryMax === 'auto')
     return {

@@ -16,7 +16,7 @@ type LeafNames<T, Prefix extends string> = {
 }[keyof T & string];
 
 export type SettingName = LeafNames<NodeSettings, ''>;
-/** `listeners` is a space-separated list. Its flag can also be repeated. */
+/** A setting of the kind `listeners` takes a space-separated list, and its flag can be repeated. */
 export type SettingKind = 'text' | 'integer' | 'number' | 'boolean' | 'list' | 'listeners';
 
 export interface SettingDescription {

@@ -112,7 +112,7 @@ export const nodeSettingsSchema = z.strictObject({
   httpHosts: z.string().default(''),
   /** How many nodes the server runs, each in its own process (processes.ts). `auto` means one per core. */
   processes: processesSchema,
-  /** The start of the range in which each process gets its own ports. 0 derives it from the gRPC port. */
+  /** Each process gets its own block of ports. The first block starts here. 0 derives the start from the gRPC port. */
   processPorts: z.int().min(0).max(65_535).default(0),
   /** The host that clients and other nodes use to reach this node. If empty, the listening host is used. */
   advertiseHost: z.string().default(''),
@@ -124,7 +124,8 @@ export const nodeSettingsSchema = z.strictObject({
   /** The node creates its own cluster. */
   single: z.boolean().default(false),
   /**
-   * The shards and replicas of a cluster that is created without `quorate init`. `replicas` is ignored with `single`.
+   * The shard count and the replicas per shard, for a cluster that is created without `quorate init`. `replicas` is
+   * ignored with `single`.
    */
   shards: z.int().min(1).max(4096).default(1),
   replicas: z.int().min(1).max(9).default(3),
@@ -327,8 +328,8 @@ export const nodeSettingsSchema = z.strictObject({
         .min(KIB)
         .default(32 * MIB),
       /**
-       * A lower limit than `outputBytesMax` on unread replies. A client that stays above it for ten seconds is
-       * disconnected.
+       * A soft limit on unread replies (`outputBytesMax` is the hard limit). A client that stays above the soft limit
+       * for ten seconds is disconnected.
        */
       outputSoftBytesMax: z
         .int()

@@ -69,7 +69,10 @@ export interface LogStore {
   tombstoneOf(group: GroupId): ReplicaId;
   /** Whether log batches have ever been lost. If so, they may have held the only records of some replicas. */
   readonly hasLostBatches: boolean;
-  /** Resets `mayHaveLost`. Call it when the data directory is assigned to a new node, which has had no replicas. */
+  /**
+   * Makes `mayHaveLost` forget past losses. Call this when the data directory is assigned to a new node, which has had
+   * no replicas.
+   */
   forgetLostReplicas(): void;
   /** Whether this replica may have existed on this node and been lost along with part of the log. */
   mayHaveLost(group: GroupId, replica: ReplicaId): boolean;
@@ -107,7 +110,8 @@ export interface LogStore {
    */
   putNodeValue(name: string, value: Uint8Array): void;
   /**
-   * The times when the disk was found to have lost data. Each is written in the same batch as the record of the loss.
+   * The times when the disk was found to have lost data. Each timestamp is saved in the same batch as the other records
+   * about that loss, such as a replica's suspect mark.
    */
   readonly diskFailures: DiskFailures;
   /** Records that an operator has dealt with all disk failures so far. */
@@ -200,9 +204,10 @@ export type CheckpointPace = 'paused' | 'throttled' | 'full';
 export interface CheckpointStore {
   /**
    * Writes a checkpoint incrementally, interleaved with other work. It writes a temporary file, fsyncs it, renames it,
-   * and fsyncs the directory. `pace` (default: `full`) is called before each step. Values that clients overwrite in the
-   * meantime stay in memory until the checkpoint finishes, and client writes may have to wait for that memory. So once
-   * many values have been overwritten, the checkpoint ignores `pace` and runs at full speed.
+   * and fsyncs the directory. `pace` (default: `full`) is called before each step. If clients overwrite values in the
+   * meantime, the old values stay in memory until the checkpoint finishes, and further writes may have to wait for that
+   * memory to be freed. So once many values have been overwritten, the checkpoint ignores `pace` and runs at full
+   * speed.
    */
   write(
     meta: CheckpointMeta,

@@ -1,6 +1,7 @@
 /**
- * A node's `ColdStore`. It provides a synchronous record API on top of a disk with asynchronous writes, by keeping each
- * record in memory until it is on disk. One batch is written at a time, and it covers all shards.
+ * Stores a node's cold tier: the items that were moved from memory to disk. It provides a synchronous record API on top
+ * of a disk with asynchronous writes, by keeping each record in memory until it is on disk. One batch is written at a
+ * time, and it covers all shards. A space is a separate set of records, such as one shard's.
  *
  *   key:    u64 space | u64 id
  *   value:  the record | u32 CRC-32 of the record, seeded from the key

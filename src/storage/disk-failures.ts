@@ -17,7 +17,7 @@ const VERSION = 1;
  * different times.
  */
 const ONE_FAILURE_MS = 600_000;
-/** A single failure is forgotten after a week. */
+/** A failure stops counting against the disk after a week. */
 const REMEMBERED_MS = 7 * 86_400_000;
 const FAILURES_MAX = 8;
 

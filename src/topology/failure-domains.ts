@@ -1,9 +1,9 @@
 /**
  * Failure domains form a tree built from the nodes' labels, with the widest domains at the top. A shard's replicas
- * should share as few domains as possible. This file computes a replica's "sharing" on a given node, and the lowest
- * sharing that any node offers.
+ * should share as few domains as possible. A replica's "sharing" measures how much its domains overlap with those of
+ * the shard's other replicas. This file computes the sharing on a given node, and the lowest sharing on any node.
  *
- * "Sharing" is a single number that is only used for comparisons. It counts the shard's other replicas in each of the
+ * Sharing is a single number that is only used for comparisons. It counts the shard's other replicas in each of the
  * node's domains, and a replica in a wider domain outweighs any number of replicas in narrower domains. A shard's total
  * sharing is minimal when no single replica can lower its own sharing by moving to another node. The functions here
  * therefore handle one replica at a time.
@@ -239,8 +239,8 @@ export function fairShares(root: Domain, wanted: Shares): Float64Array {
       merged.push(...(costs.get(sub) as number[]).map((cost, i) => cost + i * sub.sharingCost));
     }
     weightOf.set(domain, weight);
-    // Keep one more cost than a shard has replicas, to detect whether the last replica has an equally cheap
-    // alternative.
+    // Keep the cheapest `replicas + 1` costs. The extra cost shows whether there is another equally cheap place for the
+    // last replica.
     costs.set(domain, merged.sort((a, b) => a - b).slice(0, wanted.replicas + 1));
   }
 

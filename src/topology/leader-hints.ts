@@ -179,7 +179,8 @@ export class LeaderHints {
 
 /**
  * Whether a hint should replace `present`. The higher term wins, and then the higher configuration version. If both are
- * equal, the hint must name a leader, and `present` must either name none or be from before this node started.
+ * equal, a hint that names a leader wins in two cases: `present` names no leader, or `present` is from before this node
+ * started and the hint isn't.
  */
 function isNewer(
   present: StoredHint,

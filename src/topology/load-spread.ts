@@ -134,8 +134,8 @@ export class LoadSpread {
 
   /**
    * Gives an idle node a replica of a busy node's shard, so that the idle node can lead that shard. If that would make
-   * replica counts uneven, another shard's replica moves the other way. Otherwise `planRelocations`, which evens out
-   * replica counts, could undo the change.
+   * replica counts uneven, another shard's replica moves the other way. Without that second move, `planRelocations`
+   * could undo the first one when it evens out replica counts.
    */
   replicaChange(mayMove: ShardFilter, replicas: number): ReplicaChange | null {
     const options = this.leaderOptions(mayMove);
@@ -176,7 +176,10 @@ export class LoadSpread {
     return new Map(this.ranked.map((node) => [node, movesFrom(node)]));
   }
 
-  /** Greedily adds the moves that best relieve the receiver of `first`, until the combination is worthwhile. */
+  /**
+   * Starts with the move `first`, and greedily adds moves that take load off the node `first.to`, until the combination
+   * is worthwhile.
+   */
   private withOnward(first: LeaderMove, options: LeaderOptions): Change {
     const moves = [first];
     const levelAfter = (node: NodeId, more: number): number =>

@@ -90,7 +90,7 @@ export function planFirstPlacement(
 
 // Plans which replicas move to which nodes. The necessary changes come first: replicas on leaving nodes are moved,
 // missing replicas are added, and replicas that needlessly share a failure domain are separated. Then, if requested,
-// the plan balances with the fewest moves that bring each node to its fair share, rounded up or down. All other
+// the plan adds the fewest moves needed to bring each node to its fair share, rounded up or down. All other
 // replicas stay where they are, so once a plan has been executed, there is nothing left to plan.
 //
 // Two replicas of a shard are never placed on the same machine, even if that leaves the shard with too few replicas.
@@ -216,8 +216,8 @@ class Placement {
   /**
    * Moves replicas until no node is above its ceiling or below its floor, as far as that is possible without making any
    * shard's replicas share more failure domains. With `allowed` set to "free moves", only changes that don't make the
-   * plan longer are used. Such a change picks a different target for a replica that moves anyway, or drops a different
-   * one of a shard's replicas.
+   * plan longer are used. If a replica has to move anyway, its target can change. If a shard has to drop a replica
+   * anyway, the choice of replica can change.
    */
   balance(allowed: AllowedMoves): void {
     balance(
@@ -309,7 +309,7 @@ class Placement {
   }
 
   /**
-   * Where labels prevent a direct move, moves one replica to a third node, and a different replica onward from there.
+   * Used when labels prevent a direct move. One replica goes to a third node, which passes on a different replica.
    */
   private moveAlongPaths(allowed: AllowedMoves, gives: NodeFilter, receives: NodeFilter): number {
     const graph: TransferGraph = {
@@ -528,7 +528,7 @@ function widestWithParts(domain: Domain): Domain {
 // keep passing shards to nodes that lead at least two fewer shards, for as long as that is possible.
 
 /**
- * As far as the location of the replicas allows, the numbers of shards that any two nodes lead differ by at most one.
+ * Spreads leaders evenly. If the replicas' locations allow it, the nodes' leader counts differ by at most one.
  * Leaving nodes are ignored. Returns only the shards whose preferred leader changes.
  */
 export function planLeaders(

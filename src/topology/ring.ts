@@ -3,8 +3,8 @@
  * its own position and visits the nodes in the order of their points, so adding or removing a node moves only about
  * that node's share of the replicas. The same nodes always produce the same ring, in whatever order they are listed.
  *
- * The ring only makes proposals, and the placement that the meta group has committed is authoritative. The hash below
- * can therefore change between versions without moving anything.
+ * The ring only suggests where replicas should go. The placement that the meta group has committed is authoritative.
+ * The hash below can therefore change between versions without moving anything.
  */
 import { assert, type GroupId, type NodeId } from '../base/index.js';
 

@@ -67,7 +67,7 @@ export class ShardMap {
     readonly routingVersion: MapVersion = 0,
     /** How many times the routing has changed in total. */
     readonly routingChanges = 0,
-    /** How many of those were changes to `placements`, the rules that keep a prefix or a database in one shard. */
+    /** How many of the `routingChanges` changed `placements`. A placement keeps a prefix or a database in one shard. */
     readonly placementChanges = 0,
   ) {
     for (const node of nodes) {

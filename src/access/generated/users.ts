@@ -32,7 +32,7 @@ export interface User {
   /** The subjects of the client certificates that authenticate as this user, such as `CN=alice`. */
   readonly subjects: readonly string[];
   readonly rules: readonly string[];
-  /** Additional rule lists. Within a list, the rules are separated by spaces. */
+  /** Additional lists of ACL rules, like Redis' selectors. Within a list, the rules are separated by spaces. */
   readonly selectors: readonly string[];
   readonly roles: readonly string[];
   /** Quotas per node, where 0 means no limit. */

@@ -47,9 +47,9 @@ const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
  * Given the size of the journal file, returns the log's other sizes and a function that opens its LevelDB stores
  * (docs/decisions/0098-journal-and-generations.md).
  *
- * A drain moves data from the journal into LevelDB. To save memory, LevelDB's write buffer is so small that under load
- * one drain fills it, so it never holds the data of two drains. A generation (one LevelDB database of entries) stays
- * below 100 MiB, the size at which LevelDB starts moving tables to the next level.
+ * A drain moves data from the journal into LevelDB. To save memory, LevelDB's write buffer is small. Under load, a
+ * single drain fills the buffer, so the buffer never holds the data of two drains. A generation (one LevelDB database
+ * of entries) stays below 100 MiB, the size at which LevelDB starts moving tables to the next level.
  */
 export function levelLog(
   journalBytes: number,
@@ -77,8 +77,8 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
     const guard = new CrashLoopGuard(path);
     const open = async (): Promise<Level> => {
       await guard.begin();
-      // Create the directory here, because the library would make it world-readable. The data directory may not protect
-      // it, because someone else may have created that directory.
+      // Create the store's directory here, because the library would make it world-readable. The enclosing data
+      // directory may be world-readable too, if the node didn't create it.
       await mkdir(path, { recursive: true, mode: 0o700 });
       const level: Level = new ClassicLevel<Uint8Array, Uint8Array>(path, options);
       await level.open();

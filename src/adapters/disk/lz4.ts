@@ -85,7 +85,10 @@ export const lz4Compressor: Compressor = {
   },
 };
 
-/** Returns `lz4Compressor`, with `compressInBackground` and a faster `decompress` if lz4-napi is installed and has a binary for this machine. */
+/**
+ * Returns `lz4Compressor`. If lz4-napi is installed and has a binary for this machine, the result also has
+ * `compressInBackground` and a faster `decompress`.
+ */
 export function loadFastCompressor(): Compressor {
   let native: { compress(plain: Uint8Array): Promise<Buffer>; uncompressSync(block: Uint8Array): Buffer };
   try {

@@ -329,8 +329,8 @@ function missing(path: string): Error {
 
 /**
  * The cold tier's disk for `--storage memory`. An in-memory node rejects requests to set a prefix rule with `max-disk`,
- * but doesn't rely on that check. If its cluster has such a rule, the node needs a cold tier, so that it can apply the
- * same log as the other replicas.
+ * but the check covers only the requests that this node handles. If the cluster has such a rule anyway, the node needs
+ * a cold tier, so that it can apply the same log as the other replicas.
  */
 function createMemoryColdDisk(): ColdDisk {
   /** Keyed by hex strings, which sort in the same order as the bytes. */

@@ -1,6 +1,6 @@
 /**
- * The methods of the `Cache` service, which connect gRPC calls to ports/cache-calls.ts. A request is read only after
- * its call has logged in.
+ * The methods of the `Cache` service, which connect gRPC calls to ports/cache-calls.ts. The server doesn't read a
+ * request until the caller has been authenticated.
  *
  * Invariants: a stream handler's `onClose` is called exactly once, and nothing is called after it. A unary call is
  * canceled only if it has no response yet. If a stream has ended and its client doesn't read the queued messages, the

@@ -3,8 +3,8 @@
  * its operation stream, its shard map stream and its watches.
  *
  * Invariant: `onOpen` is called when the server's headers arrive, which the server sends once it has accepted the
- * stream. Anything written after that is never sent twice, because the library doesn't retry a call that has received
- * headers.
+ * stream. A message written after `onOpen` is never sent twice, because grpc-js doesn't retry a call once it has
+ * received the server's headers.
  */
 import {
   Client,
@@ -62,7 +62,7 @@ export function createGrpcClientTransport(
   authorization = '',
   clientName = '',
 ): ClientTransport {
-  setLogVerbosity(logVerbosity.NONE); // it would write to stderr, and callers get all failures anyway
+  setLogVerbosity(logVerbosity.NONE); // grpc-js would log to stderr, and callers get all failures anyway
   const channels = new Map<string, Client>();
   const open = new Set<{ close(): void }>();
   let stopWatch: (() => void) | null = null;

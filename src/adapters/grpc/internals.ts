@@ -64,7 +64,7 @@ export class RequestReader {
     while (buffered !== null && stream.readableLength > 0)
       buffered = Buffer.concat([buffered, stream.read() as Buffer]);
     const push = stream.push.bind(stream);
-    // Node.js stops renewing the stream's window when `push` returns false, until `_read` is called.
+    // When `push` returns false, Node.js stops renewing the stream's flow-control window until `_read` is called.
     stream.push = (bytes: Buffer | null): boolean => {
       if (bytes === null) return push(null);
       onData(bytes);

@@ -47,7 +47,7 @@ const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 const BACKLOG = 1024;
 /** How long a new connection has to send the preface. */
 export const PREFACE_MS = 10_000;
-/** How long a connection may go without a required login. The Redis listeners use the same limit. */
+/** How long a connection has to log in, if a login is required. The Redis listeners use the same limit. */
 export const LOGIN_MS = 30_000;
 /** How many times a connection's login is checked within the login timeout. */
 const LOGIN_CHECKS = 6;
@@ -176,9 +176,9 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
 }
 
 /**
- * The control methods of the client listener. Some calls need no login, so a request is read before the login is
- * checked. Anyone can send such a request, so it must be small. Restore requests carry keys and users and may be large,
- * so their login is checked first.
+ * The control methods of the client listener. Some calls need no login, so most requests are read before the login is
+ * checked. Their size limit is small, because anyone can send them. Restore requests are the exception: they carry keys
+ * and users and may be large, so their login is checked first.
  */
 function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
   return CONTROL_RPCS.map((rpc) => {

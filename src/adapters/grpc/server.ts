@@ -42,13 +42,16 @@ const STREAM_WINDOW_BYTES = 65_535;
  * has to wait.
  */
 const WINDOWS_BEFORE_LOGIN_BYTES = 256 * KIB;
-/** Limits on the headers, requests and unread responses of calls without a login, per connection and per server. */
+/**
+ * How much memory calls without a login may hold in headers, requests and unread responses. The first limit is per
+ * connection, and the second is per server.
+ */
 export const ANONYMOUS_BYTES_MAX = 1024 * KIB;
 export const ANONYMOUS_TOTAL_BYTES_MAX = 32 * 1024 * KIB;
 /** The object overhead of an open call. For a call without a login, it counts toward the per-server limit. */
 const CALL_BYTES = 4 * KIB;
 /**
- * The size and refill rate of a connection's token bucket. Each abandoned call or SETTINGS frame costs a token, and a
+ * The size and refill rate of a connection's token bucket. Each SETTINGS frame and each abandoned call costs a token. A
  * connection that runs out is closed.
  */
 const ALLOWANCE_MAX = 1000;
@@ -113,7 +116,7 @@ export class GrpcServer {
       countHeaderGarbage(headerBytes);
       const connection = this.connections.get(stream.session as ServerHttp2Session);
       if (connection === undefined || connection.isCutOff) return void stream.resume();
-      // grpc-js would respond to an unknown method on a stream that was reset, which throws an uncatchable error.
+      // If the method is unknown, grpc-js responds even though the stream was reset. That throws an uncatchable error.
       if (stream.closed || stream.destroyed) return void stream.destroy();
       // Node.js enforces `maxHeaderListSize` only after the client has acknowledged that setting.
       if (headerBytes > HEADER_BYTES_MAX) return connection.cutOff('protocol');

@@ -33,7 +33,7 @@ export const PIPELINED_MAX = 32;
 const LIMITS = {
   maxHeaderSize: 16 * 1024,
   headersTimeout: 5_000,
-  /** A restore's body can be any size, so http-exchange.ts enforces the body timeout instead. */
+  /** Disabled, because a backup uploaded for a restore can be any size. http-exchange.ts enforces the body timeout. */
   requestTimeout: 0,
   /**
    * This is longer than load balancers keep an idle connection. A load balancer therefore never sends a request on a
@@ -189,8 +189,8 @@ class Connections {
     const connection = this.open.get(client);
     if (connection === undefined) return;
     connection.isBusy = isBusy;
-    // Requests without a login don't mark a connection as recently used. Otherwise, a flood of them would make a new
-    // connection the least recently used one.
+    // Requests without a login don't mark a connection as recently used. Otherwise, a flood of such requests on old
+    // connections would make a new connection the least recently used one, and so the next to be closed.
     if (connection.user === null) return;
     this.open.delete(client);
     this.open.set(client, connection);

@@ -8,9 +8,9 @@
  *   listener  [public key | its secret, encrypted] | MAC of "listener", all earlier messages, and the part in brackets
  *
  * An offer (`KeyOffer`) identifies the cluster secret and join token that its sender has, without revealing them. The
- * two offers determine which key is used. The parts in brackets are present only when the dialer is fetching the
- * secret. Each side is a generator that yields the number of bytes that it needs next, so the same code runs on sockets
- * and in the simulator.
+ * two offers determine which key is used. The parts in brackets are present only when the dialer is a member that needs
+ * to fetch the cluster secret from the listener. Each side is a generator that yields the number of bytes that it needs
+ * next, so the same code runs on sockets and in the simulator.
  *
  * Invariant: until the dialer has proven that it has the key, the listener reads a fixed number of bytes, computes only
  * a few hashes, and sends nothing but its offer.

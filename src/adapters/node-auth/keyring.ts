@@ -38,8 +38,8 @@ import {
 } from './handshake.js';
 
 /**
- * How long a rejection is reported as a problem. A rejected node redials every second, so an older rejection is out of
- * date.
+ * How long a rejection is reported as a problem. A rejected node redials every second, so a problem that persists keeps
+ * causing new rejections.
  */
 const PROBLEM_MS = 10_000;
 const PROBLEMS_MAX = 64;

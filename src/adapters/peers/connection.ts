@@ -224,9 +224,9 @@ export class SegmentPool {
  * Forward frames carry client commands and gossip, and the bulk channel carries checkpoints (ports/peer-network.ts).
  * The queue has two lanes:
  *   - `express` holds segments of small frames. On the bulk channel it also holds the large frames, in order.
- *   - `large` holds large Raft frames. It also holds forward frames that are large, that arrive while `express` is
- *     long, or that follow such a frame. A piece is sent whenever `express` is empty. Forward frames therefore stay in
- *     order, and a flood of them doesn't delay heartbeats.
+ *   - `large` holds large Raft frames. Its frames are sent piece by piece, and only while `express` is empty. A forward
+ *     frame goes into this lane if it is large, or if `express` has a backlog, so that a flood of forward frames
+ *     doesn't delay heartbeats. While one forward frame waits here, later ones queue behind it to stay in order.
  *
  * The socket gets at most about `WRITE_AHEAD_BYTES` at a time. The rest waits here, where a later small frame can still
  * overtake the pieces of a large one.
@@ -241,7 +241,7 @@ export class Outbox {
   bodyBytes = 0;
   /** The part of `bytes` that belongs to forward frames in `large`. */
   forwardBytes = 0;
-  /** The number of queued frames from `addWithBody`. A small frame would overtake them. */
+  /** The number of queued frames from `addWithBody`. It tells a sender whether a small frame would overtake any. */
   bodyFrames = 0;
   private express: (Segment | FrameCutter)[] = [];
   private large: { readonly cutter: FrameCutter; readonly bodyBytes: number }[] = [];

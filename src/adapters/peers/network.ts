@@ -462,8 +462,8 @@ const BACKOFF_MS_MIN = 50;
 const BACKOFF_MS_MAX = 1000;
 /**
  * The reconnect backoff can grow to this fraction of the time that a node has been absent, up to
- * `ABSENT_BACKOFF_MS_MAX`, so that dead members cost little. A long backoff doesn't delay a restarted node. That node
- * connects on its own, and this node then connects back immediately.
+ * `ABSENT_BACKOFF_MS_MAX`, so that dead members cost little. A long backoff doesn't delay a restarted node. The
+ * restarted node opens its own connection, and the local node then connects back immediately.
  */
 const ABSENT_BACKOFF_RATIO = 1 / 10;
 const ABSENT_BACKOFF_MS_MAX = 10_000;
@@ -472,8 +472,9 @@ const STABLE_MS = 1000;
 
 /**
  * Returns the bytes in the outbox that count toward a channel's queue limit. Frames from `sendLarge` don't count. The
- * forward channel counts only those of its frames that wait in `Outbox.large`. If there are any, `PIECE_BYTES_MAX` is
- * added to allow for the small frames that are queued ahead of them.
+ * outbox keeps large or delayed frames in a second queue, `Outbox.large`. For the forward channel, only its frames in
+ * that queue count. If there are any, `PIECE_BYTES_MAX` is added to allow for the small frames that are queued ahead of
+ * them.
  */
 function queuedBytesOf({ bytes, bodyBytes, forwardBytes }: Outbox, channel: PeerChannel): number {
   if (channel !== 'forward') return bytes - bodyBytes - forwardBytes;
@@ -501,7 +502,9 @@ export interface LinkDeps {
   malformed(from: string, text: string): void;
   /** Called when the link fails because one node rejects the other's certificate. */
   untrusted(link: PeerLink, address: string, text: string): void;
-  /** Called when the other node has restarted. Its connections on all links but `except` are then stale. */
+  /**
+   * Called when the other node has restarted. Its connections are then stale, apart from those of the link `except`.
+   */
   onRestart(node: NodeId, except: PeerLink): void;
 }
 
@@ -540,7 +543,7 @@ class PeerLink {
   private attempts = 0;
   /** `onEnded` was called, and there has been no connection since. */
   private hasReportedEnd = false;
-  /** The last connection attempt reached a different node, which now has this node's former address. */
+  /** The last connection attempt reached a different node, which has taken over the peer's address. */
   private foundOtherNode = false;
   /**
    * Since when the node has been absent, which means that every connection attempt was refused or reached a different

@@ -1,8 +1,8 @@
 /**
  * The peer port. It serves two protocols: the peer links' frames (network.ts), and gRPC for control calls between nodes
- * (grpc/listeners.ts). A connection's first four bytes distinguish them. HTTP/2 starts with `PRI `. A frame can't,
- * because it starts with its length, and `PRI ` would mean 1.3 GB. If the nodes have certificates, the port uses TLS,
- * and the bytes are read from inside the TLS stream.
+ * (grpc/listeners.ts). A connection's first four bytes distinguish them. HTTP/2 starts with `PRI `. A frame starts with
+ * its length. Read as a length, `PRI ` would be 1.3 GB, and no frame is that long. If the nodes have certificates, the
+ * port uses TLS, and the bytes are read from inside the TLS stream.
  *
  * Each protocol has its own listener. The address stays open while there is at least one listener, and connections for
  * a protocol without a listener are closed.

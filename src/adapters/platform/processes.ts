@@ -10,7 +10,10 @@ export const STOP_SIGNALS: readonly NodeJS.Signals[] = [
   'SIGHUP',
 ];
 
-/** On Windows, SIGHUP means that the console was closed, and that the process is about to be terminated. */
+/**
+ * The signal that asks a server to reload. Windows has none: there, SIGHUP means that the console was closed and the
+ * process is about to be terminated.
+ */
 export const RELOAD_SIGNAL: NodeJS.Signals | null = IS_WINDOWS ? null : 'SIGHUP';
 
 type ChildOptions = Pick<SpawnOptions, 'detached' | 'windowsHide'>;
@@ -26,8 +29,8 @@ export const DETACHED: ChildOptions = { detached: true, windowsHide: true };
 export const SHARING_OUTPUT: ChildOptions = { ...DETACHED, detached: !IS_WINDOWS };
 
 /**
- * Asks a server to shut down gracefully. On Windows, any signal would terminate the server immediately. This closes its
- * IPC channel or standard input instead, which the server treats as a request to stop.
+ * Asks a server to shut down gracefully. On Windows, any signal would terminate the server immediately, so this
+ * function closes the server's IPC channel or standard input instead. The server treats that as a request to stop.
  */
 export function requestStop(server: ChildProcess): void {
   if (!IS_WINDOWS) server.kill('SIGTERM');

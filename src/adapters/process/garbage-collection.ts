@@ -6,9 +6,9 @@ import v8 from 'node:v8';
 // (docs/decisions/0011-budgets.md).
 
 /**
- * Keeps V8's young generation at its initial size. Otherwise it grows to 32 MiB. V8 collects it only when it is full of
- * objects, and doesn't count the buffers that those objects hold. In measurements, that left 100 MiB of dead buffers at
- * a time. With a small young generation, collections are more frequent but shorter.
+ * Keeps V8's young generation at its initial size. Otherwise it grows to 32 MiB. V8 collects the young generation only
+ * when it is full, and the buffers that its objects hold don't count toward filling it. In measurements, that left 100
+ * MiB of dead buffers at a time. With a small young generation, collections are more frequent but shorter.
  */
 export function keepYoungGenerationSmall(): void {
   v8.setFlagsFromString('--semi-space-growth-factor=1');
@@ -35,7 +35,7 @@ export function scavengeOnMainThread(): void {
 const BUFFER_CHECK_MS = 50;
 /** Allocating a buffer of this size always makes V8 start marking, which is the first phase of a full collection. */
 const PRESSURE_BYTES = 64 * 1024 * 1024;
-/** A marking cycle costs a few milliseconds, so there is at most one per interval. */
+/** The minimum time between two markings that `BufferGrowth` asks for. Each one costs a few milliseconds. */
 const PAUSE_MS = 500;
 
 /**
@@ -71,9 +71,9 @@ export class BufferGrowth {
  * buffers has grown by 64 MiB since the last marking. On a node with little memory, 64 MiB is a fifth of the memory
  * limit. Memory that is freed late also fragments the C library's heap.
  *
- * V8 has no setting for this, but it counts a buffer's size when the buffer is created. So whenever buffers have grown
- * by `growthBytesMax`, this function creates a 64 MiB buffer and drops it. The buffer is never written, so it uses no
- * memory. Unlike an explicit garbage collection, the marking that it triggers is incremental.
+ * V8 has no setting for that threshold, but it counts a buffer's size when the buffer is created. So whenever buffers
+ * have grown by `growthBytesMax`, this function creates a 64 MiB buffer and drops it. The buffer is never written, so
+ * it uses no memory. Unlike an explicit garbage collection, the marking that it triggers is incremental.
  *
  * This applies for the rest of the process's life. `growthBytesMax` is how much buffers may grow between markings.
  */
@@ -122,8 +122,8 @@ export class IdleTime {
  * Makes V8 return memory after a burst of work. By default it collects garbage only while the program allocates, so an
  * idle node would keep its garbage and a 32 MiB young generation for minutes.
  *
- * This applies for the rest of the process's life. `shrinksHeap` must be false if the young generation isn't allowed to
- * grow (see `keepYoungGenerationSmall`).
+ * This applies for the rest of the process's life. With `shrinksHeap`, each idle collection also shrinks the heap. Pass
+ * false if the young generation isn't allowed to grow (see `keepYoungGenerationSmall`).
  */
 export function collectWhenIdle(shrinksHeap: boolean): void {
   // This lets the next burst regrow the young generation in two steps instead of five.

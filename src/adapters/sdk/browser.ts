@@ -6,8 +6,9 @@ import { INFLATED_BYTES_MAX, msgpackFormat, structuredFormat } from './portable-
 export interface DecodedSdkValue {
   /** `nothing` is a cached miss. `lease` is the placeholder that a client stores while it loads the value. */
   readonly kind: 'value' | 'nothing' | 'lease';
+  /** Whether the value is stored with the SDK's metadata, instead of as bare text (codec/cache/stored-value.ts). */
   readonly hasEnvelope: boolean;
-  /** The name of the value's codec. Empty if the value has no envelope (codec/cache/stored-value.ts). */
+  /** The name of the value's codec. Empty if `hasEnvelope` is false. */
   readonly codec: string;
   readonly isCompressed: boolean;
   /** The value counts as stale during the last `staleMs` of the key's TTL. */

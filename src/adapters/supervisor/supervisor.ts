@@ -2,8 +2,8 @@
  * Starts a server's processes, restarts them when they exit, passes connections to them, and stops them
  * (docs/decisions/0053-processes.md).
  *
- * The first process starts alone, because it locks the data directory and has the cluster secret that new processes
- * need. Clients are accepted once all processes are listening, so that a new cluster includes all of them.
+ * The first process starts alone, because it locks the data directory, and because new processes get a copy of its
+ * cluster secret. Clients are accepted once all processes are listening, so that a new cluster includes all of them.
  */
 import { fork, type ChildProcess } from 'node:child_process';
 import { createServer, type Socket } from 'node:net';
@@ -35,7 +35,10 @@ const TAKEN_RETRY_MS_MAX = 4_000;
 const HTTP_LISTENER = 0;
 
 export interface SupervisorDeps {
-  /** The numbers of the processes to start, ascending from 1. Those above `count` must leave the cluster. */
+  /**
+   * The numbers of the processes to start, ascending from 1. A process above `count` is left over from a higher count,
+   * and is started only so that it can leave the cluster.
+   */
   readonly numbers: readonly number[];
   /** The number of processes that the server should have. */
   readonly count: number;

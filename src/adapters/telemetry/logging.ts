@@ -157,8 +157,8 @@ interface ClientTrace {
 
 /**
  * Logs individual requests while the `request` component's log level is `debug`. Also collects the requests of any
- * client that an administrator is tracing. The tracer records spans for these requests as it does for sampled requests.
- * A request's trace id is its correlation id.
+ * client that an administrator is tracing. In both cases, the tracer (tracer.ts) records a span for the request, as if
+ * the request had been sampled. A request's trace id is its correlation id.
  *
  * Invariants: at most `CLIENTS_MAX` clients are traced, each with at most `COMMANDS_MAX` unfetched commands. A client's
  * trace expires `LEASE_MS` after it was last fetched. Tracing a client never writes its commands or keys to the log.

@@ -14,7 +14,7 @@ import {
 } from '../../base/index.js';
 
 const PREFIX = 'quorate_';
-/** Rendering all metrics takes 5 to 10 ms with 16 shards, so it yields to other work after each slice this long. */
+/** How long rendering runs before it yields to other work. Rendering all metrics takes 5 to 10 ms with 16 shards. */
 const SLICE_MS = 0.5;
 
 interface Sample {
@@ -46,7 +46,7 @@ export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = tru
   };
 }
 
-/** Each metric is read just before it is formatted, so two metrics may be a few milliseconds apart. */
+/** Each metric is read just before it is formatted, so two metrics may be read a few milliseconds apart. */
 async function formatInSlices(registries: readonly Registry[]): Promise<string> {
   const parts: string[] = [];
   let untilMs = 0;

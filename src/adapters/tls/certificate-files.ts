@@ -1,6 +1,6 @@
 /**
- * Reads a certificate, its key and CA certificates from PEM files, and checks that they are usable. Each problem names
- * the file and explains what to do.
+ * Reads a certificate, its key and CA certificates from PEM files, and checks that they are usable. Each problem is
+ * reported as a message that names the file.
  */
 import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';

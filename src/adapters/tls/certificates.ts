@@ -55,7 +55,10 @@ export class Certificates {
     this.checks.push(check);
   }
 
-  /** Requires new files to pass this handshake. `testHandshakes` runs it on the current files. */
+  /**
+   * Adds a trial TLS handshake that must succeed before reloaded files are used. To try it with the current files, call
+   * `testHandshakes`.
+   */
   addHandshake(test: HandshakeTest): void {
     this.handshakes.push(test);
   }

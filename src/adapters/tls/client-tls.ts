@@ -71,7 +71,7 @@ export interface CallTls {
 // TLS for gRPC clients. Each new connection uses the current certificates.
 //
 // The gRPC library's own credentials read their certificates only once, and send the server name even if it is an IP
-// address. This class therefore implements the library's abstract methods itself.
+// address. `TlsChannelCredentials` therefore implements the library's abstract methods itself.
 
 type Target = Parameters<ChannelCredentials['_createSecureConnector']>[0];
 

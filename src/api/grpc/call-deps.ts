@@ -59,7 +59,10 @@ export interface CallDeps {
   readonly encoder: OutcomeEncoder;
   /** The buffer for encoding the next command. Valid until the next operation. */
   readonly scratch: ByteWriter;
-  /** The current operation's session fields. Valid until the next operation. */
+  /**
+   * The current operation's session and sequence number, which identify a retried write. Valid until the next
+   * operation.
+   */
   readonly sessionFields: SessionFieldsSlot;
   /** The most recently decoded outcome. Valid until the next one is decoded. */
   readonly outcome: OperationOutcome;

@@ -98,11 +98,14 @@ export class CommandCall implements CallCounts {
     private readonly deps: CallDeps,
     private readonly guard: OperationGuard,
     private readonly request: Correlated,
-    /** If false, it is left to the shard to reject keys that belong to other shards. */
+    /** Whether this node checks that all keys are in one shard. If false, the shard makes that check. */
     private readonly checksShards = true,
   ) {}
 
-  /** Like `encodeCommand`, but for the stream reader's current operation. Check `isMisrouted` afterward. */
+  /**
+   * Like `encodeCommand`, but for the operation that `op` has just read from a pipeline request. Check `isMisrouted`
+   * afterward.
+   */
   encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const isRouted = op.sequence !== 0 || op.keyEnd > op.keyStart;
     try {
@@ -332,7 +335,7 @@ function notCallableText({ name, id, categories }: Command): string {
  */
 function isReply(error: KvError): boolean {
   // `replyNotKept` means that the write ran, but its session didn't keep the reply. It counts as the command's own
-  // reply, because the SDK would retry a failure until its deadline.
+  // reply. If it were reported as a failure, the SDK would retry the write until the deadline.
   return error === KvError.replyNotKept || COMMAND_ERRORS.has(KV_REFUSALS[error]?.reason);
 }
 

@@ -54,7 +54,7 @@ export class GrpcMetrics extends FrontEndMetrics {
     );
   }
 
-  /** Counts a call that was rejected because the gateway was full. */
+  /** Counts a call that was rejected because this node already had too many pending commands. */
   refusedForRoom(operations: number): void {
     this.registry.counter('overloaded_total', OVERLOADED_HELP, { reason: 'pending' }).inc(operations);
   }

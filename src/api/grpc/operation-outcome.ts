@@ -339,8 +339,8 @@ function expectInt(tag: number, reader: ByteReader): number | bigint {
 }
 
 /**
- * Reads an integer, and checks its range. A client that reuses a sequence number may get the result of its earlier
- * increment here, which can be any number.
+ * Reads an integer, and checks its range. The check is needed because a client may reuse the sequence number of an
+ * earlier increment. The shard then returns that increment's result, which can be any number.
  */
 function expectSafeInt(tag: number, reader: ByteReader, min: number): number {
   const value = Number(expectInt(tag, reader));

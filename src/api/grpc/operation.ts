@@ -148,8 +148,8 @@ export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): R
 }
 
 /**
- * Rejects a cross-shard write that uses a session. Only the shard that applied a write can recognize a retry, and a
- * cross-shard transaction has no single such shard.
+ * Rejects a cross-shard write that uses a session. A session relies on one shard applying the whole write, and then
+ * recognizing any retry of it.
  */
 export const SESSION_ACROSS_SHARDS: Refusal = {
   reason: 'SEVERAL_SHARDS',
@@ -163,9 +163,9 @@ const SESSION_OF_OTHER_ROUTING: Refusal = {
 };
 
 /**
- * Rejects a session write if the routing of keys to shards has changed since the session was opened. This check is for
- * writes that don't specify their shard. Only the shard that applied a write can recognize a retry, so all attempts
- * must be routed the same way.
+ * Rejects a session write if the routing of keys to shards has changed since the session was opened. Only the shard
+ * that applied a write can recognize a retry, so all attempts must go to the same shard. The check is needed only if
+ * the client left the choice of shard to this node.
  */
 export function routingRefusal(header: RequestHeader, directory: ClusterDirectory): Refusal | null {
   return header.sessionRoutingVersion === directory.map().routingVersion ? null : SESSION_OF_OTHER_ROUTING;

@@ -10,7 +10,7 @@
  *
  * Invariants:
  * - Every operation that was read gets exactly one result, unless the stream ends first.
- * - The stream sends one message per event loop turn, and more only if a message gets large.
+ * - The stream sends the results of one event loop turn in one message, unless that message would get large.
  * - It stops reading while too many operations are pending, too many results are unread, or the gateway is full
  *   (stream-flow-control.ts). It resumes automatically.
  * - A closed stream holds no memory.
@@ -79,7 +79,10 @@ export interface PipelineDeps extends CallDeps {
   onClosed(pipeline: Pipeline): void;
 }
 
-/** A token identifies a pending operation (see `PendingOperations`). This value means that it wasn't submitted. */
+/**
+ * A token identifies a pending operation (see `PendingOperations`). An operation that wasn't submitted has this value
+ * instead.
+ */
 const NO_TOKEN = -1;
 
 /**
@@ -396,8 +399,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
     // A resolve request asks for the outcome of an earlier write, so it needs a shard and a session. The exception is a
-    // generic call that the client routed by the wrong key (`isMisrouted`). It has no encoded command, and a request to
-    // resolve it gets the same result as its first attempt.
+    // generic call that the client routed by the wrong key (`isMisrouted`). Such a call is never encoded or submitted,
+    // so its resolve request gets the same response as the original call did.
     if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
     if (shard === 0) return isInSession ? routingRefusal(header, directory) : null;
     const map = directory.map();

@@ -47,7 +47,7 @@ export interface CacheServerDeps {
 }
 
 export interface CacheServer {
-  /** Serves the calls of one login. */
+  /** Returns a handler for the calls of one client identity. `guard` checks that client's permissions. */
   handlerFor(guard: OperationGuard): CacheHandler;
   /** Stops accepting streams, and ends each open stream as soon as it is idle. Unary calls are still served. */
   closeWhenIdle(): void;

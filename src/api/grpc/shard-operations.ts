@@ -104,7 +104,7 @@ const PREFIX_TOO_LARGE: Refusal = {
   message: `a scan's prefix must be shorter than ${PATTERN_BYTES_MAX} bytes; each of *?[]\\ counts twice`,
 };
 
-/** The part of a transaction's operation that is needed to decode its result. */
+/** One operation within a transaction, reduced to the fields needed to decode its result. */
 interface Step {
   readonly id: number;
   readonly kind: OperationKind;
@@ -119,7 +119,8 @@ export class ShardOperation {
   slot: Slot = 0;
   /**
    * True if the operation applies to all of its shard's keys. That is the case for a clear, and for an empty
-   * transaction that only checks whether its `writer` may write to the read-only shard (see cache.proto).
+   * transaction with a `writer` token. A read-only cluster still accepts writes from the holder of one token, such as
+   * `quorate import`. The empty transaction only checks that the shard accepts its token (see cache.proto).
    */
   isOnAllKeys = false;
   private database = 0;

@@ -57,7 +57,8 @@ interface SingleRequest {
   readonly value: Uint8Array;
   readonly fields: OperationFields;
   /**
-   * Set only for a generic call. Its `key` is empty, because the key isn't known until the command has been looked up.
+   * Set only for the `Call` method, which runs a Redis command. In that case, `key` above is empty, because the key
+   * isn't known until the command has been looked up.
    */
   readonly command?: CallOperation;
 }

@@ -4,23 +4,23 @@
  * client.
  *
  * A hand-over is a transfer of keys between shards. A read of a shard's change feed stops just before a hand-over of
- * watched keys. The watch waits until every shard that has such a hand-over ahead has stopped. Then all shards that
- * took part in the earliest hand-over move past it together. That way, a key's events from its old shard come before
- * the events from its new shard.
+ * watched keys. The watch waits until it has read every shard up to that shard's next such hand-over, if there is one.
+ * It then moves past the earliest of these hand-overs, in all shards that took part in it at once. That way, a key's
+ * events from its old shard come before the events from its new shard.
  *
  * Terms:
  * - A hand-over's `attempt` is a map version that identifies it. Later hand-overs have higher attempts.
  * - The watch's `epoch` is the map version up to which it has followed hand-overs.
  * - A shard's `epoch` is the map version at which its current key ownership took effect.
  * - The map's routing version is the latest map version that moved any key to another shard or slot.
- * - A probe is a number that the client sends to check that it is up to date. A shard returns the number after it has
- *   sent all earlier changes.
+ * - A probe is a number that the client sends to check that it is up to date. Once a shard's earlier changes have all
+ *   been sent, the shard *returns* the probe: the same number is sent back to the client.
  *
  * Invariants:
  * - Each shard's position is after the hand-overs whose attempt is below the watch's `epoch`, and before all other
  *   hand-overs.
  * - The watch's `epoch` is at most the map's routing version.
- * - If a shard may have keys with missing events, the client gets `resync` for it before its next event.
+ * - If the client may have missed events for a shard's keys, it gets `resync` before the next event from that shard.
  */
 import { NO_PLACEMENTS, SLOT_COUNT, type GroupId, type MapVersion } from '../../base/index.js';
 import {
@@ -65,8 +65,8 @@ export class WatchedShard {
   probeOfRead: number | null = null;
   returnedProbe = 0;
   /**
-   * A probe that can't be returned yet. It waits for the cross-shard writes that were prepared up to the log time
-   * `untilMs`.
+   * A probe that can't be returned yet. It waits for the cross-shard writes that this shard had prepared by `untilMs`,
+   * according to the timestamps in the shard's log.
    */
   private withheld: { readonly probe: number; readonly untilMs: number } | null = null;
 
@@ -76,9 +76,10 @@ export class WatchedShard {
   ) {}
 
   /**
-   * Returns the probe that a read may return after reaching the end of the feed, or 0 if there is none. A cross-shard
-   * transaction is acknowledged before all of its shards have applied it, so its changes may not be in the feed yet. A
-   * probe therefore waits for the writes that were already prepared when it arrived, but not for later writes.
+   * Called when a read reaches the end of the feed. Returns the probe to send back to the client, or 0 if there is
+   * none. A cross-shard transaction is acknowledged before all of its shards have applied it, so its changes may not be
+   * in the feed yet. A probe therefore waits for the writes that were already prepared when it arrived, but not for
+   * later writes.
    */
   probeAtEnd(probe: number, prepared: Changes['prepared']): number {
     const { withheld } = this;
@@ -278,7 +279,8 @@ export class WatchedShards {
     if (leavingShare > 0 && this.asksCandidates(attempt, map)) return false;
     for (const { id, state } of this.byId.values()) if (state === 'candidate') this.byId.delete(id);
 
-    // If the members don't cover all watched keys, the incoming keys may have events that were never read.
+    // If the shards being read (`members`) don't own all watched keys, a key may be arriving from a shard whose events
+    // were never read.
     const share = sum(members.map(({ id, handOver }) => handOver?.shareBefore ?? this.shareOf(id, map)));
     const isComplete = share === watchedShare(this.filter, ALL_KEYS);
     const epoch = Math.min(map.routingVersion, ...participants.map((each) => each.epoch));

@@ -167,9 +167,9 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   }
 
   /**
-   * Rereads each shard whose Raft term has changed, so that the watches' feed positions stay in the current term. If an
-   * idle shard later moves to other nodes, their feeds start at a later index, and accept an earlier position only if
-   * no change or election has occurred since.
+   * Rereads each shard whose Raft term has changed, so that the watches' feed positions stay in the current term. This
+   * matters if an idle shard moves to other nodes, where its feed may start after a watch's position. Such a feed
+   * accepts the position only if no change or election lies between the position and the feed's start.
    */
   private followLeaders(): void {
     if (this.byHash.size === 0) return;
@@ -233,8 +233,8 @@ interface WatchCallOwner {
  *
  * Invariants:
  * - Each shard has at most one read in flight, so its events are sent in order.
- * - The client can send a number, called a probe, to check that it is up to date. The probe is echoed only after a read
- *   that was submitted after the probe arrived.
+ * - The client can send a number, called a probe, to check that it is up to date. The probe is echoed only when a later
+ *   read has completed. Reads that were already in flight when it arrived don't count.
  * - Nothing is read while the client has unread responses.
  */
 class WatchCall implements MessageStreamHandler, ResultSink {

@@ -238,7 +238,7 @@ class Upload {
 function noRoomFor(bytes: number): QuorateError {
   return new QuorateError(
     'DISK_FULL',
-    `this node needs free disk space for twice the upload's size (${bytesText(bytes)}): nothing was changed`,
+    `this node needs free disk space for twice the upload's size (2 x ${bytesText(bytes)}): nothing was changed`,
     { next: 'send the request to another node, or use the CLI, which needs no disk space on a node' },
   );
 }

@@ -82,7 +82,9 @@ export interface HttpApiDeps {
     correlationId: string,
     done: (session: ApiSession | ControlFailure) => void,
   ): void;
-  /** Returns the permission that a control call requires, or null if the call isn't for administrators. */
+  /**
+   * Returns the permission that a control call requires, or null for `hello` and for calls that only nodes may make.
+   */
   permissionFor<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],

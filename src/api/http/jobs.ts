@@ -268,8 +268,8 @@ function refusing(failure: ControlFailure): ControlHandler {
 }
 
 /**
- * The SDK's transport for a job. Every address leads to this node, which serves all keys under the caller's login. No
- * flow control is needed, because a job waits for the response to each batch.
+ * The SDK's transport for a job. Requests for any address go to this node, which serves any key and uses the caller's
+ * login. No flow control is needed, because a job waits for the response to each batch.
  */
 function localTransport(caller: Caller): ClientTransport {
   const streams = new Set<CacheStream>();

@@ -111,8 +111,8 @@ export class HttpApi {
   }
 
   /**
-   * Starts timing a request. A request for keys gets a span, and the tracer logs it. Streams are an exception, because
-   * they are open-ended. Streams and all other requests are logged here.
+   * Starts timing a request. A request for keys gets a span and is logged by the tracer, unless its response is an
+   * open-ended stream. Every other request is logged here.
    */
   private begin(
     route: Route,

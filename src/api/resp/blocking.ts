@@ -3,7 +3,7 @@
  * loop has three kinds of steps:
  *
  *   look   a linearizable read that checks whether any key is ready
- *   park   leave a ticket with each key's shard leader, to hold the client's place in line until the client is woken
+ *   park   leave a ticket (a place in line) with each key's shard leader, which wakes the client when a key is ready
  *   try    run the command itself, which never blocks inside a shard
  *
  *   start --> look --nothing--> parked --woken--> try --something--> reply
@@ -71,7 +71,7 @@ import { BLOCKED_KEYS_MAX } from './limits.js';
 
 /** A command gets at least this long to find out whether it has to block, however short its timeout is. */
 const FIRST_ANSWER_MS = 1000;
-/** A client without a parked ticket polls at this interval. */
+/** While a ticket isn't parked, for example during an outage, the client polls with a look at this interval. */
 const POLL_MS = 250;
 /** The limit on polling by all of a node's blocked clients. The interval is stretched to stay within it. */
 const LOOKS_PER_SECOND_MAX = 2000;
@@ -149,8 +149,8 @@ interface Part {
 /** A round is a set of looks or tries that are sent together. */
 interface Round {
   /**
-   * Requests are numbered with tokens, and this is the round's first one. Lower tokens belong to abandoned rounds, for
-   * which a rejection may still arrive.
+   * Requests are numbered with tokens, and this is the round's first one. Lower tokens belong to abandoned rounds. The
+   * gateway may still report that it rejected such a request, and that result is ignored.
    */
   readonly firstToken: number;
   readonly kind: 'look' | 'try';
@@ -163,8 +163,8 @@ interface Round {
 }
 
 /**
- * Returns what the command waits for if it needs a `Waiter`, and otherwise null. Any command that may block needs a
- * `Waiter`. So do these commands if their keys are in multiple shards:
+ * Returns the command's `Wait` (its keys and timeout), or null if the command needs no `Waiter`. Any command that may
+ * block needs a `Waiter`. So do these commands if their keys are in multiple shards:
  * - LMPOP and ZMPOP, because if they ran as a cross-shard transaction, the popped elements couldn't be put back when
  *   the client disconnects.
  * - XREAD on a listener that doesn't run cross-shard commands atomically.
@@ -206,8 +206,8 @@ export class Waiter implements ResultSink, TicketHolder {
   private hasSeenNothing = false;
   private isOver = false;
   /**
-   * The result with which the command will end, unless the try in flight takes something. It is null for no reply, and
-   * undefined while the command continues.
+   * Undefined until the command is told to end, for example by its timeout. It then holds the result to reply with, or
+   * null for no reply. If a try in flight takes elements, those are the reply instead.
    */
   private ending: Uint8Array | null | undefined = undefined;
 
@@ -287,8 +287,8 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   /**
-   * Call this when the connection starts closing. The command makes no more tries, and gets no reply unless it already
-   * has one.
+   * Call this when the connection starts closing. A blocked command ends without a reply. If a try that may take
+   * elements is in flight, though, the command first waits for that try's result.
    */
   stop(): void {
     if (!this.mayBlock) return;
@@ -331,8 +331,8 @@ export class Waiter implements ResultSink, TicketHolder {
   // Keys and shards.
 
   /**
-   * Groups the keys by shard, unless the existing groups are still valid. Returns false after ending the command with
-   * an error, if it needs a cross-shard transaction and the listener doesn't allow one.
+   * Groups the keys by shard, unless the existing groups are still valid. If the command needs a cross-shard
+   * transaction and the listener doesn't allow one, ends the command with an error and returns false.
    */
   private plan(): boolean {
     const { gateway, tickets } = this.deps;
@@ -430,7 +430,8 @@ export class Waiter implements ResultSink, TicketHolder {
     if (!this.isBlocked && this.endMs !== Infinity) blocked.timedCount++;
     this.isBlocked = true;
     blocked.waiters.add(this);
-    // Don't park after a failure, because the leader would wake the client again immediately.
+    // After a failure, poll instead of parking. A key may still be ready, so the leader would wake the client
+    // immediately, only for the request to fail again.
     if (!hasFailed && !this.park(false)) return;
     this.setTimer();
   }

@@ -1,8 +1,8 @@
 /**
  * One connection's login, and the permission and quota checks for its commands.
  *
- * As in Redis, a connection is closed when its login ends, and client libraries then reconnect and log in again. It is
- * also closed if it is subscribed to messages that its user may no longer receive.
+ * As in Redis, a connection is closed when its login ends, and client libraries then reconnect and log in again. A
+ * connection is also closed if it is subscribed to messages that its user may no longer receive.
  */
 import {
   KeyUse,

@@ -30,11 +30,9 @@ export const ClientsStatus = { ok: 0, unanswered: 1, overloaded: 2, tooLarge: 3 
 const ANSWER_MS_MAX = 2_000;
 /** The memory limit for the lines that all unfinished CLIENT LIST commands have collected. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
-/**
- * The units of work (pubsub/sliced-work.ts) for testing one filter on a connection, and for describing or closing a
- * connection.
- */
+/** The cost of testing one filter on a connection, in units of work (pubsub/sliced-work.ts). */
 const FILTER_UNITS = 16;
+/** The cost of describing or closing a connection that matches the filters. */
 const MATCH_UNITS = 4096;
 
 export interface ClientsRequest {
@@ -50,7 +48,7 @@ export interface ClientsResult {
   readonly status: number;
   /** The number of clients that matched the filters. */
   readonly count: number;
-  /** A list's lines in UTF-8, with one piece per node. */
+  /** The lines of CLIENT LIST in UTF-8, with one piece per node. */
   readonly pieces: readonly Uint8Array[];
 }
 

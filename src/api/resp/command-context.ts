@@ -136,9 +136,9 @@ export interface CommandContext {
   hasUnansweredWrites(): boolean;
   /**
    * Defers the reply, which will come from something other than a shard. `start` is called once all of this
-   * connection's earlier writes have finished. If `hasUnansweredWrites` returns false, that is immediately. `start`
-   * must call `answer` with a result (kv/encoding/result.ts), or with empty bytes for no reply. Replies to later
-   * commands wait until then.
+   * connection's earlier writes have finished. If there are none (see `hasUnansweredWrites`), it is called immediately.
+   * `start` must call `answer` with a result (kv/encoding/result.ts), or with empty bytes for no reply. Replies to
+   * later commands wait until then.
    */
   replyLater(start: (answer: (result: Uint8Array) => void) => void): void;
   /** Like `replyLater`, but doesn't wait for writes. Call the returned function once to write the reply. */
@@ -192,9 +192,12 @@ export interface NodeCommand extends Partial<CommandDocs> {
   readonly mayWrite?: true;
   /** The command runs immediately between MULTI and EXEC, instead of being queued. */
   readonly runsInTransaction?: true;
-  /** The command changes the meaning of later commands, so EXEC runs it in order with them (SELECT). */
+  /**
+   * The command changes the meaning of later commands (SELECT), so EXEC runs it at its position in the queue. EXEC
+   * normally postpones commands that use no shard until the others have run.
+   */
   readonly selectsDatabase?: true;
-  /** The command reads or changes the node's scripts, so EXEC also runs it in order (SCRIPT). */
+  /** The command reads or changes the node's scripts (SCRIPT), so EXEC doesn't postpone it either. */
   readonly usesScriptStore?: true;
   /** The command runs other commands, which may write (EXEC). */
   readonly runsCommands?: true;

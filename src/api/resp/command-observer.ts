@@ -86,8 +86,8 @@ export class CommandObserver implements ReplyListener {
   }
 
   /**
-   * As in Redis, admin commands aren't reported. Scripts are reported despite their `skip_monitor` flag, which in Redis
-   * only means that EVAL does its own reporting.
+   * As in Redis, admin commands aren't reported. Commands such as EVAL are reported despite their `skip_monitor` flag.
+   * Redis shows them in MONITOR too, but reports them from a separate code path.
    */
   reportToMonitors({ flags }: Command): void {
     const { server, client, source, args } = this.deps;
@@ -227,7 +227,7 @@ function showsAnyKey({ name, categories }: Command, args: Arguments): boolean {
   return false;
 }
 
-/** Returns as many of an admin command's arguments as fit in a line. */
+/** Returns as many of an admin command's arguments as fit in one audit record. */
 function argumentsOf(action: string, args: Arguments): string[] {
   const isSecret = secretsOf(args);
   const details: string[] = [];
@@ -384,8 +384,8 @@ function secretsOfAcl(args: Arguments): (index: number) => boolean {
 }
 
 /**
- * Like `secretsOf`, for CONFIG. After the first name that suggests a password, arguments are shown only if they belong
- * to a known setting that isn't a password.
+ * Like `secretsOf`, for CONFIG. Once an argument contains "pass" or "auth", the later arguments are hidden, except for
+ * the names and values of known settings that aren't passwords.
  */
 function secretsOfConfig(args: Arguments): (index: number) => boolean {
   let first = 1;
@@ -408,7 +408,7 @@ const STEPS_PER_CHARACTER = 5;
 export function createScriptObserver(monitors: MonitorFeed, directory: ClusterDirectory): ScriptObserver {
   return (args, database, slot, isReplicated) => {
     if (!monitors.takesMore) return 0;
-    // Every replica runs a script from the log, but only the leader reports it.
+    // A script that is in the Raft log runs on every replica, but only the leader reports it.
     if (isReplicated) {
       const shard = directory.map().shardIdOfSlot(slot);
       if (shard < 0 || directory.leaderOf(shard) !== directory.nodeId) return 0;

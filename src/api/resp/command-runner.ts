@@ -122,7 +122,9 @@ export class CommandRunner
   private waitsToBlock = false;
   /** True if the last command was put back because it has to wait for earlier reads. */
   private isPutBack = false;
-  /** True if the last command was put back until other nodes respond (`NodeCommand.prepare`). */
+  /**
+   * True if the last command was put back because it has to query other nodes before it runs (`NodeCommand.prepare`).
+   */
   private isPreparing = false;
   private isPrepared = false;
   /** True if the last command was put back until a CLIENT PAUSE ends. */
@@ -320,7 +322,7 @@ export class CommandRunner
    */
   private deny({ name, node }: CommandSpec, text: string): void {
     const { transaction, user } = this.client;
-    // Without a login, nothing runs anyway.
+    // If the client hasn't logged in, the dependent commands will be rejected anyway.
     if (user === null) return this.refuse(text);
     if (name === 'multi') transaction.open();
     if (name === 'discard') transaction.end();
@@ -406,9 +408,9 @@ export class CommandRunner
   }
 
   /**
-   * Call this in every turn to send the next requests of the commands in progress, which lets other clients' commands
-   * run in between. Returns false if a partially sent reply can't be completed, in which case the connection must be
-   * closed.
+   * Sends the next requests of the commands in progress. Call this in every turn of the event loop. Spreading the
+   * requests over several turns lets other clients' commands run in between. Returns false if a partially sent reply
+   * can't be completed, in which case the connection must be closed.
    */
   continueCommands(): boolean {
     const { continuation } = this;
@@ -668,7 +670,7 @@ export class CommandRunner
     this.source.quit();
   }
 
-  /** Closes a connection that its user may no longer use. Commands in progress still get their replies. */
+  /** Closes a connection that its user is no longer allowed to use. Commands in progress still get their replies. */
   expel(): void {
     this.isExpelled = true;
     this.quit();

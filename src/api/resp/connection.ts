@@ -5,10 +5,10 @@
  *     \------------- client closes, or reads its replies too slowly ---------------------------> closed
  *
  * Invariants:
- * - The connection writes at most once per turn. A turn is its chance to run in an event loop iteration
- *   (`StreamTurns`).
+ * - The connection writes at most once per turn. `StreamTurns` gives connections their turns to run in each event loop
+ *   iteration.
  * - It stops reading while too many commands are pending, too many replies are unread, or the gateway is full
- *   (stream-flow-control.ts). It resumes automatically.
+ *   (stream-flow-control.ts). The gateway routes commands to shard leaders. Reading resumes automatically.
  * - A closed connection holds no memory.
  */
 import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../base/index.js';
@@ -47,11 +47,11 @@ export interface ConnectionDeps extends CommandRunnerDeps {
 const HELD_BYTES_MAX = 16 * 1024;
 
 /**
- * The number of probes. If a client has disconnected, the elements that it popped (with LPOP, for example) must be put
- * back, but a closed socket looks the same as a half-closed one. To tell them apart, the first bytes of the output are
- * sent one at a time, `PROBE_MS` apart, as probes. A fully closed socket responds to any byte with a reset, after which
- * writes fail. Five probes leave enough time for a reset to get through a proxy. They never deliver a whole reply to a
- * pop, which is always longer than five bytes.
+ * The number of probes that test whether a client is still there. If it has disconnected, the elements that it popped
+ * (with LPOP, for example) must be put back, but a closed socket looks the same as a half-closed one. To tell them
+ * apart, the first bytes of the output are sent one at a time, `PROBE_MS` apart, as probes. A fully closed socket
+ * responds to any byte with a reset, after which writes fail. Five probes leave enough time for a reset to get through
+ * a proxy. A pop's reply is always longer than five bytes, so the probes never deliver all of it.
  */
 const PROBES = 5;
 export const PROBE_MS = 80;
@@ -179,7 +179,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     replies.hasInputEnded = true;
     this.probesLeft = PROBES;
     // A blocking command's pop may still be waiting for a shard leader. The client may be gone, so the pop shouldn't be
-    // sent, and only closing the connection prevents that.
+    // sent to the shard. Closing the connection is the only way to cancel it.
     if (this.waiter?.isTaking === true && replies.output.length === 0) return this.destroy();
     if (this.flow.isReading) this.runner.forgetMessages();
     this.closeWhenIdle();
@@ -214,7 +214,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase === 'draining') this.end();
   }
 
-  /** Keeps serving, but ends the connection as soon as no commands are pending or a command would block. */
+  /** Keeps serving, but ends the connection as soon as it is idle or a command would block. */
   closeWhenIdle(): void {
     this.closesWhenIdle = true;
     this.waiter?.stop();
@@ -453,9 +453,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   /**
-   * The size of the replies that are waiting only for the client to read them. While the stream is full, it includes
-   * the replies that were dropped for lack of space. If those weren't counted, a client that reads nothing might never
-   * be disconnected, depending on the size of the kernel's buffers.
+   * The size of the replies that are waiting only for the client to read them. While the stream is full, it also
+   * includes read results that were dropped for lack of space and will be fetched again. If those weren't counted, a
+   * client that reads nothing might never be disconnected, depending on the size of the kernel's buffers.
    */
   private get readyBytes(): number {
     const { output, droppedBytes } = this.runner.replies;

@@ -46,8 +46,8 @@ const SCRIPTS_DISABLED =
   'ERR scripts are disabled in this cluster; enable them with: quorate config set scripts.enabled true';
 
 /**
- * Returns an error text if the command may not run now, and otherwise ''. `command` is the command of `spec`, or one of
- * its subcommands.
+ * Returns an error text if the command may not run now, and otherwise ''. `command` is `spec.command` or one of its
+ * subcommands.
  */
 export function refusalOf(spec: CommandSpec, command: Command, args: Arguments, client: ClientState): string {
   if (client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands) return IS_MONITOR;
@@ -90,7 +90,7 @@ function isLogin({ name }: CommandSpec, args: Arguments): boolean {
   return name === 'auth';
 }
 
-/** Runs a command. `command` is the command of `spec`, or the subcommand given in the arguments. */
+/** Runs a command. `command` is `spec.command`, or the subcommand given in the arguments. */
 export function dispatch(c: CommandContext, spec: CommandSpec, command: Command): void {
   const run = spec.node === undefined ? undefined : spec.functionOf(command);
   c.server.scratch.reset();

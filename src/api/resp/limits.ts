@@ -8,7 +8,10 @@
 
 /** Redis' limit on a line, which is an inline command, a count or a length. */
 export const LINE_BYTES_MAX = 64 * 1024;
-/** Redis' limits on an argument's size and on the number of arguments. Only exceeding these is a protocol error. */
+/**
+ * Redis' limits on an argument's size and on the number of arguments. Exceeding them is a protocol error, whereas
+ * exceeding Quorate's own lower limits fails only that command.
+ */
 export const REDIS_BULK_BYTES_MAX = 512 * 1024 * 1024;
 export const REDIS_ARGUMENTS_MAX = 2 ** 31 - 1;
 /** The maximum number of commands between MULTI and EXEC. */
@@ -40,9 +43,9 @@ export const OUTPUT_PIECE_BYTES = 256 * 1024;
 /** How many bytes of a large MGET's values are read at a time. */
 export const PAGE_BYTES = 2 * 1024 * 1024;
 /**
- * The assumed size of a value that hasn't been read yet. A connection's next write waits if its pending reads, at this
- * size per value, would overflow its reply buffer. The reason is that a read whose reply doesn't fit is resent later,
- * and would then see a write that the client sent after it.
+ * The assumed size of a value that hasn't been read yet. It is used to predict whether a connection's pending reads
+ * will overflow its reply buffer. If so, the connection's next write command waits. A read whose reply doesn't fit is
+ * run again later, and must not see a write that the client sent after it.
  */
 export const ASSUMED_VALUE_BYTES = 48 * 1024;
 

@@ -93,7 +93,8 @@ export class ListenerRouting {
     const { directory } = this;
     const { placements } = this.gateway;
     const { keySpecs, keys, categories } = command;
-    // Shard channel names have slots too, but placements don't apply to them.
+    // A placement is a rule that keeps all keys of a prefix or database in one slot. Shard channel names (SPUBLISH)
+    // have slots too, but placements apply only to keys.
     const placedIn = keys.length > 0 ? database : UNPLACED;
     let slot = -1;
     let isPlaced = false;

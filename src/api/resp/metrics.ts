@@ -18,7 +18,7 @@ export class RespMetrics extends FrontEndMetrics {
     private readonly rows: readonly CommandSpec[],
     connections: () => number,
   ) {
-    // Row 0 is for unknown commands.
+    // The base class's rows are one higher than the indexes of `rows`, so that its row 0 can count unknown commands.
     super(registry, PROTOCOL, (row) => rows[row - 1]?.name ?? 'unknown');
     this.crossShardTransactions = registry.counter(
       'cross_shard_transactions_total',

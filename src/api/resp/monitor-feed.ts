@@ -20,7 +20,7 @@ import type { Scope } from './listener-routing.js';
 const MICROSECOND_DIGITS = 6;
 /** Lines beyond this rate aren't sent to other nodes, because the lines use the same link as commands. */
 const SENT_BYTES_PER_SECOND = 8 * 1024 * 1024;
-/** The limit on the lines that are queued for the next turn. */
+/** The size limit for the lines that `onCommandInApply` has queued to be sent later. */
 const WAITING_BYTES_MAX = 4 * 1024 * 1024;
 
 /** A MONITOR client. If it reads too slowly, it is disconnected like any other client. */
@@ -49,8 +49,8 @@ export class MonitorFeed implements BusListener {
   }
 
   /**
-   * Subscribes to the other nodes' lines. Returns true if they have all acknowledged already. Otherwise calls `done`
-   * once they have.
+   * Subscribes to the other nodes' lines. Returns true if all those nodes have already acknowledged the subscription.
+   * Otherwise calls `done` once they have.
    */
   announce(done: () => void): boolean {
     return this.interests.add(Interest.commands, done);

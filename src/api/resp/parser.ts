@@ -55,8 +55,8 @@ export class RespParser implements Arguments, WordSink {
   /** Whether the parser allocated `buffer` and may write to it. A caller's chunk must not be modified. */
   private owned = false;
   /**
-   * The start of the command that is being read. Positions are relative to it, so they stay valid when its bytes are
-   * moved.
+   * The start of the command that is being read. The offsets in `positions` are relative to this, so they stay valid
+   * when the command's bytes are moved.
    */
   private base = 0;
   private position = 0;
@@ -381,9 +381,9 @@ export class RespParser implements Arguments, WordSink {
   }
 
   /**
-   * Returns the new buffer size for `bytes` bytes. It is normally the next power of two, but is capped at the end of
-   * the current argument plus `LINE_BYTES_MAX`. If that cap is only slightly above the power of two, the buffer grows
-   * to the cap right away. Otherwise an 8 MiB value would be copied once more just because of the few bytes before it.
+   * Returns the new buffer size for `bytes` bytes. It is normally the next power of two. But if the size that reaches
+   * `LINE_BYTES_MAX` past the end of the current argument is smaller, or only slightly larger, that size is used
+   * instead. Without this, an 8 MiB value would be copied once more just because of the few bytes before it.
    */
   private capacityFor(bytes: number): number {
     if (this.bulkLength < 0) return roundUp(bytes);

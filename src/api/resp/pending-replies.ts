@@ -8,8 +8,8 @@
  *
  * If there is no space for a read's reply, the read is postponed. Its reply is dropped, and the command is resent when
  * there is space (docs/decisions/0029-replies-that-wait.md). That is allowed only if the client can't tell that the
- * read ran later. So a read can be postponed only if no write follows it in this queue, and the replies to the reads
- * that follow it are dropped too.
+ * read ran later. So a read can be postponed only if no write follows it in this queue. When a read is postponed, the
+ * reads after it are postponed too.
  *
  *   waiting --result in its turn--> sent
  *     | ^ \--result before its turn--> early --its turn comes--> sent
@@ -121,7 +121,7 @@ export class PendingReplies {
     this.slots.commandBytes[slot] = end - start;
   }
 
-  /** Records that the command must not be resent. No earlier read can be resent then either. */
+  /** Records that the command must not be resent. This also prevents all earlier reads from being resent. */
   markNotResendable(sequence: number): void {
     this.lastNotResendable = sequence;
   }
@@ -490,7 +490,7 @@ export interface ScanQuerySender {
 
 /**
  * One connection's commands that need results from multiple shards, or multiple results from one shard. Each query to a
- * shard is a part. Its token contains a small index, which is reused once the result has arrived.
+ * shard is a part. A part's token contains a small index, which is reused once the result has arrived.
  */
 export class PendingParts {
   /** The number of parts without a result. */
@@ -509,9 +509,9 @@ export class PendingParts {
   private cursorsToQuery: number[] = [];
 
   /**
-   * Whether later commands have to wait for an incomplete command. They wait for a scan, because it must not see their
-   * effects in the shards that it reads last. They also wait for a transaction whose outcome affects them, such as one
-   * that contains SELECT.
+   * Whether later commands have to wait for an incomplete command. They wait for a scan, which could otherwise see
+   * their effects in the shards that it hasn't read yet. They also wait for a transaction whose outcome affects them,
+   * such as one that contains SELECT.
    */
   get isBlocked(): boolean {
     return this.blocking !== null;

@@ -1,7 +1,7 @@
 /**
  * Puts one connection's replies in command order. A command's number in that order is its sequence. Results arrive in
- * any order, each with a token that identifies its command. A reply goes straight to `output` if the replies to all
- * previous commands have. Otherwise the reply is early, and is buffered until its turn.
+ * any order, each with a token that identifies its command. A reply goes straight to `output` if all previous commands'
+ * replies have already gone there. Otherwise the reply is early, and is buffered until its turn.
  *
  * The replies buffered for a client are bounded, however much it requests at once. If there is no space for a reply,
  * the reply is dropped and its read is postponed. The read is resent once the client has received the earlier replies
@@ -90,7 +90,7 @@ export interface ReadResender extends CommandResender {
 
 export class ReplyQueue {
   readonly output = new ReplyOutput();
-  /** The pops whose replies haven't been written yet. Null until a pop has taken something. */
+  /** Pops, such as LPOP, whose replies haven't been written yet. Null until a pop has removed an element. */
   pops: UnwrittenPops | null = null;
   /** True once the client has finished sending. It may have disconnected. */
   hasInputEnded = false;
@@ -199,7 +199,8 @@ export class ReplyQueue {
    * Adds a push message. `bytes[0, end)` is a RESP2 array, whose first byte is replaced for RESP3. The message is sent
    * after the replies to all commands so far, and never in the middle of a reply.
    *
-   * @param isUrgent Send an additional copy immediately, unless a reply has been partially sent.
+   * @param isUrgent If replies are pending, send the message twice: immediately, and again after those replies. The
+   *   first copy is skipped while an MGET is being read in pages.
    * @param isWaiting The client is in a blocking command, so the message goes before that command's reply.
    */
   push(version: RespVersion, bytes: Uint8Array, end: number, isUrgent: boolean, isWaiting = false): void {
@@ -453,8 +454,8 @@ export class ReplyQueue {
     const { pending, budget } = this;
     if (this.parts.count > 0 || this.output.length > budget.readyBytesEnough) return;
     if (this.pagedMget !== null) return resender.sendMgetPage(this.pagedMget);
-    // Wait for the pending results first, so that they are postponed too. Otherwise a later command's reply could show
-    // an older state than the resent read's reply.
+    // First wait for the results that are still in flight. Those of later reads are dropped on arrival, and those reads
+    // are resent too. Otherwise a later command's reply could show an older state than the resent read's reply.
     if (pending.unansweredCount > 0) return;
     let room = budget.keptBytesMax;
     while (pending.postponedCount > 0) {

@@ -311,7 +311,7 @@ export interface ShardScriptsDeps {
 interface Lease {
   /** The shard is guaranteed to have the script until this time. */
   trustedUntilMs: MonoMs;
-  /** The script's first use after this time asks the shard to store or renew it. */
+  /** If the script is used after this time, the node asks the shard to store or renew it. */
   storeAtMs: MonoMs;
   /**
    * The shard leader's term when the lease was created. After a recovery from a lost quorum, a new leader may not have
@@ -325,9 +325,9 @@ interface Lease {
  * (docs/decisions/0041-scripts.md).
  *
  * The second time that a script is used on a shard, this node asks the shard to store it. Once the shard has confirmed,
- * the node omits the text for a fraction of the time that the shard keeps the script, and renews the script while it is
- * in use. No client waits for any of this. Until the confirmation, and whenever there is doubt, commands include the
- * text.
+ * the node omits the text for `TRUSTED_MS`, which is much shorter than the shard keeps the script. While the script is
+ * in use, the node keeps renewing the confirmation. No client waits for any of this. Until the confirmation, and
+ * whenever there is doubt, commands include the text.
  */
 export class ShardScripts {
   private leases = new WeakMap<Script, Map<GroupId, Lease>>();

@@ -252,7 +252,8 @@ class Server implements RespServer, ConnectionDeps {
     this.onAllClosed = done;
     for (const connection of this.connections.values()) connection.quit();
     if (this.connections.size === 0) return this.deps.timers.soon(done);
-    // Every command gets its reply by its deadline. Clients that still haven't read it a while later are disconnected.
+    // Every command gets its reply by its deadline. A client then has `LINGER_MS` to read its replies before it is
+    // disconnected.
     this.deps.timers.after(this.limits.requestTimeoutMs + LINGER_MS, () => {
       for (const connection of [...this.connections.values()]) connection.destroy();
     });

@@ -255,9 +255,9 @@ export interface SlowCommand extends SlowCommandSender {
 /**
  * The slow log, newest entry first. A node has one slow log for all protocols.
  *
- * Keeping every command's arguments until its reply would slow down all commands. A client's last command needs no
- * copy, because its arguments are still in the connection's parser. The arguments of pipelined commands are copied only
- * for a short time after a slow command.
+ * Copying every command's arguments in case it turns out to be slow would slow down all commands. A client's most
+ * recent command needs no copy, because its arguments are still in the connection's parser. The arguments of pipelined
+ * commands are copied only for a short time after a slow command.
  *
  * On an overloaded node, nearly every command is slow, and logging them all would make things worse. So after a burst,
  * only a few commands per second are logged, plus those that took far longer than the previous entry.

@@ -1,10 +1,12 @@
 /**
- * One connection's pops whose replies haven't been written to its socket yet (docs/decisions/0106-kept-replies.md).
+ * Tracks one connection's pop commands, such as LPOP, until their replies have been written to the socket
+ * (docs/decisions/0106-kept-replies.md). A pop starts out `early`: it has its result, but its reply isn't in the
+ * connection's output buffer yet.
  *
  *   early --all earlier replies are in the output--> in the output --written to the socket--> settled
  *
  * A settled pop counts as delivered. When the connection closes, a pop's elements are put back, unless its whole reply
- * has been passed to the socket's stream.
+ * has been passed to the connection's stream, even if the stream hasn't written it to the socket yet.
  */
 import type { Pop } from '../../gateway/index.js';
 

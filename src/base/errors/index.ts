@@ -120,8 +120,8 @@ export const ERROR_REASONS = {
     resp: 'TRYAGAIN',
   },
   /**
-   * The shard has no space for another session, or for another stored reply. It would accept the same write without a
-   * session.
+   * The shard has no space for another session, or for another stored reply. The same write would be accepted if it
+   * were sent without a session.
    */
   SESSIONS_FULL: {
     number: 48,

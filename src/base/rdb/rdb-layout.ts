@@ -9,8 +9,8 @@ import type { Element } from '../elements.js';
 import { readLength, readStringHead } from './rdb-strings.js';
 
 /**
- * A step reads a few bytes and returns a number, which is passed back to the layout. With `skips`, the number is how
- * many bytes to skip. If the input is incomplete, the step is run again later.
+ * A step reads a few bytes and returns a number, which is passed back to the layout. If `skips` is set, the driver
+ * skips that number of bytes. If the input is incomplete, the step is run again later.
  */
 export interface Step {
   readonly read: (reader: ByteReader) => number;
@@ -24,7 +24,10 @@ export type Layout<Result = void> = Generator<Step | Element, Result, number>;
 export class ValueState {
   /** The result of the last `WHOLE_STRING`. */
   string: Uint8Array = EMPTY_BYTES;
-  /** Why an otherwise valid value can't be copied, or null if it can. The layout runs to its end either way. */
+  /**
+   * Why an otherwise valid value can't be loaded into Quorate, or null if it can. The layout runs to its end either
+   * way.
+   */
   problem: string | null = null;
 }
 

@@ -1,13 +1,17 @@
 /**
  * The compact encodings that RDB stores inside one string. Numbers are little-endian unless noted.
  *
- *   listpack: u32 bytes | u16 count | (item | its length, in groups of 7 bits)… | u8 255
+ *   listpack: u32 size | u16 count | (item | its length, in groups of 7 bits)… | u8 255
  *     item:   0iiiiiii        110iiiii iiiiiiii        241 i16, 242 i24, 243 i32, 244 i64
- *             10llllll bytes  1110llll llllllll bytes  240 u32 bytes
- *   ziplist:  u32 bytes | u32 tail | u16 count | (length of the item before: u8, or 254 u32 | item)… | u8 255
- *     item:   a length as in rdb-strings.ts | bytes      254 i8, 192 i16, 240 i24, 208 i32, 224 i64      241 to 253: 0 to 12
- *   intset:   u32 bytes of each number | u32 count | number…
+ *             10llllll bytes  1110llll llllllll bytes  240 u32 length, bytes
+ *   ziplist:  u32 size | u32 tail | u16 count | (length of the item before: u8, or 254 u32 | item)… | u8 255
+ *     item:   a length as in rdb-strings.ts | bytes      254 i8, 192 i16, 240 i24, 208 i32, 224 i64
+ *             241 to 253 stand for the integers 0 to 12
+ *   intset:   u32 size of each number | u32 count | number…
  *   zipmap:   u8 count | (length | field | length | u8 padding | value | padding)… | u8 255        length: u8, or 254 u32
+ *
+ * An item's first byte selects its form. In the bit patterns, `i` is a bit of an integer, and `l` is a bit of a
+ * string's length. Sizes are in bytes.
  *
  * The readers throw `MalformedRdb` or `ShortBytesError`, which here both mean that the bytes are corrupt.
  */

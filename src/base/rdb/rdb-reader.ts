@@ -110,7 +110,7 @@ export class RdbReader {
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private readonly crc = new Crc64();
   private layout = this.file();
-  /** Null before the first step. */
+  /** The current parsing step (rdb-layout.ts). Null before the first one. */
   private step: Step | Element | null = null;
   private skipBytes = 0;
   /** The file offset at which `pending` starts. */
@@ -153,8 +153,8 @@ export class RdbReader {
   }
 
   /**
-   * Runs steps until the batch of entries is full, and then returns true. Returns false if the input runs out or the
-   * file ends first.
+   * Runs parsing steps until the batch of entries is full, and then returns true. Returns false if the input runs out
+   * or the file ends first.
    */
   private readBatch(): boolean {
     try {
@@ -354,7 +354,10 @@ function expiryOf(unsigned: number): number {
   return unsigned > 2 ** 63 ? 1 : Math.max(1, unsigned);
 }
 
-/** A module ID is encoded as a 64-bit length. It has nine 6-bit characters followed by a 10-bit version. */
+/**
+ * A module ID is a 64-bit number, stored in RDB's encoding for lengths. It has nine 6-bit characters followed by a
+ * 10-bit version.
+ */
 function readModuleName(reader: ByteReader): string {
   reader.skip(1);
   const id = reader.i64();

@@ -1,7 +1,8 @@
 /**
- * Converts streams between RDB and their portable form (base/elements.ts). Below, `n` is a length, a time is 8
- * little-endian bytes, and a raw id is two big-endian u64s. RDB has five versions of the stream encoding, and a
- * superscript gives the first version that has the field.
+ * Converts streams between RDB and their portable form (base/elements.ts). Below, `n` is a number in RDB's length
+ * encoding. On its own, it is the number of items in the list that follows. A time is 8 little-endian bytes, and a raw
+ * id is two big-endian u64s. RDB has five versions of the stream encoding, and a superscript gives the first version
+ * that has the field.
  *
  *   stream: n | (string raw id | string block)… | n entries | id last | ² id first | ² id highest deleted | ² n added
  *              | n | group… | ⁴ idempotent producers
@@ -9,7 +10,7 @@
  *   group:     string name | id | ² n entries read | n | (raw id | time delivered | n deliveries)… | n | consumer…
  *              | ⁵ n | raw id without a consumer…
  *   consumer:  string name | time seen | ³ time active | n | raw id…
- *   block:     a listpack of  live | deleted | count | shared field… | 0 | entry…
+ *   block:     a listpack of  live count | deleted count | field count | shared field… | 0 | entry…
  *   entry:     flags | milliseconds | sequence | (value… or count | (field | value)…) | items in this entry
  *
  * An entry's ID is relative to its block's ID. Quorate implements the commands of Redis 7.0, which has neither consumer

@@ -36,8 +36,8 @@ export const MODULE_TYPE = 7;
 /** Valkey's own RDB versions start at this number. */
 const VALKEY_VERSION_MIN = 80;
 /**
- * Hashes with field expiration times aren't copied. Without those times, fields that are meant to expire would be kept
- * forever.
+ * Hashes with field expiration times aren't copied. A copy would lose those times, so fields that are meant to expire
+ * would be kept forever.
  */
 const FIELD_EXPIRIES = 'a hash with field expiries';
 

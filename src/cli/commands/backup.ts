@@ -48,7 +48,7 @@ function keyFileOption(help: string): Option {
 function backupOption(): Option {
   return new Option(
     '--backup <ID>',
-    'the backup to use (default: the latest); with --at, use the archive of the cluster that this backup came from',
+    "the backup to use (default: the latest); with --at, the ID only selects which cluster's archive to use",
   );
 }
 
@@ -458,7 +458,7 @@ export function defineRestore(restore: Command, { cluster }: CommandSetup): void
     .option('--prefix <PREFIX>', 'restore only keys with this prefix')
     .option(
       '--into <PREFIX>',
-      'restore into a running cluster, replacing --prefix with this prefix in each key',
+      'restore into a running cluster, and change the prefix of each key from the --prefix value to this one',
     )
     .option('--replace', 'with --into: overwrite existing keys (default: keep them)')
     .addOption(
@@ -486,7 +486,7 @@ async function restoreOrAbort(run: CommandRun, name: string | undefined, flags: 
       effect === null
         ? 'there is no unfinished restore, so nothing was changed'
         : aborted === null
-          ? `without --dry-run ${effect}`
+          ? `without --dry-run, ${effect}`
           : effect;
     return run.print({ aborted }, [line]);
   }

@@ -1,6 +1,6 @@
 /**
- * `quorate chaos`: selects the cluster, checks that a running cluster allows chaos tests, and calls the harness
- * (docs/decisions/0068-chaos-in-the-package.md).
+ * `quorate chaos`: runs the chaos harness against a temporary cluster, or against a running cluster that allows chaos
+ * tests (docs/decisions/0068-chaos-in-the-package.md).
  */
 import type { Command } from 'commander';
 

@@ -35,7 +35,7 @@ export interface CommandNode {
   readonly valued: readonly string[];
 }
 
-/** Returns the program first, then all commands below it. */
+/** Lists `command` itself first, then its subcommands at every depth. */
 export function flattenCommands(command: Command, path: readonly string[] = []): CommandNode[] {
   const options = command.options.filter(({ hidden }) => !hidden);
   const node = {

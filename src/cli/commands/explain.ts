@@ -13,8 +13,9 @@ const HELP = `
 If the key is missing, the command searches the shard's recent changes for the cause. It also searches each node's
 recent delete requests for the client that deleted the key. Both histories are short.
 
-To see that client, you need the quorate|trace permission, which the admin role has. You also need it to see the tier
-(memory or disk) of a key whose rule sets --max-disk. The command reads the key, which counts as an access.`;
+To see who deleted the key, you need the quorate|trace permission, which the admin role has. The same permission is
+needed to see the tier (memory or disk) of a key whose rule sets --max-disk. The command reads the key, which counts as
+an access.`;
 
 export function define(command: Command, { cluster }: CommandSetup): void {
   cluster

@@ -40,7 +40,7 @@ must stay in one shard, so group them first with hash tags or \`quorate place\`.
 export function defineHandOvers(shard: Command, cluster: ClusterCommands): void {
   const withCommonFlags = (command: Command): Command =>
     command
-      .option('--force', 'continue even if that separates keys that are used together')
+      .option('--force', 'continue even if this separates keys that are used together')
       .option('--dry-run', 'only show what would be moved, and what would prevent it')
       .addHelpText('after', COMMON_HELP);
   withCommonFlags(

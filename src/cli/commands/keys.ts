@@ -354,7 +354,7 @@ export function defineWatch(command: Command, { cluster }: CommandSetup): void {
       (prefix, others: string[] = []) => [...others, prefix],
     )
     .option('--from <POSITION>', 'now (default), oldest, or the position where an earlier watch stopped')
-    .option('--values', 'also print values of up to 64 KiB, unless they have already changed again')
+    .option('--values', 'also print values of up to 64 KiB, unless the key has changed since the event')
     .option('--limit <N>', 'exit after this many lines', countBetween(1, Number.MAX_SAFE_INTEGER))
     .addHelpText('after', WATCH_HELP);
 }

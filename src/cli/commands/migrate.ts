@@ -405,7 +405,10 @@ function withSourceOptions(command: Command): Command {
     );
 }
 
-/** The credentials for the source. Options take precedence, then the environment, then the `known` credentials. */
+/**
+ * The credentials for the source. Options take precedence, then the environment, then `known`, which comes from the
+ * source's context or URL.
+ */
 function sourceLoginOf(options: SourceOptions, known: LoginFlags = {}): LoginOptions {
   const user = options.sourceUser ?? known.user;
   const fromFiles = (passwordFile?: string, tokenFile?: string): LoginOptions | null => {

@@ -22,9 +22,9 @@ Columns:
   ops/s         client commands that the node answered
   p50, p99      their latency, as the upper bound of the histogram bucket
   leads         Raft groups that the node leads
-  lag           log entries by which the slowest replica trails a leader on this node
+  lag           how many log entries the slowest follower is behind, in the groups that the node leads
   log p99       time to write and fsync the log
-  cold          size of the keys and values on disk, if a rule sets --max-disk
+  cold          size of the keys and values on disk, if a prefix has a rule with --max-disk (see quorate rules)
   cold reads/s  reads that were served from disk
 With --keys, hot keys are estimated from a sample of the last minute's commands, including scripts and transactions. Big
 keys are found by an incremental scan while the command runs. Keys that you aren't allowed to read are shown as (hidden).`;

@@ -101,8 +101,8 @@ export interface ShardsBehind {
 }
 
 /**
- * Finds shards whose logs haven't reached the cluster version yet. Only a shard's leader knows that for sure, so this
- * queries every node's status, which lists the shards that the node leads.
+ * Finds shards that haven't yet applied the log entry that activates the current cluster version. Only a shard's leader
+ * knows that for sure, so this queries every node's status, which lists the shards that the node leads.
  */
 async function findShardsBehind(
   run: CommandRun,

@@ -26,7 +26,10 @@ export interface CommonOptions extends TlsOptions, LoginFlags {
 }
 
 export class CommandRun extends AdminClient {
-  /** True for one refresh under `--watch`. JSON is then printed on one line, and text replaces the previous output. */
+  /**
+   * Whether this run prints the refreshes of `--watch`. JSON is then printed on one line, and text replaces the
+   * previous output.
+   */
   private isFrame = false;
 
   constructor(
@@ -50,7 +53,7 @@ export class CommandRun extends AdminClient {
     );
   }
 
-  /** Returns a copy of this run for one refresh under `--watch`. */
+  /** Returns a copy of this run that prints the refreshes of `--watch`. */
   asFrame(print: (line: string) => void): CommandRun {
     const frame = new CommandRun({ ...this.deps, print }, this.options, this.timeoutMs);
     frame.isFrame = true;

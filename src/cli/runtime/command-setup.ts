@@ -37,8 +37,8 @@ export interface CommandTraits {
   /** The command asks for confirmation. */
   readonly asks?: boolean;
   /**
-   * Whether the command waits for its plan if neither `--wait` nor `--no-wait` is given. `own` means that the command
-   * defines its own `--wait`.
+   * For a command that starts a plan (a change to the cluster, such as draining a node). Says whether the command waits
+   * for the plan if neither `--wait` nor `--no-wait` is given. `own` means that the command defines its own `--wait`.
    */
   readonly waits?: 'by default' | 'on request' | 'own';
 }

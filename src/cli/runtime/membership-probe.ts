@@ -8,8 +8,8 @@ const CALL_MS = 5_000;
 const NOWHERE = '0.0.0.0:1';
 
 /**
- * The request that asks a server for its cluster. It has a made-up cluster id, because with an empty id the CLI would
- * look like a server that is waiting for a cluster.
+ * The request that asks a server which cluster it belongs to. The request has a made-up cluster id, because with an
+ * empty id the CLI would look like a server that is waiting for a cluster.
  */
 const HELLO: HelloRequest = {
   clusterId: 'cli',

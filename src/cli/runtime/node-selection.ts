@@ -70,7 +70,7 @@ function select(cluster: ClusterResponse, { hosts, undrains }: NodeSelection): S
       openPlan(cluster, 'remove', id) === undefined,
   );
   if (leaving.length === 0) return { leaving, returning };
-  // Reject hosts that have no node. If a host is mistyped, the node that should stay would be drained or removed.
+  // Reject hosts that have no node. Otherwise a typo in a host name would drain or remove a node that should stay.
   const unknown = hosts.filter((host) => !members.some((node) => hostOf(node) === host));
   if (unknown.length > 0) {
     const known = [...new Set(members.map(hostOf))].join(', ');
@@ -122,7 +122,7 @@ class NodePlans {
     );
     for (const { id } of pending) {
       const running = openPlan(cluster, 'remove', id) ?? openPlan(cluster, action, id);
-      // The cluster rejects a new plan until an earlier one has been rolled back.
+      // While the node's aborted plan is being rolled back, the cluster rejects a new one.
       if (running?.state === 'aborting') continue;
       const plan = running ?? (await this.begin(id));
       if (plan !== null) this.plans.add(plan.id);

@@ -33,8 +33,8 @@ export const PROGRESS_ITEMS = 1000;
 const NO_ITEM = -1;
 
 /**
- * The items of a batch. Their arguments are already validated, so if `callOf` succeeds for one item, it succeeds for
- * all.
+ * The items of a batch. Their keys and values are already validated. `callOf` only rejects invalid options, which all
+ * items share, so if it succeeds for one item, it succeeds for all.
  */
 export interface BatchItems<T> {
   readonly keys: readonly Key[];

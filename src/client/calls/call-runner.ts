@@ -105,7 +105,7 @@ export class CallRunner {
         submit: (call, remainingMs, hasAnswered) => {
           if (signal?.aborted === true) throw signal.reason;
           // If this item's shard has responded to an earlier item of the batch, send the item even if the shard's
-          // circuit breaker is open, and wait until the deadline.
+          // circuit breaker is open. Instead of failing fast, the item then has until its deadline to get a response.
           if (hasAnswered) breakers?.admit(call);
           else if (!this.admit(call)) return;
           for (const earlier of this.batchCalls) {

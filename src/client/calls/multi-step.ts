@@ -87,9 +87,10 @@ export class KeyedQueue {
   private readonly ends = new Map<string, Promise<void>>();
 
   /**
-   * Runs `task` after the key's earlier tasks, or synchronously if there are none. `limit` wraps the promise of the
-   * earlier tasks, for example to add a deadline. If the result of `limit` rejects, the task never runs. `isLast` is
-   * true if no other task is queued after this one.
+   * Runs `task` after the key's earlier tasks, or synchronously if there are none. `limit` can cut the wait short, for
+   * example at a deadline. It receives a promise that resolves when the earlier tasks finish, and returns the promise
+   * to wait for instead. If the returned promise rejects, the task never runs. `isLast` is true if no other task is
+   * queued after this one.
    */
   run<T>(
     key: string,

@@ -24,8 +24,8 @@ import { Call, type CallWatcher } from './call.js';
 const SLOW_MS = 1000;
 const FAILURES_TO_OPEN = 2;
 /**
- * A probe's timeout is this fraction of the client's deadline. Unless the deadline is very short, the breaker is
- * therefore open by the time the first call times out.
+ * A probe's timeout is this fraction of the client's deadline. Unless the deadline is very short, this leaves time to
+ * notice a slow call and for two probes to fail, so the breaker opens before that call times out.
  */
 const PROBE_RATIO = 0.3;
 const PROBE_MS_MIN = 500;

@@ -1,8 +1,8 @@
 /**
- * Shared code for lists, hashes, sets, sorted sets and streams. It sends their commands as generic calls
- * (docs/decisions/0097-generic-call.md), and converts elements and replies. Unlike `cache.call`, these methods know
- * each command's keys and whether it writes. So their reads are retried like any other read, and each call stays in
- * order with all other calls on its keys.
+ * Shared code for lists, hashes, sets, sorted sets and streams. It converts elements and replies, and sends each
+ * command as a name and arguments, as `cache.call` does (docs/decisions/0097-generic-call.md). Unlike `cache.call`, a
+ * collection's methods know each command's keys and whether it writes. So their reads are retried like any other read,
+ * and each call stays in order with all other calls on its keys.
  */
 import { equalBytes, QuorateError } from '../../base/index.js';
 import { CALL_OPERATION, errorOfReply, type DecodedReply } from '../../codec/cache/index.js';

@@ -4,8 +4,8 @@
  *
  * The addresses that nodes advertise may not be reachable from the client, as with container addresses seen from the
  * host. So the client also uses its configured endpoints, starting with the one that sent the shard map. If a stream
- * hasn't opened after `TRY_NEXT_ADDRESS_MS`, the pool also tries another address. It keeps retrying the leader's address in the
- * background.
+ * hasn't opened after `TRY_NEXT_ADDRESS_MS`, the pool also tries another address. It keeps retrying the leader's
+ * address in the background.
  */
 import type { GroupId, MonoMs } from '../../base/index.js';
 import { NodeLink, type NodeLinkOwner, type NodeLinkPorts } from './node-link.js';
@@ -36,7 +36,7 @@ export class LinkPool {
   /**
    * Returns the stream for the shard's operations, or null if no stream is open yet. In that case, call again when
    * `owner.onRoom` is called, or at the time that `nextOpenAt` returns. `present` is the stream that the shard has been
-   * using. The shard stays on that stream while it works, unless the leader's stream is usable or about to open.
+   * using. That stream is kept as long as it is usable, unless the leader's stream is usable or about to open.
    */
   choose(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
     const address = this.routes.leaderAddress(shard);

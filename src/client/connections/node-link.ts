@@ -274,8 +274,9 @@ const ANSWER_BYTES_MAX = 8 * 1024 * 1024;
 const PART_FIRST = 1 / 4;
 const PART_MIN = 1 / 64;
 /**
- * A response counts as fast if it is within `QUICK_MS` of the fastest round trip so far, and as slow if it exceeds that
- * round trip by more than `SLOW_MS`. The thresholds are relative because a node may be far away.
+ * Each measured round trip is compared with the fastest one so far. The response counts as fast if it took less than
+ * `QUICK_MS` longer, and as slow if it took more than `SLOW_MS` longer. The thresholds are relative because a node may
+ * be far away.
  */
 const QUICK_MS = 200;
 const SLOW_MS = 400;
@@ -290,9 +291,10 @@ const WEIGHT = 1 / 16;
  * expected size is the average of recent responses. Operations beyond the limits wait in the client, where they are
  * certain to have had no effect.
  *
- * The limits roughly match how much a node reads before it stops to wait for its responses to be sent. A slow node gets
- * a smaller window, because operations that aren't served within a fraction of a second could time out in the node's
- * queue. The window is halved after a slow response, and doubled after a fast response if it was full.
+ * A node stops reading requests from a stream while too many await their responses. The limits roughly match that
+ * point. A slow node gets a smaller window, because operations that aren't served within a fraction of a second could
+ * time out in the node's queue. The window is halved after a slow response, and doubled after a fast response if it was
+ * full.
  */
 export class SendWindow {
   count = 0;

@@ -46,8 +46,9 @@ export interface ClientOperation {
   readonly kind: OperationKind;
   readonly key: Uint8Array;
   /**
-   * The database of `key`. Default 0. It is used to find the shard's queue, and isn't sent to the server. Use
-   * `UNPLACED` if `key` isn't a stored key, and was chosen only because it hashes to the desired shard.
+   * The database of `key`. Default 0. This field isn't sent to the server. It is needed to find the key's shard,
+   * because a placement rule can keep a database or prefix in one shard. `UNPLACED` ignores those rules. Use it for a
+   * dummy `key` that was chosen only because it hashes to the desired shard.
    */
   readonly database?: number;
   /** A transaction's keys other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
@@ -174,7 +175,7 @@ export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSes
   const { retry, definite } = ERROR_REASONS[reason];
   if (retry === 'never') return false;
   // The session has stored this error as the write's response, so a retry would get it again. Retrying would also hold
-  // up the shard's operations on keys outside the full prefix.
+  // up the shard's operations on other prefixes, which aren't at their limit.
   if (reason === 'PREFIX_FULL') return false;
   if (operation.isOptional === true && (reason === 'OUT_OF_MEMORY' || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');

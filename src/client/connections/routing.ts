@@ -2,8 +2,8 @@
  * The client's view of the cluster: each slot's shard, each shard's leader, and the nodes' addresses. `RouteTable`
  * stores this view, and `MapWatch` keeps it current.
  *
- * Invariants: a map never replaces a map with a higher version, and a leader never replaces a leader with a higher
- * term. Outdated information only costs an extra hop between nodes, because every node serves every key.
+ * Invariants: the table never goes back to an older map version of the same cluster, or to an older Raft term of a
+ * shard. Outdated information only costs an extra hop between nodes, because every node serves every key.
  */
 import {
   NO_PLACEMENTS,
@@ -24,7 +24,7 @@ import {
 import type { CancelTimer, ClientTransport, Entropy, Timers } from '../../ports/index.js';
 import { backoffMs } from './backoff.js';
 
-/** The shard of unassigned slots, and of all slots until the first map arrives. */
+/** The shard ID returned for a slot that has no known shard. That includes all slots until the first map arrives. */
 export const NO_SHARD: GroupId = -1;
 
 interface KnownLeader {

@@ -33,7 +33,10 @@ export interface Leader {
   readonly token: number;
 }
 
-/** Elects one leader among any number of processes. Candidates aren't elected in order. */
+/**
+ * Elects one leader among any number of processes. The candidate that has waited longest isn't necessarily elected
+ * next.
+ */
 export interface Election {
   /**
    * Waits until this candidate is elected, retrying through cluster outages. `name` (1 to 256 characters) identifies

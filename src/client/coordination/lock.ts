@@ -166,9 +166,9 @@ const RETRY_MS = 100;
  * idempotent calls are built on this.
  *
  * Each write is followed by a read, and the lease relies only on that read. The read shows whether the value is ours,
- * even if the write's outcome is unknown. It also shows the actual TTL, which a cluster rule may have shortened. The
- * owner counts that TTL from before the read was sent, on this process's monotonic clock. So it gives up the lease
- * before the cluster can grant it to anyone else.
+ * even if the write's outcome is unknown. It also shows the actual TTL, which the cluster's rule for the key's prefix
+ * may have shortened. The owner starts counting that TTL just before it sends the read, on this process's monotonic
+ * clock. So the owner gives up the lease before the cluster can grant it to anyone else.
  */
 export class Lease {
   /** The key's version when we first saw that it was ours. Every later owner has a higher version. */
@@ -223,8 +223,8 @@ export class Lease {
     const found = this.deps.runner.run('getEntry', options, () =>
       readWithMetaCall(this.key, undefined, readBytes),
     );
-    // Once the lease has been taken, finding a collection under the key means that the lease is lost. It isn't an
-    // error.
+    // Once the lease has been taken, a key of the wrong type (such as a list) means that the lease is lost. That isn't
+    // reported as an error.
     return this.token === 0
       ? found
       : found.catch((error: unknown) => (isWrongType(error) ? null : Promise.reject(error)));

@@ -22,8 +22,8 @@ import { Lease, lockOf, readLeaseTtl, runWhileHeld, WAIT_MS_DEFAULT, type Lock }
 const PERMITS_MAX = 1024;
 
 /**
- * Each client's running searches for free permits, by semaphore. Callers share a search, because one search per caller
- * would overload the client.
+ * The searches for free permits that are in progress, by client and then by semaphore. Callers share a search, because
+ * one search per caller would overload the client.
  */
 const searchesByClient = new WeakMap<ClientDeps, Map<string, Promise<Uint8Array[]>>>();
 

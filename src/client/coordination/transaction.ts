@@ -95,7 +95,7 @@ export async function transaction<T>(
   });
 }
 
-/** `queue` serializes this process's updates of one key, which would otherwise only conflict with each other. */
+/** `queue` serializes this process's updates of one key, so that they don't conflict with each other. */
 export async function update<T>(
   deps: ClientDeps,
   queue: KeyedQueue,
@@ -115,7 +115,7 @@ export async function update<T>(
       entry === null ? undefined : (decodeInForm(deps.formats, entry, form) as T);
     const { clusterId } = deps.dispatcher.routes;
     const result = await beforeDeadline(deps, call, 'the function', Promise.resolve(change(current())));
-    // Versions can't be compared across clusters.
+    // Start over if a new cluster has replaced the one that served the read. Their versions can't be compared.
     if (deps.dispatcher.routes.clusterId !== clusterId) return null;
     if (result === undefined) return { result: current() };
     const value = encodeEntry({

@@ -4,10 +4,10 @@
  *
  *   no session --granted on a stream--> current --half of its lifetime has passed--> replaced by a new session
  *
- * A write keeps the session of its first attempt. If no server grants a session within a second, or a shard rejects
- * one, writes are sent without a session for a while. Such a write is never retried once it may have arrived. If a
- * shard has no capacity for the session, only that shard's writes are sent without it. The client keeps the session,
- * because each new session uses capacity on all shards.
+ * A write keeps the session of its first attempt. If no server grants a session within a second, or a shard rejects a
+ * new session as expired, writes are sent without a session for a while. Such a write is never retried once it may have
+ * arrived. If a shard has no capacity for the session, only the writes to that shard are sent without it. The client
+ * doesn't replace the session in that case, because each new session uses capacity on all shards.
  */
 import { SequenceWindow } from '../../base/index.js';
 import type { MonoMs } from '../../base/index.js';
@@ -21,8 +21,8 @@ const WINDOW = 1024;
 const GRANT_MS_MAX = 1000;
 const ASK_AGAIN_MS = 500;
 /**
- * How long writes are sent without a session after a shard has rejected a new session as expired, or had no capacity
- * for it.
+ * How long writes are sent without a session after a shard had no capacity for the session, or rejected a new session
+ * as expired (which suggests that the shard's clock is wrong).
  */
 const WITHOUT_MS = 5000;
 /** A session isn't used in the last seconds of its lifetime, because the client's and the shard's clocks may differ. */

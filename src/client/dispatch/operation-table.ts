@@ -382,7 +382,8 @@ const OPERATION_BYTES_MAX = 16 * 1024 * 1024 - 64 * 1024;
  * Limits on pending operations. A call that exceeds them is rejected immediately, before any of it is sent.
  *
  * Single calls and batch calls are counted separately, so that a large batch doesn't cause single calls to be rejected.
- * A batch is accepted whole or not at all, because its caller already holds the keys and values in memory.
+ * While batch calls are below the limits, a new batch is accepted whatever its size, because its caller already holds
+ * the keys and values in memory.
  */
 export interface PendingLimits {
   /** The maximum number of pending operations, at most 131,072. */

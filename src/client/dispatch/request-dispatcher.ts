@@ -2,7 +2,7 @@
  * The callback-based core of the SDK. It accepts operations, sends them to their shards' leaders, and calls back with
  * the responses.
  *
- *   submit -> shard-queues (what to send) -> link-pool (where to send it) -> node-link (one message per node and turn)
+ *   submit -> shard-queues (what to send) -> link-pool (where to send it) -> node-link (batches it into messages)
  *
  * This class owns the timers, streams and callbacks. The rules for ordering and retries are in shard-queues.ts.
  *
@@ -189,7 +189,8 @@ export class RequestDispatcher {
   }
 
   /**
-   * Holds back later calls until `work` finishes. The operations of `work` must carry the `barrier` that it receives.
+   * Holds back later calls until `work` finishes. `work` receives the barrier's number, and must put it in the
+   * `barrier` field of its own operations so that they aren't held back too.
    */
   async withBarrier(work: (barrier: number) => Promise<unknown>): Promise<void> {
     const barrier = this.queues.raiseBarrier();
@@ -536,8 +537,8 @@ export class RequestDispatcher {
   /**
    * Whether this map's cluster has replaced the client's cluster. An unrelated cluster may have reused a former node's
    * address. So the map counts only if it comes from a configured endpoint, and no node of the old cluster responds.
-   * Neither condition applies if both clusters are in-memory, because such a cluster gets a new ID whenever it loses
-   * its data.
+   * Both checks are skipped if both clusters are in-memory, because an in-memory cluster gets a new ID whenever it
+   * loses its data.
    */
   private isReplacedBy({ clusterId }: MapMessage): boolean {
     if (isInMemory(clusterId) && isInMemory(this.routes.clusterId)) return true;

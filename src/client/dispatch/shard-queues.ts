@@ -11,9 +11,9 @@
  *   superseded, and its caller gets the rejection. So if two writes to a key both succeed, the later call wins, and a
  *   read sees the writes called before it. A transaction counts as an operation on all of its keys, and a clear as an
  *   operation on every key.
- * - A call on all shards, such as a clear, raises a barrier. The barrier holds back all later operations until the call
- *   finishes, no matter how often the call restarts. The call first waits for all earlier operations. Otherwise an
- *   earlier write could be rejected while its key is moving, and the call would supersede that write.
+ * - A call on all shards, such as a clear, raises a barrier. The barrier holds back all later operations until the
+ *   clear finishes, no matter how often the clear restarts. The clear also waits for all earlier operations to finish.
+ *   Without that wait, an earlier write could be rejected while its key is moving, and the clear would supersede it.
  *
  * When keys move to another shard (docs/decisions/0112-clients-and-hand-overs.md):
  * - Every operation names its queue's shard, and runs there or not at all.
@@ -32,7 +32,8 @@
  *   unknown.
  * - A write without a session is never retried once it may have arrived.
  * - A write with keys in several shards can't have a session, and is unordered. If the client can't tell that the keys
- *   are in several shards, the server rejects the first attempt with SEVERAL_SHARDS.
+ *   are in several shards, it sends the write with a session. The server rejects that attempt with SEVERAL_SHARDS, and
+ *   the client sends the write again without a session.
  *
  * Reads that any replica can serve have a separate queue for each shard, and aren't ordered with other operations.
  */
@@ -221,8 +222,8 @@ export class ShardQueues<Stream> {
   }
 
   /**
-   * Operations called from now on wait until `lowerBarrier`, unless their `barrier` field is the number that this
-   * returns.
+   * Makes operations that are called from now on wait until `lowerBarrier`. Returns the barrier's number. An operation
+   * that has this number in its `barrier` field may pass the barrier.
    */
   raiseBarrier(): number {
     const barrier = this.table.takeNumber();
@@ -373,7 +374,7 @@ export class ShardQueues<Stream> {
   enterSession(row: number, now: MonoMs): 'done' | 'wait' | 'full' {
     const { table } = this;
     if (isRead(table.operation(row)) || table.sequenceOf(row) !== 0) return 'done';
-    // The shard rejected the write's session, so the write is sent without one.
+    // If the last attempt was rejected because of its session, send the write without one.
     const refusal = table.refusalOf(row)?.code;
     if (refusal === 'SESSION_EXPIRED' || refusal === 'SEVERAL_SHARDS') return 'done';
     if ((table.operation(row).otherKeys?.length ?? 0) > 0 && this.hasKeysOfOtherShards(row)) return 'done';

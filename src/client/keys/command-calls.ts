@@ -52,7 +52,8 @@ export class CommandCalls {
   private readonly keyPositions = new Map<string, number>();
 
   /**
-   * `onWrite` gets the arguments before and after each call, because any of them may be a key that the call changes.
+   * `onWrite` runs before and after each call. It gets all of the call's arguments, because any argument may be a key
+   * that the call changes.
    */
   constructor(
     private readonly deps: ClientDeps,

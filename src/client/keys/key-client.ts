@@ -25,11 +25,14 @@ export interface Entry<T> {
   readonly value: T;
   /** Increases with every change to the key. Pass it to `compareAndSet` or `compareAndDelete`. */
   readonly version: number;
-  /** Milliseconds until the value expires or becomes stale, or null if it has no TTL. */
+  /**
+   * Milliseconds until the value's TTL ends, or null if it has no TTL. This excludes any extra time for which a
+   * namespace keeps the old value (`staleWhileRevalidate`, `staleIfError`).
+   */
   readonly ttlMs: number | null;
   /** Where the value came from. `replica` means a stale read, and `near` means a namespace's in-process cache. */
   readonly source: 'near' | 'cluster' | 'replica';
-  /** The most that the value can be out of date, in milliseconds before the call. Infinity if that is unknown. */
+  /** The value was current at most this many milliseconds before the call. Infinity if there is no known limit. */
   readonly stalenessMs: number;
 }
 

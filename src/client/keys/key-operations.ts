@@ -90,8 +90,8 @@ export class KeyOperations implements KeyClient {
 
   async ttl(key: Key, options?: ReadOptions): Promise<number | undefined> {
     const live = this.readTtl('ttl', key, options);
-    // The read above gets no TTL for a collection, so this second read fetches it. Both reads are sent now, so that no
-    // later call on the key can come between them.
+    // If the key is a collection, the read above gets no TTL, so a second read asks for just the TTL. Both reads are
+    // sent now, so that no later call on the key can come between them.
     const stored = this.run('ttl', options, TTL_OPTIONS, () => ttlCall(key, options));
     stored.catch(() => undefined);
     const ttlMs = await live;

@@ -16,7 +16,9 @@ import { unreadable, type ValueForm } from '../value-forms.js';
 
 export interface EntryState {
   /**
-   * `stale`: past its TTL. `soft`: one of its tags was soft-invalidated. `missing`: one of its tags was invalidated.
+   * - `stale`: The value is past its TTL, but is still stored so that a cache can serve it while reloading it.
+   * - `soft`: One of its tags was soft-invalidated.
+   * - `missing`: One of its tags was invalidated.
    */
   readonly state: 'fresh' | 'stale' | 'soft' | 'missing';
   /** Time until the value becomes stale. It is negative after that, and Infinity without a TTL. */

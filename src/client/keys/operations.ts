@@ -191,9 +191,9 @@ type ResultsOf<Steps extends readonly Call<unknown>[]> = {
 };
 
 /**
- * A transaction's outcome. `results` is null if it wasn't applied. It is also null if the transaction was applied, but
- * a retry found that the shard no longer had the reply. A shard whose reply cache is full drops replies that are more
- * than a minute old.
+ * A transaction's outcome. `results` is null if it wasn't applied. It can also be null for an applied transaction, if
+ * the response was lost and the shard no longer had a copy of it when the client retried. A shard whose reply cache is
+ * full drops replies that are more than a minute old.
  */
 export interface Transacted<Results> {
   readonly applied: boolean;

@@ -1,6 +1,6 @@
 /**
- * Reads the keys in a slot range page by page. Each key is returned once, even while shards split or merge and while
- * placements change (docs/decisions/0112-clients-and-hand-overs.md).
+ * Reads the keys in a slot range page by page. Each key is returned once, even while keys move between shards
+ * (docs/decisions/0112-clients-and-hand-overs.md).
  *
  * All shards order keys by the same hash, so the scan can track its progress without referring to shards. It keeps a
  * list of unfinished slot ranges, each with the hash at which to continue. If the shard that returns a page owns only
@@ -55,8 +55,9 @@ export async function* scanPages(
   let open = dividedByShards(slots, routes.shards);
   const earlier: Pass[] = [];
   /**
-   * The hashes at which earlier passes stopped. The client can't compute a key's hash, so it uses the page's starting
-   * hash to tell whether an earlier pass has covered the key. That works only if no page crosses one of these hashes.
+   * The hashes at which earlier passes stopped. Whether an earlier pass has covered a key depends on the key's hash,
+   * which the client can't compute. So no page may cross one of these hashes. The page's starting hash can then stand
+   * in for the hash of each of its keys.
    */
   const stops: number[] = [];
   let waitForMap: Polling | null = null;

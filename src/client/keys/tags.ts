@@ -1,8 +1,8 @@
 /**
  * Tags let one write invalidate many cached entries (docs/decisions/0049-namespaces.md). Each tag has one key, its
- * marker, which holds a random number called the tag's generation. An entry records the generation from before its
- * value was loaded, and is valid only while the marker still has that generation. The marker's name depends only on the
- * tag, so splits and merges don't affect it.
+ * marker, which holds a random number called the tag's generation. An entry stores the generation that the tag had
+ * before the entry's value was loaded. The entry is valid only while the marker still has that generation. The marker's
+ * name depends only on the tag, so splits and merges don't affect it.
  *
  * A hard invalidation deletes the marker, and a soft invalidation adds 1 to it. A marker that expires, is evicted, or
  * holds anything but a number also invalidates its entries, which is always safe.
@@ -52,9 +52,9 @@ export function markerKey(tag: string): string {
 
 /**
  * Returns the key prefix that a near cache watches to see changes to this marker. A user may lack permission to watch
- * all markers, so the prefix is narrower where possible. After `MARKER_PREFIX` comes the namespace's prefix, if the tag
- * starts with that. Otherwise the tag up to its first colon follows. If the tag has no colon either, the result is just
- * `MARKER_PREFIX`.
+ * all markers, so the prefix is narrower where possible. If the tag starts with the namespace's prefix, the result is
+ * `MARKER_PREFIX` plus that prefix. Otherwise it is `MARKER_PREFIX` plus the tag up to and including its first colon,
+ * or just `MARKER_PREFIX` if the tag has no colon.
  */
 export function markerScopeOf(marker: string, namespacePrefix: string): string {
   const own = MARKER_PREFIX + namespacePrefix;

@@ -305,7 +305,7 @@ class CachedNamespace<T> implements Namespace<T> {
   }
 
   /**
-   * Called before a Redis command (from `cache.call` or a collection method) that may change this key, and again
+   * Called before a Redis command (from `cache.call` or a collection method) that may change `fullKey`, and again
    * afterward with `isDone` set. `fullKey` may belong to any namespace.
    */
   onCommand(fullKey: string, isDone: boolean): void {

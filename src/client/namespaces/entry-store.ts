@@ -53,8 +53,9 @@ const CUT_MS_MIN = 1000;
 /** What a read found. */
 export interface Lookup {
   /**
-   * `stale` means past its TTL. `soft` means that one of its tags was soft-invalidated. `missing` means that nothing
-   * usable is stored. `loading` means that the key holds a loader's lease.
+   * `stale` means past its TTL. `soft` means that one of its tags was soft-invalidated (see ../keys/tags.ts). `missing`
+   * means that nothing usable is stored. `loading` means that the key holds a lease, which tells other callers that the
+   * value is already being loaded.
    */
   readonly state: 'fresh' | 'stale' | 'soft' | 'missing' | 'loading';
   /** The key's version, or 0 if the key doesn't exist. */
@@ -153,7 +154,7 @@ export class EntryStore {
     });
   }
 
-  /** Stores the value if `holds` accepts the key's version, which is 0 for a key without a fresh value. */
+  /** Stores the value if `holds(version)` returns true. The version is 0 for a key without a fresh value. */
   setIf(
     key: string,
     value: unknown,
@@ -181,8 +182,8 @@ export class EntryStore {
 
   /**
    * Gives a fresh value a new TTL, or removes the TTL if `ttlMs` is Infinity. The stale period, for which the value is
-   * kept after its TTL, stays the same. The keys that represent its tags (markers, see tags.ts) are extended to live as
-   * long as the value.
+   * kept after its TTL, stays the same. Each of the value's tags has a marker key (see ../keys/tags.ts), which is
+   * extended to live as long as the value.
    */
   async setTtl(key: string, ttlMs: number, given: CallOptions): Promise<boolean> {
     const { deps } = this;
@@ -411,8 +412,9 @@ export class EntryStore {
   }
 
   /**
-   * Shortens the entry's stale period after a cluster rule has capped its TTL. The stale period is the last part of the
-   * TTL, so the value would otherwise become stale too early, or even immediately.
+   * Shortens the entry's stale period after a cluster rule has capped the key's TTL. In the cluster, that TTL covers
+   * the fresh period and then the stale period. If the stale period kept its length, the value would become stale too
+   * early, or even immediately.
    */
   private async shortenStaleTime(
     fullKey: Uint8Array,

@@ -8,10 +8,11 @@
  * loader that produced the value started after the call. Otherwise it reads the key again, which almost always finds
  * what the flight stored.
  *
- * The process may write a key while a `getOrLoad` for that key is running. The `getOrLoad` is then ordered first,
- * because its first read is sent before the write. Once the write has started, the `getOrLoad` doesn't read the key
- * again, because that read would see the write. It doesn't take a lease either, because storing a loaded value would
- * undo the write. If the `getOrLoad` still needs a value, it calls its loader without storing the result.
+ * The process may write a key while a `getOrLoad` for that key is running. The `getOrLoad` then counts as happening
+ * before the write, because its first read is sent before the write. Once the write has started, the `getOrLoad`
+ * doesn't read the key again, because that read would see the write. It doesn't take a lease either, because storing a
+ * loaded value would undo the write. If the `getOrLoad` still needs a value, it calls its loader without storing the
+ * result.
  */
 import { QuorateError, type MonoMs, type Slot } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
@@ -379,9 +380,9 @@ function waitedTooLong(waitMs: number): QuorateError {
 /**
  * The exclusive, cluster-wide right to load one key (docs/decisions/0049-namespaces.md).
  *
- * If the key is missing, the lease is an entry under the key itself. If the key has an old value that must stay
- * readable, the lease is a separate key, named after that value's version. Either way, the loaded value is stored only
- * if the key hasn't changed since the lease was taken. So any write or delete, from any client, revokes the lease.
+ * If the key is missing, the lease is a placeholder value stored under that key. If the key has an old value that must
+ * stay readable, the lease is a separate key, named after that value's version. Either way, the loaded value is stored
+ * only if the key hasn't changed since the lease was taken. So any write or delete, from any client, revokes the lease.
  */
 interface LoadLease {
   readonly token: number;
@@ -391,7 +392,7 @@ interface LoadLease {
   readonly clusterId: string;
   /** The conditions for storing the loaded value. */
   readonly comparisons: readonly Comparison[];
-  /** The lease's separate key, or null if the lease is under the entry's key. */
+  /** The lease's separate key, or null if the lease is stored under the key that is being loaded. */
   readonly ownKey: Uint8Array | null;
   /**
    * Releases the lease, so that other processes can load immediately. It never rejects, because the lease expires
@@ -401,8 +402,8 @@ interface LoadLease {
 }
 
 /**
- * Returns the name of a lease's separate key. That key is in the same slot as its entry, so a split can't separate
- * them.
+ * Returns the name of a lease's separate key. That key is in the same slot as its entry, so a shard split can't
+ * separate them.
  */
 export function leaseKeyOf(prefix: string, version: number, slot: Slot): string {
   return LEASE_PREFIX + prefix.replace(/[%{}]/g, encodeURIComponent) + version + hashTagOf(slot);
@@ -433,7 +434,7 @@ async function takeLoadLease(
     return transactionCall([entry], [write]).asOptional();
   });
   const { results } = await taken.catch((error: unknown) => {
-    // A placement has moved the entry to a different shard than the lease.
+    // A new placement rule, which keeps a prefix's keys in one shard, has moved the entry away from the lease's shard.
     const isApart = QuorateError.is(error) && error.code === 'INVALID_ARGUMENT';
     if (isApart && routes.placements.slotOf(0, entry.key) !== slot) return { results: null };
     throw error;
@@ -472,8 +473,8 @@ class LoaderBreaker {
   }
 
   /**
-   * Call this before each loader. Once a pause is over, one loader runs as a trial, and a new pause holds back the
-   * others. That pause ends early if the trial succeeds.
+   * Call this before each loader. An open breaker pauses all loads. Once the pause is over, one loader runs as a trial,
+   * and a new pause holds back the others. The new pause ends early if the trial succeeds.
    */
   onCall(nowMs: MonoMs): void {
     this.check(nowMs);

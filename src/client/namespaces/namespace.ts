@@ -16,7 +16,7 @@ export type Size = number | `${number}${'kb' | 'mb' | 'gb'}`;
 /**
  * `structured` is the client's default encoding, and supports dates, maps, sets, bigints, bytes and cycles. `json` is
  * readable by any client. `msgpack` is compact, and supports dates and bytes. `bytes` stores a `Uint8Array` unchanged.
- * Each codec rejects values that it couldn't return unchanged.
+ * Each codec rejects values that wouldn't read back unchanged.
  */
 export type CodecName = 'structured' | 'json' | 'msgpack' | 'bytes';
 
@@ -198,8 +198,8 @@ export interface NamespaceStats {
 
 /**
  * The keys under one prefix, with a shared value type and default options. It has the same key-value methods as the
- * client. A key counts as missing unless its value is fresh. Writes reject with INVALID_ARGUMENT if the codec or schema
- * rejects the value.
+ * client. A key counts as missing once its value is past its `ttl` or has been invalidated. Writes reject with
+ * INVALID_ARGUMENT if the codec or schema rejects the value.
  */
 export interface Namespace<T> {
   readonly name: string;

@@ -1,14 +1,14 @@
 /**
  * In-process copies of a namespace's values (docs/decisions/0049-namespaces.md).
  *
- * A copy is returned only if it is known to have been the key's value at most `maxStale` ago. At first, it is known to
- * have been current when its read was sent.
+ * A copy is returned only if it is known to have been the key's value at most `maxStale` ago. A new copy counts as
+ * current as of the time when the read that fetched it was sent.
  *
  * The cache also watches its keys, and regularly sends probes on the watch. A shard responds to a probe after it has
  * reported all earlier changes. The response proves that a copy was still current when the probe was sent, on two
  * conditions. The watch must have run without a gap since before the read, and it must have reported no later change to
- * the key or its tag markers (the keys that are changed to invalidate a tag). So the cache doesn't have to detect a
- * lost stream or a stalled node. Without probe responses, the copies simply become too old.
+ * the key or its tag markers (the keys that are changed to invalidate a tag). Without probe responses, the copies
+ * simply become too old, so the cache doesn't have to detect a lost stream or a stalled node.
  *
  * When keys move to or from a shard (a hand-over), the shard's copies are removed. New copies don't rely on probes
  * until the client's shard map includes that hand-over.
@@ -36,7 +36,7 @@ const PROBE_MS_MIN = 10;
 /** After this time without a read, the cache stops sending probes. The watch still sends its own infrequent probes. */
 const IDLE_MS = 30_000;
 const REWATCH_MS = 10_000;
-/** If the tags need more prefixes than this, the cache watches all tag markers instead. */
+/** The cache watches tag markers by key prefix. If that takes more prefixes than this, it watches all tag markers. */
 const MARKER_SCOPES_MAX = 32;
 
 class WatchedShard {

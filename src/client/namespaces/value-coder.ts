@@ -135,7 +135,8 @@ function isMsgpackLeaf(value: unknown): boolean {
 
 /**
  * Returns the value if it consists only of arrays, plain objects and supported leaves. JSON and MessagePack would
- * silently change anything else. An undefined property is dropped, but still reads as undefined.
+ * silently change anything else. Undefined properties are allowed: encoding drops them, but a missing property also
+ * reads as undefined.
  */
 function checked(value: unknown, isLeaf: (value: unknown) => boolean, path = 'value', depth = 0): unknown {
   if (isLeaf(value)) return value;

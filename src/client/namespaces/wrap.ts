@@ -65,7 +65,7 @@ type Target = readonly [name: string, argumentsOf: 'all' | ((...args: unknown[])
 const CACHED_OPTIONS = [...LOAD_OPTIONS.filter((name) => name !== 'signal'), 'key'];
 
 export class Wrappers {
-  /** The object that owns the cached results, by namespace and method. */
+  /** For each namespace and method name, the wrapped object whose results are cached there. */
   private readonly owners = new WeakMap<Namespace<unknown>, Map<string, object>>();
 
   constructor(private readonly namespaces: Namespaces) {}
@@ -86,7 +86,7 @@ export class Wrappers {
       throw invalidArgument(
         'name',
         name,
-        `a different name, because this namespace already caches another object's ${taken}()`,
+        `a different name, because this namespace already caches the results of another object's ${taken}()`,
       );
     for (const method of wrapper.cached.keys()) owners.set(method, store);
     this.owners.set(namespace, owners);

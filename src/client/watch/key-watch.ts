@@ -1,8 +1,8 @@
 /**
  * The public watch, which queues events for a `for await` loop.
  *
- * The queue is bounded. When it is full, the stream is closed and further changes wait in the cluster. Once the loop
- * has consumed half of the queue, the stream resumes where it stopped.
+ * The queue is bounded. When it is full, the watch closes its stream from the server, and further changes wait in the
+ * cluster. Once the loop has consumed half of the queue, the stream resumes where it stopped.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
 import { copyBytes, EMPTY_BYTES, QuorateError, toHex, type GroupId, type MonoMs } from '../../base/index.js';
@@ -120,7 +120,10 @@ export interface WatchScope {
  * reloads values in the background. A watch reports these keys only if it asks for `quorate:` keys explicitly.
  */
 const INTERNAL_KEY = /^quorate:(tag|lease):/;
-/** The name of the event for writing a lease: a placeholder that a client stores in a key while it loads the value. */
+/**
+ * While a client loads a missing value, it stores a placeholder (a lease) in the value's own key. The event for that
+ * write has this name.
+ */
 const LEASE_EVENT = 'lease';
 
 /** The queue's size limit. Each item counts `ITEM_BYTES` in addition to its key and value. */
@@ -223,8 +226,8 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     const { clock, runner, waits, dispatcher } = this.deps;
     const timeoutMs = runner.timeoutOf(options);
     const signal = readSignal(options?.signal);
-    // A probe asks the shards to confirm that they have sent all changes up to the probe's time. That time is in whole
-    // milliseconds. So round this call's time up, and sleep until the probe's time is definitely later.
+    // A probe asks the shards to confirm that they have sent all changes up to the probe's time, which must not be
+    // earlier than this call. That time is rounded down to a whole millisecond, so sleep briefly before probing.
     const calledAt = Math.ceil(clock.monoMs());
     await waits.sleep(2, signal);
     this.stream?.probe([]);
@@ -273,9 +276,9 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.resumed?.add(shard);
     if (resync) this.forgetLeases(shard);
     for (const event of events) if (this.isVisible(shard, event)) this.add(shard, event.position, event);
-    // A shard's first position bypasses the queue, so that every event's position includes that shard. Its epoch (a
-    // shard map version) is stored as 0, because a resumed watch continues from the highest epoch in its positions, and
-    // that must not be ahead of the queued events.
+    // A shard's first position bypasses the queue, so that every event's position includes that shard. The position's
+    // epoch (a shard map version) is stored as 0. A resumed watch continues from the highest epoch in its positions, so
+    // the real epoch could put it ahead of the events that are still queued.
     const isFirst = !this.announced.has(shard) && events.length === 0 && !hasMoved;
     this.announced.add(shard);
     if (resync || isUnknownStart) this.add(shard, position, 'resync');
@@ -426,8 +429,8 @@ function bytesOf({ event }: Item): number {
 type Positions = ReadonlyMap<GroupId, PositionMessage>;
 
 /**
- * A `WatchPosition` merges its list of changes into a new map once the list has more entries than the number of shards
- * plus this constant.
+ * A `WatchPosition` (below) is a map of shards plus a list of later changes. The two are merged into a new map once
+ * the length of the list exceeds `CHANGES_MIN + base.size`.
  */
 const CHANGES_MIN = 64;
 

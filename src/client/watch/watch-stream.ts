@@ -22,8 +22,8 @@ const PROBE_MS = 2000;
 const REOPEN_MS_MIN = 50;
 const REOPEN_MS_MAX = 1000;
 /**
- * The watch fails permanently once it has received more of these errors than there are nodes. One error isn't enough,
- * because it may come from a login that has just expired.
+ * These errors make the watch fail permanently, but only once their count exceeds the number of nodes. One error isn't
+ * enough, because it may come from a login that has just expired.
  */
 const FINAL_REASONS: readonly string[] = ['INVALID_ARGUMENT', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
 
@@ -44,7 +44,7 @@ export interface WatchStreamOwner {
    * to a probe.
    */
   onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void;
-  /** Like `completeAt` in `onChanges`, but for all watched keys in all shards. */
+  /** The owner now has the changes of all shards that were acknowledged before `completeAt`. */
   onComplete?(completeAt: MonoMs): void;
   /** The stream has failed permanently. */
   onFailure(error: QuorateError): void;
@@ -66,8 +66,8 @@ export class WatchStream {
   /** The shards that haven't reported since the last regular probe. */
   private silent = new Set<GroupId>();
   /**
-   * The cluster that the positions belong to. If another cluster replaces it, the owner must be told for each shard
-   * that changes were missed. `lost` holds the shards for which that hasn't happened yet.
+   * The cluster that the positions belong to. If another cluster replaces it, the owner must get a `resync` (a notice
+   * of missed changes) for each shard. `lost` holds the shards whose `resync` hasn't been delivered yet.
    */
   private clusterId = '';
   private lost = new Set<GroupId>();
@@ -121,8 +121,8 @@ export class WatchStream {
   }
 
   /**
-   * Sends a probe, which asks these shards to report a `completeAt`. An empty list means all shards. Returns the time
-   * that they will report.
+   * Sends a probe, which asks these shards to report a `completeAt`. An empty list means all shards. Returns the
+   * current time, which is the `completeAt` value that their responses will carry.
    */
   probe(shards: readonly GroupId[]): MonoMs {
     // The probe's number encodes the time, so nothing has to be stored. It must not be 0.

@@ -68,8 +68,9 @@ export function isShardKind(kind: number): boolean {
 }
 
 /**
- * The text form of a watch's position: `1`, the cluster id, and four base-36 numbers per shard (shard, index, term and
- * version). It may end with `-` and an epoch, which is the shard map version that the position is based on.
+ * The text form of a watch's position in the change feeds: `1`, the cluster id, and four base-36 numbers per shard (the
+ * shard id, and the `index`, `term` and `version` of its `PositionMessage`). It may end with `-` and an epoch, which is
+ * the shard map version that the position is based on.
  */
 const POSITION_FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)(?:-([0-9a-z]{1,10}))?$/;
 

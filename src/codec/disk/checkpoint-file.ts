@@ -1,7 +1,7 @@
 /**
- * The checkpoint file format. A file is a sequence of LZ4 frames. Every second frame is an LZ4 "skippable frame" that
- * holds Quorate's own fields, so `lz4 -d FILE` prints the uncompressed state. Below, "packed" means compressed and
- * "plain" means uncompressed.
+ * The checkpoint file format. The state is stored in LZ4 frames. Quorate's own fields are stored around them, in
+ * sections. A section is an LZ4 "skippable frame", which decompressors ignore, so `lz4 -d FILE` prints just the
+ * uncompressed state. Below, "packed" means compressed and "plain" means uncompressed.
  *
  *   section   u32le magic 0x184D2A51 | u32le length | body          (the skippable frame)
  *   file      header section | (frame section | LZ4 frame)… | footer section
@@ -198,7 +198,7 @@ export function decodeFrameOrFooter(body: Uint8Array): FrameSection | Checkpoint
   }
 }
 
-/** Verifies the CRC of a frame's section and compressed bytes. */
+/** Verifies the CRC that covers both a frame section and the compressed bytes that follow it. */
 export function isFrameIntact(section: Uint8Array, packed: Uint8Array, crc: number, crc32: Crc32): boolean {
   return crc32(packed, crc32(section.subarray(0, section.length - 4))) === crc;
 }

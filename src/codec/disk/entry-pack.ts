@@ -1,13 +1,13 @@
 /**
- * The format of log entries in LevelDB (docs/internals/formats.md). Entries are stored in packs. A run is a sequence of
- * a group's entries that have the same term. A pack is one LevelDB record with consecutive entries from one run:
+ * The format of log entries in LevelDB (docs/internals/formats.md). A group's log is divided into numbered runs. A run
+ * holds consecutive entries that have the same term. Each run is stored as one or more LevelDB records, called packs:
  *
  *   key    u32 run | u32 group | u64 index of the last entry
  *   value  u32 crc | u64 term | u32 count | (u8 kind | u32 length | data)…
  *
- * The CRC-32 covers the rest of the value, followed by the key. A large entry gets its own pack, and its data is split
- * into pieces that are stored under the pack's key plus a u16 number starting at 1. This lets the entry be checksummed
- * and written over several event loop turns. Concatenating the values gives an ordinary pack.
+ * The CRC-32 is computed over the rest of the value and then over the key. A large entry gets its own pack, and its
+ * data is split into pieces that are stored under the pack's key plus a u16 number starting at 1. This lets the entry
+ * be checksummed and written over several event loop turns. Concatenating the values gives an ordinary pack.
  */
 import {
   ByteReader,

@@ -1,5 +1,5 @@
 /**
- * The journal file format (docs/internals/formats.md). The first sector is the header:
+ * The file format of the node's write-ahead journal (docs/internals/formats.md). The first sector is the header:
  *
  *   u32 crc | u8 version | 8 bytes salt | u32 sectorBytes | u32 fileBytes
  *
@@ -70,7 +70,10 @@ export class JournalBatchWriter {
   bytes = 0;
   private readonly w = new ByteWriter(64 * 1024);
 
-  /** Once a batch exceeds `bytesMax`, its changes are only counted, and it can't be finished. */
+  /**
+   * Once a batch exceeds `bytesMax`, further changes add to `bytes` but aren't encoded, and `finish` must not be
+   * called.
+   */
   constructor(private readonly bytesMax: number) {
     this.reset();
   }

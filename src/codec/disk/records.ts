@@ -5,8 +5,8 @@
  *   key    u32 group | u8 kind | u64 index          (for a node value: u32 group | u8 kind | name)
  *   value  u8 version | u32 crc | fields
  *
- * The CRC-32 covers the fields followed by the key, so a record under the wrong key is detected just like a flipped
- * bit. Kind numbers must never be reused.
+ * The CRC-32 is computed over the fields and then the key, so a record under the wrong key is detected just like a
+ * flipped bit. Kind numbers must never be reused.
  */
 import {
   ByteReader,
@@ -70,7 +70,7 @@ export interface RunFields {
   readonly term: Term;
   readonly bytes: number;
   readonly generation: number;
-  /** Identifies the run within its generation, which is the LevelDB database that holds its entries. */
+  /** Identifies the run within `generation`. A generation is a LevelDB database that holds log entries. */
   readonly number: number;
 }
 
@@ -211,8 +211,8 @@ export class RecordWriter {
 
 /**
  * Returns a record's contribution to `DrainMark.checksum`. It uses the CRC that is stored in the value rather than the
- * fields themselves. Corrupt fields therefore don't change the checksum, and affect only their own record. A corrupt
- * key does change the checksum, because the record is then missing under its real key.
+ * fields themselves. Corrupt fields therefore fail only their own record's CRC check, and don't change the checksum of
+ * all records. A corrupt key does change the checksum, because the record is then missing under its real key.
  */
 export function recordDigest(key: Uint8Array, value: Uint8Array, crc32: Crc32): number {
   return (crc32(key) + (value.length < VALUE_HEADER_BYTES ? 0 : readU32(value, 1))) >>> 0;

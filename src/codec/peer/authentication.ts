@@ -17,8 +17,8 @@ import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
 // layout is in docs/internals/formats-wire.md.
 
 /**
- * The first bytes of an offer. A build that expects a frame instead reads them as a length of 1.4 GB, and rejects the
- * connection. The digit is the format number (docs/internals/formats.md), so builds with different formats can't
+ * The first bytes of an offer. A build that doesn't expect an offer reads them as a frame length of 1.4 GB, and rejects
+ * the connection. The digit is the format number (docs/internals/formats.md), so builds with different formats can't
  * connect to each other.
  */
 export const OFFER_MAGIC = encodeUtf8('QNA8');

@@ -66,7 +66,7 @@ export type BulkFrame =
       readonly crc: number;
     }
   | { readonly kind: 'resume'; readonly transfer: number; readonly offset: number }
-  /** After decoding, `bytes` is a view into the frame and is valid only during the call. */
+  /** After decoding, `bytes` is a view into the received frame, valid only until the frame's handler returns. */
   | {
       readonly kind: 'chunk';
       readonly transfer: number;

@@ -10,9 +10,9 @@
  *   map          u64 version | u32 length | encoded map
  *
  * If the highest bit of a request's length is set, the command is preceded by the client request's trace context as a
- * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes next. This
- * is sent with reads, and identifies the forwarding node's own replica, called the witness. The leader can count the
- * witness toward the quorum that confirms its leadership (docs/decisions/0101-fewer-rounds.md).
+ * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes directly
+ * before the command. Reads use these two fields to identify the forwarding node's own replica, called the witness. The
+ * leader can count the witness toward the quorum that confirms its leadership (docs/decisions/0101-fewer-rounds.md).
  *
  * `lane` is a number that identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
  *
@@ -430,8 +430,9 @@ function readBusFrame(r: ByteReader, visitor: BusFrameVisitor): void {
 //   relayed       u8 version | u8 10 | u32 from | u32 to | u32 batch | u32 length | request or response
 //   undelivered   u8 version | u8 11 | u32 to | u32 batch
 //
-// `batch` is the sender's batch number plus one. It is 0 for responses, which never cause an `undelivered` frame. A
-// build that doesn't support these kinds drops them.
+// The sender numbers each batch of commands, so that an `undelivered` frame can say which one failed. `batch` is that
+// number plus one, because 0 is reserved for responses, which never cause an `undelivered` frame. A build that doesn't
+// support these frame kinds drops them.
 
 interface RelayVisitor {
   /** `bytes[start, end)` is a complete frame from one node to another. */

@@ -117,7 +117,9 @@ export class FrameParser {
   private pendingBytes = 0;
   /** The large frame that is being assembled, or null. */
   private large: Uint8Array | null = null;
-  /** Frames too large for this buffer are assembled in a new buffer, which the receiver may keep. */
+  /**
+   * A reusable buffer for assembling frames. A frame that doesn't fit gets a new buffer, which the receiver may keep.
+   */
   private readonly scratch = new Scratch(COPIED_FRAME_BYTES_MAX);
   private largeBytes = 0;
   private largeKind: PieceKind = PieceKind.whole;

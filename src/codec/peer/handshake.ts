@@ -1,7 +1,7 @@
 /**
  * The handshake that starts a connection between two nodes. The dialer sends a hello with its identity and the node
- * that it expects to reach. The listener replies with a welcome that has its own identity and accepts or rejects the
- * connection. `HandshakeGuard` makes that decision.
+ * that it expects to reach. The listener replies with a welcome, which identifies the listener and accepts or rejects
+ * the connection. `HandshakeGuard` makes that decision.
  *
  *   hello    u32 magic | u8 versionMin | u8 versionMax | u8 version | u8 channel | string16 clusterId | u32 nodeId
  *            | u64 bootNumber | string16 nonce | u32 wanted node
@@ -39,7 +39,7 @@ export interface Hello {
   readonly wanted: NodeId;
 }
 
-/** Numbers are sent on the wire, and must never be reused. */
+/** The reasons for rejecting a connection. Their numbers are sent on the wire, and must never be reused. */
 const REFUSALS = {
   UNSUPPORTED_VERSION: 1,
   WRONG_CLUSTER: 2,
@@ -193,7 +193,7 @@ export type Verdict =
  */
 export class HandshakeGuard {
   /**
-   * The latest start seen for each node. Its size is limited to that of `registeredStarts` plus `UNREGISTERED_MAX`.
+   * The latest start seen for each node. This map has at most `UNREGISTERED_MAX` more entries than `registeredStarts`.
    */
   private readonly latestStarts = new Map<NodeId, PeerStart>();
   /** The start that the meta group has registered for each node. */

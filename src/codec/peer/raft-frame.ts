@@ -64,7 +64,7 @@ export interface RaftFrameHeader {
 export interface LeadershipEndings {
   /** How many times the node has lost leadership. At least 1. */
   readonly number: number;
-  /** The most recently affected groups, oldest first. The receiver may have missed earlier ones. */
+  /** The groups in which the node lost leadership, oldest first. Only the most recent losses are listed. */
   readonly groups: readonly GroupId[];
 }
 
@@ -301,7 +301,8 @@ export function readMessage(reader: ByteReader, slab?: Slab): Message {
   const to = reader.u32();
   const term = reader.u64();
   const configurationVersion = reader.u64();
-  // Avoid object spread, because V8 would discard these objects' shapes while the node is idle (see `keepShape`).
+  // Avoid object spread. While the node is idle, V8 discards the hidden classes of objects built with a spread, along
+  // with the optimized code that uses them (see `keepShape`).
   switch (type) {
     case 'append': {
       const prevIndex = reader.u64();

@@ -58,8 +58,8 @@ const REPLICA_WINDOWS = 3;
 /** How long a shard must be hot, and its node overloaded on average, before the shard is split. */
 const SPLIT_WINDOWS = 5;
 /**
- * How long shards must be quiet before they are merged, and how long the cluster must be quiet before leaders are
- * spread by count again.
+ * How long shards must be quiet before they are merged, and how long the cluster must be quiet before each node gets an
+ * equal number of leaders again.
  */
 const QUIET_WINDOWS = 60;
 /**
@@ -80,9 +80,8 @@ export const SMALLER_PERCENT_MIN = 10;
  */
 const SPLIT_LEVEL_MIN = 1 / 4;
 /**
- * Once balancing has started, a node counts as overloaded while its load exceeds its fair share by this fraction. The
- * fraction is lower than `UNEVEN_RATIO`, which starts the splitting, so that splitting doesn't stop with a node barely
- * under that threshold.
+ * A node normally counts as overloaded if its load exceeds its fair share by `UNEVEN_RATIO`. While balancing is in
+ * progress, this lower fraction applies instead. Otherwise splitting could stop with a node barely under the threshold.
  */
 const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
 
@@ -97,15 +96,15 @@ export type BalanceDecision = { readonly text: string; readonly shard: GroupId }
   | { readonly kind: 'leaders'; readonly moves: readonly LeaderMove[] }
   | { readonly kind: 'replicas'; readonly plan: NewPlan }
   | { readonly kind: 'handOver'; readonly handOver: NewHandOver }
-  /** Leaders are spread by count again. */
+  /** Stop placing leaders by load, and give each node an equal number of leaders again. */
   | { readonly kind: 'release' }
   /** No change: a shard should be split, but can't be. */
   | { readonly kind: 'blocked' }
 );
 
 /**
- * Why a copy of `ratio` (a fraction) of the source shard's data doesn't fit within the memory limits, or null if it
- * fits.
+ * Returns why the copied data wouldn't fit within the memory limits, or null if it fits. `ratio` is the fraction of the
+ * source shard's data that would be copied.
  */
 export type WhyCopyDoesNotFit = (
   state: MetaState,
@@ -311,8 +310,8 @@ function mayHandOver({ state, settings, facts }: Round): boolean {
   const wasAborted = state.plans.some(
     (plan) => plan.handOver !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
   );
-  // A restore takes a hold to block hand-overs. Ignore expired holds, because they are removed only once a hand-over is
-  // waiting to start.
+  // A restore blocks hand-overs with a hold (meta/holds.ts). An expired hold is normally removed only once a hand-over
+  // is waiting to start. So ignore expired holds here, or no hand-over would be requested and the hold would stay.
   const isHeld = holdsOf(state).some((hold) => !isHoldExpired(hold, facts.nowMs));
   return settings.splitsAutomatically && !wasAborted && !isHeld && !isOwnershipUnconfirmed(state);
 }
@@ -406,8 +405,9 @@ function obstacleOf(
 
 /**
  * Merges the smallest pair of quiet, adjacent shards. A pair qualifies only if the balancer created its upper shard
- * (the one with the higher slots). A shard that an operator created therefore keeps its first slot, and is never merged
- * away. If the balancer created both shards, the smaller one is merged into the larger one.
+ * (the one with the higher slots). If an operator created the lower shard, it absorbs the upper one, so an operator's
+ * shard never disappears and keeps its first slot. If the balancer created both shards, the larger one absorbs the
+ * smaller one.
  */
 function merge(round: Round): BalanceDecision | null {
   const { settings, shards } = round;

@@ -23,7 +23,10 @@ import { splitPoints } from '../planning/hand-over-requests.js';
 export const STEPS_PER_WINDOW = 6;
 /** A merged shard must stay below this fraction of the split thresholds. */
 const MERGE_RATIO = 1 / 4;
-/** If a split would give an empty node a replica, the size and load thresholds are lowered to these fractions. */
+/**
+ * Shards are split earlier if that gives an empty node a replica. The size and load thresholds for such a split are
+ * these fractions of the usual ones.
+ */
 export const SPREAD_BYTES_RATIO = 1 / 16;
 export const SPREAD_LOAD_RATIO = 1 / 4;
 
@@ -99,7 +102,8 @@ export class ShardHistory {
   load = 0;
   readonly known = new Streak();
   /**
-   * `hot`: above the load threshold for a split. `busy`: above the lower threshold for splitting to fill empty nodes.
+   * `hot`: above the load threshold for a split. `busy`: above the lower threshold that applies if a split would give
+   * an empty node a replica.
    */
   readonly hot = new Streak();
   readonly busy = new Streak();
@@ -156,8 +160,8 @@ export class LoadHistories {
   private readonly histories = new Map<GroupId, ShardHistory>();
 
   /**
-   * Adds a round of reports. Returns the shards that have slots, sorted by slot, or null unless each of them was
-   * reported by exactly one leader.
+   * Adds a round of reports. Returns the shards that have slots, sorted by slot. Returns null if any of them has no
+   * report, has reports from several leaders, or was reported with different slots.
    */
   add(state: MetaState, reports: readonly LeaderReport[], nowMs: MonoMs): ShardHistory[] | null {
     const rows = new Map<GroupId, { readonly node: NodeId; readonly usage: ShardUsage } | null>();

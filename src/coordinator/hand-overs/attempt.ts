@@ -1,6 +1,6 @@
 /**
  * One attempt at a hand-over (docs/decisions/0110-hand-over.md), from the first batch until all shards are prepared to
- * commit. A hand-over moves keys from source shards to target shards.
+ * commit. A hand-over moves keys from source shards to target shards, and is recorded in the meta group as a *plan*.
  *
  *   1. Send each shard its ownership (the keys that it owns now and will own next). Send the targets their settings.
  *   2. Copy in rounds, as far as the targets' memory allows.
@@ -131,8 +131,9 @@ export class Attempt {
   readonly targets: readonly Participant[];
   private readonly placements: KeyPlacements;
   /**
-   * Whether linked keys, which transactions or scripts have used together, may end up in different shards. A placement
-   * change may always separate them, because the operator's placements define which keys belong together.
+   * Whether linked keys, which transactions or scripts have used together, may end up in different shards. This is
+   * always allowed when the operator changes a placement (a rule that keeps certain keys in one shard), because
+   * placements define which keys belong together.
    */
   private readonly maySeparate: boolean;
   private nextSource = 0;
@@ -170,8 +171,8 @@ export class Attempt {
   }
 
   /**
-   * Sending the shards their ownership unseals any that an earlier attempt sealed. The first round then waits for
-   * `restMs`, so that the commands that were blocked can run.
+   * Starts by sending each shard its ownership. If an earlier attempt sealed the shard, this unseals it. The first
+   * round then waits for `restMs`, so that the commands that were blocked can run.
    */
   start(delayMs: number, restMs: number): void {
     this.after(delayMs, () =>

@@ -1,8 +1,8 @@
 /**
  * A hand-over moves keys from source shards to target shards (docs/decisions/0110-hand-over.md). This file drives the
  * active hand-over through its phases, and retires shards that were merged into others. Each step is committed in the
- * meta group before it is acted on. A new coordinator doesn't continue its predecessor's attempt at copying the keys
- * (attempt.ts), but starts a new one.
+ * meta group before it is acted on. If the coordinator changes during an attempt to copy the keys (attempt.ts), the new
+ * coordinator starts the copy over.
  */
 import { ByteWriter, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
 import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
@@ -29,8 +29,8 @@ import { Attempt, forAll, SEALED_MS_MAX, type HandOverProgress } from './attempt
 /** A split is aborted if its new shard has no leader after this time. */
 const CREATING_MS_MAX = 60_000;
 /**
- * How long the shards may stay sealed, which blocks commands on the moving keys. The limit doubles each time an attempt
- * fails while they are sealed.
+ * To copy the last changes, an attempt seals the source shards, which blocks commands on the moving keys. This is how
+ * long the shards may stay sealed. The limit doubles each time an attempt fails while they are sealed.
  */
 const SEALED_MS = 2000;
 /** The delay before a plan's third attempt. It doubles with each further attempt. */
@@ -170,8 +170,8 @@ export class HandOverDriver {
   /**
    * Compares the shards with the map after the meta group was recovered, because a shard may have applied a hand-over's
    * commit that the map doesn't have. If that commit belongs to the active plan, the coordinator commits the hand-over
-   * in the meta group again. Any other commit has to be copied from a map that contains it, so the coordinator waits
-   * until some node sends such a map (docs/decisions/0115-changing-shards.md).
+   * in the meta group again. If it belongs to another plan, only a newer shard map can tell the meta group what
+   * changed, so the coordinator waits until some node sends such a map (docs/decisions/0115-changing-shards.md).
    */
   private confirmOwnership(state: MetaState, plan: HandOverPlan | undefined): void {
     const { ports } = this;
@@ -208,9 +208,9 @@ export class HandOverDriver {
   }
 
   /**
-   * Retires merged shards once they are no longer needed. A merged shard is needed while a node may still look up a
-   * write's outcome there, while elements popped from it (by LPOP, for example) may have to be redelivered, or while it
-   * has an unfinished cross-shard transaction.
+   * Retires (removes) shards that were merged into others, once they are no longer needed. Such a shard has no keys,
+   * but is needed while a node may still look up a write's outcome there, while elements popped from it (by LPOP, for
+   * example) may have to be redelivered, or while it has an unfinished cross-shard transaction.
    */
   private retireMergedShards(state: MetaState, open: HandOverPlan | undefined, nowMs: MonoMs): void {
     const { ports, retireAtMs } = this;

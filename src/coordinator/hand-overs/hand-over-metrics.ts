@@ -24,7 +24,7 @@ export class HandOverMetrics {
   /** How long the active hand-over had made no progress as of the last poll. A paused plan isn't stalled. */
   stalledMs = 0;
   private watched: Watched | null = null;
-  /** How much of the last attempt has been added to the metrics. */
+  /** The last attempt's copied bytes and pause time that have already been added to the metrics. */
   private counted: { readonly progress: HandOverProgress; bytes: number; pausedMs: number } | null = null;
   private readonly copiedBytes: Counter;
   private readonly pauses: Histogram;

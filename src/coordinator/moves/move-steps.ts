@@ -1,7 +1,8 @@
 /**
- * Decides a move's next step (docs/decisions/0016-coordinator.md). This is a pure function of the phase that the meta
- * group has committed and the state that the group reports. The coordinator keeps requesting the next step until the
- * move is finished. If the coordinator dies, the next one may repeat a step, so every step must be idempotent.
+ * Decides the next step of a move, which adds or removes replicas of one Raft group
+ * (docs/decisions/0016-coordinator.md). The step is a pure function of the phase that the meta group has committed and
+ * the state that the group reports. The coordinator keeps requesting the next step until the move is finished. If the
+ * coordinator dies, the next one may repeat a step, so every step must be idempotent.
  *
  * In a recovery (docs/decisions/0018-lost-majority.md), the group has no leader to query. Instead, the coordinator
  * orders the surviving replica's node to create a successor, which is that replica under a new id. It repeats the order
@@ -35,7 +36,10 @@ export type Step =
     }
   /** Checks whether a node still has a replica that was removed from its group. */
   | { readonly kind: 'ask_gone'; readonly placement: ReplicaPlacement }
-  /** Makes the replica `from` its group's only member, with the id in `placement` and this configuration version. */
+  /**
+   * Creates a successor of the replica `from`. The successor gets the id in `placement`, and becomes the group's only
+   * member. `version` is the new configuration version.
+   */
   | {
       readonly kind: 'create_successor';
       readonly placement: ReplicaPlacement;
@@ -53,7 +57,7 @@ export interface MoveFacts {
   readonly isAlive: (node: NodeId) => boolean;
   /** The plan is being aborted, so moves that haven't changed the group's voters yet are undone. */
   readonly isAborting: boolean;
-  /** A required node has been down for too long. */
+  /** A target node has been down for too long. In the `cleaning` phase, the phase itself has lasted too long. */
   readonly isOverdue: boolean;
 }
 
@@ -146,8 +150,8 @@ function change(move: Move, { members, isJoint, leader }: OrderResponse, facts: 
   const waiting = addedLearners(move, members);
   if (isJoint) return order('observe');
   const isLost = move.add.some((placement) => !isMember(members, placement));
-  // If the replicas to remove are gone, the membership change has already happened, even if a new replica has left the
-  // group since then.
+  // While a replica to remove is still a member, the membership change is yet to happen. Once all are gone, it has
+  // happened, even if a new replica has left the group since then.
   const isUnchanged = leaving.length > 0 || move.drop.length === 0;
   if (isLost && isUnchanged) return facts.isAborting ? advance('aborting') : withFreshIds(move, members);
   // The meta group must learn of the change before the move advances. Otherwise, the planner would see the old members
@@ -205,9 +209,9 @@ export function cleanUp(move: Move, { gone, isAlive, isOverdue }: MoveFacts): St
 
 /**
  * Assigns new ids to the move's new replicas that aren't in the group. A replica can be missing because its id was used
- * for something else, or because it became suspect (it may have lost data) and was replaced. If the target node already
- * has a learner, such as a suspect learner's successor, the move uses that learner, because a node can have only one
- * replica per group.
+ * for something else, or because it became suspect (it may have lost data) and was replaced. The target node may
+ * already have a learner, for example the replacement of a suspect one. The move then uses that learner, because a node
+ * can have only one replica per group.
  */
 function withFreshIds(move: Move, members: GroupMembers): Step {
   let next = members.highestId;

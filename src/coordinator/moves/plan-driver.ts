@@ -56,7 +56,7 @@ interface MoveTrack {
   isBusy: boolean;
   notBeforeMs: MonoMs;
   failures: number;
-  /** Since when a required node has been down or the move has been unable to start. Null if neither applies. */
+  /** When a required node went down, or when the move became unable to start. Null if neither applies. */
   downSinceMs: MonoMs | null;
   readonly progress: MoveProgress;
 }
@@ -165,8 +165,8 @@ export class PlanDriver {
   }
 
   /**
-   * Why a target can't get a replica now, or null. Always null for a manual move or a recovery, because the
-   * administrator may have freed up space.
+   * Why a target node can't get a replica now, or null. A node is avoided after it rejects a snapshot, for example for
+   * lack of disk space. Manual moves and recoveries ignore this, because the administrator may have freed up space.
    */
   private refusalOf({ kind }: Plan, { add }: Move, nowMs: MonoMs): string | null {
     const placement = add.find(({ node }) => this.snapshotRefusals.isAvoided(node, nowMs));
@@ -394,10 +394,10 @@ function keyOf(plan: number, move: number): string {
 }
 
 /**
- * The moves of a drain wait until the draining node leads no groups. They start anyway if the node has transferred no
- * leadership for this long. A transfer normally starts within half a second and takes milliseconds. However, a wrong
- * clock or a slow disk can keep other nodes from leading for a long time. The drain can't wait that long, because the
- * draining node's own disk may be failing.
+ * The moves of a drain wait until the draining node leads no groups. If this much time passes without the node giving
+ * up another group, the moves start anyway. A leadership transfer normally starts within half a second and takes
+ * milliseconds. However, a wrong clock or a slow disk can keep other nodes from leading for a long time. The drain
+ * can't wait that long, because the draining node's own disk may be failing.
  */
 const STUCK_MS = 5_000;
 

@@ -76,7 +76,7 @@ export class DeadNodes {
 //
 // Finds nodes that repeatedly fail and come back. After each failure, such a node's replicas are rebuilt elsewhere (a
 // repair), and after each return, a rebalance gives it new ones. To break that cycle, rebalances give a flapping node
-// no replicas, which limits its cost to two repairs and two rebalances per hour. Pure.
+// no replicas, which limits its cost to two repairs and two rebalances per hour.
 
 const REPAIRS_MAX = 2;
 const WITHIN_MS = 3_600_000;
@@ -98,8 +98,9 @@ export function flappingNodes(
 }
 
 /**
- * How long to wait before forgetting an absent node whose address now belongs to a newer member. There is no wait if
- * that member started at the address with an empty data directory.
+ * How long to wait before forgetting an absent node whose address now belongs to a newer member. This applies, for
+ * example, if that member moved to the address with its data. There is no wait if it started there with an empty data
+ * directory.
  */
 const REPLACED_MS = 300_000;
 /**

@@ -81,7 +81,7 @@ function conflictWith(state: MetaState, node: NodeId, kind: PlanKind): string | 
   return `plan ${aborting.id} (${kind} node ${node}) is still being aborted; try again when it has finished`;
 }
 
-/** Whether the node is being drained. A removal replaces a running drain, so the drain must be aborted first. */
+/** Whether the node is being drained. If so, the caller must abort the drain before it plans the node's removal. */
 export function hasRunningDrain(state: MetaState, node: NodeId): boolean {
   const running = leavingPlan(state, node);
   return running?.kind === 'drain' && running.state !== 'aborting';
@@ -89,8 +89,8 @@ export function hasRunningDrain(state: MetaState, node: NodeId): boolean {
 
 /**
  * The command that aborts a plan, or null if the plan is already being aborted. For a drain or removal, the command
- * readmits the node, which aborts all plans that would empty it. If a removal plan were left open, it could remove the
- * node the next time that the node is drained.
+ * readmits the node, which aborts all plans that would empty it. All of them must be aborted, because a leftover
+ * removal plan could remove the node as soon as a later drain has emptied it.
  */
 export function commandToAbort(state: MetaState, id: number): Uint8Array | null {
   const plan = state.plans.find((known) => known.id === id);
@@ -151,8 +151,8 @@ export function planToMigrate(
 }
 
 /**
- * Why a manual move is rejected, or null. It is rejected if two replicas from different failure domains would end up in
- * the same one.
+ * Why a manual move is rejected, or null. A move is rejected if it would put two replicas in one failure domain, such
+ * as a zone, when they were in separate domains before.
  */
 function crowdedLabel(state: MetaState, others: readonly NodeId[], from: NodeId, to: NodeId): string | null {
   const labelsOf = (node: NodeId): readonly string[] =>

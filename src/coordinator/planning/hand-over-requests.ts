@@ -97,7 +97,8 @@ function planSplit(
   const refusal = named.length === 0 ? null : nodesRefusal(state, facts, named);
   if (refusal !== null) return { refusal };
 
-  // The highest slots are split off first, so that no key moves twice.
+  // The highest slots are split off first. Each part then moves straight from the source to its new shard, and no key
+  // moves twice.
   const points = at === 0 ? splitPoints(source, weightOf, parts).reverse() : [at];
   const planned: PlacedShard[] = [];
   const handOvers = points.map((firstSlot, i): SlotHandOver => {

@@ -2,8 +2,8 @@
  * Removes orphaned learners. A learner can be left behind if the coordinator's order to add it arrives late, or if the
  * last steps of a plan, such as draining a node, are never recorded in the meta group.
  *
- * A learner is kept while its shard has an unfinished replica move. It is also kept if it is replacing a replica on the
- * same node that may have lost data (a suspect replica).
+ * A learner is kept while its shard has an unfinished replica move. It is also kept if it is replacing a suspect
+ * replica on the same node. A suspect replica is one that may have lost data.
  *
  * A node may also have a replica that isn't a member of its Raft group. The node removes such a replica itself
  * (node/replicas/lifecycle.ts).

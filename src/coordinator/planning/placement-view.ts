@@ -52,9 +52,9 @@ function roleOf(
 }
 
 /**
- * The distinct nodes that have a voter. A replica that may have lost data is replaced by a new one on the same node,
- * and for a while both are voters. If they counted as two, the shard would seem to have one replica too many, and a
- * healthy replica on another node would be removed.
+ * The nodes that have a voter, each listed once. A node can have two voters for a while, when a replica that may have
+ * lost data is replaced by a new one on the same node. If that node were listed twice, the shard would seem to have one
+ * replica too many, and a healthy replica on another node would be removed.
  */
 export function votersOf(replicas: GroupMembers['replicas']): NodeId[] {
   return [...new Set(replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node))];
@@ -121,7 +121,7 @@ export function moveOf(
 // over failure domains like a shard's replicas.
 //
 // A majority should survive the loss of a whole domain, so fewer voters may be better. For example, with nodes in zones
-// a, a, a, b and c, five voters lose their majority if zone a fails. Three voters, one per zone, don't. Pure.
+// a, a, a, b and c, five voters lose their majority if zone a fails. Three voters, one per zone, keep theirs.
 
 const SIZES = [5, 3, 1] as const;
 

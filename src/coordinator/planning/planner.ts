@@ -90,7 +90,10 @@ export function areLeadersByLoad({ settings }: MetaState): boolean {
   return settings.some(({ name }) => name === LEADERS_BY_LOAD_ENTRY);
 }
 
-/** `plan` is null if the nodes are as balanced as possible. `problems` are sentences about what isn't possible. */
+/**
+ * `plan` is null if the nodes are as balanced as possible. `problems` are messages about placement rules that
+ * can't be met, for example because there are too few nodes.
+ */
 export function rebalancePlan(
   state: MetaState,
   nodes: readonly PlacementNode[],
@@ -137,7 +140,7 @@ interface MetaChange {
 /**
  * The membership change that the meta group needs, or null. With two nodes, the second gets only a learner, because two
  * voters would lose their majority if either node failed. The group doesn't grow to three voters while the third node
- * is waiting for admission or is down. Processes on the same machine count as one node.
+ * is down or is waiting to be admitted to the cluster. Processes on the same machine count as one node.
  */
 function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): MetaChange | null {
   if (openMoves(state).has(META_GROUP)) return null;

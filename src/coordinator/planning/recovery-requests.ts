@@ -83,7 +83,7 @@ export function planToRecover(
 function tornTransactionsOf(group: GroupId, { preparedParts = 0 }: ReplicaReport): string[] {
   const lost =
     `cross-shard transactions in the lost entries may be left partly applied, because shard ${group} loses its part while other shards keep theirs. ` +
-    `Shards that are still waiting for a lost decision from shard ${group} will abort; run quorate doctor first to see their keys`;
+    `If shard ${group} loses its decision to commit a transaction, shards that are still waiting for that decision will abort the transaction; run quorate doctor first to see the affected keys`;
   const prepared =
     `transactions that hold locks in this replica: ${preparedParts}. ` +
     'Each is applied only if the shard that recorded its commit still has that record. Otherwise it is dropped here, even if other shards have applied it';
@@ -151,7 +151,8 @@ export type SkipDecision =
  * Decides whether a request that threw while being applied may be skipped (docs/decisions/0073-apply-failures.md). A
  * skipped request gets an error reply instead of running. This is a pure function of the replicas' reports.
  *
- * Invariant: every member is either halted at or before the request, or abandoned by the operator.
+ * Invariant: a skip is allowed only if every replica has halted without getting past the request. The only exceptions
+ * are replicas that the operator abandons.
  */
 export function decideSkip(state: MetaState, order: SkipOrder, reportOf: ReportOf): SkipDecision {
   const { group, index, position, withoutNodes } = order;

@@ -3,9 +3,9 @@
  * (docs/decisions/0005-membership.md). The group's leader adds a successor with a new id as a learner on the same node.
  * One joint consensus change then swaps the two.
  *
- * Each node does this for the groups that it leads. A rejected change is retried at the next poll. A new leader resumes
- * an unfinished swap, which it recognizes by two members on the same node in the configuration. That works even if the
- * suspect replica no longer responds.
+ * Each node does this for the groups that it leads. A rejected change is retried at the next poll. If a new leader
+ * finds two members on the same node in the configuration, a swap is unfinished, and the leader resumes it. That works
+ * even if the suspect replica no longer responds.
  */
 import type { GroupId, ReplicaId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';

@@ -94,7 +94,7 @@ interface Outbox {
   /** Number of the next frame. */
   number: number;
   isOpen: boolean;
-  /** A frame was dropped, and no later frame has revealed the gap to the receiver yet. */
+  /** A frame may have been lost. The receiver can't detect the gap until another frame is sent. */
   hasUnreportedLoss: boolean;
 }
 
@@ -272,7 +272,7 @@ interface Waiter {
 
 /**
  * Tracks which messages each node wants. Published messages aren't sent to a node without subscribers, and a shard's
- * leader reads its change feed only while some node is interested.
+ * leader reads its change feed only while some node wants key changes.
  *
  *   interests        u32 number | u8 interests      sent to all other nodes whenever a node's interests change
  *   interestsKnown   u32 number                     the acknowledgment

@@ -63,8 +63,8 @@ export class KeyChanges implements BusListener {
   /** The version of the last change that was reported for each shard. */
   private readonly versions = new Map<GroupId, number>();
   /**
-   * The highest ID of a shard with slots when this node started listening. A shard with a higher ID got its slots
-   * later, so all of its changes are reported, starting with the first.
+   * When this node started listening, this was the highest ID among the shards that had slots. A shard with a higher ID
+   * got its slots later, so all of its changes are reported, starting with the first.
    */
   private lastOldShard = Infinity;
   private readonly reader = new ByteReader(EMPTY_BYTES);
@@ -124,9 +124,9 @@ export class KeyChanges implements BusListener {
   private onStart(shard: GroupId, from: number, newest: number): void {
     const last = this.lastVersionOf(shard);
     if (last !== undefined && from <= last && last <= newest) return;
-    // The stream doesn't continue from the last reported change. If this node has just started listening, it skips the
-    // changes up to `newest`. If `newest` is below the last reported version, the shard was recovered and lost its
-    // latest changes.
+    // The stream doesn't continue from the last reported change. Either changes were missed, or the shard lost its
+    // latest changes in a recovery (`newest` < `last`), or this node has just started listening. A node that has just
+    // started skips the changes up to `newest`.
     this.versions.set(shard, last === undefined ? newest : from);
     this.reportLoss();
   }
@@ -167,8 +167,8 @@ export class KeyChanges implements BusListener {
       this.versions.clear();
       return;
     }
-    // Changes can go missing without a gap being detected. Unlike commands, they aren't relayed around a broken link.
-    // Also, a stalled node sends nothing but keeps its links open.
+    // Changes can go missing without `onGap` being called. If the link to a leader breaks, commands are relayed through
+    // another node, but changes aren't. Also, a stalled leader keeps its links open but sends no changes.
     if (this.users.size > 0 && this.mayMissChanges) this.reportLoss();
     this.cancelCheck = timers.after(CHECK_MS, () => this.check());
   }

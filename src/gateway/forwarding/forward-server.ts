@@ -276,7 +276,7 @@ export class ForwardServer {
     for (const answers of this.answers.values()) answers.onDrain();
   }
 
-  /** Responses for a broken link are never sent on its replacement. */
+  /** Drops the responses that were to be sent over the broken link. They are never sent after a reconnect. */
   onLinkDown(node: NodeId): void {
     for (const [key, answers] of this.answers) {
       if (firstHop(answers.node, answers.via) !== node) continue;

@@ -69,8 +69,8 @@ export class Relays {
   }
 
   /**
-   * Queues a frame. Like `PeerNetwork.send`, returns false if it can't. `batch` is the batch number that a relay
-   * reports if it can't deliver the frame, or 0 for no report.
+   * Queues a frame. Like `PeerNetwork.send`, returns false if it can't. `batch` identifies the batch of commands in the
+   * frame. A relay that can't deliver the frame sends that number back to this node, unless it is 0.
    */
   send(to: NodeId, via: NodeId, batch: number, frame: Uint8Array): boolean {
     const { peers, nodeId } = this.deps;

@@ -65,22 +65,22 @@ export class SessionGrants {
  */
 const WITHOUT_SESSION_MS = 1_000;
 /**
- * How often a session in `NodeSessions.unsettled` checks whether to send a `settle` operation, which tells the shard
- * which replies it may drop (see `NodeSession`).
+ * How often the sessions in `NodeSessions.unsettled` check whether a `settle` operation is due. That operation tells
+ * the shard which stored replies it may drop (see `NodeSession`).
  */
 const SETTLE_MS = 20;
 /**
- * A pop, such as `LPOP`, is unsettled until the node confirms that the reply was written to the client. Until then, the
- * node sends the shard a keepalive at this interval, so that the shard doesn't redeliver the popped elements. The
- * interval is well below `REDELIVER_AFTER_MS`.
+ * A pop, such as `LPOP`, is unsettled until the node tells the shard that the reply was written to the client. Until
+ * then, the node sends the shard a keepalive at this interval, so that the shard doesn't redeliver the popped elements.
+ * The interval is well below `REDELIVER_AFTER_MS`.
  */
 const ALIVE_MS = 2_000;
 /** A shard's memory overhead for each stored reply. */
 const REPLY_OVERHEAD_BYTES = 64;
 
 /**
- * Submits one of the node's own writes. If the write gets a session, the sink receives either its result or a definite
- * failure.
+ * Submits a write that comes from the node itself, such as `settle`. If the write is sent with a session, the sink
+ * receives either its result or a failure that means it wasn't applied. `AWAITS_OUTCOME` lists the exceptions.
  */
 export type SubmitOwnWrite = (shard: GroupId, command: ByteWriter, sink: ResultSink) => void;
 
@@ -159,7 +159,7 @@ export class NodeSessions {
 
   private renew(shard: GroupId, shardMs: WallMs | null): NodeSession {
     const grant = this.deps.grants.grant();
-    // The shard's last reported clock offset also applies to later sessions.
+    // If the shard didn't report its time, reuse the previous session's offset from this node's clock.
     const aheadMs = shardMs === null ? (this.current.get(shard)?.aheadMs ?? 0) : shardMs - grant.grantedMs;
     const dated = { ...grant, grantedMs: Math.max(0, grant.grantedMs + aheadMs) };
     const session = new NodeSession(this, shard, dated, aheadMs, this.ageMs + grant.lifetimeMs / 2);
@@ -174,7 +174,7 @@ export class NodeSessions {
  * written to their clients, so that the shard doesn't redeliver them.
  */
 export class NodeSession implements ResultSink {
-  /** Counts `settle` operations. At most one is in flight. */
+  /** The gateway's count of this sink's pending commands. They are `settle` operations, at most one at a time. */
   readonly unanswered = new PendingCounts();
   private readonly fields = new SessionFieldsSlot();
   private readonly window = new SequenceWindow(NODE_SESSION_WINDOW);

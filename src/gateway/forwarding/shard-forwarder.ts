@@ -56,7 +56,10 @@ class Batch {
     readonly node: NodeId,
     /** The relay, or 0. */
     readonly via: NodeId,
-    /** The commands' remaining time is measured from this point. A frame is sent in the same turn that opened it. */
+    /**
+     * Each command's remaining time is measured from this point. That is close to the time of sending, because a batch
+     * is opened and sent in the same turn.
+     */
     readonly openedAtMs: MonoMs,
   ) {}
 }
@@ -294,7 +297,8 @@ export class ShardForwarder {
     batch.frame = frame;
     batch.sentAtMs = this.deps.now();
     if (this.deps.relays.send(batch.node, batch.via, batch.number + 1, frame)) return;
-    // Defer this, because a full frame is flushed from inside `submit`, which must never deliver a result.
+    // Defer this, because a full frame is flushed during `Gateway.submit`, which must not deliver a result before it
+    // returns.
     this.deps.timers.soon(() => this.refuse(batch));
   }
 

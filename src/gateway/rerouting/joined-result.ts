@@ -6,7 +6,10 @@ import type { Division } from '../division.js';
 
 /** Submit each piece with its index as the token, which is passed back to `onResult`. */
 export class JoinedResult implements ResultSink {
-  /** The pieces count as commands of the request's connection, so they stay in order with its other commands. */
+  /**
+   * Shared with the connection that sent the request, so the pieces stay in order with that connection's other
+   * commands.
+   */
   readonly unanswered: PendingCounts;
   readonly divides: ResultSink['divides'];
   private readonly results: Uint8Array[] = [];

@@ -2,10 +2,10 @@
  * Holds commands whose keys are moving between shards, and sends them to their new shards in order
  * (docs/decisions/0111-rerouting.md).
  *
- * A command carries its shard's route tag, which changes whenever the shard starts or stops serving some keys. So once
- * a shard has rejected a command because of its tag, it also rejects all commands sent after it. The client connection
- * that sent them then takes a *detour*: the rerouter waits for the outstanding responses, and resends the rejected
- * commands before any newer ones.
+ * Each shard has a route tag, a number that changes whenever the shard starts or stops serving some keys. A command
+ * carries the tag that this node knows, and the shard rejects it if that tag is outdated. The shard then also rejects
+ * the commands in flight behind it, which carry the same tag. The client connection that sent them takes a
+ * *detour*: the rerouter waits for the outstanding responses, and resends the rejected commands before any newer ones.
  *
  * A cross-shard transaction also takes a detour. It starts once its connection has no other command in flight, and
  * later commands wait for its result (docs/decisions/0116-transactions-across-shards.md).
@@ -13,8 +13,9 @@
  * Invariants:
  * - A tag is used only after the shard has reported it, and only if that report agrees with this node's map about which
  *   keys the shard owns.
- * - Near the end of a hand-over, a shard is *sealed*: it rejects commands on the moving keys. If a sealed shard might
- *   reject a command, later commands from the same connection aren't sent until that command finishes.
+ * - Near the end of a hand-over (a transfer of keys between shards), a shard is *sealed*: it rejects commands on the
+ *   moving keys. If a sealed shard might reject a command, later commands from the same connection aren't sent until
+ *   that command finishes.
  */
 import {
   ALL_SLOTS,
@@ -70,11 +71,11 @@ import {
 import type { Outcome, TransactionDriver } from '../transactions/driver.js';
 import { planOf, type Round } from '../transactions/plans.js';
 
-/** The delay before querying a shard again if it is behind the map or didn't respond. */
+/** The delay before asking a shard for its route tag again, if it didn't respond or lags behind this node's map. */
 const RETRY_MS = 10;
 /**
- * The delay before querying a shard again if it is sealed or ahead of the map. This is only a fallback, because in both
- * cases a new map arrives and triggers a query.
+ * The delay before asking a shard for its route tag again, if it is sealed or this node's map lags behind it. This is
+ * only a fallback, because in both cases a new map arrives and triggers a query.
  */
 const REFRESH_MS = 500;
 /** The value of `PendingCounts.heldFrom` while the connection has a cross-shard transaction. */
@@ -141,7 +142,8 @@ interface Detour {
   /** True if the first requests in `held` are running as a transaction. */
   isRunning: boolean;
   /**
-   * A pipeline of transactions may take longer than the command timeout, so the timeout restarts whenever one finishes.
+   * When the connection last finished a transaction. The held commands' timeouts restart at that time, because a
+   * pipeline of transactions may take longer than one timeout.
    */
   progressAtMs: MonoMs;
   timeoutMs: number;
@@ -185,7 +187,7 @@ export class Rerouter {
     this.poll();
   }
 
-  // Shard views.
+  // Shard views. A view is what this node knows about one shard: its keys, its route tag and whether it is sealed.
 
   private createView(shard: GroupId): ShardView {
     const { firstSlot, lastSlot } = this.map.shard(shard) ?? NO_SLOTS;
@@ -321,7 +323,8 @@ export class Rerouter {
     const view = table.viewOf(row) as ShardView;
     const tag = routeTagOf(bytes, start);
     refusals.inc();
-    // A read without a tag may have been rejected by a lagging replica, so send it to the leader next time.
+    // A read that any replica may serve carries no tag. The replica that rejected it may be lagging, so send it to the
+    // leader next time.
     if (tag === 0 && !isInLog(table.flagsOf(row))) table.setLinearizable(row);
     if (tag !== 0 && view.isCurrent && view.next === null) this.replaceViews([view]);
     this.hold(row, bytes, start, end, tag);
@@ -378,8 +381,9 @@ export class Rerouter {
           timeoutMs: 0,
         }),
       );
-      // New commands needn't be held if their shard is already open (unsealed and in agreement with the map). None of
-      // the held commands' keys can be moving to such a shard.
+      // New commands needn't be held if their shard is already open (unsealed and in agreement with the map). No held
+      // command's keys can be moving to such a shard, so the new commands can't overtake a held command on the same
+      // key.
       counts.heldFrom = this.openedViews + 1;
     }
     return detour;
@@ -449,7 +453,7 @@ export class Rerouter {
    * - `done`: the command was sent or answered.
    * - `blocked`: the command can't be sent yet, and all later commands must wait too.
    * - `awaited`: the command was sent, and the next one must wait for its response.
-   * - `skipped`: the command is waiting for a shard's tag, or is queued behind such a command in `waitingShards`. That
+   * - `skipped`: the command is waiting for a shard's tag, or an earlier command for the same shard was skipped. That
    *   shard may be down, so commands for other shards continue.
    * - `atomic`: the command is a cross-shard transaction, and its shards are ready.
    */
@@ -532,7 +536,7 @@ export class Rerouter {
 
   // Cross-shard transactions.
 
-  /** Starts an attempt for the first held request, and for any following requests that can share its transaction. */
+  /** Tries once to run the first held request as a transaction, along with any following requests that can share it. */
   private runTransaction(detour: Detour): void {
     const { table, driver, now } = this.deps;
     const batch = this.batchOf(detour);

@@ -9,14 +9,16 @@ import type { Round } from './plans.js';
 export const BATCH_REQUESTS_MAX = 256;
 export const BATCH_BYTES_MAX = 256 * 1024;
 
-/** Whether the plan needs a cross-shard transaction. If it doesn't, its only piece is the whole request. */
+/**
+ * Whether a request's plan (see plans.ts) needs a cross-shard transaction. If not, one shard runs the whole request.
+ */
 export function isAcrossShards({ join, next }: Round): boolean {
   return join !== null || next !== undefined;
 }
 
 /**
- * Whether the request may join a batch. It may not if it has multiple rounds or is likely to fail. Nor may a command
- * like a pop, whose reply may be the only copy of the data that it removed.
+ * Whether the request may join a batch. Requests that need multiple rounds or are likely to fail are excluded. So are
+ * commands such as pops, whose reply may be the only copy of the data that they removed.
  */
 export function mayShareTransaction(request: Uint8Array, { pieces, next, ifChanged }: Round): boolean {
   const [op = 0, headerFlags] = request;

@@ -42,12 +42,15 @@ import { elementsOf } from '../division.js';
 import { Latches, type Latch } from './latches.js';
 import type { Round } from './plans.js';
 
-/** The timeout of `finish` and `forget`. If they time out, the shards' leaders complete them (resolver.ts). */
+/**
+ * The timeout of two requests: `finish`, which tells a participant the outcome, and `forget`, which drops the home's
+ * commit record. If they time out, the shards' leaders complete them (resolver.ts).
+ */
 export const FINISH_MS = 2000;
 /**
  * How long an ordered attempt (see `Attempt.isOrdered`) may keep locking shards one by one after taking its first lock.
- * It then prepares all remaining shards in parallel. Otherwise, the first shard's leader might consider the transaction
- * abandoned, and have it aborted (resolver.ts).
+ * After this time, it prepares all remaining shards in parallel. Without this limit, the first shard's leader might
+ * consider the transaction abandoned, and have it aborted (resolver.ts).
  */
 const ORDERED_MS_MAX = 750;
 /** How long a transaction waits for this node's earlier transactions on the same keys before it starts anyway. */
@@ -153,9 +156,9 @@ export class TransactionDriver {
       const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt, latch);
       new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
     };
-    // With two shards, there is no need to queue behind this node's other transactions (latches.ts). The home gets its
-    // requests with `decide`, so only the other shard needs a `prepare`. That `prepare` waits for locks instead of
-    // being rejected.
+    // Queuing behind this node's other transactions (latches.ts) avoids the abort that happens when parallel `prepare`
+    // requests run into a lock. A transaction on two shards doesn't need to queue. It sends only one `prepare`, because
+    // the home gets its commands with `decide`, and a single `prepare` waits for locks instead of being rejected.
     if (attempt.isRead || attempt.tags.size <= 2) return start(null);
     const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
     this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);

@@ -1,7 +1,7 @@
 /**
- * Makes one node's transactions take turns on their keys, using latches: in-memory queues, one per key. A transaction
- * that prepares several shards in parallel is aborted if it runs into a lock, and its retry has to visit the shards one
- * by one. Waiting here, before taking any locks, is much cheaper.
+ * Makes one node's transactions take turns on their keys, using latches: in-memory queues, one per key. A cross-shard
+ * transaction may try to lock its keys in several shards in parallel. If a key is already locked, the transaction is
+ * aborted, and its retry has to visit the shards one by one. Waiting here, before taking any locks, is much cheaper.
  *
  * Latches are only an optimization. The shards' locks provide isolation, so a transaction may stop waiting at any time.
  */

@@ -103,8 +103,8 @@ function answer(result: Uint8Array): Round {
 }
 
 /**
- * Returns the request's first round. If the round has one piece and no `join`, the request needs no transaction,
- * because its keys are in one shard. For `otherKeys`, see `Indivisible`.
+ * Returns the request's first round. If all keys are in one shard, the request needs no transaction. The round then has
+ * one piece and no `join` function to combine results. For `otherKeys`, see `Indivisible`.
  */
 export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Round | 'otherKeys' {
   const parsed = parse(request);
@@ -348,7 +348,7 @@ function shardWithMostBytes(keys: readonly Guest[], map: ShardMap): number {
     bytesOf.set(shard, (bytesOf.get(shard) ?? 0) + sizeBytes);
   }
   // On a tie, pick the shard with the lowest ID. The shard with the highest ID records the transaction's commit. If the
-  // request runs in a different shard, the recording shard can get its writes and the commit in one step.
+  // request doesn't run in that shard, one step can both write that shard's keys and record the commit.
   return [...bytesOf].reduce((a, b) => (b[1] > a[1] || (b[1] === a[1] && b[0] < a[0]) ? b : a))[0];
 }
 

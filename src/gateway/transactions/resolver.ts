@@ -1,7 +1,8 @@
 /**
  * Finishes abandoned cross-shard transactions in the shards that this node leads
- * (docs/decisions/0116-transactions-across-shards.md). A transaction's outcome is recorded in one shard, called its
- * home. A timeout only triggers a query to the home, and never releases a lock by itself.
+ * (docs/decisions/0116-transactions-across-shards.md). A transaction first prepares its part in each shard, which locks
+ * the keys. It commits by storing a commit record in one shard, called its home. If a part stays prepared for too long,
+ * the resolver asks the home for the outcome. A timeout alone never releases a lock.
  */
 import { ByteWriter, type GroupId, type MapVersion, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -90,8 +91,8 @@ export class TransactionResolver {
   ): void {
     const dueOf = (key: string, part: PreparedPart | null): Watched | null => {
       const known = former.get(key);
-      // Each round of `prepare` requests replaces the part. That shows that the driver is alive, so the timeout
-      // restarts.
+      // Each round of `prepare` requests replaces the part. A new part shows that the node running the transaction is
+      // alive, so the timeout restarts.
       const watched = known?.part === part ? known : { shard, sinceMs: nowMs, part, isAsking: false };
       this.watched.set(key, watched);
       return watched.isAsking || nowMs - watched.sinceMs < RESOLVE_AFTER_MS ? null : watched;
@@ -119,7 +120,8 @@ export class TransactionResolver {
           this.resolved[outcome]++;
         },
       );
-    // A shard is retired only when it has no commit records. So if the home is retired, this transaction didn't commit.
+    // A shard is retired (removed from the map) only when it has no commit records. So if the home is retired, this
+    // transaction didn't commit.
     if (this.isRetired(home, mapVersion)) finish(false);
     else
       this.ask(

@@ -6,9 +6,9 @@
  *   ticketLeave   u32 ticket
  *   ticketUpdate  u32 ticket | u8 update | u64 rank | u32 index of a key
  *
- * A ticket is a blocked client's place in line (tickets.ts), and its rank is its position. Parking a ticket registers
- * it with the shard's leader. A new ticket has rank 0 until the leader assigns one. The arguments are those of the
- * `readiness` read, which checks whether the client can be served.
+ * A ticket represents a blocked client (tickets.ts). Parking a ticket registers it with the shard's leader, which keeps
+ * the tickets in line, lowest rank first. A new ticket has rank 0 until the leader assigns one. The arguments are those
+ * of the `readiness` read, which checks whether the client can be served.
  */
 import { copyBytes, type ByteWriter, type NodeId } from '../../base/index.js';
 import type { Timers } from '../../ports/index.js';

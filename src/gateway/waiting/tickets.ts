@@ -20,7 +20,7 @@ export interface TicketHolder {
    * that key instead. The ticket is idle again.
    */
   onWoken(ticket: Ticket, keyIndex: number, hasFailed: boolean): void;
-  /** The ticket is idle again. With `hasNewLeader`, it is worth trying to park it again immediately. */
+  /** The ticket is idle again. If `hasNewLeader` is true, the holder can try to park it again immediately. */
   onTicketLost(hasNewLeader: boolean): void;
 }
 

@@ -4,10 +4,10 @@
  * in the order. Nothing here is replicated. A wake-up is only a hint, after which the client's node sends an ordinary
  * command.
  *
- * A line holds the tickets that wait for the same condition on one key. It is checked against the applied state
- * whenever its key or its tickets change, so a wake-up can't be lost to a race. A woken ticket leaves all of its lines,
- * and claims the elements that its client will take. Those elements aren't offered to other tickets until the claim
- * ends. It ends when the client's node withdraws or resubmits the ticket, or after `CLAIM_MS`.
+ * A *line* is a queue of tickets that wait for the same condition on one key. The condition is checked against the
+ * applied state whenever the key or the tickets change, so a wake-up can't be lost to a race. A woken ticket leaves all
+ * of its lines, and claims the elements that its client will take. Claimed elements aren't offered to other tickets.
+ * The claim ends when the client's node withdraws or resubmits the ticket, or after `CLAIM_MS`.
  */
 import {
   ANY_STALENESS_MS,
@@ -86,7 +86,7 @@ interface ParkedTicket {
   readonly count: number;
   readonly bytes: number;
   readonly shard: ShardLines;
-  /** Indexed like the ticket's keys. Empty once the ticket is woken. */
+  /** The line for each of the ticket's keys, in the same order. Empty once the ticket is woken. */
   lines: Line[];
   claim: { readonly line: Line; readonly cancel: CancelTimer } | null;
   renewedMs: MonoMs;

@@ -30,8 +30,8 @@ export interface CheckpointLimits {
 }
 
 /**
- * The number of received snapshots to remember until one is installed. The Raft core installs only the last snapshot
- * that it accepted, which may not be the last one received.
+ * How many received snapshots to remember until one is installed. Remembering only the latest isn't enough, because the
+ * Raft core may reject that snapshot and install an earlier one.
  */
 const RECEIVED_MAX = 4;
 
@@ -139,8 +139,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   /**
    * Writes a checkpoint of the applied state, unless one is already in progress. A replica never writes a checkpoint if
    * it is suspect (it may have lost or corrupted data) or has halted (stopped applying entries). Its state may be
-   * wrong, and the next startup would trust the file. With `isRoutine`, writing is throttled until something has to
-   * wait for the checkpoint.
+   * wrong, and the next startup would trust the file. `isRoutine` means that the checkpoint isn't urgent. Writing is
+   * then throttled, unless something starts waiting for the checkpoint.
    */
   start(isRoutine = false): void {
     this.isRoutine = isRoutine && (this.isRoutine || !this.writing);
@@ -353,8 +353,9 @@ const REPLAY_MS_MAX = 1000;
 const WRITE_MS = 15;
 const WRITE_BYTES_PER_MS = 20_000;
 /**
- * The replay speed for small commands, which are the slowest per byte. If entries were applied even more slowly, `gain`
- * assumes a one-time delay, and estimates the replay time from this speed instead.
+ * The replay speed for small commands, which are the slowest per byte. `gain` normally expects a replay to take as long
+ * as applying the entries did. If they were applied more slowly than this speed, `gain` assumes a delay that won't
+ * recur, and uses this speed instead.
  */
 const REPLAY_BYTES_PER_MS = 10_000;
 

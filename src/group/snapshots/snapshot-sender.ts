@@ -1,5 +1,6 @@
 /**
- * The leader's side of snapshot transfers. `SnapshotStreams` decides which file to send to which follower, and each
+ * The leader's side of snapshot transfers. A snapshot is a checkpoint (a file with the group's state at one log index)
+ * that is sent to another replica. `SnapshotStreams` decides which file to send to which follower, and each
  * `SnapshotSender` is one attempt to send it.
  */
 import { ByteWriter, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../../base/index.js';
@@ -90,8 +91,8 @@ export interface CheckpointSource {
  *
  * A restart means that the follower needs a new snapshot, because the log after its snapshot was truncated. Restarts
  * must be rare, because each one wastes a whole transfer. Each of the first three restarts doubles both the log
- * retained for the follower and the time it gets to catch up. Further restarts are logged as errors and counted in the
- * metrics, and the backoff between attempts grows.
+ * retained for the follower and the time it gets to catch up. Further restarts are logged as errors, and the backoff
+ * between attempts grows.
  */
 export class SnapshotStreams {
   private readonly followers = new Map<ReplicaId, Follower>();
@@ -132,9 +133,9 @@ export class SnapshotStreams {
   }
 
   /**
-   * Whether a snapshot is being sent, in which case the group must not quiesce. Followers that are waiting or catching
-   * up don't count. A live follower keeps the group awake anyway until it has all entries, and a follower that is down
-   * may never return.
+   * Whether a snapshot is being sent, in which case the group must not quiesce (stop its ticks while idle). Followers
+   * that are waiting or catching up don't count. A live follower keeps the group awake anyway until it has all entries,
+   * and a follower that is down may never return.
    */
   get isBusy(): boolean {
     for (const { sender } of this.followers.values()) if (sender !== null) return true;
@@ -179,7 +180,7 @@ export class SnapshotStreams {
   }
 
   /**
-   * Whether a follower still needs log entries up to `index`. `logBytes` is the size of those entries.
+   * Whether a follower still needs any of the log entries up to `index`. `logBytes` is the size of those entries.
    *
    * This method also enforces the retention limits. It aborts any stream that needs more log than its limit allows, and
    * stops waiting for any follower that hasn't caught up in time. Such a follower will need another snapshot.
@@ -450,7 +451,7 @@ export type SendOutcome =
   | 'log_bound';
 
 /**
- * Whether a stream should pause while a node is restarting. The remaining nodes have extra load during that time. Only
+ * Whether a stream should pause because some node is restarting, which puts extra load on the remaining nodes. Only
  * streams to learners pause, since learners belong to replica moves, which can wait.
  */
 function yieldsToRestart(host: HostServices, replica: ReplicaContext, to: ReplicaId): boolean {

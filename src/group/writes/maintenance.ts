@@ -110,7 +110,8 @@ export class RuleMaintenance implements CommandSink {
     const { memory } = replica.machine;
     this.promote();
     if (memory === undefined || memory.rules.isEmpty || this.inFlight || !replica.serves) return;
-    // Choose no items while an entry is partly applied. Its writes may be rolled back, and their versions reused.
+    // Choose no items to evict while an entry is partly applied. An eviction identifies items by version, and if the
+    // entry's writes are rolled back, their versions may be reused for other items.
     if (replica.machine.isPaused === true) return;
     const { list } = memory.rules;
     for (let left = list.length; left > 0; left--) {
@@ -152,16 +153,16 @@ export class RuleMaintenance implements CommandSink {
 }
 
 /**
- * How long a node may be silent before its session's unsettled pops are undone, so that the popped elements can be
- * delivered again. A pop is unsettled until the client's node confirms that it delivered the reply. A node with
- * unsettled pops reports to the shard several times in this period, so a node that doesn't report is down or
+ * A pop (such as LPOP) is unsettled until the client's node confirms that it delivered the reply. If that node is
+ * silent for this long, its session's unsettled pops are undone, so that the elements can be delivered again. A node
+ * with unsettled pops reports to the shard several times in this period, so a node that doesn't report is down or
  * partitioned.
  */
 export const REDELIVER_AFTER_MS = 10_000;
 
 /**
  * Proposes undoing the unsettled pops of sessions that have stopped reporting (docs/decisions/0106-kept-replies.md).
- * Each leader measures the timeout on its own clock, so after an outage every node gets the full period to settle its
+ * A new leader restarts the timeout on its own clock, so after an outage every node gets the full period to settle its
  * pops.
  */
 export class Redelivery implements CommandSink {

@@ -15,14 +15,15 @@
  * - A long-running entry is only partly applied. Its writes so far are counted twice (as applied and as in flight) and
  *   may be rolled back. The shard may therefore only appear to be full, which is no reason to evict or reject.
  * - A checkpoint is being written and is keeping overwritten items in memory.
- * - The shard's budget may be about to grow. Either a placement rule keeps all keys of a prefix or database in this
- *   shard, or a transfer of slots between shards (a hand-over) has temporarily reduced the budgets. This wait lasts up
- *   to `BUDGET_WAIT_MS`. If it times out, later writes skip it until the shard gets a new budget.
+ * - The shard's budget may be about to grow, for one of two reasons. A placement may keep all keys of a prefix or
+ *   database in this shard, and such a shard asks for more memory as it fills up. Or a transfer of slots between shards
+ *   (a hand-over) may have temporarily reduced the budgets. This wait lasts up to `BUDGET_WAIT_MS`. If it times out,
+ *   later writes skip it until the shard gets a new budget.
  *
  * Invariants:
  * - A connection's commands stay in order, so a waiting write blocks the commands after it.
- * - A command that needs no memory is never rejected here. If it is its connection's only pending command, it is
- *   `urgent` and overtakes the waiting commands.
+ * - A command that needs no memory is never rejected here. If its connection has no other pending command, the command
+ *   is marked `urgent` and overtakes the waiting commands of other connections.
  * - The applied items plus this leader's in-flight writes stay within the budget. Overwrites may exceed it slightly
  *   (see `MemoryReservations.mayOverwrite`).
  */
@@ -73,7 +74,7 @@ export const EVICT_COUNT_MAX = 512;
  * writes can't push the shard over `SHARD_BYTES_MAX`, the hard limit for every shard.
  */
 const UNCHECKED_BYTES_MAX = 3 * 1024 ** 3;
-/** The maximum number of eviction-only entries proposed per turn. */
+/** The maximum number of eviction-only entries that one call of `admit` returns. */
 const BARE_EVICTIONS_MAX = 4;
 
 interface WaitingBatch {
@@ -110,13 +111,16 @@ export class WriteAdmission implements CommandSink {
   private due = false;
   /** The last admission attempt was blocked by a checkpoint in progress. */
   private waitsForCheckpoint = false;
-  /** The last admission attempt failed while an entry was paused. */
+  /** The last admission attempt failed while a long-running entry was only partly applied. */
   private waitsForEntry = false;
   /** The last eviction was caused by the item limit rather than the byte limit. */
   private evictsForCount = false;
   /** When a write was last rejected because memory was full. */
   refusedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
-  /** When a write last didn't fit, whether or not it then waited for a larger budget. */
+  /**
+   * The last time that a write lacked memory. Unlike `refusedAtMs`, this includes writes that go on to wait for a
+   * larger budget.
+   */
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** The shard's budget may grow before this time, so writes that don't fit wait for it. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
@@ -140,7 +144,7 @@ export class WriteAdmission implements CommandSink {
     return this.replica.machine.memory;
   }
 
-  /** Whether the next turn should try to admit waiting writes, or to evict. */
+  /** Whether `admit` should be called again, to retry waiting writes or to evict. */
   get isDue(): boolean {
     return this.due;
   }
@@ -178,7 +182,10 @@ export class WriteAdmission implements CommandSink {
     if (isLate || mustEvict || this.waitsForCheckpoint) this.wake();
   }
 
-  /** Queues the new batches and returns the batches that can be proposed now. `stampMs` is the current log time. */
+  /**
+   * Queues the new batches and returns the batches that can be proposed now. `stampMs` is the timestamp for their log
+   * entries.
+   */
   admit(batches: WriteBatch[], stampMs: number): WriteBatch[] {
     this.due = this.waitsForCheckpoint = this.waitsForEntry = false;
     const { memory } = this;
@@ -387,8 +394,8 @@ export class WriteAdmission implements CommandSink {
 
   /**
    * Whether a write may run although memory is full, because it goes straight to disk or replaces a value that is at
-   * least as large. The write still reserves its full size, because an in-flight delete may remove the old value first.
-   * This write then needs the memory that the delete freed, so that memory must not go to another write.
+   * least as large. An overwrite still reserves its full size. An in-flight delete may remove the old value first, and
+   * the overwrite would then need the freed memory. The reservation keeps other writes from taking that memory.
    */
   private mayPassWhileFull(): boolean {
     const memory = this.memory as MachineMemory;
@@ -486,7 +493,8 @@ export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /**
  * A checkpoint in progress keeps overwritten items in memory. With those items, a shard may exceed its budget by
  * `PINNED_SHARE` of the budget plus `PINNED_BYTES_FREE`. Beyond that, writes wait for the checkpoint. The process may
- * exceed `memory.max` by 15%, and this takes about half of that headroom. A node writes only one checkpoint at a time.
+ * exceed `memory.max` by 15%, and these items may use about half of that headroom. A node writes only one checkpoint at
+ * a time.
  */
 const PINNED_SHARE = 1 / 16;
 const PINNED_BYTES_FREE = 4 * 1024 * 1024;
@@ -584,10 +592,10 @@ class MemoryReservations {
   }
 
   /**
-   * Whether to admit an overwrite that wouldn't grow the applied state. An in-flight rename, script or eviction may
-   * remove the old value first, and the write would then add its full size. There may be no room for that: a renamed
-   * value keeps its memory, and evicted memory goes to other writes. While such a command is in flight, overwrites may
-   * therefore exceed the budget only by `OVERWRITE_SHARE`.
+   * Whether to admit an overwrite that is no larger than the key's current value. An in-flight rename, script or
+   * eviction may remove that value first, and the write would then add its full size. There may be no room for that: a
+   * renamed value keeps its memory, and evicted memory goes to other writes. While such a command is in flight,
+   * overwrites may therefore exceed the budget only by `OVERWRITE_SHARE`.
    */
   mayOverwrite(bytes: number): boolean {
     if (this.moves === 0 && this.evictionsInFlight === 0) return true;

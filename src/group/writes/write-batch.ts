@@ -19,7 +19,7 @@ import {
 import { isWriteOp, putError, versionErrorOf } from '../../kv/index.js';
 import type { CommandSink } from '../commands.js';
 
-/** The memory that a proposed batch will use and free when it is applied. */
+/** How much memory a proposed batch will add when it is applied, and how much it will free. */
 export interface MemoryReservation {
   /**
    * Identifies the period of leadership in which the batch was proposed. Reservations from earlier ones are ignored.
@@ -32,8 +32,8 @@ export interface MemoryReservation {
   freedBytes: number;
   freedItems: number;
   /**
-   * The number of commands that may move a value elsewhere, as RENAME does. The value then leaves its key, but still
-   * uses memory.
+   * The number of commands that may move a value elsewhere, as RENAME does. A moved value still uses memory, so a later
+   * write to its old key can't count on reusing that memory.
    */
   moves: number;
 }
@@ -60,8 +60,8 @@ export interface WriteBatch {
   readonly sinks: readonly CommandSink[];
   readonly tokens: readonly number[];
   /**
-   * The batch must not be applied until the read batches up to this id (`ReadQueue.barrier`) are answered, because
-   * those reads were sent earlier on the same connections.
+   * Reads are batched too, and each read batch has an id (`ReadQueue.barrier`). This write batch must not be applied
+   * until the read batches up to this id are answered, because those reads were sent earlier on the same connections.
    */
   readonly readBarrier: number;
   /**

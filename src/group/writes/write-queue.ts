@@ -29,18 +29,18 @@ import {
 /** New writes are rejected if the commit index is more than this far ahead of the applied index, as in etcd. */
 const APPLY_BACKLOG_MAX = 5000;
 /**
- * New writes are also rejected if a long-running request is being applied and the oldest proposal has waited longer
- * than this.
+ * New writes are also rejected if the oldest proposal has waited longer than this while the replica is in the middle of
+ * applying a long-running request.
  */
 const APPLY_LAG_MS_MAX = 3000;
 /**
- * The maximum number of batches that a leader holds back. That is 4 MiB or 4,096 commands, or more bytes if individual
- * commands exceed the batch size.
+ * The maximum number of batches that a leader holds back while it can't propose (see `WriteQueue`). They contain up to
+ * 4,096 commands and normally up to 4 MiB. A command that is larger than a normal batch can raise the total size.
  */
 export const HELD_BATCHES_MAX = 16;
 /**
- * How long a leader may hold commands back. This is longer than a leadership transfer takes to time out with the
- * default settings. It is half as long as the gateway waits for a former leader's replies (`REROUTE_GRACE_MS`).
+ * How long a leader may hold commands back. With the default settings, a stuck leadership transfer times out before
+ * this limit is reached. The gateway waits twice this long for a former leader's replies (`REROUTE_GRACE_MS`).
  */
 export const HOLD_MS_MAX = 500;
 
@@ -52,9 +52,9 @@ const PROPOSED_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
  * Commands that were submitted to a replica but aren't in the log yet: batched writes and time reads. Nothing in this
- * queue has been appended, so a rejected command definitely had no effect. A time read is a read that found an item
- * that has expired by the clock, but not yet by the log's timestamps. The read waits for a new entry to advance the
- * log's time (group/reads.ts).
+ * queue has been appended, so a rejected command definitely had no effect. An item can be expired according to the
+ * clock, but not yet according to the log's timestamps. A read that finds such an item is called a time read. It waits
+ * for a new entry to advance the log's time (group/reads.ts).
  *
  * A leader holds commands back during a leadership transfer, and until its first entry is committed. Rejecting them
  * would send clients looking for a leader that no node knows yet. The commands are proposed if the transfer fails or
@@ -245,7 +245,7 @@ export class WriteQueue {
     return 0;
   }
 
-  /** Schedules the time reads to run after this turn's last entry, whose timestamp is later than the reads. */
+  /** Schedules the time reads to run after this turn's last entry, which got its timestamp after the reads arrived. */
   private confirmTimeReads(index: LogIndex): void {
     const waiting = this.timeReads;
     this.timeReads = [];

@@ -1,7 +1,8 @@
 /**
  * A user's permissions: the user's ACL rules (access/user-rules.ts), compiled so that a check allocates nothing.
  *
- * Checks are charged to the request's `MatchBudget`, and deny everything once that budget is spent.
+ * Each request has a `MatchBudget`, which limits its pattern matching work. Once that budget is spent, no key or
+ * channel matches a pattern, so the checks deny access.
  *
  * Replicas use this code to check the commands that scripts run, so changing the meaning of a rule requires a new
  * cluster version. This file is a separate entry point, so that the CLI can use it without loading the state machine.
@@ -31,7 +32,7 @@ interface KeyPattern {
   readonly isPrefix: boolean;
 }
 
-/** One list of rules: a role, a selector, or a user's own rules. */
+/** One list of rules: a user's own rules, a role, or a selector (Redis' term for an extra list in parentheses). */
 export class Grant {
   private readonly commandRules: readonly string[];
   private readonly keys: readonly KeyPattern[];

@@ -1,6 +1,7 @@
 /**
  * One database's cold items, which are stored on disk instead of in memory. They keep their versions and expiry times,
- * and contribute to the state hash as they did in memory. Every call is synchronous and may read from disk.
+ * and moving an item to disk doesn't change the checksum of the shard's state. Every call is synchronous and may read
+ * from disk.
  *
  * On disk, one record holds all items whose keys have the same hash (cold-records.ts).
  */

@@ -1,7 +1,7 @@
 /**
- * Stores cold items (items moved from memory to disk) as records in a `ColdSpace`. An in-memory filter tracks which
- * hashes have a record. A record holds all items with the same hash (almost always a single item), so a lookup needs
- * one disk read. A record's id determines what it contains:
+ * Stores cold items (items moved from memory to disk) as records in a `ColdSpace`. An in-memory filter tracks which key
+ * hashes have a record. A record holds all items whose keys have the same hash (almost always a single item), so a
+ * lookup needs one disk read. A record's id determines what it contains:
  *
  *   id = hash:       u16 stamp | (u64 version | u64 expiryMs | u8 type | u16 key length | u32 value length
  *                    | key | short value or u64 id)…

@@ -4,8 +4,9 @@
  * (docs/decisions/0059-cold-tier.md).
  *
  * A cold key becomes a candidate for promotion to memory when it is used twice within about a thousand cold key
- * accesses. A key that is rarely read, for example by a job that iterates over all keys, stays on disk. Every replica
- * would have to promote it and demote another key, and that work adds up to the cost of ten reads.
+ * accesses. A key that is rarely read, for example by a job that iterates over all keys, stays on disk. Promoting such
+ * a key isn't worth it: every replica has to move that key to memory and another key to disk, which in total costs as
+ * much as ten reads.
  */
 import type { Counter } from '../../base/index.js';
 import type { ColdStore } from '../../ports/index.js';

@@ -1,7 +1,7 @@
 /**
- * Tracks which hashes have a record on disk, so that looking up a missing key needs no disk read. This is a cuckoo
- * filter (Fan, Andersen, Kaminsky and Mitzenmacher): each fingerprint is stored in one of two four-slot buckets, and an
- * insert may move other fingerprints to their alternate bucket.
+ * Tracks the hashes of the keys that are on disk (cold keys), so that looking up a missing key needs no disk read. This
+ * is a cuckoo filter (Fan, Andersen, Kaminsky and Mitzenmacher): each fingerprint is stored in one of two four-slot
+ * buckets, and an insert may move other fingerprints to their alternate bucket.
  *
  * The fingerprint is the key's full 32-bit hash. That costs two more bytes than usual, but has three benefits:
  *
@@ -10,9 +10,9 @@
  *   full page is split.
  * - The filter can list its hashes in order, which scans need.
  *
- * A record holds all items with the same hash. With each hash, the filter stores the earliest expiry of those items, in
- * seconds, and the record's stamp, a number that changes with each write (cold-records.ts). The layout isn't part of
- * the replicated state, so replicas may divide the same hashes into different pages.
+ * On disk, all items whose keys have the same hash form one record. With each hash, the filter stores the earliest
+ * expiry of those items, in seconds, and the record's stamp, a number that changes with each write (cold-records.ts).
+ * The layout isn't part of the replicated state, so replicas may divide the same hashes into different pages.
  */
 
 /** The exclusive upper bound for hashes. */
@@ -55,8 +55,8 @@ class FilterPage {
   }
 
   /**
-   * Adds a hash that isn't in the page yet. Returns false if the page is full. `entry` then holds the entry that was
-   * left without a slot, which may be a different one.
+   * Adds a hash that isn't in the page yet. Returns false if the page is full. In that case the new hash may have
+   * displaced another, so `entry` is overwritten with whichever entry was left without a slot.
    */
   add(entry: Entry): boolean {
     let bucket = firstBucket(entry.hash);
@@ -93,7 +93,10 @@ class FilterPage {
     return entries;
   }
 
-  /** Appends the hashes of due records to `into`, until it holds `countMax` hashes. Also recomputes `leastSeconds`. */
+  /**
+   * Appends the hashes of due records (those with an expired item) to `into`, until `into` holds `countMax` hashes.
+   * Also recomputes `leastSeconds`.
+   */
   findDue(nowSeconds: number, countMax: number, into: number[]): void {
     this.leastSeconds = Infinity;
     for (let slot = 0; slot < PAGE_SLOTS; slot++) {

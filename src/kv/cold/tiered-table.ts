@@ -14,7 +14,7 @@ import { END_OF_HASHES } from './cuckoo-filter.js';
 
 export class TieredTable implements Table {
   cold: ColdItems;
-  /** Sets of cold items that `clear` has replaced, but that are still being read through a frozen view. */
+  /** Earlier values of `cold` that `clear` has replaced, but that a frozen (point-in-time) view is still reading. */
   private cleared: ColdItems[] = [];
   private readonly hotItem = new Item();
 

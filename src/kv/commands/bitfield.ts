@@ -161,7 +161,7 @@ function fit(number: bigint, saturates: boolean): bigint {
   if (!saturates) return isSigned ? BigInt.asIntN(bits, number) : BigInt.asUintN(bits, number);
   const lowest = isSigned ? -(1n << BigInt(bits - 1)) : 0n;
   const highest = (1n << BigInt(isSigned ? bits - 1 : bits)) - 1n;
-  // Redis uses 64-bit subtraction here, which overflows and treats the most negative numbers as too large.
+  // Match a Redis quirk: its 64-bit subtraction overflows here, so it treats the most negative numbers as too large.
   if (kind === 'set' && isSigned && bits < 64 && highest - number > INT64_MAX) return highest;
   if (number < lowest) return lowest;
   return number > highest ? highest : number;

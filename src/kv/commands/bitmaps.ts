@@ -195,8 +195,8 @@ function* runBitop(c: CommandContext): Pausable<void> {
   const value = c.scratch(length);
   c.state.work.spend(0, length);
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
-    // `source` must stay valid during a pause. It is read after a pause only if it has several pieces. A value that
-    // large has its own buffer, which stays valid.
+    // It is safe to keep `source` across a pause. Only a value larger than `PIECE_BYTES` is read again after a pause,
+    // and such a value has its own buffer, which stays valid.
     const source = c.findString(keyAt) ? c.foundValue : EMPTY_BYTES;
     const step = keyAt === TARGET_AT + 1 && operation !== 'not' ? 'or' : operation;
     let at = 0;

@@ -79,7 +79,7 @@ export function addsElements(
 
 /**
  * The growth of a command that stores a computed collection, such as SUNIONSTORE. The collection's size isn't known in
- * advance, so `saveAs` checks the memory.
+ * advance, so `CommandContext.saveAs` checks the memory limit when it stores the collection.
  */
 export const storesResult: CommandDefinition['growth'] & {} = (growth, _args, keyAt) =>
   growth.addElements(keyAt, 0);
@@ -170,8 +170,8 @@ export function multiPopOf(
 }
 
 /**
- * Returns the `waitOf` function for a command whose last argument is the timeout. Its keys are the arguments before the
- * timeout, up to a maximum of `keyCount`.
+ * Returns a `waitOf` function, which says what a blocking command waits for. The command's last argument must be the
+ * timeout. The keys are the arguments before the timeout, up to a maximum of `keyCount`.
  */
 export function waitsForOne(condition: Wait['condition'], keyCount = Infinity): (args: Arguments) => Wait {
   return (args) => {
@@ -220,7 +220,10 @@ export function* openFirst<C extends Collection>(
 
 // Replies. A command writes its reply before it removes anything, so no data is lost if the reply is too large.
 
-/** The client's node encodes a reply in one event loop turn, so the element count is limited as well as the size. */
+/**
+ * The node that the client is connected to encodes a whole reply in one event loop turn, so the element count is
+ * limited as well as the size.
+ */
 const REPLY_ELEMENTS_MAX = 2_000_000;
 /**
  * The gRPC and HTTP APIs can't put popped elements back if the reply can't be delivered. So a pop's reply must fit into

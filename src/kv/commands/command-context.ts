@@ -31,7 +31,7 @@ import {
 import { UsedKeys } from '../state/key-links.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
 
-/** A larger scratch buffer isn't kept between commands, since there may be thousands of shards. */
+/** The largest scratch buffer that is kept between commands. It is small, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
 /** A command with up to this many arguments and bytes runs without pausing, and so without allocating. */
 const SHORT_ARGUMENTS_MAX = 17;
@@ -42,8 +42,9 @@ const FREE_COLLECTIONS = 4;
 /** Approximate memory of an open collection, not counting its packed bytes. */
 const COLLECTION_BYTES = 1024;
 /**
- * A small collection is packed into one value, and is converted to trees when it grows. That conversion may exceed the
- * shard's memory limit by this much. That gives a small shard time to evict other keys.
+ * A small collection is packed into one value, and is converted to trees when it grows. Trees need more memory, so the
+ * conversion may exceed the shard's memory limit by this many bytes. The allowance gives a small shard time to evict
+ * other keys.
  */
 const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
 
@@ -72,7 +73,8 @@ export class WrongShardError extends Error {
 
   /**
    * `hint` names the key, for the error message. It is null if the command is blocked by a hand-over (a transfer of
-   * keys between shards). The whole request then fails and can be retried.
+   * keys between shards). With a hint, only this command fails. Without one, the whole request fails and can be
+   * retried.
    */
   constructor(readonly hint: PlacementHint | null = null) {
     super('the key belongs to another shard');
@@ -254,8 +256,9 @@ export class CommandContext implements CollectionHost {
       return;
     }
     // A key is sealed while it is being handed over to another shard. A request for it is normally retried. But the
-    // committed part of a cross-shard transaction (`ignoresLimits`) can't be retried. It gets the same error as when it
-    // was prepared, at which time this key simply belonged to another shard.
+    // committed part of a cross-shard transaction (`ignoresLimits`) can't be retried. That part must repeat the result
+    // it had when it was prepared. The shard wasn't sealed then and didn't own the key, so the part gets the error for
+    // a key of another shard.
     const isSealed = !this.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
     throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
   }
@@ -480,8 +483,9 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Called by a command with `growth: null` that has to store something in order to take elements from a queue, as
-   * LMOVE does. Such a command may exceed the memory limit by `DRAIN_OVERDRAFT_BYTES` (see `ShardState.isDraining`).
+   * Called by a command such as LMOVE, which takes elements from a queue but has to store something to do so. Such a
+   * command must run even when memory is full (`growth: null`), so it may exceed the memory limit by
+   * `DRAIN_OVERDRAFT_BYTES` (see `ShardState.isDraining`).
    * @throws OUT_OF_MEMORY if that overdraft is used up.
    */
   beginDraining(): void {
@@ -519,7 +523,8 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Looks up the collection's key again if needed, and returns whether the key exists. The lookup isn't charged to the
-   * work budget. Whether it is needed depends on where the command paused, and charges must be equal on all replicas.
+   * work budget. Charges must be equal on all replicas, but replicas pause at different points, so only some of them
+   * may need this lookup.
    */
   private lookUpAgain(collection: Collection): boolean {
     if (this.lookedUp === collection) return collection.exists;
@@ -532,8 +537,8 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Checks that `addedBytes` more bytes of a collection's trees fit into memory. The leader may not have reserved that
-   * memory, for two reasons. First, it can't predict when a packed collection is converted to trees. Second, with a
-   * cold tier it admits writes even while memory is full, because it expects values to move to disk. But trees can't
+   * memory, for two reasons. First, it can't predict when a packed collection is converted to trees. Second, if the
+   * shard can move values to disk (a cold tier), the leader admits writes even while memory is full. But trees can't
    * move to disk.
    */
   private checkMemoryOfTrees(addedBytes: number): void {
@@ -584,7 +589,7 @@ export class CommandContext implements CollectionHost {
   setIgnoresLimits(ignoresLimits: boolean): void {
     const { rules } = this.state;
     this.ignoresLimits = ignoresLimits;
-    // All shards without rules share one `rules` object, so that object must not be modified.
+    // All shards without prefix rules share one `rules` object, so that object must not be modified.
     if (rules.list.length > 0) rules.areLimitsSuspended = ignoresLimits;
   }
 

@@ -47,15 +47,15 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   readonly isInternal?: true;
   /**
    * Declares an upper bound on what the command adds to the key in argument `keyAt`. Called for each key that the
-   * command may write. Null means that the command adds nothing, and so must run even when memory is full. The default
-   * assumes that the key's value grows by the size of the key's arguments.
+   * command may write. Set `growth` to null if the command adds nothing. It is then allowed even when memory is full.
+   * The default assumes that the key's value grows by the size of the key's arguments.
    * @throws ArgumentError The command then counts as adding nothing, so `run` must reject the same arguments.
    */
   readonly growth?: ((growth: Growth, args: Arguments, keyAt: number) => void) | null;
   /**
    * Set if the command can be split by shard (or sent to all shards, if it has no keys). Specifies how the results are
-   * joined: as a sum of integers, as OK, or as an array in key order. If it isn't set, a single shard runs the whole
-   * command, with the values of all its keys.
+   * joined: as a sum of integers, as OK, or as an array in key order. If it isn't set, one shard runs the whole
+   * command, and must first be given the values of any keys that are in other shards.
    */
   readonly acrossShards?: Join;
   /**
@@ -82,15 +82,15 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    */
   readonly movesValues?: true;
   /**
-   * Set if the reply may be the only copy of the data that the command removed. A session stores replies so that a
-   * retry gets the same one, and such a command runs only if its session has room for the whole reply. Defaults to true
-   * if the first key has the flags `access` and `delete`, or if `putBack` is set.
+   * Set if the reply may be the only copy of the data that the command removed. The command then runs only if its
+   * session has room to store the whole reply, so that a retry gets the same reply. Defaults to true if the first key
+   * has the flags `access` and `delete`, or if `putBack` is set.
    */
   readonly isTaking?: true;
   /**
    * For a simple pop: the push command that undoes the pop if the reply can't be written to the client. When flattened,
-   * the reply must list the key and then the elements, each followed by its score if it has one. A command that always
-   * has exactly one key omits the key.
+   * the reply must list the key and then the elements, each followed by its score if it has one. If the command always
+   * has exactly one key, the reply omits the key.
    */
   readonly putBack?: Push | ((args: Arguments) => Push);
   /**
@@ -107,8 +107,8 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    * Runs on every replica, and again after a restart, so it must be deterministic. The arity and the keys' slots have
    * been checked. It appends exactly one result to `c.out`. It may throw `ArgumentError`, and whatever the context's
    * methods throw, but only before its first change. Long work returns a generator that yields whenever
-   * `c.shouldPause()`. Where it pauses must not affect how many steps it charges to the work budget, or whether it
-   * returns a generator.
+   * `c.shouldPause()`. Replicas pause at different points, so two things must not depend on `c.shouldPause()`: how many
+   * steps `run` charges to the work budget, and whether it returns a generator.
    */
   readonly run: (c: CommandContext) => RemainingWork;
 }
@@ -296,7 +296,9 @@ export class Command implements Action {
   readonly flags: readonly string[];
   readonly categories: readonly string[];
   readonly tips: readonly string[];
-  /** The arguments that determine the slot in Redis Cluster: `keys`, and the names of shard channels. */
+  /**
+   * The arguments that determine the slot in Redis Cluster: `keys`, and the channels of SPUBLISH and similar commands.
+   */
   readonly keySpecs: readonly KeySpec[];
   readonly keys: readonly KeySpec[];
   /** The index of the key, for a command that always has exactly one; else 0. */

@@ -36,7 +36,10 @@ const LOAD_PIECE = { id: 442, isWrite: true };
 /** A staging key that a killed writer leaves behind expires after this time. */
 const STAGING_TTL_MS = 600_000;
 const LoadFlag = { isTtl: 1, ifAbsent: 2 } as const;
-/** The work budget steps for creating an element and each of its strings. Inserting the element costs extra. */
+/**
+ * The cost of creating an element and each of its strings, in steps (work-budget.ts). Inserting the element costs
+ * extra.
+ */
 const ELEMENT_STEPS = 40;
 const STRING_STEPS = 15;
 
@@ -52,7 +55,8 @@ export interface RangeOptions {
   /** For a collection, the range applies to the piece that starts at this element. */
   readonly elementIndex: number;
   /**
-   * The version to read, if an earlier read with `keepsVersion` made the replica keep it. 0 means the current version.
+   * Which version of the collection to read, or 0 for the current one. An old version is available only if an earlier
+   * read set `keepsVersion`.
    */
   readonly keptVersion: number;
   /** Makes the replica keep the current version if there are more pieces to read. */
@@ -150,8 +154,8 @@ export function encodeLoadPiece(
 }
 
 /**
- * Adds an element to a collection that has no key yet, so that a rejected command leaves nothing behind. Returns false
- * if the element is invalid.
+ * Adds an element to a collection that is being built. The collection is stored only afterward, so a rejected command
+ * leaves nothing behind. Returns false if the element is invalid.
  * @throws BudgetExceededError
  */
 export function addElement({ work }: CommandContext, collection: Collection, element: Element): boolean {
@@ -161,8 +165,7 @@ export function addElement({ work }: CommandContext, collection: Collection, ele
 }
 
 /**
- * Stores a collection that has no key yet under the key in argument 1. If the expiry is in the past, deletes the key
- * instead.
+ * Stores a newly built collection under the key in argument 1. If the expiry is in the past, deletes the key instead.
  */
 export function publish(c: CommandContext, collection: Collection, expiryMs: number): void {
   if (expiryMs < 0 || expiryMs > c.state.timestampMs) {

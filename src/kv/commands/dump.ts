@@ -160,7 +160,10 @@ function rejectCorrupt(error: unknown): never {
   throw error;
 }
 
-/** Leaves the reader at the string's stored bytes, or at an integer's encoding. */
+/**
+ * Reads a string's header, and leaves the reader at the string's bytes. If the string is stored as an integer, the
+ * reader doesn't move.
+ */
 function readStringHead(reader: ByteReader): StringHead {
   const first = reader.u8();
   const isCompressed = first === StringEncoding.lzf;

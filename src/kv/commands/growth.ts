@@ -1,6 +1,7 @@
 /**
- * Uses a command's declared growth (`CommandDefinition.growth`) in three ways: to estimate its effect on the shard's
- * memory budget, to check it against key prefix limits, and to enforce a node's value size limit.
+ * A command declares its growth: how much data it may add to each key (`CommandDefinition.growth`). This file uses the
+ * declaration in three ways: to estimate the command's effect on the shard's memory budget, to check it against key
+ * prefix limits, and to enforce a node's value size limit.
  */
 import { equalBytes } from '../../base/index.js';
 import { ArgumentError, lengthOf, type Arguments } from '../encoding/arguments.js';
@@ -137,14 +138,14 @@ export class GrowthEstimate implements Growth {
  * a full prefix rejects either all writes or none. Memory that the writes free isn't credited.
  *
  * Two kinds of writes have sizes that aren't known in advance: a script's writes, and copies of values that the same
- * transaction writes. They are checked when they are written. This class affects command results, so changing a
- * command's declared growth needs a new cluster version.
+ * transaction writes. They are checked when they are written. Every replica runs this check and must get the same
+ * result, so changing a command's declared growth needs a new cluster version.
  */
 export class PrefixPlan implements Growth {
   private readonly addedBytesOf = new Map<ReplicatedRule, number>();
   /**
-   * The largest size planned so far for each key, by database and hash. It is tracked because many commands may edit
-   * the same value. On a hash collision one key replaces the other, which can only overestimate the total.
+   * The largest size planned so far for each key, by database and hash. It keeps a value from being counted again for
+   * every command that edits it. On a hash collision one key replaces the other, which can only overestimate the total.
    */
   private readonly planned = new Map<number, { readonly key: Uint8Array; readonly charge: number }>();
   private args!: Arguments;

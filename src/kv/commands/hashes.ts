@@ -78,7 +78,7 @@ function runHstrlen(c: CommandContext): void {
   putInt(c.out, findArgument(c, hash, 2) === ABSENT ? 0 : hash.valueEnd - hash.valueStart);
 }
 
-/** Sets the field in argument `at`, for which `findArgument` has just returned `rank`. */
+/** Sets the field named by argument `at`. `rank` is the result of the `findArgument` call that just looked it up. */
 function setField(
   { args }: CommandContext,
   hash: Hash,

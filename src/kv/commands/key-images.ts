@@ -28,8 +28,7 @@ const EXPORT_KEY = { id: 500, isWrite: false };
 const IMPORT_KEY = { id: 501, isWrite: true };
 
 /**
- * What an image contains. An image of the form `expiry` has no value: the key keeps its value, and only its expiry is
- * updated.
+ * What an image contains. An `expiry` image has no value: the key keeps its value, and only its expiry is updated.
  */
 const Form = { absent: 0, string: 1, collection: 2, expiry: 3 } as const;
 const IMAGE_HEAD_BYTES = 9;

@@ -60,7 +60,10 @@ export function expireFound(c: CommandContext, expiryMs: number): void {
   else rewriteFound(c, expiryMs);
 }
 
-/** Removes the expiry of the item that was found. Returns false if it has none, or if a prefix rule requires one. */
+/**
+ * Removes the expiry of the item that was found. Returns false if it has none, or if a rule configured for the key's
+ * prefix requires one.
+ */
 export function persistFound(c: CommandContext): boolean {
   const { found, rules } = c.state;
   if (found.expiryMs === 0 || !rules.mayPersist(found)) return false;
@@ -75,10 +78,10 @@ function rewriteFound({ state }: CommandContext, expiryMs: number): void {
 }
 
 /**
- * The TTL of the item that was found, or -1 if it has no expiry. A shard's timestamp advances only with writes, so the
- * TTL is measured from that timestamp or the leader's clock, whichever is later. If the item has expired by the
- * leader's clock but not by the timestamp, this result is discarded: the read returns `needs_time` instead (see
- * `ShardState.find`).
+ * The TTL of the item that was found, or -1 if it has no expiry. The shard's timestamp comes from its log and advances
+ * only with writes, so the TTL is measured from that timestamp or the leader's clock, whichever is later. If the item
+ * has expired by the leader's clock but not by the timestamp, this result is discarded, and the read is repeated once
+ * the timestamp has caught up (see `ShardState.find`).
  */
 export function ttlMsOfFound({ state, nowMs }: CommandContext): number {
   const { expiryMs } = state.found;
@@ -152,7 +155,10 @@ export function checkDatabase(database: number): number {
   return database >= 0 && database < DATABASE_COUNT ? database : reject('ERR DB index is out of range');
 }
 
-/** Holds the old key and the value length of the item that is being moved. Prefix rules need them to check the move. */
+/**
+ * Holds the old key and the value length of the item that is being moved. They are needed to check the move against the
+ * rules configured for key prefixes.
+ */
 const moved = new Item();
 
 /**
@@ -304,9 +310,9 @@ function putEncoding(c: CommandContext): void {
 }
 
 /**
- * Each replica counts accesses independently, starting at the shard's first eviction. The counts differ between
- * replicas, and a write must have the same result on all of them. OBJECT FREQ therefore fails in a transaction or
- * script that may write.
+ * OBJECT FREQ reports the access counts that are kept for eviction. Each replica counts independently, starting at the
+ * shard's first eviction. The counts differ between replicas, and a write must have the same result on all of them.
+ * OBJECT FREQ therefore fails in a transaction or script that may write.
  */
 function putFrequency({ state, local, out }: CommandContext): void {
   if (local?.state.countsUses !== true) putError(out, KvError.frequencyNotCounted);

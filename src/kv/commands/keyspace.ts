@@ -50,7 +50,10 @@ import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefini
 import { checkDatabase, int32At } from './keys.js';
 import { CURSOR_HASH_STEP, cursorOfNumber } from './scan-cursor.js';
 
-/** Maximum number of keys that one page visits, not counting keys with the same hash as the last one. */
+/**
+ * A scan reads keys one page at a time. The count requested for a page is capped at this. A page can visit more
+ * keys than that, because it ends only at a hash boundary (see `scanPage`).
+ */
 export const SCAN_COUNT_MAX = 10_000;
 export const SCAN_COUNT_DEFAULT = 10;
 const CURSOR_DIGITS_MAX = 16;
@@ -88,7 +91,7 @@ const FLUSH_SLOTS = { id: 480, isWrite: true };
 export interface PageBounds extends SlotRange {
   /** The page ends at this hash at the latest. */
   readonly endHash: number;
-  /** A page that ends before `endHash` ends at a multiple of this. */
+  /** If the page fills up before `endHash`, it continues until the hash reaches a multiple of this. */
   readonly hashStep: number;
 }
 
@@ -99,7 +102,8 @@ const WHOLE_SHARD: PageBounds = { ...ALL_SLOTS, endHash: END_OF_HASHES, hashStep
  * glob, or null for all keys. If `type` is given, only keys with that type code are returned.
  *
  * The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`. With `bounds` it is `array(4) [int next
- * hash; int last slot of the page; int digest of the placements; array of keys]`.
+ * hash; int last slot of the page; int digest of the placements; array of keys]`. A placement is a rule that keeps the
+ * keys of a prefix or database in one shard.
  */
 export function encodeScan(
   w: ByteWriter,
@@ -293,8 +297,9 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
 }
 
 /**
- * SCAN for scripts, which see only their own shard. It uses only the cursor's hash and ignores the cursor's other
- * fields. So it doesn't notice if the script's keys have moved to another shard since the cursor was returned.
+ * SCAN for scripts, which see only their own shard. It uses only the cursor's hash, and ignores the fields that track
+ * slots and routing changes (scan-cursor.ts). So it doesn't notice if keys have moved between shards since the cursor
+ * was returned.
  */
 function* runScan(c: CommandContext): Pausable<void> {
   const { cursor, count, pattern, type } = scanOptionsOf(c.args);

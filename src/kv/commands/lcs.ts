@@ -13,8 +13,8 @@ import { key, type CommandDefinition } from './command.js';
 /** Maximum product of the two lengths. At this limit the comparison takes about 15 ms. */
 export const LCS_PRODUCT_MAX = 2 ** 26;
 /**
- * Each length is raised to at least this before the two are multiplied. Even if one value is tiny, each byte of the
- * other takes some time to process.
+ * A shorter value counts as this many bytes when the two lengths are multiplied. Even if one value is tiny, each byte
+ * of the other takes some time to process.
  */
 const COUNTED_BYTES_MIN = 64;
 /** Comparing this many pairs of bytes costs as much as processing one byte in other commands. */
@@ -81,7 +81,7 @@ function putCommonText(
   putBytes(out, text);
 }
 
-/** Writes the parts that are consecutive in both values, from the last to the first. */
+/** Writes the IDX reply: the positions of each unbroken run of matching bytes, from the last run to the first. */
 function putPlaces(
   { out }: CommandContext,
   common: CommonSubsequence,

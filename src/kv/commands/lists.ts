@@ -123,7 +123,10 @@ function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
   yield* popMany(c, list, isFirstEnd, count);
 }
 
-/** Returns the push that undoes a multi-pop whose key count is in argument `numkeysAt`. */
+/**
+ * Creates `putBack` for LMPOP or BLMPOP. It chooses the push command that restores the popped elements if the reply
+ * can't be written. Argument `numkeysAt` holds the number of keys.
+ */
 function pushAtEnd(numkeysAt: number): (args: Arguments) => Push {
   return (args) => (multiPopOf(args, numkeysAt, ENDS).isFirstEnd ? 'lpush' : 'rpush');
 }

@@ -19,7 +19,9 @@ import {
 
 /**
  * The values that Redis 7.0 reports. The columns are name, arity, flags, ACL categories not implied by the flags, tips,
- * and key specification. A key specification has flags, the index of the first key, and `one`, `all` or `count`.
+ * and key specification. A key specification is `flags:index:kind`. The kind says what the argument at that index is:
+ * the only key (`one`), the first of the keys that fill the remaining arguments (`all`), or the number of keys that
+ * follow (`count`).
  */
 const LINES = `
 object -2 - - - -

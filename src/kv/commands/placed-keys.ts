@@ -1,6 +1,7 @@
 /**
- * A read that counts a shard's keys in a database or under a prefix. A placement keeps all such keys in one shard, and
- * the counts determine which shard is chosen for a new placement (docs/decisions/0105-key-placement.md).
+ * A placement keeps all keys of a database or prefix in one shard (docs/decisions/0105-key-placement.md). This file has
+ * the read that helps choose that shard. Given a table of placements, the read counts the keys that would have to leave
+ * this shard. The caller uses the counts to find the shard that already has the most of a new placement's keys.
  */
 import {
   ByteReader,

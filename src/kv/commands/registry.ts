@@ -110,7 +110,8 @@ export function commandWithId(id: number): Command | undefined {
 }
 
 /**
- * Reads the operands of a call into `args`. Returns undefined for a command that this build doesn't have.
+ * Decodes a command that was encoded as `Op.call` or `Op.callRead`, and reads its arguments into `args`. Returns
+ * undefined for a command that this build doesn't have.
  * @throws ShortBytesError
  */
 export function readCall(reader: ByteReader, op: number, args: EncodedArguments): Command | undefined {
@@ -190,7 +191,8 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
   c.needsNoMemory = growth === null;
   c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);
-  // Every lookup checks its key. With several keys, all must be checked up front, before the first write.
+  // Looking up a key also checks it, for example that this shard owns it. That is enough for a command with one key.
+  // With several keys, all must be checked up front, before the first write.
   if (command.onlyKeyAt !== 0) return run(c);
   if (!c.isShort || (state.rules.hasLimits && mayGrow(command))) return runWithManyKeys(c, command, run);
   checkKeys(c, command, args);
@@ -225,8 +227,8 @@ function* runWithManyKeys(
       if (c.shouldPause()) yield;
     }
   }
-  // A command that stores a single value needs no `PrefixPlan`: the prefix limits are checked when the value is stored,
-  // with its exact size.
+  // A `PrefixPlan` checks up front that all of the writes fit within the limits of their key prefixes. A command that
+  // stores a single value needs none, because the limits are checked when the value is stored, with its exact size.
   const storesMany = command.keys.some(
     ({ isWritten, last, isCounted }) => isWritten && (last !== 0 || isCounted),
   );

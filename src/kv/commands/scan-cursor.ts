@@ -3,7 +3,7 @@
  * (docs/decisions/0112-clients-and-hand-overs.md). Clients parse it as a double, so it has 53 bits. These are its
  * fields (see `ScanCursor`) and their widths in bits, from the highest bit to the lowest:
  *
- *   1 isWidened | 5 changeCount | 14 firstSlot | 14 slots after lastSlot | 19 hash / CURSOR_HASH_STEP
+ *   isWidened: 1 | changeCount: 5 | firstSlot: 14 | number of slots above lastSlot: 14 | hash / CURSOR_HASH_STEP: 19
  *
  * In a cluster that has always had one shard, all fields except the hash are 0.
  */
@@ -14,7 +14,10 @@ const HASH_STEPS = 2 ** 19;
 export const CURSOR_HASH_STEP = 2 ** 32 / HASH_STEPS;
 export const CURSOR_CHANGE_COUNTS = 2 ** 5;
 
-/** A decoded cursor. The slots below `firstSlot` have been scanned. If `hash` is 0, `lastSlot` is meaningless. */
+/**
+ * A decoded cursor. The slots below `firstSlot` have been scanned. In the slots from `firstSlot` to `lastSlot`, so have
+ * the keys whose hash is below `hash`. If `hash` is 0, there are no such keys, and `lastSlot` is meaningless.
+ */
 export interface ScanCursor extends ScanRange {
   /**
    * The number of routing or placement changes so far, modulo `CURSOR_CHANGE_COUNTS`. If it differs from the cluster's

@@ -24,8 +24,8 @@ interface Source {
 }
 
 /**
- * Receives one member of the result, as the current member of `members`. In a union it may receive the same member more
- * than once. Returning false stops the search.
+ * Called for each member of the result, with `members` positioned on that member. In a union, it may be called more
+ * than once for the same member. Returning false stops the search.
  */
 type Emit = (members: Members, score: number) => boolean | void;
 

@@ -22,7 +22,10 @@ export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
 /** An upper bound on the memory counted for a stream without entries or groups. */
 export const EMPTY_STREAM_BYTES = STREAM.trees.length * PAGE_BYTES + 128;
 
-/** Declares how many bytes a command adds to a stream. If the stream may not exist yet, its own size is included. */
+/**
+ * Declares how many bytes a command adds to a stream. If the stream may not exist yet, `EMPTY_STREAM_BYTES` is added
+ * too.
+ */
 export function addToStream(growth: Growth, keyAt: number, addedBytes: number): void {
   growth.addElements(keyAt, addedBytes + (growth.valueLengthOf(keyAt) === 0 ? EMPTY_STREAM_BYTES : 0));
 }
@@ -103,8 +106,8 @@ function firstStreamAt(args: Arguments): number {
 }
 
 /**
- * The key spec for XREAD and XREADGROUP: the keys are the first half of the arguments after STREAMS. Redis looks for
- * that word from argument `searchAt` on.
+ * The key spec for XREAD and XREADGROUP: the keys are the first half of the arguments after STREAMS. The COMMAND reply
+ * tells clients to look for that word starting at argument `searchAt`, as in Redis.
  */
 export function streamKeys(searchAt: number): KeySpec {
   return { ...key(searchAt, 'RO access', -1), keyword: { word: 'STREAMS', firstKeyAt: firstStreamAt } };

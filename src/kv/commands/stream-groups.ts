@@ -128,8 +128,8 @@ function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable<void> 
 }
 
 /**
- * Delivers one stream's entries to one consumer. As in Redis 7.0, the consumer is created or marked as seen only if the
- * command uses it.
+ * Delivers one stream's entries to one consumer. As in Redis 7.0, the consumer is created or marked as seen only when
+ * the command delivers or claims an entry, or reads the consumer's pending entries.
  */
 class Delivery {
   readonly stream: Stream;
@@ -497,8 +497,9 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
   const consumer = groups.findConsumer(group, nameAt(c.args, 4));
   if (consumer === null) return putInt(c.out, 0);
   const [from, to] = groups.pendingRanks(group, consumer);
-  // A pending entry has two records: one in this range, and one earlier in the tree. Each removal deletes both.
-  // Deleting the earlier record shifts this range down by one position, hence `from - i`.
+  // The stream's sorted tree has two records for each pending entry: one in the consumer's range `[from, to)`, and one
+  // in the group's list, which comes earlier. Each removal deletes both. Deleting the earlier record shifts the
+  // consumer's range down by one position, hence `from - i`.
   for (let i = 0; i < to - from; i++) {
     groups.removePending(group, groups.pendingAt(group, from - i).id);
     if (c.shouldPause()) yield;

@@ -55,7 +55,10 @@ const SET_OPTIONS = [...EXPIRY_OPTIONS, ...CONDITIONS, 'get'] as const;
 const GETEX_OPTIONS = [...UNITS, 'persist'] as const;
 type Option = (typeof SET_OPTIONS | typeof GETEX_OPTIONS)[number];
 
-/** The options last parsed by `readOptions`. All shards share this object, so copy what you need before a pause. */
+/**
+ * The options last parsed by `readOptions`. All shards share this object. Copy what you need before the command pauses
+ * (yields), because another shard may overwrite the object in the meantime.
+ */
 const options = {
   condition: undefined as Option | undefined,
   /** The argument to compare with, for the comparison options. */
@@ -355,7 +358,10 @@ function incrementBy(c: CommandContext, delta: number | bigint): void {
   putInt(c.out, sum);
 }
 
-/** Returns the sum, or null if it overflows 64 bits. The sum is a number if it and both operands are safe integers. */
+/**
+ * Returns the sum, or null if it overflows 64 bits. The result is a bigint if either operand is a bigint, or if the
+ * sum isn't a safe integer.
+ */
 export function addInt64(a: number | bigint, b: number | bigint): number | bigint | null {
   if (typeof a === 'number' && typeof b === 'number' && Number.isSafeInteger(a + b)) return a + b;
   const sum = BigInt(a) + BigInt(b);

@@ -115,7 +115,10 @@ export const Op = {
   putBack: 246,
   /** Returns the number of pops undone. */
   redeliver: 247,
-  /** Records keys that a read has used together, because a shard split could break such a read. Returns OK. */
+  /**
+   * Records that one read has used certain keys together. A split that put those keys in different shards could break
+   * such a read. Returns OK.
+   */
   addLinks: 252,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
@@ -157,8 +160,8 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *
  * - `withVersion`: for a single-key command, turns the result into `array(2) [result, int version]`, with version 0 for
  *   a missing key. Errors are returned unchanged.
- * - `nodeSession`: the session belongs to a node, not to an SDK client. A node settles its pops (requests/pops.ts), and
- *   may use session capacity that clients can't.
+ * - `nodeSession`: the session belongs to a node, not to an SDK client. A node settles its pops (requests/pops.ts). A
+ *   shard's limits on sessions and stored replies are higher for nodes than for clients.
  * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
  *   keys that should stay in one shard (base/linked-keys.ts).
  */
@@ -237,14 +240,14 @@ export function putValue(w: ByteWriter, source: Uint8Array, start = 0, end = sou
   w.bytes(source, start, end);
 }
 
-/** Skips a key, and returns where it starts. It ends at the reader's position. */
+/** Skips a key, and returns where the key starts. Afterward, the reader's position is the key's end. */
 export function readKey(reader: ByteReader): number {
   const length = reader.u16();
   reader.skip(length);
   return reader.position - length;
 }
 
-/** Skips a value, and returns where it starts. It ends at the reader's position. */
+/** Skips a value, and returns where the value starts. Afterward, the reader's position is the value's end. */
 export function readValue(reader: ByteReader): number {
   const length = reader.u32();
   reader.skip(length);
@@ -272,7 +275,7 @@ interface CallTarget {
 /** The length of a call without session fields, up to its arguments. */
 export const CALL_HEAD_BYTES = COMMAND_HEADER_BYTES + 2;
 
-/** Starts a call. The caller appends the arguments after the name, with `putValue`, `putWord` and `putNumber`. */
+/** Starts a call. Append the arguments next, without the command name, using `putValue`, `putWord` and `putNumber`. */
 export function beginCall(w: ByteWriter, { id, isWrite }: CallTarget, headerFlags = 0): void {
   beginCommand(w, isWrite ? Op.call : Op.callRead, headerFlags);
   w.u16(id);
@@ -439,8 +442,8 @@ export function putWriter(w: ByteWriter, writer: number): void {
 }
 
 /**
- * Whether the command `bytes[start, end)` is a write that a read-only cluster rejects, meaning that it isn't internal
- * and has no writer token.
+ * Whether the command `bytes[start, end)` is a write that a read-only cluster rejects. Such a cluster accepts only
+ * internal writes and transactions that have a writer token.
  */
 export function isClientWrite(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start] as number;
@@ -515,7 +518,7 @@ export function beginScript(
   w.u32(argumentCount);
 }
 
-/** Without the text, the command only renews a script that is stored already. */
+/** Without the text, the command only extends how long the shard keeps a script that it already stores. */
 export function encodeStoreScript(w: ByteWriter, script: Script, withText: boolean): void {
   beginCommand(w, Op.storeScript);
   putScript(w, script, withText);

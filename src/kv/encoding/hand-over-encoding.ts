@@ -80,8 +80,8 @@ export class Tally {
 /**
  * The totals at the end of a hand-over's copy. In a `readBatch` result, they describe the source shard at the time when
  * it was sealed. In a `receive` command, `lastVersion` and `timestampMs` are lower bounds for the receiving shard's
- * future versions and time, and `tally` counts any keys that the receiving shard itself gives to other shards in the
- * same hand-over.
+ * future versions and time. A shard can both receive and send keys in one hand-over. The `tally` in a `receive` command
+ * counts the keys that the shard sends, if any.
  */
 export interface Summary {
   readonly lastVersion: number;
@@ -108,7 +108,10 @@ export function readSummary(r: ByteReader): Summary {
 
 // Records.
 
-/** `newTrees` starts a large collection, and `editTrees` modifies the target's existing copy. */
+/**
+ * A large collection is stored as trees, and is sent in several records. `newTrees` starts the target shard's copy of
+ * the collection, and `editTrees` modifies that copy.
+ */
 export const RecordKind = { remove: 0, put: 1, newTrees: 2, editTrees: 3 } as const;
 export const RECORD_LENGTH_BYTES = 4;
 
@@ -149,7 +152,8 @@ export interface OwnershipStatus {
   /** Whether the shard still has to drop strays, which are keys that it stores but doesn't own. */
   readonly isDropping: boolean;
   /**
-   * The number of sessions with pops that may still be undone, plus the number of unfinished cross-shard transactions.
+   * The number of client sessions with unconfirmed pops, plus the number of unfinished cross-shard transactions. A pop
+   * (such as LPOP) may be undone until its delivery to the client is confirmed.
    */
   readonly unsettledCount: number;
   /** Whether the shard owns the keys that `setOwnership` specified, regardless of that command's epoch. */
@@ -210,7 +214,10 @@ export function readBatch(result: Uint8Array): Batch | null {
   return { ...head, ratio, summary, records: r.view(r.remaining) };
 }
 
-/** @param maySeparate Seal the shard even if the hand-over separates linked keys. */
+/**
+ * @param maySeparate Seal the shard even if the hand-over separates linked keys, which are keys that an atomic request
+ * has used together.
+ */
 export function encodeSeal(w: ByteWriter, epoch: MapVersion, maySeparate = false): void {
   beginCommand(w, Op.seal);
   w.u64(epoch);
@@ -221,7 +228,7 @@ export function encodeSeal(w: ByteWriter, epoch: MapVersion, maySeparate = false
  * Starts a `receive` command. The caller appends the records.
  *
  * @param number The command's position among the `receive` commands sent to this shard in this attempt, from 0.
- * @param last If not null, this is the last command, which seals the shard.
+ * @param last If not null, this is the last command. It seals the receiving shard too.
  */
 export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, last: Summary | null): void {
   beginCommand(w, Op.receive);

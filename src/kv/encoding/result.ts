@@ -12,7 +12,8 @@
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
  *     reply: u32 length + a script's reply in RESP3
  *     messages: u32 length | (u8 1 for a shard channel | u32 length + channel | u32 length + message)… | result
- *     unsettled: the result of a pop whose delivery the client's node has to confirm. The gateway removes this tag.
+ *     unsettled: the result of a pop, such as LPOP. The pop can be undone until the node that the client is connected
+ *       to confirms delivery. The gateway removes this tag.
  *
  * `error` comes from the state machine, which processed the command and returned an error. `failed` comes from the
  * cluster: the command was not applied, or its outcome is unknown. `messages` is what a script published. Every replica
@@ -64,11 +65,13 @@ export const KvError = {
   notFloat: 7,
   /** The sum is infinite. */
   infinite: 8,
-  /** The session has expired, or isn't allowed to start. Not applied. */
+  /** The session has expired, or the shard refuses to start it (kv/sessions.ts). Not applied. */
   sessionExpired: 9,
   /** There are too many sessions, or too many replies are kept for this session. Not applied. */
   sessionsFull: 10,
-  /** The client reported that it no longer waits for this write. It's no longer known whether the write was applied. */
+  /**
+   * The client had reported that it no longer waits for this write, so the shard has forgotten whether it was applied.
+   */
   sequenceAnswered: 11,
   /** The write was applied earlier, but there was no space to store its reply. */
   replyNotKept: 12,
@@ -86,7 +89,7 @@ export const KvError = {
   noSuchKey: 21,
   /** The value would not fit into the shard's budget. Not applied. */
   outOfMemory: 22,
-  /** The request exceeded its step budget. Not applied. */
+  /** The request did more work than its budget allows (kv/work-budget.ts). Not applied. */
   tooMuchWork: 23,
   /** The eviction policy doesn't count how often keys are used. */
   frequencyNotCounted: 24,
@@ -94,7 +97,7 @@ export const KvError = {
   idleTimeNotMeasured: 25,
   /** The request exceeded its memory budget. Not applied. */
   tooMuchMemory: 26,
-  /** Like `tooMuchWork`, but earlier requests' work had lowered the step budget (kv/work-budget.ts). Not applied. */
+  /** Like `tooMuchWork`, but the budget was lower than usual because of earlier requests' work. Not applied. */
   shardBusy: 27,
   /** A value is too long for LCS or DIGEST. Not applied. */
   valueTooLong: 28,

@@ -56,7 +56,10 @@ export const PartFlag = {
   waits: 2,
   /** The transaction has already locked the keys with an earlier `prepare`. */
   holdsLocks: 4,
-  /** The part stores elements popped from a queue, so it may exceed memory limits, like LMOVE. */
+  /**
+   * The part stores elements popped from a queue, as LMOVE does. It may exceed memory limits, so that workers can still
+   * empty a queue when memory is full.
+   */
   drains: 8,
 } as const;
 
@@ -65,8 +68,8 @@ export interface PartHead {
   /** `PartFlag`s. */
   readonly flags: number;
   /**
-   * The version of the driver's shard map. A participating shard that is missing from a map of this version or later no
-   * longer exists.
+   * The version of the driver's shard map. If a map is at least this new and doesn't list one of the participating
+   * shards, then that shard no longer exists.
    */
   readonly mapVersion: MapVersion;
 }
@@ -113,9 +116,10 @@ export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void
  * `appendCommand` next for each request. If there are no requests, the home shard commits the part that it has
  * prepared.
  *
- * Only an array result means that the transaction committed. If the transaction had already been aborted, the result is
- * an int: the highest sequence that can no longer commit there (`ShardTransactions.floor`). Otherwise the result is the
- * part's result.
+ * If the transaction commits, the result is an array with the result of each request. Any other result means that it
+ * didn't commit. If a request failed, the result is that request's error or nil. If the transaction had already been
+ * aborted, the result is an int: the highest sequence that can no longer commit in this shard
+ * (`ShardTransactions.floor`).
  */
 export function beginDecide(w: ByteWriter, head: PartHead, participants: readonly GroupId[]): void {
   beginCommand(w, Op.decide);
@@ -155,7 +159,8 @@ export function encodeForget(w: ByteWriter, ids: readonly TransactionId[]): void
 
 /**
  * Starts a request that also uses guests, which are copies of keys from other shards. The caller appends the request.
- * The result is `array(2) [the request's result, bytes]`, where the bytes are a part that writes the changed guests.
+ * The result is `array(2) [the request's result, bytes]`. The bytes encode a part whose requests write the changed
+ * guests back to their own shards.
  * @param guests A part that consists of `import-key` calls.
  */
 export function beginWithGuests(

@@ -24,7 +24,10 @@ export const NO_BUDGET: Budget = { version: 0, bytesMax: 0, itemsMax: 0 };
  */
 export const ITEM_CHARGE_BYTES = 16;
 
-/** The memory that a cold item still uses: its slot in the filter (cold/cuckoo-filter.ts). */
+/**
+ * The memory that an item still uses after it has moved to disk (the cold tier): its slot in the filter
+ * (cold/cuckoo-filter.ts).
+ */
 export const COLD_ITEM_CHARGE_BYTES = 12;
 
 export function chargeOf(keyBytes: number, valueBytes: number): number {
@@ -40,9 +43,9 @@ const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 const EXCESS_SHARE = 1 / 16;
 
 /**
- * The total charge at which the state machine itself rejects commands that copy values, whose growth the leader can
- * only estimate. The leader evicts items before this point, so the budget normally isn't exceeded at all. This limit
- * affects command results, so it must never change.
+ * The total charge at which the state machine itself rejects commands that copy values. This check is needed because
+ * the leader can only estimate how much memory they need. The leader evicts items before this point, so the budget
+ * normally isn't exceeded at all. This limit affects command results, so it must never change.
  */
 export function chargeLimit({ bytesMax }: Budget): number {
   return bytesMax === 0 ? SHARD_BYTES_MAX : Math.min(SHARD_BYTES_MAX, bytesMax * (1 + EXCESS_SHARE));

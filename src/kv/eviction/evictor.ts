@@ -37,8 +37,8 @@ export interface Evictor {
    */
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
   /**
-   * Returns access stats for the other replicas, as at most `countMax` words (`AccessStats`). The result is empty if
-   * there are no stats yet.
+   * Returns access stats for the other replicas (see `AccessStats`). The array has at most `countMax` elements, and is
+   * empty if there are no stats yet.
    */
   takeAccessStats(countMax: number): Uint32Array;
   /** Receives access stats from the shard's leader. */
@@ -53,7 +53,8 @@ const SHARE_MAX = 0.5;
 /** The maximum number of pages sampled in one call. A page has about 48 items. */
 const PAGES_MAX = 128;
 /**
- * If a call finds too few items, it adds up to this many more, by taking the lowest-scoring item of each further page.
+ * The maximum number of extra items that a call chooses if sampling found too few. Each extra item is the
+ * lowest-scoring one on another page.
  */
 const MORE_MAX = 64;
 /** The maximum number of items ranked per page. Only pages with many equal hashes exceed it. */
@@ -101,10 +102,7 @@ class SamplingEvictor implements Evictor {
    */
   private readonly victims: number[] = [];
   private nextVictim = 0;
-  /**
-   * A page's number of victims is rounded down. This is the remaining fraction, which is added to the next page's
-   * number.
-   */
+  /** The fraction left over when a page's number of victims is rounded down. It carries over to the next page. */
   private carry = 0;
   /**
    * The number of pages that `takeLowest` may still visit in this call. The limit is needed because prefix rules may
@@ -241,9 +239,9 @@ class SamplingEvictor implements Evictor {
   }
 
   /**
-   * Returns 1 for the newest item, and 1/2 for an item after which the shard has added as many items as it holds.
-   * Age is measured by the shard's version counter. Adding an item to a full shard advances that counter twice: once
-   * for the write and once for an eviction.
+   * Returns how recently an item was written. The result is 1 for the newest item, and falls with age. In a full shard
+   * of N items, it reaches 1/2 after N newer items have been added. Age is measured by the shard's version counter.
+   * Adding an item to a full shard advances that counter twice: once for the write and once for an eviction.
    */
   private recencyOf(version: number): number {
     const turnover = 2 * this.source.itemCount;

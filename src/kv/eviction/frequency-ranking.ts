@@ -3,9 +3,9 @@
  * stored separately from the items, so an evicted key that is written again keeps its count.
  *
  * The counts decay over a long or a short window, depending on the workload (`AdaptivePolicy`). With the long window,
- * an item that hasn't been read since it was created scores one point lower, because the first write doesn't show that
- * it will be read. The long window also breaks ties by evicting the youngest item. When a client loops over more keys
- * than fit, this keeps some of them cached, whereas evicting the oldest would never produce a hit.
+ * an item that hasn't been read since it was created scores one point lower, because a write alone is no evidence that
+ * the item will be read. The long window also breaks ties by evicting the youngest item. When a client loops over more
+ * keys than fit, this keeps some of them cached, whereas evicting the oldest would never produce a hit.
  */
 import type { Item } from '../table/item.js';
 import { refit, type Ranking } from './ranking.js';
@@ -26,7 +26,7 @@ export class FrequencyRanking implements Ranking {
    * aren't updated.
    */
   private readsAreRemote = false;
-  /** Hashes of absent keys that were read, and not written since. Newer ones replace older ones. */
+  /** Hashes of keys that had a read miss and haven't been written since. Newer hashes replace older ones. */
   private readonly missed = new Uint32Array(MISSED_SLOTS);
 
   constructor(
@@ -106,8 +106,8 @@ export const LONG_WINDOW: RankingParameters = { windowPerItem: 100, readBonus: 1
 export const SHORT_WINDOW: RankingParameters = { windowPerItem: 2, readBonus: 0, evictsOldest: true };
 
 /**
- * The maximum number of items in a shadow cache. A small shard gets smaller shadow caches, because they sample at most
- * one in four keys (`SHIFT_MIN`).
+ * The maximum number of items in a shadow cache, which is a simulated cache for a sample of the shard's keys. The
+ * sample is at most one in four keys (`SHIFT_MIN`), so a small shard's shadow caches stay below this maximum.
  */
 const CAPACITY_MAX = 512;
 const SHIFT_MIN = 2;
@@ -330,7 +330,8 @@ const TAG_FACTOR = 0x9e3779b1;
 /**
  * Estimates how often keys were used lately, including keys that are not in the shard. Each counter ranges from 0 to
  * 15, and has a 12-bit tag that is derived from its key's hash. Eight counters form a 16-byte bucket. A key's bucket is
- * chosen by the leading bits of the hash, so the counters for one page of the table are in a few cache lines.
+ * chosen by the leading bits of the hash, so the counters for the keys in one page of the shard's hash table fit in a
+ * few CPU cache lines.
  *
  * A key without a counter competes with the lowest counter of its bucket: that counter is decremented with a
  * probability of 1/4, and when it reaches 0 the new key takes its place. So keys that are used once hardly affect this

@@ -8,7 +8,10 @@ import { HOTNESS_MAX, refit, SCORE_LIMIT, type Ranking } from './ranking.js';
 import { BUCKET_CELLS, bucketsFor, SketchBuckets } from './sketch-buckets.js';
 
 const TICKS_PER_TURNOVER = 64;
-/** Hotness tells other replicas how recently a key was used. It falls by one per this many ticks without a use. */
+/**
+ * Hotness tells other replicas how recently a key was used. While the key is unused, its hotness drops by one every
+ * `HOTNESS_TICKS` ticks.
+ */
 const HOTNESS_TICKS = 4;
 
 export class RecencyRanking implements Ranking {
@@ -67,7 +70,10 @@ export class RecencyRanking implements Ranking {
   }
 }
 
-/** The exclusive upper bound for ages. Older cells are freed long before their 8-bit time would wrap around. */
+/**
+ * The exclusive upper bound for ages, in ticks. `RecencySketch` stores a key's last use in a cell, as an 8-bit time.
+ * Cells that reach this age are freed long before that time would wrap around.
+ */
 const AGE_MAX = 128;
 /**
  * The number of buckets checked for old cells each time an item is added. At this rate, all buckets are checked in far
@@ -153,7 +159,7 @@ export class RecencySketch {
     this.now = (this.now % 255) + 1;
   }
 
-  /** Frees cells that are too old in a few buckets. Call once per new item. */
+  /** Checks the next few buckets, and frees their cells that are too old. Call once per new item. */
   sweep(): void {
     const { buckets } = this;
     if (buckets.isMoving) return;

@@ -19,7 +19,7 @@ export function bucketsFor(itemCount: number): number {
 }
 
 export class SketchBuckets {
-  /** The bucket that was opened last. It consists of `bucketCells` elements of `cells`, starting at `first`. */
+  /** The bucket that `open` last selected. It consists of `bucketCells` elements of `cells`, starting at `first`. */
   cells: Uint16Array;
   first = 0;
   /** The number of buckets. During a resize, this is the old number. */

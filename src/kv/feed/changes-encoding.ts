@@ -11,8 +11,9 @@
  * Events include their database only if the watch covers all databases.
  *
  * A hand-over moves keys between shards. An epoch is a version number for key ownership, and a hand-over's `attempt` is
- * the epoch at which it was attempted. The epoch in the operands says how far the watch has read: past every hand-over
- * with a lower `attempt`, and no others. The epoch in the result is the shard's current epoch.
+ * the epoch at which it was attempted. The epoch in the operands says how far the watch has read: the watch has passed
+ * a hand-over if and only if that hand-over's `attempt` is lower than this epoch. The epoch in the result is the
+ * shard's current epoch.
  */
 import {
   ByteReader,
@@ -39,7 +40,7 @@ export const ChangesStatus = {
   more: 0,
   /** The position is the newest one. */
   end: 1,
-  /** Events are missing between the result's events and its position. */
+  /** Some changes aren't reported. They come after the returned events and up to the returned position. */
   resync: 2,
   /** The next event is a hand-over of watched keys. */
   handOver: 3,

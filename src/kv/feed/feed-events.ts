@@ -32,9 +32,10 @@ export const EventKind = {
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
- * What a command did to a key, for keyspace notifications. Two values are special. String commands use `ofKind`, which
- * derives the notification's name from the event kind. `silent` sends no notification. A number's tens digit is an
- * index into `EVENT_CLASSES`, which gives the event's class letter in `notify-keyspace-events`.
+ * What a command did to a key, for keyspace notifications. With `ofKind`, which string commands use, the notification's
+ * name is derived from the event kind. With `silent`, no notification is sent. The tens digit of each value below is an
+ * index into `EVENT_CLASSES`. For example, `lpush` (10) has index 1, so its class letter in `notify-keyspace-events` is
+ * `l`.
  */
 // oxfmt-ignore
 export const EventName = {
@@ -52,8 +53,8 @@ export const EVENT_CLASSES = 'glhszzt';
 
 /**
  * Whether this value is the placeholder that the SDK stores while it loads a missing key's real value
- * (docs/decisions/0119-sdk-values.md). Writing it creates an event named `lease`, so that a watch can hide the event
- * even after the value has been replaced.
+ * (docs/decisions/0119-sdk-values.md). Watches hide writes of the placeholder. By the time a watch reads such an event,
+ * the real value may have replaced the placeholder, so the event itself is marked with the name `lease`.
  */
 export function isLoadLease(bytes: Uint8Array, start: number, end: number): boolean {
   return (

@@ -3,9 +3,10 @@
  * feed isn't part of the replicated state, but it is identical on all replicas as far back as each retains it. See
  * docs/decisions/0014-change-feed.md for the rationale.
  *
- * Invariants: events are numbered up to `version`, without gaps except before a hand-over (a transfer of keys between
- * shards). A reader gets either all events after its position, in order, or the reason why they aren't available. The
- * term is known for every index from the start of the window (the retained events) to `index`.
+ * Invariants: each event has a number, called its version. Versions are consecutive, except that they may jump at a
+ * hand-over (a transfer of keys between shards). A reader gets either all events after its position, in order, or the
+ * reason why they aren't available. The retained events are called the window. The feed knows the Raft term of every
+ * entry from the start of the window to the last applied entry.
  */
 import {
   assert,
@@ -35,9 +36,9 @@ export const FEED_START: FeedPosition = { index: 0, term: 0, version: 0 };
 
 export type FeedAnswer =
   /**
-   * At least one event was written. `isWhole` means that `next` is at the end of an entry. Events contain no values. A
-   * reader that fetches the values may get newer ones, from changes up to `newest`. So a reader's copy is consistent
-   * only once the reader has reached `newest`.
+   * At least one event was written. `isWhole` means that `next` is at the end of an entry. Events contain no values. If
+   * a reader fetches the values separately, they may already reflect later events, up to `newest`. So a reader's copy
+   * is consistent only once the reader has reached `newest`.
    */
   | {
       readonly kind: 'changes';
@@ -62,8 +63,8 @@ export type FeedAnswer =
 /** A change of the keys that the shard owns (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). */
 export interface KeysChange {
   /**
-   * The epoch of the hand-over attempt that committed. It is the same in all shards that took part, and higher for
-   * later hand-overs.
+   * Identifies the hand-over attempt that committed, by a shard map version. The number is the same in all shards that
+   * took part, and higher for later hand-overs.
    */
   readonly attempt: MapVersion;
   /** The shard's epoch (the version of its key ownership) after the change. */

@@ -32,7 +32,10 @@ export const growth = new GrowthEstimate();
 
 const reader = new ByteReader(EMPTY_BYTES);
 const args = new EncodedArguments();
-/** Whether the request last passed to `growthOf` is one command that stores one value. If so, it uses `database`. */
+/**
+ * Whether the request last passed to `growthOf` is one command that stores one value. If so, `database` is the database
+ * that the command writes to.
+ */
 let isSingleWrite = false;
 let database = 0;
 
@@ -124,7 +127,8 @@ function ruleOfWrittenKey(rules: ShardRules): Rule | null {
  */
 export function limitGrowth(rules: ShardRules): void {
   for (let rule = ruleOfWrittenKey(rules); rule !== null; rule = rule.parent) {
-    // A rule may accept more than its remaining capacity if it evicts, or if its scan hasn't counted all keys yet.
+    // A write larger than the rule's remaining capacity may still succeed if the rule evicts keys, or if the scan that
+    // measures the rule's usage hasn't finished.
     if (rule.evicts || rule.usage.isScanning) continue;
     growth.bytes = Math.min(growth.bytes, Math.max(0, rule.ceilingBytes - rule.usage.bytes));
   }

@@ -56,8 +56,9 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   const from = startOf(feed, start, given, epoch, handOvers);
   const next = handOvers.find(({ version }) => version > from.version);
   const selected = new ByteWriter(256);
-  // `next` is the next hand-over (transfer between shards) of watched keys. If the watch has already read past it in
-  // other shards, this shard's earlier events would arrive out of order, so report them as gone.
+  // `next` is the first hand-over (transfer between shards) of watched keys after `from` in this shard's feed. If
+  // `next.attempt < epoch`, the watch has already moved past that hand-over in the other shards' feeds. This shard's
+  // events from before the hand-over would then arrive out of order, so return the status `gone` instead.
   const { status, position } =
     next !== undefined && next.attempt < epoch
       ? { status: ChangesStatus.gone, position: from }

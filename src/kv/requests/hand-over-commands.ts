@@ -1,8 +1,8 @@
 /**
  * The commands that a shard runs during a hand-over, which moves keys from source shards to a target shard
  * (docs/decisions/0110-hand-over.md). Their encoding is in encoding/hand-over-encoding.ts. Each attempt at a hand-over
- * has its own number, the epoch. A command carries its attempt's epoch, and has no effect in any other epoch. All
- * commands are safe to repeat.
+ * has its own number, the epoch. A command that belongs to an attempt carries that epoch, and has no effect if the
+ * shard is in a different epoch. All commands are safe to repeat.
  *
  * A *stray* is a key that the shard stores but doesn't own. A *sealed* shard rejects commands on the moving keys.
  */
@@ -39,8 +39,8 @@ import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '..
 import { LOCK_CONFLICT } from '../lock-table.js';
 
 /**
- * Maximum numbers of items and cold items that one `dropStrays` visits. Both affect the state, so changing them needs a
- * new cluster version.
+ * The most items that one `dropStrays` visits, and how many of them may be cold (moved to disk). Both limits affect the
+ * replicated state, so changing them needs a new cluster version.
  */
 const DROP_ITEMS_MAX = 256;
 const DROP_COLD_ITEMS_MAX = 64;
@@ -145,8 +145,8 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
 }
 
 /**
- * Seals the target shard after its last `receive`, so that the attempt can commit. It also advances this shard's time
- * to that of the source shards, because a key that a source has reported as expired must not be live here.
+ * Seals the target shard after its last `receive`, so that the attempt can commit. It also advances this shard's clock
+ * to the source shards' time. Otherwise, a key that had already expired in a source shard could be live again here.
  */
 function prepare(state: ShardState, { lastVersion, timestampMs, tally, links }: Summary): void {
   const { handOver } = state;

@@ -5,9 +5,10 @@
  *   any database by hash and version. An item that was rewritten after the leader made the list has a new version,
  *   so it is kept.
  * - `evictForRules` is `evict` for prefixes that exceed their limits, and removes no more items than necessary.
- *   Both eviction commands move an item to disk instead, if its prefix rules allow more data there.
- * - `demote` replaces `evict` when the cluster's policy forbids eviction. An item that doesn't fit on disk is
- *   kept, unless its own rule allows eviction.
+ *   If the rules for an item's key prefix allow more data on disk, both eviction commands move the item there instead
+ *   of removing it.
+ * - `demote` replaces `evict` when the cluster's policy forbids eviction, and moves items to disk. An item that doesn't
+ *   fit on disk is kept, unless its own rule allows eviction.
  * - `promote` moves cold items back into memory. It identifies them by hash alone, because the version of a constantly
  *   written key would already be out of date. An item that doesn't fit stays on disk. Promoted items displace colder
  *   ones through `evict`.
@@ -49,8 +50,9 @@ import type { ShardState } from '../state/shard-state.js';
 /** u64 hash | u64 version */
 const ITEM_REF_BYTES = 16;
 /**
- * A recovery invalidates all sessions granted up to the log's current time plus this margin. Sessions are granted using
- * node clocks, which may differ by half of this margin. Rejecting a valid session is cheap.
+ * A recovery invalidates all sessions granted up to the log's current time plus this margin. The margin is needed
+ * because a session's grant time comes from a node's clock, and clocks may differ by half of this margin. It may also
+ * invalidate a few new sessions, which does little harm.
  */
 const CLOCK_SKEW_MS = 1000;
 
@@ -270,8 +272,8 @@ function haveSameKey(a: StoredItem, b: StoredItem): boolean {
 }
 
 /**
- * Whether the cold item may move into memory. The move may briefly put the shard over budget, but only if the item's
- * prefix rule has a cold tier that other items can move to.
+ * Whether the cold item may move into memory. The move may briefly put the shard over budget, but only if the rule for
+ * the item's prefix allows data on disk, so that other items can move there to make room.
  */
 function fitsInMemory(state: ReplicatedState, item: StoredItem): boolean {
   const { budget, databases, rules, timestampMs } = state;

@@ -34,8 +34,8 @@ import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
 import { commandOfCall } from './admission.js';
 
 /**
- * What a write takes out of a shard. `value` means that the write's reply may be the only copy of some data. `pop`
- * means the same, for a command that can be undone.
+ * What a write takes out of a shard. `value` means that the write's reply may be the only copy of some data. `pop` is
+ * like `value`, but the command can be undone.
  */
 export const Taking = { nothing: 0, value: 1, pop: 2 } as const;
 export type Taking = (typeof Taking)[keyof typeof Taking];
@@ -53,8 +53,8 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
 
 /**
  * Whether the op only completes writes that were already admitted. A node accepts these ops even when it is low on disk
- * space. Rejecting one could lose or duplicate popped elements, or leave keys locked. It could also keep a merge from
- * finishing, and the emptied shard would then stay on disk.
+ * space. Rejecting one could lose or duplicate popped elements, or leave keys locked. It could also keep a merge of two
+ * shards from finishing, so that the emptied shard would stay on disk.
  */
 export function completesWrites(op: number): boolean {
   if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
@@ -129,9 +129,9 @@ function stringsIn(result: Uint8Array): number[] {
 }
 
 /**
- * Call this after running a pop that a node sent for a client. The result must be in `c.out`, starting at `mark`. If
- * the key has a `redeliver` rule or is in a queue's database, the pop is recorded and its result is tagged as
- * unsettled. The pop stays unsettled until the node confirms that it has delivered the reply.
+ * Call this after running a pop that a node sent for a client. The result must be in `c.out`, starting at `mark`. The
+ * pop is recorded only if the key's prefix has a `redeliver` rule or the key's database is marked as a queue. Its
+ * result is then tagged as unsettled. The pop stays unsettled until the node confirms that it has delivered the reply.
  */
 export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array, mark: number): void {
   const { out } = c;
@@ -286,8 +286,8 @@ export function readPutBackResult(
 }
 
 /**
- * Undoes the request's pops in order. Stops at the first pop that comes with an undo record for a key that the shard
- * doesn't serve.
+ * Undoes the request's pops in order. If the request includes a pop's undo record, but the shard doesn't serve that
+ * key, stops at that pop.
  */
 export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void> {
   const { reader } = c;

@@ -68,8 +68,8 @@ import { PartRunner } from '../transactions/parts.js';
 
 const ARRAY_HEAD_BYTES = 5;
 /**
- * Deleted collections are freed gradually. Each slice frees this many of their memory blocks, plus one for every
- * `STEPS_PER_RECLAIMED_BLOCK` steps that the slice has used. That many steps is the cost of storing 2 KiB.
+ * Deleted collections are freed gradually. Each slice frees `RECLAIMED_BLOCKS` of their memory blocks, plus one for
+ * every `STEPS_PER_RECLAIMED_BLOCK` steps that the slice has used. For comparison, storing 2 KiB costs 256 steps.
  */
 const RECLAIMED_BLOCKS = 16;
 const STEPS_PER_RECLAIMED_BLOCK = 256;
@@ -79,8 +79,8 @@ export class RequestRunner {
   /** The number of steps until the next pause. The caller sets it, and all requests before that pause share it. */
   sliceSteps = 0;
   /**
-   * A link records that one request used keys from several slots together (state/key-links.ts). These links come from
-   * reads, and aren't in the replicated state yet. The node proposes them with `addLinks`.
+   * A link records that one request used keys from several slots together (state/key-links.ts). This field holds the
+   * links from reads, which aren't in the replicated state yet. The node proposes them with `addLinks`.
    */
   readLinks = NO_LINKS;
   /** The rest of the request; null unless it is paused. */
@@ -136,12 +136,13 @@ export class RequestRunner {
   }
 
   /**
-   * Begins the request `bytes[start, end)`, and appends its result to `out`. Returns false if it paused; the bytes and `out`
-   * must then stay as they are until `resume` returns true.
+   * Begins the request `bytes[start, end)`, and appends its result to `out`. Returns false if it paused; the bytes and
+   * `out` must then stay as they are until `resume` returns true.
    *
    * @param debt Tracks the shard's recent heavy work. A high debt lowers this request's budget, and this request may
    *   add to the debt. Null for a read outside the log.
-   * @param isSkipped The request gets an error instead of running. Its session keeps that error for a retry.
+   * @param isSkipped True if an operator has marked the request to fail instead of running. Its session stores the
+   *   error, so a retry gets the same error.
    */
   start(
     bytes: Uint8Array,

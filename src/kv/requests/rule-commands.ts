@@ -27,9 +27,9 @@ import type { Rule } from '../rules/rule.js';
 import { hasPrefixOf, outlives } from '../rules/shard-rules.js';
 
 /**
- * One scan step visits this many items. An item whose expiry changes is rewritten, and counts as one extra item for
- * each `REWRITTEN_BYTES_PER_ITEM` bytes of its size. Both constants affect the state, so changing them needs a new
- * cluster version.
+ * One scan step visits this many items. Changing an item's expiry rewrites the item, so every
+ * `REWRITTEN_BYTES_PER_ITEM` bytes rewritten count as one more item toward this limit. Both constants affect the state,
+ * so changing them needs a new cluster version.
  */
 const SCAN_ITEMS_MAX = 1024;
 const REWRITTEN_BYTES_PER_ITEM = 1024;
@@ -170,7 +170,8 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
   for (const { usage } of rules.list) usage.advance(database, nextHash);
   for (const key of outliving) {
     state.select(database);
-    // A write must be preceded by a lookup of its key. The rule shortens the expiry, as for any write.
+    // Store the item again with its current expiry, which `putFoundWithExpiry` caps at the rule's TTL. Like any write,
+    // this needs a lookup of the key first.
     state.find(key, 0, key.length, timestampMs);
     state.loadFound();
     state.putFoundWithExpiry(found.expiryMs);

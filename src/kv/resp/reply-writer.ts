@@ -382,8 +382,9 @@ function writeScriptReply(
 }
 
 /**
- * The elements of an aggregate simply follow its header, so nesting needs no stack. Elements that are the same in both
- * versions are copied together, since a reply may have millions of them.
+ * Converts a RESP3 reply to RESP2 in one pass. Nested arrays, maps and sets need no stack, because their elements
+ * simply follow their header. Consecutive elements that are the same in both versions are copied together, since a
+ * reply may have millions of them.
  */
 function writeAsResp2(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
   let copiedTo = start;

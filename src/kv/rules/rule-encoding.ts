@@ -19,7 +19,7 @@ export type RuleEviction = (typeof EVICTIONS)[number];
 const HAS_DISK = 0x80;
 const REDELIVERS = 0x40;
 
-/** The same as the meta group's limit for the number of settings. */
+/** Each rule is stored as a cluster setting, and the meta group holds at most this many settings. */
 const RULES_MAX = 256;
 /** Keeps every expiry a safe integer. */
 const TTL_MS_MAX = 2 ** 42;

@@ -25,8 +25,8 @@ const SPARSE_PAGES_MAX = 128;
 /** The maximum number of items in a sample. One log entry evicts up to half of them, so this bounds its work. */
 const SAMPLE_ITEMS_MAX = 4096;
 /**
- * A sample is complete once it holds this many times the bytes that have to be evicted, and it has at least
- * `SAMPLE_ITEMS_MIN` items.
+ * A sample is complete once it has at least `SAMPLE_ITEMS_MIN` items, and their total size is at least `SAMPLE_FACTOR`
+ * times the number of bytes to evict.
  */
 const SAMPLE_FACTOR = 8;
 const SAMPLE_ITEMS_MIN = 32;

@@ -8,8 +8,9 @@ import { RuleUsage } from './rule-usage.js';
 
 /**
  * A rule that evicts items or moves them to disk may exceed its limit until the leader has freed enough space. The
- * allowed overdraft is this fraction of the limit, but at least `OVERDRAFT_BYTES`, and never more than the limit
- * itself. Both constants affect command results, so changing them requires a new cluster version.
+ * allowed excess, or overdraft, is `OVERDRAFT_SHARE` of the limit or `OVERDRAFT_BYTES`, whichever is larger. It is
+ * never more than the limit itself. Both constants affect command results, so changing them requires a new cluster
+ * version.
  */
 const OVERDRAFT_SHARE = 1 / 8;
 const OVERDRAFT_BYTES = 1024 * 1024;
@@ -22,9 +23,12 @@ export class Rule {
   readonly eviction: RuleEviction;
   /** Whether `eviction` allows items to be evicted regardless of the cluster's policy. */
   readonly evicts: boolean;
-  /** Whether this rule or a parent has `redeliver`. */
+  /**
+   * Whether this rule or a parent sets `redeliver`, which puts popped elements back if the popping node dies before it
+   * confirms their delivery.
+   */
   readonly redelivers: boolean;
-  /** The rule's own limit for its cold items, or 0 if there is none. */
+  /** The rule's own limit for its cold items (items on disk), or 0 if there is none. */
   readonly diskBytesMax: number;
   /** Whether this rule or a parent allows keys to move to disk (docs/decisions/0059-cold-tier.md). */
   readonly hasTier: boolean;

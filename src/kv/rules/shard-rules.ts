@@ -17,8 +17,9 @@ import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-
 import { Rule } from './rule.js';
 
 /**
- * How far a command that drains a queue may exceed a memory limit (`ShardState.isDraining`). It affects command
- * results, so changing it requires a new cluster version.
+ * How far a command that pops an element and also stores data, such as LMOVE, may exceed a memory limit
+ * (`ShardState.isDraining`). This lets workers empty a queue when memory is full. The value affects command results, so
+ * changing it requires a new cluster version.
  */
 export const DRAIN_OVERDRAFT_BYTES = 4 * 1024 * 1024;
 
@@ -42,15 +43,18 @@ export class ShardRules {
   readonly hasTier: boolean;
   /** Whether reads have to be reported (`onRead`). */
   readonly hasEvictors: boolean;
-  /** Whether a rule has `redeliver`. */
+  /** Whether any rule has `redeliver`, which puts popped elements back if the node that was delivering them dies. */
   readonly redelivers: boolean;
-  /** Set while popped elements are put back, because a limit must never prevent that. */
+  /**
+   * Set during writes that a limit must never reject, such as putting popped elements back or committing a prepared
+   * cross-shard transaction.
+   */
   areLimitsSuspended = false;
   private readonly encodedList: Uint8Array;
   private readonly listDigest = new Digest();
   private readonly present = new Item();
 
-  /** Rules take over the usage of `former` rules with the same prefixes. */
+  /** Each new rule inherits the usage counters of the rule in `former` that has the same prefix, if there is one. */
   constructor(list: RuleList, former: ShardRules | null = null) {
     this.version = list.version;
     for (const options of list.rules) {
@@ -123,7 +127,8 @@ export class ShardRules {
 
   /**
    * Whether switching to the given rules could change what a write does, or make it much more expensive. That is the
-   * case if they change a TTL or add the first cold tier. Limits are ignored here, because they can be suspended.
+   * case if they change a TTL or add the first cold tier. Such a switch must wait for prepared cross-shard transactions
+   * to finish. A changed limit needn't wait, because limits are suspended while those transactions commit.
    */
   changesWrites({ rules }: RuleList): boolean {
     const timed = rules.filter(({ ttlMs }) => ttlMs > 0);
@@ -285,8 +290,9 @@ function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
 /**
  * Chooses the tier for an item that is being written and has already been counted. `coldBefore` is the charge of the
  * cold item that it replaces, or 0. A cold key stays cold, so that overwriting it takes no extra memory, unless it
- * grows and its rule is out of disk space. Other keys go straight to disk when writes arrive faster than the leader
- * demotes. A large collection always stays in memory.
+ * grows and its rule is out of disk space. Any other key goes straight to disk if memory is full and its rule has disk
+ * space. That happens when writes arrive faster than the leader can demote items. A large collection always stays in
+ * memory.
  */
 function place(longest: Rule, shard: WrittenShard, item: StoredItem, coldBefore: number): void {
   const { database } = shard;

@@ -1,6 +1,6 @@
 /**
- * A node's cache of compiled scripts, shared by all of its shards. The cache's contents never affect results or the
- * work budget.
+ * A node's cache of compiled scripts, shared by all of its shards. The cache's contents never affect a request's
+ * result, or how much work the request is charged for (../work-budget.ts).
  */
 import { copyBytes, equalBytes, toHex } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';

@@ -298,7 +298,10 @@ const info: NodeCommand = ({ out }, args) => {
   endReply(out, begunAt);
 };
 
-/** The client's node publishes the message after the script succeeds, so the number of receivers isn't known yet. */
+/**
+ * Only records the message, which the client's node publishes after the script succeeds. The number of receivers isn't
+ * known yet, so the command returns 0.
+ */
 function publisher(toShardChannel: boolean): NodeCommand {
   return ({ out, state }, args, host) => {
     const length = lengthOf(args, 1) + lengthOf(args, 2);

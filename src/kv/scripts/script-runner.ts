@@ -25,12 +25,15 @@ import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 /** The cost of looking up a script and starting the interpreter. */
 const START_STEPS = 300;
 /**
- * The cost of compiling a script, in steps per byte. It only brings the request's next pause closer. It isn't charged
- * to the work budget: all replicas must charge the same amount, and a replica that has the script cached doesn't
- * compile it.
+ * The cost of compiling a script, in steps (work-budget.ts) per byte. This cost only makes the request pause sooner to
+ * let other work run. It isn't charged to the work budget: all replicas must charge the same amount, and a replica that
+ * has the script cached doesn't compile it.
  */
 const COMPILE_STEPS_PER_BYTE = 10;
-/** A request that runs a longer script is charged for compiling the excess bytes, even if the script is cached. */
+/**
+ * If a script is longer than this, each request is charged for compiling the excess bytes, even if the script is
+ * cached.
+ */
 const FREE_TEXT_BYTES = 64 * 1024;
 const LONG_TEXT_STEPS_PER_BYTE = 2;
 /**
@@ -134,8 +137,8 @@ export function* runEval(
   const text = readText(reader);
   // This charge limits how much new script text a request can contain.
   if (text !== null) work.charge(text.length);
-  // The shard's part of a cross-shard transaction can't use stored scripts. It may run again later, when the shard no
-  // longer has the script.
+  // The shard's part of a cross-shard transaction can't use stored scripts. The part may run again later, when the
+  // shard no longer has the script.
   const stored = c.guard === null ? state.scripts : null;
   const script = text === null ? (transaction?.sent.get(digest) ?? stored?.get(digest)) : { digest, text };
   if (script === undefined) throw new MissingScriptError();

@@ -50,8 +50,8 @@ export class Databases {
   private retired: Table[] = [];
   private readonly digest = new Digest();
   /**
-   * Holds the cold items, which have moved to disk. Null until a rule allows keys to move there. From then on, every
-   * table is a `TieredTable`.
+   * Holds the cold items, which have moved to disk. Null until a rule for a key prefix allows keys to move to disk.
+   * From then on, every table is a `TieredTable`.
    */
   tier: ColdTier | null = null;
   /** The database of the items that `sweep` is visiting. */
@@ -81,7 +81,7 @@ export class Databases {
     return created;
   }
 
-  /** Enables cold items in all tables. The caller must select a database again afterward. */
+  /** Enables cold items. This replaces every table, so the caller must look up its current table again. */
   useTier(tier: ColdTier): void {
     this.tier = tier;
     this.tables.forEach((table, database) => this.replace(database, table && new TieredTable(table, tier)));
@@ -280,8 +280,9 @@ export class Databases {
   }
 
   /**
-   * Finds an item by hash and version, and returns its database, or -1 if there is none. Items from different shards
-   * may have the same hash and version, so `isWanted` is called with each match in `into`. It must not use the tables.
+   * Finds an item by hash and version, and returns its database, or -1 if there is none. Several items may match,
+   * because items that move here from another shard keep their versions. Each match is loaded into `into`, and
+   * `isWanted` then accepts or rejects it. `isWanted` must not use the tables.
    */
   findVersion(hash: number, version: number, into: Item, isWanted: (database: number) => boolean): number {
     let database = 0;
@@ -320,7 +321,7 @@ export class Databases {
     return new FrozenDatabases([...hotParts, ...coldParts]);
   }
 
-  /** See `Table.maintain`. The caller must select a database again afterward. */
+  /** See `Table.maintain`. Also drops empty tables, so the caller must not hold on to any table except database 0's. */
   maintain(itemsMax: number): boolean {
     for (let database = 1; database < DATABASE_COUNT && this.existing.length > 1; database++)
       this.dropIfEmpty(database);
@@ -329,7 +330,7 @@ export class Databases {
     return (this.existing[0] as Table).maintain(itemsMax);
   }
 
-  /** Frees all memory, and cuts off all frozen views. */
+  /** Frees all memory. Frozen views that are still being read end early (`isCutOff`). */
   close(): void {
     for (const table of [...this.existing, ...this.detached, ...this.retired]) table.close();
   }
@@ -366,9 +367,9 @@ export interface FrozenPart {
 
 /**
  * A point-in-time view that iterates over all of a shard's databases in turn. Among the items in memory, database 0
- * comes last. A snapshot doesn't store database 0's item count, so the loader subtracts the other databases' counts
- * from the total. Cold items come after all items in memory, because they are slow to read. A view of items in memory
- * pins memory until it has been read, but a view of cold items doesn't.
+ * comes last, because a snapshot doesn't store its item count. The loader computes that count by subtracting the cold
+ * items and the databases that it has already loaded from the total. Cold items come after all items in memory. They
+ * are slow to read, and the items in memory stay pinned until they have been read. Unread cold items pin no memory.
  */
 export class FrozenDatabases implements FrozenItems {
   private index = 0;

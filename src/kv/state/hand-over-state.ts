@@ -36,8 +36,8 @@ export class HandOverState {
   /** The shard has leftover strays, which its leader removes incrementally. */
   isDropping = false;
   /**
-   * The shard lost ownership of keys without being prepared, which happens only after `shard recover`. It may have more
-   * strays than `strays` counts.
+   * The shard lost ownership of keys while `isPrepared` was false, which happens only after `shard recover`. It may
+   * have more strays than `strays` counts.
    */
   areStraysUncounted = false;
   dropDatabase = 0;

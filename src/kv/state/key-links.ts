@@ -2,8 +2,8 @@
  * Detects requests that use keys from several slots together, because splitting the shard could slow down or break
  * them. The shard records each such use as a *link*: the keys' databases and common prefix (base/linked-keys.ts).
  *
- * Tracking allocates nothing if an existing link covers the request's keys. It is never charged to the work budget,
- * because it takes less time per key than the slot check, which is charged.
+ * Tracking allocates nothing if an existing link covers the request's keys. It doesn't count toward the limit on a
+ * request's work (the work budget). Checking each key's slot already counts, and takes longer than tracking the key.
  */
 import {
   ByteWriter,
@@ -64,8 +64,8 @@ export class KeyLinks {
       const link = list[i] as LinkedKeys;
       const { prefix } = link;
       if (prefix.length > length || (databases & ~link.databases) !== 0) continue;
-      // Until the limit on prefixes is reached, don't count a database-wide link (no prefix) as covering keys that have
-      // a prefix. They need their own link, which must remain after the database-wide link has expired.
+      // Keys with a prefix need their own link, so that they stay linked after a database-wide link (no prefix)
+      // expires. A database-wide link therefore covers them only once the limit on prefixes is reached.
       if (prefix === '' && length > 0 && list.length <= LINKED_PREFIXES_MAX) continue;
       let at = 0;
       while (at < prefix.length && prefix.charCodeAt(at) === bytes[at]) at++;

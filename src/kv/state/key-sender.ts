@@ -111,11 +111,11 @@ export class KeySender {
   isBroken = false;
 
   private readonly walks = new Array<HashWalk | null>(DATABASE_COUNT).fill(null);
-  /** For each database, whether the range walked so far has ever contained an outgoing key. */
+  /** For each database, whether the part that its walk has passed has ever contained an outgoing key. */
   private readonly isInvolved = new Array<boolean>(DATABASE_COUNT).fill(false);
   /**
-   * Counts the outgoing keys that the walks have passed. It is maintained independently of the batches, in order to
-   * verify them.
+   * Counts the outgoing keys that the walks have passed. The count isn't derived from the batches, so it can be used to
+   * check that the batches are complete.
    */
   private readonly tally = new Tally();
   /**
@@ -135,12 +135,12 @@ export class KeySender {
    */
   private readonly bases = new Map<number, KeptCollection>();
   /**
-   * `resentHashes` has the hashes of long strings that were sent as a change. `postponed` has the strings that have
-   * changed again since.
+   * `resentHashes` has the hashes of the keys whose long string value changed and was sent as part of `changes`. If
+   * such a key changes again, it moves to `postponed`.
    */
   private readonly resentHashes = new Set<number>();
   private readonly postponed = new Map<number, KeyName>();
-  /** Set if the last batch had no space for new keys. */
+  /** Set if the last batch had no space for keys that haven't been sent yet. */
   private isCopyDue = false;
   private copiedKeys = 0;
   private readonly item = new Item();
@@ -292,8 +292,9 @@ export class KeySender {
   }
 
   /**
-   * The next database to walk, or -1 when all are done. The largest comes first, so that a small, frequently flushed
-   * database is walked last, when a flush is least likely to abort the copy.
+   * The next database to walk, or -1 when all are done. Flushing a database aborts the copy once the walk has passed an
+   * outgoing key in it. Larger databases come first, so that a small, frequently flushed one has the least time to
+   * cause that.
    */
   private nextDatabase(): number {
     const begun = this.walks.findIndex((walk) => walk?.isDone === false);
@@ -477,7 +478,7 @@ class Transfer implements TreeEdits {
   private readonly steps = this.run();
   private isNew: boolean;
   private tree = 0;
-  /** Where the next edit of the record applies; -1 if it needs a seek. */
+  /** The position in the tree where the next edit applies, or -1 if an `Edit.seek` must be written first. */
   private rank = -1;
 
   constructor(

@@ -11,7 +11,10 @@ export interface ReadOnlyMode {
   /** The version of the shard map that set this mode, or 0 if the shard's mode has never changed. */
   readonly version: number;
   readonly isOn: boolean;
-  /** The token of the only program that may still write, or 0 if there is none. */
+  /**
+   * One program may still write, such as the one that copies data into a standby cluster. This is the random token that
+   * identifies the program, or 0 if there is none.
+   */
   readonly writer: number;
 }
 

@@ -3,7 +3,10 @@
  * of the last applied entry. The state never reads a clock, so every replica makes the same decision.
  *
  * Invariants: `timestampMs` and `lastVersion` never decrease; the version of every item that the shard owns is at most
- * `lastVersion`. Two items have the same version only if one of them was handed over from another shard.
+ * `lastVersion`. Two items have the same version only if one of them came from another shard in a hand-over (a
+ * transfer of keys between shards).
+ *
+ * Fields marked "Not replicated" are local to one replica.
  */
 import {
   areSameOwnedKeys,
@@ -84,10 +87,10 @@ const NO_ITEM = new Item();
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 /**
  * To undo a flush, a request needs memory for an empty table and for a copy of each rule's usage. That memory is
- * estimated as this many bytes for each step that the flush is charged (work-budget.ts).
+ * estimated as this many bytes for each step (unit of work, see work-budget.ts) that the flush costs.
  */
 const UNDO_BYTES_PER_STEP = 8;
-/** A table that is kept for an undo holds a whole segment, however few items it has. */
+/** A flushed table is kept for the undo. Tables allocate memory in segments, so even a tiny one costs this much. */
 const DETACHED_TABLE_BYTES = SEGMENT_BYTES;
 
 /** The point in a request that `rollBack` returns to. */
@@ -116,25 +119,25 @@ export class ShardState {
   readonly hashSeed: number;
   ownership: Ownership;
   readonly handOver = new HandOverState();
-  /** Set on the replica from which a hand-over reads. Not part of the state. */
+  /** Set only on the replica that sends keys to another shard in a hand-over. Not replicated. */
   sender: KeySender | null = null;
   readonly transactions = new ShardTransactions();
   readonly scripts: ScriptTable;
   readonly debt: WorkDebt;
-  /** Observes reads and writes to choose items to evict. Null while eviction is off. Not part of the state. */
+  /** Observes reads and writes to choose items to evict. Null while eviction is off. Not replicated. */
   evictor: Evictor | null = null;
-  /** Whether the eviction policy is frequency-based, even while there is no evictor. Not part of the state. */
+  /** Whether the eviction policy is frequency-based, even while there is no evictor. Not replicated. */
   countsUses = false;
-  /** Records every change before it is made, except while a snapshot is being loaded. Not part of the state. */
+  /** Records every change before it is made, except while a snapshot is being loaded. Not replicated. */
   feed = new ChangeFeed(NO_FEED);
   /**
-   * The version of the last SWAPDB. Items from earlier feed events may since have moved to other databases. Not part of
-   * the state.
+   * The version of the last SWAPDB. Items from earlier feed events may since have moved to other databases. Not
+   * replicated.
    */
   swapVersion = 0;
-  /** Samples key usage. Null while sampling is off. Not part of the state. */
+  /** Samples key usage. Null while sampling is off. Not replicated. */
   sampler: KeySampler | null = null;
-  /** Versions of collections that are being copied from this replica. Not part of the state. */
+  /** Keeps one version of each collection that is being copied from this replica. Not replicated. */
   readonly keptVersions = new KeptVersions();
   /**
    * Whether this replica is the one that replies to the running command. The samplers of the other replicas don't count
@@ -494,9 +497,9 @@ export class ShardState {
   }
 
   /**
-   * Returns the found large collection's trees, for the caller to change in place and then store with `putDraft`.
-   * Returns null if the change may have to be rolled back, in which case the caller must change a clone. Every replica
-   * makes the same choice.
+   * Returns the trees that store the large collection in `found`. The caller changes them in place and then calls
+   * `putDraft`. Returns null if the change may have to be rolled back, in which case the caller must change a clone.
+   * Every replica makes the same choice.
    */
   forestToEdit(): Forest | null {
     const { found, journal, rules } = this;
@@ -615,7 +618,7 @@ export class ShardState {
     this.swapVersion = this.lastVersion;
   }
 
-  /** Call after replacing tables. Records a change feed event, whose key is taken from the item `event`. */
+  /** Call after replacing tables. Records a change feed event. `event` only supplies that event's key. */
   private onDatabaseChange(kind: EventKind, database: number, event: Item, undo: () => void): void {
     const selectAgain = (): void => void (this.table = this.databases.toWrite(this.database));
     selectAgain();

@@ -26,7 +26,7 @@ export interface PartMoment {
   /** The log's time at the transaction's first `prepare` in this shard. */
   readonly timeMs: number;
   readonly aheadOfWallMs: number;
-  /** The shard's last version at that time, which seeds random numbers. */
+  /** The version of the shard's latest change at that time. It seeds random numbers. */
   readonly version: number;
 }
 
@@ -34,7 +34,7 @@ export interface PreparedPart extends LockSet, PartMoment {
   readonly id: TransactionId;
   readonly mapVersion: MapVersion;
   readonly home: GroupId;
-  /** The bytes that the part will add to what the shard counts against its memory budget. */
+  /** How many more bytes of the shard's memory budget will be in use once the part is applied. */
   readonly reservedBytes: number;
   /** The first bytes of the part's first few keys, for display. */
   readonly keyNames: readonly Uint8Array[];

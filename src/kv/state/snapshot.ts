@@ -7,7 +7,8 @@
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
- *   from its first epoch on:  u8 20 | its ownership (base/ownership.ts) | its part of a hand-over (hand-over-state.ts)
+ *   if it no longer has its initial ownership:  u8 20 | the keys that it owns (base/ownership.ts)
+ *                 | its state in a hand-over of keys between shards (hand-over-state.ts)
  *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
  *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
@@ -20,7 +21,8 @@
  *
  *   item:  u64 version | u64 expiryMs | u16 key length | u32 value length | key | value
  *
- * A collection's value length has bit 31 set, and is followed by u8 type. A large collection has length 0 and this value:
+ * A collection's value length has bit 31 set, and is followed by u8 type. A large collection is stored as trees
+ * of records. The rest of its length field is 0, and the following takes the place of its value:
  *
  *   u8 trees | (u8 isSorted | u32 records)… | (u8 length, or 255 and u32 length | record)…
  *
@@ -537,8 +539,8 @@ export class SnapshotReader extends KvSnapshotLoader {
   private itemsRead = 0;
 
   /**
-   * The item, and a large collection's trees, are valid only during the callback. Without `buildsTrees`, the trees have
-   * only their sizes and use no memory.
+   * The item, and a large collection's trees, are valid only during the callback. If `buildsTrees` is false, the trees
+   * track their sizes but store no records.
    */
   constructor(
     private readonly onItem: (database: number, item: Item) => void,

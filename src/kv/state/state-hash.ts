@@ -148,7 +148,7 @@ function hex32(value: number): string {
   return (value >>> 0).toString(16).padStart(8, '0');
 }
 
-/** These limits keep a step to a few tenths of a millisecond. */
+/** These limits keep each `KvRehash.step` call to a few tenths of a millisecond. */
 const STEP_BYTES_MAX = 16 * DIGEST_BLOCK_BYTES;
 const STEP_ITEMS_MAX = 256;
 /** The fixed cost of hashing one record, expressed in bytes hashed. */

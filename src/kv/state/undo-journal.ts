@@ -21,8 +21,8 @@ import type { Forest } from '../table/tree.js';
 import { BYTES_PER_STEP, stepsForBytes, stepsForWrite, type WorkBudget } from '../work-budget.js';
 
 /**
- * Records are kept in pages, since doubling one large buffer would stall the node. Every record starts below this
- * offset in its page.
+ * Records are kept in pages, since doubling one large buffer would stall the node. Once a page holds this many bytes,
+ * the next record starts a new page.
  */
 const PAGE_BYTES = 512 * 1024;
 /** A page whose buffer has grown beyond this size isn't kept between requests. */
@@ -33,8 +33,8 @@ const CHANGE_STEPS = 50;
 /** The size of a record, excluding its key and value but including its entry in `starts`. */
 const RECORD_BYTES = 64;
 /**
- * The cost of saving a collection's trees. The journal then shares their pages with the live collection, so the next
- * change has to copy the pages from the root to a leaf.
+ * The cost of saving a collection's trees. The saved trees share their tree pages with the live collection, so the next
+ * change has to copy the tree pages from the root to a leaf.
  */
 const FOREST_STEPS = 200;
 const FOREST_BYTES = 8 * 1024;
@@ -67,7 +67,10 @@ interface JournaledState {
 }
 
 export class UndoJournal {
-  /** The shard's last version at the newest savepoint. */
+  /**
+   * The shard's `lastVersion` when the newest savepoint was set. A savepoint is a point that a request can roll back
+   * to.
+   */
   savepointVersion = 0;
   private page = new ByteWriter(INITIAL_BYTES);
   private readonly pages = [this.page];

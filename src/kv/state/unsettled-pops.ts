@@ -1,14 +1,15 @@
 /**
  * Pops whose replies may not have reached their clients. They are recorded only for keys that have a `redeliver` rule
- * or are in a database whose placement marks it as a queue (docs/decisions/0106-kept-replies.md). The client's node
- * *settles* a pop by confirming that it has delivered the reply. A pop stays here until that node settles it or asks to
- * put its elements back, or until the leader redelivers them.
+ * or are in a database that is marked as a queue (docs/decisions/0106-kept-replies.md). The client's node *settles* a
+ * pop by confirming that it has delivered the reply. A pop stays here until that node settles it or asks to put its
+ * elements back, or until the leader redelivers them.
  *
- * A pop is *stranded* if it had to be undone while its key was being handed over to another shard, or had already
- * moved. The leader's node then sends the popped elements to the shard that owns the key, and settles the pop
+ * A pop is *stranded* if its elements had to be put back, but its key was moving or had already moved to another shard.
+ * The leader's node then sends the popped elements to the shard that owns the key, and settles the pop
  * (gateway/stranded-pops.ts).
  *
- * This is replicated state. It outlives sessions, so an element isn't lost when its session expires during an outage.
+ * This is replicated state. It outlives sessions, so popped elements aren't lost if the node's session expires during
+ * an outage.
  */
 import { copyBytes, type LogIndex } from '../../base/index.js';
 import { Digest } from '../table/hashing.js';
@@ -18,7 +19,7 @@ const UNSETTLED_BYTES_MAX = 64 * 1024 * 1024;
 /** The size charged for a pop in addition to its elements. */
 const POP_OVERHEAD_BYTES = 256;
 
-/** Marks a stranded pop, in the second byte of its undo. */
+/** The flag for a stranded pop. It is in the second byte of the pop's undo record (requests/pops.ts). */
 const STRANDED = 0x80;
 
 export function isStranded(undo: Uint8Array): boolean {
@@ -37,7 +38,8 @@ export interface SessionPops {
   /** The last entry that showed the session's node to be alive. */
   readonly heardAt: LogIndex;
   /**
-   * Each pop's undo record (requests/pops.ts), keyed by sequence, in the order in which the pops ran or were stranded.
+   * Each pop's undo record (requests/pops.ts), keyed by the pop's sequence number in the session. The records are in
+   * the order in which the pops ran or were stranded.
    */
   readonly undos: ReadonlyMap<number, Uint8Array>;
   readonly strandedCount: number;

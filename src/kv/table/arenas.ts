@@ -13,8 +13,9 @@ const ARENA_SLOTS = 528;
 /** The number of dropped tables' slots that one `reclaimRetired` call frees. This takes microseconds. */
 const RECLAIMED_SLOTS = 64;
 /**
- * To evacuate an arena is to move its used slots to other arenas and then drop it. This is done when the unused part of
- * its physical memory exceeds this share and is at least `WASTE_BYTES_MIN`.
+ * To evacuate an arena is to move its used slots to other arenas and then drop it. An arena's waste is the physical
+ * memory that it holds but doesn't use. An arena is worth evacuating if its waste is more than this share of its
+ * physical memory, and at least `WASTE_BYTES_MIN`.
  */
 const WASTE_SHARE = 1 / 256;
 const WASTE_BYTES_MIN = 2 * SEGMENT_BYTES;
@@ -183,8 +184,8 @@ export class SegmentArenas {
     if (this.evacuating === null) {
       const choice = this.choose();
       if (choice !== 'chosen') return choice === 'looking';
-      // The calling table is idle, but other tables may be busy. Evacuating then would make dropped arenas pile up
-      // until the garbage collector runs, so wait until all tables are idle.
+      // The calling table is idle, but other tables may be busy. Evacuating while they are busy would make dropped
+      // arenas pile up until the garbage collector runs, so wait until all tables are idle.
       if (this.quietCalls < QUIET_CALLS) {
         this.evacuating = null;
         return true;

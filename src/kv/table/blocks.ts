@@ -46,8 +46,8 @@ const slots: (Slot | null)[] = [];
 const freeSlotNumbers: number[] = [];
 
 /**
- * The block size for each allocation, indexed by the requested bytes / `SIZE_STEP_BYTES`, rounded up. There are at
- * least eight sizes per doubling, and a whole number of blocks of each size fills a slot almost exactly.
+ * A request for `n` bytes gets a block of size `SIZES[Math.ceil(n / SIZE_STEP_BYTES)]`. There are up to eight sizes
+ * from one power of two to the next. Each size is chosen so that its blocks fill a slot almost exactly.
  */
 const SIZES: BlockSize[] = [];
 for (let power = 256; power < SHARED_BYTES_MAX; power *= 2) {

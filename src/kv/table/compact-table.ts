@@ -1,13 +1,14 @@
 /**
  * A hash table with about 9 bytes of overhead per item. Items are stored in segments (`segment-store.ts`) and found
- * through an index of tags and 32-bit positions (`page-index.ts`). See docs/decisions/0009-compact-table.md for the
- * rationale and measurements.
+ * through an index (`page-index.ts`). For each item, the index holds a tag (8 bits of the key's hash) and a 32-bit
+ * position. See docs/decisions/0009-compact-table.md for the rationale and measurements.
  *
  *   hash of key -> index page -> tag -> position -> segment: head | version | lengths | expiry | key | value
  *
  * The table grows and shrinks in small steps: a write splits one page or merges two, and compaction moves a few items.
- * An updated item is overwritten in place if it fits and no frozen view needs the old bytes. Otherwise it gets a new
- * position and the old bytes are kept, so that views can read them while writes continue.
+ * A frozen view is a point-in-time view of the table (`freeze`). An updated item is overwritten in place if it fits and
+ * no frozen view needs the old bytes. Otherwise it gets a new position and the old bytes are kept, so that views can
+ * read them while writes continue.
  */
 import { assert, must } from '../../base/index.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
@@ -36,18 +37,18 @@ import type { FrozenItems, ItemRef, Table } from './table.js';
 /** The exclusive upper bound for hashes. */
 const HASH_COUNT = 2 ** 32;
 /**
- * A `due` call stops at the end of the page in which it reaches this many inspected items. Each item may cost one or
- * two cache misses. The limit counts items instead of pages, because a page of equal hashes can hold any number of
- * items.
+ * Limits a search for expired items (`due`). Once the search has inspected this many items, it finishes the current
+ * page and stops. Each item may cost one or two cache misses. The limit counts items instead of pages, because a page
+ * of equal hashes can hold any number of items.
  */
 const DUE_ITEMS_MAX = 256;
 /** Memory is released once per this many writes. Each such step copies at most one segment. */
 const RECLAIM_WRITES = 64;
 
 /**
- * An item that was overwritten n versions after its last write is likely to be overwritten again after about n more. An
- * overwrite in place needs the new version to fit in the item's variable-width version field. So the field is made wide
- * enough for the version to grow by this multiple of n.
+ * Versions come from one counter for the whole shard. If the counter grew by n between an item's last two writes, it
+ * will probably grow by about n again before the next one. An overwrite in place needs the new version to fit in the
+ * item's variable-width version field. So the field is made wide enough for the version to grow by this multiple of n.
  */
 const AHEAD_RATIO = 2;
 /** The value of `lookupSlot` if the table has changed since the last `find`. */
@@ -102,7 +103,7 @@ export class CompactTable implements Table {
   private duePages = new DuePages();
   private unindexed = new UnindexedItems();
   private writes = 0;
-  /** Slot that the last `find` found in the open page of the index; -1 when the key is absent. */
+  /** The key's slot in the index page that the last `find` opened, or -1 if the key is absent. */
   private lookupSlot = NO_LOOKUP;
   /** The page at which `dueInTurn` continues. */
   private turnPage = 0;
@@ -253,8 +254,8 @@ export class CompactTable implements Table {
   }
 
   canEdit(item: Item): boolean {
-    // Check the size instead of the position, which can differ between replicas. A replica with no free segment stores
-    // a small item as a large item.
+    // Check the item's size instead of whether it is stored as a large item, so that all replicas agree. A replica with
+    // no free segment stores even a small item as a large item.
     return contentBytesOf(item) > SMALL_BYTES_MAX && item.type === STRING_TYPE;
   }
 
@@ -683,8 +684,8 @@ export class CompactTable implements Table {
   }
 
   /**
-   * The hash of the item's key. Large items, whose keys may be long, cache their hashes, because a scan hashes a whole
-   * page to visit even one item.
+   * The hash of the item's key. A scan needs the hashes of all keys in a page, even to visit only one item. Large items
+   * may have long keys, so they cache their hashes.
    */
   private hashAt(position: number, view: Item): number {
     const large = position >= LARGE_FROM ? this.store.large.at(position - LARGE_FROM) : null;

@@ -4,7 +4,7 @@
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 
-/** The fields of a tree (tree.ts) that a digest reads. */
+/** The fields that a digest reads from the B+tree of a large collection (tree.ts). */
 interface RecordSums {
   readonly count: number;
   readonly sumA: number;
@@ -102,8 +102,8 @@ export class KeyHasher {
  */
 export const DIGEST_BLOCK_BYTES = 4096;
 /**
- * Fields below this length are read byte by byte. Each may be in a different buffer, and is too short to justify a new
- * `DataView`.
+ * A field (such as a key or value) below this length is read byte by byte. Every field may be in a different buffer,
+ * and creating a `DataView` for so few bytes isn't worth the cost.
  */
 const VIEW_BYTES_MIN = 16;
 /** The minimum length for using `stripes`. For fewer bytes, merging its four sums would cost more than they save. */
@@ -129,7 +129,7 @@ export class Digest {
   private source: Uint8Array = EMPTY_BYTES;
   private view = NO_VIEW;
 
-  /** Drops the reference to the last buffer read, which may keep one of the table's arenas alive. */
+  /** Drops the reference to the last buffer read, so that it doesn't keep a block of the table's memory alive. */
   forget(): void {
     this.source = EMPTY_BYTES;
     this.view = NO_VIEW;

@@ -19,8 +19,7 @@ export class Item {
   /** The table's hash of the key. */
   hash = 0;
   /**
-   * The shard's version when the item was last written. That version increases with every change in the shard, and is
-   * at least 1.
+   * The shard's version when the item was last written, at least 1. Every change in a shard raises the shard's version.
    */
   version = 0;
   /** When the item expires, in milliseconds since the epoch. 0 means never. */
@@ -100,7 +99,7 @@ export class Item {
     this.forest = forest;
   }
 
-  /** Drops the references to the item's bytes, which keep one of the table's arenas alive. */
+  /** Drops the references to the key and value, so that this view doesn't keep the table's buffers alive. */
   release(): void {
     this.setKey(EMPTY_BYTES, 0, 0);
     this.setValue(EMPTY_BYTES, 0, 0);

@@ -3,17 +3,17 @@
  * the directory. An item caches its digest (a hash of its content), so that removing the item doesn't need another pass
  * over megabytes of data.
  *
- * A value that is appended to gets spare space at its end. Its next version then reuses the buffer, and costs only the
- * appended bytes. A frozen view (a point-in-time view of the table) can still read the older versions, because only the
- * newest version in a shared buffer is ever extended. Bytes in the middle of a value are also overwritten in place. If
- * a frozen view may need those bytes, the value is copied first.
+ * After an append, a value gets spare space at its end, so that the next append can reuse the buffer and copy only the
+ * new bytes. A frozen view (a point-in-time view of the table) can still read an older version from that buffer,
+ * because an append writes only past that version's end. A write to the middle of a value also reuses the buffer,
+ * unless a frozen view may need the old bytes. In that case the value is copied first.
  *
  * The directory is divided into parts. `freeze` captures the list of parts, and a part that a view may use is copied
  * before it is changed (copy-on-write). A `LargeItem` never changes, except for its read count and what is filled in
  * later: its key's hash, its digest (see `DeferredDigests`) and its value's bytes (see `BorrowedValue`).
  *
- * A large collection is also a large item, with only its key in the buffer. The item and its trees do change in place,
- * as long as no view may need them.
+ * A large collection is also a large item, with its key in the buffer and its elements in B+trees (tree.ts). Unlike
+ * other items, such an item and its trees are changed in place, unless a view may need them.
  */
 import { assert } from '../../base/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from './hashing.js';
@@ -33,7 +33,7 @@ export class LargeItem {
   readCount = 0;
   /** The hash of the key, once a scan has computed it; else -1. */
   keyHash = -1;
-  /** False until the digest has been computed and added to the table's sum. */
+  /** False until the digest has been computed and added to the table's sum of all item digests. */
   isSummed = true;
   /**
    * Set while the value is still served from its original buffer. `bytes` then has only the key, and perhaps the
@@ -200,9 +200,9 @@ export class LargeItems {
     const isEdited = forest === this.at(number).forest && !this.isShown(this.at(number));
     const clone = isEdited ? null : forest.clone();
     const large = this.unshared(number);
-    // Count the old pages that views may still need. Removing a few records copies their page, so `takeCopiedBytes`
-    // includes that page. Removing many records drops whole pages without copying them, so those bytes are added
-    // separately.
+    // Count the old pages that views may still need. `takeCopiedBytes` covers the pages that were copied before an
+    // edit, such as the removal of a few records. Removing many records drops whole pages without copying them, so
+    // those bytes are added separately.
     const droppedBytes = large.forestBytes - item.valueEnd;
     const replacedBytes = forest.takeCopiedBytes() + (droppedBytes > PAGE_BYTES ? droppedBytes : 0);
     for (const view of this.views) this.pinnedBytes += view.keepPages(replacedBytes);
@@ -372,7 +372,7 @@ export class FrozenLargeItems {
   }
 }
 
-/** Fills all fields of the view except the hash. */
+/** Makes `into` describe the large item. Sets every field except the hash. */
 export function viewLarge(large: LargeItem, into: Item): void {
   into.version = large.version;
   into.expiryMs = large.expiryMs;
@@ -429,8 +429,8 @@ export const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
  * Large items that were edited, and whose digests haven't been computed yet. Without deferral, writing one byte to an 8
- * MiB value would cost a pass over the whole value. The total size of these items is bounded, so that computing the
- * table's sum takes bounded time.
+ * MiB value would cost a pass over the whole value. The total size of these items is bounded, so that computing the sum
+ * of all the table's digests takes bounded time.
  */
 export class DeferredDigests {
   private bytes = 0;

@@ -11,8 +11,8 @@ import { assert } from '../../base/index.js';
 import { FRAME_BYTES, FRAME_WORDS, type FrameOwner, type FramePool, type FrameSlot } from './arenas.js';
 
 /**
- * The average number of items per page, which gives pages of 32 to 64 items. Smaller pages use more memory, and larger
- * pages take longer to search.
+ * The target for the average number of items per page. A typical page then has 32 to 64 items. Smaller pages use more
+ * memory, and larger pages take longer to search.
  */
 const PAGE_ITEMS = 48;
 /**
@@ -96,7 +96,7 @@ export class PageIndex {
     this.prefetchedSum = sum;
   }
 
-  /** The open page's first slot, starting at `slot`, that may have `hash`'s tag, or -1 if there is none. */
+  /** Searches the open page from `slot` on. Returns the first slot that may have `hash`'s tag, or -1. */
   match(hash: number, slot: number): number {
     const { words, tagsAt, count } = this;
     const pattern = Math.imul(hash & 0xff, 0x01010101);
@@ -157,7 +157,8 @@ export class PageIndex {
 
   /**
    * The item count to size the open page's first block for. After `expect`, this is a likely lower bound for the page's
-   * final count: the mean minus one standard deviation. Two out of three pages are within that distance of the mean.
+   * final count: the mean minus one standard deviation. About five out of six pages end up with at least that many
+   * items.
    */
   private firstCount(): number {
     if (this.itemCount >= this.expected) return 1;
@@ -339,16 +340,16 @@ const FIRST_PAGES = 8;
 /** The number of bits for a block's size class. */
 const CLASS_BITS = 6;
 /**
- * The maximum number of pages. With more, all items of a page would have the same tag, which is the last 8 bits of the
- * hash.
+ * The maximum number of pages. The hash's first 24 bits select the page, and its last 8 bits are the tag. With more
+ * pages, the two would overlap, and tags would be less useful for telling a page's items apart.
  */
 const PAGES_MAX = 2 ** 24;
 
 /**
- * Linear hashing, which maps a hash to its page, and a page to its block. The page number is the hash's leading bits in
- * reverse order. With P pages and 2^L <= P < 2^(L+1), it uses the first L bits, or L + 1 bits for pages that have
- * already been split. A page's hashes share their leading bits, so they form a range. Reversing the bits gives a new
- * page the next unused number, so pages are added and removed at the end, one at a time.
+ * Maps a hash to its page by linear hashing, and a page to its block. The page number is the hash's leading bits in
+ * reverse order. With P pages and 2^L <= P < 2^(L+1), the page number comes from the first L bits, or L + 1 bits for
+ * pages that have already been split. A page's hashes share their leading bits, so they form a range. Reversing the
+ * bits gives a new page the next unused number, so pages are added and removed at the end, one at a time.
  *
  * An entry has two words: one for the block's address, and one for the item count and size class. Entries are stored in
  * parts of 512, so that the directory can grow without being copied in full.

@@ -1,6 +1,6 @@
 /**
- * The pages of a tree (tree.ts), and how they are shared and freed. The layout exists only in memory, and may differ between
- * replicas. Numbers are little-endian.
+ * The pages of a tree (tree.ts), and how they are shared and freed. The layout exists only in memory, and may differ
+ * between replicas. Numbers are little-endian.
  *
  *   page:    u32 block | u16 kind | u16 count | u32 epoch
  *   leaf:    page | u16 start of the cells | u16 used bytes | u16 blobs | u16 offset of each cell… | free space | cell…
@@ -32,8 +32,8 @@ export const OFFSETS_AT = 18;
 export const LEAF_CAPACITY = PAGE_BYTES - OFFSETS_AT;
 
 /**
- * The columns that a branch stores for each child, as the offsets of their arrays. `prefix` is the first of three
- * words.
+ * The columns that a branch stores for each child, as the offsets of their arrays. In a sorted tree, three columns
+ * starting at `prefix` hold the first 12 bytes of each child's first record.
  */
 export const Column = { child: 32, count: 284, charge: 536, sumA: 788, sumB: 1040, prefix: 1292 } as const;
 export const COLUMN_BYTES = 4 * CHILDREN_MAX;

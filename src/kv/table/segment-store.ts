@@ -1,12 +1,14 @@
 /**
  * Stores a table's items: small items in segments, and large items in their own buffers. An item's position has 32
- * bits. It is either a segment number and offset or, from `LARGE_FROM` up, the number of a large item.
+ * bits. A position below `LARGE_FROM` is a segment number and an offset. Any other position is `LARGE_FROM` plus the
+ * number of a large item.
  *
  * Two segments are open: one for writes, and one for items that compaction moves, so that new items aren't mixed with
  * old items. All other segments are full. Full segments are kept in `GarbageLists`, ordered by their share of deleted
- * items (garbage). There are two exceptions: the segment that compaction is emptying (the victim), and pinned segments
- * that compaction had to skip (`parked`). A segment is pinned while a frozen view still has to read it. A frozen view
- * shows the store as of one point in time (`FrozenSegments`).
+ * items (garbage). The segment that compaction is emptying (the victim) isn't in these lists.
+ *
+ * A frozen view (`FrozenSegments`) shows the store as of one point in time. A segment is pinned while a frozen view
+ * still has to read it. Compaction skips a pinned segment, and moves it from the lists to `parked`.
  */
 import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
@@ -18,8 +20,8 @@ import { LargeItems, viewLarge } from './large-items.js';
 export const LARGE_FROM = 0xf0000000;
 const SEGMENTS_MAX = LARGE_FROM / SEGMENT_BYTES;
 /**
- * The maximum size of a table's small items, including garbage. Write admission keeps the bytes that a shard counts
- * against its memory budget below this size.
+ * The maximum size of a table's small items, including garbage. A shard's leader rejects writes before the shard's
+ * counted memory reaches this size (group/writes/write-admission.ts).
  */
 export const SMALL_ITEMS_BYTES_MAX = SEGMENTS_MAX * SEGMENT_BYTES;
 /** Segments reserved for compaction, which needs a free segment in order to free others. */
@@ -579,9 +581,8 @@ const HAS_TYPE = 0x4000;
 /** The length of an item's version field in each of its four encodings, which are called forms (see `Segment`). */
 const FORM_BYTES = [2, 3, 4, 7] as const;
 /**
- * An item's version is stored as its difference from the version of the segment's first item. The difference fits into
- * 2, 3 or 4 bytes if it is within these limits. The limit is also added to the difference as a bias, so that the stored
- * number isn't negative.
+ * An item's version is stored as its difference from the version of the segment's first item. A difference from
+ * `-BIAS_n` to `BIAS_n - 1` fits into n bytes. `BIAS_n` is added to it, so that the stored number isn't negative.
  */
 const BIAS_2 = 2 ** 15;
 const BIAS_3 = 2 ** 23;
@@ -653,8 +654,8 @@ export class Segment implements SlotHolder {
   }
 
   /**
-   * Appends the item; returns its offset, or -1 when it doesn't fit. The version field is made long enough for a version
-   * that is higher by `versionsAhead`, so that `overwrite` can be used later.
+   * Appends the item; returns its offset, or -1 when it doesn't fit. The version field is made long enough to hold
+   * `item.version + versionsAhead`, so that `overwrite` can later store a newer version in place.
    */
   append(item: Item, readCount: number, versionsAhead = 0): number {
     const keyLength = item.keyEnd - item.keyStart;

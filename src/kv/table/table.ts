@@ -39,7 +39,10 @@ export interface Table {
   /** The sum of all items' digests, as two 32-bit lanes (see `Digest`). */
   readonly sumA: number;
   readonly sumB: number;
-  /** Whether `sumA` and `sumB` are up to date. If not, reading them first hashes the edited or borrowed values. */
+  /**
+   * Whether `sumA` and `sumB` are up to date. If not, the table has to hash the edited or borrowed values (see
+   * `isBorrowing`) when either sum is read.
+   */
   readonly isSummed: boolean;
   /**
    * Whether any value is borrowed, which means that it is still served from the buffer passed to `put`. See
@@ -74,8 +77,8 @@ export interface Table {
    */
   findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean;
   /**
-   * Inserts the item, or replaces the item with the same key. Copies the bytes and clones trees, but may borrow a large
-   * value if `isValueRetainable` is set.
+   * Inserts the item, or replaces the item with the same key. Copies the item's bytes, and clones the B+trees of a
+   * large collection. If `isValueRetainable` is set, a large value may be borrowed instead of copied.
    */
   put(item: Item): void;
   /**
@@ -95,7 +98,7 @@ export interface Table {
   /**
    * Overwrites part of the value that `find` has just found, starting at `offset`, as a new version. A gap before the
    * offset is filled with zeros. `valueLength` is the new length, which may be shorter than the old length only when
-   * undoing an edit from the same entry. The cost is usually proportional to the bytes written.
+   * a failed transaction or script undoes its own edit. The cost is usually proportional to the bytes written.
    */
   editAtLookup(
     version: number,
@@ -152,7 +155,7 @@ export interface Table {
    * do. Doesn't change any item.
    */
   maintain(itemsMax: number): boolean;
-  /** Like `maintain`, but doesn't touch the memory that all tables share. */
+  /** Like `maintain`, but only compacts this table. `maintain` also shrinks the memory pools that all tables share. */
   compact(itemsMax: number): boolean;
   /** Whether `maintain` has started compacting this table and hasn't finished. */
   readonly isCompacting: boolean;

@@ -119,8 +119,8 @@ class Gap {
   }
 
   /**
-   * Compares the records of lists. It recognizes records that pushes and pops left unchanged, and records that were
-   * replaced individually.
+   * Compares the records of lists. Matching records at the start and end of the gap are kept, as after a push or a pop.
+   * If the remaining parts have the same length, only the records that differ are replaced. Otherwise, all of them are.
    */
   *align(beforeEnd: number, afterEnd: number): Generator<undefined, void> {
     const hasBoth = (): boolean => this.beforeRank < beforeEnd && this.afterRank < afterEnd;

@@ -98,8 +98,8 @@ function pageAt(level: number): Page {
 export class Tree extends Summary {
   root = NO_BLOCK;
   /**
-   * Bytes of pages that were copied while a frozen (point-in-time) view of the table may have needed the originals. The
-   * table reads and resets this count.
+   * An edit copies a shared page before changing it. This counts the bytes of such pages whose originals may still be
+   * needed by a frozen (point-in-time) view of the shard's table. The table reads and resets this count.
    */
   copiedBytes = 0;
 
@@ -163,8 +163,8 @@ export class Tree extends Summary {
   }
 
   /**
-   * Removes a record from a sorted tree, or from either end of a tree. Returns false, without removing it, if it is the
-   * only record in its page.
+   * Removes a record from a sorted tree, or from either end of an unsorted tree. Returns false, without removing it, if
+   * it is the only record in its page.
    */
   private removeQuickly(rank: number): boolean {
     const depth = this.descend(rank);

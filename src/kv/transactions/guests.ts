@@ -87,8 +87,8 @@ export interface NestedRunners {
 }
 
 /**
- * Runs `withGuests` or `readWithGuests`, with `c.reader` positioned at the operands. For a write, the caller must have
- * created a savepoint.
+ * Runs a request that carries guests (`Op.withGuests` or `Op.readWithGuests`). `c.reader` must be at its operands. For
+ * a write, the caller must have created a savepoint.
  */
 export function* runWithGuests(c: CommandContext, state: ShardState, run: NestedRunners): Pausable<void> {
   const { reader, out, isWrite } = c;

@@ -43,7 +43,8 @@ export class LockCollector implements KeyGuard {
     if (locks.size === LOCKS_MAX) throw TOO_LARGE_ACROSS_SHARDS;
     state.work.spend(LOCK_STEPS);
     locks.add(lock);
-    // Copy the name, because a script's commands share one buffer, whose later contents differ between replicas.
+    // Copy the name, because a script reuses one buffer for all its commands. A view into that buffer would be
+    // overwritten, and could end up with different bytes on different replicas.
     if (keyNames.length < KEY_NAMES_MAX)
       keyNames.push(copyBytes(bytes, start, Math.min(end, start + LOCKED_KEY_NAME_BYTES_MAX)));
   }
@@ -55,8 +56,9 @@ export class LockCollector implements KeyGuard {
 }
 
 /**
- * The guard for a read that takes no locks. It also records the earliest expiry time of the keys that are read. The
- * read is later validated against the change feed, which has no event for the moment when a key expires.
+ * The guard for a read that takes no locks. It also records the earliest expiry time of the keys that are read. That
+ * time is needed to validate the read later: the change feed shows whether a key was written, but has no event for the
+ * moment when a key expires.
  */
 export class ReadCollector extends LockCollector {
   untilMs = Number.MAX_SAFE_INTEGER;
@@ -74,8 +76,9 @@ export class ReadCollector extends LockCollector {
 }
 
 /**
- * The guard for the second run of a committed part. A key that the part's locks don't cover belonged to another shard
- * during the first run. It must be treated the same way now, even if this shard has since taken it over.
+ * The guard for the second run of a committed part. If the part's locks don't cover a key, that key belonged to another
+ * shard during the first run. The second run must also treat it as another shard's key, even if this shard has since
+ * taken it over.
  */
 export class CommittedKeys implements KeyGuard {
   private readonly locks: ReadonlySet<number>;

@@ -4,8 +4,9 @@
  *
  * A part is the share of a transaction that one shard runs. A prepared part runs twice: `prepare` runs it and rolls it
  * back, and it runs again once the transaction commits. Invariant: the second run does exactly what the first run did.
- * The part's keys stay locked in between, and both runs get the same time and random numbers. The second run ignores
- * limits, so the first run is rejected if any limit affects it.
+ * The part's keys stay locked in between, and both runs get the same time and random numbers. The second run must not
+ * fail, so it ignores limits such as the memory budget. If a limit affects the first run, the two runs could differ, so
+ * `prepare` rejects the part.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -51,8 +52,8 @@ const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
 const PREPARED_MAX = 16_384;
 const COMMITS_MAX = 65_536;
 /**
- * The budget for a part's second run, in steps and in bytes. It is several times the first run's budget, which leaves a
- * wide margin because both runs cost about the same.
+ * The budget for a part's second run, in steps and in bytes. Both runs cost about the same, and this is several times
+ * the first run's budget, so the second run won't exhaust it.
  */
 const SECOND_RUN_BUDGET = 2 ** 30 - 1;
 
@@ -181,8 +182,8 @@ export class PartRunner {
     }
     const stamp = new ByteWriter(32 + 4 * keys.locks.size);
     stamp.u64(state.lastVersion);
-    // While an expired key hasn't been reaped, `nextDueMs` is in the past and the real next expiry is unknown. So a
-    // read of the whole shard may notice an expiry only once the key is reaped.
+    // While an expired key is waiting to be removed (reaped), `nextDueMs` is in the past, and doesn't say when the next
+    // key expires. For a read of the whole shard, `validate` may then miss that next expiry until a key is reaped.
     const dueMs = keys.isWholeShard ? state.databases.nextDueMs : Infinity;
     stamp.u64(Math.min(keys.untilMs, dueMs > state.timestampMs ? dueMs : Infinity));
     stamp.u8(keys.isWholeShard ? 1 : 0);

@@ -45,8 +45,8 @@ export function* runTransaction(
   const writer = watched > 0 ? readWriter(reader) : 0;
   if (writer !== 0) watched--;
   // A read-only shard can exempt one writer, such as an import, which identifies itself with a token. Any other token
-  // counts as a changed watched key. A cross-shard transaction runs at prepare and again at commit (`ignoresLimits`).
-  // The second run skips this check, since the first run passed it.
+  // aborts the transaction, as if a watched key had changed. A cross-shard transaction runs twice, at prepare and at
+  // commit. The second run has `ignoresLimits` set and skips the token check, which the first run passed.
   let isUnchanged = writer === 0 || writer === state.readOnly.writer || c.ignoresLimits;
   for (let left = watched; left > 0; left--) {
     if (!hasWatchedVersion(c)) isUnchanged = false;

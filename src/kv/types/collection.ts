@@ -16,11 +16,14 @@ export interface ValueType<C extends Collection = Collection> {
   readonly code: number;
   /** What TYPE replies. */
   readonly name: CollectionType;
-  /** A collection in the large form stores its records in one or more trees. This lists whether each tree is sorted. */
+  /**
+   * A collection that isn't packed (see `canPack`) stores its records in one or more trees. This lists whether each
+   * tree is sorted.
+   */
   readonly trees: readonly boolean[];
   /**
    * Whether a new collection starts in the packed form, with all records in one byte string (records.ts). Once
-   * converted to the large form, it is never packed again.
+   * converted to trees, it is never packed again.
    */
   readonly canPack: boolean;
   create(): C;

@@ -102,8 +102,8 @@ export class KeptVersions {
   }
 
   /**
-   * Drops a retained version. It is identified by the result of `find` and not by its version number, because two keys
-   * may have the same version number after a hand-over.
+   * Drops a retained version. It is identified by the result of `find` and not by its version number, because a key
+   * that came from another shard may have the same version number as one of this shard's other keys.
    */
   remove(kept: Item | undefined): void {
     this.dropIf(({ item }) => item === kept);

@@ -4,7 +4,8 @@
  * stored in a tree (records.ts). Each member is one record:
  *
  *   packed:   length | member | value               in the order in which they were added
- *   tree:     u32 hash | length | member | value    sorted, so a member's hash is a scan cursor that is valid on every replica
+ *   tree:     u32 hash | length | member | value    sorted by the member's hash code, so that code can serve as a scan
+ *                                                   cursor on every replica
  *   length:   u8 below 255, else u8 255 | u32
  */
 import { EMPTY_BYTES, readU32, type ByteWriter, type Element } from '../../base/index.js';

@@ -2,7 +2,7 @@
  * The records of a collection: a sequence of byte strings that is either packed into an item's value, or stored in a
  * tree (table/tree.ts). Data types decide what a record means, and use both forms through this one class.
  *
- *   packed value:  (length | record)…      length: one byte below 128, else two with the top bit set
+ *   packed value:  (length | record)…      length: one byte if it is below 128, else two bytes with the top bit set
  *
  * A record's rank is its position, counted from 0. Costs are in steps, the unit of a request's work budget
  * (kv/work-budget.ts). The limits and the costs affect command results, so changing them requires a new cluster
@@ -16,7 +16,10 @@ import { stepsForBytes, type WorkBudget } from '../work-budget.js';
 export const PACKED_COUNT_MAX = 128;
 export const PACKED_BYTES_MAX = 4096;
 
-/** The cost of reading a tree's record next to the one that was read last. Reading any other costs `SEEK_STEPS`. */
+/**
+ * In a tree, the cost of reading a neighbor of the record that was read last. Reading a more distant record costs
+ * `SEEK_STEPS`.
+ */
 const NEXT_STEPS = 3;
 const SEEK_STEPS = 25;
 const SEARCH_STEPS = 50;

@@ -48,8 +48,8 @@ export const SORTED_SET: ValueType<SortedSet> = {
 };
 
 /**
- * An index is a position in score order. A rank, as in `Members`, is a position in the order that ZSCAN uses, and not
- * what ZRANK returns.
+ * A member has two kinds of position. Its index is its position in score order, which is what ZRANK returns. Its rank
+ * is its position in the order that ZSCAN uses, as in the base class `Members`.
  */
 export class SortedSet extends Members {
   override get encoding(): string {

@@ -10,6 +10,9 @@
  *   pending:   u8 2 | group | u8 2 | ID | consumer | time of delivery | number of deliveries
  *   owned:     u8 2 | group | u8 3 | consumer | ID
  *
+ * The fields `group` and `consumer` hold those numbers. An "its name" record maps a consumer's number back to its name,
+ * and the "owned" records index the pending entries by consumer.
+ *
  * In a name, each zero byte is followed by 1, and two zeros mark the end. This makes names sort as they do in Redis.
  */
 import type { ByteWriter } from '../../base/index.js';

@@ -1,10 +1,10 @@
 /**
  * Stream entry IDs, and the encoding of numbers in a stream's records (docs/decisions/0109-streams.md).
  *
- * An encoded number starts with one set bit for each byte that follows (up to six), and then a clear bit. The remaining
- * bits hold the value, big-endian. Values of 2^49 and above are encoded as the byte 255 followed by a u64. In their
- * shortest form, encoded numbers sort bytewise in numeric order. An ID consists of two numbers and typically takes
- * seven bytes.
+ * An encoded number starts with a bit pattern that gives its length: 0 for one byte, 10 for two bytes, 110 for three,
+ * and so on up to seven bytes. The remaining bits hold the value, big-endian. Values of 2^49 and above are encoded as
+ * the byte 255 followed by a u64. In their shortest form, encoded numbers sort bytewise in numeric order. An ID
+ * consists of two numbers and typically takes seven bytes.
  */
 import { EMPTY_BYTES, readU32, type ByteWriter } from '../../base/index.js';
 import type { RecordView } from '../table/pages.js';

@@ -27,8 +27,8 @@ import { ID_TEXT_BYTES_MAX, RecordCursor, StreamId, writeNumber } from './stream
 export const STREAM: ValueType<Stream> = {
   code: 5,
   name: 'stream',
-  // Entries are only appended, so they fill their pages completely, like list elements. They therefore count toward the
-  // memory limit at the lower rate of an unsorted tree.
+  // Entries are only appended, so they fill their pages completely, like list elements. Their tree is therefore marked
+  // as unsorted, which makes each record count less toward the memory limit than it would in a sorted tree.
   trees: [false, true],
   canPack: false,
   create: () => new Stream(STREAM),
@@ -280,7 +280,7 @@ export class Stream extends Collection {
     return read === null ? null : this.entriesAdded - read;
   }
 
-  /** Whether XDEL may have removed an entry whose ID is at least max(`id`, the first entry's ID). */
+  /** Whether XDEL may have removed an entry at or after `id`. Deletions before the stream's first entry don't count. */
   private hasGapsFrom(id: StreamId): boolean {
     const { maxDeletedId } = this;
     if (this.size === 0 || maxDeletedId.isZero) return false;

@@ -1,6 +1,6 @@
 /**
- * The permission that each control call requires on the client port, and the call's name in the audit log. A missing
- * row is a compile error.
+ * The permission that each control call requires on the client port, and the call's name in the audit log. A call that
+ * is missing from `PERMISSIONS` causes a compile error.
  */
 import { ACTIONS, auditedRule, KeyUse, type Action, type Permissions } from '../../access/index.js';
 import { EMPTY_BYTES, encodeUtf8, hideLinkedPrefix } from '../../base/index.js';
@@ -21,7 +21,8 @@ const toChange = (action: Action): CallPermission => ({ action, isChange: true }
 
 /**
  * Changing these settings requires the permission to manage access. They control access, auditing, and which key
- * prefixes appear in metrics. Prefix rules are included too, because they can delete keys.
+ * prefixes appear in metrics. The rules for key prefixes (`rule:`) require the same permission, because they can delete
+ * keys.
  */
 const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^metrics\.prefixes$|^rule:/;
 
@@ -59,7 +60,8 @@ const PERMISSIONS: {
   users: ({ action }) => (action === 'list' ? toRead(ACTIONS.listUsers) : toChange(ACTIONS.changeAccess)),
   config: ({ action, name }) => {
     if (action !== 'set' && action !== 'reset') return toRead(ACTIONS.readSettings);
-    // A cluster that follows another one updates this setting every few seconds. Auditing that would flood the log.
+    // While this cluster continuously copies another one, this setting is updated every few seconds. Auditing that
+    // would flood the log.
     if (name === 'readOnly.copiedUpTo') return toRead(ACTIONS.changeSettings);
     return toChange(ACCESS_SETTING.test(name) ? ACTIONS.changeAccess : ACTIONS.changeSettings);
   },

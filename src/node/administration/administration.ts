@@ -152,7 +152,7 @@ export class Administration {
     }
   }
 
-  /** Aborts the node's drain, and then plans its removal. A node can have only one such plan at a time. */
+  /** Aborts the node's drain, and then plans its removal. A node can't have a drain plan and a removal plan at once. */
   private removeAfterDrain(node: NodeId, request: ManageRequest, reply: ManageReply): void {
     const { coordination } = this.deps;
     coordination.propose(encodeAdmit(node), (refusal) => {
@@ -192,8 +192,8 @@ export class Administration {
   }
 
   /**
-   * Makes a shard skip a request that halted its replicas. `state` was read before the replicas are queried. If the
-   * meta group's state changes in the meantime, the meta group rejects the skip.
+   * Makes a shard skip a request that threw an exception when it was applied, which halted the shard's replicas. This
+   * first queries the replicas. The meta group rejects the skip if the map version has changed since `state` was read.
    */
   private skip(
     state: MetaState,

@@ -75,8 +75,9 @@ function answerHello(deps: ClientsPortDeps, { from }: HelloRequest, reply: Answe
 }
 
 /**
- * The part of an instance that any caller may see. It includes the nonce, by which a node recognizes itself. It omits
- * the instance id, because hash table seeds are derived from it.
+ * The part of an instance that any caller may see. It includes the nonce, a random value chosen at startup, so that a
+ * node can call its own address and check that it reached itself. It omits the instance id, because hash table seeds
+ * are derived from it.
  */
 function publicPartOf({ addresses: { grpc, peer }, versions, profile: { nonce } }: Instance): Instance {
   return {
@@ -87,7 +88,10 @@ function publicPartOf({ addresses: { grpc, peer }, versions, profile: { nonce } 
   };
 }
 
-/** With `request=debug`, a node logs every control call that it handles for a client, including forwarded calls. */
+/**
+ * With the log level `request=debug`, a node logs every control call that it handles for a client, including forwarded
+ * calls.
+ */
 export function withCallLog(
   control: ControlHandler,
   ports: { readonly logger: Logger; readonly clock: Clock },

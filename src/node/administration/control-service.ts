@@ -212,10 +212,10 @@ function storeUsers(
  * Returns the `join` response for one of the cluster's initial nodes that never received the initial state, or null for
  * any other caller.
  *
- * If the node that creates the cluster crashes before it has sent that state to the others, the meta group has no
- * quorum to let them join. After its restart, that node therefore sends the state directly, but only to the same
- * processes that it created the cluster with. This is safe because those processes haven't taken part in Raft yet, so
- * they can't have forgotten a vote.
+ * The node that creates the cluster may crash before it has sent that state to the other initial nodes. They then can't
+ * join in the usual way, because the meta group has no quorum without them. So after restarting, the creating node
+ * answers their `join` calls from its own state, but only if the caller hasn't restarted since the cluster was created.
+ * This is safe because such a caller hasn't taken part in Raft yet, so it can't have forgotten a vote.
  */
 function missedInitialState(
   state: MetaState,
@@ -236,8 +236,8 @@ function report(clusterNode: ClusterNode, request: Request<'report'>, reply: Ans
 }
 
 /**
- * Validates the instance that a caller sent. It will be stored in the log and in every node's cluster map, so unusable
- * addresses and malformed labels are rejected.
+ * Validates a caller's description of itself. The description will be stored in the log and in every node's cluster
+ * map, so unusable addresses and malformed labels are rejected.
  */
 function isInstance({ instanceId, addresses, profile }: Instance): boolean {
   const { grpc, peer, resp, respMoved, http } = addresses;

@@ -110,8 +110,9 @@ export class Coordination {
   }
 
   /**
-   * The meta group's state, or null if this node isn't the coordinator. The node must first apply an entry from its own
-   * term, because until then the log may contain plans from earlier leaders that aren't in the state yet.
+   * The meta group's state, or null if this node isn't the coordinator. A new meta leader becomes the coordinator only
+   * once it has applied an entry from its own term. Until then, the log may contain plans from earlier leaders that
+   * aren't in the state yet.
    */
   state(): MetaState | null {
     const replica = leadingMetaReplica(this.deps.host, this.deps.view);

@@ -140,8 +140,8 @@ function separationOf(
 ): Refusal | null {
   const owned = must(shardWithId(state, source), 'the source');
   if (isForced || containsSlots(slots, owned)) return null;
-  // A separated link has keys both in the slots that move and in the slots that stay, so it is enough to test the slots
-  // that move.
+  // `separatedLinks` expects the slots that stay, but passing the slots that move gives the same result: linked keys
+  // are separated if some of them are on each side.
   const link = widestLink(separatedLinks(links, placementsOf(state), slots));
   return link === undefined ? null : { code: 'REFUSED', message: separationText(link, source) };
 }

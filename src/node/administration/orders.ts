@@ -63,8 +63,8 @@ export interface OrdersDeps {
     done: (problem: string | null) => void,
   ) => void;
   /**
-   * After a group loses its quorum, replaces its replica here with a successor that continues alone. See
-   * `Lifecycle.succeed`.
+   * Recovers a group that has lost its quorum. This node's replica is replaced by a successor, which is the group's
+   * only voter. See `Lifecycle.succeed`.
    */
   readonly succeed: (replica: Replica, successor: Successor, done: (isMade: boolean) => void) => void;
   /** Counts orders that were rejected because of their cluster id, term or configuration version. */
@@ -157,8 +157,9 @@ export class Orders {
    *
    * A learner that has halted (its state machine threw) still acknowledges entries, so it looks healthy
    * (docs/decisions/0073-apply-failures.md). Promoting it is harmless only if it can be rebuilt from a healthy replica
-   * afterward. For that, this leader must stay in the group, and the group must have at least three voters. So if a
-   * shard's change replaces replicas and either condition fails, each learner must first prove that it applies the log.
+   * afterward. For that, this leader must stay in the group, and the group must have at least three voters. If a change
+   * replaces some of a shard's replicas and doesn't meet both conditions, each learner must first prove that it applies
+   * the log.
    */
   private exchange(replica: Replica, order: OrderRequest, reply: Reply): void {
     const { promote, remove } = order;
@@ -232,8 +233,8 @@ export class Orders {
     if (leaderNode !== 0 && leaderNode !== this.deps.nodeId && !this.deps.host.isNodeDown(leaderNode))
       return `node ${leaderNode} is the group's leader and is reachable`;
     const { groups } = this.deps.store.recovered;
-    // A suspect replica may have lost or corrupted data. If it was already suspect at startup, it is still usable,
-    // because opening the store truncated its corrupt records.
+    // A suspect replica may have lost or corrupted data. If it was already suspect at startup, its corrupt records were
+    // truncated when the store was opened, so the group can be recovered from what remains.
     const wasSuspect = groups.some((found) => found.group === group && found.suspect !== null);
     return suspect === null || wasSuspect
       ? null
@@ -364,9 +365,9 @@ export function problemOfTerm({ coordinatorTerm }: OrderRequest, known: Term): s
 }
 
 /**
- * Returns null if the order's replica ids and configuration version are plausible next values for the group. Accepting
- * a far higher number would use up all the numbers in between. Recovering a group does skip some numbers, but few
- * enough that other nodes still accept the new values (docs/decisions/0035-term-jumps.md).
+ * Returns null if the order's replica ids and configuration version are plausible next values for the group. These
+ * numbers only increase, so accepting a huge one could make the group run out of them. Recovering a group does skip
+ * some numbers, but few enough that other nodes still accept the new values (docs/decisions/0035-term-jumps.md).
  */
 export function problemOfNumbers(
   { add, expectedVersion }: OrderRequest,

@@ -57,7 +57,8 @@ const RETRY_MS = 50;
 const COUNTS_MAX = 16;
 
 /**
- * Placements can't change during a restore, because it routes its keys by the placements that existed when it started.
+ * Placements can't change during a restore, because the restore routes keys by the placements that existed at its
+ * start.
  */
 const RESTORING: ControlFailure = {
   code: 'REFUSED',
@@ -183,8 +184,8 @@ export class PlacementChanges {
     const ranges = this.deps.gateway.shards();
     const named = ranges.length === 1 ? ranges[0] : ranges.find((range) => range.shard === wanted);
     if (named !== undefined) return placeIn(named);
-    // `count` counts the keys that would leave each shard. To have it count all of the new placement's keys, assign
-    // them to the slot `NO_HOME`, which no shard owns.
+    // Find out how many of the new placement's keys each shard has. `count` reports only keys that would leave a shard,
+    // so pretend that the keys go to the slot `NO_HOME`, which no shard owns.
     this.count(current.with({ ...keys, slot: NO_HOME, isQueue }), failed, (counts) =>
       placeIn(homeAmong(counts, current).range),
     );

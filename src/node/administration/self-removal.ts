@@ -38,8 +38,8 @@ export interface SelfDrainDeps {
 export class SelfDrain {
   private notBeforeMs: MonoMs = 0;
   /**
-   * Since when both of these have been true: this node needs a drain, and all other nodes are healthy. Null if either
-   * is false.
+   * The start of the current period in which this node needs a drain and all other nodes are healthy. Null outside
+   * such a period.
    */
   private removableSinceMs: MonoMs | null = null;
 

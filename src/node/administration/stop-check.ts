@@ -13,7 +13,7 @@ import { servingGroups } from '../cluster/served-groups.js';
 import { nameGroups } from '../readiness.js';
 
 export interface StopRisks {
-  /** Groups that need the node for their quorum until other replicas are back. */
+  /** Groups that would lose their quorum if the node stopped now, because some other replicas are unavailable. */
   readonly lastQuorum: readonly GroupId[];
   /** Groups with one or two voters, which can never spare one. */
   readonly unreplicated: readonly GroupId[];

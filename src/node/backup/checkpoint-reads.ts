@@ -9,8 +9,8 @@ import { catchUp } from './replica-commands.js';
 const PAGE_BYTES = 256 * 1024;
 const IDLE_MS_MAX = 300_000;
 /**
- * Maximum number of open checkpoints. Above it, the oldest is closed, because its backup command was most likely
- * killed.
+ * Maximum number of open checkpoints. Opening one more closes the oldest, because the backup command that was reading
+ * it was most likely killed.
  */
 const OPEN_MAX = 16;
 

@@ -72,9 +72,9 @@ export class CutTaker {
   /** Only one cut at a time may pause writes, because two concurrent cuts would end each other's pauses. */
   private isPausing = false;
   /**
-   * A transaction's home is the shard that stores its commit record. A cut normally skips shards that a merge has
-   * emptied, because they may be unavailable. If it skipped the home of a prepared transaction, the attempt fails and
-   * lists the homes here, so that the next attempt queries them too.
+   * Extra shards for the next attempt to query. A cut normally skips shards that a merge has emptied, because they may
+   * be unavailable. But such a shard may be the home of an unfinished (prepared) transaction: the shard that stores its
+   * commit record. An attempt that skipped a home fails, and lists the homes here.
    */
   private mergedHomes: readonly GroupId[] = [];
 
@@ -125,8 +125,8 @@ export class CutTaker {
 
   /**
    * Returns a failure if the home shard of a prepared transaction wasn't queried. A home shard that was merged and then
-   * deleted before the cut isn't needed. It had no commit records left when it was deleted, so any transaction that is
-   * still waiting for it counts as aborted.
+   * deleted before the cut isn't needed. Such a shard had no commit records left, so any transaction that is still
+   * waiting for that shard counts as aborted.
    */
   private missingHome({ shards }: Round, before: MetaState): ControlFailure | null {
     const homes = new Set([...shards.values()].flatMap((shard) => shard.homes));

@@ -80,8 +80,8 @@ export class HoldService {
   }
 
   /**
-   * An expired hold is removed only when it blocks a hand-over, so a stalled restore fails only if a hand-over actually
-   * starts.
+   * Removing a hold makes its restore fail. So an expired hold is kept until it blocks a hand-over, which gives a
+   * stalled restore a chance to continue. Holds above `HOLDS_MAX` are removed in any case.
    */
   poll(): void {
     const { meta, clock } = this.deps;

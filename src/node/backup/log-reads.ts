@@ -20,7 +20,10 @@ import type { Answered } from '../cluster/node-calls.js';
 
 const PAGE_BYTES = 512 * 1024;
 const KEEP_MS = 300_000;
-/** Maximum number of readers. Above it, the oldest is dropped, because its backup command was most likely killed. */
+/**
+ * Maximum number of readers (backups for which entries are retained). If there are more, the reader that has been
+ * silent the longest is dropped, because its backup command was most likely killed.
+ */
 const READERS_MAX = 16;
 const LARGE_ENTRY_KEPT_MS = 10_000;
 const REVIEW_MS = 1000;
@@ -111,8 +114,8 @@ export class LogReads {
   }
 
   /**
-   * Sets which entries each replica retains. Nothing is retained once the retained logs are larger than the free disk
-   * space.
+   * Sets which entries each replica retains. If the logs that backups still need grow larger than the free disk space,
+   * the replicas stop retaining entries for backups.
    */
   private review(nowMs: MonoMs): void {
     const { host, hasRoomFor } = this.deps;

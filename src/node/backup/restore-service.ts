@@ -54,7 +54,7 @@ type Reply = Answered<'restoreShard'>;
 const UPLOAD_BYTES_MAX = 65 * 1024 * 1024;
 const UPLOAD_IDLE_MS_MAX = 60_000;
 
-/** Records that arrive in pieces. Only one upload runs at a time. */
+/** Key records that are too large for one request, and therefore arrive in pieces. Only one upload runs at a time. */
 interface Upload {
   readonly id: string;
   readonly records: ByteWriter;
@@ -357,6 +357,6 @@ function failureOf(error: number): ControlFailure {
     return { code: 'OVERLOADED', message: 'the shard is busy with long requests' };
   if (error === KvError.locked) return { code: 'OVERLOADED', message: 'a key is locked by a transaction' };
   if (error === KvError.notServedYet)
-    return { code: 'UNAVAILABLE', message: 'the shard has not reached the cluster version yet' };
+    return { code: 'UNAVAILABLE', message: 'the shard is not yet at the required cluster version' };
   return { code: 'INVALID_ARGUMENT', message: `the shard rejected a key with error ${error}` };
 }

@@ -12,9 +12,8 @@ export const ARCHIVE_ENTRY = 'backup:archive';
 export const RESTORE_ENTRY = 'restore:state';
 
 /**
- * When `backup.ageMsMax` is `auto`, these decide the age at which the last backup is reported as overdue. The first is
- * that age for an unscheduled backup. For a scheduled one, the age depends on the schedule, and the second constant is
- * its minimum.
+ * When `backup.ageMsMax` is `auto`, an unscheduled backup is reported as overdue after `UNSCHEDULED_AGE_MS_MAX`. A
+ * scheduled backup is overdue after 2.5 of its intervals, but never before `SCHEDULED_AGE_MS_MIN`.
  */
 const UNSCHEDULED_AGE_MS_MAX = 48 * 3_600_000;
 const SCHEDULED_AGE_MS_MIN = 600_000;

@@ -102,7 +102,9 @@ export class WritePauses {
     look();
   }
 
-  /** Succeeds if each replica still had a quorum in its current term at some point after this call. */
+  /**
+   * Checks that each replica is still the leader in its current term, as confirmed by a quorum after this call began.
+   */
   private confirmLeadership(
     replicas: readonly Replica[],
     done: (failure: ControlFailure | null) => void,

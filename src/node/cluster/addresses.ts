@@ -1,5 +1,6 @@
 /**
- * The addresses that this node advertises and joins, and warnings about addresses that don't reach the expected node.
+ * Derives the addresses that this node advertises. Warns if an advertised address or a `--join` address doesn't reach
+ * the expected node.
  */
 import type { MonoMs } from '../../base/index.js';
 import type {

@@ -73,8 +73,8 @@ export class ClusterView {
 
   /**
    * Whether the message could be for a replica on this node. The group must be in the map, and the replica id must be
-   * close to the ids that the group has used. Replica ids only increase, so accepting a far higher one could leave none
-   * for later replicas.
+   * close to the ids that the group has used. Each new replica needs a higher id than all earlier ones, so accepting a
+   * huge id could use up the range of ids.
    */
   isPossible(group: GroupId, { to, configurationVersion }: Message): boolean {
     const known = membersOf(this.current, group);
@@ -173,7 +173,10 @@ export function toShardMap(state: MetaState): ShardMap {
   );
 }
 
-/** A node that has sent nothing for this long is assumed to be down. Links carry a frame about once a second. */
+/**
+ * A node that has sent nothing for this long is assumed to be down. A live node sends its peers a frame (a message of
+ * the peer protocol) about once a second.
+ */
 const SILENT_MS = 5_000;
 
 export interface MemberLivenessDeps {

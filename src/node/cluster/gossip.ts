@@ -65,8 +65,9 @@ export interface GossipDeps {
   /** Called when a leader hint changes, so that commands waiting for a leader can continue. */
   readonly onHints: () => void;
   /**
-   * A meta group that lost its majority may have been recovered from an outdated replica. This is called when a peer's
-   * map from before that recovery has hand-overs (key moves between shards) that the current map is missing.
+   * A meta group that lost its majority may have been recovered from an outdated replica. The current map may then be
+   * missing some hand-overs (key moves between shards). Called when a peer sends a map from before the recovery that
+   * still has those hand-overs.
    */
   readonly onLostHandOvers: (older: MetaState) => void;
 }

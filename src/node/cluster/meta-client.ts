@@ -62,17 +62,17 @@ export interface MetaClientDeps {
 }
 
 export class MetaClient {
-  /** Whether the last call that had a fallback address went to the known leader instead. */
+  /** Whether the last attempt to `register` went to the known leader, rather than to the fallback address. */
   private hasTriedLeader = false;
 
   constructor(private readonly deps: MetaClientDeps) {}
 
   /**
-   * Adds an instance to the cluster as a node, or records its restart. The result has the node id.
+   * Adds a server process to the cluster as a node, or records its restart. The result has the node id.
    *
-   * `fallback` returns the address of a node that can forward the call to the leader. It is used if this node knows of
-   * no leader. Otherwise, attempts alternate between the known leader and the fallback, because the known leader may be
-   * out of date: a node that its peers reject gets no gossip about new leaders.
+   * `fallback` returns the address of a node that can forward the call to the leader. If this node knows of no leader,
+   * the call goes to that address. If it knows one, attempts alternate between that leader and the fallback address.
+   * The leader may have changed, and this node won't hear about that while its peers are rejecting it.
    */
   register(instance: Instance, fallback: Fallback, done: Done): void {
     const { client, self } = this.deps;
@@ -113,19 +113,19 @@ export class MetaClient {
     this.change(encodeSetting(name, value, expected), 'config', request, done);
   }
 
-  /** Stores a user table. Fails with `STALE_MAP` unless the current table has this `version`. */
+  /** Replaces the user table. Fails with `STALE_MAP` unless `version` is the version of the table being replaced. */
   storeUsers({ version, table }: StoredUsers, done: Done): void {
     this.change(encodeStoreUsers({ version, table }), 'storeUsers', { version, table }, done);
   }
 
   /** Raises the cluster version, if every node supports the new version. */
   raise(to: number, done: Done): void {
-    // The call doesn't include `to`. The meta group's leader computes the target version from the same nodes, so it
-    // gets the same version or a newer one.
+    // The call doesn't include `to`. The meta group's leader computes the target version itself, from the versions
+    // that the nodes support, and arrives at `to` or a newer version.
     this.change(encodeRaise(to), 'upgrade', { action: 'finish' }, done);
   }
 
-  /** Changes the shards' memory shares. Does nothing unless this node is the meta group's leader. */
+  /** Changes how much memory each shard may use. Does nothing unless this node is the meta group's leader. */
   proposeShares(seen: MapVersion, shares: readonly NewShare[], done: () => void): void {
     const replica = this.leadingReplica();
     if (replica !== null) proposeToMeta(replica, encodeShares(seen, shares), done);
@@ -238,10 +238,10 @@ function hasOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): 
 // When a node appears to restart, checks whether its previous process is still running
 // (docs/decisions/0017-rejected-nodes.md).
 //
-// A data directory that was copied while the node was running starts with the same boot number as a real restart. The
-// only difference is that in a real restart, the previous process has exited. The meta group's leader therefore calls
-// the previous process's address. If there is no response, that process has exited or hung, and the new one is
-// accepted.
+// A node counts its starts in its data directory, as the boot number. If the directory is copied while the node is
+// running, a process started on the copy gets the same boot number as a real restart would. The only difference is that
+// in a real restart, the previous process has exited. The meta group's leader therefore calls the previous process's
+// address. If there is no response, that process has exited or hung, and the new one is accepted.
 
 /**
  * How long to wait for the previous process to respond. A running process responds immediately. A host that is gone

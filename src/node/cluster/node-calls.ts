@@ -49,7 +49,7 @@ export interface LeaderCall<M extends ControlMethod> {
 }
 
 /**
- * If one of these calls reaches a node that isn't the leader, the node forwards it, unless another node already did.
+ * A node that isn't the leader forwards these calls to the leader. Each call is forwarded at most once.
  */
 const FORWARDABLE: ReadonlySet<ControlMethod> = new Set([
   'join',
@@ -182,7 +182,7 @@ export function greet(
   });
 }
 
-/** Returns a rejection for a server whose build uses an older format, or null for any other server. */
+/** Returns a rejection for a server whose build uses an older format for logs and messages. Otherwise returns null. */
 export function formatRefusal({ addresses, versions }: Instance): ControlFailure | null {
   if (versions.max >= FIRST_CLUSTER_VERSION) return null;
   const message =

@@ -4,12 +4,12 @@
  *   instance  Randomly generated at the first start.
  *   boot      The number of starts. Like `instance`, it is written at every start before the node sends anything.
  *   member    Written in the same batch as the node's first replicas, so that a member always has them.
- *   refusal   Why the meta group permanently rejects this directory. It recognizes an outdated copy of a directory by
+ *   refusal   Why the meta group permanently rejects this directory. An outdated copy of a directory is recognized by
  *             its low boot number. If the rejection weren't stored, enough restarts would raise that number until
  *             the copy was accepted.
  *   hints     The last known leaders, for the next start.
  *
- * A log that lost batches may be missing some of these values:
+ * If part of the log is corrupt or missing, some of these values may be lost:
  *   - A membership without an instance id: the id is taken from the cluster state in the membership.
  *   - An instance id without a membership: the node rejoins under its old node id, and its replicas are marked
  *     as suspect, because they may have lost data (node/replicas/recovery.ts).

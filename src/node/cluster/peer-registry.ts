@@ -1,10 +1,11 @@
 /**
- * The address book for peer links: each node's address and latest boot, and which nodes were removed.
+ * The address book for peer links: each node's address and boot number (its count of starts), and which nodes were
+ * removed.
  *
  * The meta group's state has the addresses. After nodes restart at different addresses, though, the state is stale, and
- * the meta group may be unable to elect a leader until its nodes find each other. An address announced by a later boot
- * of a node therefore overrides the state (docs/decisions/0028-changed-addresses.md), and nodes gossip such addresses
- * until the state has them.
+ * the meta group may be unable to elect a leader until its nodes find each other. So if a node announces an address
+ * with a higher boot number than the state records, that address overrides the state
+ * (docs/decisions/0028-changed-addresses.md). Nodes gossip such addresses until the state has them.
  *
  * A removed node keeps getting gossip for a while, so that it learns of its removal. After that, its links are closed
  * and new ones are rejected.
@@ -17,11 +18,11 @@ import type { PeerIdentity, PeerNetwork } from '../../ports/index.js';
 /** How long a removed node keeps its links. This is long enough for gossip to reach it several times. */
 const REMOVAL_NOTICE_MS = 10_000;
 
-/** A node's boot that is newer than the one recorded in the meta group's state. */
+/** A restart of a node that the meta group's state doesn't record yet. */
 interface LaterStart {
   readonly record: AddressRecord;
   /**
-   * True if the node announced these addresses. False if it just responded at an address where a different node was
+   * True if the node announced these addresses. False if it merely responded at an address where a different node was
    * expected, in which case only the peer address is known to be current.
    */
   readonly isFromNodeItself: boolean;

@@ -31,8 +31,8 @@ export interface NodeRegistrationDeps {
   readonly join: readonly string[];
   readonly logger: Logger;
   /**
-   * Called when the cluster no longer knows this node. Returns true if the node held no needed data, gave up its
-   * membership, and is exiting.
+   * Called when the cluster no longer knows this node. If none of the node's replicas is still needed, this resets the
+   * data directory and returns true. The process then exits.
    */
   readonly giveUpMembership: () => boolean;
   /**
@@ -157,8 +157,9 @@ export function giveUpMembership(host: Host, store: LogStore, state: MetaState, 
 }
 
 /**
- * Whether the meta group's member list omits the replica, and is at least as new as the replica's own configuration.
- * This is the same condition as for other removals (replicas/lifecycle.ts).
+ * Whether the replica was removed from its group. The meta group's record of that group's members must omit the
+ * replica, and must be at least as new as the replica's own configuration. This is the same condition as for other
+ * removals (replicas/lifecycle.ts).
  */
 function isRemoved({ group, id, configuration }: Replica, state: MetaState): boolean {
   const known = membersOf(state, group);

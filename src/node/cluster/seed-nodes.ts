@@ -55,8 +55,8 @@ export class SeedNodes {
 
   /**
    * While the meta group has no leader, calls all addresses once a second. If it has a leader but some member is
-   * unreachable, calls only one address per second. That member may be gone permanently, so these calls may go on
-   * indefinitely.
+   * unreachable, calls only one address per second. The rate is lower because that member may never return, in which
+   * case the calls never stop.
    */
   poll(nowMs: MonoMs): void {
     if (nowMs < this.nextAtMs) return;

@@ -78,7 +78,7 @@ export class ServedGroups {
     this.changed();
   }
 
-  /** Called when a leader, the map or a configuration changes. */
+  /** Called when a leader, the shard map or a group's Raft configuration changes. */
   changed(): void {
     this.isOutOfDate = true;
   }
@@ -139,8 +139,8 @@ export class ServedGroups {
     if (replica !== null && replica.leaderNode !== 0) return true;
     const leader = view.hints.isFresh(group) ? view.hints.nodeOf(group) : 0;
     if (leader === 0 || leader === nodeId || !this.reached.has(leader)) return false;
-    // The hinted leader is up, so a local voter would have heard from it if it were still the leader. The local voter
-    // knows no leader, so the hint is stale.
+    // `leader` is only the last known leader. That node is up, so if it still led the group, a voter on this node would
+    // have heard from it. The voter knows no leader, so `leader` is out of date.
     if (replica !== null && isVoting(replica) && !host.isNodeDown(leader)) return false;
     return this.hasMajority(group);
   }

@@ -47,7 +47,8 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): voi
   const { ports, logins } = deps;
   const exposure = exposureOf(deps.settings);
   // Load balancers may probe with any host name, so unknown names are accepted. But a malicious web page could
-  // point its own name at this node and read the response (DNS rebinding), so such requests get only the status code.
+  // point its own name at this node and read the response (DNS rebinding). So a health check with an unknown host name
+  // gets only the status code, and no body.
   const isStatusOnly = request.path !== '/metrics' && !isOwnHost(request, exposure);
   const answer: Answer = (response) =>
     send(isStatusOnly ? { ...response, contentType: 'text/plain', body: '' } : response);

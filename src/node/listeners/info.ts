@@ -47,8 +47,8 @@ const REDIS_POLICIES = {
 } as const;
 
 /**
- * The memory available for key tables according to the node's own settings. With `--processes`, `memory.max` here is
- * one process's share, and the returned `bytesMax` is the total for all processes.
+ * The memory available for key tables according to the node's own settings. With `--processes`, each process's settings
+ * hold only its own share in `memory.max`. The returned `bytesMax` is the total for all processes.
  */
 export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {
   const bytesMax = memory.max === 'auto' ? 0 : memory.max * (processes === 'auto' ? 1 : processes);

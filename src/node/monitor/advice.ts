@@ -42,7 +42,10 @@ const GAIN_MIN = 0.01;
 const MISSES_MIN = 0.1;
 /** A longer TTL is recommended only if at least this fraction of a prefix's reads miss because the key has expired. */
 const EXPIRED_MIN = 0.05;
-/** Recommend the smallest memory size that achieves this fraction of the best gain among `MEMORY_FACTORS`. */
+/**
+ * The extra hits are estimated for several memory sizes (`MEMORY_FACTORS`). The advice recommends the smallest size
+ * that gains at least this fraction of the hits that the best size gains.
+ */
 const ENOUGH_GAIN = 0.8;
 /**
  * A TTL is too short if multiplying it by `TTL_FACTOR` would avoid at least `TTL_SAVING_MIN` of the misses that are
@@ -87,12 +90,12 @@ export function adviceFor(
   return { advice: advisers.flatMap((advise) => advise(facts)), windowMs };
 }
 
-/** Shards that should be split but can't be, or that have grown too large for any reason. */
+/** Reports shards that should be split but can't be, and shards that are too large even though they can be split. */
 function unsplitShards({ nodes, state }: Facts): Advice[] {
   const settings = clusterSettingsOf(state);
   const { splitsAutomatically, splitBytes, splitLoad } = settings;
-  // With automatic splits, the advice starts below `splitBytes` and `splitLoad`, because the balancer also splits
-  // smaller shards to fill empty nodes.
+  // With automatic splits, also report shards that haven't reached `splitBytes` or `splitLoad`, because the balancer
+  // splits smaller shards too, to fill empty nodes.
   const bytesMin = splitBytes * (splitsAutomatically ? SPREAD_BYTES_RATIO : 1);
   const loadMin = splitLoad * (splitsAutomatically ? SPREAD_LOAD_RATIO : 1);
   const adviseOn = ({ shard, bytes, load, bySize, links }: ShardUsage): Advice[] => {

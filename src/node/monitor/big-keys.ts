@@ -21,7 +21,10 @@ const REST_MS_PER_KEY = 0.01;
 /** After this time, a caller gets the partial result. */
 const WAIT_MS_MAX = 1500;
 const WAITING_MAX = 64;
-/** For this long after a scan finishes, results say that all keys were searched, even while the next scan runs. */
+/**
+ * A finished scan counts as recent for this long. During that time, `searchedKeys` equals `totalKeys` in every result,
+ * even if the next scan is only partly done.
+ */
 const RECENT_MS = 60_000;
 
 export type BigKeysResult = Pick<TopKeysResponse, 'big' | 'searchedKeys' | 'totalKeys'>;

@@ -207,7 +207,8 @@ export function selectEvents(list: EventList, request: EventsRequest, isStale: b
   const chosen = afterId === 0 ? matching.slice(-limit) : matching.slice(0, limit);
   const cutAtId = chosen.length < matching.length ? chosen.at(-1)?.id : undefined;
   // A watcher continues from `lastId`. Ids can go down when the meta group is recovered, so the leader may return a
-  // `lastId` below the watcher's `afterId`. Any other replica may just be lagging, so it never moves the watcher back.
+  // `lastId` below the watcher's `afterId`. If a follower's last id is below `afterId`, the follower may just be
+  // lagging, so it returns `afterId` instead.
   const lastId = cutAtId ?? (isStale ? Math.max(afterId, list.lastId) : list.lastId);
   const events = chosen.map((event) => ({ ...event, severity: SEVERITIES.get(event.kind) ?? 'info' }));
   return { events, lastId, isStale };

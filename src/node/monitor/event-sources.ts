@@ -51,8 +51,8 @@ export class NodeEvents {
   }
 
   /**
-   * The shards that wrote a checkpoint since the last call. The meta group is skipped, because recording events causes
-   * its checkpoints, and those must not cause more events.
+   * The shards that wrote a checkpoint since the last call. The meta group is skipped, because it stores the events. An
+   * event for each of its checkpoints would add to its log, and so lead to more checkpoints.
    */
   private newlyCheckpointed(): GroupId[] {
     const groups: GroupId[] = [];
@@ -140,7 +140,7 @@ export class MemberEvents {
     for (const node of down) {
       if (this.silentSinceMs.has(node)) continue;
       down.delete(node);
-      // A node that isn't alive at this point was removed from the cluster.
+      // The node is no longer listed as silent, so it has either responded or been removed from the cluster.
       if (liveness.isAlive(node)) events.record('node_up', `node ${node} is responding again`, { node });
     }
   }

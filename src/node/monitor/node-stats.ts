@@ -1,6 +1,6 @@
 /**
- * This node's own responses to the calls in monitor.proto. They include all key names. Those that the user may not see
- * are removed afterward (access/call-permissions.ts).
+ * This node's own responses to the calls in monitor.proto. The responses include all key names. Names that the user may
+ * not see are removed afterward (access/call-permissions.ts).
  */
 import type { AccessControl } from '../../access/index.js';
 import type { RespServer } from '../../api/index.js';

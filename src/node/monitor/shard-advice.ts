@@ -17,7 +17,7 @@ const SHARDS_NAMED_MAX = 3;
 const SHARDS_PER_NODE_MAX = 4;
 /** Two shards are worth merging if together they stay below this fraction of the split thresholds. */
 const SMALL_RATIO = 1 / 4;
-/** Merges are recommended only this long after the cluster's first reads, so that its shards have time to fill. */
+/** No merge is recommended until key accesses have been sampled for this long, so a new cluster has time to fill. */
 const MEASURED_MS_MIN = 600_000;
 
 export interface ShardFacts {

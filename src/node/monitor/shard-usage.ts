@@ -1,7 +1,7 @@
 /**
- * Measures the shards that this node leads, for balancing and advice (docs/decisions/0114-balancing.md): their load,
- * their size, and the slot at which a split would halve them. Load comes from the key sampler, so measuring it adds no
- * work to commands.
+ * Measures each shard that this node leads: its load, its size, and the slot at which a split would halve it. The
+ * results are used for balancing and for advice to the operator (docs/decisions/0114-balancing.md). Load comes from the
+ * key sampler, so measuring it adds no work to commands.
  */
 import {
   activeLinks,
@@ -58,7 +58,7 @@ export class ShardMeter {
   ) {
     deps.metrics.gaugeValue(
       'shards_too_large',
-      'Shards led by this node that are approaching the size limit: they hold twice `shards.splitBytes` or 2.5 GiB',
+      'Shards led by this node that are approaching the size limit: they hold twice `shards.splitBytes` or 2.5 GiB, whichever is less',
       () => {
         const bytesMin = tooLargeBytes(this.settings);
         return this.led().filter(({ machine }) => (machine.memory?.charge ?? 0) >= bytesMin).length;
@@ -167,8 +167,8 @@ export class ShardMeter {
 }
 
 /**
- * A shard's key links that haven't expired. The log's time doesn't advance while the shard is idle, so their age is
- * also checked against the wall clock.
+ * A shard's key links that haven't expired. The shard itself expires links by the timestamps of its log entries, which
+ * don't advance while it is idle. This function therefore checks each link's age against the wall clock.
  */
 export function linksOf({ machine }: Replica, clock: Clock): ShardUsage['links'] {
   const { memory } = machine;

@@ -91,7 +91,9 @@ export class TransactionWatch {
     events.record('transactions_resolved', text);
   }
 
-  /** This node's own response. Key names are hidden later, according to the user's permissions. */
+  /**
+   * This node's own response to the `transactions` call. Key names that the user may not see are hidden later.
+   */
   answer(): TransactionsResponse {
     const stuck = this.deps.gateway.transactions.stuck().map(({ shard, part, ageMs }) => {
       const { home, isWholeShard, locks, keyNames: keys } = part;

@@ -1,7 +1,7 @@
 /**
  * Detects when an in-memory cluster is permanently lost (docs/decisions/0061-storage-in-memory.md): a group has no
- * leader, and too many of its voters were in processes that have exited. No restart can bring those voters back. The
- * code that started this node then restarts it (`onClusterLost`), and the nodes create a new, empty cluster.
+ * leader, and at least half of its voters were in processes that have exited. No restart can bring those voters back.
+ * The code that started this node then restarts it (`onClusterLost`), and the nodes create a new, empty cluster.
  *
  * Silence proves nothing, because a node may be partitioned. A process counts as exited only when a different process
  * responds at its address.

@@ -1,7 +1,7 @@
 /**
- * A hand-over copies keys from a source shard to target shards, which takes extra memory. This file includes that
- * memory when the shards' memory shares are computed, and decides when the copy may continue. It runs on the meta
- * group's leader (docs/decisions/0115-changing-shards.md).
+ * A hand-over copies keys from a source shard to target shards, which takes extra memory. The code here makes sure that
+ * each shard's share of the memory limit allows for the copy, and decides when the copy may continue. It runs on the
+ * meta group's leader (docs/decisions/0115-changing-shards.md).
  */
 import {
   containsKeys,
@@ -81,7 +81,8 @@ export class HandOverMemory implements CopyMemory {
   }
 
   /**
-   * Adds the active hand-over to the inputs, once the source shard has sent a memory report after the hand-over began.
+   * Adds the active hand-over to the inputs for computing memory shares. The hand-over is left out until the source
+   * shard has sent a memory report that is newer than the start of the hand-over.
    */
   withCopy(inputs: ShareInputs): ShareInputs {
     const state = this.deps.state();
@@ -207,8 +208,8 @@ export class HandOverMemory implements CopyMemory {
     }
     const { watched } = this;
     if (watched.ratio !== null || watched.isAsking || phase === 'cleaning') return watched;
-    // A placement change moves a prefix or database instead of slots. Its size is unknown, so it counts as 0. A merge
-    // moves everything.
+    // A hand-over without slots is a placement change, which moves a prefix or database. The amount of data is unknown,
+    // so the ratio is 0. A hand-over of all of the source's slots is a merge, so the ratio is 1.
     if (!hasSlots(slots)) watched.ratio = 0;
     else if (slotCountOf(slots) === slotCountOf(shardWithId(this.deps.state(), source) ?? NO_SLOTS))
       watched.ratio = 1;

@@ -1,16 +1,17 @@
 /**
  * Handles local replicas whose state machine threw an exception (docs/decisions/0073-apply-failures.md). If it threw
- * during a read, the replica is reloaded. If it threw while applying an entry, the replica halts: it stays in Raft
- * without a state until one of the following happens.
+ * during a read, the replica is reloaded. If it threw while applying an entry, the replica halts: it discards its state
+ * machine, but keeps taking part in Raft, until one of the following happens.
  *
  *   Another replica has applied the entry   This replica is fenced (marked as suspect) and rebuilt from a snapshot.
  *   An operator skips the failing request   The replica is reloaded.
  *   The node restarts                       The replica is reloaded once the meta group has registered the restart.
  *
- * Invariant: a replica that was reported as halted doesn't retry its entry until it has seen every skip that was based
- * on that report. Otherwise, it could apply a request that the other replicas skip.
+ * Invariant: once a replica has reported its halt, an operator may rely on that report to skip the request. So the
+ * replica doesn't retry the entry until it has seen every such skip. Otherwise, it could apply a request that the other
+ * replicas skip.
  *
- * Halts are stored as a node value: u8 1 | (u32 group | u32 replica | u64 index | u64 term | u32 position + 1)…
+ * Format of the halts on disk: u8 1 | (u32 group | u32 replica | u64 index | u64 term | u32 position + 1)…
  */
 import {
   ByteReader,
@@ -231,8 +232,8 @@ export class HaltedReplicas {
 
   /**
    * Makes the leader write a checkpoint, so that it can truncate its log. The log is truncated only up to the older of
-   * the leader's two checkpoints. A mark (an entry that changes nothing) is appended first, so that an idle shard has
-   * something new to checkpoint.
+   * the leader's two checkpoints, so this may have to be called twice. A mark (an entry that changes nothing) is
+   * appended first, so that an idle shard has something new to checkpoint.
    */
   private requestCheckpoint({ group, replica, leaderNode }: ReplicaStatus): void {
     const { calls } = this.deps;

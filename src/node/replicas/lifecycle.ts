@@ -1,24 +1,26 @@
 /**
  * Creates and deletes this node's replicas, and keeps the meta group's record of each group's members accurate
  * (docs/decisions/0005-membership.md). A replica that may have lost or corrupted data is called suspect. A successor is
- * a replica with a new id that replaces an old one.
+ * a replica with a new id that replaces an old one. The map is this node's copy of the meta group's state, which lists
+ * the shards and their replicas.
  *
- *   - Creation: A leader sends a heartbeat to a local replica that doesn't exist. If its id is above the group's
- *     tombstone (the highest replica id that was deleted here), an empty replica is created. However, if the
- *     heartbeat's commit index shows that the replica has acknowledged entries, the replica did exist and was lost with
- *     the disk, so the node requests a successor from the leader. A new leader doesn't yet know what was acknowledged,
- *     so its heartbeat may not reveal the loss. The node therefore also requests a successor if batches of writes are
- *     missing from its log (storage/log/lost-replicas.ts).
+ *   - Creation: A leader's heartbeat arrives for a replica that doesn't exist on this node. If the replica's id is
+ *     above the group's tombstone (the highest replica id that was deleted here), an empty replica is created. However,
+ *     if the heartbeat's commit index shows that the replica has acknowledged entries, the replica did exist and was
+ *     lost with the disk, so the node requests a successor from the leader. A new leader doesn't yet know what was
+ *     acknowledged, so its heartbeat may not reveal the loss. The node therefore also requests a successor if batches
+ *     of writes are missing from its log (storage/log/lost-replicas.ts).
  *   - New shard: The map gains a shard with a replica on this node. The node saves the replica and that map in the same
  *     batch of log writes, so the replica is never created twice.
  *   - Retirement: The map no longer has a shard, so its replica is deleted.
  *   - Removal: A group, or the replica's own log, reports that the replica is no longer a member. The node does a
  *     linearizable read of the meta group. If the configuration there is at least as new as the reported one and omits
- *     the replica, the node writes a tombstone and then deletes the data. If only the map lacks the replica, the node
- *     checks with the group's leader first.
- *   - Replacement: The group lost its quorum, and the coordinator lets the replica continue alone under a new id.
- *   - Report: A group led by this node has a newer configuration than the meta group knows. The node reports it once a
- *     majority has it.
+ *     the replica, the node writes a tombstone and then deletes the data. If there was no such report and the replica
+ *     is merely missing from the map, the node checks with the group's leader first.
+ *   - Replacement: The group lost its quorum, and the coordinator (the meta group's leader) lets the replica continue
+ *     alone under a new id.
+ *   - Report: A group led by this node has a newer configuration than the meta group knows. Once a majority of the
+ *     group's voters has that configuration, the node reports it to the meta group.
  *   - Correction: The meta group accepted a false report, such as a forged one, and so has a newer configuration than
  *     the group's leader. The group raises its own configuration version above that one, and reports it.
  *
@@ -57,7 +59,8 @@ import { configurationOf, freshGroup } from './recovery.js';
 const RETRY_MS = 1000;
 /**
  * The retry interval after the group's leader has reported that the replica is still a member. Either the map is wrong,
- * or the leader is replacing the replica, and the successor can't be created while the old replica is here.
+ * or the leader is in the middle of replacing the replica. In the second case the node must keep asking, because the
+ * successor can't be created while the old replica is here.
  */
 const MEMBER_RETRY_MS = 3_000;
 
@@ -186,9 +189,9 @@ export class Lifecycle {
       this.inventedMembers.set(group, known);
     if (replica.id > highestId || configurationVersion <= version) return;
     if (replicas.some(({ replica: id }) => id === replica.id)) return;
-    // When the meta group is recovered from one replica, its other replicas are left out. They may still have a leader
-    // of their own, which counts this replica as a member. The recovered state takes precedence, so that leader isn't
-    // asked.
+    // The meta group may have been recovered from a single replica elsewhere, which drops all of its other replicas,
+    // including this one. The dropped replicas may still have a leader that counts this one as a member. The recovered
+    // state takes precedence, so that leader isn't asked.
     const isRecovered = group === META_GROUP && configurationVersion - version >= VERSION_GAP;
     this.notePossibleRemoval(replica, configurationVersion, isRecovered);
   }
@@ -477,8 +480,9 @@ export class Lifecycle {
  *
  *   - The leader's heartbeat has a commit index above 0. A leader never sends one beyond what the replica has
  *     acknowledged.
- *   - The configuration of `old`, the local suspect replica, lists the replica on this node. A suspect replica accepts
- *     no entries, so its configuration can only have come from the lost replica's records.
+ *   - This node has a suspect replica, `old`, whose configuration places the message's recipient on this node. A
+ *     suspect replica accepts no entries, so that configuration can only have come from records that the recipient
+ *     wrote here before it was lost.
  */
 function wasHere(message: Message, old: Replica | null): boolean {
   if (message.type === 'heartbeat' && message.commit > 0) return true;
@@ -498,8 +502,8 @@ function confirmsRemoval(known: GroupMembers, removal: PossibleRemoval): boolean
 
 /**
  * Whether the meta group lists members that the group's leader doesn't know. Such a list must be wrong, because the
- * leader always learns of a change first. The exception is a group that was recovered from another replica, which shows
- * as a large gap in versions or ids.
+ * leader always learns of a change first. The exception is a group that was recovered from a single replica on another
+ * node after losing its quorum. Such a recovery leaves a large gap in versions or ids.
  */
 function isInvented(known: GroupMembers, configuration: Configuration): boolean {
   const ahead = known.configurationVersion - configuration.version;

@@ -45,8 +45,8 @@ import { HandOverMemory, needsMemory, type HandOverMemoryDeps } from './copy-mem
 const REPORT_MS = 5000;
 const ACCESS_STATS_MS = 1000;
 /**
- * The most key hashes that a shard's leader sends per second to tell its followers which items are being read. The
- * limit keeps the frame small.
+ * Once per second, a shard's leader sends its followers the key hashes of items that are being read. This limit on the
+ * number of hashes keeps the frame small.
  */
 const ACCESS_STATS_MAX = 512;
 const DIVIDE_MS = 30_000;
@@ -60,9 +60,9 @@ const RETRY_MS = 2000;
  */
 const PRESSURE_MS = 3000;
 /**
- * A key placement keeps all keys of a prefix or database in one shard. Such a shard is also under pressure if it has
- * used `PRESSURE_FULL_RATIO` of its budget, and has grown by `PRESSURE_GROWTH_RATIO` of its budget since its last
- * report.
+ * A key placement keeps all keys of a prefix or database in one shard. A shard with placed keys also counts as under
+ * pressure if it has used `PRESSURE_FULL_RATIO` of its budget, and has grown by `PRESSURE_GROWTH_RATIO` of its budget
+ * since its last report.
  */
 const PRESSURE_FULL_RATIO = 1 / 2;
 const PRESSURE_GROWTH_RATIO = 1 / 16;

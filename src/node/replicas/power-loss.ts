@@ -2,11 +2,12 @@
  * Handles replicas that may be missing acknowledged writes because power was lost while `log.sync` was off
  * (docs/decisions/0034-without-fsync.md). Such a replica is suspect: it doesn't vote or acknowledge anything. If the
  * group's other replicas can elect a leader, that leader replaces it. If too many replicas are suspect to elect a
- * leader, they all resume with the writes that they have.
+ * leader, they all *resume*: they take part in the group again, with whatever writes they still have.
  *
  * Replicas may make this decision at different times, and one that has resumed no longer looks suspect to the others.
- * So a resumed replica publishes the power losses that it knew about, and a replica that finds its own power loss among
- * them resumes too. A power loss is identified by the boot id that the machine's OS assigned when it started again.
+ * The others could then wait forever for a leader. So a resumed replica publishes the power losses that it knew about,
+ * and a replica that finds its own power loss among them resumes too. A power loss is identified by the boot id that
+ * the machine's OS assigned when it started again.
  *
  * The log store keeps the boot ids as a node-level value: u8 1 | (u32 group, u8 count, string16 boot id…)…
  */
@@ -76,8 +77,9 @@ export class PowerLoss {
   }
 
   /**
-   * Marks a resumed replica as suspect again if it has a successor on this node. This happens if a new leader replaced
-   * the replica just as the replica resumed. A node can have only one replica per group.
+   * Marks a resumed replica as suspect again if the group's configuration has a newer replica on this node. This
+   * happens if a leader replaced the old replica at the moment that it resumed. A node can have only one replica per
+   * group.
    */
   private yieldToSuccessors(): void {
     const { host, view } = this.deps;

@@ -55,10 +55,10 @@ export function freshGroup(group: GroupId, replica: ReplicaId, configuration: Co
 const AT_ONCE = 8;
 
 /**
- * Finishes recovering the first group before it starts the others. If this node has a replica of the meta group, that
- * group comes first, because its state describes the other groups. The rest are recovered several at a time, because
- * even a small checkpoint takes many event loop turns. `recover` calls `next` when its group is running, and `done` is
- * called when all groups are.
+ * Calls `recover` for every group. The first group is fully recovered before the others start. If this node has a
+ * replica of the meta group, that group comes first, because its state describes the other groups. The rest are
+ * recovered several at a time, because even a small checkpoint takes many event loop turns. `recover` calls `next` when
+ * its group is running, and `done` is called when all groups are.
  */
 export function recoverEach(
   [first, ...others]: readonly RecoveredGroup[],
@@ -158,8 +158,8 @@ function buildReplica(
   suspect: string | null,
   stateLost: boolean,
 ): Replica {
-  // Without a state, the log after the truncation point can't be applied. The replica stays at that point and does
-  // nothing.
+  // If the state machine's data is lost, the log after the truncation point can't be applied. The replica stays at that
+  // point and does nothing.
   const appliedIndex = loaded?.index ?? (stateLost ? recovered.truncatedIndex : 0);
   const raft = deps.createRaft(raftOptions(deps, recovered, suspect !== null), {
     hardState: {
@@ -252,7 +252,7 @@ function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boo
 // Creates replicas that the cluster state assigns to this node but that aren't in the node's log
 // (docs/decisions/0024-log-loss.md).
 //
-//   - If the log never lost anything and the group still has its initial members, the replica never existed. It is
+//   - If the log never lost anything and the group still has its initial members, the replica is new. It is
 //     created as a voter.
 //   - If part of the log was lost, the replica may have voted and acknowledged entries. It is created as suspect.
 //   - Otherwise, the replica is created when the first message from the group's leader arrives (lifecycle.ts).
@@ -305,7 +305,7 @@ function missingReplicas(nodeId: NodeId, state: MetaState, store: LogStore): Mis
     state.shards.map((shard) => ({ group: shard.id, members: shard })),
   );
   return all.flatMap(({ group, members }) => {
-    // If both a suspect replica and its successor are on this node, use the successor.
+    // If both a suspect replica and its replacement are on this node, use the replacement.
     const own = members.replicas.findLast(({ node }) => node === nodeId);
     if (own === undefined || held.has(group) || own.replica <= store.tombstoneOf(group)) return [];
     return [{ group, replica: own.replica, members }];

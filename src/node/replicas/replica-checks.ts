@@ -1,11 +1,12 @@
 /**
  * Continuously checks the replicas of the groups that this node leads
- * (docs/decisions/0060-replicas-check-each-other.md). It compares their hashes at the same log index, and has them
- * rehash their items. A replica that is corrupt or differs from the others is called odd. An odd replica is fenced
- * (taken out of service), and suspect-repair.ts then replaces it.
+ * (docs/decisions/0060-replicas-check-each-other.md). There are two kinds of check. A comparison compares the replicas'
+ * state hashes at the same log index. A rehash also makes each replica recompute the hash of its items, to find corrupt
+ * memory. A replica that is corrupt or differs from the others is called odd. An odd replica is fenced (taken out of
+ * service), and suspect-repair.ts then replaces it.
  *
- * Invariants: at most one comparison and one rehash run at a time, on different groups. A check that finds nothing
- * doesn't wake a quiesced group.
+ * Invariants: at most one comparison and one rehash run at a time, on different groups. A check that finds no odd
+ * replica doesn't wake a quiesced group (an idle group that has stopped its heartbeats).
  */
 import {
   META_GROUP,
@@ -35,7 +36,7 @@ const OUTCOMES = ['equal', 'incomplete', 'inconsistent'] as const;
 const SEARCH_MS = 1_000;
 /** How long a replica may take to reach the log index at which it is checked. */
 const WAIT_MS = 5_000;
-/** Extra time allowed for a rehash, per item. This is several times what a slow-paced rehash takes. */
+/** Extra time allowed for a rehash, per item. A rehash needs only a fraction of this, even with its pauses. */
 const REHASH_MS_PER_ITEM = 0.2;
 const REHASH_MS_PER_BYTE = 0.0004;
 const WAIT_MS_MAX = 600_000;
@@ -182,8 +183,9 @@ export class ReplicaChecks {
   }
 
   /**
-   * Picks the log index at which to compare. A busy shard gets a mark, which is an entry at which each replica
-   * remembers its hash. An idle group needs no mark, because all its replicas are at its last index.
+   * Picks the log index at which to compare. In a busy shard, the leader appends a log entry called a mark. Each
+   * replica remembers the hash that it had when it applied the mark. An idle group needs no mark, because all its
+   * replicas are at its last index.
    */
   private chooseIndex(replica: Replica, done: (index: LogIndex) => void): void {
     if (replica.group === META_GROUP || replica.raft.quiesced || !replica.serves) done(replica.appliedIndex);
@@ -259,7 +261,8 @@ export class ReplicaChecks {
 
   private remedy(leader: Replica, { odd, soundVoters, toFence }: Comparison): void {
     const { host, calls } = this.deps;
-    // A response may be minutes old. A voter that has failed since then doesn't count toward the majority.
+    // The replicas' responses to the check may be minutes old. A voter that has failed since then doesn't count toward
+    // the majority.
     const { followers } = leader.raft.status();
     const { group, configuration } = leader;
     const able = configuration.voters.filter(

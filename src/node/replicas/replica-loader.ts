@@ -51,7 +51,7 @@ export class ReplicaLoader {
 
   constructor(private readonly deps: ReplicaLoaderDeps) {}
 
-  /** All shards share the memory for change feeds and log tails, so each gets less as shards are added. */
+  /** All shards share the memory for change feeds and recent log entries, so each gets less as shards are added. */
   onMap(): void {
     for (const replica of this.deps.host.all()) this.resize(replica);
   }
@@ -108,7 +108,8 @@ export class ReplicaLoader {
       this.load({ ...recovered, replica }, next);
       return;
     }
-    // The next message from the group's leader contains the id. This node then asks for the replica to be replaced.
+    // The next message from the group's leader contains the id. This node then asks for the replica to be replaced,
+    // because part of its log is lost.
     logger.warn('skipping a replica whose id is unknown', { group });
     next();
   }
@@ -166,7 +167,8 @@ function fnv(seed: number, text: string): number {
 }
 
 /**
- * Adapts the meta group's state machine to the replica interface. Nothing in it expires, and no command reads from it.
+ * Adapts the meta group's state machine to the replica interface. The meta group has no keys, so nothing expires and
+ * all read commands fail.
  */
 class MetaReplicaMachine extends MetaMachine implements Machine {
   read(_bytes: Uint8Array, _start: number, _end: number, _nowMs: number, out: ByteWriter): 'done' {

@@ -21,9 +21,9 @@ import type { Successor } from '../../storage/index.js';
 /** How many terms the lost replicas may have advanced without the survivor knowing. */
 const TERMS_APART = 2 ** 20;
 /**
- * Each recovery of the meta group starts a numbered history (see `historyOf`). A history's first term is raised by this
- * much per number, so it takes this many elections to reach the terms of the next history. That matters because nodes
- * use the term to decide which leader is newer, and which coordinator to obey.
+ * Each recovery of the meta group starts a numbered history (see `historyOf`). The successor's term is raised by
+ * `TERMS_PER_HISTORY` times that number. One history therefore needs 256 elections to catch up with the terms of the
+ * next. The gap matters because nodes use the term to decide which leader is newer, and which coordinator to obey.
  */
 const TERMS_PER_HISTORY = 2 ** 8;
 

@@ -4,7 +4,8 @@
  *   - On request: for `quorate shard checkpoint`, the receiving node sends `writeCheckpoint` to every replica's node,
  *     including learners. Each responds once a checkpoint of everything that it had applied is durable.
  *   - By age: when a replica's newest checkpoint is old and the replica has applied entries since.
- *   - By gain: for the replica with the highest ratio of restart time saved to time spent writing the checkpoint.
+ *   - By gain: when a checkpoint would save much more time at the next restart than it takes to write. The replica
+ *     with the highest ratio of time saved to write time goes first.
  *
  * A node writes one checkpoint at a time. If a request times out, its checkpoint is still written.
  */
@@ -51,7 +52,7 @@ export interface ShardCheckpointsDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly calls: NodeCalls;
-  /** The age at which a checkpoint is due. 0 disables checkpoints by age. */
+  /** The age at which a checkpoint is due. 0 disables checkpoints by age and by gain. */
   readonly intervalMs: number;
 }
 

@@ -80,7 +80,7 @@ export class PrefixRules {
       );
     ruleGauge(
       'rule_used_bytes',
-      "Memory used by a rule's keys in the shards led by this node",
+      "Memory used by the keys that match a rule's prefix, in the shards led by this node",
       (r) => r.usedBytes,
     );
     ruleGauge('rule_keys', "Number of a rule's keys in the shards led by this node", (r) => r.keys);
@@ -204,8 +204,9 @@ export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSl
 type ShardSlots = SlotRange & { readonly id: GroupId };
 
 /**
- * The fraction of a rule's limits that a shard gets. It is proportional to the shard's slots. If a placement pins the
- * prefix or a whole database to the shard, the shard gets the full limit.
+ * The fraction of a rule's limits that a shard gets. It is proportional to the shard's slots. A placement keeps all
+ * keys of a prefix or a database in one shard. If the rule's prefix or any database is placed in this shard, all of the
+ * rule's keys may be here, so the shard gets the full limit.
  *
  * During a hand-over (a transfer of keys between shards), both shards may hold keys that they don't own. Those keys
  * count toward a rule's usage too. So until the hand-over finishes, the source shard keeps its share, and the target
@@ -237,8 +238,9 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
 }
 
 /**
- * The commands that update a shard's rules, read-only mode and cluster version to this state. A hand-over sends them to
- * its targets, because their leaders might otherwise copy the settings only after taking over keys.
+ * The commands that update a shard's rules, read-only mode and cluster version to this state. During a hand-over, the
+ * coordinator sends these commands to the target shards. Otherwise, a target might take over keys before its leader has
+ * copied the settings.
  */
 export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings {
   const { mapVersion: version, clusterVersion } = state;

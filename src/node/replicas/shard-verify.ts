@@ -1,15 +1,14 @@
 /**
  * Handles `quorate shard verify`, which checks that all of a shard's replicas hold the same items and that none is
- * corrupt.
+ * corrupt. It uses a mark: a log entry whose only effect is that each replica remembers its state hash at that index.
  *
  *   1. The receiving node has the shard's leader append a mark to the shard's log. The leader responds with the index
  *      and the members.
  *   2. The node queries every member for its state hash at that index, and has it rehash all items (`StateAudits`).
  *   3. The node compares the responses.
  *
- * The hash that most replicas have is assumed to be correct. A mark is a log entry that only makes each replica
- * remember its hash at that index. So it is safe to append another mark if the leader changes or a replica no longer
- * knows its hash at the index.
+ * The hash that most replicas have is assumed to be correct. A mark changes no data, so it is safe to append another
+ * one if the leader changes or a replica no longer knows its hash at the index.
  */
 import {
   count,
@@ -252,7 +251,10 @@ export interface StateAuditsDeps {
  * Only a few replicas are checked at a time, because each check retains a point-in-time view of the items in memory.
  */
 class StateAudits {
-  /** Groups whose local replica is about to be fenced, and therefore doesn't respond to checks. */
+  /**
+   * Groups whose local replica is about to be fenced (taken out of service to be rebuilt). Checks of these replicas are
+   * refused.
+   */
   readonly withheld = new Set<GroupId>();
   private readonly running: Record<AuditRequest['mode'], number> = { full: 0, slow: 0, hash: 0 };
   private stopped = false;

@@ -6,11 +6,11 @@
  *   - Another server creates a cluster that includes this server.
  *   - It finds an existing cluster and joins it.
  *
- * Two concurrent inits create only one cluster. The server that creates a cluster (the bootstrap node) first sends a
- * claim to each waiting server, and goes ahead only if all of them accept. A server accepts one claim at a time. If two
- * bootstrap nodes claim each other, the one with the lower instance id wins. The guarantee has a gap: a server that
- * restarts forgets the claim that it accepted, so both inits may succeed. The two clusters then have different ids, so
- * their nodes never mix.
+ * Two concurrent inits create only one cluster. The server that creates a cluster (the bootstrap node) first reserves
+ * each waiting server by sending it a claim, and goes ahead only if all of them accept. A server accepts one claim at a
+ * time. If two bootstrap nodes claim each other, the one with the lower instance id wins. The guarantee has a gap: a
+ * server that restarts forgets the claim that it accepted, so both inits may succeed. The two clusters then have
+ * different ids, so their nodes never mix.
  */
 import {
   correlationIdOf,
@@ -76,7 +76,8 @@ export interface UninitializedNodeDeps {
   readonly self: Instance;
   readonly join: readonly string[];
   /**
-   * The cluster to create as soon as all servers in `join` are waiting for one. If null, only `init` creates a cluster.
+   * The cluster to create automatically, as soon as all servers in `join` have responded that they aren't in a cluster
+   * yet. If null, only `init` creates a cluster.
    */
   readonly ownCluster: OwnCluster | null;
   /** The reason this server must not create a cluster, or null if it may. */
@@ -364,7 +365,7 @@ export class UninitializedNode {
     if (ownCluster === null || refusalToBootstrap !== null || this.over || this.pendingInit !== null) return;
     const instances = this.waiting();
     if (this.whyIncomplete(instances, 1) !== null) return;
-    // Every in-memory server would try to create the cluster, so only the one with the lowest instance id does.
+    // To keep in-memory servers from competing, only the one with the lowest instance id creates the cluster.
     if (this.isInMemory && instances.some(({ instanceId }) => instanceId < self.instanceId)) return;
     this.onInit({ ...ownCluster, waitMs: 0, allowFewer: true }, () => undefined);
   }

@@ -1,7 +1,8 @@
 /**
  * Manages a node's cluster secret (docs/decisions/0046-cluster-secret.md). The node loads the secret from disk if it
  * has one. Otherwise, the node that creates the cluster generates the secret, and any other node generates a proposal.
- * A node with a proposal polls the other members until they agree on a secret. Does nothing without an authenticator.
+ * A node with a proposal polls the other members until they agree on a secret. The secret is used by the authenticator,
+ * which verifies connections between nodes. If the node has no authenticator, this class does nothing.
  *
  * Invariant: a secret is durable before the authenticator gets it.
  */
@@ -79,7 +80,7 @@ export class SecretKeeper {
     this.isStopped = true;
   }
 
-  /** One sentence for each problem with the secret or the token. */
+  /** One sentence for each problem with the cluster secret or the join token. */
   problems(): string[] {
     const refusals = this.ports.authenticator?.problems() ?? [];
     const stage = this.#secret?.stage;

@@ -37,8 +37,9 @@ export type RecoveryPorts = Pick<
 >;
 
 /**
- * The cluster state has a history number, which each recovery raises by a step of 1 to HISTORY_STEPS_MAX. The step
- * depends on a random number and the node id, so that two nodes that are recovered independently get different numbers.
+ * Each recovery raises the cluster state's history number by a step of 1 to HISTORY_STEPS_MAX. If two nodes are
+ * recovered independently, the state with the higher number wins. The step depends on a random number and the node id,
+ * so that a tie is unlikely.
  */
 const NODE_ID_BUCKETS = 64;
 const HISTORY_STEPS_MAX = 64 * NODE_ID_BUCKETS;
@@ -107,7 +108,7 @@ function recoverIn(
     const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
     if (refused !== undefined) return done(refusal(`can't query a running node: ${refused}`), null);
     const members = [...membersOf(membership, group, reportOf), ...unknownReplicasOf(membership, found)];
-    // The local replica counts toward the quorum, because its node only needs to be started.
+    // This node is stopped, but its replica counts toward the quorum, because starting the node would bring it back.
     const quorum = quorumOf(members);
     if (quorum !== null) {
       const names = quorum.map(({ name }) => name).join(', ');

@@ -22,8 +22,9 @@ const REPORT_MS = 60_000;
 const RETRY_MS_MAX = 60_000;
 
 export interface ArchiveOptions extends BackupOptions {
-  /** Milliseconds between cuts, and between backups. */
+  /** Milliseconds between cuts. */
   readonly interval: number;
+  /** Milliseconds between full backups. */
   readonly every: number;
 }
 

@@ -40,7 +40,7 @@ import { checkFile, cipherNameOf, type Target } from './target.js';
  * How long the first attempt at a cut may pause writes. The goal is a pause of less than 50 ms. Retries get more time.
  */
 const FIRST_PAUSE_MS = 45;
-/** A node's timer can fire late, so the node gets only this fraction of the maximum pause. */
+/** A node's timer can fire late, so the pause limit sent to the node is at most this fraction of `pauseMsMax`. */
 const TIMER_SHARE = 0.9;
 /**
  * Checkpoint copying is interrupted this often to fetch the logs, so that the nodes don't have to retain many entries.
@@ -49,7 +49,10 @@ const CATCH_UP_MS = 30_000;
 /** How often the request to retain logs is renewed. A node honors each request for ten times this long. */
 const RENEW_MS = 30_000;
 const KEEP_CALL_MS = 2000;
-/** A cut fails after this many attempts in which the nodes had already discarded the same shard's log. */
+/**
+ * If the nodes discard a shard's log before it is copied, the writer copies a new checkpoint and tries again. The cut
+ * fails once that has happened this many times to one shard.
+ */
 const LOSSES_MAX = 3;
 /**
  * A busy node takes a while to answer each read, so several shards' logs are copied at once. Each copy buffers about
@@ -219,7 +222,8 @@ export class BackupWriter {
    * shards whose logs the nodes had already discarded.
    */
   private async copyLogs(cut: Cut): Promise<GroupId[]> {
-    // An archive starts copying a split's target shard early, so that there is no gap when the split commits.
+    // During a split, an archive already copies the new shard while keys are still moving into it. The first cut after
+    // the split then doesn't have to wait for that shard's checkpoint.
     const shards = cut.shards.filter(
       ({ position, isFilling }) => hasSlots(position) || (isFilling && this.options.intervalMs > 0),
     );

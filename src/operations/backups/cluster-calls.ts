@@ -115,7 +115,7 @@ export class ClusterCalls {
     });
   }
 
-  /** Fetches a description of the cluster with at least this map version. */
+  /** Fetches the cluster's description, and retries until its map version is at least `mapVersion`. */
   reload(mapVersion: number): Promise<void> {
     return persist(this.admin, async () => {
       this.cluster = await describe(this.admin);

@@ -94,7 +94,7 @@ async function firstPage({ calls, pace }: CopyDeps, address: string, handle: num
 
 /**
  * Calls `onRecords` with the shard's log records after `from`, up to the cut (the log position at which the backup
- * ends). Returns false if no replica still has those records, or if they don't lead to the cut.
+ * ends). Returns false if no replica still has those records, or if they don't end at the cut's index and term.
  */
 export async function copyLog(
   calls: ClusterCalls,
@@ -104,7 +104,7 @@ export async function copyLog(
 ): Promise<boolean> {
   const { clusterId } = calls.cluster;
   let node = leader;
-  /** Tries the node that last responded first. */
+  /** Asks each replica's node in turn, starting with the node that returned the previous page. */
   const readPage = async (
     request: LogCall['request'],
     attempt: number,

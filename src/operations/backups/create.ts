@@ -33,7 +33,7 @@ export interface BackupOptions {
   readonly target: Target;
   /** Null for an unencrypted backup. */
   readonly secret: string | null;
-  /** The rate limit for checkpoints, in bytes per second. */
+  /** The rate limit for copying checkpoints (files with a shard's state), in bytes per second. */
   readonly rate: number;
   /** The interval of the caller's schedule, in milliseconds. The cluster uses it to detect an overdue backup. */
   readonly every?: number;
@@ -89,8 +89,8 @@ export async function createBackup(
 }
 
 /**
- * If `intervalMs` isn't 0, the writer stays open so that an archive can add more cuts. A failed backup leaves no files
- * behind, provided that the target allows deletes.
+ * `intervalMs` is the time between an archive's cuts, or 0 for a plain backup. For an archive, the writer stays open so
+ * that more cuts can be added. A failed backup leaves no files behind, provided that the target allows deletes.
  */
 export async function beginBackup(
   calls: ClusterCalls,
@@ -192,7 +192,7 @@ async function removeOldBackups(target: Target, newest: Manifest, keep: number):
   const names = [...old, ...unfinishedIds(catalog).filter((each) => each < firstWriting)].flatMap((id) =>
     (catalog.directories.get(id) ?? []).filter((name) => name !== manifestName(id)),
   );
-  // Remove files concurrently. An archive has thousands of them, and a new archive takes no cuts until they are gone.
+  // Remove files concurrently. An old archive has thousands, and the new archive can't add cuts until this finishes.
   await forEachFile(names, (name) => target.remove(name));
   return old;
 }

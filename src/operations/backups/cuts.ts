@@ -81,7 +81,10 @@ function cutsOfCluster(catalog: Catalog, clusterId: string): ListedCut[] {
     .sort((a, b) => a.cutMs - b.cutMs);
 }
 
-/** For how many milliseconds after a cut `restore --at` still selects that cut. 0 for a backup without an archive. */
+/**
+ * `restore --at` selects a cut for times up to this many milliseconds after the cut. Returns 0 for a plain backup,
+ * which has only one cut, unlike an archive.
+ */
 export function coverageMsOf({ backup: { intervalMs } }: ListedCut): number {
   return intervalMs === 0 ? 0 : Math.max(GAP_MS_MIN, GAP_INTERVALS * intervalMs);
 }
@@ -177,7 +180,7 @@ function seeList(target: Target): string {
   return `run quorate backup list ${target.name} to see the available backups`;
 }
 
-/** If `work` finds a corrupt file, adds the nearest cuts that don't need that file to the error. */
+/** If `work` finds a corrupt file, the error is rethrown with a hint: the nearest cuts that don't need that file. */
 export async function suggestingIntactCuts<T>(catalog: Catalog, work: () => Promise<T>): Promise<T> {
   try {
     return await work();

@@ -3,7 +3,7 @@
  *
  *   file      16 random bytes | segment…
  *   segment   65,536 bytes in AES-256-GCM (fewer in the last segment) | 16-byte tag
- *   nonce     u64 segment number | u32 1 for the last segment, otherwise 0
+ *   nonce     u64 segment number | u32 flag (1 for the last segment, otherwise 0)
  *
  * scrypt derives a root key from the user's secret and the manifest's salt. HKDF derives each file's key from the root
  * key, the file's random bytes and its name. Swapping one file for another is detected because the key depends on the

@@ -27,7 +27,7 @@ export interface BackupFile {
   /** The size and CRC of the stored bytes, after any compression and encryption. */
   readonly bytes: number;
   readonly crc32: number;
-  /** Set if these bytes are only part of the file. */
+  /** Where the stored bytes start in the file. Set only if they are just a part of the file. */
   readonly offset?: number;
 }
 
@@ -65,7 +65,7 @@ export interface Manifest {
   readonly logs: readonly BackupFile[];
   /** The shards that own slots, in slot order. */
   readonly shards: readonly ShardBackup[];
-  /** `hmac` covers the manifest without this field, as JSON without whitespace. */
+  /** `hmac` covers the manifest without its `encryption` field, as JSON without whitespace. */
   readonly encryption?: { readonly cipher: string; readonly salt: string; readonly hmac: string };
 }
 

@@ -189,7 +189,7 @@ export class BatchWriter {
   async send(): Promise<void> {
     if (this.heldBytes > HELD_BYTES_MAX) this.closeAll();
     for (const batch of this.full.splice(0)) {
-      // A node accepts only one value at a time that is split across several messages.
+      // A large value is split across several messages, and a node can receive only one such value at a time.
       const isAlone = batch.records.length > PIECE_BYTES;
       await this.untilInFlight(isAlone ? 0 : IN_FLIGHT_MAX - 1);
       const sent: Promise<void> = this.write(batch.shard, batch.records.view(), batch.keys)
@@ -259,8 +259,8 @@ export class BatchWriter {
 
   /**
    * Builds the collection piece by piece under a temporary staging key. Returns false if the staging key was lost.
-   * There is one staging key per slot, so the first piece overwrites anything that a killed run left behind for this
-   * collection.
+   * The staging key's name depends only on the slot. If an earlier restore was killed while it built this collection,
+   * the first piece therefore overwrites what it left behind.
    */
   private async writePieces({ slot, kind, database, ms, item }: LargeCollection): Promise<boolean> {
     const key = encodeUtf8(`${hashTagOf(slot)}quorate-restore`);

@@ -40,8 +40,8 @@ export class RestoreRecord {
   }
 
   /**
-   * Finishes the restore. `users` are added in the same call, because once they exist, this run may no longer be
-   * authorized to make another call.
+   * Finishes the restore. The same call adds the backup's `users` to the cluster. A second call might be denied,
+   * because restoring the users can take away this run's access.
    */
   async remove(users: Uint8Array = EMPTY_BYTES): Promise<void> {
     await this.store(this.state.id, null, users);
@@ -82,7 +82,10 @@ export async function clusterTimeMs(calls: ClusterCalls): Promise<number> {
   return (await calls.askLeader(META_GROUP, 'restoreState', GET)).nowMs;
 }
 
-/** Counts the keys in all shards. Given a restore id, each leader counts only once it knows about that restore. */
+/**
+ * Counts the keys in all shards. If `restore` has a restore's id, a shard's leader doesn't count until it knows about
+ * that restore.
+ */
 export async function countKeys(
   calls: ClusterCalls,
   restore = '',

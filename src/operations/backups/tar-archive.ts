@@ -1,4 +1,4 @@
-/** Tar archives that act as a backup directory: one that is being downloaded, and one that was uploaded. */
+/** Lets a tar archive act as a backup directory. The archive is either being downloaded or has been uploaded. */
 import { QuorateError } from '../../base/errors/index.js';
 import { DOWNLOADED } from '../health.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
@@ -67,8 +67,8 @@ interface Content {
 }
 
 /**
- * If two entries have the same name, the later one wins. Parent directories of a backup and unrelated files are
- * ignored.
+ * If two entries have the same name, the later one wins. A backup's directory may be at any depth in the archive.
+ * Unrelated files are ignored.
  */
 export class UploadedArchive implements BackupStore {
   readonly name = 'the archive';

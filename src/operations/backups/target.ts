@@ -74,7 +74,10 @@ export interface Catalog {
   readonly sizes: ReadonlyMap<string, number>;
   /** The file names, by backup id. */
   readonly directories: ReadonlyMap<string, readonly string[]>;
-  /** Each backup's `manifest.json`, oldest first. The manifests that an archive adds later aren't included. */
+  /**
+   * Each backup's `manifest.json`, oldest first. An archive (a continuous backup) keeps adding more manifests after
+   * that one, and those aren't included.
+   */
   readonly manifests: readonly Manifest[];
   /** Why a manifest can't be used, by backup id. */
   readonly unreadable: ReadonlyMap<string, QuorateError>;

@@ -1,6 +1,7 @@
 /**
- * A command's claim on the cluster that it copies data into. The claim decides whether the copy is allowed, makes the
- * cluster read-only for everyone else, and detects when it has been revoked (docs/decisions/0058-import-and-follow.md).
+ * The claim that `quorate import` or `quorate follow` holds on the cluster that it copies data into. The claim decides
+ * whether the copy is allowed, makes the cluster read-only for everyone else, and detects when it has been revoked
+ * (docs/decisions/0058-import-and-follow.md).
  *
  * The command stores a random writer token in the `readOnly` setting, and only writes with that token are applied. The
  * claim is revoked when another command stores its own token, or when the cluster is promoted (made writable again).
@@ -193,7 +194,10 @@ export class Claim {
     }));
   }
 
-  /** Returns the setting. Rejects with `Promoted` if the cluster is writable, and with REFUSED if it has another writer. */
+  /**
+   * Returns the `readOnly` setting. Rejects with `Promoted` if the cluster is writable, and with REFUSED if it has
+   * another writer.
+   */
   async verify(): Promise<ReadOnlySetting> {
     const setting = await readOnlyOf(this.admin);
     if (setting === null) throw new Promoted();

@@ -4,7 +4,7 @@
  *
  * A copy works by slot range, so it can miss keys that move between shards (a hand-over) while it runs. After the copy,
  * a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no hand-over,
- * the copy is complete. If it showed one, all slots are copied.
+ * the copy is complete. Otherwise another copy is made, this time of all slots.
  */
 import type { KeyPlacements } from '../../base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';
@@ -27,7 +27,7 @@ export interface ClusterSourceDeps {
 
 /** The copies that aren't known to be complete yet. */
 interface OpenCopies {
-  /** The latest copy covers all slots, so it doesn't depend on the shards' ranges. */
+  /** Whether the latest copy covers all slots. Such a copy doesn't depend on which shard owns which slots. */
   hasAllSlots: boolean;
   /** The placement rules when the copies started. Each rule keeps a prefix or database in one shard. */
   readonly placements: KeyPlacements;

@@ -10,7 +10,7 @@ import { ExportReader, MalformedExport } from './json-lines.js';
 /** Input is read in slices of this size, because decompression can expand it a hundredfold. */
 const SLICE_BYTES = 256 * 1024;
 const RDB_FIRST_BYTES = Buffer.from('RV');
-/** An append-only file starts with a command, a timestamp annotation, or a manifest's first word. */
+/** An append-only file starts with a command (`*`) or a timestamp comment (`#`). Its manifest starts with `file`. */
 const AOF_FIRST_BYTES = Buffer.from('*#f');
 /** A snapshot that a server has streamed, for example to `redis-cli --rdb -`, ends with this marker. */
 const END_MARKER = /^[0-9a-f]{40}$/;
@@ -43,8 +43,8 @@ export async function* entriesOf(
 ): AsyncGenerator<readonly SourceEntry[]> {
   let reader: RdbFile | ExportReader | null = null;
   try {
-    // Reject the base file of an append-only file (AOF). The name must be checked, because Valkey can reuse a
-    // replication snapshot as the base, and then nothing in the contents marks the file as a base.
+    // Reject the base file of an append-only file (AOF). Only the name may reveal it: Valkey can reuse a
+    // replication snapshot as the base file, and such a snapshot has no AOF marker in its contents.
     if (/\.\d+\.base\.rdb$/.test(name)) throw new MalformedRdb(AOF);
     for await (const chunk of input) {
       for (let at = 0; at < chunk.length; at += SLICE_BYTES) {

@@ -5,14 +5,14 @@
  * writes them to the target. Each read and its write finish before the next read starts, so an older value never
  * replaces a newer one, and a key can safely be reported any number of times.
  *
- * A large collection is read in full after each change. To keep a busy collection from delaying all other keys, large
- * collections are copied together, with pauses in between. A round that skips a changed large collection doesn't
- * advance `applied`, the position up to which the target is up to date.
+ * A large collection is read in full after each change. To keep a busy collection from delaying all other keys, the
+ * mirror copies all changed large collections in one round, and then skips them for a while. A round that skips a
+ * changed large collection doesn't advance `applied`, the position up to which the target is up to date.
  */
 import type { SourceEntry } from './tally.js';
 import type { KeyPage, SlotRange, Target } from './target.js';
 
-/** The source stops accepting changes while this many changed keys are waiting. */
+/** While this many changed keys are waiting to be copied, the source pauses reading its feed of changes. */
 const CHANGED_KEYS_MAX = 200_000;
 const BATCH_KEYS_MIN = 16;
 const BATCH_KEYS_MAX = 8000;
@@ -35,8 +35,9 @@ export interface Source {
   /** Identifies the source to users and distinguishes it from other sources. Contains no secrets. */
   readonly name: string;
   /**
-   * Tells the mirror about every change since `position`. If some of those changes aren't available, makes the mirror
-   * copy the keys that they may have affected. Never resolves. It rejects on a failure or when the signal fires.
+   * Tells the mirror about every change since `position`. If some of those changes aren't available, the source makes
+   * the mirror copy the keys that they may have affected. The promise never resolves. It rejects on a failure or when
+   * the signal fires.
    */
   feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never>;
   /** Returns the keys' current values, in any order. */
@@ -113,8 +114,8 @@ export class Mirror {
   }
 
   /**
-   * Deletes the target's keys in these slots that the source doesn't have. If the target also has keys from other
-   * writers, it isn't scanned for such keys, and the result is false.
+   * Deletes the target's keys in these slots that the source doesn't have. Returns false, and skips the scan of the
+   * target, if other writers also store keys there.
    */
   prune(slots: SlotRange): boolean {
     const { target } = this;

@@ -1,7 +1,7 @@
 /**
- * Makes a cluster read-only for everyone except this command, and writable again
- * (docs/decisions/0057-read-only-cluster.md). Each change is a compare-and-set on the setting, so two commands never
- * silently undo each other's change.
+ * Makes a cluster read-only, and writable again (docs/decisions/0057-read-only-cluster.md). A read-only cluster may
+ * still have one writer: the CLI command that is copying data into it, such as `quorate follow`. Each change is a
+ * compare-and-set on the `readOnly` setting, so two commands never silently undo each other's change.
  */
 import { randomInt } from 'node:crypto';
 
@@ -61,8 +61,8 @@ export async function makeWritable(
 }
 
 /**
- * The time up to which the writer has copied its source, in milliseconds since the epoch. 0 if it has no complete copy
- * yet.
+ * This cluster has all changes that were made in the source of the copy up to the returned time, in milliseconds since
+ * the epoch. Returns 0 if there is no complete copy yet.
  */
 export async function copiedUpToOf(admin: AdminClient): Promise<number> {
   const { settings } = await admin.call('config', { action: 'get', name: PROGRESS, value: '' });

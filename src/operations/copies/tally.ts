@@ -8,8 +8,8 @@ export interface SourceEntry extends KeyState {
   /** The type name that Redis' TYPE returns. */
   readonly type?: string;
   /**
-   * Why the key has no value. The default reason is an unsupported type. If the key is a collection that arrives in
-   * pieces, the pieces received so far must be discarded.
+   * Why the key can't be copied. If this is unset in an entry that has a `type` but no value, the type is unsupported.
+   * If the key is a collection that arrives in pieces, the pieces received so far must be discarded.
    */
   readonly problem?: string;
 }

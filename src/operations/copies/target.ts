@@ -35,8 +35,8 @@ export type KeyStore = Pick<
 
 export interface TargetOptions {
   /**
-   * The token that lets this copy write to a read-only cluster, from the `readOnly` setting. 0 if the cluster has other
-   * writers, whose keys must be kept.
+   * The token that lets this copy write while the cluster is read-only for everyone else (claim.ts). It must match the
+   * token in the `readOnly` setting. 0 means that the cluster stays writable, so other clients' keys must be kept.
    */
   readonly writer: number;
   /** If null, every database is copied into the database with the same number. */
@@ -74,8 +74,9 @@ export class Target {
   }
 
   /**
-   * Writes the entries that have a value. With `deletes`, the keys of the other entries are deleted. Otherwise they are
-   * left unchanged.
+   * Writes the entries that have a value. An entry without a value deletes its key if `deletes` is true. In an
+   * exclusive target, a key that the cluster rejects is deleted regardless of `deletes`. So is a key whose entry has a
+   * `problem`, unless the target started out empty.
    */
   async write(entries: readonly SourceEntry[], deletes: boolean): Promise<void> {
     const { nowMs } = this;
@@ -143,7 +144,7 @@ export class Target {
           ? `the key is longer than ${KEY_BYTES_MAX} bytes`
           : null;
     const state = { database, key, value, expiresAtMs, ...(piece && { piece }) };
-    // A collection is counted with its last piece.
+    // A large collection arrives in pieces. Update the tally only when the last piece arrives.
     if (piece?.isLast === false) return mismatch === null ? state : null;
     if (isExpired) this.tally.expired++;
     if (isExpired || (value === null ? type === undefined : mismatch === null)) this.tally.unskip(entry);
@@ -177,7 +178,9 @@ export function onTargetClock<T extends KeyState>(entries: T[], aheadMs: number)
 }
 
 const KEYS_MAX = 10_000;
-/** A key that expires this soon may already have expired, because the nodes' clocks differ. */
+/**
+ * A missing key isn't counted as lost if it expires this soon, because a node with a fast clock may have removed it.
+ */
 const EXPIRY_MARGIN_MS = 10_000;
 
 /**

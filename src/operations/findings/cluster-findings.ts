@@ -14,8 +14,8 @@ const SAFE_REPLICAS = 3;
 
 export function findInCluster(facts: Facts): Finding[] {
   const { cluster, settings } = facts;
-  // Without a coordinator, nothing else can be repaired, so report only that. Check the meta group's quorum too,
-  // because a coordinator that has lost it may still respond for a while.
+  // Without a coordinator, nothing else can be repaired, so report only that. A coordinator may still respond for a
+  // while after the meta group has lost its quorum, so a lost quorum also counts as having no coordinator.
   if (cluster === null || findWeakShards(cluster).lost.some(({ id }) => id === META_GROUP))
     return [withoutCoordinator(facts)];
   return [

@@ -1,5 +1,6 @@
 /**
- * Collects the facts that `quorate doctor` evaluates: the coordinator's response, and every node's status and metrics.
+ * Collects the facts that `quorate doctor` evaluates: every node's status and metrics, and the coordinator's view of
+ * the cluster. The coordinator is the node that plans and drives changes to the cluster.
  */
 import { QuorateError, type NodeId, type SlotRange, numbered } from '../../base/index.js';
 import type { Advice, ClusterResponse, StatusResponse, StuckTransaction } from '../../ports/index.js';
@@ -113,7 +114,7 @@ export function isExpectedNode({ id, status }: NodeFacts, clusterId: string): bo
   return status !== null && status.clusterId === clusterId && status.nodeId === id;
 }
 
-/** `node 2, 3` */
+/** Formats node IDs for a message, such as `node 2` or `nodes 2, 3`. */
 export function nodesText(ids: readonly NodeId[]): string {
   return numbered(
     'node',

@@ -1,6 +1,7 @@
 /**
- * Findings about individual nodes: their replicas, clocks, disks, memory and certificates. The thresholds match the
- * alerts (docs/reference/metrics.md). Counters reset to zero when a node restarts.
+ * The checks that `quorate doctor` runs on individual nodes: their replicas, clocks, disks, memory and certificates.
+ * Each problem or notice that it reports is a finding. The thresholds match the alerts (docs/reference/metrics.md).
+ * Counters reset to zero when a node restarts.
  */
 import type { NodeId } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
@@ -297,7 +298,7 @@ function* checkDisk(
   }
 }
 
-/** Cluster settings that lower the nodes' own limits. The value `node` means that a node's own limit applies. */
+/** Cluster settings that lower the nodes' own memory limits. If one is set to `node`, each node's own limit applies. */
 const LIMITS = ['memory.max', 'memory.maxItems'] as const;
 
 /** When memory is full, either writes are rejected or keys are evicted, depending on the eviction policy. */

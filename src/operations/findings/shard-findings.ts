@@ -51,8 +51,8 @@ function findOtherOwnership(
   nodes: readonly NodeFacts[],
 ): Finding[] {
   const open = plans.find(({ handOver, endedMs }) => handOver !== undefined && endedMs === 0)?.handOver;
-  // Skip leaders whose epoch is above the map's version. Their slots come from a hand-over that started after the
-  // coordinator sent this map.
+  // `epoch` is the map version at which a shard got its current slots. Skip leaders whose epoch is above this map's
+  // version. Their slots come from a hand-over that started after the coordinator sent this map.
   const leaders = nodes
     .flatMap(replicasOn)
     .filter(({ role, ownership }) => role === 'leader' && (ownership?.epoch ?? 0) <= mapVersion);
@@ -74,9 +74,9 @@ function findOtherOwnership(
 }
 
 /**
- * A replica halts when applying a request throws an exception. This reports that request. If the shard's replicas
- * halted at different requests, it reports the latest, because the other replicas are rebuilt once the replica that got
- * furthest is running again.
+ * Reports the request at which a replica halted. A replica halts when applying a request throws an exception. If the
+ * shard's replicas halted at different requests, only the latest request matters. Once the replica that got furthest is
+ * running again, the others are rebuilt from it.
  */
 function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
   const replicas = nodes.flatMap((node) =>
@@ -98,14 +98,20 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
       voters.length === 2 &&
       replicas.some(({ halt, replica }) => halt !== undefined && voters.includes(replica));
     const remedy = isStuck
-      ? `but a shard with only two replicas can't rebuild the halted replica: restart ${where} with a fixed build`
+      ? `but a shard with only two replicas can't rebuild the halted replica: restart ${where} with a build that fixes the bug`
       : 'and the halted replicas are rebuilt from it as long as a majority is up';
     return [problem('replicas_halted', what, `${report}. Another replica applied the entry, ${remedy}`)];
   }
   const down = `${what}, and the shard is unavailable`;
   const next = `${report}. If it started after an upgrade, roll back to the old build`;
   if (position < 0)
-    return [problem('replicas_halted', down, `${next}. Otherwise restart the nodes with a fixed build`)];
+    return [
+      problem(
+        'replicas_halted',
+        down,
+        `${next}. Otherwise restart the nodes with a build that fixes the bug`,
+      ),
+    ];
   const skip = `quorate shard skip ${id} --entry ${index} --request ${position}`;
   return [
     problem(
@@ -164,8 +170,8 @@ function isUnserved({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): b
 }
 
 /**
- * Whether the shard has too many suspect replicas to repair itself. A suspect replica doesn't vote, and replacing it
- * needs a healthy majority.
+ * Whether the shard has too many suspect replicas to repair itself. A replica is suspect if it may have lost
+ * acknowledged writes. It doesn't vote, and replacing it needs a healthy majority.
  */
 function isDamaged({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): boolean {
   const voters = replicas.filter(({ isLearner }) => !isLearner);

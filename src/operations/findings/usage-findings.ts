@@ -156,8 +156,8 @@ export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
 const KEYS_NAMED_MAX = 8;
 
 /**
- * Finds stuck transactions. Returns one finding for each home shard (the shard that knows whether a transaction
- * committed) that other shards are waiting for.
+ * Finds stuck transactions. Only a transaction's home shard knows whether it committed. Returns one finding for each
+ * home shard that other shards are waiting for.
  */
 export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
   return [...new Set(stuck.map(({ home }) => home))].map((home) => {

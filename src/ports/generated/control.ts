@@ -478,7 +478,7 @@ export interface ConfigRequest {
   readonly value: string;
   /** Set by a node that forwards the request, to prevent further forwarding. Clients leave it unset. */
   readonly forwarded?: boolean | undefined;
-  /** Optional for SET. The change is made only if the setting currently has this value. A setting that has never been set counts as `off`. */
+  /** Optional for SET. The change is made only if the setting currently has this value. To match a setting that has never been set, pass `off`, whatever the setting's default is. */
   readonly expected?: string | undefined;
 }
 export const CONFIG_REQUEST: pb.JsonMessageType<ConfigRequest> = /* @__PURE__ */ pb.messageType({
@@ -564,13 +564,13 @@ export interface PlaceRequest {
   /** A placement has either a database or a prefix. A prefix applies to all databases. */
   readonly database?: number | undefined;
   readonly prefix: string;
-  /** For ADD. Default: the shard that already has the keys, or else a shard with few placements. */
+  /** For ADD. Default: the shard that has the most matching keys. In a tie, the one with the fewest placements. */
   readonly shard?: number | undefined;
   /** For ADD with a database, marks the database as a job queue. Its keys are never evicted, and popped elements that don't reach a client are redelivered. */
   readonly isQueue?: boolean | undefined;
   /** Set by a node that forwards the request, to prevent further forwarding. Clients leave it unset. */
   readonly forwarded?: boolean | undefined;
-  /** If keys have to move, return as soon as the plan has started. Poll GetCluster, and repeat this call when the plan has finished. */
+  /** If keys have to move, the cluster starts a plan to move them. With `no_wait`, the call returns as soon as that plan has started. Poll GetCluster, and repeat this call when the plan has finished. */
   readonly noWait?: boolean | undefined;
 }
 export const PLACE_REQUEST: pb.JsonMessageType<PlaceRequest> = /* @__PURE__ */ pb.messageType({
@@ -1843,7 +1843,7 @@ export const CUT_SHARD: pb.JsonMessageType<CutShard> = /* @__PURE__ */ pb.messag
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_AT_CUT.schema(use), leader: pb.SCALAR_SCHEMAS.uint32, isFilling: pb.SCALAR_SCHEMAS.bool, committed: pb.listSchema(pb.SCALAR_SCHEMAS.string), skipped: pb.listSchema(CUT_SKIPPED.schema(use)) }, [], []),
 });
 
-/** A request that an operator skipped with SkipRequest. */
+/** A request in the shard's log that no replica could apply, and that an operator skipped by calling SkipRequest. */
 export interface CutSkipped {
   readonly index: number;
   readonly term: number;
@@ -2301,7 +2301,7 @@ export const BACKUP_KEEP_RESPONSE: pb.JsonMessageType<BackupKeepResponse> = /* @
 });
 
 export interface ArchivedCut {
-  /** Empty if the archive has no cut yet. `cut_ms` is then the time when archiving started. */
+  /** The cut's ID. If the archive has no cut yet, the ID is empty and `cut_ms` is the time when archiving started. */
   readonly id: string;
   readonly target: string;
   readonly cutMs: number;
@@ -2392,7 +2392,7 @@ export const HOLD_REQUEST: pb.JsonMessageType<HoldRequest> = /* @__PURE__ */ pb.
 });
 
 export interface HoldResponse {
-  /** The ID of a plan that is moving keys between shards and must finish first, or 0 if there is none. If the plan has begun moving keys, the hold is granted anyway. If the plan is still waiting for earlier holds to end, the hold isn't granted, so that new holds can't delay the plan forever. */
+  /** The ID of a hand-over plan that must finish before the restore can start, or 0 if there is none. If the plan has begun moving keys, the caller gets the hold but still has to wait for the plan. If the plan is waiting for earlier holds to end, the caller doesn't get the hold, so that new holds can't delay the plan forever. */
   readonly runningPlan: number;
   readonly mapVersion: number;
 }
@@ -2462,7 +2462,7 @@ export interface RestoreState {
   /** How many of the backup's shards have been restored, and how many it has. */
   readonly shardsDone: number;
   readonly shardsTotal: number;
-  /** The number of keys without a TTL in the finished shards. */
+  /** How many of the keys in the finished shards have no TTL. */
   readonly persistentKeys: number;
   /** True once all keys have been restored and the settings are being written. */
   readonly isFinishing: boolean;
@@ -2909,7 +2909,7 @@ export const SHARD_INFO_REPLICA: pb.JsonMessageType<ShardInfoReplica> = /* @__PU
 export interface PlanInfo {
   /** 0 in a dry run. */
   readonly id: number;
-  /** migrate, rebalance, drain, remove, replicas, repair, meta or recover. For a plan with `hand_over`, it is split, merge, move-slots or place. */
+  /** migrate, rebalance, drain, remove, replicas, repair, meta or recover. A plan with `hand_over` has one of these kinds instead: split, merge, move-slots or place. */
   readonly kind: string;
   /** running, paused, aborting, done or aborted. */
   readonly state: string;
@@ -2958,7 +2958,7 @@ export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messag
 export interface HandOverInfo {
   /** waiting, creating, copying, cleaning or over. */
   readonly phase: string;
-  /** Shard IDs. Both are 0 in a `place` plan, which can involve all shards. In a dry run of a split, `target` is 0. */
+  /** Shard IDs. Both are 0 in a `place` plan, because gathering the keys of a prefix or database in one shard can involve all shards. In a dry run of a split, `target` is 0. */
   readonly source: number;
   readonly target: number;
   readonly firstSlot: number;
@@ -3043,7 +3043,7 @@ export interface MoveInfo {
   readonly sentBytes: number;
   readonly entriesBehind: number;
   readonly bytesPerSecond: number;
-  /** The estimated time until the new replica has received the checkpoint. Once it has, the estimated time until it has caught up with the log. 0 if unknown. In a dry run, it is the time from the plan's start until the replica has the checkpoint. */
+  /** The estimated time until the new replica has received the checkpoint. After that, the estimated time until the replica has caught up with the log. 0 if unknown. In a dry run, it is the time from the plan's start until the replica has the checkpoint. */
   readonly leftMs: number;
 }
 export const MOVE_INFO: pb.JsonMessageType<MoveInfo> = /* @__PURE__ */ pb.messageType({
@@ -4157,7 +4157,7 @@ export interface Advice {
   readonly prefix: Uint8Array;
   /** True if the user has no permission to read keys with this prefix. `commands` is then empty too. */
   readonly isHidden: boolean;
-  /** What the advice concerns. Only `subject` and `commands` can mention a key prefix; `what` and `next` never do. */
+  /** `subject` is what the advice concerns, `what` is the finding, and `next` is the recommended action. Only `subject` and `commands` can mention a key prefix. */
   readonly subject: string;
   readonly what: string;
   readonly next: string;
@@ -4396,7 +4396,7 @@ export const SPLIT_POINT: pb.JsonMessageType<SplitPoint> = /* @__PURE__ */ pb.me
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slot: pb.SCALAR_SCHEMAS.uint32, smallerPercent: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
-/** Keys that transactions or scripts have been using together across slots. */
+/** A prefix whose keys have been used together in a transaction or script, although they are in different slots. */
 export interface KeyLink {
   /** The databases that the keys are in, as a bit mask with one bit per database. */
   readonly databases: number;
@@ -4817,7 +4817,7 @@ export const CONTROL_SERVICE = {
   order: { path: '/quorate.v1.Control/Order', request: ORDER_REQUEST, response: ORDER_RESPONSE },
   /** Nodes only, used by BackupCut. Sent to each node that leads a shard. */
   cutStep: { path: '/quorate.v1.Control/CutStep', request: CUT_STEP_REQUEST, response: CUT_STEP_RESPONSE },
-  /** The remaining calls implement `quorate backup` and `quorate restore`. Nodes don't forward them, so each must be sent to the right node. See docs/decisions/0117-cuts.md and docs/decisions/0056-restores.md.  Sent to the meta group's leader. Either rejects the backup or returns the timestamp for the backup's name. */
+  /** The remaining calls implement `quorate backup` and `quorate restore`. Nodes don't forward them, so each must be sent to the right node. See docs/decisions/0117-cuts.md and docs/decisions/0056-restores.md.  BackupBegin is sent to the meta group's leader. It either rejects the backup or returns the timestamp for the backup's name. */
   backupBegin: { path: '/quorate.v1.Control/BackupBegin', request: BACKUP_BEGIN_REQUEST, response: BACKUP_BEGIN_RESPONSE },
   /** Sent to the meta group's leader. Takes a cut, which is the position of every shard at a single point in time. */
   backupCut: { path: '/quorate.v1.Control/BackupCut', request: BACKUP_CUT_REQUEST, response: BACKUP_CUT_RESPONSE },
@@ -4897,7 +4897,7 @@ export const MONITOR_SERVICE = {
   advice: { path: '/quorate.v1.Monitor/Advice', request: ADVICE_REQUEST, response: ADVICE_RESPONSE },
   /** The next four calls inspect the process of the member given in `node`, where 0 means the member that receives the call. See docs/operations/logs.md. */
   logLevel: { path: '/quorate.v1.Monitor/LogLevel', request: LOG_LEVEL_REQUEST, response: LOG_LEVEL_RESPONSE },
-  /** Records a client's commands for the next ten seconds, and returns the commands recorded since the previous call. */
+  /** Immediately returns a client's commands since the previous call, and keeps recording for another ten seconds. */
   traceClient: { path: '/quorate.v1.Monitor/TraceClient', request: TRACE_CLIENT_REQUEST, response: TRACED_COMMANDS },
   /** Records a CPU or heap profile, and returns when it is complete. */
   profile: { path: '/quorate.v1.Monitor/Profile', request: PROFILE_REQUEST, response: PROFILE_RESPONSE },

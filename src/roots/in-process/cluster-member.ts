@@ -1,4 +1,6 @@
-/** One node of a test cluster across restarts: its data directory, its addresses and its side of a partition. */
+/**
+ * One node of a test cluster. It keeps its data directory, addresses and side of a network partition when it restarts.
+ */
 import { META_GROUP, type GroupId, type NodeId, type QuorateError } from '../../base/index.js';
 import type { NodePorts, NodeStatus } from '../../node/index.js';
 import type {
@@ -64,7 +66,10 @@ export class ClusterMember {
     return this.node?.isRunning === true ? this.node.status() : null;
   }
 
-  /** What an in-memory cluster still has to do before it can lose another node, with one sentence per item. */
+  /**
+   * After a node restarts, an in-memory cluster must recover before it can safely lose another node. Returns one
+   * sentence for each recovery step that is unfinished on this node.
+   */
   unfinished(): string[] {
     if (this.loaded.settings.storage === 'disk' || !this.isWanted) return [];
     const status = this.status();

@@ -1,7 +1,7 @@
 /**
- * One run of a node inside an application's process, for `quorate/embedded` and `quorate/testing`. It is the same node
- * as in a server, with the same disk and network adapters, but it leaves the process alone. It installs no process-wide
- * handlers and changes no priorities or V8 flags, and a fatal error stops only the node.
+ * Runs a node once, from start to stop, inside an application's process, for `quorate/embedded` and `quorate/testing`.
+ * It is the same node as in a server, with the same disk and network adapters, but it leaves the process alone. It
+ * installs no process-wide handlers and changes no priorities or V8 flags, and a fatal error stops only the node.
  */
 import { existsSync, realpathSync } from 'node:fs';
 import path from 'node:path';
@@ -162,7 +162,7 @@ export class InProcessNode {
 }
 
 /**
- * Resolves once `missing` returns an empty list. `missing` returns one sentence per unmet condition, and may throw.
+ * Polls `missing`, which returns one sentence per unmet condition and may throw. Resolves once the list is empty.
  * Rejects with UNAVAILABLE after `deadlineMs`.
  */
 export async function waitUntil(

@@ -195,7 +195,7 @@ export class LocalCluster implements TestCluster {
     for (let i = 0; i < count; i++) this.reserved.push(await reserveAddresses());
     const all = this.reserved.map(({ addresses }) => addresses.grpc);
     for (const [i, { addresses }] of this.reserved.entries()) {
-      // With disk storage, the last node creates the cluster from itself and the nodes in its join list. With memory
+      // With disk storage, the last node creates the cluster, and its join list names all the other nodes. With memory
       // storage, the nodes bootstrap on their own.
       const own =
         this.directory === null
@@ -296,8 +296,8 @@ interface ClientTimer {
  *
  * Nodes and clients experience a skip differently. On nodes, only items and sessions age (`skippedMs` in
  * ports/clock.ts), so leaders don't change. A client behaves as if its process had been suspended: both of its clocks
- * jump, and due timers fire. Anything that a client caches for a limited time therefore expires together with its
- * counterpart in the cluster.
+ * jump, and due timers fire. So if a client caches something from the cluster for a limited time, the copy ages as much
+ * as the original.
  */
 class SkippingClock {
   private readonly nodeClock = {

@@ -1,6 +1,7 @@
 /**
- * Reads the settings of an in-process node. They come only from the application, because the environment and
- * quorate.yaml may be meant for another node. Unlike a server's flags, they aren't stored in the data directory.
+ * Reads the settings of an in-process node. They come only from the application. Environment variables and quorate.yaml
+ * are ignored, because they may be meant for another node. Unlike a server's flags, these settings aren't stored in the
+ * data directory.
  */
 import { QuorateError } from '../../base/index.js';
 import { flattenSettings, loadSettings, tlsOfListener, tlsOfResp } from '../../settings/index.js';

@@ -10,8 +10,8 @@ export interface LogEntry {
 }
 
 /**
- * Node settings in the same form as in `quorate.yaml` (docs/reference/settings.md), such as `{ memory: { max: '256mb'
- * }, reads: 'lease' }`. An invalid name or value is rejected with INVALID_ARGUMENT.
+ * Node settings in the same form as in `quorate.yaml` (docs/reference/settings.md), such as
+ * `{ memory: { max: '256mb' }, reads: 'lease' }`. An invalid name or value is rejected with INVALID_ARGUMENT.
  */
 export type Settings = Readonly<Record<string, unknown>>;
 

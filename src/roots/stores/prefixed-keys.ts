@@ -1,6 +1,6 @@
 /**
- * Helpers shared by the stores for other libraries. Each store keeps its keys under a prefix, and receives TTLs as
- * plain numbers.
+ * Helpers shared by Quorate's stores for Keyv, unstorage and express-session. Each store keeps its keys under a prefix,
+ * and receives TTLs as plain numbers.
  */
 import { BatchError, QuorateError, type CacheClient, type ExpiryOptions } from '../../sdk.js';
 

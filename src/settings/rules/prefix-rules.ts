@@ -23,7 +23,7 @@ export interface PrefixRule {
   readonly ttlMs: number | null;
   /** The memory limit for all shards together. */
   readonly maxMemoryBytes: number | null;
-  /** The disk space limit for keys that move to disk when memory is full, for all shards together. */
+  /** The disk space limit for all shards together. It applies to keys that move to disk when memory is full. */
   readonly maxDiskBytes: number | null;
   readonly evict: (typeof EVICTIONS)[number] | null;
   /** Whether a popped element is put back if the node that popped it crashes before replying. */
@@ -114,7 +114,10 @@ export function rulesOf(
   });
 }
 
-/** A rule with its usage in some shards. A node's status reports the usage in the shards that the node leads. */
+/**
+ * A rule, and how much space its keys use in a set of shards. In a node's status, those are the shards that the node
+ * leads.
+ */
 export interface RuleReport extends PrefixRule {
   /** The bytes in memory. */
   readonly usedBytes: number;

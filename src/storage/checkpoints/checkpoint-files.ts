@@ -89,7 +89,7 @@ export class CheckpointsInUse {
     this.forgetUpTo(group, newest);
     return names.filter((name) => {
       const path = `${group}/${name}`;
-      // A replica without a recorded checkpoint may be just about to record its first one.
+      // If no checkpoint is recorded yet, keep every checkpoint file, because the replica may be about to record one.
       if (kept.has(name) || (keep.length === 0 && indexOfName(name) !== null)) return false;
       if (this.temporary.has(path) || this.streams.has(path)) return false;
       if (this.partials.keeps(group, name, reach, nowMs)) return false;

@@ -167,7 +167,10 @@ class CheckpointScan {
     this.ahead.stop(() => this.onDone(error, facts));
   }
 
-  /** Determines whether the file is really truncated. If it ends with a footer, a length field is corrupt instead. */
+  /**
+   * Finds out why the scan ran past the end of the file. If the file ends with a footer, it isn't truncated, so a
+   * length field must be corrupt.
+   */
   private checkEnd(failure: StorageError): void {
     const at = Math.max(0, this.fileBytes - FOOTER_SECTION_BYTES);
     this.file.read(at, new Uint8Array(FOOTER_SECTION_BYTES), (error, bytes) => {

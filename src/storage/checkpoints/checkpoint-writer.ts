@@ -73,9 +73,10 @@ export function publish(files: Files, paths: CheckpointPaths, done: Done): void 
 }
 
 /**
- * A slice blocks the event loop, so it is limited to `SLICE_MS`, plus an amount that grows with the source's garbage
- * share. That share is the fraction of the source's items that clients have overwritten since the checkpoint began. The
- * old values stay in memory until the checkpoint finishes, so a higher share makes the checkpoint more urgent.
+ * A slice blocks the event loop, so it is limited to `SLICE_MS`, plus extra time if the checkpoint is urgent. Urgency
+ * is measured by the *garbage share*: the fraction of the source's bytes that clients have overwritten since the
+ * checkpoint began. The checkpoint keeps the old values in memory, so the higher the share, the sooner it should
+ * finish.
  */
 const SLICE_MS = 1;
 const SLICE_MS_PER_GARBAGE = 40;
@@ -89,8 +90,8 @@ const BYTES_PER_SECOND = 96 * 1024 * 1024;
 /** The rate for a throttled checkpoint, which uses about a tenth of a CPU core. */
 const THROTTLED_BYTES_PER_SECOND = 24 * 1024 * 1024;
 /**
- * Above this garbage share, the checkpoint is no longer throttled or paused. At a share of 1/16, client writes may have
- * to wait for the checkpoint (group/writes/write-admission.ts).
+ * Above this garbage share, the checkpoint is no longer throttled or paused. The threshold is a little below 1/16, the
+ * share at which client writes may have to wait for the checkpoint (group/writes/write-admission.ts).
  */
 const GARBAGE_SHARE_URGENT = 1 / 20;
 /** How often a waiting writer checks whether its pace has changed. */

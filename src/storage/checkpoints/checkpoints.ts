@@ -198,8 +198,8 @@ class FileCheckpoints implements CheckpointStore {
           return fail(error ?? new StorageError('BAD_TRANSFER', 'the file could not be opened'));
         scanPrefix(file, deps, (scanError, prefix) => {
           if (scanError) return closeAfter(file, scanError, () => fail(scanError));
-          // Resume after the valid part of what an earlier transfer wrote. That part never includes the footer, so if
-          // it isn't shorter than the announced file, it came from a different file.
+          // Resume after the valid part of what an earlier transfer wrote. That part never includes the footer, so it
+          // must be shorter than the whole file (`transfer.bytes`). Otherwise it came from a different file.
           const usable = prefix.bytes < transfer.bytes ? prefix : { bytes: 0, crc: 0 };
           done(null, new FileReceiver({ ...deps, directory, temporary, transfer, onEnd }, file, usable));
         });

@@ -4,8 +4,9 @@
  * opened on demand for reading, and each is deleted as a whole.
  *
  * A run is a range of consecutive entries from one group and one term (run.ts). Its entries are stored in records
- * called packs. A drain writes runs from memory to the current generation, and then writes the records that refer to
- * those runs to the state store (drains.ts).
+ * called packs. The log's other records, including the references to the runs, are in a separate LevelDB store called
+ * the state store. A drain first writes runs from memory to the current generation, and then updates the state store
+ * (drains.ts).
  *
  * Corrupt data is always reported as an error and never returned as an entry.
  */
@@ -203,8 +204,8 @@ export class Generations {
 
   /**
    * Returns the generation whose runs should be relocated: the emptiest closed generation, if the closed generations
-   * are less than half full on average. A recently closed generation isn't counted (`RELOCATION_DELAY_MS`). With
-   * nothing to relocate now, returns `later` if a recently closed generation was left out, and otherwise null.
+   * are less than half full on average. A recently closed generation isn't counted (`RELOCATION_DELAY_MS`). If there is
+   * nothing to relocate, returns null, or `later` if a recently closed generation still has to be considered.
    */
   findSparse(): Generation | 'later' | null {
     const { lastClosed } = this;
@@ -295,7 +296,7 @@ export class Generations {
   private verifyRuns(store: OrderedStore, runs: Run[], unverified: Map<Run, LogIndex>, done: Done): void {
     runs.sort((a, b) => a.number - b.number);
     const byNumber = new Map(runs.map((run) => [run.number, run]));
-    // Each scan starts at the first unverified entry, and ends before the next run that doesn't need verification.
+    // Each scan starts at the first unverified entry, and stops at the first gap in the run numbers of `runs`.
     const verifyFrom = (position: number): void => {
       while (position < runs.length && !unverified.has(runs[position] as Run)) position++;
       const first = runs[position];

@@ -95,8 +95,8 @@ export class NodeLogStore implements LogStore {
       this.putNodeValue(VALUE_UNSYNCED, encodeUnsynced(sync ? '' : bootId));
     if (hasNewLoss) {
       this.putNodeValue(VALUE_LOST, this.lost.encode());
-      // Recovery may have lowered commit indexes because of the loss. Persist them, because the next recovery won't be
-      // able to detect that loss again.
+      // Recovery may have lowered commit indexes because of the loss. Persist the lower values. The next recovery won't
+      // detect this loss again, so it would trust the old ones.
       for (const { group, hardState } of this.recovered.groups) this.saveHardState(group, hardState);
     }
     this.writer.flushRecovered(done);

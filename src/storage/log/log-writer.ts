@@ -1,5 +1,7 @@
 /**
- * Group commit: collects the changes from all groups into batches, and makes the batches durable one at a time.
+ * Group commit: collects the changes from all groups into batches, and makes the batches durable one at a time. Each
+ * batch is written to the journal, a write-ahead file. The watermark file then records the number of the last synced
+ * batch. Later, a drain writes the accumulated changes to LevelDB, so that their journal space can be reused.
  *
  *   change ─► open batch ─ flush ─► one synced write to the journal ─► done ─► watermark
  *      └────► entries and state in memory ─ once enough has accumulated ─► drain to LevelDB (drains.ts)
@@ -27,7 +29,10 @@ import type { GroupLog } from './group-log.js';
 import { encodeUnsynced, VALUE_UNSYNCED } from './power-loss.js';
 import type { Watermark } from './watermark.js';
 
-/** A lightly loaded node drains this long after a change, to free memory and the disk space of truncated logs. */
+/**
+ * On a lightly loaded node, a drain starts this long after a change. It frees memory and the disk space of truncated
+ * logs.
+ */
 const DRAIN_DELAY_MS = 10_000;
 
 /**
@@ -190,8 +195,8 @@ export class LogWriter {
   }
 
   /**
-   * Writes the first batch after startup. It is written as a drain, because the journal's old batches can't be
-   * overwritten until they are drained.
+   * Writes the first batch after startup. It goes directly to LevelDB in a drain, because a write to the journal could
+   * overwrite old batches that haven't been drained yet.
    */
   flushRecovered(done: Done): void {
     this.endBatch(done);

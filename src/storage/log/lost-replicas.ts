@@ -13,7 +13,7 @@ import { ByteReader, ByteWriter, type GroupId, type ReplicaId } from '../../base
 
 export const VALUE_LOST = 'lost';
 const VERSION = 1;
-/** A placeholder group id, which records that this node never had a replica of any unlisted group. */
+/** Stands for all unlisted groups. `clear` stores it with replica id 0, so that none of their replicas is rejected. */
 const ALL_OTHERS: GroupId = 0xffffffff;
 
 export class LostReplicas {

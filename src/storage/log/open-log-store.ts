@@ -2,11 +2,11 @@
  * Opens a node's log. It is safe to crash after any of these steps:
  *
  *   1. Read FORMAT, and reject an unsupported format before touching anything.
- *   2. Open the state store. Its lock keeps other processes out.
+ *   2. Open the state store, a LevelDB database. Its lock keeps other processes out.
  *   3. Write FORMAT if it doesn't exist.
  *   4. Read the state store, the journal (the write-ahead file) and the watermark (the number of the last fsynced
  *      batch). Replay the journal, and verify the entries after the checkpoints (recovery.ts).
- *   5. Write the first batch straight to LevelDB (a *drain*). The batch contains the journal's contents, any log
+ *   5. Write the first batch straight to the state store (a *drain*). The batch has the journal's contents, any log
  *      truncations, and a mark for each replica that may have lost data (a *suspect* replica). It is durable before any
  *      replica starts. After a crash in this step, the next startup finds the same suspect replicas, either from the
  *      marks or by detecting the same corruption again.

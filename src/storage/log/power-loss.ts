@@ -6,7 +6,7 @@
  *
  * The log store keeps the boot id as a node-level value (`putNodeValue`):
  *
- *   u8 1 | string16 boot id during which writes weren't fsynced, or '' if all writes are durable
+ *   u8 version (1) | string16 id of the boot in which writes weren't fsynced, or '' if all writes are durable
  */
 import { ByteReader, ByteWriter } from '../../base/index.js';
 

@@ -4,8 +4,8 @@
  * all of the node's replicas suspect. Corruption within one group makes only that group's replica suspect, and its log
  * is truncated just before the first corrupt entry.
  *
- * Recovery writes nothing to disk itself. It buffers its changes in the state store and in the runs (ranges of
- * consecutive log entries, see run.ts). The first drain, which writes buffered changes to LevelDB, then stores them.
+ * Recovery writes nothing to disk itself. Its changes to the state store and to the runs stay in memory until the first
+ * drain. A run is a range of consecutive log entries (run.ts), and a drain writes buffered changes to LevelDB.
  */
 import {
   isImplausible,
@@ -44,9 +44,9 @@ export interface Recovery {
   readonly logs: Map<GroupId, GroupLog>;
   /** An upper bound on the number of any batch ever written. */
   readonly lastBatch: BatchNumber;
-  /** The replicas that this recovery found to be suspect. They are recorded in the first batch. */
+  /** The replicas that this recovery found to be suspect. The first new journal batch records them. */
   readonly newSuspects: readonly { readonly group: GroupId; readonly reason: string }[];
-  /** Whether this recovery found missing changes that could belong to any group. Also recorded in the first batch. */
+  /** Whether this recovery found missing changes that could belong to any group. Recorded along with `newSuspects`. */
   readonly hasNewLoss: boolean;
   readonly corruptRecords: number;
 }
@@ -186,8 +186,8 @@ export class LogRecovery {
         this.state.delete(key);
       },
     };
-    // After a missing batch, later entries and votes could contradict earlier data. Only node values and tombstones are
-    // safe to replay.
+    // After a missing batch, later entries and votes could contradict earlier data. Only the node's own values and the
+    // tombstones of removed replicas are safe to replay.
     const ignore = (): void => undefined;
     const afterCorruption: JournalVisitor = {
       entry: ignore,
@@ -198,8 +198,8 @@ export class LogRecovery {
       },
       delete: ignore,
     };
-    // If the state store has no drain mark (`lastReplayed` is 0), it is unknown which batches were already drained.
-    // In that case, use only the batches after the journal's last gap, because earlier ones may have outdated values.
+    // If `lastReplayed` is 0, the state store has no record of which batches were already drained. In that case, use
+    // only the batches after the journal's last gap, because earlier ones may have outdated values.
     const { batches } = this.found.journal;
     const isAfterGap = ({ number }: JournalBatch, i: number): boolean =>
       batches[i - 1]?.number !== number - 1;
@@ -291,7 +291,7 @@ class GroupRecovery {
     return isWhole;
   }
 
-  /** Drops the entries before the truncation point, which replaying the journal doesn't do. */
+  /** Drops the entries before the truncation point. Replaying the journal leaves them in place. */
   truncate(): void {
     const { log, truncation } = this;
     // Runs count as intact records only if they remain after the journal has been replayed.

@@ -98,7 +98,7 @@ export class RunTable {
     this.unplaced.push(run);
   }
 
-  /** Assigns all memory-only runs to the current generation for a drain, and returns them in that order. */
+  /** Assigns all memory-only runs to the current generation for a drain. Returns them in the order of assignment. */
   placeAll(): Run[] {
     for (const run of this.unplaced) if (run.count === 0) this.freePacks(run);
     const runs = this.unplaced.filter((run) => run.count > 0);
@@ -126,7 +126,7 @@ export class RunTable {
   }
 
   private takeBuffer({ data }: Entry): ByteWriter {
-    // A large entry's pack buffer holds only a header, so it doesn't need a spare buffer.
+    // A large entry's data isn't copied into its pack. The pack then holds only a header, and needs no spare buffer.
     const spare = data.length < PACK_BYTES ? this.spareBuffers.pop() : undefined;
     this.spareBytes -= spare?.buffer.length ?? 0;
     return spare ?? new ByteWriter(64);

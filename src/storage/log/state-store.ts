@@ -1,7 +1,7 @@
 /**
  * The state store is a LevelDB store that holds all of the log's records except the entries (codec/disk/records.ts).
- * Changes are buffered here, keeping only the latest for each key, until the next drain. A drain writes the journal's
- * batches of changes to LevelDB (drains.ts).
+ * Changes are buffered here, keeping only the latest for each key, until the next drain. A drain writes them to LevelDB
+ * (drains.ts). Until then, they are on disk only in the journal, a write-ahead file that is written in batches.
  *
  * LevelDB can silently drop writes from its own log file. Every write therefore includes a drain mark, a record with
  * the last drained batch and a checksum over all other records. The checksum reveals any lost change, unless a later

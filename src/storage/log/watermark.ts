@@ -1,6 +1,7 @@
 /**
  * The watermark is a small file outside the log that holds the number of the last fsynced batch. Without it, corruption
- * of the log's last batch would look like a torn write, and a missing log would look like a new node.
+ * of the log's last batch would look like a torn write, and a missing log would look like a new node. A log that ends
+ * before the watermark's batch has lost data.
  *
  * Invariants:
  * - It is written only after the batch's fsync has returned, so it is never ahead of the disk. A power loss alone
@@ -8,8 +9,8 @@
  * - It lags behind the log by one batch, or by 20 ms plus its own write time, whichever is more. If the batches from
  *   that interval are lost, the loss goes undetected.
  * - It is fsynced twice per second rather than on every write, which would delay the log's fsyncs. If only the process
- *   dies, its writes are still in the page cache. A power loss can set it back to its last fsync. If the log's later
- *   batches are also corrupted, that goes undetected.
+ *   dies, its writes are still in the page cache. A power loss can set the watermark back to its last fsynced value.
+ *   Corruption of the batches after that value then goes undetected.
  * - It has two slots. Writes go to one slot until it is fsynced, and then to the other, so a torn write leaves the last
  *   fsynced value intact.
  *

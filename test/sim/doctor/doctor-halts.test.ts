@@ -60,7 +60,7 @@ test('finding replicas_halted: one of two replicas needs a restart with a fixed 
   sendPoisonedEntry(world);
   untilHalted(world, [failing]);
   const finding = await world.find('replicas_halted');
-  expect(finding.next).toContain(`restart node ${failing.nodeId} with a fixed build`);
+  expect(finding.next).toContain(`restart node ${failing.nodeId} with a build that fixes the bug`);
 
   bug.plantOn();
   world.restart(failing);

@@ -72,9 +72,9 @@ export function createTarWriter(send: (bytes: Uint8Array) => Promise<void>): Tar
 }
 
 /**
- * Parses the tar entry at the start of `head`, or returns null if there is no valid header. `offset` is where the
- * entry's content starts. `tar-stream` gets only `head`, so a forged extended header can't make it buffer a whole
- * uploaded archive.
+ * Parses the header of one tar entry, or returns null if it isn't valid. `head` holds the entry's first bytes, and the
+ * returned `offset` is where the entry's content starts. `tar-stream` sees only those bytes, so a forged extended
+ * header can't make it buffer a whole uploaded archive.
  */
 export function readTarEntry(
   head: Uint8Array,

@@ -1,6 +1,6 @@
 /**
- * A separate `adapters` entry point for backup stores, reading checkpoints, and archives. A node loads it only to run
- * an HTTP API job.
+ * A separate `adapters` entry point, with the code to open backup stores, read checkpoints, and read and write tar
+ * files. A node loads it only to run an HTTP API job.
  */
 import { QuorateError } from '../../../base/index.js';
 import { DirectoryStore } from './directory-store.js';

@@ -23,8 +23,8 @@ import {
 import { QuorateError } from '../../../base/index.js';
 
 /**
- * Files are written and read in parts of this size. Each part is held in memory, so a request to the store never has to
- * wait for the cluster, and can be retried.
+ * Files are written and read in parts of this size. Each part is held in memory in full. A request to the store can
+ * therefore be retried, and never stalls halfway because the cluster is slow to supply or accept the data.
  */
 const PART_BYTES = 8 * 1024 * 1024;
 const CONNECT_MS = 10_000;

@@ -1,6 +1,7 @@
 /**
- * The cold tier for a shard whose log is being replayed during a restore. It is a single append-only file. The file is
- * created for the first record and unlinked immediately, so that the OS frees it even after a crash.
+ * Holds a shard's cold keys (those moved from memory to disk) while a restore replays the shard's log. The store is a
+ * single append-only file. The file is created on the first write and unlinked immediately, so that the OS frees it
+ * even after a crash.
  */
 import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, readSync, unlinkSync, writeSync } from 'node:fs';

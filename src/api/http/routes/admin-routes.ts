@@ -49,7 +49,7 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
     // `traceClient` counts as a change, because each call starts or extends a trace.
     const route = routeOf(call, method === 'traceClient' ? { ...right, isChange: true } : right);
     if (method !== 'logLevel') return [route];
-    // This call both reads and changes the log levels. A GET must not change anything, so changes get a second route.
+    // This call can read or change the log levels. A GET must not change anything, so add a POST route for changes.
     return [route, { ...routeOf(call, { ...right, isChange: true }), id: 'logLevelSet' }];
   });
 }

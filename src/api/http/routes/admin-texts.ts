@@ -39,8 +39,9 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   'place/add': 'Keep the keys of a prefix or a database in one shard',
   'place/remove': 'Spread the keys of a prefix or a database over all shards again',
   profile: 'Record a CPU or heap profile of a node',
-  'trace-client': "Start or extend a ten-second trace of a client's commands, and fetch the new ones",
-  'trace-key': 'List the recent requests to delete a key that one node received',
+  'trace-client':
+    "Start or extend a ten-second trace of a client's commands, and fetch the newly traced commands",
+  'trace-key': 'List the requests that one node recently received to delete a given key',
   transactions: 'List stuck cross-shard transactions and the keys with the most lock conflicts',
   transfer: "Transfer a shard's leadership",
   'upgrade/status': 'Read the cluster version and the versions that each node supports',
@@ -79,7 +80,7 @@ export const FIELD_DESCRIPTIONS: Readonly<Record<string, string>> = {
   'manage.index': 'The index of the log entry.',
   'manage.position': "The request's 0-based position in the log entry.",
   'manage.withoutNodes':
-    'Permanently lost nodes. Their replicas are abandoned, even though they may have applied the request.',
+    'Permanently lost nodes. Their replicas are abandoned, even though they may have applied the skipped request.',
   'transfer.node': 'The new leader. Default: the node with the longest log.',
   'config.name':
     "The setting's name, or `rule:PREFIX*` for a rule. Omit it to list settings, or pass `rule:` to list rules.",

@@ -14,7 +14,7 @@ import { binary, FILE_TYPES, flag, integer, list, object, oneOf, text, type Rout
 import { ADMIN_PATH } from './admin-routes.js';
 
 const ONE_AT_A_TIME =
-  'A node runs one upload or download at a time per user, and responds to any other with 409.';
+  'A node runs one upload or download at a time per user, and rejects an additional one with 409.';
 const CUT_OFF = 'If the download fails, the connection is closed before the response is complete.';
 const STORED = 'The node stores the body on its disk, and verifies all of it before writing any keys.';
 const PROMOTION_MS_MAX = 3_600_000;
@@ -61,7 +61,7 @@ const importedSchema = () =>
           examples: list('A few of the keys.', text('A key.')),
         }),
       ),
-      warnings: list('Other reasons why data may be missing.', text('A reason.')),
+      warnings: list('Reasons why data may be missing, besides those in `skipped`.', text('A reason.')),
     },
     {
       durationMs: integer('How long writing took.'),

@@ -247,8 +247,8 @@ function etagOf(version: number): string {
 /** The maximum number of pages that one scan request reads from shards. */
 const PAGES_MAX = 32;
 /**
- * A scan stops once its keys reach this size, because the response is encoded in one turn, and a key may take six times
- * its size in JSON.
+ * A scan stops once its keys reach this size, because encoding the response blocks the event loop. In JSON, a key may
+ * take six times its size.
  */
 const KEY_BYTES_ENOUGH = 256 * 1024;
 const COUNT_DEFAULT = 100;

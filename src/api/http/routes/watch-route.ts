@@ -21,8 +21,8 @@ import { binary, flag, list, object, text, type Route, type RouteCall } from '..
 const EVENT_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, type]) => [type, name]));
 
 /**
- * A marker that is sent in the watch request. The node echoes it once it has sent all changes from before that request,
- * which triggers the `ready` event.
+ * A marker that is sent in the watch request. The node sends all changes from before that request, and then echoes the
+ * marker. The echo triggers the `ready` event.
  */
 const PROBE = 1;
 

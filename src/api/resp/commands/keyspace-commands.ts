@@ -151,8 +151,8 @@ class ScanCall extends KeyScan {
       ledShards === null
         ? lastSlot + 1
         : (ledShards.find((shard) => shard.firstSlot > lastSlot)?.firstSlot ?? SLOT_COUNT);
-    // The restart cursor must not encode as 0, which would end the scan. A cursor encodes the number of slots after
-    // `lastSlot`, so `lastSlot: 0` makes it nonzero. This is harmless, because `lastSlot` is ignored if the hash is 0.
+    // The restart cursor must not encode as 0, which would end the scan. `lastSlot: 0` prevents that, because the field
+    // is encoded as `SLOT_COUNT - 1 - lastSlot`. The change is harmless, since `lastSlot` is ignored if the hash is 0.
     if (this.mustRestart) this.nextCursor = cursorToNumber({ ...restart, lastSlot: 0 });
     else if (firstSlot === SLOT_COUNT) this.nextCursor = 0;
     else this.nextCursor = cursorToNumber({ ...from, ...ALL_SLOTS, firstSlot, hash: 0 });

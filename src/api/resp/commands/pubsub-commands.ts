@@ -179,8 +179,8 @@ function runChannels(c: CommandContext, kind: SubscriptionKind): void {
 }
 
 /**
- * Lists the names that have subscribers, and replies. That may take many event loop turns, and the connection's next
- * commands wait for it.
+ * Collects the channels or patterns that have subscribers, and then sends the reply. Collecting them may take many
+ * event loop turns, and the connection's next commands wait until it is done.
  */
 function replyWithListing(
   c: CommandContext,

@@ -105,7 +105,7 @@ function slotOfScript(c: CommandContext, firstArgument: number): number {
     return -1;
   }
   if (slot >= 0) return slot;
-  // If all keys are empty, the script may really mean the empty key.
+  // If all declared keys are empty, the script may really use the key named "", so it runs in that key's shard.
   return firstArgument > FIRST_KEY ? slotAt(gateway, database, args, FIRST_KEY) : slotWithoutKeys(c);
 }
 

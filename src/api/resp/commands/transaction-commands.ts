@@ -1,6 +1,6 @@
 /**
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC, the connection queues all other commands
- * (command-runner.ts), which the code in transactions/ then runs.
+ * (command-runner.ts). On EXEC, the code in transactions/ runs them.
  */
 import { copyBytes, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
 import type { CommandGateway } from '../../../gateway/index.js';

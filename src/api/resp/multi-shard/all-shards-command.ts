@@ -6,8 +6,8 @@
  * has exactly the keys that this node's shard map assigns to it. If keys have moved, the gateway gets a newer map and
  * returns STALE_MAP (docs/decisions/0111-rerouting.md). The remaining slots are then sent to their new shards in
  * another round. One of those shards may also have keys that an earlier round covered, and the command would run on
- * those keys twice. In that case, DBSIZE starts over, and a flush is repeated in that shard. SWAPDB can't be repeated,
- * so it is reported as partially applied.
+ * those keys twice. What happens then depends on the command. DBSIZE starts over. FLUSHALL and FLUSHDB run again in
+ * that shard. SWAPDB can't be repeated, so it is reported as partially applied.
  */
 import {
   areSameSlots,
@@ -52,7 +52,7 @@ export class AllShardsCommand implements QueryingCommand {
    * The slot ranges of the shards that this round hasn't queried yet, in reverse order.
    */
   private unasked: SlotRange[];
-  /** The placements that applied when `unasked` was computed. These rules pin a prefix or database to one shard. */
+  /** The placements in force when `unasked` was computed. A placement pins a key prefix or database to one shard. */
   private placements: KeyPlacements;
   /**
    * The range that each cursor is querying, or null if its response should be ignored. A cursor is a series of queries,

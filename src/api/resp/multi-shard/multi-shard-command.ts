@@ -23,8 +23,8 @@ export interface MultiShardCommand {
 }
 
 /**
- * A command whose parts are cursors. The cursors run in parallel, and each sends a series of queries, one at a time.
- * The connection's later commands wait for its reply.
+ * A command in which each part sends a series of queries, one at a time. Such a part is called a cursor, and the
+ * cursors run in parallel. The connection's later commands wait for this command's reply.
  */
 export interface QueryingCommand extends MultiShardCommand {
   // These two are set when the command starts.

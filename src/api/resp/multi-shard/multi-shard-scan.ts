@@ -154,7 +154,10 @@ export abstract class KeyScan extends MultiShardScan {
   /** How many keys each cursor's next query reads. */
   private readonly pageKeys: number[] = [];
 
-  /** A null `pattern` matches every key. The pattern's bytes must not change. Pages end at multiples of `hashStep`. */
+  /**
+   * A null `pattern` matches every key. The pattern's bytes must not change. Each page ends at a hash that is a
+   * multiple of `hashStep`.
+   */
   constructor(
     cursorCount: number,
     private readonly pattern: Uint8Array | null,

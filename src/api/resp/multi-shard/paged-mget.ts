@@ -122,7 +122,7 @@ export class PagedMget implements Arguments {
     return PageResult.taken;
   }
 
-  /** Chooses the next page's key count based on the size of the last values. */
+  /** Chooses the next page's key count, assuming that each value has about `valueBytes` bytes. */
   private choosePageKeys(valueBytes: number): void {
     const fitting = Math.max(1, Math.floor(this.pageBytes / Math.max(1, valueBytes)));
     this.count = Math.min(fitting, this.keyCount - this.next);

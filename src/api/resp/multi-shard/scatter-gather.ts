@@ -1,7 +1,7 @@
 /**
  * Runs a command that is split across shards: either a whole-keyspace command such as DBSIZE, or a multi-key command on
- * a `transactions=fast` listener. Each shard gets one part, which is atomic by itself, and the results are joined
- * into one reply.
+ * a listener (port) that gives up atomicity across shards (`transactions=fast`). Each shard gets one part, which is
+ * atomic by itself, and the results are joined into one reply.
  *
  * If a part fails, the command fails, and the reply reports the worst failure. If only some parts of a write were
  * applied, neither success nor "nothing was applied" would be true, so the reply is `OUTCOMEUNKNOWN`.
@@ -67,7 +67,7 @@ export class ScatterGather implements MultiShardCommand {
     assert(parts > 0, 'a command without parts');
     assert(
       (join === 'array') === (partOfKey !== null),
-      `a key order must be given if and only if the join is array, but it is ${join}`,
+      `a key order must be given if and only if the join is array; the join is ${join}`,
     );
     this.remaining = parts;
   }

@@ -53,14 +53,14 @@ const NAME_UNITS = 128;
 /** The bytes that each name adds to a listing's size, on top of its own length. */
 const NAME_BYTES = 16;
 /**
- * After its last subscriber leaves, a node still has the other nodes send it published messages for this many sweeps,
- * because clients come and go.
+ * After its last subscriber leaves, a node keeps receiving published messages from the other nodes for this many
+ * sweeps, because clients come and go.
  */
 const IDLE_SWEEPS = 20;
 
 /**
- * The limit on the published bytes that a node hasn't acknowledged. Beyond it, messages to that node are dropped.
- * Otherwise a slow node would fill the link, which commands also use.
+ * How many bytes of published messages another node may leave unacknowledged. Beyond this limit, messages to that node
+ * are dropped. Otherwise a slow node would fill the link, which commands also use.
  */
 const UNANSWERED_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -124,8 +124,8 @@ export class ClusterMessages implements BusListener {
   announce(done: () => void): boolean {
     this.scheduleSweep();
     const isKnown = this.interests.add(Interest.messages, done);
-    // One announcement asks the other nodes for both published messages and key changes (for keyspace notifications).
-    // So it is enough to wait until either request is acknowledged.
+    // This node may ask the others for two things: published messages, and key changes (for keyspace notifications).
+    // Every announcement lists all that the node wants, so `done` needs to wait for only one of the two.
     return this.notifications.update(isKnown ? done : () => undefined) && isKnown;
   }
 

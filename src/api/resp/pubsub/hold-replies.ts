@@ -3,8 +3,8 @@ import { EMPTY_BYTES } from '../../../base/index.js';
 import type { CommandContext } from '../command-context.js';
 
 /**
- * Calls `start`, and holds back all further replies until `done` is called. If there is nothing to wait for, `start`
- * returns true instead of calling `done`.
+ * Calls `start` with a `done` callback, and holds back all further replies until that callback is called. If there is
+ * nothing to wait for, `start` returns true instead of calling `done`.
  */
 export function holdReplies(c: CommandContext, start: (done: () => void) => boolean): void {
   let isOver = false;

@@ -5,9 +5,9 @@
  *   __keyspace@0__:KEY     what happened, such as `set` or `expired`
  *   __keyevent@0__:EVENT   the key
  *
- * Each node generates them for its own clients from the changes that all shard leaders send. A listener with
- * `routing=moved` serves Redis Cluster clients, which subscribe on every node. To avoid duplicates, those clients get
- * only the notifications of the shards that this node leads.
+ * All shard leaders send their changes to a node, which turns them into notifications for its own clients. A listener
+ * with `routing=moved` serves Redis Cluster clients, which subscribe on every node. To avoid duplicates, those clients
+ * get only the notifications of the shards that this node leads.
  */
 import { ByteReader, ByteWriter, encodeUtf8, type GroupId } from '../../../base/index.js';
 import { EVENT_CLASSES, EventKind, EventName } from '../../../kv/index.js';
@@ -18,7 +18,8 @@ import { JobQueue, type Job } from './sliced-work.js';
 import type { Subscriptions } from './subscriptions.js';
 
 /**
- * The units of work (sliced-work.ts) for generating one change's notifications, in addition to one unit per key byte.
+ * Generating one change's notifications costs this many units of work (sliced-work.ts), plus one unit per byte of the
+ * key.
  */
 const CHANGE_UNITS = 1024;
 

@@ -1,5 +1,6 @@
 /**
- * Finds the target of CLIENT TRACKING … REDIRECT, and delivers invalidations to it if it is connected to another node
+ * CLIENT TRACKING … REDIRECT sends a connection's invalidations to another connection, the target. This file finds the
+ * target, and forwards the invalidations if the target is on another node
  * (docs/decisions/0081-one-server-behind-a-shared-address.md). The nodes exchange these messages:
  *
  *   redirectWanted   u64 client

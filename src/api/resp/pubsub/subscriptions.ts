@@ -16,8 +16,9 @@ import { JobQueue, unitsToSend, type Job } from './sliced-work.js';
 export interface PushReceiver {
   /**
    * Sends the message `bytes[0, end)`, which is copied. It is a RESP2 array, and is converted to a push for RESP3. The
-   * message is sent after the replies to all commands so far. With `isUrgent`, a copy is also sent ahead of any pending
-   * replies. Client-side caching uses this to invalidate all keys without delay.
+   * message is sent after the replies to all commands so far. With `isUrgent`, if replies are pending, the message is
+   * normally sent twice: ahead of those replies, and again after them. Client-side caching uses this to invalidate all
+   * keys without delay.
    */
   push(bytes: Uint8Array, end: number, isUrgent?: boolean): void;
 }
@@ -81,7 +82,7 @@ interface Delivery {
   readonly kind: 'channel' | 'shardChannel';
   /**
    * True for a keyspace notification from a shard that another node leads. Cluster clients subscribe on every node, so
-   * they get the notification from that leader.
+   * they already get the notification from that leader, and this node skips them.
    */
   readonly skipsClusterClients: boolean;
   /**

@@ -45,7 +45,10 @@ export interface TrackingOptions {
   readonly redirect: Redirect | null;
 }
 
-/** Replaces the contents of `w` with the keys of an invalidation message. They are encoded once, however many clients get them. */
+/**
+ * Replaces the contents of `w` with the keys of an invalidation message. The same bytes are then used for every client
+ * that gets the message.
+ */
 export function encodeKeys(w: ByteWriter, keys: readonly string[]): ByteWriter {
   w.reset();
   writeArray(w, keys.length);
@@ -144,7 +147,10 @@ const CHANGES: ReadonlyMap<string, Tag> = new Map([
 interface KeyCounts {
   /** The number of writes in flight. */
   inFlight: number;
-  /** The number of changes that are assumed to come from writes in flight. It never exceeds `inFlight`. */
+  /**
+   * The number of changes to the key that have arrived and are assumed to come from writes still in flight. It never
+   * exceeds `inFlight`.
+   */
   held: number;
   /** The number of successful writes whose change hasn't arrived yet. */
   expected: number;

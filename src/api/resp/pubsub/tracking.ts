@@ -5,7 +5,7 @@
  * Invariant: a client with a stale copy of a value always gets an invalidation. To ensure that, a read is recorded
  * before it is sent to its shard, and the invalidation waits for the read's reply (reply-queue.ts). Whenever changes
  * may have been missed, clients get an invalidation of all keys. The same happens if sending individual invalidations
- * would take too much work in one turn.
+ * would take too much work in one event loop turn.
  */
 import { ByteWriter, type MetricsRegistry } from '../../../base/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
@@ -65,8 +65,8 @@ export class Tracking implements KeyChangeListener {
   }
 
   /**
-   * Starts tracking for a client. Returns true if the client is already guaranteed to get every invalidation. Otherwise
-   * calls `done` once it is.
+   * Starts tracking for a client. Returns true if the client is ready, which means that it is guaranteed to get every
+   * invalidation from now on. Otherwise returns false, and calls `done` when the client becomes ready.
    */
   add(client: TrackingClient, done: () => void): boolean {
     this.clients.add(client);
@@ -132,7 +132,7 @@ export class Tracking implements KeyChangeListener {
     return keys.isFull || (keysMax > 0 && keys.count > keysMax && !budget.isSpent);
   }
 
-  /** Called when the client's command `sequence` has been sent. */
+  /** Called just before a client's command is sent to its shard. `sequence` is the command's sequence number. */
   onSent({ ownWrites }: TrackingClient, sequence: number, name: string, args: Arguments): void {
     if (ownWrites === null || args.count < 2) return;
     ownWrites.begin(sequence, name, nameOfBytes(args.bytes, args.start(1), args.end(1)));

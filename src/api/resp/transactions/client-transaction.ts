@@ -23,7 +23,7 @@ export class ClientTransaction {
    * connection's earlier commands have their replies.
    */
   hasLateCommands = false;
-  /** True if CLIENT PAUSE treats EXEC as a write: a queued command writes, or reads without specifying keys. */
+  /** True if a queued command is a write, or a read that names no keys. CLIENT PAUSE then treats EXEC as a write. */
   mayWrite = false;
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;

@@ -1,6 +1,7 @@
 /**
- * A transaction's commands that need no shard, such as PUBLISH and CONFIG. They run in order after the shards have run
- * the other commands. A late command may not have its reply immediately, for example if it waits for other nodes.
+ * Late commands are the commands of a transaction that need no shard, such as PUBLISH and CONFIG. They run in order
+ * after the shards have run the other commands. A late command's reply can be delayed, for example if the command waits
+ * for other nodes.
  *
  * The reply to EXEC is encoded afterward. Running the commands and encoding the reply may each take several event loop
  * turns.
@@ -31,7 +32,10 @@ export class LateCommands extends QueuedContext implements CommandContext {
   private startedCount = 0;
   /** The number of commands without a reply. */
   private openCount = 0;
-  /** True while a node operation has no reply yet. Later commands wait for it, as they do outside a transaction. */
+  /**
+   * True while a command that called `replyOnceDone`, such as CONFIG SET, has no reply yet. The commands after it wait
+   * for that reply, as they do outside a transaction.
+   */
   private awaitsNode = false;
   /** True if nothing more can be done until a command gets its reply. */
   private isWaiting = false;

@@ -1,7 +1,7 @@
 /**
- * The context in which EXEC runs a queued command's function. It provides the connection that queued the command and
- * the arguments from the queue. A direct reply is one that the function writes itself, rather than getting it from a
- * shard. Such replies are kept as parts of the reply to EXEC.
+ * The context in which EXEC calls the function that implements a queued command. The context provides the connection
+ * that queued the command and the arguments from the queue. A direct reply is one that the function writes itself,
+ * rather than getting it from a shard. Such replies are kept as parts of the reply to EXEC.
  */
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
 import type { StreamTurns } from '../../stream-flow-control.js';

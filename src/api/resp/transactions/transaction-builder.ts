@@ -2,7 +2,8 @@
  * Encodes a client's queued commands as one transaction, and creates the reply that waits for the results. A listener
  * in `fast` mode gives up atomicity across shards, so there the builder encodes one transaction per shard. Each encoded
  * transaction is called a part. All connections share one builder, which holds the most recently built transaction. If
- * building takes more than one event loop turn, the connection keeps that builder, and the server creates a new one.
+ * building takes more than one event loop turn, the connection takes the builder for itself, and the server creates a
+ * new one for the other connections.
  *
  * Data commands are encoded just as they are outside a transaction, and are added to a part. Commands that need no
  * shard run after the shards have responded (late-commands.ts), so a message is published only once the transaction has
@@ -39,9 +40,9 @@ const PERMISSIONS_CHANGED = "EXECABORT Transaction discarded because the user's 
 const SMALL_REPLY_ELEMENTS_MAX = 1024;
 const HINT_ARGUMENTS_MAX = 4096;
 const NO_SLOT = -1;
-/** The pseudo-shard of the slot `ACROSS_SHARDS`. No real shard has this ID. */
+/** The shard ID used when a command's slot is the marker `ACROSS_SHARDS`. No real shard has this ID. */
 const SEVERAL = 0;
-/** The sequence of a command that has no reply of its own in the reply queue. */
+/** The sequence number (position in the reply queue) used for a command that has no reply of its own there. */
 const NO_SEQUENCE = -1;
 /** How many parts, along with their buffers, are kept for the next transaction. */
 const PARTS_KEPT_MAX = 16;
@@ -78,7 +79,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private late: LateCommands | null = null;
   /** For each script, the shards that get its text. */
   private readonly scripts = new Map<Script, Set<number>>();
-  /** The command whose parts are being submitted. */
+  /** The reply of the multi-shard command that is being added, one shard at a time (`submitPart`). */
   private joined: JoinedReply | null = null;
 
   /** Starts building the connection's queued transaction. `build` does the work. */
@@ -119,8 +120,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       const bytesBefore = this.encodedBytes;
       this.addCommand(args.moveToNext());
       turns.addStep(this.encodedBytes - bytesBefore);
-      // Invalidations of tracked keys may have exceeded the client's output limit. The connection is then closed, and
-      // its queued commands are gone.
+      // With CLIENT TRACKING, adding a command can send invalidation messages, which may exceed the client's output
+      // limit. The connection is then closed, and its queued commands are gone.
       if (this.client.isClosed) return false;
     }
     if (this.refusal === SEVERAL_SHARDS || this.refusal === SEVERAL_SLOTS)

@@ -48,8 +48,9 @@ export class TransactionReply implements MultiShardCommand {
   /** Called once, when it is known whether the shards ran their commands, and before the reply is written. */
   onDecided: ((hasRun: boolean) => void) | null = null;
   /**
-   * For each command, `parts` gives the part that has its result, and `rows` gives its row in the command table. Both
-   * are SPECIAL if the command's reply isn't a single shard result.
+   * Both arrays have one element per queued command. `parts` says which part of the transaction has the command's
+   * result, and `rows` gives the command's index in `specs`. Both elements are SPECIAL unless the reply is exactly one
+   * result from a shard.
    */
   private readonly parts: number[] = [];
   private readonly rows: number[] = [];
@@ -258,8 +259,8 @@ function encodePartly(w: ByteWriter, encoder: ResultEncoder, why: string): Outco
   return Outcome.unknown;
 }
 
-// Produces a queued command's reply if it isn't a single shard result. Most commands need no such object, because their
-// results are simply encoded in order.
+// Most queued commands reply with exactly one result from a shard, and those results are simply encoded in order. Every
+// other command has a step, which produces its reply.
 
 export interface TransactionStep {
   /** Appends the reply. `results` has one reader per part of the transaction, positioned at its next result. */

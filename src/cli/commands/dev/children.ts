@@ -53,7 +53,7 @@ export class NodeProcess {
     this.process = spawn(command, [...leading, ...this.words, '--watch-parent'], {
       ...launcher.platform.DETACHED,
       stdio: ['pipe', log, log],
-      // Passes the number of nodes, because they share the machine's memory.
+      // Each node divides the machine's memory and cores by the number of nodes to get its share.
       env: { ...environmentWithoutTls(), QUORATE_NODES_HERE: String(others.length + 1) },
     });
     closeSync(log);

@@ -73,7 +73,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .option('--base-http <PORT>', 'first port for the console, the HTTP API and metrics', port, 7700)
     .option(
       '--base-process <PORT>',
-      'with --processes: first of the ports that each process gets for itself (default: the gRPC port + 10000)',
+      'with --processes: start of the port range for individual processes (default: the gRPC port + 10000)',
       port,
     )
     .option('--data <DIR>', 'data directory for the local cluster', DEV_DATA)

@@ -91,7 +91,7 @@ export interface SessionMessage {
   /** Milliseconds since the Unix epoch. */
   readonly grantedMs: number;
   readonly lifetimeMs: number;
-  /** The cluster's routing version, which changes when keys move to another shard. Only the shard that applied a write can recognize its retry. So once the routing version has changed, this session works only for operations that set `shard`. */
+  /** The cluster's routing version, which changes when keys move to another shard. Only the shard that applied a write can recognize its retry, and after a move the node might route the retry to a different shard. So once the routing version has changed, this session works only for operations that set `shard`. */
   readonly routingVersion: number;
 }
 export const SESSION_MESSAGE: pb.MessageType<SessionMessage> = /* @__PURE__ */ pb.messageType({
@@ -179,7 +179,7 @@ export interface TransactionComparisons {
   readonly withExpiryTimes: boolean;
   /** If set, a node of any other cluster rejects the transaction with WRONG_CLUSTER. */
   readonly clusterId: string;
-  /** Limits each get to this byte range of its value. Requires `is_read` and `with_expiry_times`. If the length isn't 0, a get can read a key of any type, and requires permission to DUMP it. In the result, `value` is an encoded `ValueRange`, and `version` is the key's version. For a string, `number` is its whole length. A collection is read in pieces (see `element_index`), and `number` is the length of the current piece. */
+  /** If `range_length` isn't 0, each get reads only this byte range of its value. Requires `is_read` and `with_expiry_times`. Such a get can read a key of any type, and requires permission to DUMP it. In the result, `value` is an encoded `ValueRange`, and `version` is the key's version. For a string, `number` is its whole length. A collection is read in pieces (see `element_index`), and `number` is the length of the current piece. */
   readonly rangeOffset: number;
   readonly rangeLength: number;
   /** Makes each set append its value to the key and return the new length in `number`. Requires permission to change settings. */
@@ -197,7 +197,7 @@ export interface TransactionComparisons {
   /** The key that holds the earlier pieces, and its version. The version is 0 for the first piece. */
   readonly stagingKey: Uint8Array;
   readonly stagingVersion: number;
-  /** Declares that the operations are grouped only to save round trips. The keys must be in one shard, and using them together doesn't prevent that shard from being split. */
+  /** Declares that the operations are grouped only to save round trips. The keys must be in one shard. Normally, using keys together in a transaction can prevent their shard from being split. With this flag, it doesn't. */
   readonly isBatch: boolean;
 }
 export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /* @__PURE__ */ pb.messageType({
@@ -419,7 +419,7 @@ export interface WatchRequest {
   readonly withValues: boolean;
   /** To resume a watch, pass the last position received for each shard that hasn't `ended`. Positions are valid on every node of the cluster. */
   readonly from: readonly ShardPosition[];
-  /** By default, only new changes are sent for a shard that has no position in `from`. With this flag, such a shard starts with its oldest retained change. Changes from before watched keys last moved to or from that shard aren't sent. */
+  /** By default, only new changes are sent for a shard that has no position in `from`. With this flag, such a shard starts with its oldest retained change. If watched keys have moved to or from that shard, it sends only the changes since the last such move. */
   readonly fromOldest: boolean;
   /** Sends a probe, which checks that the client is up to date. Use a higher number for each probe. Each shard first sends all changes that were acknowledged before this request was sent. The shard then echoes this number, or that of a later probe, in `ShardChanges.probe`. */
   readonly probe: number;
@@ -531,7 +531,7 @@ export interface ShardChangesMessage {
   readonly events: readonly EventMessage[];
   /** The position from which to resume after these events. */
   readonly position: PositionMessage;
-  /** True if changes between these events and `position` are missing. Read the shard's keys again. The watch continues. */
+  /** True if some changes before `position` were missed. Read the shard's keys again. The watch continues. */
   readonly resync: boolean;
   readonly probe: number;
   /** True if watched keys moved to or from this shard just before `position`. No changes are missing. One response has consecutive ShardChanges for all the shards that the keys left or entered. Store their positions together. */
@@ -1229,7 +1229,7 @@ export const STORED_ENTRY: pb.MessageType<StoredEntry> = /* @__PURE__ */ pb.mess
   },
 });
 
-/** A tag that can be used to invalidate the entry. Each tag has a marker key that holds a number, called the generation. Invalidating the tag changes that number. `generation` is the number from before the value was loaded. */
+/** A tag that can be used to invalidate the entry. Each tag has a marker key that holds a number, called the generation. Invalidating the tag changes that number or deletes the key. `generation` is what the key held just before the entry's value was loaded. If the key no longer holds that number, the entry has been invalidated. */
 export interface StoredTag {
   readonly name: string;
   readonly generation: number | bigint;

@@ -200,7 +200,7 @@ function parseExponent(text: string, start: number, end: number, marker: number)
 /** The hexadecimal digits `[start, end)`, ignoring the point, times 2^exponent. */
 function parseHex(text: string, start: number, end: number, exponent: number, budget: WorkBudget): number {
   budget.charge(PARSE_STEPS + ((end - start) >> 1));
-  // `high` takes the first 49 to 52 bits, and `low` the next 8. Later digits only break a tie.
+  // `high` takes the first 49 to 52 bits, and `low` the next 8. Later digits only break a tie in rounding.
   let high = 0;
   let low = 0;
   let extraDigits = 0;

@@ -281,8 +281,8 @@ export function pow(x: number, y: number): number {
 }
 
 /**
- * x^y for an integer y. The product is exact up to 106 bits, so a result halfway between two doubles is rounded the
- * same way as the equivalent number literal.
+ * x^y for an integer y. The product is exact up to 106 bits, so even a result halfway between two doubles is rounded
+ * correctly. For example, 10^23 equals the literal 1e23.
  */
 function powBySquaring(x: number, y: number): number {
   const twos = binaryExponent(x);

@@ -1,4 +1,4 @@
-/** Builds Lua strings within the budget, and converts them to and from bytes. */
+/** Builds Lua strings, and charges them to the request's work budget. Also converts them to and from bytes. */
 import type { ByteWriter } from '../../../base/index.js';
 import type { WorkBudget } from '../../work-budget.js';
 
@@ -78,7 +78,7 @@ export class StringBuilder {
  * @throws BudgetExceededError
  */
 export function substring(text: string, start: number, end: number, budget: WorkBudget): string {
-  // A single-byte string needs no memory, because V8 keeps all of them in a shared table.
+  // A string of length 1 needs no memory, because V8 keeps all such strings in a shared table.
   if (end - start > 1) budget.allocate(STRING_OVERHEAD_BYTES);
   budget.charge(1);
   return text.slice(start, end);

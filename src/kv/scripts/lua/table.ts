@@ -13,14 +13,14 @@ const PART_BYTES = 160;
 const ELEMENT_BYTES = 24;
 const ENTRY_BYTES = 48;
 /**
- * A script can't pause to let the node do other work while a table is being resized. So a table with more elements than
- * this counts as exceeding the memory budget.
+ * A script can't pause during a resize, so resizing a huge table would block the node's other work. A table with more
+ * elements than this therefore counts as exceeding the memory budget.
  */
 const ELEMENTS_MAX = 4 * 1024 * 1024;
 const ENTRIES_MAX = 512 * 1024;
 /** Up to this many entries are searched without an index. */
 const UNINDEXED_ENTRIES_MAX = 8;
-/** Comparing a longer string is charged by the byte. */
+/** For a key longer than this, each comparison is charged by the byte. */
 const SHORT_STRING_BYTES = 32;
 /** A script can't pause while a key is being hashed, so the hash covers only the start of a huge key. */
 const HASHED_BYTES_MAX = 64 * 1024;

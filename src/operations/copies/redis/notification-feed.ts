@@ -1,7 +1,7 @@
 /**
  * Receives a Redis server's changes through keyspace notifications, for servers that reject PSYNC, as most managed
- * services do. Notifications are lost when the connection drops, so each run scans all keys. FLUSHALL, FLUSHDB and
- * SWAPDB send no notifications, so they are detected from their counters in INFO.
+ * services do. Notifications are lost when the connection drops, so all keys are scanned after every connect. FLUSHALL,
+ * FLUSHDB and SWAPDB send no notifications, so they are detected from their counters in INFO.
  *
  * If the server hides its settings or those counters, some changes may go unreported. In that case, only a full scan
  * can prove that the copy is up to date.
@@ -26,7 +26,7 @@ export class NotificationFeed implements ServerFeed {
   /** The call counts of the commands that send no notifications. */
   private unnotified = '';
   private isScanDue = true;
-  /** When `recheck` was last called. Only a scan that starts after this time counts as the recheck. */
+  /** When `recheck` last requested a new scan. Only a scan that starts after this time satisfies the request. */
   private recheckedAtMs = 0;
   /** When the last scan started, and when it was last seen running. */
   private scan = { beganMs: 0, runningMs: 0 };

@@ -182,7 +182,8 @@ export class RedisServers {
       [hasExpireTime ? 'PEXPIRETIME' : 'PTTL', key],
     ]);
     const all = await inDatabase(connection, database, commands);
-    // The source has no such database, so these keys can only be from the target. Report them as missing.
+    // The source has no such database. This happens when the caller checks whether the target's keys still exist in the
+    // source. Report the keys as missing.
     if (all === null) return keys.map((key) => ({ database, key, value: null, expiresAtMs: 0 }));
     const replies = all.filter((_, i) => redirects === 0 || i % 2 === 1);
     const nowMs = Math.floor(this.nowMs());
@@ -309,7 +310,8 @@ export async function* scanKeys(connection: RedisConnection, target: Target): As
 }
 
 /**
- * The selected databases that may have keys. Some services leave INFO keyspace empty, so each database is also probed.
+ * The databases that are to be copied and may have keys. Some services leave INFO keyspace empty, so each database is
+ * also probed with DBSIZE.
  */
 async function databasesOf(connection: RedisConnection, target: Target): Promise<number[]> {
   const listed = [...(await connection.info('keyspace')).keys()].filter((name) => /^db\d+$/.test(name));

@@ -57,7 +57,7 @@ export class RedisSource implements Source {
     this.seeds = [options.address];
   }
 
-  /** Fails if a server is unreachable, refuses the login, or doesn't have all the data. */
+  /** Fails if a server is unreachable, refuses the login, or may be missing data, as an out-of-sync replica may. */
   async verify(): Promise<void> {
     const ended = new AbortController();
     try {

@@ -104,7 +104,8 @@ export class ReplicationFeed implements ServerFeed {
     if (!this.isStreaming) return;
     // The server disconnects a silent replica, and starts streaming only after the first ACK.
     this.connection.send([['REPLCONF', 'ACK', String(this.offset)]]);
-    // If the server is a replica that has lost its primary, it may be missing writes, so its offset proves nothing.
+    // If the server is a replica that has lost its primary, it may be missing writes. Reaching its offset then doesn't
+    // show that the copy is up to date.
     if (info.get('master_link_status') === 'down') return;
     if (this.probes.length < PROBES_MAX)
       this.probes.push({ offset: Number(info.get('master_repl_offset')), atMs });
@@ -160,7 +161,8 @@ export class ReplicationFeed implements ServerFeed {
     connection.unread(reader.finish().length);
     for (let left = head.startsWith('$EOF:') ? END_MARK_BYTES : 0; left > 0;)
       left -= (await connection.bytes(left)).length;
-    // A replica forwards its primary's stream, which doesn't start with SELECT.
+    // If the server is itself a replica, it forwards its primary's stream, which doesn't start with SELECT. So take the
+    // selected database from the snapshot.
     this.database = reader.streamDatabase;
     reportSnapshot(
       reader,
@@ -238,7 +240,7 @@ function changeOf(name: string, args: readonly Buffer[]): Change {
     case 'GEORADIUS':
     case 'GEORADIUSBYMEMBER':
       return keys(...behind('STORE', 'STOREDIST'));
-    // Since Redis 5, the stream contains a script's commands rather than the script.
+    // These are rare: since Redis 5, the stream normally contains a script's commands rather than the script.
     case 'EVAL':
     case 'EVALSHA':
       return { kind: 'keys', keys: args.slice(2, 2 + Number(args[1])) };

@@ -111,7 +111,9 @@ function runDeleteUsers(c: CommandContext): void {
   removeFrom(0, 0);
 }
 
-/** Roles are shown as selectors, because they behave the same way. */
+/**
+ * Redis has no roles, so each of the user's roles is shown as a selector, Redis' term for an additional set of rules.
+ */
 function runGetUser(c: CommandContext): void {
   const { access } = c.server;
   const { version } = c.client;

@@ -257,7 +257,10 @@ function runGetKeys(c: CommandContext, withFlags: boolean): void {
   c.endReply(Outcome.ok);
 }
 
-/** Returns the argument indexes that a key specification selects. The list is empty if the key count is wrong. */
+/**
+ * Returns the argument indexes that a key specification selects. The list is empty if the command has a `numkeys`
+ * argument that doesn't match the number of keys found.
+ */
 function keysOf(args: Arguments, spec: KeySpec): number[] {
   const found: number[] = [];
   for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)

@@ -91,7 +91,7 @@ const MAX_CLIENTS: Parameter = {
   },
 };
 
-/** The cluster's `memory.max` limits how much memory each node uses for its tables. */
+/** Sets the cluster setting `memory.max`, which caps the memory that each node uses for data. */
 const MAX_MEMORY: Parameter = {
   name: 'maxmemory',
   read: null,

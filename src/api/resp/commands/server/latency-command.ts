@@ -20,7 +20,7 @@ import {
 } from '../../command-context.js';
 import { BOUNDS_MICROS, type CommandStats, type LatencySeries } from '../../statistics.js';
 
-/** The bound that is reported for calls that exceed the last bucket. */
+/** The upper bound that LATENCY HISTOGRAM reports for calls that are too slow for its last bucket. */
 const BEYOND_MICROS = 10 * (BOUNDS_MICROS.at(-1) as number);
 const GRAPH_HEIGHT = 4;
 const GRAPH_WIDTH = 80;

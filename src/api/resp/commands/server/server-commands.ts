@@ -39,8 +39,8 @@ function runTime(c: CommandContext): void {
 
 /**
  * WAIT never has to wait. Every acknowledged write is already on a majority of its shard's replicas, and replies are
- * sent in command order. So by the time WAIT's reply arrives, all earlier writes are on at least as many replicas as it
- * reports, not counting the leader.
+ * sent in command order. So by the time WAIT's reply arrives, all earlier writes are on at least as many replicas as
+ * the reply says, not counting the leader.
  */
 function runWait(c: CommandContext): void {
   const { args } = c;

@@ -15,8 +15,8 @@ export const SETUP_STEPS = 10;
  */
 export const TABLE_STEPS = 24;
 /**
- * A job that needs more steps than this continues in a generator. That decision must be the same on every replica, so
- * it must not depend on where a replica pauses the request.
+ * A job that needs more steps than this continues in a generator. The threshold is a fixed number of steps because
+ * every replica must switch to a generator at the same point, no matter where it pauses the request.
  */
 const BATCH_STEPS = 4000;
 

@@ -1,4 +1,4 @@
-/** Converts bytes from the host to Lua values: the replies of commands, and the script's keys and arguments. */
+/** Converts a script's keys and arguments, and the replies to the commands it calls, from bytes to Lua values. */
 import { EMPTY_BYTES, readU32 } from '../../../../base/index.js';
 import type { Pausable, WorkBudget } from '../../../work-budget.js';
 import type { ScriptInput } from '../host.js';

@@ -22,8 +22,8 @@ const LOOKUP_STEPS = 8;
 /** The cost of formatting an integer that has more than 32 bits. */
 const LARGE_INTEGER_STEPS = 25;
 /**
- * The cost of an element whose type doesn't exist in RESP2. The listener may have to convert the element, and can't
- * pause while doing so.
+ * The cost of an element whose type doesn't exist in RESP2. The RESP listener may have to convert the element for a
+ * RESP2 client, and can't pause while doing so.
  */
 const RESP3_TYPE_STEPS = 50;
 const SPACE = 32;

@@ -66,9 +66,9 @@ export const Op = {
   iteratorCall: 30,
   /** Unless R[B + 3] is nil, copies it to R[B + 2] and jumps to A. */
   iteratorLoop: 31,
-  /** Calls V(B) with C arguments from the next registers, and stores A results starting at the function's register. */
+  /** Calls R[B] with C arguments, which start at R[B + 1]. Stores A results starting at R[B]. */
   call: 32,
-  /** Like `call`, but replaces the running function if V(B) is a Lua function. */
+  /** Like `call`, but replaces the running function if R[B] is a Lua function. */
   tailCall: 33,
   /** Returns C values, starting at R[B]. */
   return: 34,

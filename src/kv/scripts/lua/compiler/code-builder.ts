@@ -34,7 +34,8 @@ export const TRUE = ~1;
 export const FALSE = ~2;
 const UNKNOWN_NAME = ~3;
 /**
- * Marks the end of a list of jumps. Until the list is patched, each jump's target is the position of the previous jump.
+ * Marks the end of a list of jumps whose target isn't known yet. Until `patch` fills in the target, each jump's target
+ * field holds the position of the previous jump in the list.
  */
 export const NO_JUMP = -1;
 

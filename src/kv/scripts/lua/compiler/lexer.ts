@@ -25,7 +25,10 @@ const SYMBOL_TOKENS = Array.from(
 );
 const ESCAPES = new Map(Object.entries({ a: '\x07', b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v' }));
 
-/** Names are limited in length because they are `Map` keys, and V8 doesn't hash the contents of very long strings. */
+/**
+ * Names are `Map` keys. V8 doesn't hash the contents of very long strings, so such names would collide and make lookups
+ * slow.
+ */
 const NAME_BYTES_MAX = 4096;
 /** How much of a token an error message shows. */
 const QUOTED_BYTES_MAX = 256;

@@ -104,7 +104,7 @@ class Parser {
   private readonly code: CodeBuilder;
   /** The name given to locals that the source can't refer to. */
   private readonly hiddenName = new Name('', '<name>');
-  /** The greatest recursion depth so far. Only levels beyond it are charged. */
+  /** The greatest recursion depth so far. The work budget is charged `LEVEL_STEPS` only when this depth grows. */
   private chargedDepth = 0;
 
   /** @param depth The script's current recursion depth (see `DEPTH_MAX`). */

@@ -255,7 +255,7 @@ function collectgarbage(runtime: Runtime, args: LuaValue[]): LuaValue {
   const option = checkString(runtime, args, 0, 'collect');
   checkInteger(runtime, args, 1, 0);
   if (option === 'count') return allocatedKib(runtime);
-  // Every step reports a finished cycle, so that a loop that waits for the end of a cycle terminates.
+  // True means that a garbage collection cycle has finished. A script may loop until it gets true.
   if (option === 'step') return true;
   if (option === 'collect' || option === 'stop' || option === 'restart') return 0;
   // Both options return the previous value, which is always Lua's default here.

@@ -5,7 +5,7 @@ import { checkNumber, defineLibrary } from '../library.js';
 
 /** 2^52 + 2^51. Adding it rounds a number to an integer, which ends up in the low bits of the sum. */
 const ROUNDING_OFFSET = 6755399441055744;
-/** Operations with more operands than this can pause. */
+/** With more operands than this, an operation runs as a `Task`, which can pause to let other work run. */
 const DIRECT_OPERANDS_MAX = 4;
 const TASK_STEPS = 15;
 const HEX_STEPS = 15;

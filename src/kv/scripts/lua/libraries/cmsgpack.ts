@@ -11,12 +11,12 @@ import { checkInteger, checkString, defineLibrary, RESULTS_MAX } from '../librar
 /** A table that is nested more deeply is packed as nil. This also stops infinite recursion on cyclic tables. */
 const NESTING_MAX = 16;
 const VALUE_STEPS = 3;
-/** The steps charged for each byte of a number or a length. */
+/** The steps charged to the request's work budget for each byte of a number or a length. */
 const NUMBER_BYTE_STEPS = 2;
 
 /**
- * A value's first byte. The `fix` types embed a small number in that byte. For a type whose name ends in a bit width,
- * the next code is the same type with twice the width.
+ * A value's first byte. The `fix` types embed a small number in that byte. The widths of a type have consecutive codes:
+ * for example, `uint8` is followed by uint16, uint32 and uint64.
  */
 const Type = {
   fixMap: 0x80,
@@ -146,7 +146,10 @@ class Unpacker implements FunctionJob {
   private readonly values: LuaValue[] = [];
   private open: Container | null = null;
 
-  /** @param limit The maximum number of values to read. If it is finite, the first result is the next offset. */
+  /**
+   * @param limit The maximum number of values to read. If the limit is finite, the results start with the offset of the
+   * first unread byte, or -1 if all input was read.
+   */
   constructor(
     private readonly runtime: Runtime,
     private readonly text: string,

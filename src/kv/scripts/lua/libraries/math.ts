@@ -57,7 +57,7 @@ function extreme(sign: 1 | -1): (runtime: Runtime, args: LuaValue[]) => number {
 function fmod(runtime: Runtime, args: LuaValue[]): number {
   const x = checkNumber(runtime, args, 0);
   const y = checkNumber(runtime, args, 1);
-  // `%` is exact, so its running time grows with the number of bits in the quotient.
+  // `%` finds the exact remainder by long division, so its running time grows with the number of bits in the quotient.
   runtime.budget.charge(4 + (Math.max(0, binaryExponent(x) - binaryExponent(y)) >> 2));
   return x % y;
 }

@@ -20,7 +20,10 @@ const NATIVE_ALIGNMENT = 8;
 const COUNT_MAX = 0x7fffffff;
 const COUNT_DIGITS_MAX = 100;
 
-/** `chars` has a fixed size; `counted` is `c0`; `terminated` ends with a zero byte. */
+/**
+ * Three of these are strings: `chars` has a fixed size, `counted` (format option `c0`) has a variable size, and
+ * `terminated` ends with a zero byte.
+ */
 type FieldType = 'signed' | 'unsigned' | 'float' | 'chars' | 'counted' | 'terminated' | 'padding';
 
 /** Reads a format, one option at a time, and keeps track of the position in the packed string. */
@@ -112,8 +115,8 @@ abstract class FormatJob implements FunctionJob {
     if (size > INTEGER_BYTES_MAX)
       throw this.runtime.error(`integral size ${size} is larger than limit of ${INTEGER_BYTES_MAX}`);
     this.runtime.budget.charge(NUMBER_STEPS + size);
-    // Redis uses this mask even for sizes that aren't powers of two, although the result then isn't a multiple of the
-    // size.
+    // Redis uses this mask even for sizes that aren't powers of two, although the padded position then may not be a
+    // multiple of the size.
     const mask = Math.min(size, this.alignment) - 1;
     if (mask > 0) this.field('padding', (mask + 1 - (this.position & mask)) & mask);
     this.field(type, size);

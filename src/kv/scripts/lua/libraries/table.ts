@@ -19,11 +19,11 @@ import { checkFunction, checkInteger, checkString, checkTable, defineLibrary } f
 const MOVE_ELEMENTS_MAX = 16_384;
 /** The memory needed to sort one element: two copies of it, and a boxed number. */
 const SORT_ELEMENT_BYTES = 32;
-/** The cost of starting and finishing a task. */
+/** The cost, in work budget steps, of starting and finishing a `Task` (a library function that can pause). */
 const TASK_STEPS = 10;
 /** The cost of suspending a task to call a function, not counting the call itself. */
 const CALLBACK_STEPS = 10;
-/** If two strings are both longer than this, `sort` has the interpreter compare them. */
+/** When two strings are both longer than this, `sort` leaves their comparison to the interpreter. */
 const SORT_STRING_BYTES_MAX = 1024;
 
 function checkWritable(runtime: Runtime, table: LuaTable): void {
@@ -51,8 +51,8 @@ function* concat(runtime: Runtime, args: LuaValue[]): Task {
 }
 
 /**
- * Overwrites `count` elements, each with the value of the next one, starting at `start` and moving in the given
- * direction.
+ * Closes or opens a gap by moving `count` elements one position. Starts at index `start`, and overwrites each
+ * `array[i]` with `array[i + direction]`.
  */
 function shift(array: LuaValue[], start: number, count: number, direction: 1 | -1, budget: WorkBudget): void {
   budget.charge(count >> 1);

@@ -11,7 +11,7 @@ import { DepthCost, type LuaValue, type Runtime, type Task } from '../values.js'
 
 /** Limits the work of matching one character set, which can't pause. The limit doesn't apply to plain text searches. */
 export const PATTERN_BYTES_MAX = 256 * 1024;
-/** The maximum number of captures, as in Lua. The limit also lets one integer hold a bit for each capture. */
+/** The maximum number of captures, as in Lua. The limit also lets the bit mask `openCaptures` fit in 32 bits. */
 const CAPTURES_MAX = 32;
 /**
  * The number of steps after which `advance` returns. It is fixed, so that the steps charged for a search don't depend

@@ -28,7 +28,7 @@ import {
   UNNAMED,
 } from './operators.js';
 
-/** Throwing an exception is slow in V8. Charged each time that an error reaches this loop. */
+/** Steps charged to the script's budget each time that an error reaches this loop. Throwing is slow in V8. */
 const THROW_STEPS = 400;
 /** The cost of creating a generator, or of resuming it with the results of a call that it made. */
 const TASK_STEPS = 8;

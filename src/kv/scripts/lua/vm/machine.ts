@@ -73,11 +73,12 @@ export class Frame {
   varargCount = 0;
   /** The number of calling frames that tail calls have replaced with this frame. */
   tailCalls = 0;
-  /** The list of upvalues that refer to its registers. */
+  /** The list of upvalues that refer to this frame's registers. */
   openUpvalues: Upvalue | null = null;
 
   /**
-   * @param base The slot of register 0. In a native frame, where the task's calls and their results go.
+   * @param base The slot of register 0. A native frame uses the slots from here on for the calls that its task makes,
+   *   and for their results.
    * @param resultSlot Where the call's `resultCount` results go.
    * @param callerDepth The thread's depth before the call.
    * @param canYield False in a metamethod, an iterator, or a function that library code has called. It is also false in
@@ -132,10 +133,16 @@ export class Thread extends LuaObject {
   }
 }
 
-/** Yielded by a task to run the suspended coroutine `callee`. Evaluates to the values that it yields or returns. */
+/**
+ * A task yields this object to run the suspended coroutine `callee`. The task gets back the values that the coroutine
+ * yields or returns.
+ */
 export class Resume extends Call {}
 
-/** Yielded by a task to suspend the running coroutine. Evaluates to the values that it is resumed with. */
+/**
+ * A task yields this object to suspend the running coroutine. The task gets back the values that the coroutine is later
+ * resumed with.
+ */
 export class Suspend extends Call {}
 
 /**
@@ -328,8 +335,9 @@ export class Machine implements OperatorRuntime {
   }
 
   /**
-   * Copies `count` values starting at `source[start]` to `slot`, pads or truncates them to `wanted` values, and sets
-   * the top after them. When copying within the stack, the target must be below the source or not overlap it.
+   * Copies `count` values from `source[start]` onward into the stack at `slot`, and pads or truncates them to `wanted`
+   * values. Sets `thread.top` to the slot after them. When copying within the stack, the target must be below the
+   * source or not overlap it.
    */
   copyValues(source: readonly LuaValue[], start: number, count: number, slot: number, wanted: number): void {
     const { thread } = this;

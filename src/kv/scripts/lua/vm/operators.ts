@@ -28,7 +28,8 @@ import {
 export interface OperatorRuntime extends Runtime {
   variableName(operand: number): VariableName | undefined;
   /**
-   * See `Machine.raise`. With level 0, the message gets no source position if a library function applied the operator.
+   * Creates an error (see `Machine.raise`). Level 0 prefixes the message with the running function's source position.
+   * If a library function applied the operator, there is no such position, so the message gets no prefix.
    */
   raise(level: number, value: LuaValue): LuaError;
 }
@@ -43,8 +44,8 @@ const CONCAT_STEPS = 3;
 /** V8 compares strings about this fast. */
 const COMPARED_BYTES_PER_STEP = 8;
 /**
- * V8 defers the copying for `+`. Strings longer than this are copied immediately, so that the work is done when it is
- * charged.
+ * When `+` joins two strings, V8 doesn't copy their bytes until the result is read. A result longer than this is copied
+ * immediately instead, so that the copying happens at the time when the work budget is charged for it.
  */
 const DEFERRED_CONCAT_BYTES_MAX = 128;
 
@@ -107,7 +108,7 @@ export function setIndex(
     if (!(object instanceof LuaTable))
       throw operandError(runtime, 'index', object, links === 0 ? operand : UNNAMED);
     const handler = metamethod(object, '__newindex', budget);
-    // `set` rejects the keys nil and NaN, which never reach a handler.
+    // A nil or NaN key skips the handler and goes to `set`, which rejects it.
     if (handler === undefined || key === undefined || key !== key || object.get(key, budget) !== undefined)
       return object.set(key, value, runtime);
     if (handler instanceof LuaFunction) return new Call(handler, [object, key, value]);
