@@ -106,7 +106,7 @@ export class ByteWriter {
   reserve(count: number): void {
     const needed = this.length + count;
     if (needed <= this.buffer.length) return;
-    let capacity = this.buffer.length * 2;
+    let capacity = Math.max(1, this.buffer.length * 2);
     // Don't keep doubling for one large field. New memory is zero-filled, so that could take twice as long.
     if (capacity < needed && count >= LARGE_FIELD_BYTES) capacity = needed + LARGE_FIELD_BYTES;
     while (capacity < needed) capacity *= 2;

@@ -1,6 +1,6 @@
 /** Copying bytes: every length around the thresholds between copy strategies, and copies that share a slab. */
 import { describe, expect, it } from 'vitest';
-import { copyBytes, copyInto, Slab } from '../../../src/base/index.js';
+import { ByteWriter, copyBytes, copyInto, Slab } from '../../../src/base/index.js';
 
 const pattern = (length: number, seed = 0): Uint8Array =>
   Uint8Array.from({ length }, (_, i) => 1 + ((seed + i) % 251));
@@ -53,4 +53,10 @@ describe('Slab', () => {
     const slab = new Slab();
     expect([1024, 1025].map((length) => slab.copy(pattern(length)).buffer.byteLength)).toEqual([4096, 1025]);
   });
+});
+
+it('a writer that starts with no capacity grows', () => {
+  const w = new ByteWriter(0);
+  w.u32(0x01020304);
+  expect([...w.take()]).toEqual([1, 2, 3, 4]);
 });
