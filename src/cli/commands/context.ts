@@ -105,7 +105,9 @@ export function define(context: Command, { deps }: CommandSetup): void {
 
 function contextName(word: string): string {
   if (NAME.test(word)) return word;
-  throw new InvalidArgumentError('A name can contain only letters, digits and these characters: . _ -');
+  throw new InvalidArgumentError(
+    'A name has at most 64 characters and starts with a letter or digit. It can also contain these characters: . _ -',
+  );
 }
 
 /** Makes the paths absolute, because the next command may run in a different working directory. */
