@@ -2,7 +2,9 @@
  * Key placements pin a whole database, or all keys with a prefix, to one slot (docs/decisions/0105-key-placement.md).
  * Nodes, shards and the SDK all use this module to find a key's slot.
  *
- *   table:  u8 count | (u8 database, or 255 | string16 prefix | u16 slot | u8 isQueue)…
+ *   table:  u8 count | (u8 database | string16 prefix | u16 slot | u8 isQueue)…
+ *
+ * `database` is 255 if the placement is for a prefix.
  */
 import {
   encodeUtf8,
@@ -84,7 +86,8 @@ export class KeyPlacements {
   }
 
   /**
-   * Returns the placement that covers this key, if any. The same placement covers all keys that begin with this key.
+   * Returns the placement that covers this key, if any. Callers may also pass a prefix as the key. If a
+   * placement is returned, it applies to every key in this database that has that prefix.
    */
   match(database: number, bytes: Uint8Array, start = 0, end = bytes.length): KeyPlacement | undefined {
     if (this.isEmpty || database === UNPLACED) return undefined;

@@ -4,7 +4,7 @@
  */
 /** The help text of `fenced_total`, which several components increment. */
 export const FENCED_HELP =
-  'Rejections of nodes, replicas, and coordinators or their requests, for being removed, outdated or from another cluster';
+  "Times that a node, a replica or a coordinator's request was rejected as removed, outdated or from another cluster";
 
 /** The help text of `overloaded_total`, which every component that rejects commands increments. */
 export const OVERLOADED_HELP = 'Commands rejected because a queue or buffer was full';

@@ -231,7 +231,7 @@ function requireObviousChoice(
   { into, at }: RestoreOptions,
   note: (line: string) => void,
 ): void {
-  const subject = `the ${at === undefined ? 'newest backup' : 'cut at that time'}, ${cutIdOf(newest)}`;
+  const subject = `the ${at === undefined ? 'newest backup,' : 'restore point for that time, with ID'} ${cutIdOf(newest)}`;
   const refuse = (why: string, others: readonly Manifest[]): never => {
     const choices = [...others, newest].map(
       (each) => `--backup ${cutIdOf(each)} (${count(keysOf(each), 'key')} from cluster ${each.clusterId})`,

@@ -162,7 +162,7 @@ const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 export const CLUSTER_SETTINGS = {
   'eviction.policy': {
-    help: 'which keys are evicted when memory is full; with none, writes that need more memory are rejected; volatile is lru among keys with a TTL',
+    help: 'which keys are evicted when memory is full; the policy none rejects writes that need more memory; the policy volatile works like lru, but evicts only keys with a TTL',
     fallback: 'none',
     ...oneOf(EVICTION_POLICIES),
   },

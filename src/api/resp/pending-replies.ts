@@ -272,7 +272,8 @@ export class PendingReplies {
   }
 
   /**
-   * Returns the first command from `sequence` onward that is waiting for a result, or `end` if there is none before it.
+   * Searches the commands from `sequence` up to, but not including, `end`. Returns the sequence number of the first one
+   * that is waiting for a result, or `end` if none is waiting.
    */
   nextWaiting(sequence: number, end: number): number {
     const { slots } = this;

@@ -458,7 +458,7 @@ export function defineRestore(restore: Command, { cluster }: CommandSetup): void
     .option('--prefix <PREFIX>', 'restore only keys with this prefix')
     .option(
       '--into <PREFIX>',
-      'restore into a running cluster, and change the prefix of each key from the --prefix value to this one',
+      'restore into a running cluster, and start each key with PREFIX instead of the --prefix value',
     )
     .option('--replace', 'with --into: overwrite existing keys (default: keep them)')
     .addOption(

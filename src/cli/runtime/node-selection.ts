@@ -78,7 +78,7 @@ function select(cluster: ClusterResponse, { hosts, undrains }: NodeSelection): S
       'REFUSED',
       `no node advertises ${unknown.join(', ')}; the nodes' hosts are ${known}`,
       {
-        next: 'nothing was changed; correct --all-except, or wait until a node on every listed host has joined',
+        next: 'nothing was changed; fix the hosts in --all-except, or wait until each has a node in the cluster',
       },
     );
   }

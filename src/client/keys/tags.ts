@@ -52,9 +52,12 @@ export function markerKey(tag: string): string {
 
 /**
  * Returns the key prefix that a near cache watches to see changes to this marker. A user may lack permission to watch
- * all markers, so the prefix is narrower where possible. If the tag starts with the namespace's prefix, the result is
- * `MARKER_PREFIX` plus that prefix. Otherwise it is `MARKER_PREFIX` plus the tag up to and including its first colon,
- * or just `MARKER_PREFIX` if the tag has no colon.
+ * all markers, so the prefix is narrower where possible. For example, in a namespace with the prefix `shop:eu:`:
+ *
+ *   tag            result
+ *   shop:eu:sale   quorate:tag:shop:eu:   the tag starts with the namespace's prefix, so that prefix is kept
+ *   user:7:cart    quorate:tag:user:      any other tag is kept up to and including its first colon
+ *   sale           quorate:tag:           the tag has no colon, so all markers are watched
  */
 export function markerScopeOf(marker: string, namespacePrefix: string): string {
   const own = MARKER_PREFIX + namespacePrefix;

@@ -63,8 +63,8 @@ export class KeyChanges implements BusListener {
   /** The version of the last change that was reported for each shard. */
   private readonly versions = new Map<GroupId, number>();
   /**
-   * When this node started listening, this was the highest ID among the shards that had slots. A shard with a higher ID
-   * got its slots later, so all of its changes are reported, starting with the first.
+   * The highest ID among the shards that had slots when this node started listening. A shard with a higher ID got
+   * its slots later, so all of its changes are reported, starting with the first.
    */
   private lastOldShard = Infinity;
   private readonly reader = new ByteReader(EMPTY_BYTES);

@@ -41,7 +41,10 @@ interface Follower {
   sentAtMs: MonoMs | null;
   /** The index of that snapshot. */
   sentIndex: LogIndex;
-  /** If a fresh checkpoint was requested for this follower, the index of the newest checkpoint at that time. */
+  /**
+   * The index of the checkpoint that was too far behind to send, so a fresh one was requested for this follower. Null
+   * if there was no such request.
+   */
   outdated: LogIndex | null;
   /** The number of consecutive failed attempts. */
   failures: number;
@@ -320,7 +323,7 @@ export class SnapshotStreams {
 
   /**
    * Handles the end of an attempt. If the attempt was interrupted, its file stays open so that the next attempt can
-   * resume: for `RESUME_MS` if it made progress, and otherwise until `untilMs`.
+   * resume. The file stays open for `RESUME_MS` if the interrupted attempt made progress, or until `untilMs` if not.
    */
   private onEnded(follower: Follower, sender: SnapshotSender, outcome: SendOutcome, untilMs: MonoMs): void {
     follower.sender = null;

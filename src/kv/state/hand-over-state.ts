@@ -73,8 +73,8 @@ export class HandOverState {
   }
 
   /**
-   * Called when a database is emptied. Returns an undo function. If this deletes keys that the hand-over has
-   * received, `isBroken` stays true even after an undo.
+   * Called when a database is emptied. Returns an undo function. If the database held keys that the hand-over has
+   * received, this method sets `isBroken`. The undo function doesn't reset that flag.
    */
   onCleared(database: number): () => void {
     const { keys } = this.strays;

@@ -150,8 +150,8 @@ export class UndoJournal {
   }
 
   /**
-   * Saves a change that affects whole databases. `undo` reverts the change. `event` holds the key to report in the
-   * change feed.
+   * Saves a change that affects whole databases. `undo` reverts the change. `event` only supplies the key field of
+   * the change feed event. That field is empty for a flush, and holds the other database's number for a swap.
    */
   saveCallback(kind: EventKind, database: number, event: Item, undo: () => void): void {
     this.beginRecord(kind, database, event).u8(Undo.call);

@@ -14,7 +14,10 @@
 import { copyBytes, type LogIndex } from '../../base/index.js';
 import { Digest } from '../table/hashing.js';
 
-/** While the unsettled pops take up this many bytes, the shard rejects new pops that nodes send for their clients. */
+/**
+ * When the unsettled pops take up at least this many bytes, the shard rejects new pops in a node's session. Pops in an
+ * SDK client's own session aren't recorded here, so the limit doesn't apply to them.
+ */
 const UNSETTLED_BYTES_MAX = 64 * 1024 * 1024;
 /** The size charged for a pop in addition to its elements. */
 const POP_OVERHEAD_BYTES = 256;

@@ -83,7 +83,7 @@ export class PrefixMeter {
         reads: metrics.counter('prefix_reads_total', 'Estimated reads of keys with a prefix', { prefix }),
         hits: metrics.counter(
           'prefix_hits_total',
-          'Estimated reads of keys with a prefix that found the key',
+          'Estimated cache hits (reads that found the key) for keys with a prefix',
           {
             prefix,
           },

@@ -51,7 +51,7 @@ export interface InProcessNodeDeps {
   /** Modifies the ports (the interfaces to the clock, disk and network) before they are passed to the node. */
   readonly changePorts?: (ports: NodePorts) => NodePorts;
   /**
-   * Called when a cluster that keeps its data only in memory has lost most of a group's replicas for good. The owner
+   * Called when a cluster that keeps its data only in memory has permanently lost most of a group's replicas. The owner
    * should kill the node and start a new one.
    */
   readonly onClusterLost: () => void;

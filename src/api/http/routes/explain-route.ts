@@ -21,7 +21,7 @@ const goneSchema = () =>
         user: text('The user who sent the request.'),
         address: text("The client's address."),
         protocol: text('resp, grpc or http.'),
-        command: text('The Redis command, or the equivalent Redis command for other protocols.'),
+        command: text('The Redis command. For a gRPC or HTTP request, this is its Redis equivalent.'),
         ageMs: integer('How long ago the request was received.'),
       }),
     ),

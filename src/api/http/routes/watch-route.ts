@@ -35,8 +35,8 @@ export const watchRoute = (): Route => ({
   description:
     'Each event has JSON data. A `change` event has `type` (set, touched, deleted, expired, evicted or cleared), `shard`, `version`, ' +
     'and `key` or `keyBase64`. With `values`, it also has `value` or `valueBase64` for strings of up to 64 KiB. ' +
-    'A change to a collection has a `name`, such as lpush, and no value. `ready` is sent once. From then on, the stream misses no changes. ' +
-    '`resync` reports a `shard` whose changes are incomplete. `position` follows each group of changes, and its ID lets you resume on ' +
+    'A change to a collection has a `name`, such as lpush, and no value. `ready` is sent once. From then on, the stream reports every change, ' +
+    'or sends `resync` with the `shard` in which it may have missed some. `position` follows each group of changes, and its ID lets you resume on ' +
     'any node. `failure` has an `error`, and ends the stream. The changes of each key arrive in order, even if the key moves to another shard.',
   query: object(
     {},

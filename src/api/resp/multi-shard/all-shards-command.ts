@@ -52,7 +52,7 @@ export class AllShardsCommand implements QueryingCommand {
    * The slot ranges of the shards that this round hasn't queried yet, in reverse order.
    */
   private unasked: SlotRange[];
-  /** The placements in force when `unasked` was computed. A placement pins a key prefix or database to one shard. */
+  /** The placements in effect when `unasked` was computed. A placement pins a key prefix or database to one shard. */
   private placements: KeyPlacements;
   /**
    * The range that each cursor is querying, or null if its response should be ignored. A cursor is a series of queries,
