@@ -12,6 +12,7 @@ import {
   reasonFromNumber,
   type GroupId,
   type MapVersion,
+  type NodeId,
 } from '../../base/index.js';
 import type { CommandSink, Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
@@ -62,8 +63,8 @@ export interface MetaClientDeps {
 }
 
 export class MetaClient {
-  /** Whether the last attempt to `register` went to the known leader, rather than to the fallback address. */
-  private hasTriedLeader = false;
+  /** The leader that this node's last attempt to `register` went to, or 0 if the attempt used the fallback address. */
+  private triedLeader: NodeId = 0;
 
   constructor(private readonly deps: MetaClientDeps) {}
 
@@ -157,12 +158,18 @@ export class MetaClient {
       else if (state !== null) done(null, { id: 'nodeId' in response ? response.nodeId : 0, state });
       else done({ code: 'OUTCOME_UNKNOWN', message: "the response doesn't include the cluster state" }, null);
     };
-    if (fallback !== null) this.hasTriedLeader = !this.hasTriedLeader && calls.otherLeader(META_GROUP) !== 0;
-    const address = fallback === null || this.hasTriedLeader ? '' : fallback();
+    const address = fallback === null ? '' : this.chooseAddress(fallback);
     if (address !== '') {
       const hello = { from: self, clusterId: view.state.clusterId };
       calls.askAt(address, hello, method, request, CALL_MS, answered);
     } else calls.askLeader({ group: META_GROUP, method, request, deadlineMs: CALL_MS, here: null }, answered);
+  }
+
+  /** Returns '' to call the known leader. The same leader is never called twice in a row. */
+  private chooseAddress(fallback: () => string): string {
+    const leader = this.deps.calls.otherLeader(META_GROUP);
+    this.triedLeader = leader === this.triedLeader ? 0 : leader;
+    return this.triedLeader === 0 ? fallback() : '';
   }
 
   private leadingReplica(): Replica | null {
