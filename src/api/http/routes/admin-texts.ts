@@ -41,7 +41,7 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   profile: 'Record a CPU or heap profile of a node',
   'trace-client':
     "Start or extend a ten-second trace of a client's commands, and fetch the newly traced commands",
-  'trace-key': 'List a given key's recent delete requests, as received by one node',
+  'trace-key': 'List the recent requests to delete a key, as received by one node',
   transactions: 'List stuck cross-shard transactions and the keys with the most lock conflicts',
   transfer: "Transfer a shard's leadership",
   'upgrade/status': 'Read the cluster version and the versions that each node supports',

@@ -534,7 +534,7 @@ export interface ShardChangesMessage {
   /** True if some changes before `position` were missed. Read the shard's keys again. The watch continues. */
   readonly resync: boolean;
   readonly probe: number;
-  /** True if watched keys moved to or from this shard just before `position`. No changes are missing. One response has consecutive ShardChanges for all the shards that the keys left or entered. Store their positions together. */
+  /** True if watched keys moved to or from this shard just before `position`. No changes are missing, unless `resync` is also set. One response has consecutive ShardChanges for all the shards that the keys left or entered. Store their positions together. */
   readonly handedOver: boolean;
   /** True if the shard no longer has any watched keys. Discard its position. */
   readonly ended: boolean;
