@@ -242,7 +242,7 @@ function keyOf({ keyBytes, keyStart, keyEnd }: KeyLookup): Uint8Array {
   return keyBytes.subarray(keyStart, keyEnd);
 }
 
-/** Only this many bytes of a hot key are kept. Longer keys are told apart by these bytes, their length and slot. */
+/** Only this many bytes of a hot key are kept. Longer keys are identified by these bytes, their length and slot. */
 export const KEY_BYTES_SHOWN_MAX = 256;
 const HOT_STEP_MS = 10_000;
 const HOT_STEPS = 6;

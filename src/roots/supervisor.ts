@@ -36,7 +36,7 @@ import {
 import { checkFormat } from '../storage/index.js';
 import { nodesHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
 
-/** A process that is told to stop normally exits within `stopMsMaxOf`. A hung process is killed this much later. */
+/** After a stop request, a process normally exits within `stopMsMaxOf`. A hung process is killed this much later. */
 const KILL_AFTER_MS = 2_000;
 /**
  * The lifetime of the join token that the supervisor generates. It can be long, because only this server's processes

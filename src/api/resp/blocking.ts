@@ -206,7 +206,7 @@ export class Waiter implements ResultSink, TicketHolder {
   private hasSeenNothing = false;
   private isOver = false;
   /**
-   * Undefined until the command is told to end, for example by its timeout. It then holds the result to reply with, or
+   * Undefined until something ends the command, such as its timeout. It then holds the result to reply with, or
    * null for no reply. If a try in flight takes elements, those are the reply instead.
    */
   private ending: Uint8Array | null | undefined = undefined;
