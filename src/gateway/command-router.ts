@@ -1,6 +1,7 @@
 /**
  * Sends commands to their shards' leaders, either to the local replica or through the forwarder, and holds commands
- * back during a leader change. `ShardRoute` decides when a command may be sent.
+ * back during a leader change, or while their client has too many unread replies. `ShardRoute` decides when a command
+ * may be sent.
  */
 import { Consistency, copyBytes, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../group/index.js';
@@ -44,6 +45,8 @@ export interface CommandRouterDeps {
 export class CommandRouter {
   private readonly routes = new Map<GroupId, ShardRoute>();
   private readonly rerouting = new Set<ShardRoute>();
+  /** The routes that have delayed commands. */
+  private readonly delaying = new Set<ShardRoute>();
   /** A cache, because each command looks up its route several times in a row. */
   private lastRoute: ShardRoute | null = null;
   private lastLane = 0;
@@ -69,6 +72,12 @@ export class CommandRouter {
     const { table } = this.deps;
     const row = table.rowOf(handle);
     const route = this.routeOf(table.shardOf(row));
+    if (!route.isRerouting && this.mustDelay(route, row))
+      return this.delay(route, {
+        handle,
+        sequence: table.sequenceOf(row),
+        bytes: copyBytes(bytes, start, end),
+      });
     if (this.trySend(route, handle, bytes, start, end, flags)) return;
     route.hold(handle, table.sequenceOf(row), bytes, start, end);
     this.reroute(route);
@@ -97,7 +106,7 @@ export class CommandRouter {
     table.setHeld(row);
     table.setLinearizable(row);
     const flags = table.sinkOf(row).unanswered.withOrder(Consistency.linearizable, route.shard);
-    if (this.trySend(route, handle, command, start, end, flags)) return;
+    if (!this.mustDelay(route, row) && this.trySend(route, handle, command, start, end, flags)) return;
     route.holdRefused(handle, table.sequenceOf(row), command, start, end);
     this.reroute(route);
   }
@@ -205,6 +214,45 @@ export class CommandRouter {
     return target === 0 || target === this.deps.nodeId ? 0 : this.deps.relays.viaOf(target);
   }
 
+  // Flow control for replies.
+
+  /** Whether the command must wait for its client to read, or is behind a command that does. */
+  private mustDelay({ delayed }: ShardRoute, row: number): boolean {
+    const { table } = this.deps;
+    return (delayed.size > 0 && delayed.has(table.sinkOf(row).unanswered)) || table.lacksRoomForReply(row);
+  }
+
+  private delay(route: ShardRoute, command: HeldCommand): void {
+    const { table } = this.deps;
+    const row = table.rowOf(command.handle);
+    table.mark(row, Mark.waitsForClient);
+    route.delay(table.sinkOf(row).unanswered, command);
+    this.delaying.add(route);
+  }
+
+  /** Sends each connection's delayed commands in order, up to the first one that still has to wait. */
+  private sendDelayed(route: ShardRoute): void {
+    for (const [connection, commands] of route.delayed) {
+      const waitingAt = commands.findIndex((command) => !this.trySendDelayed(route, command));
+      if (waitingAt < 0) route.delayed.delete(connection);
+      else commands.splice(0, waitingAt);
+    }
+    if (route.delayed.size === 0) this.delaying.delete(route);
+  }
+
+  /** Returns false if the command still has to wait. */
+  private trySendDelayed(route: ShardRoute, command: HeldCommand): boolean {
+    const { table, clock } = this.deps;
+    const row = table.rowOf(command.handle);
+    if (row < 0) return true;
+    // An overdue command is left for the gateway to fail.
+    if (table.lacksRoomForReply(row) || table.extendDeadline(row) <= clock.monoMs()) return false;
+    const isSent = this.sendHeld(route, command);
+    if (isSent) table.unmark(row, Mark.waitsForClient);
+    else this.reroute(route);
+    return isSent;
+  }
+
   // Responses.
 
   onRan(row: number): void {
@@ -239,6 +287,7 @@ export class CommandRouter {
   /** Sends the commands that were waiting for a leader or for earlier responses, if they can now be sent. */
   poll(): void {
     for (const route of this.rerouting) this.step(route);
+    for (const route of this.delaying) this.sendDelayed(route);
   }
 
   /** Starts a reroute for each shard whose leader has changed while commands are still in flight to the old leader. */
@@ -279,10 +328,13 @@ export class CommandRouter {
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
     this.rerouting.delete(route);
     for (let i = 0; i < waiting.length; i++) {
-      if (this.sendHeld(route, waiting[i] as HeldCommand)) continue;
-      route.putBack(waiting.slice(i));
-      this.reroute(route);
-      return;
+      const command = waiting[i] as HeldCommand;
+      const row = this.deps.table.rowOf(command.handle);
+      if (row >= 0 && this.mustDelay(route, row)) this.delay(route, command);
+      else if (!this.sendHeld(route, command)) {
+        route.putBack(waiting.slice(i));
+        return this.reroute(route);
+      }
     }
   }
 
@@ -293,9 +345,11 @@ export class CommandRouter {
       answers.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost, and the shard has since been merged');
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
     this.rerouting.delete(route);
+    this.delaying.delete(route);
     this.routes.delete(route.shard);
     this.lastRoute = null;
-    for (const { handle, bytes } of waiting) sink.onRefused(handle, 'STALE_MAP', 0, bytes, 0, bytes.length);
+    for (const { handle, bytes } of [...waiting, ...[...route.delayed.values()].flat()])
+      sink.onRefused(handle, 'STALE_MAP', 0, bytes, 0, bytes.length);
   }
 
   private nextStep(route: ShardRoute, nowMs: MonoMs): RouteStep {
@@ -333,6 +387,7 @@ export class CommandRouter {
     const row = table.rowOf(handle);
     if (row < 0) return false;
     const isSuperseded = route.isSuperseded(table.sinkOf(row), sequence);
+    if (table.has(row, Mark.waitsForRoom)) table.extendDeadline(row);
     if (!isSuperseded && nowMs < table.deadlineOf(row)) return true;
     if (!isSuperseded || table.has(row, Mark.waitsForRoom)) answers.failUnsent(row);
     else answers.fail(handle, 'UNAVAILABLE', "the shard's leader changed, and the command was not run");
@@ -415,6 +470,8 @@ export type RouteStep = 'wait' | 'give_up' | 'resume';
  *   is abandoned after `REROUTE_GRACE_MS`.
  * - A write whose response was lost is "in doubt". Before anything is resent, each such write is resolved by looking up
  *   its outcome (session-writes.ts). The write then either has its result or counts as rejected.
+ * - A write that returns data is *delayed* while its client has no room for the reply. Its connection's later commands
+ *   queue behind it, and other connections' commands pass it.
  * - A rejected command is superseded, and isn't resent, if a later command from its connection ran or may have run.
  */
 export class ShardRoute {
@@ -425,6 +482,8 @@ export class ShardRoute {
   isRerouting = false;
   /** The number of commands in flight. */
   unanswered = 0;
+  /** Each connection's delayed commands, in arrival order. */
+  readonly delayed = new Map<PendingCounts, HeldCommand[]>();
   /** True if the outcomes of writes in doubt were requested from the target during the current reroute. */
   private isResolving = false;
   private reroutingSinceMs: MonoMs = 0;
@@ -539,6 +598,14 @@ export class ShardRoute {
   /** Keeps a command that was sent but didn't run. */
   holdRefused(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
     this.refused.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
+  }
+
+  /** Adds a delayed command. One that was sent and rejected is older than the commands that are already delayed. */
+  delay(connection: PendingCounts, command: HeldCommand): void {
+    const commands = this.delayed.get(connection) ?? [];
+    const at = commands.findLastIndex(({ sequence }) => sequence <= command.sequence) + 1;
+    commands.splice(at, 0, command);
+    this.delayed.set(connection, commands);
   }
 
   holdInDoubt(handle: number): void {

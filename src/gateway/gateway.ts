@@ -6,7 +6,7 @@
  *
  * Invariants:
  * - Each command gets exactly one response, never from inside `submit`. The response arrives by the deadline, unless
- *   the command has `AWAITS_OUTCOME`.
+ *   the command has `AWAITS_OUTCOME` or its sink extends the deadline.
  * - A command is resent only if its last attempt can never be applied.
  * - If a write's result is lost, the gateway looks it up in this node's session, where the shard stores the replies to
  *   the node's writes (session-writes.ts). If that isn't possible, the result is OUTCOME_UNKNOWN.
@@ -664,7 +664,9 @@ export class Gateway implements CommandGateway, CommandSink {
         continue;
       }
       if (state === PendingState.held) {
-        answers.failUnsent(row);
+        // Delayed commands count toward the node's limit on pending commands, so they may wait only while others fit.
+        const mayWait = table.has(row, Mark.waitsForClient | Mark.waitsForRoom) && answers.hasRoom;
+        if (!mayWait || table.extendDeadline(row) <= nowMs) answers.failUnsent(row);
         continue;
       }
       const isUnknown = state === PendingState.sent && table.isWrite(row);

@@ -64,6 +64,8 @@ export const Mark = {
    * shard. The command may use one of those keys. Reads get this mark too.
    */
   mayMeetSeal: 64,
+  /** The command waits for its client to read earlier replies (`ResultSink.hasRoomForReply`). Reads get this mark too. */
+  waitsForClient: 128,
 } as const;
 
 /**
@@ -193,6 +195,20 @@ export class PendingTable {
     this.bytes += bytes;
     sink.unanswered.add(shard, isInLog(flags));
     return row + (this.generations[row] as number) * ROWS_MAX;
+  }
+
+  /** Whether the command is a write that returns data, and its sink has no room for the reply. */
+  lacksRoomForReply(row: number): boolean {
+    return (
+      this.has(row, Mark.needsSession) && this.sinkOf(row).hasRoomForReply?.(this.tokenOf(row)) === false
+    );
+  }
+
+  /** Applies `ResultSink.extendedDeadline`, and returns the command's deadline. */
+  extendDeadline(row: number): MonoMs {
+    const deadline = Math.max(this.deadlineOf(row), this.sinkOf(row).extendedDeadline ?? -Infinity);
+    this.setDeadline(row, deadline);
+    return deadline;
   }
 
   /** Returns the handle's row, or -1 if the command has already finished. */
@@ -504,7 +520,9 @@ export class CommandAnswers {
   failUnsent(row: number): void {
     const { table } = this.deps;
     const handle = table.handleOf(row);
-    if (table.has(row, Mark.waitsForRoom))
+    if (table.has(row, Mark.waitsForClient))
+      this.fail(handle, 'OVERLOADED', 'the client has too many unread replies; read them, then retry');
+    else if (table.has(row, Mark.waitsForRoom))
       this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
     else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(row)} has no leader`);
   }
@@ -567,6 +585,17 @@ export interface ResultSink {
    * A request that may not be divided fails with `KvError.severalShards`.
    */
   readonly divides?: 'commands' | 'transactions' | 'atomic' | undefined;
+  /**
+   * Whether the client has read enough of its replies for another write that returns data (`Mark.needsSession`). If
+   * not, the gateway delays that write and the sink's later commands on its shard, because a write's reply is never
+   * dropped (docs/decisions/0135-replies-of-writes.md). This must become true once all earlier replies have been read.
+   */
+  hasRoomForReply?(token: number): boolean;
+  /**
+   * If set, a command that has to wait for room for its reply gets this deadline, unless its own is later. Otherwise it
+   * keeps its deadline.
+   */
+  readonly extendedDeadline?: MonoMs | undefined;
   /** Looks up a script that was submitted without its text and is being rerouted to another shard. */
   scriptOf?(digest: string): Script | undefined;
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;

@@ -90,6 +90,8 @@ export class Sessions {
   /** The session last found in `byNumber`. The next write usually belongs to the same session. */
   private lastFound: Session | undefined = undefined;
 
+  constructor(private readonly longBytesMax = LONG_REPLY_BYTES_MAX) {}
+
   /** Sum of the digests of all sessions and unsettled pops, in two lanes. */
   get sumA(): number {
     return (this.sessionsA + this.pops.sumA) | 0;
@@ -192,7 +194,7 @@ export class Sessions {
   /** Every few seconds of log time, drops expired sessions, and old long replies if their memory is full. */
   onTime(beforeMs: number, nowMs: number): void {
     if (this.byNumber.size === 0 || Math.floor(beforeMs / SWEEP_MS) === Math.floor(nowMs / SWEEP_MS)) return;
-    const isFull = this.longBytes >= LONG_REPLY_BYTES_MAX;
+    const isFull = this.longBytes >= this.longBytesMax;
     for (const session of this.byNumber.values()) {
       if (isFull) this.dropLongReplies(session, nowMs - LONG_REPLY_KEPT_MS);
       session.shrink(0);
@@ -241,8 +243,8 @@ export class Sessions {
   }
 
   private hasRoomFor(session: Session): boolean {
-    if (this.longBytes < LONG_REPLY_BYTES_MAX) return true;
-    return session.longBytes < SESSION_SHARE_BYTES && this.longBytes < this.limitOf(2 * LONG_REPLY_BYTES_MAX);
+    if (this.longBytes < this.longBytesMax) return true;
+    return session.longBytes < SESSION_SHARE_BYTES && this.longBytes < this.limitOf(2 * this.longBytesMax);
   }
 
   /**

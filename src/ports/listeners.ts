@@ -63,6 +63,19 @@ export interface Caller {
   onClose(listener: () => void): void;
   /** Reports which user logged in. At its connection limit, a listener may use this to choose a connection to close. */
   onLogin?(user: string): void;
+  /** Absent if the connection buffers no responses, as in an embedded node. */
+  readonly output?: CallerOutput;
+}
+
+/** The responses that a client hasn't read yet (docs/decisions/0135-replies-of-writes.md). */
+export interface CallerOutput {
+  /** Their size as a fraction of the limit. It may be above 1. */
+  readonly fillRatio: number;
+  /**
+   * Reports that the next response has `bytes` of a write's result. Those bytes are sent even if they exceed a limit,
+   * unless the client disconnects or stops reading.
+   */
+  keep(bytes: number): void;
 }
 
 export interface HttpRequest {

@@ -284,12 +284,12 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'limits.outputBytesMax': tuning(
     'integer',
     'BYTES',
-    'disconnect a client whose unread replies exceed this size',
+    'maximum size of the unread replies to reads for one client; above it, writes that return data wait',
   ),
   'limits.outputSoftBytesMax': tuning(
     'integer',
     'BYTES',
-    'disconnect a client whose unread replies exceed this size for ten seconds',
+    'disconnect a client that reads nothing for ten seconds while its unread replies exceed this size',
   ),
   'limits.inflightBytesMax': tuning(
     'integer',
@@ -310,7 +310,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'limits.grpcMessageBytesMax': tuning(
     'integer',
     'BYTES',
-    'maximum size of a gRPC message, after decompression',
+    "maximum size of a gRPC request, after decompression, and of a read's result",
   ),
 };
 

@@ -328,8 +328,8 @@ export const nodeSettingsSchema = z.strictObject({
         .min(KIB)
         .default(32 * MIB),
       /**
-       * A soft limit on unread replies (`outputBytesMax` is the hard limit). A client that stays above the soft limit
-       * for ten seconds is disconnected.
+       * A soft limit on unread replies (see also `outputBytesMax`). A client that stays above the soft limit and reads
+       * nothing for ten seconds is disconnected.
        */
       outputSoftBytesMax: z
         .int()

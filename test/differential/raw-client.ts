@@ -32,9 +32,17 @@ export class RawClient {
     });
   }
 
-  /** Sends all commands in one write. Returns one reply per command, or fewer if the server closes the connection. */
-  async ask(commands: readonly Command[]): Promise<string[]> {
+  /**
+   * Sends all commands in one write. Returns one reply per command, or fewer if the server closes the connection. If
+   * `readsAfter` is given, nothing is read from the socket until it has resolved.
+   */
+  async ask(commands: readonly Command[], readsAfter?: Promise<void>): Promise<string[]> {
     this.socket.write(commands.map(encode).join(''), 'latin1');
+    if (readsAfter !== undefined) {
+      this.socket.pause();
+      await readsAfter;
+      this.socket.resume();
+    }
     return this.read(commands.length, (replyCount) => JSON.stringify(commands[replyCount]));
   }
 

@@ -50,7 +50,8 @@ const CHANNEL_OPTIONS = {
   // Clients don't share connections, so that closing one client doesn't affect the others.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.max_send_message_length': MESSAGE_BYTES_MAX,
-  'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
+  // A write's result may be the only copy of its data, so no response is rejected. The server bounds their size.
+  'grpc.max_receive_message_length': -1,
 } as const;
 
 /** An empty `GetShardMapRequest`, without a header. */

@@ -39,6 +39,8 @@ export interface CallConnection {
   readonly hasLogin: boolean;
   /** The connection is about to be closed. */
   readonly isCutOff: boolean;
+  /** An upper bound on the unsent results of writes, which are exempt from the size limits (`CallerOutput.keep`). */
+  readonly keptBytes: number;
   onLogin(): void;
   /** Counts queued responses. */
   countOutput(bytes: number): void;
@@ -148,7 +150,7 @@ export class ServerCall implements MessageReceiver {
   write(message: Uint8Array): boolean {
     const { length } = message;
     const { messageBytesMax } = this.connection.options;
-    if (length > messageBytesMax)
+    if (length - this.connection.keptBytes > messageBytesMax)
       this.finish(status.RESOURCE_EXHAUSTED, `the response is larger than ${messageBytesMax} bytes`);
     if (this.isOver) return false;
     this.call.sendMessage(message, () => this.onSent(length));

@@ -20,7 +20,7 @@ import {
   type ServerInterceptor,
 } from '@grpc/grpc-js';
 import { must, type InputBudget } from '../../base/index.js';
-import type { Caller } from '../../ports/index.js';
+import type { Caller, CallerOutput } from '../../ports/index.js';
 import { asIs, toBuffer } from '../tcp/buffers.js';
 import { countHeaderGarbage, detachStreamHandler } from './internals.js';
 import { ServerCall, type CallConnection, type Method } from './server-call.js';
@@ -57,6 +57,10 @@ const CALL_BYTES = 4 * KIB;
 const ALLOWANCE_MAX = 1000;
 const ALLOWANCE_PER_SECOND = 100;
 const DEAD_CHECK_MS = 5_000;
+/** A connection above its output limit is closed after more than this many checks in a row without progress. */
+const STALLED_CHECKS_MAX = 2;
+/** Sending less than this between two checks doesn't count, because it may be only replies to pings. */
+const PROGRESS_BYTES_MIN = 16 * KIB;
 /** grpc-js computes timeouts in 32 bits, so a longer timeout would expire immediately. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const MS_OF_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000 };
@@ -64,9 +68,12 @@ const MS_OF_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, 
 export interface ServerOptions {
   /** Maximum concurrent calls per connection. */
   readonly streamsMax: number;
-  /** Maximum size of a message in either direction, after decompression. */
+  /** Maximum size of a message in either direction, after decompression. The results of writes are exempt. */
   readonly messageBytesMax: number;
-  /** Maximum bytes of unread responses per connection. */
+  /**
+   * Maximum bytes of unread responses per connection. The results of writes may exceed it, as long as the client keeps
+   * reading.
+   */
   readonly outputBytesMax: number;
   /** The budget for partially received messages. */
   readonly input: InputBudget;
@@ -157,9 +164,13 @@ export class GrpcServer {
   }
 }
 
-class Connection implements CallConnection {
+class Connection implements CallConnection, CallerOutput {
   isCutOff = false;
+  readonly caller: Caller;
+  keptBytes = 0;
   private queuedBytes = 0;
+  private stalledChecks = 0;
+  private writtenBytesAtCheck = 0;
   private anonymousBytes = 0;
   private allowance = ALLOWANCE_MAX;
   private allowanceAtMs = performance.now();
@@ -167,11 +178,12 @@ class Connection implements CallConnection {
   constructor(
     private readonly socket: Socket,
     private readonly session: ServerHttp2Session,
-    readonly caller: Caller,
+    caller: Caller,
     public hasLogin: boolean,
     readonly options: ServerOptions,
     private readonly anonymous: AnonymousBudget,
   ) {
+    this.caller = Object.assign(caller, { output: this });
     if (!hasLogin) {
       const windowBytes = Math.floor(WINDOWS_BEFORE_LOGIN_BYTES / options.streamsMax);
       session.settings({ initialWindowSize: Math.min(STREAM_WINDOW_BYTES, windowBytes) });
@@ -182,7 +194,10 @@ class Connection implements CallConnection {
         options.onCutOff('protocol');
     });
     // Node.js keeps a destroyed session's socket open until the client has read everything, which it may never do.
-    const check = setInterval(() => session.destroyed && socket.destroy(), DEAD_CHECK_MS).unref();
+    const check = setInterval(
+      () => (session.destroyed ? socket.destroy() : this.checkProgress()),
+      DEAD_CHECK_MS,
+    ).unref();
     socket.once('close', () => {
       clearInterval(check);
       anonymous.remove(this);
@@ -196,9 +211,26 @@ class Connection implements CallConnection {
     this.session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
   }
 
+  get fillRatio(): number {
+    return this.queuedBytes / this.options.outputBytesMax;
+  }
+
+  keep(bytes: number): void {
+    this.keptBytes += bytes;
+  }
+
   countOutput(bytes: number): void {
     this.queuedBytes += bytes;
-    if (this.queuedBytes > this.options.outputBytesMax) this.cutOff('output_limit');
+    if (bytes < 0) this.keptBytes = Math.min(this.keptBytes, this.queuedBytes);
+    else if (this.queuedBytes - this.keptBytes > this.options.outputBytesMax) this.cutOff('output_limit');
+  }
+
+  private checkProgress(): void {
+    const { bytesWritten } = this.socket;
+    const isStalled = this.fillRatio > 1 && bytesWritten - this.writtenBytesAtCheck < PROGRESS_BYTES_MIN;
+    this.writtenBytesAtCheck = bytesWritten;
+    this.stalledChecks = isStalled ? this.stalledChecks + 1 : 0;
+    if (this.stalledChecks > STALLED_CHECKS_MAX) this.cutOff('output_limit');
   }
 
   countAnonymous(bytes: number, calls: number): void {

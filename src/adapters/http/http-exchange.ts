@@ -6,7 +6,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { ByteWriter, SMALL_INPUT_BYTES, type InputBudget } from '../../base/index.js';
-import type { Caller, HttpRequest, HttpResponse, HttpStream } from '../../ports/index.js';
+import type { Caller, CallerOutput, HttpRequest, HttpResponse, HttpStream } from '../../ports/index.js';
 
 /** Browsers must not execute, frame, cache or share these responses. The console's page has its own policy. */
 const HEADERS: OutgoingHttpHeaders = {
@@ -15,6 +15,9 @@ const HEADERS: OutgoingHttpHeaders = {
   'content-security-policy': "default-src 'none'; frame-ancestors 'none'; sandbox",
   'cross-origin-resource-policy': 'same-origin',
 };
+
+/** A client that reads nothing of a write's response for this long is disconnected. */
+const STALL_MS_MAX = 10_000;
 
 export class HttpExchange implements HttpRequest {
   readonly method: string;
@@ -29,6 +32,7 @@ export class HttpExchange implements HttpRequest {
     private readonly deps: {
       readonly input: InputBudget;
       readonly unsent: UnsentResponses;
+      readonly output: HttpOutput;
       readonly bodyMsMax: number;
     },
   ) {
@@ -133,6 +137,13 @@ export class HttpExchange implements HttpRequest {
     response.writeHead(status, { ...HEADERS, ...content, ...headers });
     if (!hasBody || this.method === 'HEAD') return void response.end();
     const { socket } = request;
+    if (this.deps.output.takeKeep()) {
+      // The socket times out only if the client reads nothing.
+      response.setTimeout(STALL_MS_MAX, () => socket.destroy());
+      this.deps.unsent.keptBytes += bytes.length;
+      response.once('close', () => (this.deps.unsent.keptBytes -= bytes.length));
+      return void response.end(bytes);
+    }
     this.deps.unsent.add(socket, bytes.length);
     response.end(bytes, () => this.deps.unsent.add(socket, -bytes.length));
   }
@@ -171,13 +182,37 @@ export class HttpExchange implements HttpRequest {
   }
 }
 
+/** One connection's view of the listener's unsent responses. A connection has one response in progress at a time. */
+export class HttpOutput implements CallerOutput {
+  private keepsResponse = false;
+
+  constructor(private readonly unsent: UnsentResponses) {}
+
+  get fillRatio(): number {
+    return this.unsent.keptBytes / this.unsent.bytesMax;
+  }
+
+  keep(): void {
+    this.keepsResponse = true;
+  }
+
+  /** Whether `keep` was called for the response that is about to be sent. */
+  takeKeep(): boolean {
+    const { keepsResponse } = this;
+    this.keepsResponse = false;
+    return keepsResponse;
+  }
+}
+
 /** Tracks unsent response bytes. Over the limit, the connections with the most unread bytes are closed. */
 export class UnsentResponses {
+  /** The unsent responses to writes. They are counted separately, and never make room for other responses. */
+  keptBytes = 0;
   private readonly bySocket = new Map<Socket, number>();
   private readonly watched = new WeakSet<Socket>();
   private totalBytes = 0;
 
-  constructor(private readonly bytesMax: number) {}
+  constructor(readonly bytesMax: number) {}
 
   /** `bytes` is negative for bytes that have been sent. */
   add(socket: Socket, bytes: number): void {

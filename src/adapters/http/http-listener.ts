@@ -17,7 +17,7 @@ import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } 
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tcp/listen.js';
 import { TLS_ONLY } from '../tls/tls-acceptor.js';
-import { HttpExchange, UnsentResponses } from './http-exchange.js';
+import { HttpExchange, HttpOutput, UnsentResponses } from './http-exchange.js';
 
 type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
@@ -78,7 +78,10 @@ function listen(
   const asked = parseAddress(address);
   const connections = new Connections(connectionsMax);
   const unsent = new UnsentResponses(unsentBytesMax);
-  const clients = new WeakMap<Socket, { readonly caller: Caller; openCount: number }>();
+  const clients = new WeakMap<
+    Socket,
+    { readonly caller: Caller & { readonly output: HttpOutput }; openCount: number }
+  >();
   const forHealthChecks = new WeakSet<Socket>();
   const server = createServer(LIMITS, (request, response) => {
     const { socket } = request;
@@ -87,11 +90,21 @@ function listen(
         .writeHead(400, { 'content-type': 'text/plain', connection: 'close' })
         .end(TLS_ONLY);
     const client = clients.get(socket) ?? {
-      caller: { ...callerOf(socket), onLogin: (user: string) => connections.onLogin(socket, user) },
+      caller: {
+        ...callerOf(socket),
+        output: new HttpOutput(unsent),
+        onLogin: (user: string) => connections.onLogin(socket, user),
+      },
       openCount: 0,
     };
     clients.set(socket, client);
-    const exchange = new HttpExchange(request, response, client.caller, { input, unsent, bodyMsMax });
+    const { caller } = client;
+    const exchange = new HttpExchange(request, response, caller, {
+      input,
+      unsent,
+      output: caller.output,
+      bodyMsMax,
+    });
     if (++client.openCount > PIPELINED_MAX) return void socket.destroy();
     connections.beginRequest(socket);
     response.once('close', () => {

@@ -40,6 +40,7 @@ import {
   type Refusal,
 } from './operation.js';
 import { NO_SHARD } from './operation-outcome.js';
+import { admitResult, ResultOf } from './result-admission.js';
 import type { Answer } from './single-call.js';
 import type { OperationGuard } from './operation-guard.js';
 
@@ -260,6 +261,10 @@ export class BatchCall implements ResultSink {
   private finish(): void {
     const { deps, items, results } = this;
     const { outcome } = deps;
+    const { output } = this.guard;
+    const of = this.method === 'BatchGet' ? ResultOf.read : ResultOf.write;
+    const refusal = admitResult(deps.limits, output, output?.fillRatio ?? 0, of, results.length);
+    if (refusal !== null) for (const item of items) item.refusal ??= refusal;
     const response = new PipelineResponseWriter();
     response.begin();
     const durationMs = deps.clock.monoMs() - this.startedMs;

@@ -28,11 +28,11 @@ export interface GrpcLimits {
   readonly valueBytesMax: number;
   /** The size limit of a transaction. */
   readonly commandBytesMax: number;
-  /** How many bytes of results a stream's client may leave unread before the stream is closed. */
+  /** How many bytes of results a client may leave unread (result-admission.ts). */
   readonly outputBytesMax: number;
   /** The default and maximum request timeout. */
   readonly requestTimeoutMs: number;
-  /** The message size limit. A result that doesn't fit is replaced by a `TOO_LARGE` error. */
+  /** The message size limit. A read's result that doesn't fit is replaced by a `TOO_LARGE` error. */
   readonly grpcMessageBytesMax: number;
 }
 

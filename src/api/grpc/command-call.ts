@@ -69,7 +69,6 @@ import { invalid, SESSION_ACROSS_SHARDS, type Refusal } from './operation.js';
 /** A command name is cut off at this length. No real name is that long, and error messages quote no more than this. */
 const NAME_LENGTH_MAX = 128;
 const EXACT_DIGITS_MAX = 15;
-const REPLY_LOST = kvErrorText(KvError.replyNotKept, '');
 
 /** One generic call, from its request to its result. */
 export class CommandCall implements CallCounts {
@@ -203,16 +202,6 @@ export class CommandCall implements CallCounts {
       return outcome.refuse(SEQUENCE_REUSED);
     }
     outcome.succeed(this.isWrite && this.error === null, w.view());
-  }
-
-  /**
-   * Replaces a write's reply that is too large to send with an error reply. The operation still counts as applied,
-   * because a failed operation would imply that the write had no effect.
-   */
-  dropReply(): void {
-    const w = new WireWriter(128);
-    this.putError(w, REPLY_LOST);
-    this.deps.outcome.succeed(true, w.view());
   }
 
   private putError(w: WireWriter, text: string): void {

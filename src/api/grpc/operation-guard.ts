@@ -22,6 +22,7 @@ import {
   type KeySpec,
 } from '../../kv/index.js';
 import { noPermissionText, noteDeletion, sampledKeysOf } from '../command-checks.js';
+import type { CallerOutput } from '../../ports/index.js';
 import { invalid, type KeyOperation, type Refusal } from './operation.js';
 
 const KEY_BYTES_SHOWN_MAX = 256;
@@ -63,6 +64,8 @@ export class OperationGuard {
   constructor(
     private readonly access: AccessControl,
     readonly login: Login,
+    /** The unread output of the client's connection. */
+    readonly output?: CallerOutput,
   ) {}
 
   /** Returns the trace ID of `traceParent` if it is valid, and otherwise a new ID. */

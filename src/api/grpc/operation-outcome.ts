@@ -74,7 +74,7 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   },
   [KvError.transactionTooLarge]: {
     reason: 'TOO_LARGE',
-    message: "the transaction's writes were applied, but its results are larger than this server allows",
+    message: "the transaction's results are larger than this server allows; nothing was applied",
   },
   [KvError.idleTimeNotMeasured]: {
     reason: 'INVALID_ARGUMENT',

@@ -94,10 +94,6 @@ export const KEY_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
   message: `a key can be at most ${KEY_BYTES_MAX} bytes long`,
 };
-export const RESULT_TOO_LARGE: Refusal = {
-  reason: 'TOO_LARGE',
-  message: 'the value does not fit in a message (limits.grpcMessageBytesMax)',
-};
 const VALUE_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
   message: 'the value is larger than limits.valueBytesMax allows',

@@ -5,7 +5,7 @@
  *   open --client half-closes-------> open, not reading --all responded--> ended --> closed
  *     |\--node closes idle streams--> open ------------nothing pending---> ended
  *     |\--node shuts down-----------> stopping ----------all responded---> ended
- *     |\--malformed message, or too many unread results------------------> ended
+ *     |\--malformed message----------------------------------------------> ended
  *      \--canceled, expired or broken------------------------------------> closed
  *
  * Invariants:
@@ -31,11 +31,10 @@ import type { MessageStream, MessageStreamHandler, Span } from '../../ports/inde
 import {
   PENDING_COMMANDS_MAX,
   StreamFlowControl,
-  UNSENT_BYTES_PAUSE,
   type StreamTurns,
   type TurnTaker,
 } from '../stream-flow-control.js';
-import { deadlineOf, MESSAGE_MARGIN_BYTES, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
+import { deadlineOf, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
 import { ACROSS_SHARDS } from '../command-checks.js';
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
@@ -48,10 +47,10 @@ import {
   clusterRefusal,
   refusalOfHeader,
   routingRefusal,
-  RESULT_TOO_LARGE,
   resultFlags,
   type Refusal,
 } from './operation.js';
+import { admitResult, hasRoomForWrite, ResultOf, resultOfCommand } from './result-admission.js';
 import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
@@ -66,10 +65,6 @@ const RETIRED_SHARD: Refusal = {
   message: 'the shard was merged into another shard, and its sessions no longer exist',
 };
 const NOTHING_TO_RESOLVE = invalid('resolve requires a shard and a write with a sequence');
-const TOO_MUCH_UNREAD: Refusal = {
-  reason: 'OVERLOADED',
-  message: 'the client has too many unread results: read them, then retry this operation',
-};
 
 /** What a stream needs from its server in addition to `CallDeps`. */
 export interface PipelineDeps extends CallDeps {
@@ -84,6 +79,8 @@ export interface PipelineDeps extends CallDeps {
  * instead.
  */
 const NO_TOKEN = -1;
+/** A pending operation's flags are its `ResultFlag`s, with its `ResultOf` in the bits above them. */
+const RESULT_OF_SHIFT = 4;
 
 /**
  * Reading the clock is expensive compared to a small operation, so small operations are timed in groups of this many.
@@ -160,10 +157,11 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   ) {
     guard.streams.add(this.onLoginEnded);
     this.requestSpan = stream.span;
-    const { turns, gateway, clock, limits } = deps;
+    const { turns, gateway, clock } = deps;
+    // `admitResult` bounds the unread results, and the connection closes if its client stops reading.
     this.flow = new StreamFlowControl(
       { stream, owner: this, turns, gateway, clock },
-      { outputBytesMax: limits.outputBytesMax, outputSoftBytesMax: Infinity },
+      { outputBytesMax: Infinity, outputSoftBytesMax: Infinity },
     );
     this.responses.begin();
   }
@@ -342,7 +340,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     }
     if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     this.lastShard = shard;
-    const flags = resultFlags(reader);
+    const flags = resultFlags(reader) | (resultOfCommand(scratch.buffer) << RESULT_OF_SHIFT);
     const token = this.operations.add(reader.id, reader.kind, flags, shard, scratch.length, this.nowMs);
     if (ofShard === null) {
       const event = this.guard.sample(this, reader, reader.bytes);
@@ -373,6 +371,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { gateway, scratch } = this.deps;
     const sink: ResultSink = {
       unanswered: new PendingCounts(),
+      hasRoomForReply: () => this.hasRoomForReply(),
       onResult: (_token, bytes, start, end) => {
         this.atomicSinks.delete(sink);
         this.onResult(token, bytes, start, end);
@@ -508,16 +507,13 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { deps, responses } = this;
     const { outcome } = deps;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
-    const isTooLarge = valueBytes + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax;
-    // A generic call's short reply is sent even if the client has too many unread results, because an error would take
-    // as much space.
-    const isShortReply = call !== null && valueBytes <= MESSAGE_MARGIN_BYTES;
-    if (isTooLarge || (!isShortReply && this.hasNoRoomFor(valueBytes))) {
-      // A write still succeeds, without its value. Returning an error would imply that the write had no effect.
-      if (call?.isWrite === true) call.dropReply();
-      else if (outcome.applied) outcome.succeed(true, null);
-      else outcome.refuse(isTooLarge ? RESULT_TOO_LARGE : TOO_MUCH_UNREAD);
-    } else if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush(); // send a large value by itself, because two may not fit in a message
+    // Send a large value by itself, because two may not fit in a message.
+    if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush();
+    if (valueBytes > 0) {
+      const of = (this.operations.flagsOf(token) >> RESULT_OF_SHIFT) as ResultOf;
+      const refusal = admitResult(deps.limits, this.guard.output, this.fillRatio, of, valueBytes);
+      if (refusal !== null) outcome.refuse(refusal);
+    }
     if (isShardKind(kind) && outcome.bytes !== null)
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes);
     else deps.encoder.writeOutcome(responses, id, outcome, shard);
@@ -538,16 +534,14 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (this.phase === 'open' || this.phase === 'stopping') deps.turns.schedule(this);
   }
 
-  /**
-   * Whether a value must be rejected because the client has too many unread results. Pausing the stream isn't enough,
-   * because a value's size is known only when the shard returns it. By then, thousands of values may be arriving in one
-   * turn, faster than any client can read them. Rejecting values individually lets the stream and its other operations
-   * continue.
-   */
-  private hasNoRoomFor(valueBytes: number): boolean {
-    if (valueBytes === 0) return false;
+  hasRoomForReply(): boolean {
+    return hasRoomForWrite(this.fillRatio);
+  }
+
+  /** The size of the unread results as a fraction of their limit, for this stream or its whole connection. */
+  private get fillRatio(): number {
     const unsentBytes = this.responses.byteLength + this.stream.bufferedBytes();
-    return unsentBytes > UNSENT_BYTES_PAUSE && unsentBytes + valueBytes > this.deps.limits.outputBytesMax / 2;
+    return Math.max(unsentBytes / this.deps.limits.outputBytesMax, this.guard.output?.fillRatio ?? 0);
   }
 
   // Output.
@@ -570,9 +564,6 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     responses.begin();
     deps.metrics.bytesOut.inc(bytes.length);
     this.flow.write(bytes);
-    if (this.flow.checkOutput(0, 0) === 'tooMuch') {
-      this.fail('OVERLOADED', 'the client has left too many results unread');
-    }
   }
 
   /** Ends the stream with an error. The client can't know the outcome of the pending operations. */

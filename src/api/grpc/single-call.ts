@@ -25,7 +25,7 @@ import {
 import { hasSession, HeaderFlag, putSessionFields } from '../../kv/index.js';
 import type { CacheFailure, CacheUnaryMethod, Span } from '../../ports/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
-import { deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
+import { deadlineOf, type CallDeps } from './call-deps.js';
 import { ACROSS_SHARDS } from '../command-checks.js';
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
@@ -36,11 +36,11 @@ import {
   clusterRefusal,
   refusalOfHeader,
   routingRefusal,
-  RESULT_TOO_LARGE,
   resultFlags,
   type OperationFields,
   type Refusal,
 } from './operation.js';
+import { admitResult, hasRoomForWrite, ResultOf, resultOfCommand } from './result-admission.js';
 import type { OperationGuard } from './operation-guard.js';
 
 export type Answer = (failure: CacheFailure | null, response: Uint8Array | null) => void;
@@ -169,6 +169,7 @@ export class SingleCall implements ResultSink {
   private shard = NO_SHARD;
   private kind: OperationKind = OperationKind.none;
   private flags = 0;
+  private resultOf: ResultOf = ResultOf.read;
   private key: Uint8Array = EMPTY_BYTES;
   /** The call's trace context. It comes from the request header's `traceparent`, or else from the call's metadata. */
   traceParent = '';
@@ -233,6 +234,7 @@ export class SingleCall implements ResultSink {
       const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];
       putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestUnanswered });
     }
+    this.resultOf = resultOfCommand(scratch.buffer);
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
     if (slot === ACROSS_SHARDS)
@@ -279,6 +281,10 @@ export class SingleCall implements ResultSink {
     return refusal;
   }
 
+  hasRoomForReply(): boolean {
+    return hasRoomForWrite(this.guard.output?.fillRatio ?? 0);
+  }
+
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
     if (this.isOver) return;
     const { deps, call } = this;
@@ -288,10 +294,10 @@ export class SingleCall implements ResultSink {
     this.guard.record(this.audited, outcome.failure ?? call?.error ?? null);
     this.guard.chargeReply(end - start);
     if (outcome.failure !== null) return this.fail(outcome.failure, outcome.message, outcome.suggestedLeader);
-    if (outcome.valueEnd - outcome.valueStart + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax) {
-      if (call?.isWrite !== true) return this.fail(RESULT_TOO_LARGE.reason, RESULT_TOO_LARGE.message);
-      call.dropReply();
-    }
+    const { output } = this.guard;
+    const valueBytes = outcome.valueEnd - outcome.valueStart;
+    const refusal = admitResult(deps.limits, output, output?.fillRatio ?? 0, this.resultOf, valueBytes);
+    if (refusal !== null) return this.fail(refusal.reason, refusal.message);
     this.count(null, outcome.found);
     const response = writeResponse(this.method, outcome);
     deps.metrics.bytesOut.inc(response.length);

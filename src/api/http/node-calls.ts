@@ -128,7 +128,7 @@ export interface OperationResult extends Pick<
 
 /**
  * Runs the writer's operations, whose IDs must count up from 0. Once the values total `limits.outputBytesMax`, further
- * values fail with `TOO_LARGE`.
+ * reads fail with `TOO_LARGE`.
  */
 export function runOperations(caller: Caller, writer: PipelineRequestWriter): Promise<OperationResult[]> {
   const results: OperationResult[] = [];
@@ -139,19 +139,11 @@ export function runOperations(caller: Caller, writer: PipelineRequestWriter): Pr
     const result = { found, applied, version, number, ttlMs, value: EMPTY_BYTES };
     if (errorReason !== 0)
       return { ...result, error: new QuorateError(reasonFromNumber(errorReason), reader.error.message) };
-    if (valueEnd - valueStart > bytesLeft)
-      return {
-        ...result,
-        error: applied
-          ? new QuorateError(
-              'OUTCOME_UNKNOWN',
-              'the command was applied, but its reply exceeds limits.outputBytesMax',
-            )
-          : new QuorateError(
-              'TOO_LARGE',
-              'the values are larger than limits.outputBytesMax allows: request fewer keys',
-            ),
-      };
+    if (applied) caller.request.caller.output?.keep(0);
+    else if (valueEnd > valueStart && valueEnd - valueStart > bytesLeft) {
+      const message = 'the values are larger than limits.outputBytesMax allows: request fewer keys';
+      return { ...result, error: new QuorateError('TOO_LARGE', message) };
+    }
     bytesLeft -= valueEnd - valueStart;
     return { ...result, error: null, value: copyBytes(bytes, valueStart, valueEnd) };
   };

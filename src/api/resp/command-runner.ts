@@ -23,6 +23,7 @@ import {
   beginCall,
   findRow,
   isWord,
+  limitErrorOf,
   Outcome,
   putDatabase,
   putValue,
@@ -136,7 +137,9 @@ export class CommandRunner
   /** The remaining work of an EXEC that takes more than one turn of the event loop. */
   private continuation: (() => void) | null = null;
   private isClosed = false;
-  /** True once the connection is being closed for lack of permission. No more push messages are sent. */
+  /** When a command last succeeded in a shard, or had to wait for the client to read. */
+  private progressMs: MonoMs = -Infinity;
+  /** True once the connection is being closed by `expel`. No more push messages are sent. */
   private isExpelled = false;
   private readonly deferred: Deferred[] = [];
   private readonly observer: CommandObserver;
@@ -179,6 +182,17 @@ export class CommandRunner
 
   scriptOf(digest: string): Script | undefined {
     return this.server.scripts.findByDigest(digest);
+  }
+
+  hasRoomForReply(token: number): boolean {
+    if (this.replies.hasRoomForReply(token)) return true;
+    this.progressMs = this.server.clock.monoMs();
+    return false;
+  }
+
+  /** A pipeline may take longer than one timeout, as long as it advances or waits for its client. */
+  get extendedDeadline(): MonoMs {
+    return this.progressMs + this.server.limits.requestTimeoutMs;
   }
 
   get lastCommand(): string {
@@ -335,7 +349,12 @@ export class CommandRunner
   private queue({ access }: CommandSpec, command: Command): void {
     const { server, client, args, row } = this;
     const { transaction } = client;
-    const refusal = transaction.add(row, args, server.limits.commandBytesMax, server.input);
+    // A command that is too large fails the whole transaction, because later commands may delete the data's only copy.
+    const refusal =
+      (command.id !== 0 &&
+        command.hasWholeKeys(args.count) &&
+        limitErrorOf(command, args, server.valueBytesMax)) ||
+      transaction.add(row, args, server.limits.commandBytesMax, server.input);
     if (refusal !== '') return this.refuse(refusal);
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
@@ -583,6 +602,7 @@ export class CommandRunner
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     if (this.isClosed) return pop?.putBack();
     const nowMs = this.server.clock.monoMs();
+    if (bytes[start] !== Tag.failed) this.progressMs = nowMs;
     if (pop === undefined) this.replies.onResult(token, bytes, start, end, nowMs);
     else this.replies.onPopResult(token, bytes, start, end, nowMs, pop);
     const { tracking } = this.client;
@@ -670,7 +690,7 @@ export class CommandRunner
     this.source.quit();
   }
 
-  /** Closes a connection that its user is no longer allowed to use. Commands in progress still get their replies. */
+  /** Closes the connection, and sends no more push messages. Commands in progress still get their replies. */
   expel(): void {
     this.isExpelled = true;
     this.quit();

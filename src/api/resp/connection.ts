@@ -87,6 +87,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   /** If the client may be gone, this many probes must succeed before a pop's reply is written. */
   private probesLeft = 0;
   private awaitsProbe = false;
+  /** See `onOverflow`. */
+  private isOverflowing = false;
 
   constructor(
     private readonly stream: ByteStream,
@@ -401,21 +403,16 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (pops.hasUpTo(output.takenBytes)) this.deps.onHolding(this);
   }
 
-  /**
-   * Writes until the stream is full, and leaves the rest in the reply queue. The connection's final replies are written
-   * regardless.
-   */
+  /** Writes until the stream is full, and leaves the rest in the reply queue. */
   private flush(): void {
-    const { output, count, pops } = this.runner.replies;
+    const { output, pops } = this.runner.replies;
     if (output.length === 0 || this.phase === 'closed') return;
     if (pops?.hasBeyond(output.takenBytes) === true) {
       if (this.probesLeft > 0) return this.probe(pops);
       if (this.deps.turns.isEarlyTurn) return this.deps.turns.schedule(this);
     }
-    const isLast = this.phase === 'draining' && count === 0;
-    while (output.length > 0 && (!this.flow.isFull || isLast)) {
-      if (!this.write(output.take())) return;
-    }
+    while (output.length > 0 && !this.flow.isFull) if (!this.write(output.take())) return;
+    this.runner.replies.onSent(this.flow.unsentBytes(0));
     this.settlePops();
     this.checkOutput();
   }
@@ -455,17 +452,35 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   /**
    * The size of the replies that are waiting only for the client to read them. While the stream is full, it also
    * includes read results that were dropped for lack of space and will be fetched again. If those weren't counted, a
-   * client that reads nothing might never be disconnected, depending on the size of the kernel's buffers.
+   * client that reads nothing might never be disconnected, depending on the size of the kernel's buffers. A connection
+   * that is closing counts as above the soft limit, however little is left.
    */
   private get readyBytes(): number {
     const { output, droppedBytes } = this.runner.replies;
+    if (this.phase === 'draining' && this.flow.isFull) return Infinity;
     return output.length + (this.flow.isFull ? droppedBytes : 0);
   }
 
   private checkOutput(): void {
-    const state = this.flow.checkOutput(this.runner.replies.keptBytes, this.readyBytes);
+    const { replies } = this.runner;
+    const state = this.flow.checkOutput(
+      this.isOverflowing ? 0 : replies.keptBytes - replies.exemptBytes,
+      this.readyBytes,
+    );
     if (state === 'slow') this.deps.onSlow(this);
-    else if (state === 'tooMuch') this.cutOff('output_limit');
+    else if (state === 'tooMuch') this.onOverflow();
+  }
+
+  /**
+   * Closes the connection of a client that has too many unread push messages. If writes still have replies to deliver,
+   * it only stops the messages, and closes the connection after those replies.
+   */
+  private onOverflow(): void {
+    const { runner } = this;
+    if (!runner.replies.mayOweWriteReplies) return this.cutOff('output_limit');
+    this.deps.metrics.cutOff('output_limit');
+    this.isOverflowing = true;
+    runner.expel();
   }
 
   private end(): void {

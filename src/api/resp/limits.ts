@@ -31,8 +31,13 @@ export const NAME_BYTES_MAX = 1024;
 
 /** The fraction of `limits.outputBytesMax` that one client's buffered replies may use. */
 export const KEPT_REPLIES_SHARE = 3 / 8;
-/** The fraction of `limits.outputBytesMax` that a single reply may use. The two fractions add up to less than 1. */
+/** The fraction of `limits.outputBytesMax` that a single read's reply may use. The two fractions add up to less than 1. */
 export const SINGLE_REPLY_SHARE = 1 / 2;
+/**
+ * A read can't be repeated if a write follows it, and that write may have removed what it read. So the replies to such
+ * reads may use this multiple of `limits.outputBytesMax`.
+ */
+export const UNREPEATABLE_READS_SHARE = 4;
 /** The size limit of a listing such as SLOWLOG GET or PUBSUB CHANNELS. */
 export const LISTING_BYTES_MAX = 8 * 1024 * 1024;
 /**

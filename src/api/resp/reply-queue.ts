@@ -6,7 +6,8 @@
  * The replies buffered for a client are bounded, however much it requests at once. If there is no space for a reply,
  * the reply is dropped and its read is postponed. The read is resent once the client has received the earlier replies
  * (docs/decisions/0029-replies-that-wait.md). If an MGET's reply is too large to buffer even by itself, the MGET is
- * read in pages, and each page is sent before the next page is read.
+ * read in pages, and each page is sent before the next page is read. A write's reply is never dropped. Instead, the
+ * gateway delays further writes while there is no space (docs/decisions/0135-replies-of-writes.md).
  */
 import {
   assert,
@@ -21,7 +22,6 @@ import {
 import type { Command } from '../../kv/index.js';
 import {
   KvError,
-  kvErrorText,
   Outcome,
   Tag,
   writeError,
@@ -42,6 +42,7 @@ import {
   OUTPUT_PIECE_BYTES,
   PAGE_BYTES,
   SINGLE_REPLY_SHARE,
+  UNREPEATABLE_READS_SHARE,
 } from './limits.js';
 import type { RespMetrics } from './metrics.js';
 import type { MultiShardCommand, QueryingCommand } from './multi-shard/multi-shard-command.js';
@@ -59,8 +60,11 @@ import type { ServerStatistics } from './statistics.js';
 import { TransactionReply } from './transactions/transaction-reply.js';
 import { UnwrittenPops } from './unwritten-pops.js';
 
-const POP_TOO_LARGE =
-  'ERR the reply is too large for the setting limits.outputBytesMax; the popped elements were put back';
+const TOO_MUCH_UNREAD =
+  'ERR the unread replies of this connection are larger than the setting limits.outputBytesMax allows; ' +
+  'read them before you send more commands';
+/** A result up to this size is never replaced with an error, which wouldn't be any shorter. */
+const SHORT_RESULT_BYTES_MAX = 128;
 const NOT_WRITING = -1;
 /** The placeholder size of a result that the shard didn't produce because it was too large. */
 const UNKNOWN_BYTES = 2 ** 32 - 1;
@@ -106,6 +110,8 @@ export class ReplyQueue {
   private isReplyMuted = false;
   /** All writes before this sequence have their results. */
   private writesAnsweredTo = 0;
+  /** See `exemptBytes`. */
+  private exemptBytesMax = 0;
   /** The MGET that is being read page by page. */
   private pagedMget: PagedMget | null = null;
 
@@ -134,6 +140,24 @@ export class ReplyQueue {
   /** The size of all buffered replies, whether ready, early or incomplete. */
   get keptBytes(): number {
     return this.output.length + this.pending.earlyBytes + this.parts.keptBytes;
+  }
+
+  /**
+   * How many of `keptBytes` don't count toward `limits.outputBytesMax`, because they may belong to replies that can't be
+   * fetched again. This is an upper bound, which returns to 0 when the client has read everything.
+   */
+  get exemptBytes(): number {
+    return this.exemptBytesMax;
+  }
+
+  /** Whether a write may be waiting for its result, or for its reply to be sent. */
+  get mayOweWriteReplies(): boolean {
+    return this.exemptBytesMax > 0 || this.hasUnansweredWrite();
+  }
+
+  /** Call this when bytes have been sent. `streamBytes` is how many of them the stream still buffers. */
+  onSent(streamBytes: number): void {
+    this.exemptBytesMax = Math.min(this.exemptBytesMax, this.keptBytes + streamBytes);
   }
 
   /** The size of the dropped replies, which are read again once the client has caught up. */
@@ -309,10 +333,13 @@ export class ReplyQueue {
     if (this.isWorthResending(token, failure) || this.mustPostpone(token, size, needsPages)) {
       return pending.postpone(token, isRefused ? UNKNOWN_BYTES : size);
     }
+    const isRepeatable = pending.canResend(token);
+    const bytesMax = spec.isWrite ? Infinity : isRepeatable ? budget.replyBytesMax : this.roomForRead;
+    if (size > bytesMax && size > SHORT_RESULT_BYTES_MAX)
+      return this.answerError(token, isRepeatable ? budget.tooLargeText : TOO_MUCH_UNREAD, nowMs);
     const w = this.beginReply(token);
-    let outcome: Outcome = Outcome.error;
-    if (this.isTooLarge(size)) this.refuse(w, spec);
-    else outcome = deps.encoder.encode(w, bytes, start, end, pending.versionOf(token), spec.name);
+    const outcome = deps.encoder.encode(w, bytes, start, end, pending.versionOf(token), spec.name);
+    if (!isRepeatable) this.exemptBytesMax += w.length - this.replyStart;
     this.endReply(token, outcome, nowMs);
   }
 
@@ -326,10 +353,7 @@ export class ReplyQueue {
     pop: Pop,
   ): void {
     if (this.pending.isMuted(sequence)) pop.settle();
-    else if (this.isTooLarge(end - start)) {
-      pop.putBack();
-      return this.answerError(sequence, POP_TOO_LARGE, nowMs);
-    } else (this.pops ?? this.createPops()).add(sequence, pop);
+    else (this.pops ?? this.createPops()).add(sequence, pop);
     this.onResult(sequence, bytes, start, end, nowMs);
   }
 
@@ -340,15 +364,23 @@ export class ReplyQueue {
     return pops;
   }
 
-  private isTooLarge(resultBytes: number): boolean {
-    const { budget } = this;
-    return resultBytes > budget.replyBytesMax || this.keptBytes + resultBytes > budget.outputBytesMax;
+  /** The size limit for the result of a read that can't be repeated. */
+  private get roomForRead(): number {
+    return this.budget.unrepeatableBytesMax - this.keptBytes;
+  }
+
+  /** See `ResultSink.hasRoomForReply`. */
+  hasRoomForReply(token: number): boolean {
+    return this.hasRoomFor(token < FIRST_PART_TOKEN ? token : this.parts.commandOf(token).sequence, 0);
   }
 
   private onPart(token: number, reader: ByteReader, nowMs: MonoMs): void {
     const { pending, parts } = this;
     const command = parts.commandOf(token);
-    if (command instanceof TransactionReply) this.budget.onRead(reader.remaining, command.length);
+    if (command instanceof TransactionReply) {
+      this.budget.onRead(reader.remaining, command.length);
+      this.exemptBytesMax += reader.remaining;
+    }
     parts.takeResult(token, reader, this.roomFor(command));
     if (!command.isComplete) return;
     if (this.pagedMget !== null) return this.onPage(this.pagedMget, command as ScatterGather, nowMs);
@@ -364,24 +396,18 @@ export class ReplyQueue {
     const { encoder, metrics } = this.deps;
     const outcome = command.encode(w, pending.versionOf(sequence), name, encoder);
     if (command instanceof TransactionReply) metrics.countReads(encoder.values, encoder.nulls);
+    if (!pending.canResend(sequence)) this.exemptBytesMax += w.length - this.replyStart;
     this.endReply(sequence, outcome, nowMs);
   }
 
   /** How many bytes may be buffered for a multi-part command. */
-  private roomFor({ sequence, keptBytes }: MultiShardCommand): number {
+  private roomFor(command: MultiShardCommand): number {
+    const { sequence, keptBytes } = command;
+    if (command instanceof TransactionReply) return command.isWrite ? Infinity : this.roomForRead + keptBytes;
     const otherBytes = this.keptBytes - keptBytes;
     const isAlone = otherBytes <= this.budget.readyBytesEnough;
     if (isAlone || !this.pending.canResend(sequence)) return this.budget.replyBytesMax;
     return Math.max(0, this.budget.keptBytesMax - otherBytes);
-  }
-
-  private refuse(w: ByteWriter, { name, isWrite }: CommandSpec): void {
-    if (isWrite) return writeError(w, kvErrorText(KvError.replyNotKept, name));
-    const bytesMax = Math.floor(this.budget.replyBytesMax);
-    writeError(
-      w,
-      `ERR the reply is larger than ${bytesMax} bytes, half of the setting limits.outputBytesMax`,
-    );
   }
 
   /** Replies to a command that was added with `addCommand`, but needed no shard. */
@@ -532,16 +558,23 @@ const ESTIMATE_DECAY = 1 / 16;
 class ReplyBudget {
   /** The limit for all buffered replies. */
   readonly keptBytesMax: number;
-  /** The limit for a single reply. */
+  /** The limit for a single reply to a read that can be repeated. */
   readonly replyBytesMax: number;
+  /** The limit for all buffered replies, if a read can't be repeated. */
+  readonly unrepeatableBytesMax: number;
   /** If fewer bytes than this are ready to send, the client will soon need more. */
   readonly readyBytesEnough: number;
   private valueBytes = 0;
 
-  constructor(readonly outputBytesMax: number) {
+  constructor(outputBytesMax: number) {
     this.keptBytesMax = outputBytesMax * KEPT_REPLIES_SHARE;
     this.replyBytesMax = outputBytesMax * SINGLE_REPLY_SHARE;
+    this.unrepeatableBytesMax = outputBytesMax * UNREPEATABLE_READS_SHARE;
     this.readyBytesEnough = Math.min(UNSENT_BYTES_PAUSE, this.keptBytesMax / 2);
+  }
+
+  get tooLargeText(): string {
+    return `ERR the reply is larger than ${Math.floor(this.replyBytesMax)} bytes, half of the setting limits.outputBytesMax`;
   }
 
   /** Records that `keys` values with a total of `bytes` bytes were read. */

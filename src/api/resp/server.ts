@@ -19,7 +19,7 @@ import {
   type MessageBus,
   type Tickets,
 } from '../../gateway/index.js';
-import { StreamTurns } from '../stream-flow-control.js';
+import { OUTPUT_SOFT_MS, StreamTurns } from '../stream-flow-control.js';
 import { BlockedClients } from './blocking.js';
 import { clientTypeOf } from './commands/client-list.js';
 import { COMMAND_TABLE } from './commands/command-table.js';
@@ -113,7 +113,7 @@ const LOGIN_MS_MAX = 30_000;
 /** How often to check the unsent replies of clients above the soft output limit. */
 const SLOW_CHECK_MS = 1_000;
 /** A connection that has ended is closed after this time, even if the client hasn't read its last replies. */
-const LINGER_MS = 5_000;
+const LINGER_MS = OUTPUT_SOFT_MS;
 /**
  * After a client has read its last replies, it has this long to close its side, and anything that it sends is
  * discarded. If the socket were closed with unread bytes, TCP would reset the connection, and the client could lose the

@@ -3,8 +3,8 @@
  * could cause loops. If another node is the leader, the command is rejected with that node's ID.
  *
  * Responses to the same node share a frame, which is sent at the end of the current turn of the replica loop
- * (src/host). If the link is full, frames are buffered up to a limit until it drains. If a third node relayed the
- * commands, the responses go back through that relay (relays.ts).
+ * (src/host). If the link is full, frames are buffered until it drains. If a third node relayed the commands, the
+ * responses go back through that relay (relays.ts).
  */
 import {
   ByteWriter,
@@ -18,7 +18,7 @@ import {
 import { ForwardResponseWriter } from '../../codec/index.js';
 import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { completesWrites, isWriteOp, putFailed, isCoordinatorOp } from '../../kv/index.js';
+import { completesWrites, isWriteOp, Op, putFailed, isCoordinatorOp } from '../../kv/index.js';
 import type { Tracer } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending-commands.js';
@@ -33,10 +33,21 @@ const PENDING_BYTES_MAX = 64 * 1024 * 1024;
 const FRAME_BYTES_MAX = 4 * 1024 * 1024;
 /**
  * The limit on responses buffered for a peer whose link is full. At half the limit, that peer's new commands are
- * rejected. Beyond the limit, responses are dropped and counted.
+ * rejected. Beyond the limit, a read with a long result is rejected too.
  */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
-/** Pending commands are counted in units of this size. Each takes at least two units to account for its overhead. */
+/**
+ * Beyond this limit, a write's long result is replaced with OUTCOME_UNKNOWN. The result is kept in the write's session,
+ * where the sender looks it up. A shard bounds the results that it keeps, so it takes many shards or a client that
+ * repeats one write to reach this limit.
+ */
+const HELD_BYTES_MAX_FOR_WRITES = 4 * HELD_BYTES_MAX;
+/** A result up to this size is always sent, because an error wouldn't save much. */
+const SHORT_RESULT_BYTES_MAX = 128;
+/**
+ * Pending commands are counted in units of this size. Each takes at least two units to account for its overhead. The
+ * number is odd for a write, and even for a read.
+ */
 const UNIT_BYTES = 64;
 /**
  * A pending command is identified by a token: `units * UNIT_FACTOR + request ID`. The token therefore shows how many
@@ -88,7 +99,13 @@ class PeerAnswers implements CommandSink {
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
     this.spans?.onAnswer(token, bytes, start);
-    this.add(this.settle(token), bytes, start, end);
+    const id = this.settle(token);
+    if (this.heldBytes <= HELD_BYTES_MAX || end - start <= SHORT_RESULT_BYTES_MAX)
+      return this.add(id, bytes, start, end);
+    const isWrite = ((token - id) / UNIT_FACTOR) % 2 === 1;
+    if (isWrite && this.heldBytes <= HELD_BYTES_MAX_FOR_WRITES) return this.add(id, bytes, start, end);
+    this.server.onResultNotSent();
+    this.refuse(id, isWrite ? 'OUTCOME_UNKNOWN' : 'OVERLOADED', 0);
   }
 
   onRefused(token: number, reason: ErrorReason, leaderNode: NodeId): void {
@@ -97,8 +114,8 @@ class PeerAnswers implements CommandSink {
   }
 
   /** Counts a new command; returns its token. */
-  take(id: number, bytes: number): number {
-    const units = 2 + Math.floor(bytes / UNIT_BYTES);
+  take(id: number, bytes: number, isWrite: boolean): number {
+    const units = ((2 + Math.floor(bytes / UNIT_BYTES)) & ~1) | (isWrite ? 1 : 0);
     this.pendingUnits += units;
     return units * UNIT_FACTOR + id;
   }
@@ -122,8 +139,8 @@ class PeerAnswers implements CommandSink {
     const frame = this.writer.finish();
     if (this.held.length === 0 && this.server.send(this.node, this.via, frame)) return;
     // Keep a copy, because the writer reuses its buffer.
-    if (this.heldBytes + frame.length > HELD_BYTES_MAX) this.server.onAnswersLost(this.writer.count);
-    else this.hold(copyBytes(frame));
+    this.held.push(copyBytes(frame));
+    this.heldBytes += frame.length;
   }
 
   /** Sends as many buffered frames as the link accepts. */
@@ -135,11 +152,6 @@ class PeerAnswers implements CommandSink {
       sent++;
     }
     this.held.splice(0, sent);
-  }
-
-  private hold(frame: Uint8Array): void {
-    this.held.push(frame);
-    this.heldBytes += frame.length;
   }
 
   private add(id: number, bytes: Uint8Array, start: number, end: number): void {
@@ -197,8 +209,9 @@ export class ForwardServer {
     }
     const replica = this.deps.host.replica(shard);
     if (replica === null) return;
-    const token = answers.take(id, end - start);
-    const flags = decodeHops(hops, isWriteOp(bytes[start] as number));
+    const isWrite = isWriteOp(bytes[start] as number);
+    const token = answers.take(id, end - start, isWrite);
+    const flags = decodeHops(hops, isWrite);
     if (span !== null) {
       answers.spans?.add(token, span);
       answers.spans?.onSubmitted(token, replica, flags);
@@ -232,11 +245,12 @@ export class ForwardServer {
     // A single command may exceed the limit if nothing else is pending.
     const isFull =
       answers.pendingUnits > 0 && answers.pendingUnits * UNIT_BYTES + (end - start) > PENDING_BYTES_MAX;
-    if (isBehind || isFull) {
+    const op = bytes[start] as number;
+    // A lookup that is rejected would leave its write's outcome unknown.
+    if ((isBehind && op !== Op.resolve) || isFull) {
       this.deps.metrics.overloaded('forward').inc();
       return 'OVERLOADED';
     }
-    const op = bytes[start] as number;
     return isWriteOp(op) && !completesWrites(op) ? this.deps.writeRefusal() : null;
   }
 
@@ -264,11 +278,9 @@ export class ForwardServer {
     return relays.send(node, via === 0 ? relays.viaOf(node) : via, 0, frame);
   }
 
-  /**
-   * Counts dropped responses. Their commands time out on the forwarding node, where writes fail with OUTCOME_UNKNOWN.
-   */
-  onAnswersLost(count: number): void {
-    this.deps.metrics.overloaded('forward_answers').inc(count);
+  /** Counts a result that was replaced with an error, because too many responses are buffered. */
+  onResultNotSent(): void {
+    this.deps.metrics.overloaded('forward_answers').inc();
   }
 
   /** A link has opened or drained. */

@@ -25,6 +25,14 @@ export class JoinedResult implements ResultSink {
     this.missing = division.pieces.length;
   }
 
+  hasRoomForReply(): boolean {
+    return this.sink.hasRoomForReply?.(this.token) ?? true;
+  }
+
+  get extendedDeadline(): ResultSink['extendedDeadline'] {
+    return this.sink.extendedDeadline;
+  }
+
   scriptOf(digest: string): Script | undefined {
     return this.sink.scriptOf?.(digest);
   }
@@ -55,10 +63,10 @@ export class JoinedResult implements ResultSink {
   }
 }
 
-/** Whether the command ran. The two errors below mean that it ran and only its reply is missing. */
+/** Whether the command ran. `replyNotKept` means that it ran and only its reply is missing. */
 function hasRun([tag, error]: Uint8Array): boolean {
   if (tag !== Tag.error) return tag !== Tag.failed;
-  return error === KvError.replyNotKept || error === KvError.transactionTooLarge;
+  return error === KvError.replyNotKept;
 }
 
 function reasonOf([tag, number = 0]: Uint8Array): ErrorReason {

@@ -346,7 +346,9 @@ export class Rerouter {
     const detour = this.detours.get(table.sinkOf(row).unanswered);
     const renewed = detour === undefined ? -Infinity : detour.progressAtMs + detour.timeoutMs;
     if (renewed > table.deadlineOf(row)) table.setDeadline(row, renewed);
-    return table.deadlineOf(row);
+    return detour?.counts.heldFrom === HOLDS_ALL && this.deps.answers.hasRoom
+      ? table.extendDeadline(row)
+      : table.deadlineOf(row);
   }
 
   /** Fails a held command at its deadline. */
@@ -491,7 +493,7 @@ export class Rerouter {
     if (refusing.length > 0)
       return !isAtomic && refusing.every(({ tag }) => tag === 0) ? 'skipped' : 'blocked';
     this.renewDeadline(row);
-    if (isAtomic) return 'atomic';
+    if (isAtomic) return table.lacksRoomForReply(row) ? 'blocked' : 'atomic';
     const sink = table.sinkOf(row);
 
     const token = table.tokenOf(row);

@@ -3,7 +3,15 @@
  * one to commit. If the batch fails, nothing was applied, and its requests then run one by one.
  */
 import { ByteWriter, readU32 } from '../../base/index.js';
-import { COMMAND_HEADER_BYTES, commandOfCall, isCall, isTransaction, putArray } from '../../kv/index.js';
+import {
+  COMMAND_HEADER_BYTES,
+  commandOfCall,
+  isCall,
+  isTransaction,
+  putArray,
+  Taking,
+  takingOf,
+} from '../../kv/index.js';
 import type { Round } from './plans.js';
 
 export const BATCH_REQUESTS_MAX = 256;
@@ -25,7 +33,11 @@ export function mayShareTransaction(request: Uint8Array, { pieces, next, ifChang
   if (next !== undefined || ifChanged !== undefined || pieces.length === 0 || headerFlags !== 0) return false;
   if (isTransaction(op)) return readU32(request, COMMAND_HEADER_BYTES) === 0;
   const command = isCall(op) ? commandOfCall(request, 0, request.length) : undefined;
-  return command !== undefined && command.keys.length > 0 && !command.isTaking;
+  return (
+    command !== undefined &&
+    command.keys.length > 0 &&
+    takingOf(request, 0, request.length) === Taking.nothing
+  );
 }
 
 /** Combines the plans into one round, whose result is an array of the plans' results. */

@@ -9,6 +9,7 @@ import {
   int64At,
   isWord,
   lengthOf,
+  LimitError,
   parseInteger,
   reject,
   SYNTAX_ERROR,
@@ -80,7 +81,8 @@ function checkActions(args: Arguments): void {
   span.from = span.writtenFrom = Infinity;
   span.count = span.to = span.writtenTo = 0;
   for (let at = FIRST_ACTION_AT; (at = readAction(args, at)) >= 0;) {
-    if (++span.count > ACTIONS_MAX) reject(`ERR more than ${ACTIONS_MAX} operations in one BITFIELD`);
+    if (++span.count > ACTIONS_MAX)
+      throw new LimitError(`ERR more than ${ACTIONS_MAX} operations in one BITFIELD`);
     const from = Math.floor(action.offset / 8);
     const to = Math.floor((action.offset + action.bits - 1) / 8) + 1;
     span.from = Math.min(span.from, from);

@@ -7,6 +7,7 @@ import {
   integerAt,
   isWord,
   lengthOf,
+  LimitError,
   parseDigits,
   patternAt,
   reject,
@@ -15,15 +16,7 @@ import {
   wordAt,
   type Arguments,
 } from '../encoding/arguments.js';
-import {
-  putArray,
-  putBytes,
-  putNil,
-  putPairs,
-  putString,
-  REPLY_TOO_LARGE,
-  RESULT_BYTES_MAX,
-} from '../encoding/result.js';
+import { putArray, putBytes, putNil, putPairs, putString, REPLY_TOO_LARGE } from '../encoding/result.js';
 import { chargeOfRecord } from '../table/tree.js';
 import type { Collection, ValueType } from '../types/collection.js';
 import type { Members } from '../types/members.js';
@@ -226,9 +219,9 @@ export function* openFirst<C extends Collection>(
  */
 const REPLY_ELEMENTS_MAX = 2_000_000;
 /**
- * The gRPC and HTTP APIs can't put popped elements back if the reply can't be delivered. So a pop's reply must fit into
- * a gRPC message of the default size, counting up to `FRAMING_BYTES` of overhead per element. A reply with only one
- * element is exempt. Otherwise, an oversized element could never be popped and would block its queue.
+ * A pop's reply must fit into a gRPC message of the default size, counting up to `FRAMING_BYTES` of overhead per
+ * element, because a gRPC client may reject a larger message. A reply with only one element is exempt. Otherwise, an
+ * oversized element could never be popped and would block its queue.
  */
 const POP_BYTES_MAX = 15 * 1024 * 1024;
 const FRAMING_BYTES = 8;
@@ -237,7 +230,7 @@ const FRAMING_BYTES = 8;
 export function putElement(c: CommandContext, bytes: Uint8Array, start: number, end: number): void {
   const replyBytes = c.out.length - c.resultAt + end - start;
   const count = replyCount(++c.replyElements);
-  if (replyBytes > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+  if (replyBytes > c.replyBytesMax) throw REPLY_TOO_LARGE;
   if (c.isPop && count > 1 && replyBytes + FRAMING_BYTES * count > POP_BYTES_MAX) throw REPLY_TOO_LARGE;
   putBytes(c.out, bytes, start, end);
   c.state.work.shortenSlice(stepsForBytes(end - start));
@@ -384,7 +377,7 @@ export function* runMemberScan<M extends Members>(
     // Matching one member can't pause, so its cost is limited. It takes one pass over the member, plus one more pass
     // for every 32 bytes of the pattern.
     if (pattern !== null && (memberEnd - memberStart) * (pattern.length >>> 5) > MATCH_STEPS_MAX)
-      reject('ERR the pattern is too long for a member of this size');
+      throw new LimitError('ERR the pattern is too long for a member of this size');
     const stepsBefore = glob?.steps ?? 0;
     const isMatch = glob?.matches(bytes, memberStart, memberEnd) ?? true;
     work.spend((glob?.steps ?? 0) - stepsBefore);

@@ -598,6 +598,11 @@ export class CommandContext implements CollectionHost {
     if (lengthOf(this.args, valueAt) > this.valueBytesMax) reject(valueTooLongText(this.valueBytesMax));
   }
 
+  /** The size limit of a request's result. */
+  get replyBytesMax(): number {
+    return this.state.limits.replyBytesMax;
+  }
+
   /** The longest value that a command may build. A few bytes of arguments can request a very long value. */
   get grownBytesMax(): number {
     return Math.min(this.valueBytesMax, GROWN_VALUE_BYTES_MAX);

@@ -82,11 +82,12 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    */
   readonly movesValues?: true;
   /**
-   * Set if the reply may be the only copy of the data that the command removed. The command then runs only if its
-   * session has room to store the whole reply, so that a retry gets the same reply. Defaults to true if the first key
-   * has the flags `access` and `delete`, or if `putBack` is set.
+   * Set for a write whose reply contains stored data, which may be the only copy. The command then runs only if its
+   * session has room to store the whole reply, so that a retry gets the same reply. That also bounds the replies that
+   * are on their way to clients. Use a function if it depends on an option. Defaults to true if the first key has the
+   * flags `access` and `delete`, or if `putBack` is set.
    */
-  readonly isTaking?: true;
+  readonly isTaking?: true | ((args: Arguments) => boolean);
   /**
    * For a simple pop: the push command that undoes the pop if the reply can't be written to the client. When flattened,
    * the reply must list the key and then the elements, each followed by its score if it has one. If the command always
@@ -312,7 +313,7 @@ export class Command implements Action {
   readonly isWrite: boolean;
   readonly needsLogin: boolean;
   readonly isDeleting: boolean;
-  readonly isTaking: boolean;
+  readonly isTaking: boolean | ((args: Arguments) => boolean);
   readonly keyFlags: CommandFacts['keyFlags'];
   readonly waitOf: CommandDefinition['waitOf'];
   private readonly checkAccess: AccessCheck | undefined;

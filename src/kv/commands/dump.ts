@@ -42,15 +42,7 @@ import {
   type Arguments,
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
-import {
-  KvError,
-  putError,
-  putNil,
-  putOk,
-  REPLY_TOO_LARGE,
-  RESULT_BYTES_MAX,
-  Tag,
-} from '../encoding/result.js';
+import { KvError, putError, putNil, putOk, REPLY_TOO_LARGE, Tag } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import type { Collection } from '../types/collection.js';
 import { valueTypeNamed, valueTypeWithCode } from '../types/value-types.js';
@@ -114,7 +106,7 @@ function* runDump(c: CommandContext): Pausable<void> {
     if (!putAsInteger(out, value)) putString(out, value);
   } else {
     for (const _ of putCollection(out, type.name, chargedElements(c, c.openFound(1, type)))) {
-      if (out.length - start > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+      if (out.length - start > c.replyBytesMax) throw REPLY_TOO_LARGE;
       c.state.work.shortenSlice(LAYOUT_STEPS);
       if (c.shouldPause()) yield;
     }

@@ -23,6 +23,7 @@ import {
   integerAt,
   isWord,
   lengthOf,
+  LimitError,
   parseDigits,
   patternAt,
   reject,
@@ -35,11 +36,11 @@ import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js'
 import {
   putArray,
   putBytes,
-  putErrorText,
   putInt,
   putNil,
   putOk,
   putString,
+  REPLY_TOO_LARGE,
   Tag,
 } from '../encoding/result.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
@@ -91,7 +92,10 @@ const FLUSH_SLOTS = { id: 480, isWrite: true };
 export interface PageBounds extends SlotRange {
   /** The page ends at this hash at the latest. */
   readonly endHash: number;
-  /** If the page fills up before `endHash`, it continues until the hash reaches a multiple of this. */
+  /**
+   * If the page fills up before `endHash`, it continues until the hash reaches a multiple of this. With 2^32, the page
+   * therefore has all keys in its range, or fails with `tooLarge`.
+   */
   readonly hashStep: number;
 }
 
@@ -211,6 +215,7 @@ function* scanPage(
   for (;;) {
     partEnd = work.stepsLeft - PART_STEPS;
     state.scan(database, lastHash, visit);
+    if (out.length - mark > c.replyBytesMax) throw REPLY_TOO_LARGE;
     if (isPageOver || nextHash === END_OF_HASHES) break;
     lastHash = nextHash;
     nextHash = END_OF_HASHES;
@@ -259,9 +264,9 @@ function ownBoundsOf({ args, state }: CommandContext, fromHash: number): PageBou
     integerAt(args, 5),
     integerAt(args, 6),
     integerAt(args, 7),
-    hashAt(args, 8),
+    integerAt(args, 8),
   ];
-  if (lastSlot < firstSlot || endHash <= fromHash || hashStep === 0) reject(SYNTAX_ERROR);
+  if (lastSlot < firstSlot || endHash <= fromHash || hashStep <= 0) reject(SYNTAX_ERROR);
   if (!hasSlot(state.ownership, firstSlot)) throw new WrongShardError();
   return { firstSlot, lastSlot: Math.min(lastSlot, state.ownership.lastSlot), endHash, hashStep };
 }
@@ -332,7 +337,7 @@ function* runKeys(c: CommandContext): Pausable<void> {
   c.tally = 0;
   for (let hash = 0; hash !== END_OF_HASHES;) {
     hash = yield* scanPage(c, hash, SCAN_COUNT_MAX, pattern, keys);
-    if (c.tally > KEYS_COUNT_MAX || keys.length > KEYS_BYTES_MAX) return putErrorText(c.out, TOO_MANY_KEYS);
+    if (c.tally > KEYS_COUNT_MAX || keys.length > KEYS_BYTES_MAX) throw new LimitError(TOO_MANY_KEYS);
     if (c.shouldPause()) yield;
   }
   putKeys(c, keys);

@@ -13,6 +13,7 @@ import {
 } from '../../base/index.js';
 import {
   ArgumentError,
+  LimitError,
   lower,
   reject,
   wrongArityText,
@@ -246,10 +247,10 @@ function* runWithManyKeys(
 /**
  * Runs one command of a transaction or script by calling `run`, and appends the result to `out`. The work counts
  * against the request's work budget. The command sees the changes of earlier commands. If it is rejected, its result is
- * the error, and the request continues.
+ * the error, and the request continues, except as `endNested` says.
  *
  * @param bytes The size of the command.
- * @throws BudgetExceededError The command may have changed something, so the request must be rolled back.
+ * @throws BudgetExceededError, LimitError, Refusal The request must be rolled back.
  */
 export function runNested(
   c: CommandContext,
@@ -292,6 +293,7 @@ function* finishNested(
 }
 
 function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: number): void {
+  if (error instanceof LimitError && c.state.canRollBack) throw error;
   // Charge for building the reply, even if it turned out to be too large.
   c.state.work.spend(REJECTION_STEPS + stepsForBytes(out.length - mark));
   out.length = mark;
@@ -311,16 +313,25 @@ function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHin
   );
 }
 
-/**
- * Errors that depend on the state of the whole shard, not only on a command's keys. In a cross-shard transaction, such
- * an error aborts all of the transaction's commands in this shard.
- */
-const LIMIT_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.prefixFull, KvError.notServedYet];
+/** Errors that depend on the state of the whole shard, not only on a command's keys. */
+export const SHARD_ERRORS: readonly number[] = [
+  KvError.outOfMemory,
+  KvError.prefixFull,
+  KvError.notServedYet,
+];
+/** The errors for size limits that Redis doesn't have. */
+const SIZE_ERRORS: readonly number[] = [KvError.tooLarge, KvError.valueTooLong];
 
-function endNested({ state: { work }, guard }: CommandContext, out: ByteWriter, mark: number): void {
-  work.spend(stepsForBytes(out.length - mark));
-  work.check();
-  if (guard === null || out.length === mark || out.buffer[mark] !== Tag.error) return;
+/**
+ * Fails the whole request if the command hit a size limit and the request writes. A later command may otherwise delete
+ * the data that this one failed to return. In a cross-shard transaction, the `SHARD_ERRORS` fail the request too,
+ * because the run at commit wouldn't get them.
+ */
+function endNested({ state, guard }: CommandContext, out: ByteWriter, mark: number): void {
+  state.work.spend(stepsForBytes(out.length - mark));
+  state.work.check();
+  if (out.length === mark || out.buffer[mark] !== Tag.error) return;
   const error = out.buffer[mark + 1] as KvError;
-  if (LIMIT_ERRORS.includes(error)) throw new Refusal(error);
+  if ((state.canRollBack && SIZE_ERRORS.includes(error)) || (guard !== null && SHARD_ERRORS.includes(error)))
+    throw new Refusal(error);
 }

@@ -27,7 +27,6 @@ import {
   putNil,
   putOk,
   putString,
-  RESULT_BYTES_MAX,
   WRONG_TYPE,
 } from '../encoding/result.js';
 import { STRING_TYPE } from '../table/item.js';
@@ -237,7 +236,7 @@ function runGetex(c: CommandContext): void {
 function putNextValue(c: CommandContext, keyAt: number): boolean {
   const before = c.out.length;
   if (!c.find(keyAt) || c.state.found.type !== STRING_TYPE) putNil(c.out);
-  else if (c.tally + c.foundLength <= RESULT_BYTES_MAX) {
+  else if (c.tally + c.foundLength <= c.replyBytesMax) {
     c.putFoundValue();
     c.state.work.shortenSlice(stepsForBytes(c.foundLength));
   } else {
@@ -482,6 +481,7 @@ const GETRANGE = {
   returnsValues: true,
   run: runGetrange,
 } as const;
+const GET_OPTION = ['get'];
 const COUNTER = { ...WRITE, growth: (growth: Growth) => growth.extend(1, INT64_TEXT_BYTES_MAX) } as const;
 const MSET = {
   ...STRING,
@@ -514,6 +514,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     summary: 'Set the value of a key',
     growth: storesValue(1),
     metric: 'put',
+    isTaking: (args) => hasWord(args, 3, GET_OPTION),
     run: runSet,
   },
   {
@@ -566,6 +567,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     growth: null,
     metric: 'get',
     returnsValues: true,
+    isTaking: true,
     run: runGetex,
   },
   {

@@ -80,6 +80,12 @@ export class ArgumentError {
   constructor(readonly text: string) {}
 }
 
+/**
+ * Rejects a command because of a limit that Redis doesn't have. A program that was written for Redis doesn't expect this
+ * error, so it also fails the transaction or script that the command is part of, if that request writes.
+ */
+export class LimitError extends ArgumentError {}
+
 export const SYNTAX_ERROR = 'ERR syntax error';
 export const NOT_AN_INTEGER = 'ERR value is not an integer or out of range';
 
@@ -157,7 +163,8 @@ export function textOf(args: Arguments, index: number, bytesMax = 128): string {
 export function patternAt(args: Arguments, index: number): Uint8Array | null {
   const start = args.start(index);
   const end = args.end(index);
-  if (end - start > PATTERN_BYTES_MAX) reject(`ERR pattern is longer than ${PATTERN_BYTES_MAX} bytes`);
+  if (end - start > PATTERN_BYTES_MAX)
+    throw new LimitError(`ERR pattern is longer than ${PATTERN_BYTES_MAX} bytes`);
   return end - start === 1 && args.bytes[start] === STAR ? null : copyBytes(args.bytes, start, end);
 }
 

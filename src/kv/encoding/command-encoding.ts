@@ -272,8 +272,9 @@ interface CallTarget {
   readonly isWrite: boolean;
 }
 
+export const COMMAND_ID_BYTES = 2;
 /** The length of a call without session fields, up to its arguments. */
-export const CALL_HEAD_BYTES = COMMAND_HEADER_BYTES + 2;
+export const CALL_HEAD_BYTES = COMMAND_HEADER_BYTES + COMMAND_ID_BYTES;
 
 /** Starts a call. Append the arguments next, without the command name, using `putValue`, `putWord` and `putNumber`. */
 export function beginCall(w: ByteWriter, { id, isWrite }: CallTarget, headerFlags = 0): void {

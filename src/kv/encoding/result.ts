@@ -77,10 +77,7 @@ export const KvError = {
   replyNotKept: 12,
   /** The shard's log has not reached the cluster version that has this command. Not applied. */
   notServedYet: 13,
-  /**
-   * A transaction's combined results are too large. A command with this result was still applied if it is a write, but
-   * may not have run if it is a read.
-   */
+  /** A transaction's combined results are too large. Not applied. */
   transactionTooLarge: 14,
   /** The value would grow beyond the limit. */
   stringTooLong: 17,
@@ -144,7 +141,10 @@ export function outcomeOf(reason: ErrorReason): Outcome {
   return reason === 'OUTCOME_UNKNOWN' || reason === 'INTERNAL' ? Outcome.unknown : Outcome.failed;
 }
 
-/** A longer result is rejected. Otherwise an MGET's result could be a thousand times as large as its request. */
+/**
+ * A request with a longer result is rejected, and changes nothing. Otherwise an MGET's result could be a thousand times
+ * as large as its request. Every front end can deliver a write's result of this size.
+ */
 export const RESULT_BYTES_MAX = 64 * 1024 * 1024;
 const ERROR_TEXT_BYTES_MAX = 1024;
 

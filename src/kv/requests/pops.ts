@@ -7,19 +7,28 @@
  *
  * This undo record describes the push command that restores a pop's elements. The values are that command's arguments.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, readU32, type LogIndex } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  readU32,
+  ShortBytesError,
+  type LogIndex,
+} from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import type { Command, Push } from '../commands/command.js';
 import { beginNested, commandNamed, readCall, runCommand, runNested } from '../commands/registry.js';
 import { EncodedArguments } from '../encoding/arguments.js';
 import {
   beginCommand,
+  COMMAND_ID_BYTES,
   DATABASE_COUNT,
   databaseOf,
   expectEnd,
   HeaderFlag,
   malformed,
   Op,
+  operandsAt,
   putKey,
   putValue,
   putWord,
@@ -46,9 +55,24 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
   if (op === Op.eval || op === Op.transaction || op === Op.decide) return Taking.value;
   if (op !== Op.call) return Taking.nothing;
   const command = commandOfCall(bytes, start, end);
-  if (command === undefined || !command.isTaking) return Taking.nothing;
+  if (command === undefined || !isTakingCall(command, bytes, start, end)) return Taking.nothing;
   const isPlain = ((bytes[start + 1] as number) & HeaderFlag.withVersion) === 0;
   return isPlain && command.definition?.putBack !== undefined ? Taking.pop : Taking.value;
+}
+
+const callArgs = new EncodedArguments();
+
+/** Whether the encoded call of `command` has a reply that contains stored data (see `CommandDefinition.isTaking`). */
+function isTakingCall({ isTaking }: Command, bytes: Uint8Array, start: number, end: number): boolean {
+  if (typeof isTaking === 'boolean') return isTaking;
+  try {
+    return isTaking(callArgs.read(bytes, operandsAt(bytes, start) + COMMAND_ID_BYTES, end));
+  } catch (error) {
+    if (error instanceof ShortBytesError) return false;
+    throw error;
+  } finally {
+    callArgs.bytes = EMPTY_BYTES;
+  }
 }
 
 /**

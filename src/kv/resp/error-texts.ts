@@ -92,7 +92,7 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.valueTooLong]: 'ERR the values are too long for this command',
   [KvError.scriptMissing]: 'TRYAGAIN the shard no longer has the script; nothing was applied',
   [KvError.transactionTooLarge]:
-    'ERR the replies of the transaction are larger than this server allows; its writes were applied',
+    'ERR the replies of the transaction are larger than this server allows; nothing was applied. Read less in one transaction',
   [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
   [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,
@@ -102,7 +102,7 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.frequencyNotCounted]:
     'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
     'between policies at runtime LRU and LFU data will take some time to adjust.',
-  [KvError.tooLarge]: 'ERR the value or the reply is larger than this server allows',
+  [KvError.tooLarge]: 'ERR the value or the reply is larger than this server allows; nothing was applied',
 };
 
 export const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';

@@ -15,7 +15,14 @@ import {
   readValue,
   type Script,
 } from '../encoding/command-encoding.js';
-import { beginReply, endReply, putInt, putMessagesBefore, REPLY_HEAD_BYTES } from '../encoding/result.js';
+import {
+  beginReply,
+  endReply,
+  putInt,
+  putMessagesBefore,
+  REPLY_HEAD_BYTES,
+  REPLY_TOO_LARGE,
+} from '../encoding/result.js';
 import { writeErrorBytes } from '../resp/reply-writer.js';
 import type { Pausable, WorkBudget } from '../work-budget.js';
 import type { CompiledScripts } from './compiled-scripts.js';
@@ -175,6 +182,7 @@ export function* runEval(
     out,
   );
   endReply(out, begunAt);
+  if (out.length - begunAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
   if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
   if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);
   if (succeeded && host.messages !== null) putMessagesBefore(out, begunAt - REPLY_HEAD_BYTES, host.messages);

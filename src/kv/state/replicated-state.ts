@@ -75,7 +75,15 @@ type ItemWrites =
   | 'removeFound'
   | 'moveFound';
 type ShardWrites = 'clear' | 'clearAll' | 'swap' | 'replaceRules' | 'beginNewHistory';
-type Request = 'work' | 'isDraining' | 'canRollBack' | 'savepoint' | 'rollBack' | 'countReads' | 'onLookup';
+type Request =
+  | 'work'
+  | 'limits'
+  | 'isDraining'
+  | 'canRollBack'
+  | 'savepoint'
+  | 'rollBack'
+  | 'countReads'
+  | 'onLookup';
 
 export interface ReplicatedState extends Pick<
   ShardState,

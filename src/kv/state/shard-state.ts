@@ -45,7 +45,8 @@ import { SCRIPT_LIMITS, ScriptTable } from './script-table.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { KeyHasher } from '../table/hashing.js';
 import { SEGMENT_BYTES } from '../table/arenas.js';
-import { Sessions } from '../sessions.js';
+import { RESULT_BYTES_MAX } from '../encoding/result.js';
+import { LONG_REPLY_BYTES_MAX, Sessions } from '../sessions.js';
 import type { Table } from '../table/table.js';
 import type { Forest } from '../table/tree.js';
 import { KeptVersions } from '../types/kept-collections.js';
@@ -79,7 +80,12 @@ export interface StateSeed extends SlotRange {
   readonly hashSeed: number;
 }
 
-export const SHARD_LIMITS = { ...WORK_LIMITS, ...SCRIPT_LIMITS };
+export const SHARD_LIMITS = {
+  ...WORK_LIMITS,
+  ...SCRIPT_LIMITS,
+  replyBytesMax: RESULT_BYTES_MAX,
+  longReplyBytesMax: LONG_REPLY_BYTES_MAX,
+};
 /** These limits affect command results, so they must be the same on all of a shard's replicas. */
 export type ShardLimits = Readonly<typeof SHARD_LIMITS>;
 
@@ -111,7 +117,7 @@ export class ShardState {
   timestampMs = 0;
   /** The version of the latest change; 0 before the first. */
   lastVersion = 0;
-  readonly sessions = new Sessions();
+  readonly sessions: Sessions;
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;
@@ -183,6 +189,7 @@ export class ShardState {
   ) {
     this.hashSeed = seed.hashSeed;
     this.ownership = initialOwnership(seed);
+    this.sessions = new Sessions(limits.longReplyBytesMax);
     this.scripts = new ScriptTable(limits);
     this.debt = new WorkDebt(limits);
     this.hasher = new KeyHasher(seed.hashSeed);

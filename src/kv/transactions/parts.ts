@@ -33,7 +33,6 @@ import {
   putOk,
   Refusal,
   REPLY_TOO_LARGE,
-  RESULT_BYTES_MAX,
   Tag,
 } from '../encoding/result.js';
 import { PartFlag, readPartHead, readShards, readTransactionId } from '../encoding/transaction-encoding.js';
@@ -286,7 +285,7 @@ export class PartRunner {
       requests.skip(length);
       const start = requests.position - length;
       const resultAt = out.length;
-      if (resultAt - firstAt > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+      if (resultAt - firstAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
       state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(length));
       c.reader.reset(requests.buffer, start, requests.position);
       // A request with keys in several shards runs on a scratch state, which has its own context (guests.ts). Even a
@@ -302,7 +301,7 @@ export class PartRunner {
       }
       if (state.work.shouldPause) yield;
     }
-    if (count > 1 && out.length - firstAt > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+    if (count > 1 && out.length - firstAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
     out.putU32(firstAt - 4, count);
     return true;
   }

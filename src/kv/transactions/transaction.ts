@@ -3,13 +3,20 @@
  * either all commands or none.
  *
  * All keys are checked first, so a transaction that is malformed or has a key from another shard changes nothing. As in
- * Redis, a command that fails puts its error in the result, and the other commands still run. A transaction that
- * exceeds its work budget is rolled back completely.
+ * Redis, a command that fails puts its error in the result, and the other commands still run. But a transaction is
+ * rolled back completely if it hits a limit: its work budget, the shard's memory, or the size of a result.
  */
 import { readU32, type ByteReader } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { PrefixPlan } from '../commands/growth.js';
-import { beginNested, checkKeys, readCall, runCommand, runNested } from '../commands/registry.js';
+import {
+  beginNested,
+  checkKeys,
+  readCall,
+  runCommand,
+  runNested,
+  SHARD_ERRORS,
+} from '../commands/registry.js';
 import {
   DATABASE_COUNT,
   databaseOf,
@@ -25,11 +32,12 @@ import {
   routeTagOf,
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
-import { KvError, putArray, putError, putNil, RESULT_BYTES_MAX } from '../encoding/result.js';
+import { KvError, putArray, putError, putNil, Refusal, Tag } from '../encoding/result.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
 import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../work-budget.js';
 
 const ABSENT = 0;
+const TOO_LARGE = new Refusal(KvError.transactionTooLarge);
 /** The cost of reading a nested command's header. */
 const CHECK_STEPS = 10;
 
@@ -91,13 +99,18 @@ export function* runTransaction(
     const start = at + NESTED_LENGTH_BYTES;
     at = start + readU32(buffer, at);
     const resultAt = out.length;
-    // Skip a read if there is no space left for its result.
-    if (!isFull || isWriteOp(buffer[start] as number)) {
+    // A read-only transaction returns the results that fit, and skips the remaining reads.
+    if (!isFull) {
       reader.reset(buffer, start, at);
       const rest = runNested(c, at - start, out, runNext);
       if (rest !== undefined) yield* rest;
     }
-    isFull ||= out.length - mark > RESULT_BYTES_MAX;
+    isFull ||= out.length - mark > c.replyBytesMax;
+    if (state.canRollBack) {
+      if (isFull) throw TOO_LARGE;
+      const error = out.buffer[resultAt + 1] as KvError;
+      if (out.buffer[resultAt] === Tag.error && SHARD_ERRORS.includes(error)) throw new Refusal(error);
+    }
     if (isFull) {
       out.length = resultAt;
       putError(out, KvError.transactionTooLarge);

@@ -262,7 +262,7 @@ export class CallLogins {
     const client = { protocol, address, subject, name, sinceMs, onLoginEnded };
     const finish = (login: Login | LoginRefusal): void => {
       logins.delete(authorization);
-      const outcome = 'code' in login ? login : this.add(logins, authorization, login);
+      const outcome = 'code' in login ? login : this.add(logins, authorization, login, caller);
       if (outcome instanceof OperationGuard) caller.onLogin?.(userOf(outcome));
       if (logins.isClosed) this.logOut(logins, authorization, CLOSED);
       for (const call of waiting) call(outcome);
@@ -272,7 +272,7 @@ export class CallLogins {
     else finish(authorization === '' ? access.logInWithoutCredentials(client) : MALFORMED);
   }
 
-  private add(logins: ConnectionLogins, authorization: string, login: Login): Outcome {
+  private add(logins: ConnectionLogins, authorization: string, login: Login, caller: Caller): Outcome {
     const { access } = this.deps;
     const victim = logins.victim();
     if (victim === null) {
@@ -281,7 +281,7 @@ export class CallLogins {
     }
     // The evicted login's credentials are still valid, so interrupted calls get a retryable error.
     if (victim !== undefined) this.logOut(logins, victim, TOO_MANY.message, TOO_MANY.code);
-    const guard = new OperationGuard(access, login);
+    const guard = new OperationGuard(access, login, caller.output);
     logins.set(authorization, guard);
     return guard;
   }

@@ -70,6 +70,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { runBackups } = await import('../transactions/backup-run.js');
       return throwing(runBackups);
     }
+    case 'drains': {
+      const { runDrains } = await import('../drains/run.js');
+      return throwing(runDrains);
+    }
     case 'lifecycle': {
       const { runLifecycleArena } = await import('./lifecycle-arena.js');
       return throwing(runLifecycleArena);

@@ -2,6 +2,7 @@
 import { COORDINATOR_MUTANTS } from './coordinator-mutants.js';
 import { CORE_MUTANTS } from './core-mutants.js';
 import { DISK_MUTANTS } from './disk-mutants.js';
+import { DRAIN_MUTANTS } from './drain-mutants.js';
 import { FEED_MUTANTS } from './feed-mutants.js';
 import { GROUP_MUTANTS } from './group-mutants.js';
 import { HAND_OVER_MUTANTS } from './hand-over-mutants.js';
@@ -19,6 +20,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LIFECYCLE_MUTANTS,
   ...COORDINATOR_MUTANTS,
   ...DISK_MUTANTS,
+  ...DRAIN_MUTANTS,
   ...GROUP_MUTANTS,
   ...HAND_OVER_MUTANTS,
   ...NODE_MUTANTS,

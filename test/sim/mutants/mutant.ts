@@ -11,6 +11,7 @@
  * - `group`: One group on real hosts, with clients (`test/support/loop/group-chaos.ts`). It covers reply pipelining,
  *   reads, expiry and waking quiesced replicas, and constantly forces unfavorable orders of events.
  * - `upgrade`: Complete nodes of two builds that upgrade to the newer cluster version (`upgrade-cluster.ts`).
+ * - `drains`: Complete nodes with tiny limits and no faults, whose clients read slowly (`drains/run.ts`).
  * - `lifecycle`: One node whose replicas are created and removed, with restarts (`lifecycle-arena.ts`).
  * - `disk`: Only the log store, on a disk that silently loses or corrupts data (`disk-arena.ts`).
  * - `witness`: Complete nodes in scripted scenarios that forward a read to a deposed leader (`witness-arena.ts`).
@@ -39,6 +40,7 @@ export type ArenaOptions =
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
   | { readonly kind: 'backup' }
   | { readonly kind: 'lifecycle' }
+  | { readonly kind: 'drains' }
   | { readonly kind: 'disk' };
 
 export interface Edit {

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { IncomingMessage, request, ServerResponse } from 'node:http';
 import { connect, Socket } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { HttpExchange, UnsentResponses } from '../../../src/adapters/http/http-exchange.js';
+import { HttpExchange, HttpOutput, UnsentResponses } from '../../../src/adapters/http/http-exchange.js';
 import { createHttpListeners, PIPELINED_MAX } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
 import { InputBudget, QuorateError } from '../../../src/base/index.js';
@@ -178,6 +178,7 @@ describe('the HTTP listener', () => {
     const deps = {
       input: new InputBudget(1024, () => undefined),
       unsent: new UnsentResponses(1024),
+      output: new HttpOutput(new UnsentResponses(1024)),
       bodyMsMax: 1,
     };
     const exchange = new HttpExchange(message, new ServerResponse(message), new FakeCaller('a:1'), deps);

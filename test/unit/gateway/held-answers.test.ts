@@ -8,19 +8,24 @@ import { GatewayWorld } from '../../support/loop/gateway.js';
 
 const MIB = 1024 * 1024;
 
-/** Only counts the replies, because formatting 64 MiB of them takes half a minute. */
+/** Only counts the replies that have values, because formatting 64 MiB of them takes half a minute. */
 class CountingSink extends RecordingSink {
   answers = 0;
-  override onResult(): void {
-    this.answers++;
+  override onResult(_token: number, bytes: Uint8Array, start: number): void {
+    if (bytes[start] === Tag.bytes) this.answers++;
   }
 }
 
 /** Node 1 has forwarded `count` commands to node 2, which has passed them to its replica. */
-function asked<S extends RecordingSink>(count: number, sink: S): { w: GatewayWorld; sink: S } {
+function asked<S extends RecordingSink>(
+  count: number,
+  sink: S,
+  isRead = false,
+): { w: GatewayWorld; sink: S } {
   const w = new GatewayWorld(2, { inflightBytesMax: 1 << 30 });
   w.lead(1, 2, 1);
-  for (let i = 0; i < count; i++) w.node(1).submit(sink, i, setCommand('k', String(i)), 30_000);
+  for (let i = 0; i < count; i++)
+    w.node(1).submit(sink, i, isRead ? getCommand('k') : setCommand('k', String(i)), 30_000);
   w.run(10);
   expect(w.node(2).replica(1).handed).toHaveLength(count);
   return { w, sink };
@@ -56,30 +61,36 @@ test('held answers are not sent once their link is down', () => {
   expect(sink.lines).toEqual([]);
 });
 
-test('E101 a peer that reads no replies has its new commands rejected, and its held replies are bounded', () => {
-  const { w, sink } = asked(200, new CountingSink());
-  const { handed } = w.node(2).replica(1);
-  w.peers.fill(1);
-  // A value, with its length before it (kv/encoding/result.ts).
-  const large = new Uint8Array(1 * MIB);
-  large[0] = Tag.bytes;
-  new DataView(large.buffer).setUint32(1, large.length - 5);
-  // Of 100 replies of 1 MiB each, 64 MiB are held and the rest are lost.
-  for (let i = 0; i < 100; i++) {
-    const command = handed.shift();
-    command?.sink.onResult(command.token, large, 0, large.length);
-    w.run(2);
-  }
-  const late = new RecordingSink();
-  w.node(1).submit(late, 1, getCommand('k'), 30_000);
-  w.run(10);
-  w.peers.drain(1);
-  w.run(10);
-  expect(late.lines).toEqual(['1: OVERLOADED']);
-  expect(sink.answers).toBeGreaterThanOrEqual(60);
-  expect(sink.answers).toBeLessThanOrEqual(64);
-  // Once the link has drained, the node serves commands again.
-  w.node(1).submit(late, 2, getCommand('k'), 30_000);
-  w.run(10);
-  expect(handed.at(-1)?.text).toBe('get k');
-});
+// Of 100 results of 1 MiB each, those of reads are held up to 64 MiB. A write's result is the only copy of its data.
+test.each([
+  { kind: 'reads', heldMin: 60, heldMax: 65 },
+  { kind: 'writes', heldMin: 100, heldMax: 100 },
+])(
+  'E101 a peer that reads no replies to its $kind has its new commands rejected',
+  ({ kind, heldMin, heldMax }) => {
+    const { w, sink } = asked(200, new CountingSink(), kind === 'reads');
+    const { handed } = w.node(2).replica(1);
+    w.peers.fill(1);
+    // A value, with its length before it (kv/encoding/result.ts).
+    const large = new Uint8Array(1 * MIB);
+    large[0] = Tag.bytes;
+    new DataView(large.buffer).setUint32(1, large.length - 5);
+    for (let i = 0; i < 100; i++) {
+      const command = handed.shift();
+      command?.sink.onResult(command.token, large, 0, large.length);
+      w.run(2);
+    }
+    const late = new RecordingSink();
+    w.node(1).submit(late, 1, getCommand('k'), 30_000);
+    w.run(10);
+    w.peers.drain(1);
+    w.run(10);
+    expect(late.lines).toEqual(['1: OVERLOADED']);
+    expect(sink.answers).toBeGreaterThanOrEqual(heldMin);
+    expect(sink.answers).toBeLessThanOrEqual(heldMax);
+    // Once the link has drained, the node serves commands again.
+    w.node(1).submit(late, 2, getCommand('k'), 30_000);
+    w.run(10);
+    expect(handed.at(-1)?.text).toBe('get k');
+  },
+);

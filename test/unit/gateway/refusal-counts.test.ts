@@ -15,11 +15,11 @@ const MIB = 1024 * 1024;
 /** The number of commands that a gateway can track. */
 const PLACES = 1 << 20;
 
-/** For replies that are too large to format as text. */
+/** Counts the replies that have values, which are too large to format as text. */
 class CountingSink extends RecordingSink {
   answers = 0;
-  override onResult(): void {
-    this.answers++;
+  override onResult(_token: number, bytes: Uint8Array, start: number): void {
+    if (bytes[start] === Tag.bytes) this.answers++;
   }
 }
 
@@ -65,7 +65,7 @@ test('replies that cannot be delivered to a peer are counted individually, not p
   const w = new GatewayWorld(2, { inflightBytesMax: 1 << 30 });
   w.lead(1, 2, 1);
   const sink = new CountingSink();
-  for (let i = 0; i < 200; i++) w.node(1).submit(sink, i, setCommand('a', '1'), 30_000);
+  for (let i = 0; i < 200; i++) w.node(1).submit(sink, i, getCommand('a'), 30_000);
   w.run(10);
   w.peers.fill(1);
   const half = new Uint8Array(MIB / 2);

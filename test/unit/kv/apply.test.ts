@@ -102,7 +102,7 @@ describe('malformed bytes', () => {
   test('a command that this build lacks is reported as not supported yet', () => {
     const d = new KvDriver();
     const unknown = Uint8Array.of(Op.call, 0, 0, 0, 255, 255);
-    expect(d.apply(unknown, cmd.transaction([unknown]))).toEqual(['-notServedYet', ['-notServedYet']]);
+    expect(d.apply(unknown, cmd.transaction([unknown]))).toEqual(['-notServedYet', '-notServedYet']);
   });
 
   test('a count larger than the command costs neither time nor memory', () => {

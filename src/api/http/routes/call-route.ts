@@ -84,13 +84,16 @@ export const callRoute = (): Route =>
     },
   });
 
-/** Encodes the reply over several turns of the event loop. */
+/** Encodes the reply over several turns of the event loop. A write's reply is returned whatever its size. */
 async function toJson(
   { deps, nextTurn }: RouteCall,
   reply: LazyReply,
   isApplied: boolean,
 ): Promise<Uint8Array> {
-  const body = new SlicedBody(nextTurn, RESPONSE_RATIO_MAX * deps.limits.outputBytesMax);
+  const body = new SlicedBody(
+    nextTurn,
+    isApplied ? Infinity : RESPONSE_RATIO_MAX * deps.limits.outputBytesMax,
+  );
   let count = 0;
   const add = async (item: LazyReply): Promise<void> => {
     const { type } = item;
@@ -106,13 +109,7 @@ async function toJson(
       body.add(']}');
     } else if (type === 'string') fits = await body.addWithValue({ type }, item.bytes);
     else body.add(JSON.stringify({ type, value: scalarTextOf(item) }));
-    if (fits && !body.isFull) return;
-    throw isApplied
-      ? new QuorateError(
-          'OUTCOME_UNKNOWN',
-          'the command was applied, but its reply is too large to return as JSON',
-        )
-      : new QuorateError('TOO_LARGE', 'the reply is too large to return as JSON');
+    if (!fits || body.isFull) throw new QuorateError('TOO_LARGE', 'the reply is too large to return as JSON');
   };
   await add(reply);
   body.add('\n');

@@ -35,7 +35,7 @@ import {
 } from '../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
 import { KEYS_CURSORS_MAX, PAGE_KEYS_MAX, SCAN_BYTES_ENOUGH } from '../limits.js';
-import { KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/multi-shard-scan.js';
+import { HASH_END, KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/multi-shard-scan.js';
 
 // Each SCAN call returns some keys and a cursor for the next call, until the cursor is 0.
 //
@@ -108,6 +108,7 @@ class ScanCall extends KeyScan {
 
   /** True if the shard and the node disagree about which keys the cursor covers. */
   private mustRestart = false;
+  private isOneStep = false;
 
   constructor(
     private readonly options: ScanOptions,
@@ -116,6 +117,12 @@ class ScanCall extends KeyScan {
     super(1, options.pattern, options.type, CURSOR_HASH_STEP);
     this.moveTo(0, plan.from);
     this.limitPage(0, Math.min(options.count, PAGE_KEYS_MAX));
+  }
+
+  /** Ends the call after its first page. */
+  override inOneStep(): this {
+    this.isOneStep = true;
+    return this;
   }
 
   protected acceptPage(_cursor: number, { lastSlot, placementsDigest }: PageHead): boolean {
@@ -139,7 +146,7 @@ class ScanCall extends KeyScan {
     this.readCount += this.pageKeysAt(cursor);
     this.nextCursor = cursorToNumber({ ...this.plan.from, ...this.rangeAt(cursor) });
     const left = this.options.count - this.readCount;
-    if (left <= 0 || this.found.length >= this.bytesEnough) return false;
+    if (this.isOneStep || left <= 0 || this.found.length >= this.bytesEnough) return false;
     this.limitPage(cursor, left);
     return true;
   }
@@ -194,9 +201,10 @@ class AllKeysScan extends SlotsScan {
   constructor(
     slots: readonly SlotRange[],
     private readonly keyPattern: Uint8Array | null,
-    cursorsMax = KEYS_CURSORS_MAX,
+    /** In a transaction, each shard returns all of its keys in one page, and enforces the size limit itself. */
+    private readonly isOneStep = false,
   ) {
-    super(slots, cursorsMax, keyPattern);
+    super(slots, isOneStep ? slots.length : KEYS_CURSORS_MAX, keyPattern, isOneStep ? HASH_END : 1);
   }
 
   get keptBytes(): number {
@@ -204,14 +212,14 @@ class AllKeysScan extends SlotsScan {
   }
 
   override inOneStep(): AllKeysScan {
-    return new AllKeysScan(this.slots, this.keyPattern, this.slots.length);
+    return new AllKeysScan(this.slots, this.keyPattern, true);
   }
 
   protected takeKey(bytes: Uint8Array, start: number, end: number, bytesMax: number): boolean {
     writeBulk(this.found, bytes, start, end);
     this.foundCount++;
     const fits = this.foundCount <= KEYS_COUNT_MAX && this.found.length <= Math.min(KEYS_BYTES_MAX, bytesMax);
-    return fits || this.refuse(TOO_MANY_KEYS);
+    return fits || this.isOneStep || this.refuse(TOO_MANY_KEYS);
   }
 
   protected writeReply(w: ByteWriter): void {

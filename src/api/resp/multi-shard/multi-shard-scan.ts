@@ -252,8 +252,9 @@ export abstract class SlotsScan extends KeyScan {
     protected readonly slots: readonly SlotRange[],
     cursorsMax: number,
     pattern: Uint8Array | null,
+    hashStep = 1,
   ) {
-    super(Math.min(slots.length, cursorsMax), pattern);
+    super(Math.min(slots.length, cursorsMax), pattern, undefined, hashStep);
     this.open = this.allRanges();
     for (let cursor = 0; cursor < this.cursorCount; cursor++) this.onRangeEnd(cursor);
   }

@@ -6,7 +6,7 @@
  * The reply to EXEC is encoded afterward. Running the commands and encoding the reply may each take several event loop
  * turns.
  */
-import { ByteWriter } from '../../../base/index.js';
+import { ByteWriter, encodeUtf8 } from '../../../base/index.js';
 import type { CommandSpec } from '../command-context.js';
 import { type CommandContext } from '../command-context.js';
 import { dispatch } from '../dispatch.js';
@@ -18,6 +18,10 @@ import { FinishedReply, type TransactionReply } from './transaction-reply.js';
 
 const NO_LONGER_ALLOWED =
   "NOPERM the user's permissions changed during EXEC, and no longer allow this command";
+
+const TOO_LARGE = encodeUtf8(
+  "-ERR this command's reply doesn't fit in the reply to EXEC (limits.outputBytesMax); run it outside of MULTI\r\n",
+);
 
 interface LateCommand {
   readonly spec: CommandSpec;
@@ -72,7 +76,7 @@ export class LateCommands extends QueuedContext implements CommandContext {
       this.runCommand(commands[this.startedCount++] as LateCommand);
       // A message that the client published to itself may have exceeded its output limit. The connection is then
       // closed, and its queued commands are gone.
-      if (this.client.isClosed) return reply.dropReplies();
+      if (this.client.isClosed) return;
     }
     const areStarted = this.startedCount === commands.length;
     this.isWaiting = this.awaitsNode || (areStarted && this.openCount > 0);
@@ -114,8 +118,11 @@ export class LateCommands extends QueuedContext implements CommandContext {
 
   private keep(index: number, step: FinishedReply): void {
     this.replyBytes += step.bytes.length;
-    if (this.replyBytes > this.server.limits.outputBytesMax * SINGLE_REPLY_SHARE) this.reply.dropReplies();
-    else this.reply.setStep(index, step);
+    // The shards have already applied the transaction, so only this command fails. Its reply contains no stored data.
+    const isTooLarge =
+      this.replyBytes > this.server.limits.outputBytesMax * SINGLE_REPLY_SHARE &&
+      step.bytes.length > TOO_LARGE.length;
+    this.reply.setStep(index, isTooLarge ? new FinishedReply(TOO_LARGE, step.versionAfter) : step);
   }
 
   replyLater(start: (answer: (result: Uint8Array) => void) => void): void {

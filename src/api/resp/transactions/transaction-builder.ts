@@ -186,12 +186,14 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   private finish(): void {
     const writes: boolean[] = [];
+    const counts: number[] = [];
     for (let i = 0; i < this.partCount; i++) {
       const part = this.parts[i] as TransactionPart;
       part.finish();
       writes.push(part.isWrite);
+      counts.push(part.count);
     }
-    this.reply.expect(writes);
+    this.reply.expect(writes, counts);
     if (this.scripts.size > 0) this.scripts.clear();
   }
 

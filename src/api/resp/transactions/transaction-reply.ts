@@ -4,7 +4,8 @@
  * A transaction is sent in one or more parts. Within a part, either all commands take effect or none do. Normally there
  * is one part, however many shards the transaction uses. A listener in `fast` mode gives up atomicity across shards,
  * and sends one part per shard. If a shard fails, the reply is an error for the whole transaction. If another shard has
- * applied its part by then, the error reports that the outcome is unknown.
+ * applied its part by then, the error reports that the outcome is unknown. But if a shard only rejects its part, for
+ * example because of a limit, then that part's commands get the error, and the applied parts get their replies.
  */
 import {
   assert,
@@ -17,7 +18,6 @@ import {
 import {
   failureText,
   KvError,
-  kvErrorText,
   Outcome,
   outcomeOf,
   PARTLY_APPLIED_TEXT,
@@ -61,6 +61,8 @@ export class TransactionReply implements MultiShardCommand {
   private special: Map<number, TransactionStep> | null = null;
 
   private writes: readonly boolean[] = [];
+  /** The number of results in each part. */
+  private resultCounts: readonly number[] = [];
   private submitted = 0;
   private remaining = 0;
   private readonly results: ByteReader[] = [];
@@ -108,8 +110,9 @@ export class TransactionReply implements MultiShardCommand {
    * Starts waiting for the parts' results. `writes` indicates which parts may write. Without any parts, it waits for a
    * single `ok` result.
    */
-  expect(writes: readonly boolean[]): void {
+  expect(writes: readonly boolean[], resultCounts: readonly number[]): void {
     this.writes = writes;
+    this.resultCounts = resultCounts;
     this.remaining = Math.max(1, writes.length);
   }
 
@@ -120,10 +123,9 @@ export class TransactionReply implements MultiShardCommand {
     this.remaining++;
   }
 
-  /** Makes EXEC reply with an error, because the replies are too large to buffer for a client. */
-  dropReplies(): void {
-    this.refusal ??= KvError.transactionTooLarge;
-    this.special = null;
+  /** Whether any part may write. */
+  get isWrite(): boolean {
+    return this.writes.includes(true);
   }
 
   /** The number of the next part to be submitted. */
@@ -141,7 +143,7 @@ export class TransactionReply implements MultiShardCommand {
     const start = reader.position;
     const tag = reader.u8();
     if (tag === Tag.failed) this.takeFailure(reader);
-    else if (tag === Tag.error) this.takeRefusal(reader);
+    else if (tag === Tag.error) this.takeRefusal(part, reader, start);
     else if (tag === Tag.nil) this.isAborted = true;
     else if (tag === Tag.array) this.keep(part, reader, start, bytesMax);
     if (this.remaining > 0) return false;
@@ -151,9 +153,9 @@ export class TransactionReply implements MultiShardCommand {
     return false;
   }
 
-  /** Whether the shards ran all commands. */
+  /** Whether each command gets its own reply. */
   private get hasRun(): boolean {
-    return this.failure === null && this.refusal === null && !this.isAborted;
+    return this.failure === null && (this.refusal === null || this.hasWritten) && !this.isAborted;
   }
 
   /** Keeps a part's result. The last result needs no copy if the reply is written immediately. */
@@ -171,7 +173,12 @@ export class TransactionReply implements MultiShardCommand {
     }
   }
 
-  private takeRefusal(reader: ByteReader): void {
+  private takeRefusal(part: number, reader: ByteReader, start: number): void {
+    // In case another part is applied, give each of this part's commands the error as its result.
+    const errors = new ByteWriter();
+    for (let left = this.resultCounts[part] ?? 0; left > 0; left--)
+      errors.bytes(reader.buffer, start, reader.end);
+    this.results[part] = new ByteReader(errors.view());
     if (this.refusal !== null) return;
     this.refusal = reader.u8();
     if (this.refusal === KvError.other) this.errorText = readErrorText(reader);
@@ -188,7 +195,7 @@ export class TransactionReply implements MultiShardCommand {
     assert(this.remaining === 0, `${this.remaining} parts of ${name} are missing`);
     encoder.values = encoder.nulls = 0;
     if (this.failure !== null) return this.encodeFailure(w, encoder, this.failure);
-    if (this.refusal !== null) return this.encodeRefusal(w, encoder, this.refusal);
+    if (this.refusal !== null && !this.hasWritten) return this.encodeRefusal(w, encoder, this.refusal);
     if (this.isAborted) {
       writeNullArray(w, version);
       return Outcome.ok;
@@ -225,10 +232,8 @@ export class TransactionReply implements MultiShardCommand {
   }
 
   private encodeRefusal(w: ByteWriter, encoder: ResultEncoder, refusal: number): Outcome {
-    const text = this.errorText || kvErrorText(refusal, 'exec');
-    if (this.hasWritten && refusal !== KvError.transactionTooLarge) return encodePartly(w, encoder, text);
     if (this.errorText === '') return encoder.encodeError(w, refusal, 'exec');
-    writeErrorBytes(w, text);
+    writeErrorBytes(w, this.errorText);
     return Outcome.error;
   }
 

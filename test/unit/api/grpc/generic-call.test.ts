@@ -366,12 +366,12 @@ describe('in a session', () => {
   });
 });
 
-it('never reports a write as failed because its reply does not fit into a message', () => {
+it('E300 sends the reply to a write even if it exceeds the message size limit', () => {
   const harness = new GrpcHarness({ grpcMessageBytesMax: 4096 });
   for (const send of [(line: string) => call(harness, line), (line: string) => stream(harness, 'k', line)]) {
     send('SETRANGE k 5000 x');
     expect(send('GET k')).toMatch(/^TOO_LARGE/);
-    expect(send('GETDEL k')).toMatch(/^-OUTCOMEUNKNOWN the command was applied/);
+    expect(send('GETDEL k')).toBe(`$5001\r\n${'\0'.repeat(5000)}x\r\n`);
     expect(send('GET k')).toBe('_\r\n');
   }
 });

@@ -315,7 +315,7 @@ describe('a pipeline', () => {
     expect(readResponses(stream.writes).results.at(-1)?.value).toHaveLength(300_000);
   });
 
-  it('ends with OVERLOADED when unread results exceed its limit', () => {
+  it('keeps its unread results within a limit that is below the size at which it pauses', () => {
     const harness = new GrpcHarness({ outputBytesMax: 1_000_000 });
     const stream = harness.open();
     send(
@@ -331,10 +331,12 @@ describe('a pipeline', () => {
       }),
     );
     harness.settle();
-    expect(stream.ended?.failure?.code).toBe('OVERLOADED');
-    expect(errorOf(stream.ended?.failure ?? null).message).toContain('unread');
+    expect(stream.ended).toBeNull();
+    expect(stream.bufferedBytes()).toBeLessThan(1_000_000);
+    expect(readResponses(stream.writes).results.filter(({ error }) => error === 'OVERLOADED')).toHaveLength(
+      19,
+    );
     expect(harness.server.pendingCount).toBe(0);
-    expect(harness.gateway.waiting).toHaveLength(0);
     stream.close();
   });
 

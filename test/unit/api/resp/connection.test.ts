@@ -458,7 +458,7 @@ describe('ends', () => {
     client.takes = false;
     harness.ask(client, 'QUIT\r\n');
     expect([client.ended, client.destroyed]).toEqual([true, false]);
-    harness.time.advance(5_000);
+    harness.time.advance(10_000);
     expect(client.destroyed).toBe(true);
     expect(harness.server.connectionCount).toBe(0);
   });

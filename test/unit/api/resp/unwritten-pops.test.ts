@@ -149,12 +149,12 @@ test('E204 a reply that the stream still holds is not settled yet, and is never 
   expect(fates).toEqual(['a settled', 'b settled']);
 });
 
-test('E204 a reply that is too large is an error, and is put back', () => {
-  const { client, fates, send, deliver } = setUp('x'.repeat(3000), true, { outputBytesMax: 4096 });
+test('E300 a reply that is larger than the output limit is delivered', () => {
+  const { client, fates, send, deliver } = setUp('x'.repeat(5000), true, { outputBytesMax: 4096 });
   send('LPOP a');
   deliver('a');
-  expect(fates).toEqual(['a put back']);
-  expect(client.text).toMatch(/^-ERR the reply is too large .* put back\r\n$/);
+  expect(fates).toEqual(['a settled']);
+  expect(client.text).toContain('x'.repeat(5000));
 });
 
 test('a pop whose client wants no reply stays popped', () => {

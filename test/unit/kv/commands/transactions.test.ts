@@ -98,18 +98,13 @@ describe('transaction', () => {
     expect(driver.run(cmd.get('n'))).toBe('$2');
   });
 
-  it('applies all writes but stops returning results once they exceed the result size limit', () => {
+  it('E303 applies nothing if its results exceed the size limit', () => {
     const driver = new KvDriver({ valueBytesMax: 40 * 1024 * 1024 });
     driver.run(cmd.set('large', new Uint8Array(35 * 1024 * 1024)));
     const get = cmd.get('large');
-    const entry = encodeEntry(driver.nowMs, [cmd.transaction([get, get, cmd.incrby('n', 1n)])]);
-    let last = new Uint8Array();
-    driver.kv.apply(2, 1, entry, {
-      onResult: (_, bytes, __, end) => void (last = bytes.slice(end - 4, end)),
-    });
-    const refused = [Tag.error, KvError.transactionTooLarge];
-    expect([...last]).toEqual([...refused, ...refused]);
-    expect(driver.read(cmd.get('n'))).toBe('$1');
+    const increment = cmd.incrby('n', 1n);
+    expect(driver.run(cmd.transaction([increment, get, get, increment]))).toBe('-transactionTooLarge');
+    expect(driver.kv.itemCount).toBe(1);
   });
 });
 

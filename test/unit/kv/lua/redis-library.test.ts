@@ -74,10 +74,9 @@ describe('the reply of a script', () => {
     expect(runLua(source, { steps: 1e6 }).exceeded).toBe('steps');
   });
 
-  it('fails if it is larger than 32 MiB', () => {
-    const { isOk, reply } = runLua('local s = ("x"):rep(17 * 2^20) return {s, s}');
-    expect(isOk).toBe(false);
-    expect(reply).toMatch(/^-ERR the script's reply is larger than the limit of 33554432 bytes/);
+  it('counts toward the memory budget', () => {
+    const source = 'local s, t = ("x"):rep(2^20), {} for i = 1, 1000 do t[i] = s end return t';
+    expect(runLua(source).exceeded).toBe('memory');
   });
 });
 

@@ -62,11 +62,17 @@ function filled(mebibytes = LONG_REPLY_BYTES_MAX / MIB): RuleDriver {
 
 test('E206 while the store is full, pops are rejected and remove nothing, until replies are released', () => {
   const d = filled();
-  for (const command of [cmd.getDel('k'), cmd.transaction([cmd.getDel('k')]), evalCommand('return 1', ['k'])])
+  const replace = cmd.set('k', TEXT, { flags: 'get' });
+  for (const command of [
+    cmd.getDel('k'),
+    replace,
+    cmd.transaction([cmd.getDel('k')]),
+    evalCommand('return 1', ['k']),
+  ])
     expect(d.run(ofNode(command, 2))).toBe('-repliesFull');
   // Other writes still run, but a long reply isn't stored.
-  const replace = ofNode(cmd.set('k', TEXT, { flags: 'get' }), 3);
-  expect([d.run(replace), d.run(replace)]).toEqual([`$${TEXT}`, '-replyNotKept']);
+  const long = ofNode(cmd.incrByFloat('long', '1e200'), 3);
+  expect([d.run(long), d.run(long)]).toEqual([`$1${'0'.repeat(200)}`, '-replyNotKept']);
   const add = ofNode(cmd.incrByFloat('n', '1e40'), 4);
   expect(d.run(add)).toHaveLength(42);
   expect(d.run(add)).toHaveLength(42);

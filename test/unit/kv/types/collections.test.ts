@@ -265,9 +265,9 @@ test.each([
   const d = new TypesDriver({}, { limits: { requestStepsMax: 10_000_000 } });
   d.do('sadd big', [new Uint8Array(1024 * 1024)]);
   d.fill('set', 'small', 999);
-  expect(d.run(evalCommand(`for i = 1, ${count} do redis.pcall(${call}) end`, ['big'], []))).toBe(
-    '-tooMuchWork',
-  );
+  // Only a read-only script continues after a reply that is too large.
+  const source = `for i = 1, ${count} do redis.pcall(${call}) end`;
+  expect(d.run(evalCommand(source, ['big'], [], { isRead: true }))).toBe('-tooMuchWork');
   d.kv.close();
 });
 

@@ -201,7 +201,7 @@ describe('limits', () => {
     // Each new consumer with this name takes 128 KB, and only one fits in the overdraft.
     d.setBudget(d.kv.charge - DRAIN_OVERDRAFT_BYTES + 200_000);
     const read = command('xreadgroup group g', ['c'.repeat(60_000), 'streams', 'a', 'b', '>', '>']);
-    expect(d.run(cmd.transaction([read, command('xlen a')]))).toEqual(['-outOfMemory', 1n]);
+    expect(d.run(cmd.transaction([read, command('xlen a')]))).toBe('-outOfMemory');
     expect([pendingCount(d, 'a'), pendingCount(d, 'b')]).toEqual([0n, 0n]);
     expect(d.do('xreadgroup group g', ['c'.repeat(60_000), 'streams', 'a', '>'])).toHaveLength(2);
   });

@@ -10,7 +10,6 @@ import { chargeScan, PIECE_BYTES, type Job } from './job.js';
 import { CR, FORMAT_BYTES, LF, RespType } from './resp-types.js';
 import { TableWalk } from './table-walk.js';
 
-export const REPLY_BYTES_MAX = 32 * 1024 * 1024;
 /** As in Redis, a table that is nested too deeply is replaced with an error. The rest of the reply is kept. */
 export const REPLY_DEPTH_MAX = 1000;
 /** Longer error messages are truncated. */
@@ -76,9 +75,8 @@ function describeError(error: LuaValue, budget: WorkBudget): string {
   return prefix + (typeof value === 'boolean' ? String(value) : typeName(value));
 }
 
-/** Appends one value. If the reply gets too large, it removes what it wrote and throws a `LuaError`. */
+/** Appends one value. The request's memory budget bounds the size of the reply. */
 export class RespWriter implements Job {
-  private readonly start: number;
   private isStarted = false;
   private walk: TableWalk | null = null;
   /** The header type (map or set) to write once `walk` has counted its table's keys. */
@@ -94,9 +92,7 @@ export class RespWriter implements Job {
     private readonly version: 2 | 3,
     private readonly out: ByteWriter,
     private readonly budget: WorkBudget,
-  ) {
-    this.start = out.length;
-  }
+  ) {}
 
   advance(): boolean {
     const { walk, out } = this;
@@ -117,16 +113,9 @@ export class RespWriter implements Job {
     } else {
       this.writeValue(walk.next());
     }
-    this.checkSize(0);
     // The buffer doubles when it is full, so it can take twice the memory of its content.
     this.budget.allocate(2 * (out.length - before));
     return false;
-  }
-
-  private checkSize(extraBytes: number): void {
-    if (this.out.length - this.start + extraBytes <= REPLY_BYTES_MAX) return;
-    this.out.length = this.start;
-    throw new LuaError(`the script's reply is larger than the limit of ${REPLY_BYTES_MAX} bytes`);
   }
 
   private writeValue(value: LuaValue): void {
@@ -223,7 +212,6 @@ export class RespWriter implements Job {
   }
 
   private beginText(text: string, isInLine: boolean): void {
-    this.checkSize(text.length);
     this.out.reserve(text.length + 2);
     this.textAt = 0;
     this.isInLine = isInLine;

@@ -118,20 +118,22 @@ describe('a large transaction', () => {
   it('limits the buffered replies of commands that need no shard, but still runs them all', () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 });
     const client = queued(harness, `${'COMMAND\r\n'.repeat(100)}CLIENT SETNAME last\r\n`);
-    expect(harness.ask(client, 'EXEC\r\nCLIENT GETNAME\r\n')).toMatch(
-      /^-ERR the replies of the transaction are larger .*\r\n\$4\r\nlast\r\n$/,
-    );
+    const replies = harness.ask(client, 'EXEC\r\nCLIENT GETNAME\r\n');
+    expect(replies.length).toBeLessThan(1024 * 1024);
+    expect(replies).toMatch(/-ERR this command's reply doesn't fit .*\r\n\+OK\r\n\$4\r\nlast\r\n$/);
   });
 
-  it('ends when its own messages put its client over the output limit', () => {
+  it('delivers its reply and closes the connection if its own messages exceed the output limit', () => {
     const harness = new RespHarness({ outputBytesMax: 64 * 1024 });
     const client = queued(
       harness,
       multibulk('PUBLISH', 'c', 'x'.repeat(10_000)).repeat(200),
       'HELLO 3\r\nSUBSCRIBE c\r\n',
     );
-    harness.ask(client, 'EXEC\r\n');
-    expect(client.destroyed).toBe(true);
+    const replies = harness.ask(client, 'EXEC\r\n');
+    expect(replies).toMatch(/^\*200\r\n/);
+    expect(replies.length).toBeLessThan(2 * 64 * 1024);
+    expect(client.ended).toBe(true);
   });
 });
 

@@ -120,15 +120,31 @@ describe('MULTI and EXEC', () => {
     expect(harness.input.bytes).toBe(0);
   });
 
-  it("return an error when the replies exceed the client's output limit", () => {
+  it("E300 deliver replies that exceed the client's output limit", () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
     const client = harness.connect();
     harness.ask(client, multibulk('SET', 'a', 'x'.repeat(300_000)));
-    expect(ask(harness, client, 'MULTI', 'GET a', 'GET a', 'INCR n', 'EXEC', 'GET n')).toBe(
-      '+OK|+QUEUED|+QUEUED|+QUEUED|-ERR the replies of the transaction are larger than this server allows; ' +
-        'its writes were applied|$1|1|',
+    const replies = ask(
+      harness,
+      client,
+      'MULTI',
+      ...Array<string>(4).fill('GET a'),
+      'INCR n',
+      'EXEC',
+      'GET n',
+    );
+    expect(replies.replace(/x+/g, 'x')).toBe(
+      `+OK|${'+QUEUED|'.repeat(5)}*5|${'$300000|x|'.repeat(4)}:1|$1|1|`,
     );
   });
+});
+
+it('E304 a pipelined read that exceeds the output limit gets its reply if the next command deletes the key', () => {
+  const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
+  const client = harness.connect();
+  harness.ask(client, multibulk('SET', 'a', 'x'.repeat(600_000)));
+  const reader = harness.connect();
+  expect(ask(harness, reader, 'GET a', 'DEL a').replace(/x+/, 'x')).toBe('$600000|x|:1|');
 });
 
 it('reads of a transaction count as hits and misses when they have run', () => {

@@ -1,0 +1,76 @@
+/**
+ * Decides whether a result that has a value may be queued for its client (docs/decisions/0135-replies-of-writes.md). A
+ * value's size is known only when the shard returns it. By then, thousands of values may be arriving in one turn,
+ * faster than any client can read them.
+ *
+ * A read whose value doesn't fit is rejected, and the client retries it. A write's value is sent whatever its size,
+ * because it may be the only copy. Instead, the gateway delays further writes while `hasRoomForWrite` is false.
+ */
+import { hasSession, isWriteOp } from '../../kv/index.js';
+import type { CallerOutput } from '../../ports/index.js';
+import { MESSAGE_MARGIN_BYTES, type GrpcLimits } from './call-deps.js';
+import type { Refusal } from './operation.js';
+
+/** What a result belongs to. A `sessionWrite` is in the client's own session, so the shard keeps its result. */
+export const ResultOf = { read: 0, write: 1, sessionWrite: 2 } as const;
+export type ResultOf = (typeof ResultOf)[keyof typeof ResultOf];
+
+/** The output counts as full above this fraction of its limit. */
+const FULL_RATIO = 1 / 2;
+/** Below this fraction, a read may return a value that fills the output by itself. */
+const EMPTY_RATIO = 1 / 32;
+/**
+ * Above this multiple of the limit, a write in the client's session has to fetch its result again. Otherwise a client
+ * could fill the node's memory by repeating one write with a large result.
+ */
+const SESSION_WRITES_RATIO = 4;
+
+const TOO_MUCH_UNREAD: Refusal = {
+  reason: 'OVERLOADED',
+  message: 'the client has too many unread results: read them, then retry this operation',
+};
+const RESULT_TOO_LARGE: Refusal = {
+  reason: 'TOO_LARGE',
+  message: 'the value does not fit in a message (limits.grpcMessageBytesMax and limits.outputBytesMax)',
+};
+const RESULT_KEPT: Refusal = {
+  reason: 'OUTCOME_UNKNOWN',
+  message:
+    'the client has too many unread results: read them, then retry this write with the same sequence to get its result',
+};
+
+export function resultOfCommand(command: Uint8Array): ResultOf {
+  if (!isWriteOp(command[0] as number)) return ResultOf.read;
+  return hasSession(command, 0) ? ResultOf.sessionWrite : ResultOf.write;
+}
+
+/** `fillRatio` is the size of the client's unread results as a fraction of their limit. */
+export function hasRoomForWrite(fillRatio: number): boolean {
+  return fillRatio <= FULL_RATIO;
+}
+
+/**
+ * Returns the error that replaces a result with a value of `valueBytes`, or null if the result may be sent. It tells
+ * `output` about a write's result, so that the result doesn't make the connection exceed its limit.
+ */
+export function admitResult(
+  limits: GrpcLimits,
+  output: CallerOutput | undefined,
+  fillRatio: number,
+  of: ResultOf,
+  valueBytes: number,
+): Refusal | null {
+  // An error would take about as much space as a short value.
+  const isShort = valueBytes <= MESSAGE_MARGIN_BYTES;
+  if (of === ResultOf.read) {
+    const valueRatio = valueBytes / limits.outputBytesMax;
+    if (valueBytes + MESSAGE_MARGIN_BYTES > limits.grpcMessageBytesMax || valueRatio > 1 - 2 * EMPTY_RATIO)
+      return RESULT_TOO_LARGE;
+    return isShort || fillRatio <= EMPTY_RATIO || fillRatio + valueRatio <= FULL_RATIO
+      ? null
+      : TOO_MUCH_UNREAD;
+  }
+  if (of === ResultOf.sessionWrite && !isShort && fillRatio > SESSION_WRITES_RATIO) return RESULT_KEPT;
+  output?.keep(valueBytes);
+  return null;
+}

@@ -1,0 +1,103 @@
+/** Without a fault, a write delivers its whole reply or changes nothing (docs/internals/spec.md, C6). */
+import { expect, test } from 'vitest';
+
+import { OUTPUT_BYTES_MAX } from '../../differential/drain-workload.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
+import { askRedis, sendRedis } from '../clients/resp-call.js';
+import type { Machine } from '../world/cluster.js';
+import { runDrains, TinyWorld } from './run.js';
+
+const BATCH = 'x'.repeat(10_000);
+const BATCHES = 300;
+const POP_SCRIPT = ['EVAL', "return redis.call('LPOP', KEYS[1])", '1', 'q'];
+
+test('E300 with tiny limits and slow readers, each element is delivered or still stored', async () => {
+  const replies: string[] = [];
+  for (let seed = 1; seed <= Math.max(3, seedsToPlay(8, 400)); seed++)
+    replies.push(
+      ...(await runDrains(seed).catch((error: unknown) => expect.fail(`seed ${seed}: ${String(error)}`))),
+    );
+  // The limits were reached.
+  for (const error of [
+    /the replies of the transaction are larger/,
+    /the reply is larger than this server allows/,
+  ])
+    expect(replies.some((reply) => error.test(reply))).toBe(true);
+  expect(replies.some((reply) => reply.length > OUTPUT_BYTES_MAX)).toBe(true);
+});
+
+function setUp(where: string): { world: TinyWorld; via: Machine } {
+  const world = new TinyWorld(1, 1);
+  const leader = world.leaderOf(1);
+  sendRedis(
+    world,
+    leader,
+    Array.from({ length: BATCHES }, (_, i) => ['RPUSH', 'q', `${i}${BATCH}`]),
+  )();
+  return {
+    world,
+    via: world.cluster.machines.find((each) => (each === leader) === (where === 'leader')) as Machine,
+  };
+}
+
+test.each([
+  ['leader', [POP_SCRIPT]],
+  ['follower', [POP_SCRIPT]],
+  ['leader', [['LPOP', 'q']]],
+  ['follower', [['MULTI'], ['LINDEX', 'q', '0'], ['LTRIM', 'q', '1', '-1'], ['EXEC']]],
+])('E301 a pipeline through the %s waits for its client, and others pass it: %j', async (where, take) => {
+  const { world, via } = setUp(where);
+  const pending = world.pipeline(via, Array.from({ length: BATCHES }, () => take).flat(), 9000);
+  world.run(7000);
+  // Only what fits in the buffers has been taken.
+  expect(Number(askRedis(world, via, ['LLEN', 'q']))).toBeGreaterThan(BATCHES - 30);
+  askRedis(world, via, ['RPUSH', 'other', 'job']);
+  expect(askRedis(world, via, ['LPOP', 'other'])).toBe('job');
+  const replies = (await world.play(() => pending)).filter((_, i) => (i + 1) % take.length === 0);
+  expect(replies.map((reply) => /\d+|.*/.exec(reply.replace('[', ''))?.[0])).toEqual(
+    Array.from({ length: BATCHES }, (_, i) => `${i}`),
+  );
+});
+
+test('E301 a client that reads nothing for the grace period is disconnected, and its delayed writes never run', async () => {
+  const { world, via } = setUp('follower');
+  const replies = await world.play(() => world.pipeline(via, Array(BATCHES).fill(POP_SCRIPT), 15_000));
+  expect(replies.length).toBeLessThan(BATCHES);
+  world.run(10_000);
+  expect(Number(askRedis(world, via, ['LLEN', 'q']))).toBeGreaterThan(BATCHES - 30);
+});
+
+test('E302 a pipeline that ends with QUIT gets all of its replies, however late the client starts reading', async () => {
+  const { world, via } = setUp('leader');
+  const commands = [...Array.from({ length: 3 }, () => ['LPOP', 'q', '4']), ['QUIT']];
+  const replies = await world.play(() => world.pipeline(via, commands, 9000));
+  expect(replies.map((reply) => Math.round(reply.length / BATCH.length))).toEqual([4, 4, 4, 0]);
+});
+
+test('E303 a transaction whose KEYS has too many results applies nothing', () => {
+  const world = new TinyWorld(2, 1);
+  const via = world.leaderOf(1);
+  const transaction = [['MULTI'], ['KEYS', '*'], ['FLUSHDB'], ['EXEC']];
+  world.fill('a', 3000);
+  expect(sendRedis(world, via, transaction)().at(-1)?.match(/a\d+/g)).toHaveLength(3000);
+  world.fill('b'.repeat(100), 3000);
+  expect(sendRedis(world, via, transaction)().at(-1)).toMatch(
+    /larger than this server allows; nothing was applied/,
+  );
+  expect(world.number('DBSIZE')).toBe(3000);
+});
+
+test.each([
+  ['a pattern that is too long', ['HSCAN', 'h', '0', 'MATCH', '*'.repeat(2000)]],
+  ['a reply that is too large', ['HRANDFIELD', 'h', '-100', 'WITHVALUES']],
+  ['a script whose reply is too large', ['EVAL', "return string.rep('x', 100000)", '1', 'h']],
+  ['a key that is too long', ['GET', 'k'.repeat(70_000)]],
+])('E303 %s fails the whole transaction', (_what, read) => {
+  const world = new TinyWorld(1, 1);
+  const via = world.leaderOf(1);
+  askRedis(world, via, ['HSET', 'h', 'f', BATCH]);
+  expect(sendRedis(world, via, [['MULTI'], read, ['DEL', 'h'], ['EXEC']])().at(-1)).toMatch(
+    /^(ERR|EXECABORT) /,
+  );
+  expect(world.number('EXISTS', 'h')).toBe(1);
+});

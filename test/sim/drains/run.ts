@@ -1,0 +1,151 @@
+/**
+ * One run of the drain workload (test/differential/drain-workload.ts) on complete nodes with tiny limits. Redis clients,
+ * SDK clients and HTTP clients take elements through all nodes, and many of them stop reading for a while. There are no
+ * faults, but a shard may split or change its leader.
+ */
+import assert from 'node:assert/strict';
+
+import { QuorateError } from '../../../src/base/index.js';
+import type { HttpListeners } from '../../../src/ports/index.js';
+import { DrainWorkload, OUTPUT_BYTES_MAX } from '../../differential/drain-workload.js';
+import type { Command } from '../../differential/raw-client.js';
+import { FakeCaller } from '../../support/access.js';
+import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
+import { sendRedis, show } from '../clients/resp-call.js';
+import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
+import { splitting } from '../hand-overs/requests.js';
+import type { CreateSimNode, Machine } from '../world/cluster.js';
+import { CacheWorld } from '../worlds/cache-world.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+
+const REPLY_BYTES_MAX = 3 * OUTPUT_BYTES_MAX;
+const TAKES_PER_CLIENT = 40;
+/** Longer than a request's timeout, and shorter than the grace period of a client that reads nothing. */
+const PAUSE_MS_MAX = 8000;
+
+type HttpHandler = Parameters<HttpListeners['listen']>[1];
+
+/** A cluster in which every limit on replies is a few kilobytes. */
+export class TinyWorld extends CacheWorld {
+  constructor(
+    shards: number,
+    seed: number,
+    readonly httpHandlers = new Map<string, HttpHandler>(),
+  ) {
+    const createNode: CreateSimNode = (ports, settings, onRaft, onKv) => {
+      const listen: HttpListeners['listen'] = (address, handle, done) => {
+        httpHandlers.set(address, handle);
+        ports.http.listen(address, handle, done);
+      };
+      const limits = {
+        ...settings.limits,
+        outputBytesMax: OUTPUT_BYTES_MAX,
+        outputSoftBytesMax: OUTPUT_BYTES_MAX / 4,
+        grpcMessageBytesMax: OUTPUT_BYTES_MAX / 2,
+        requestTimeoutMs: 5000,
+      };
+      return nodeUnderTest(null)(
+        { ...ports, http: { ...ports.http, listen } },
+        { ...settings, limits },
+        onRaft,
+        onKv,
+        {
+          limits: { replyBytesMax: REPLY_BYTES_MAX, longReplyBytesMax: OUTPUT_BYTES_MAX },
+        },
+      );
+    };
+    super({ shards, seed, createNode });
+  }
+
+  /**
+   * Sends a pipeline, and starts reading its replies after `pauseMs`. Resolves once all have arrived or the node has
+   * closed the connection.
+   */
+  pipeline(via: Machine, commands: readonly Command[], pauseMs: number): Promise<string[]> {
+    const parser = new RespReplies();
+    const replies: string[] = [];
+    return new Promise((resolve) => {
+      const stream = this.network.connectStream(this.loop.owner(), via.settings.resp[0]?.address ?? '', {
+        onData: (bytes) => {
+          if (replies.push(...parser.push(bytes).map(show)) === commands.length) stream.destroy();
+        },
+        onDrain: () => undefined,
+        onClose: () => resolve(replies),
+      });
+      stream.pause();
+      stream.write(Buffer.concat(commands.map(encodeRequest)));
+      void this.sleep(pauseMs).then(() => stream.resume());
+    });
+  }
+
+  /** Runs a command with `POST /v1/call`, and returns the response's body. */
+  post(via: Machine, [command, ...args]: Command): Promise<string> {
+    const handle = this.httpHandlers.get(via.settings.http) ?? assert.fail('no HTTP listener');
+    const body = Buffer.from(JSON.stringify({ command, args }));
+    const request = fakeHttpRequest(
+      {
+        method: 'POST',
+        path: '/v1/call',
+        caller: new FakeCaller('127.0.0.1:1'),
+        readBody: (_max, done) => done(body),
+      },
+      { host: 'localhost', 'content-type': 'application/json' },
+    );
+    return new Promise((resolve) => handle(request, ({ body }) => resolve(Buffer.from(body).toString())));
+  }
+}
+
+/** Returns all replies and errors as text. Throws an `AssertionError` if an element is lost or duplicated. */
+export async function runDrains(seed: number): Promise<string[]> {
+  const world = new TinyWorld(1 + (seed % 3), seed);
+  const { prng, cluster } = world;
+  const workload = new DrainWorkload(prng, '');
+  const pauseMs = (): number => prng.pick([0, 50, prng.below(PAUSE_MS_MAX)]);
+  const takes = <T>(take: () => T): T[] => Array.from({ length: TAKES_PER_CLIENT }, take);
+  const oversized = workload.oversizedTake(REPLY_BYTES_MAX);
+  sendRedis(world, world.leaderOf(1), workload.setUp)();
+
+  const redisClient = async (via: Machine, commands: readonly Command[]): Promise<string[]> => {
+    const replies = await world.pipeline(via, commands, pauseMs());
+    assert.equal(
+      replies.length,
+      commands.length,
+      'the node closed the connection of a client that was reading',
+    );
+    return replies;
+  };
+  const sdkClient = async (): Promise<string[]> => {
+    const client = await world.connect({ deadline: '60s' });
+    const calls = takes(() => workload.singleTake()).map(([name = '', ...args]) =>
+      client.call(name, ...args).then(JSON.stringify, (error: unknown) => {
+        if (!(error instanceof QuorateError)) throw error;
+        return `${error.code} ${error.message}`;
+      }),
+    );
+    await world.sleep(prng.below(5));
+    world.loop.pause(world.ownerOf(client));
+    await world.sleep(pauseMs());
+    world.loop.resume(world.ownerOf(client));
+    return Promise.all(calls);
+  };
+  const httpClient = (via: Machine): Promise<string[]> =>
+    Promise.all(takes(() => world.post(via, workload.singleTake())));
+
+  if (prng.chance(1 / 3)) world.beginHandOver(splitting(1, 0));
+  const replies = await world.play(async () => {
+    const clients = [
+      redisClient(prng.pick(cluster.machines), oversized),
+      ...cluster.machines.map((via) => redisClient(via, takes(() => workload.take()).flat())),
+      sdkClient(),
+      httpClient(prng.pick(cluster.machines)),
+    ];
+    const taken = (await Promise.all(clients)).flat();
+    const reader = await world.connect({ deadline: '60s' });
+    for (const [name = '', ...args] of workload.leftovers)
+      workload.onReply(JSON.stringify(await reader.call(name, ...args)));
+    return taken;
+  });
+  for (const reply of replies) workload.onReply(reply);
+  workload.check();
+  return replies;
+}

@@ -1,0 +1,55 @@
+/** Mutants that each let a write change data without delivering its whole reply. */
+import type { Mutant } from './mutant.js';
+
+const arena = { kind: 'drains' } as const;
+
+export const DRAIN_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'exec-reply-dropped',
+    rule: 'the reply to a transaction that writes is delivered whatever its size',
+    arena,
+    file: 'src/api/resp/reply-queue.ts',
+    find: 'return command.isWrite ? Infinity : this.roomForRead + keptBytes;',
+    replace: 'return this.budget.replyBytesMax;',
+    without: [
+      {
+        file: 'src/api/resp/transactions/transaction-reply.ts',
+        find: 'if (this.refusal !== null && !this.hasWritten) return',
+        replace: 'if (this.refusal !== null) return',
+      },
+    ],
+  },
+  {
+    name: 'write-reply-dropped',
+    rule: "a write's reply is delivered even if the connection's buffer is full",
+    arena,
+    file: 'src/api/resp/reply-queue.ts',
+    find: 'spec.isWrite ? Infinity :',
+    replace: 'spec.isWrite ? budget.keptBytesMax - this.keptBytes :',
+  },
+  {
+    name: 'failed-read-commits',
+    rule: 'a transaction or script applies nothing if one of its reads exceeds a size limit',
+    arena,
+    file: 'src/kv/commands/registry.ts',
+    find: 'state.canRollBack && SIZE_ERRORS.includes(error)',
+    replace: 'false',
+  },
+  {
+    name: 'oversized-transaction-commits',
+    rule: 'a transaction applies nothing if its results are too large',
+    arena,
+    file: 'src/kv/transactions/transaction.ts',
+    find: 'if (isFull) throw TOO_LARGE;',
+    replace: '',
+    without: [{ file: 'src/kv/transactions/transaction.ts', find: 'if (!isFull) {', replace: '{' }],
+  },
+  {
+    name: 'grpc-write-result-dropped',
+    rule: "a write's result is sent to a gRPC client even if it has too many unread results",
+    arena,
+    file: 'src/api/grpc/result-admission.ts',
+    find: 'if (of === ResultOf.read) {',
+    replace: 'if (of === ResultOf.read || fillRatio > FULL_RATIO) {',
+  },
+];
