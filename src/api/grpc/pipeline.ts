@@ -23,10 +23,11 @@ import {
   OperationKind,
   PipelineRequestReader,
   PipelineResponseWriter,
+  type RequestHeader,
   type SessionMessage,
 } from '../../codec/cache/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
-import { beginCommand, hasSession, HeaderFlag, Op, putSessionFields } from '../../kv/index.js';
+import { beginCommand, encodeSettle, hasSession, HeaderFlag, Op, putSessionFields } from '../../kv/index.js';
 import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import {
   PENDING_COMMANDS_MAX,
@@ -121,6 +122,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private readonly shardOperations = new Map<number, ShardOperation | CommandCall>();
   /** The result sinks of the pending cross-shard operations (see `submitAtomic`). */
   private readonly atomicSinks = new Set<ResultSink>();
+  /** The shards from which the client has received values that they store in its session. */
+  private readonly shardsWithKeptResults = new Set<number>();
   /** The keys of pending operations, by token. They are kept only while the slow log needs them. */
   private readonly slowKeys = new Map<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
@@ -294,9 +297,20 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
     this.refusal = clusterRefusal(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, true);
     this.readFlags = readFlagsOf(header);
+    if (header.releaseBelow !== 0 && this.refusal === null) this.release(header);
     if (!header.wantSession || this.refusal?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
     this.deps.turns.schedule(this);
+  }
+
+  /** Lets a shard drop the stored results that the client has received. If this fails, the next write does the same. */
+  private release({ session, releaseShard, releaseBelow }: RequestHeader): void {
+    if (!this.shardsWithKeptResults.delete(releaseShard)) return;
+    const { gateway, scratch } = this.deps;
+    scratch.reset();
+    encodeSettle(scratch, session, releaseBelow, []);
+    const sink = { unanswered: new PendingCounts(), onResult: () => undefined };
+    gateway.submitToShard(releaseShard, scratch.buffer, 0, scratch.length, this.deadline, sink, 0);
   }
 
   /** Submits the current operation to its shard, or rejects it. */
@@ -513,6 +527,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       const of = (this.operations.flagsOf(token) >> RESULT_OF_SHIFT) as ResultOf;
       const refusal = admitResult(deps.limits, this.guard.output, this.fillRatio, of, valueBytes);
       if (refusal !== null) outcome.refuse(refusal);
+      else if (of === ResultOf.sessionWrite) this.shardsWithKeptResults.add(shard);
     }
     if (isShardKind(kind) && outcome.bytes !== null)
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes);

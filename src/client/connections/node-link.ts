@@ -182,6 +182,20 @@ export class NodeLink {
     if (this.stream !== null && !this.stream.write(this.writer.finish())) this.isFull = true;
   }
 
+  /** Tells a shard that the results of the session's writes below this sequence number have arrived. */
+  release({ session, grantedMs, lifetimeMs }: SessionMessage, shard: number, belowSequence: number): void {
+    this.flush();
+    this.writer.begin({
+      session,
+      sessionGrantedMs: grantedMs,
+      sessionLifetimeMs: lifetimeMs,
+      releaseShard: shard,
+      releaseBelow: belowSequence,
+      clusterId: this.owner.clusterId(),
+    });
+    if (this.stream !== null && !this.stream.write(this.writer.finish())) this.isFull = true;
+  }
+
   /**
    * Adds an operation to the message that `flush` sends. `leftMs` is the time until its deadline. `sequence` and
    * `lowestUnanswered` apply only to a write in a session (see `RequestHeader` in cache.proto). See

@@ -27,9 +27,15 @@ const ASK_AGAIN_MS = 500;
 const WITHOUT_MS = 5000;
 /** A session isn't used in the last seconds of its lifetime, because the client's and the shard's clocks may differ. */
 const MARGIN_MS = 2000;
+/**
+ * A shard stores a write's result until the session's next write acknowledges it, in memory that all clients share. So
+ * after this many bytes of results, a client without further writes acknowledges them with a separate message.
+ */
+const RELEASE_BYTES_MIN = 16 * 1024;
 
 export class ClientSession {
   private readonly windows: (SequenceWindow | undefined)[] = [];
+  private readonly resultBytes: (number | undefined)[] = [];
   private readonly fullUntil: (MonoMs | undefined)[] = [];
 
   constructor(
@@ -42,6 +48,14 @@ export class ClientSession {
   /** The sequence numbers of the pending writes to one shard. `queue` is the client's queue for that shard. */
   windowOf(queue: number): SequenceWindow {
     return (this.windows[queue] ??= new SequenceWindow(WINDOW));
+  }
+
+  /** Counts the value of a write that has left its window. Returns true if the shard should now drop its results. */
+  onValue(queue: number, bytes: number): boolean {
+    const total = (this.resultBytes[queue] ?? 0) + bytes;
+    const isDue = total >= RELEASE_BYTES_MIN && this.windowOf(queue).lowest(0) === 0;
+    this.resultBytes[queue] = isDue ? 0 : total;
+    return isDue;
   }
 
   /** Whether the queue's shard recently had no capacity for this session. */

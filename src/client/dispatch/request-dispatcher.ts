@@ -369,9 +369,14 @@ export class RequestDispatcher {
       if (failure !== null) this.releaseAnswered(row, link).onFailure(failure);
       return;
     }
-    queues.queueOf(row).failures = 0;
+    const queue = queues.queueOf(row);
+    const session = queues.table.sessionOf(row);
+    const valueBytes = reader.valueEnd - reader.valueStart;
+    queue.failures = 0;
     const operation = this.releaseAnswered(row, link);
-    if (isRead(operation)) link.noteValue(reader.valueEnd - reader.valueStart);
+    if (isRead(operation)) link.noteValue(valueBytes);
+    else if (session?.onValue(queue.index, valueBytes) === true)
+      link.release(session.grant, queue.shard, queues.sessions.nextSequence());
     operation.onAnswer(reader);
   }
 

@@ -116,6 +116,8 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     sessionGrantedMs: uint64,
     sessionLifetimeMs: uint32,
     sessionRoutingVersion: uint64,
+    releaseShard: uint32,
+    releaseBelow: uint64,
     wantSession: fc.boolean(),
     clusterId: text,
   }),

@@ -101,3 +101,13 @@ test.each([
   );
   expect(world.number('EXISTS', 'h')).toBe(1);
 });
+
+test("E305 an idle SDK client doesn't occupy the shard's space for replies", async () => {
+  const { world } = setUp('leader');
+  await world.play(async () => {
+    for (let i = 0; i < 3; i++) {
+      const client = await world.connect();
+      expect(await client.list('q').popLeft({ count: 4 })).toHaveLength(4);
+    }
+  });
+});

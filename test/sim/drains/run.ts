@@ -4,6 +4,7 @@
  * faults, but a shard may split or change its leader.
  */
 import assert from 'node:assert/strict';
+import { inspect } from 'node:util';
 
 import { QuorateError } from '../../../src/base/index.js';
 import type { HttpListeners } from '../../../src/ports/index.js';
@@ -22,6 +23,10 @@ const REPLY_BYTES_MAX = 3 * OUTPUT_BYTES_MAX;
 const TAKES_PER_CLIENT = 40;
 /** Longer than a request's timeout, and shorter than the grace period of a client that reads nothing. */
 const PAUSE_MS_MAX = 8000;
+
+/** Unlike JSON, this shows the contents of sets and maps. */
+const textOf = (reply: unknown): string =>
+  inspect(reply, { depth: null, maxArrayLength: null, maxStringLength: 20 });
 
 type HttpHandler = Parameters<HttpListeners['listen']>[1];
 
@@ -117,7 +122,7 @@ export async function runDrains(seed: number): Promise<string[]> {
   const sdkClient = async (): Promise<string[]> => {
     const client = await world.connect({ deadline: '60s' });
     const calls = takes(() => workload.singleTake()).map(([name = '', ...args]) =>
-      client.call(name, ...args).then(JSON.stringify, (error: unknown) => {
+      client.call(name, ...args).then(textOf, (error: unknown) => {
         if (!(error instanceof QuorateError)) throw error;
         return `${error.code} ${error.message}`;
       }),
@@ -142,7 +147,7 @@ export async function runDrains(seed: number): Promise<string[]> {
     const taken = (await Promise.all(clients)).flat();
     const reader = await world.connect({ deadline: '60s' });
     for (const [name = '', ...args] of workload.leftovers)
-      workload.onReply(JSON.stringify(await reader.call(name, ...args)));
+      workload.onReply(textOf(await reader.call(name, ...args)));
     return taken;
   });
   for (const reply of replies) workload.onReply(reply);

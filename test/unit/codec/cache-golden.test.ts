@@ -41,6 +41,8 @@ const HEADER: RequestHeader = {
   sessionGrantedMs: 0,
   sessionLifetimeMs: 0,
   sessionRoutingVersion: 0,
+  releaseShard: 0,
+  releaseBelow: 0,
   wantSession: false,
   clusterId: '',
 };

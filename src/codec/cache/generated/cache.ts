@@ -31,9 +31,12 @@ export interface RequestHeader {
   readonly clusterId: string;
   /** Required with `session`. Copy it from the Session. */
   readonly sessionRoutingVersion: number;
+  /** Pipeline only, with `session`. Tells the shard `release_shard` that the client has the results of all writes below the sequence `release_below`, as `lowest_unanswered` in the next write would. Send it after large results if no write follows, because the space for stored results is shared. It has no result, and is ignored unless this stream has returned a write's value from that shard since the last release. */
+  readonly releaseShard: number;
+  readonly releaseBelow: number;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestUnanswered: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0 }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestUnanswered: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0 }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -49,6 +52,8 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 11: m.wantSession = r.expect(tag, 0).bool(); return;
       case 12: m.clusterId = r.expect(tag, 2).text(); return;
       case 13: m.sessionRoutingVersion = r.expect(tag, 0).uint64(); return;
+      case 14: m.releaseShard = r.expect(tag, 0).uint32(); return;
+      case 15: m.releaseBelow = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -66,6 +71,8 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeBool(w, 11, m.wantSession);
     pb.writeString(w, 12, m.clusterId);
     pb.writeUint64(w, 13, m.sessionRoutingVersion);
+    pb.writeUint32(w, 14, m.releaseShard);
+    pb.writeUint64(w, 15, m.releaseBelow);
   },
 });
 
