@@ -149,6 +149,8 @@ export class SessionWrites {
       sessions.onExpired(session, end - start > 2 ? new ByteReader(bytes, start + 2, end).u64() : null);
     } else {
       if (error === KvError.sessionsFull) session.onRefused();
+      // A lookup needs no room for a reply, so this error is the write's own stored reply.
+      else table.unmark(row, Mark.inDoubt);
       table.mark(row, Mark.waitsForRoom);
     }
     if (table.has(row, Mark.inDoubt)) {

@@ -21,6 +21,7 @@ import {
   copyBytes,
   copyInto,
   EMPTY_BYTES,
+  equalBytes,
   readU32,
   writeU32,
   type ByteReader,
@@ -159,7 +160,15 @@ export class Sessions {
       putError(out, KvError.sessionsFull);
       return false;
     }
-    if (!isTaking || this.hasRoomFor(session)) return true;
+    // After one rejection, a node's other writes in flight are rejected too, even if there is room again. Otherwise one
+    // of them would overtake the rejected write, which then couldn't be resent. The stored rejection is released by the
+    // first write that the node sends after it has seen the rejection.
+    const isBehindRejected = session.rejectedSequence !== 0 && session.rejectedSequence >= session.lowest;
+    if (!isTaking || (!isBehindRejected && this.hasRoomFor(session))) return true;
+    if (isNodeSession && !isBehindRejected) {
+      session.rejectedSequence = fields.sequence;
+      this.addReply(session, fields.sequence, REPLIES_FULL, 0, REPLIES_FULL.length, 0);
+    }
     putError(out, KvError.repliesFull);
     return false;
   }
@@ -235,6 +244,7 @@ export class Sessions {
     if (session === undefined || session.count >= NODE_SESSION_WINDOW) return false;
     if (sequence < session.lowest || session.find(sequence) >= 0) return false;
     this.addReply(session, sequence, reply, 0, reply.length, keptAtMs);
+    if (equalBytes(reply, REPLIES_FULL)) session.rejectedSequence = sequence;
     return true;
   }
 
@@ -339,6 +349,7 @@ const PLACES_MIN = 4;
 /** Kept instead of a pop's reply when the pop was undone. */
 const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
 /** Kept instead of a long reply that exceeds the memory limit. */
+const REPLIES_FULL = Uint8Array.of(Tag.error, KvError.repliesFull);
 const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
 
 /**
@@ -350,6 +361,8 @@ const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
  * Invariants: there are at most `NODE_SESSION_WINDOW` replies, none is below `lowest`, and `lowest` never decreases.
  */
 class Session implements SessionGrant {
+  /** The last write whose stored reply is `repliesFull`, or 0. It is derived from the replies. */
+  rejectedSequence = 0;
   /**
    * The client no longer waits for replies to writes with a sequence number below this value. Those writes are never
    * applied again.

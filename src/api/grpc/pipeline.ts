@@ -88,6 +88,8 @@ const RESULT_OF_SHIFT = 4;
  */
 const QUICK_OPERATIONS_PER_TIMING = 32;
 const QUICK_BYTES_MAX = 4096;
+/** A larger response is announced (`PipelineResponse.next_bytes`). */
+const ANNOUNCED_BYTES_MIN = 2 * RESPONSE_BYTES_FLUSH;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
@@ -576,6 +578,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const session = this.wantsSession ? deps.grantSession() : null;
     this.wantsSession = false;
     const bytes = responses.finish(directory.map().version, session);
+    if (bytes.length > ANNOUNCED_BYTES_MIN) this.flow.write(responses.announce(bytes.length));
     responses.begin();
     deps.metrics.bytesOut.inc(bytes.length);
     this.flow.write(bytes);

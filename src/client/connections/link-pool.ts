@@ -17,6 +17,11 @@ const OPEN_MS_MAX = 1000;
 const TRY_NEXT_ADDRESS_MS = 100;
 /** A node that has pending operations and sends nothing for this long is avoided where possible. */
 const SILENT_MS_MAX = 1000;
+/**
+ * A node that has announced a large response gets extra time to send it at this rate (1 MB/s). Otherwise the client
+ * would abandon the transfer, and every retry would end the same way.
+ */
+const SLOW_LINK_BYTES_PER_MS = 1000;
 
 export class LinkPool {
   private readonly links = new Map<string, NodeLink>();
@@ -93,9 +98,10 @@ export class LinkPool {
   check(now: MonoMs): void {
     const wanted = new Set(this.addresses());
     for (const link of [...this.links.values()]) {
+      const silentMsMax = SILENT_MS_MAX + link.arrivingBytes / SLOW_LINK_BYTES_PER_MS;
       if (link.state === 'opening' && now - link.openingSince >= OPEN_MS_MAX) {
         link.lose(`no connection within ${OPEN_MS_MAX} ms`);
-      } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= SILENT_MS_MAX) {
+      } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= silentMsMax) {
         link.isSuspect = true;
       } else if (link.isSuspect && link.sentCount === 0) {
         link.lose('the node stopped responding'); // with nothing in flight, no response could show that it has recovered

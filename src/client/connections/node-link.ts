@@ -66,6 +66,8 @@ export class NodeLink {
    * sent with nothing else in flight.
    */
   waitingSince: MonoMs = 0;
+  /** The size of the message that the node has announced and is sending, or 0. */
+  arrivingBytes = 0;
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
   /** The stream's buffer is full. */
@@ -129,6 +131,7 @@ export class NodeLink {
     const attempt = ++this.attempt;
     this.state = 'opening';
     this.openingSince = now;
+    this.arrivingBytes = 0;
     this.isSuspect = false;
     this.isFull = false;
     const isCurrent = (): boolean => attempt === this.attempt;

@@ -340,7 +340,7 @@ export class RequestDispatcher {
   private onResponse(link: NodeLink, bytes: Uint8Array): void {
     const { reader, queues } = this;
     try {
-      reader.reset(bytes);
+      link.arrivingBytes = reader.reset(bytes).nextBytes;
       while (reader.nextHint()) {
         if (this.routes.noteLeader(reader.hintShard, reader.hintTerm, reader.hintNode)) queues.wakeAll();
       }

@@ -176,6 +176,15 @@ export class PipelineResponseWriter {
     this.results = 0;
     return w.handOver();
   }
+
+  /** Returns a message that only announces the size of the next message. Call it between `finish` and `begin`. */
+  announce(nextBytes: number): Uint8Array {
+    this.begin();
+    const w = this.w;
+    w.reserve(integerFieldBytes(nextBytes));
+    w.length = putIntegerField(w.buffer, w.length, PipelineResponseTag.nextBytes, nextBytes);
+    return w.handOver();
+  }
 }
 
 /**
@@ -189,6 +198,8 @@ export class PipelineResponseReader {
   bytes: Uint8Array = EMPTY_BYTES;
   /** The version of the server's shard map, or 0 if it wasn't sent. */
   mapVersion = 0;
+  /** The size of the next message if the server announced it, and otherwise 0. */
+  nextBytes = 0;
   resultCount = 0;
   hintCount = 0;
   /** Whether the server granted a session. If so, it is in `session`, which is a reused object. */
@@ -224,6 +235,7 @@ export class PipelineResponseReader {
     const r = this.r.reset(message);
     this.bytes = message;
     this.mapVersion = 0;
+    this.nextBytes = 0;
     this.resultCount = 0;
     this.hintCount = 0;
     this.hasSession = false;
@@ -237,6 +249,7 @@ export class PipelineResponseReader {
         r.skip(tag);
       } else if (tag === PipelineResponseTag.mapVersion) this.mapVersion = r.uint64();
       else if (tag === PipelineResponseTag.session) this.readSession(r);
+      else if (tag === PipelineResponseTag.nextBytes) this.nextBytes = r.uint32();
       else r.skipUnknown(tag, PipelineResponseTag.fieldMax);
     }
     r.reset(message);

@@ -5,6 +5,7 @@ import { OUTPUT_BYTES_MAX } from '../../differential/drain-workload.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
+import { CacheWorld } from '../worlds/cache-world.js';
 import { runDrains, TinyWorld } from './run.js';
 
 const BATCH = 'x'.repeat(10_000);
@@ -109,5 +110,26 @@ test("E305 an idle SDK client doesn't occupy the shard's space for replies", asy
       const client = await world.connect();
       expect(await client.list('q').popLeft({ count: 4 })).toHaveLength(4);
     }
+  });
+});
+
+test('E306 the SDK waits for a large reply on a slow link', async () => {
+  const BYTES_PER_MS = 1500;
+  const world = new CacheWorld({ shards: 1 });
+  askRedis(world, world.leaderOf(1), ['SETRANGE', 'k', '3000000', 'x']);
+  const transport = world.network.cacheTransport(world.loop.owner());
+  const openPipeline = transport.openPipeline.bind(transport);
+  transport.openPipeline = (address, handler) => {
+    let arrived = Promise.resolve();
+    const onMessage = (bytes: Uint8Array): void => {
+      arrived = arrived
+        .then(() => world.sleep(bytes.length / BYTES_PER_MS))
+        .then(() => handler.onMessage(bytes));
+    };
+    return openPipeline(address, { ...handler, onMessage });
+  };
+  await world.play(async () => {
+    const client = await world.connect({ deadline: '30s' }, { transport });
+    expect(await client.call<string>('GETDEL', 'k')).toHaveLength(3_000_001);
   });
 });

@@ -415,7 +415,7 @@ export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, va
 
 export const PipelineRequestTag = { header: 10, operations: 18, fieldMax: 2 } as const;
 
-export const PipelineResponseTag = { results: 10, hints: 18, mapVersion: 24, session: 34, fieldMax: 4 } as const;
+export const PipelineResponseTag = { results: 10, hints: 18, mapVersion: 24, session: 34, nextBytes: 40, fieldMax: 5 } as const;
 
 export const LeaderHintTag = { shard: 8, node: 16, term: 24, fieldMax: 3 } as const;
 

@@ -13,7 +13,7 @@ const MIB = 1024 * 1024;
 
 test.each([
   ['GETDEL', cmd.getDel('k')],
-  ['SET with GET, which has no mark', cmd.set('k', 'new', { flags: 'get' })],
+  ['SET with GET', cmd.set('k', 'new', { flags: 'get' })],
   ['a transaction', cmd.transaction([cmd.get('k'), call('del', 'k')])],
   ['a script', evalCommand("return redis.call('GETDEL', KEYS[1])", ['k'])],
 ])('E202 the whole reply of %s is kept, also in a checkpoint', (_what, command) => {
@@ -77,7 +77,7 @@ test('E206 while the store is full, pops are rejected and remove nothing, until 
   expect(d.run(add)).toHaveLength(42);
   expect(d.run(add)).toHaveLength(42);
   d.run(encoded((w) => encodeSettle(w, 77, 2, [])));
-  expect(d.run(ofNode(cmd.getDel('k'), 5))).toBe(`$${TEXT}`);
+  expect(d.run(ofNode(cmd.getDel('k'), 5, { lowestUnanswered: 5 }))).toBe(`$${TEXT}`);
 });
 
 test('E206 a silent session that fills the store blocks no other session, and loses its replies after a minute', () => {
@@ -108,4 +108,14 @@ test('a node whose session is rejected learns a grant time that the shard accept
   d.nowMs = 9_000_000_000;
   const grantedMs = new ByteReader(resultOf(d, ofNode(cmd.set('k', 'v'), 1)), 2).u64();
   expect(d.run(ofNode(cmd.set('k', 'v'), 1, { grantedMs }))).toBe('OK');
+});
+
+test("E307 a node's pops that were sent before it saw a rejection are rejected too, even if there is room again", () => {
+  const d = filled();
+  const pop = cmd.getDel('k');
+  expect(d.run(ofNode(pop, 2))).toBe('-repliesFull');
+  d.kv = loadedFrom(chunksOf(d.kv));
+  expect(d.run(ofNode(pop, 3, { lowestUnanswered: 2 }))).toBe('-repliesFull');
+  expect(d.run(ofNode(RESOLVE, 2, { lowestUnanswered: 2 }))).toBe('-repliesFull');
+  expect(d.run(ofNode(pop, 4, { lowestUnanswered: 4 }))).toBe(`$${TEXT}`);
 });
