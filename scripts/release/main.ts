@@ -31,7 +31,7 @@ const ARCHIVE_TESTS = [
 
 const { tag, requireAudit } = new Command('npm run release --')
   .description('build and test the files of a release in build/release, without publishing them')
-  .option('--tag <TAG>', 'fail unless this Git tag matches the version')
+  .option('--tag <TAG>', 'fail unless this Git tag matches the version, and the version has frozen formats')
   .option('--require-audit', 'fail if the registry does not support audits', false)
   .parse()
   .opts<{ tag?: string; requireAudit: boolean }>();
@@ -51,6 +51,9 @@ const megabytes = (bytes: number): string => `${(bytes / 1_000_000).toFixed(1)} 
 function checkPrerequisites(): void {
   const problems = versionProblems(declaredVersions(), tag);
   if (problems.length > 0) fail(problems.join('; '));
+  const archive = `test/releases/${VERSION}.tar.gz`;
+  if (tag !== undefined && !existsSync(archive))
+    fail(`${archive} is missing; run \`npm run freeze\` and commit the file before you tag a release`);
   if (spawnSync('helm', ['version']).status !== 0)
     fail('packaging the chart needs `helm`; install it, and add it to PATH');
   run('npm', ['run', '--silent', 'check:dependencies', '--', ...(requireAudit ? ['--require-audit'] : [])]);

@@ -1,145 +1,9 @@
-/** `npm run freeze`: writes the release archive for the version in package.json, using a real node of this build. */
-import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
+/** `npm run freeze`: writes the release archive for the version in package.json, which freezes its formats. */
+import { existsSync } from 'node:fs';
 
-import { ReplyError, RespClient, type Reply } from '../../chaos/clients/resp-client.js';
-import { createNodes, Sandbox, startCluster, untilReady } from '../../chaos/processes/process-cluster.js';
-import {
-  archivePath,
-  CURRENT_VERSION,
-  writeArchive,
-  type Files,
-  type RecordedReplies,
-} from './release-archive.js';
-
-/** The year 2200, so that the recorded keys never expire in a test. */
-const EXPIRY_MS = 7_258_118_400_000;
-
-/** More elements than the packed encoding holds, so that both encodings of each collection are recorded. */
-const LARGE_COUNT = 600;
-
-/** Files that a node doesn't read back, or that contain paths and ports of the machine. */
-const OMITTED = /\/(audit\/|cold\/|ballast$|settings\.json$|LOG(\.old)?$|LOCK$|PROCESS$)/;
-
-const split = (line: string): string[] => line.split(' ');
-
-/** Writes one key of each type and encoding. */
-function writes(prefix: string): string[] {
-  const many = (element: (i: number) => string): string =>
-    Array.from({ length: LARGE_COUNT }, (_, i) => element(i)).join(' ');
-  return [
-    `SET ${prefix}string héllo`,
-    `SET ${prefix}expiring value PXAT ${EXPIRY_MS}`,
-    `INCRBY ${prefix}counter 41`,
-    `SETRANGE ${prefix}large 300000 end`,
-    `SET ${prefix}deleted value`,
-    `DEL ${prefix}deleted`,
-    `RPUSH ${prefix}list a b c`,
-    `RPUSH ${prefix}large-list ${many((i) => `e${i}`)}`,
-    `HSET ${prefix}hash field value`,
-    `HSET ${prefix}large-hash ${many((i) => `f${i} v${i}`)}`,
-    `SADD ${prefix}set member`,
-    `SADD ${prefix}large-set ${many((i) => `m${i}`)}`,
-    `ZADD ${prefix}zset 1.5 a 2 b`,
-    `ZADD ${prefix}large-zset ${many((i) => `${i} m${i}`)}`,
-    `XADD ${prefix}stream 1-1 field value`,
-    `XGROUP CREATE ${prefix}stream workers 0`,
-    `XREADGROUP GROUP workers ada STREAMS ${prefix}stream >`,
-    `MSET ${prefix}first 1 ${prefix}second 2 ${prefix}third 3 ${prefix}fourth 4`,
-    `EVAL return(redis.call('INCR',KEYS[1])) 1 ${prefix}counter`,
-    'SELECT 3',
-    `SET ${prefix}string other-database`,
-    'SELECT 0',
-  ];
-}
-
-/** Reads what `writes` wrote, without depending on the order of unordered collections. */
-function reads(prefix: string): string[] {
-  return [
-    `MGET ${prefix}string ${prefix}counter ${prefix}deleted`,
-    `PEXPIRETIME ${prefix}expiring`,
-    `GETRANGE ${prefix}large 300000 -1`,
-    `LRANGE ${prefix}list 0 -1`,
-    `LRANGE ${prefix}large-list 0 -1`,
-    `HGETALL ${prefix}hash`,
-    `HLEN ${prefix}large-hash`,
-    `HGET ${prefix}large-hash f599`,
-    `SMEMBERS ${prefix}set`,
-    `SCARD ${prefix}large-set`,
-    `SISMEMBER ${prefix}large-set m599`,
-    `ZRANGE ${prefix}zset 0 -1 WITHSCORES`,
-    `ZRANGE ${prefix}large-zset 0 -1`,
-    `XRANGE ${prefix}stream - +`,
-    `XPENDING ${prefix}stream workers`,
-    `MGET ${prefix}first ${prefix}second ${prefix}third ${prefix}fourth`,
-    'SELECT 3',
-    `GET ${prefix}string`,
-    'SELECT 0',
-  ];
-}
-
-async function call(client: RespClient, command: string[]): Promise<Reply> {
-  const reply = await client.call(...command);
-  if (reply instanceof ReplyError) throw new Error(`${command[0]} failed: ${reply.text}`);
-  return reply;
-}
-
-async function recordReplies(client: RespClient, lines: string[]): Promise<RecordedReplies> {
-  const replies: RecordedReplies = [];
-  for (const line of [...lines, 'DBSIZE', 'ACL LIST'])
-    replies.push([split(line), await call(client, split(line))]);
-  return replies;
-}
-
-function addDirectory(files: Files, name: string, directory: string): void {
-  for (const entry of readdirSync(directory, { recursive: true, encoding: 'utf8' }).sort()) {
-    const file = path.join(directory, entry);
-    const archived = `${name}/${entry.replaceAll(path.sep, '/')}`;
-    if (statSync(file).isFile() && !OMITTED.test(archived)) files.set(archived, readFileSync(file));
-  }
-}
-
-async function record(sandbox: Sandbox): Promise<Files> {
-  const [node] = await createNodes(sandbox, 1, ['--label', 'host=release']);
-  if (!node) throw new Error('no node was created');
-  await startCluster(sandbox, [node], 2, ['--replicas', '1']);
-  let client = await RespClient.connect(node.resp);
-  const run = async (...args: string[]): Promise<void> => {
-    const { code, err } = await sandbox.run(...args, '--endpoint', node.grpc);
-    if (code !== 0) throw new Error(`quorate ${args.join(' ')} exited with code ${code}: ${err}`);
-  };
-  writeFileSync(sandbox.path('backup.key'), randomBytes(32).toString('hex'));
-
-  await run('rules', 'set', 'limited:*', '--max-memory', '1mb');
-  await run('place', 'prefix', 'placed:');
-  await call(client, split('ACL SETUSER ada on >secret ~ada:* +get'));
-  for (const line of writes('checkpoint:')) await call(client, split(line));
-  await run('shard', 'split', '1');
-  // A backup makes every shard write a checkpoint, so the later writes are only in the log.
-  await run('backup', 'create', 'backup', '--key-file', 'backup.key');
-  const backup = await recordReplies(client, reads('checkpoint:'));
-  for (const line of writes('log:')) await call(client, split(line));
-
-  // A restart moves the journal's entries into LevelDB, so the last writes are only in the journal.
-  await node.kill();
-  node.start();
-  await untilReady(node, 'the node is ready again');
-  client = await RespClient.connect(node.resp);
-  for (const line of writes('journal:')) await call(client, split(line));
-  const data = await recordReplies(client, ['checkpoint:', 'log:', 'journal:'].flatMap(reads));
-  await node.kill();
-
-  const files: Files = new Map([
-    ['data.json', Buffer.from(JSON.stringify(data))],
-    ['backup.json', Buffer.from(JSON.stringify(backup))],
-    ['backup.key', readFileSync(sandbox.path('backup.key'))],
-  ]);
-  addDirectory(files, 'golden', 'test/golden');
-  addDirectory(files, 'data', node.directory);
-  addDirectory(files, 'backup', sandbox.path('backup'));
-  return files;
-}
+import { Sandbox } from '../../chaos/processes/process-cluster.js';
+import { record } from './record.js';
+import { archivePath, CURRENT_VERSION, writeArchive } from './release-archive.js';
 
 if (existsSync(archivePath(CURRENT_VERSION))) {
   console.error(
@@ -149,7 +13,7 @@ if (existsSync(archivePath(CURRENT_VERSION))) {
 } else {
   const sandbox = new Sandbox();
   try {
-    await writeArchive(CURRENT_VERSION, await record(sandbox));
+    await writeArchive(archivePath(CURRENT_VERSION), await record(sandbox));
     console.log(`freeze: wrote ${archivePath(CURRENT_VERSION)}`);
   } finally {
     await sandbox.close();

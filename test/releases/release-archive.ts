@@ -5,6 +5,7 @@
  *   golden/                  the files of test/golden at that version
  *   data/                    the data directory of a node that was killed
  *   backup/, backup.key      an encrypted backup of that node, and its key
+ *   export.jsonl             an export of the data directory's keys
  *   data.json, backup.json   commands that read the data in each of them, and the node's replies
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -35,16 +36,16 @@ export function releasedVersions(): string[] {
     .map((name) => name.slice(0, -SUFFIX.length));
 }
 
-export async function writeArchive(version: string, files: Files): Promise<void> {
+export async function writeArchive(file: string, files: Files): Promise<void> {
   const archive = pack();
   for (const [name, bytes] of files) archive.entry({ name }, bytes);
   archive.finalize();
-  writeFileSync(archivePath(version), gzipSync(await buffer(archive), { level: 9 }));
+  writeFileSync(file, gzipSync(await buffer(archive), { level: 9 }));
 }
 
-export async function readArchive(version: string): Promise<Files> {
+export async function readArchive(file: string): Promise<Files> {
   const archive = extract();
-  archive.end(gunzipSync(readFileSync(archivePath(version))));
+  archive.end(gunzipSync(readFileSync(file)));
   const files: Files = new Map();
   for await (const entry of archive) files.set(entry.header.name, await buffer(entry));
   return files;

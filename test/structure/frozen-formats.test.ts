@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-import { CURRENT_VERSION, readArchive, releasedVersions } from '../releases/release-archive.js';
+import { archivePath, readArchive, releasedVersions } from '../releases/release-archive.js';
 
 /** Returns the path of each value in `released` that is missing or different in `current`. */
 function changedSamples(released: unknown, current: unknown, path: string): string[] {
@@ -19,12 +19,8 @@ it('detects changed and removed samples, and allows added ones', () => {
   expect(changedSamples(released, current, 'file')).toEqual(['file > changed > inner', 'file > removed']);
 });
 
-it('the current version has a release archive, which `npm run freeze` writes', () => {
-  expect(releasedVersions()).toContain(CURRENT_VERSION);
-});
-
 it.each(releasedVersions())('the golden samples of version %s are unchanged', async (version) => {
-  const files = [...(await readArchive(version))].filter(([name]) => name.startsWith('golden/'));
+  const files = [...(await readArchive(archivePath(version)))].filter(([name]) => name.startsWith('golden/'));
   expect(files.length).toBeGreaterThan(0);
   const changed = files.flatMap(([name, bytes]) => {
     const path = `test/${name}`;

@@ -1,5 +1,9 @@
-/** This build reads the data directory and the backup that each released version wrote (test/releases). */
-import { mkdirSync, writeFileSync } from 'node:fs';
+/**
+ * This build reads the data that each released version wrote (test/releases), and never misreads the data of a
+ * development build with an older format (docs/decisions/0123-frozen-formats.md).
+ */
+import { createHash } from 'node:crypto';
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -11,49 +15,129 @@ import {
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { record } from '../../releases/record.js';
 import {
+  archivePath,
   readArchive,
   releasedVersions,
-  type Files,
+  writeArchive,
   type RecordedReplies,
 } from '../../releases/release-archive.js';
 
-describe.each(releasedVersions())('version %s', (version) => {
-  const sandbox = new Sandbox();
-  let files: Files;
+const RESTORE = ['restore', 'backup', '--key-file', 'backup.key', '--yes'];
 
+/** Extracts an archive into a new sandbox before the tests of the enclosing `describe`. */
+function extracted(locate: (sandbox: Sandbox) => string | Promise<string>): Sandbox {
+  const sandbox = new Sandbox();
   beforeAll(async () => {
-    files = await readArchive(version);
-    for (const [name, bytes] of files) {
+    for (const [name, bytes] of await readArchive(await locate(sandbox))) {
       mkdirSync(path.dirname(sandbox.path(name)), { recursive: true });
       writeFileSync(sandbox.path(name), bytes, { mode: 0o600 });
     }
-  });
+  }, 120_000);
   afterAll(() => sandbox.close());
+  return sandbox;
+}
 
-  async function expectRecordedData(node: ServerNode, recording: string): Promise<void> {
-    const recorded = JSON.parse(String(files.get(recording))) as RecordedReplies;
-    const client = await RespClient.connect(node.resp);
-    const actual: RecordedReplies = [];
-    for (const [command] of recorded) actual.push([command, await client.call(...command)]);
-    expect(actual).toEqual(recorded);
-    expect(await client.call('SET', 'new', 'value')).toBe('OK');
-    expect((await sandbox.run('rules', 'list', '--endpoint', node.grpc)).out).toContain('limited:');
-    expect((await sandbox.run('place', 'list', '--endpoint', node.grpc)).out).toContain('placed:');
+/** Does what `npm run freeze` does, but writes the archive into the sandbox. */
+async function freezeThisBuild(sandbox: Sandbox): Promise<string> {
+  const recording = new Sandbox();
+  try {
+    await writeArchive(sandbox.path('archive.tar.gz'), await record(recording));
+    return sandbox.path('archive.tar.gz');
+  } finally {
+    await recording.close();
   }
+}
+
+async function startEmptyNode(sandbox: Sandbox, directory: string): Promise<ServerNode> {
+  const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path(directory)])) as [ServerNode];
+  await startCluster(sandbox, [node], 1, ['--replicas', '1']);
+  return node;
+}
+
+function recordedIn(sandbox: Sandbox, name: string): RecordedReplies {
+  return JSON.parse(readFileSync(sandbox.path(name), 'utf8')) as RecordedReplies;
+}
+
+async function expectReplies(node: ServerNode, recorded: RecordedReplies): Promise<void> {
+  const client = await RespClient.connect(node.resp);
+  const actual: RecordedReplies = [];
+  for (const [command] of recorded) actual.push([command, await client.call(...command)]);
+  expect(actual).toEqual(recorded);
+  expect(await client.call('SET', 'new', 'value')).toBe('OK');
+}
+
+async function expectRecordedData(sandbox: Sandbox, node: ServerNode, name: string): Promise<void> {
+  await expectReplies(node, recordedIn(sandbox, name));
+  expect((await sandbox.run('rules', 'list', '--endpoint', node.grpc)).out).toContain('limited:');
+  expect((await sandbox.run('place', 'list', '--endpoint', node.grpc)).out).toContain('placed:');
+}
+
+async function expectImport(sandbox: Sandbox, node: ServerNode): Promise<void> {
+  expect(await sandbox.run('import', 'export.jsonl', '--endpoint', node.grpc)).toMatchObject({ code: 0 });
+  // An export has keys, but no users.
+  await expectReplies(
+    node,
+    recordedIn(sandbox, 'data.json').filter(([[name]]) => name !== 'ACL'),
+  );
+}
+
+/** The files in a directory, as checksums. */
+function checksumsIn(directory: string): [string, string][] {
+  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
+    .sort()
+    .map((name) => {
+      const file = path.join(directory, name);
+      return [
+        name,
+        statSync(file).isFile() ? createHash('sha256').update(readFileSync(file)).digest('hex') : '',
+      ];
+    });
+}
+
+describe.each([
+  ['this build', freezeThisBuild] as const,
+  ...releasedVersions().map((version) => [`version ${version}`, () => archivePath(version)] as const),
+])('%s', (_name, locate) => {
+  const sandbox = extracted(locate);
 
   it('a node starts from its data directory', async () => {
     const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path('data')])) as [ServerNode];
     node.start();
     await untilReady(node, 'the node is ready');
-    await expectRecordedData(node, 'data.json');
+    await expectRecordedData(sandbox, node, 'data.json');
   });
 
   it('its backup can be restored', async () => {
-    const [node] = (await createNodes(sandbox, 1)) as [ServerNode];
-    await startCluster(sandbox, [node], 1, ['--replicas', '1']);
-    const restore = ['restore', 'backup', '--key-file', 'backup.key', '--yes', '--endpoint', node.grpc];
-    expect(await sandbox.run(...restore)).toMatchObject({ code: 0 });
-    await expectRecordedData(node, 'backup.json');
+    const node = await startEmptyNode(sandbox, 'restored');
+    expect(await sandbox.run(...RESTORE, '--endpoint', node.grpc)).toMatchObject({ code: 0 });
+    await expectRecordedData(sandbox, node, 'backup.json');
+  });
+
+  it('its export can be imported', async () => {
+    await expectImport(sandbox, await startEmptyNode(sandbox, 'imported'));
+  });
+});
+
+describe('a development build with format 8', () => {
+  const sandbox = extracted(() => 'test/data/format-8.tar.gz');
+
+  it('its data directory is rejected and left untouched', async () => {
+    const before = checksumsIn(sandbox.path('data'));
+    const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path('data')])) as [ServerNode];
+    node.start();
+    expect((await node.running?.ended)?.code).toBe(78);
+    expect(node.log()).toMatch(/has format 8.*Nothing was changed.*quorate export.*quorate import/);
+    expect(checksumsIn(sandbox.path('data'))).toEqual(before);
+  });
+
+  it('its backup is rejected, and its export can be imported', async () => {
+    const node = await startEmptyNode(sandbox, 'restored');
+    expect(await sandbox.run(...RESTORE, '--endpoint', node.grpc)).toMatchObject({
+      code: 3,
+      err: expect.stringMatching(/has format 3.*Nothing was changed.*quorate export.*quorate import/),
+    });
+    await expectImport(sandbox, node);
   });
 });

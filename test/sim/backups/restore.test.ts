@@ -137,8 +137,8 @@ test('H6 a flipped bit, a missing file and a manifest of another version are rep
   expect(await refusal()).toMatch(
     /has cluster version 99.*\n.*use the version of quorate that created the backup/,
   );
-  store.files.set(name, encodeManifest({ ...manifest, format: 4 }, crc32));
-  expect(await refusal()).toContain('has format 4, but this build supports format 3');
+  store.files.set(name, encodeManifest({ ...manifest, format: 5 }, crc32));
+  expect(await refusal()).toContain('has format 5, but this build supports format 4');
   expect([...changing]).toEqual([]);
 
   // Nothing is removed while a manifest can't be read.
