@@ -82,6 +82,17 @@ function slotOfKeyWithBrace(bytes: Uint8Array, start: number, open: number, end:
   return (hasTag ? crc16(bytes, open + 1, close) : crc16(bytes, start, end)) & (SLOT_COUNT - 1);
 }
 
+/**
+ * A shard that may have lost acknowledged writes starts a new history, and shows this by raising its Raft term into a
+ * later block of this many terms (docs/decisions/0126-rewinds.md).
+ */
+export const HISTORY_TERMS = 2 ** 20;
+
+/** The number of the history that a term belongs to. It is 0 until the group first loses writes. */
+export function historyOfTerm(term: Term): number {
+  return Math.floor(term / HISTORY_TERMS);
+}
+
 // Limits on the terms, versions, indexes and IDs that a peer reports. These numbers are persisted and only increase, so
 // accepting one near the end of the range would leave no space for later ones. A node therefore rejects any number that
 // healthy peers couldn't have reached since it was last in contact with them. docs/decisions/0035-term-jumps.md

@@ -12,6 +12,7 @@ import {
   EMPTY_BYTES,
   encodeUtf8,
   equalBytes,
+  hasSlot,
   PieceKind,
   QuorateError,
   reasonFromNumber,
@@ -30,6 +31,7 @@ import {
   PipelineResponseReader,
   TRANSACTION_COMPARISONS,
   VALUE_RANGE,
+  type PopRange,
   type PositionMessage,
   type ValueRange,
 } from '../codec/cache/index.js';
@@ -188,6 +190,24 @@ export class BulkClient {
   ): AsyncGenerator<readonly Uint8Array[]> {
     const query = { name: 'bulk', slots, database, prefix, count: PAGE_KEYS, pagesAtOnce: 1 };
     return scanPages(this.deps, query, undefined);
+  }
+
+  /**
+   * Lists the pops whose elements may still be requeued, for the keys with this prefix. If `keys` is given, only their
+   * shards are queried.
+   */
+  async unsettledPops(
+    database: number,
+    prefix: Uint8Array,
+    keys?: readonly Uint8Array[],
+  ): Promise<PopRange[]> {
+    const query = { database, prefix, count: 0, listsPops: true };
+    const wanted = keys && new Set(keys.map((key) => this.placements.slotOf(database, key)));
+    const lists = await inAllShards(this.deps, async (shard) => {
+      if (wanted && ![...wanted].some((slot) => hasSlot(shard, slot))) return [];
+      return (await this.run(scanCall({ ...shard, hash: 0 }, query))).pops;
+    });
+    return lists.flat();
   }
 
   /** Returns the keys' current contents, in no particular order. See `readInShard` for `onChanging`. */

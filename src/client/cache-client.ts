@@ -418,6 +418,10 @@ function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
   });
   dispatcher.onClusterReplaced = (previousClusterId) =>
     events.emit('resync', { clusterId: dispatcher.routes.clusterId, previousClusterId });
+  dispatcher.routes.onRewind = (shard) => {
+    const { clusterId } = dispatcher.routes;
+    events.emit('resync', { clusterId, previousClusterId: clusterId, shard });
+  };
   const runner = new CallRunner({ ...shared, breakers, signals });
   waits.onClose(() => runner.close());
   return { ...shared, mapIsKnown, waits, runner };

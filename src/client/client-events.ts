@@ -10,8 +10,10 @@ export interface ClientEventMap {
   disconnected: { readonly reason: string };
   /**
    * Another cluster has replaced the old one, for example after a restore. Near caches are emptied, and locks are lost.
+   * If `shard` is set, the cluster is the same, but that shard was recovered and may have lost acknowledged writes.
+   * Near caches are then emptied too, and a lock is lost if the shard no longer has it.
    */
-  resync: { readonly clusterId: string; readonly previousClusterId: string };
+  resync: { readonly clusterId: string; readonly previousClusterId: string; readonly shard?: number };
   /**
    * A circuit breaker opened, so calls to the shard fail immediately. `shard` is -1 if the client has never reached a
    * node.
@@ -55,9 +57,11 @@ type Line = readonly [level: keyof ClientLogger, message: string] | null;
 const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => Line) | null } = {
   connected: ({ address }) => ['info', `connected to ${address}`],
   disconnected: ({ reason }) => ['warn', `no node can be reached: ${reason}`],
-  resync: ({ clusterId, previousClusterId }) => [
+  resync: ({ clusterId, previousClusterId, shard }) => [
     'warn',
-    `cluster ${clusterId} has replaced cluster ${previousClusterId}`,
+    shard === undefined
+      ? `cluster ${clusterId} has replaced cluster ${previousClusterId}`
+      : `shard ${shard} was recovered, and may have lost writes`,
   ],
   unavailable: ({ error }) => ['warn', error.message],
   available: ({ shard }) => ['info', `${shard < 0 ? 'the cluster' : `shard ${shard}`} is responding again`],

@@ -173,6 +173,13 @@ export interface Kv extends StateMachine, ValueLengths {
   hash(bytes: Uint8Array, start: number, end: number): number;
   /** Popped elements that may not have reached their clients, and so may have to be redelivered. Keyed by session. */
   readonly unsettledPops: ReadonlyMap<number, SessionPops>;
+  /** Whether an unsettled pop's key now belongs to another shard. */
+  readonly hasForeignPops: boolean;
+  /**
+   * Returns the elements of all unsettled pops to their keys, and yields every few milliseconds. It bypasses the log,
+   * so it is only for a shard that was rebuilt from a backup. No key may be locked.
+   */
+  undoUnsettledPops(): Generator<unknown, void>;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict. Null if there is no budget, or if neither the policy nor any rule allows eviction. */

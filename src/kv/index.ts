@@ -54,7 +54,8 @@ export type * from './scripts/lua/host.js';
 export { SCRIPT_KEPT_MS } from './state/script-table.js';
 export { chargeOf, ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from './eviction/budget.js';
 export type { EvictionPolicy, Evictor } from './eviction/evictor.js';
-export { isStranded, withStranded } from './state/unsettled-pops.js';
+export { encodePopRanges, readPopRanges } from './commands/pop-ranges.js';
+export { isStranded, keyOfUndo, withStranded } from './state/unsettled-pops.js';
 export { CHANGES_FILTERS_MAX } from './requests/changes-command.js';
 export {
   ChangesStatus,
@@ -82,7 +83,6 @@ export type { Rule } from './rules/rule.js';
 export type { ShardRules } from './rules/shard-rules.js';
 export {
   appendPutBack,
-  keyOfUndo,
   readPutBackResult,
   completesWrites,
   encodeRedeliver,

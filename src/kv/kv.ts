@@ -16,6 +16,7 @@ import {
   encodeUtf8,
   ENTRY_HEADER_BYTES,
   ENTRY_VERSION,
+  historyOfTerm,
   KNOWN_VERSIONS,
   readU32,
   ShortBytesError,
@@ -46,6 +47,7 @@ import type { ReadOnlyMode } from './state/read-only.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
 import type { SessionPops } from './state/unsettled-pops.js';
 import type { ItemRef } from './table/table.js';
+import { hasForeignPops, undoAllPops } from './requests/pops.js';
 import { RequestRunner } from './requests/request-runner.js';
 import { encodeRuleCommand } from './requests/rule-commands.js';
 import type { Rule } from './rules/rule.js';
@@ -188,6 +190,10 @@ class ShardKv implements Kv, LocalState {
     writes.context.index = index;
     this.feed.advance(index, term);
     const isReadable = data.length > 0 && this.readFrame(data);
+    if (isReadable && historyOfTerm(term) > state.history) {
+      state.history = historyOfTerm(term);
+      state.skipVersions(state.lastVersion);
+    }
     const count = isReadable ? readU32(data, ENTRY_HEADER_BYTES - 4) : 0;
     // The commands of a malformed entry don't run, but their callers still get results.
     if (!isReadable && results !== null) answerMalformed(data, results);
@@ -442,6 +448,25 @@ class ShardKv implements Kv, LocalState {
 
   get unsettledPops(): ReadonlyMap<number, SessionPops> {
     return this.state.sessions.pops.bySession;
+  }
+
+  get hasForeignPops(): boolean {
+    return hasForeignPops(this.state);
+  }
+
+  *undoUnsettledPops(): Generator<unknown, void> {
+    const { state, applyOut } = this;
+    const { context } = this.writes;
+    this.assertBetweenEntries();
+    state.handOver.isSealed = false;
+    context.beginRequest(applyOut, state.timestampMs);
+    context.isWrite = true;
+    state.work.beginSlice();
+    for (const pause of undoAllPops(context, state)) {
+      yield pause;
+      context.forgetLookup();
+      state.work.beginSlice();
+    }
   }
 
   get transactions(): ShardTransactions {

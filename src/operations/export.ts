@@ -8,6 +8,7 @@ import { ExportWriter } from './copies/json-lines.js';
 import { copiedUpToOf, readOnlyOf } from './copies/read-only.js';
 import { Tally } from './copies/tally.js';
 import { ALL_SLOTS, DATABASES } from './copies/target.js';
+import { untilPopsSettle } from './copies/unsettled-pops.js';
 import { reporting, type OnProgress, type Status } from './progress.js';
 
 export interface ExportOptions {
@@ -25,7 +26,7 @@ export function exportKeys(
   return withCache(admin, async (cache) => {
     await refuseIfUnfinished(admin);
     const tally = new Tally();
-    const chunks = exportChunks(new BulkClient(cache), options, tally);
+    const chunks = exportChunks(new BulkClient(cache), admin.ports.sleep, options, tally);
     const status = (): Status => ({ kind: 'exported', keys: tally.keys, bytes: tally.bytes });
     if (await reporting(admin.ports, onProgress, status, (signal) => options.write(chunks, signal)))
       return { keys: tally.keys, bytes: tally.bytes };
@@ -56,12 +57,14 @@ async function refuseIfUnfinished(admin: AdminClient): Promise<void> {
  */
 async function* exportChunks(
   bulk: BulkClient,
+  sleep: (ms: number) => Promise<void>,
   { prefix = '', database }: ExportOptions,
   tally: Tally,
 ): AsyncGenerator<Buffer> {
   const writer = new ExportWriter();
   const head = [writer.head(bulk.clusterId, bulk.wallMs)];
   for (const each of database === undefined ? DATABASES : [database]) {
+    await untilPopsSettle({ bulk, sleep }, each, Buffer.from(prefix));
     for await (const keys of bulk.keysOf(ALL_SLOTS, each, Buffer.from(prefix))) {
       for await (const states of bulk.readInShard(each, keys)) {
         for (const state of states) tally.add(state);

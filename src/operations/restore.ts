@@ -55,12 +55,6 @@ const RECORD_MS = 1000;
  */
 const CLOCK_MARGIN_MS = 60_000;
 
-/**
- * After a full restore, key versions start this far above the highest version in any backup at the target. The old
- * cluster may have issued more versions since, and those shouldn't be reused.
- */
-const VERSION_MARGIN = 1_000_000_000;
-
 /** What the user has to do before the restore can resume. */
 const REMEDIES: Partial<Record<ErrorReason, string>> = {
   OUT_OF_MEMORY: 'give the nodes more memory, add nodes, or split a shard that is at its size limit; then ',
@@ -318,7 +312,7 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
     await writeSettings(calls, tierRules(job.settings.restored));
     if (record.state.closesCluster) {
       const version = await highestVersionIn(job.target, job.catalog, manifest);
-      await skipVersions(calls, record.state.id, version + VERSION_MARGIN);
+      await skipVersions(calls, record.state.id, version);
     }
     await pace.during(() => writeKeys(job, record, selection, writer, pace));
     if (record.state.closesCluster && !record.state.isFinishing) {

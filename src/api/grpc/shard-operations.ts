@@ -34,6 +34,7 @@ import {
   commandNamed,
   encodeFlushOf,
   encodeLoadPiece,
+  encodePopRanges,
   encodeReadRange,
   encodeScan,
   encodeStagePiece,
@@ -47,6 +48,7 @@ import {
   putWatchedKey,
   putWriter,
   readPageHead,
+  readPopRanges,
   SCAN_COUNT_MAX,
   skipResult,
   Tag,
@@ -133,6 +135,8 @@ export class ShardOperation {
   private withExpiryTimes = false;
   /** True if each step reads a byte range from a value of any type. */
   private isRangeRead = false;
+  /** True for a scan that lists unsettled pops instead of keys. */
+  private listsPops = false;
 
   constructor(
     private readonly kind: OperationKind,
@@ -172,7 +176,9 @@ export class ShardOperation {
     }
     if (tag === Tag.failed || tag === Tag.error) return outcome.read(this.kind, 0, bytes, start, end);
     try {
-      if (this.kind === OperationKind.scan) outcome.succeed(false, pageOf(reader, this.deps.clock.wallMs()));
+      if (this.listsPops) outcome.succeed(false, SCAN_PAGE.encode({ pops: readPopRanges(reader) }));
+      else if (this.kind === OperationKind.scan)
+        outcome.succeed(false, pageOf(reader, this.deps.clock.wallMs()));
       else if (!isTransaction && tag === Tag.ok) outcome.succeed(true, null);
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
       else if (isTransaction && tag === Tag.array) outcome.succeed(true, this.resultsOf(reader));
@@ -184,7 +190,9 @@ export class ShardOperation {
   }
 
   private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Refusal | null {
-    const { prefix, cursor, count, database, firstSlot, endSlot, endCursor } = SCAN_OPERATION.decode(body);
+    const { prefix, cursor, count, database, firstSlot, endSlot, endCursor, listsPops } =
+      SCAN_OPERATION.decode(body);
+    this.listsPops = listsPops;
     const lastSlot = (endSlot || SLOT_COUNT) - 1;
     const endHash = endCursor || END_OF_HASHES;
     if (firstSlot > lastSlot || lastSlot >= SLOT_COUNT || cursor >= endHash) return EMPTY_SCAN;
@@ -198,12 +206,14 @@ export class ShardOperation {
     if (escaped.length >= PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const pattern = prefix.length === 0 ? null : Uint8Array.of(...escaped, STAR);
     const start = w.length;
-    encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern, undefined, {
-      firstSlot,
-      lastSlot,
-      endHash,
-      hashStep: 1,
-    });
+    if (listsPops) encodePopRanges(w, prefix);
+    else
+      encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern, undefined, {
+        firstSlot,
+        lastSlot,
+        endHash,
+        hashStep: 1,
+      });
     putDatabase(w.buffer, start, database);
     this.audit(this.guard.samplePrefix(this.request, SCAN, prefix));
     return this.guard.admitPrefix(this.request, SCAN, KeyUse.read, prefix, nowMs);

@@ -6,6 +6,7 @@
  * shard. Outdated information only costs an extra hop between nodes, because every node serves every key.
  */
 import {
+  historyOfTerm,
   NO_PLACEMENTS,
   SLOT_COUNT,
   type GroupId,
@@ -42,6 +43,8 @@ export class RouteTable {
   placements = NO_PLACEMENTS;
   /** Increases whenever a map assigns keys to other slots or slots to other shards, or comes from a new cluster. */
   changeCount = 0;
+  /** Called when a shard's term shows that the shard may have lost acknowledged writes. */
+  onRewind: ((shard: GroupId) => void) | null = null;
   private readonly shardBySlot = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly addresses = new Map<NodeId, string>();
   private readonly leaders = new Map<GroupId, KnownLeader>();
@@ -133,8 +136,10 @@ export class RouteTable {
     const isNewer = term > known.term || (term === known.term && known.node === 0 && node !== 0);
     if (!isNewer) return false;
     const isChange = known.node !== node;
+    const isRewound = known.term !== 0 && historyOfTerm(term) > historyOfTerm(known.term);
     known.term = term;
     known.node = node;
+    if (isRewound) this.onRewind?.(shard);
     return isChange;
   }
 

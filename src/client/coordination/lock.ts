@@ -290,10 +290,16 @@ export class Lease {
       waits.after(this.heldUntil - nowMs, () => this.abort(expired)),
       waits.after(fromMs + RENEW_RATIO * ttlMs - nowMs, () => void (this.renewal = this.renew())),
       waits.onClose(() => this.abort(clientIsClosed())),
-      events.on('resync', () =>
-        this.abort(new QuorateError('REFUSED', 'the lock is lost: the cluster was replaced')),
-      ),
+      events.on('resync', ({ shard }) => this.onResync(shard)),
     ];
+  }
+
+  /** A recovered shard may have lost the key, so this checks it without waiting for the next renewal. */
+  private onResync(shard: number | undefined): void {
+    if (shard === undefined)
+      this.abort(new QuorateError('REFUSED', 'the lock is lost: the cluster was replaced'));
+    else if (shard === this.deps.dispatcher.routes.shardOfKey(this.key))
+      this.renewal = this.renewal.then(() => (this.signal.aborted ? undefined : this.renew()));
   }
 
   private async renew(): Promise<void> {

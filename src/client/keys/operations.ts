@@ -249,7 +249,10 @@ export function countCall(key: Key, delta: unknown, ttl: Duration, initial = '0'
  */
 export function scanCall(
   { firstSlot, lastSlot, hash }: ScanRange,
-  { endHash = 0, ...fields }: { prefix?: Uint8Array; count: number; database?: number; endHash?: number },
+  {
+    endHash = 0,
+    ...fields
+  }: { prefix?: Uint8Array; count: number; database?: number; endHash?: number; listsPops?: boolean },
 ): Call<ScanPage> {
   const call = new Call(
     OperationKind.scan,

@@ -315,7 +315,7 @@ class CachedNamespace<T> implements Namespace<T> {
     if (!isDone) this.onWrite(fullKey.slice(prefix.length));
   }
 
-  onClusterReplaced(): void {
+  onResync(): void {
     this.store.near?.reset();
   }
 
@@ -461,7 +461,7 @@ export class Namespaces {
   constructor(private readonly deps: ClientDeps) {
     this.withoutPrefix = this.create('', readNamespaceOptions());
     deps.waits.onClose(() => this.byName.forEach((namespace) => namespace.close()));
-    deps.events.on('resync', () => this.byName.forEach((namespace) => namespace.onClusterReplaced()));
+    deps.events.on('resync', () => this.byName.forEach((namespace) => namespace.onResync()));
   }
 
   /** Throws INVALID_ARGUMENT. */

@@ -46,6 +46,7 @@ import { SET_COMMANDS } from './sets.js';
 import { SORTED_SET_COMMANDS } from './sorted-sets.js';
 import { NODE_COMMANDS } from './node-commands.js';
 import { PLACEMENT_COMMANDS } from './placed-keys.js';
+import { POP_RANGE_COMMANDS } from './pop-ranges.js';
 import { isRedisCommand, isUnservedAclName } from './redis-names.js';
 import { STREAM_GROUP_COMMANDS } from './stream-groups.js';
 import { STREAM_INFO_COMMANDS } from './stream-info.js';
@@ -73,6 +74,7 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...KEY_IMAGE_COMMANDS,
   ...KEYSPACE_COMMANDS,
   ...PLACEMENT_COMMANDS,
+  ...POP_RANGE_COMMANDS,
   READINESS_COMMAND,
 ];
 

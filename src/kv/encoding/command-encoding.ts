@@ -97,7 +97,7 @@ export const Op = {
   demote: 230,
   /** Returns the number of items moved back into memory. */
   promote: 231,
-  /** Makes the shard assign versions above the given version from now on. Returns OK. */
+  /** Makes the shard assign versions above those of the old cluster from now on. Returns OK. */
   skipVersions: 232,
   /** For the next four ops, see hand-over-encoding.ts. */
   setOwnership: 240,

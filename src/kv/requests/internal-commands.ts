@@ -141,12 +141,20 @@ export function runSetBudget(context: CommandContext): void {
   putInt(context.out, state.budget.version);
 }
 
-/** The result is the current mode's version. */
-export function runSetReadOnly(context: CommandContext): void {
-  const { reader, state } = context;
+/**
+ * The result is the current mode's version. A writer copies another cluster's keys into this one, so the shard skips
+ * that cluster's versions both before the copy and when clients take over. A shard that is still being filled by a
+ * split gets its versions from the hand-over.
+ */
+export function runSetReadOnly(context: CommandContext, state: ShardState): void {
+  const { reader } = context;
   const mode = readReadOnlyMode(reader);
   expectEnd(reader);
-  if (mode.version > state.readOnly.version) state.readOnly = mode;
+  if (mode.version > state.readOnly.version) {
+    const hadWriter = state.readOnly.writer !== 0;
+    if (mode.writer === 0 ? hadWriter : !hadWriter && state.ownsAnySlot) state.skipVersions(0);
+    state.readOnly = mode;
+  }
   putInt(context.out, state.readOnly.version);
 }
 
@@ -176,22 +184,16 @@ export function runRecovered(context: CommandContext): void {
   putInt(context.out, context.index);
 }
 
-/** The highest version that a shard skips to. It leaves another 2^52 versions for future changes. */
-const SKIPPED_VERSION_MAX = 2 ** 52;
-
+/** `version` is the highest version that the old cluster is known to have used. */
 export function encodeSkipVersions(w: ByteWriter, version: number): void {
   beginCommand(w, Op.skipVersions);
   w.u64(version);
 }
 
-/** The change feed can't have gaps in its versions, so skipping versions restarts the feed. */
 export function runSkipVersions({ reader, out }: CommandContext, state: ShardState): void {
-  const version = Math.min(reader.u64(), SKIPPED_VERSION_MAX);
+  const version = reader.u64();
   expectEnd(reader);
-  if (version > state.lastVersion) {
-    state.lastVersion = version;
-    state.feed.restartAt(state.feed.index, state.feed.term, version);
-  }
+  state.skipVersions(version);
   putOk(out);
 }
 

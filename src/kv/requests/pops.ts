@@ -7,7 +7,7 @@
  *
  * This undo record describes the push command that restores a pop's elements. The values are that command's arguments.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, readU32, type LogIndex } from '../../base/index.js';
+import { ByteReader, ByteWriter, EMPTY_BYTES, hasKey, readU32, type LogIndex } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import type { Command, Push } from '../commands/command.js';
 import { beginNested, commandNamed, readCall, runCommand, runNested } from '../commands/registry.js';
@@ -29,7 +29,7 @@ import {
 } from '../encoding/command-encoding.js';
 import { putArray, putInt, Tag } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
-import { isStranded, withStranded } from '../state/unsettled-pops.js';
+import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../state/unsettled-pops.js';
 import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
 import { commandOfCall } from './admission.js';
 
@@ -75,7 +75,6 @@ function isList(tag: number): boolean {
 
 /** Indexes into this list are stored on disk, so don't reorder it. */
 const PUSHES: readonly Push[] = ['lpush', 'rpush', 'sadd', 'zadd'];
-const UNDO_KEY_AT = 4;
 /** Each push is limited to this many elements or bytes. */
 const PUSH_ELEMENTS_MAX = 1024;
 const PUSH_BYTES_MAX = 1024 * 1024;
@@ -107,11 +106,6 @@ export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
   popReader.reset(EMPTY_BYTES);
   popArgs.read(EMPTY_BYTES, 0, 0);
   return w.take();
-}
-
-export function keyOfUndo(undo: Uint8Array): { database: number; key: Uint8Array } {
-  const keyEnd = UNDO_KEY_AT + (((undo[2] as number) << 8) | (undo[3] as number));
-  return { database: undo[0] as number, key: undo.subarray(UNDO_KEY_AT, keyEnd) };
 }
 
 /** The start and end of each string and number in a result, however they are nested. */
@@ -225,6 +219,35 @@ function* undoUnsettled(
   if (servesKeyOf(state, undo)) yield* undoPop(c, state, undo);
   else pops.add(session, sequence, withStranded(undo, true), heardAt);
   return true;
+}
+
+/**
+ * Whether the shard has an unsettled pop whose key now belongs to another shard. A copy of this shard alone couldn't
+ * undo that pop.
+ */
+export function hasForeignPops({ sessions, ownership }: ShardState): boolean {
+  if (ownership.epoch === 0) return false;
+  for (const { undos } of sessions.pops.bySession.values()) {
+    for (const undo of undos.values()) {
+      const { database, key } = keyOfUndo(undo);
+      if (!hasKey(ownership, database, key, 0, key.length)) return true;
+    }
+  }
+  return false;
+}
+
+/** Undoes every unsettled pop, even if its key is sealed. See `Kv.undoUnsettledPops`. */
+export function* undoAllPops(c: CommandContext, state: ShardState): Pausable<void> {
+  const { pops } = state.sessions;
+  for (const [session, { undos }] of [...pops.bySession]) {
+    // Stranded pops are already in the order in which to undo them.
+    const stranded = [...undos].filter(([, undo]) => isStranded(undo));
+    const others = [...undos].filter(([, undo]) => !isStranded(undo)).reverse();
+    for (const [sequence, undo] of [...stranded, ...others]) {
+      pops.remove(session, sequence);
+      yield* undoPop(c, state, withStranded(undo, false));
+    }
+  }
 }
 
 // The ops.

@@ -238,7 +238,7 @@ export class RequestRunner {
       case Op.recovered:
         return runRecovered(context);
       case Op.setReadOnly:
-        return runSetReadOnly(context);
+        return runSetReadOnly(context, state);
       case Op.setRules:
         return runSetRules(context);
       case Op.setOwnership:

@@ -9,6 +9,7 @@ import type { ShardRules } from '../rules/shard-rules.js';
 import type { StoredItem } from '../table/item.js';
 import type { Table } from '../table/table.js';
 import type { ShardState } from './shard-state.js';
+import type { UnsettledPops } from './unsettled-pops.js';
 
 export interface ReplicatedRule extends Pick<
   Rule,
@@ -84,6 +85,7 @@ export interface ReplicatedState extends Pick<
   readonly found: StoredItem;
   readonly draft: StoredItem;
   readonly rules: ReplicatedRules;
+  readonly sessions: { readonly pops: Pick<UnsettledPops, 'bySession'> };
   readonly table: Pick<Table, 'itemCount'>;
   readonly databases: {
     readonly itemsInMemory: number;

@@ -93,6 +93,13 @@ const UNDO_BYTES_PER_STEP = 8;
 /** A flushed table is kept for the undo. Tables allocate memory in segments, so even a tiny one costs this much. */
 const DETACHED_TABLE_BYTES = SEGMENT_BYTES;
 
+/** After a rewind, versions continue at the log's time in microseconds (docs/decisions/0126-rewinds.md). */
+const VERSIONS_PER_MS = 1000;
+/** How many versions to skip instead, if the log's time is behind a version that is known to have been used. */
+const VERSION_MARGIN = 1_000_000_000;
+/** The highest version that a shard skips to. It leaves another 2^52 versions for future changes. */
+const SKIPPED_VERSION_MAX = 2 ** 52;
+
 /** The point in a request that `rollBack` returns to. */
 export interface Savepoint {
   readonly changeCount: number;
@@ -111,6 +118,8 @@ export class ShardState {
   timestampMs = 0;
   /** The version of the latest change; 0 before the first. */
   lastVersion = 0;
+  /** The history of the last applied entry that had a timestamp (`historyOfTerm`). */
+  history = 0;
   readonly sessions = new Sessions();
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
@@ -363,6 +372,21 @@ export class ShardState {
     this.debt.onTime(timestampMs - this.timestampMs);
     this.keptVersions.onTime(timestampMs);
     this.timestampMs = timestampMs;
+  }
+
+  /**
+   * Skips the versions that a lost history, or another cluster with the same data, may have used. `usedVersion` is the
+   * highest version that it is known to have used. The change feed can't have gaps in its versions, so it restarts.
+   */
+  skipVersions(usedVersion: number): void {
+    const byTime = this.timestampMs * VERSIONS_PER_MS;
+    const version = Math.min(
+      byTime > usedVersion ? byTime : usedVersion + VERSION_MARGIN,
+      SKIPPED_VERSION_MAX,
+    );
+    if (version <= this.lastVersion) return;
+    this.lastVersion = version;
+    this.feed.restartAt(this.feed.index, this.feed.term, version);
   }
 
   /** Invalidates all sessions that were granted up to this time, and all change feed positions. */

@@ -9,6 +9,7 @@
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
  *   if it no longer has its initial ownership:  u8 20 | the keys that it owns (base/ownership.ts)
  *                 | its state in a hand-over of keys between shards (hand-over-state.ts)
+ *   if it ever lost writes:  u8 30 | u64 history (base/ids.ts)
  *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
  *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
@@ -75,6 +76,7 @@ const CHUNK_SCRIPT = 11;
 const CHUNK_OWNERSHIP = 20;
 const CHUNK_LINKS = 23;
 const CHUNK_TRANSACTION = 24;
+const CHUNK_HISTORY = 30;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
@@ -105,6 +107,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeWorkDebt(state),
       ...encodeTransactions(state).reverse(),
       ...encodeLinks(state),
+      ...encodeHistory(state),
       ...encodeOwnership(state),
       ...encodeReadOnly(state),
       encodeHeader(state),
@@ -235,6 +238,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
       this.state.ownership = readOwnership(reader);
       this.state.handOver.load(reader);
       refuseIf(reader.remaining !== 0, 'the ownership record has the wrong length');
+    } else if (kind === CHUNK_HISTORY) {
+      this.state.history = reader.u64();
+      refuseIf(reader.remaining !== 0, 'the history number has the wrong length');
     } else if (kind === CHUNK_LINKS) {
       this.state.links = new KeyLinks(readLinks(reader));
       refuseIf(reader.remaining !== 0, 'the links record has the wrong length');
@@ -469,6 +475,14 @@ function encodeOwnership({ ownership, handOver }: ShardState): Uint8Array[] {
   w.u8(CHUNK_OWNERSHIP);
   putOwnership(w, ownership);
   handOver.encode(w);
+  return [w.take()];
+}
+
+function encodeHistory({ history }: ShardState): Uint8Array[] {
+  if (history === 0) return [];
+  const w = new ByteWriter(16);
+  w.u8(CHUNK_HISTORY);
+  w.u64(history);
   return [w.take()];
 }
 

@@ -33,6 +33,7 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.integer(state.readOnly.isOn ? state.readOnly.writer + 1 : 0);
   }
   mixOwnership(state, digest);
+  if (state.history !== 0) digest.integer(state.history);
   if (state.links.list.length > 0) {
     digest.word(state.links.digest.a);
     digest.word(state.links.digest.b);

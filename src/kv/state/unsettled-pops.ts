@@ -36,6 +36,14 @@ export function withStranded(undo: Uint8Array, isSet: boolean): Uint8Array {
   return copy;
 }
 
+/** The offset of the key's bytes in an undo record. */
+export const UNDO_KEY_AT = 4;
+
+export function keyOfUndo(undo: Uint8Array): { database: number; key: Uint8Array } {
+  const keyEnd = UNDO_KEY_AT + (((undo[2] as number) << 8) | (undo[3] as number));
+  return { database: undo[0] as number, key: undo.subarray(UNDO_KEY_AT, keyEnd) };
+}
+
 /** The unsettled pops of one node's session. */
 export interface SessionPops {
   /** The last entry that showed the session's node to be alive. */

@@ -72,8 +72,8 @@ export class CutTaker {
   /** Only one cut at a time may pause writes, because two concurrent cuts would end each other's pauses. */
   private isPausing = false;
   /**
-   * Extra shards for the next attempt to query. A cut normally skips shards that a merge has emptied, because they may
-   * be unavailable. But such a shard may be the home of an unfinished (prepared) transaction: the shard that stores its
+   * Extra shards for the next attempt to query. A cut skips a shard that a merge has emptied if that shard has no
+   * leader. But such a shard may be the home of an unfinished (prepared) transaction: the shard that stores its
    * commit record. An attempt that skipped a home fails, and lists the homes here.
    */
   private mergedHomes: readonly GroupId[] = [];
@@ -97,7 +97,11 @@ export class CutTaker {
     const leaders = new Map<NodeId, GroupId[]>();
     const homes = this.mergedHomes.filter((id) => shardWithId(before, id) !== undefined);
     this.mergedHomes = [];
-    for (const shard of new Set([...shardsToCut(before), ...homes])) {
+    // A merged shard may still have unsettled pops, but it mustn't block backups if it is unavailable.
+    const merged = before.shards.filter(
+      ({ id, mergedAtMs }) => mergedAtMs !== undefined && leaderOf(id) !== 0,
+    );
+    for (const shard of new Set([...shardsToCut(before), ...homes, ...merged.map(({ id }) => id)])) {
       const leader = leaderOf(shard);
       if (leader === 0) return reply(noLeaderOf(shard), null);
       if (!leaders.has(leader)) leaders.set(leader, []);
@@ -232,13 +236,22 @@ function changeBetween(before: MetaState, after: MetaState): ControlFailure | nu
     : { code: 'UNAVAILABLE', message: "the cluster's shards or settings changed during the cut" };
 }
 
-/** Checks that each key has exactly one owner, and looks up the outcomes of prepared transactions. */
+/**
+ * Checks that each key has exactly one owner, which also has the key's unsettled pops. Then looks up the outcomes of
+ * prepared transactions.
+ */
 function settle(round: Round, { skipped = [] }: MetaState): CutShard[] | ControlFailure {
   const shards = [...round.shards.values()]
     .map((shard) => ({ ...shard, keys: readOwnership(new ByteReader(shard.ownership)) }))
     .sort((a, b) => a.keys.firstSlot - b.keys.firstSlot || a.position.id - b.position.id);
   if (!coverEachKeyOnce(shards.map(({ keys }) => keys).filter(hasSlots)))
     return { code: 'UNAVAILABLE', message: 'only some shards have applied the last hand-over' };
+  const holder = shards.find(({ hasForeignPops }) => hasForeignPops)?.position.id;
+  if (holder !== undefined)
+    return {
+      code: 'UNAVAILABLE',
+      message: `shard ${holder} is still delivering popped elements of keys that have moved to another shard`,
+    };
   const commits = new Set(shards.flatMap((shard) => shard.commits));
   return shards.map(({ position, leader, keys, prepared }) => ({
     position,

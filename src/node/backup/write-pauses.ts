@@ -141,6 +141,7 @@ export class WritePauses {
         prepared: [...kv.transactions.prepared.keys()],
         commits: [...kv.transactions.commits.keys()],
         homes: [...new Set([...kv.transactions.prepared.values()].map(({ home }) => home))],
+        hasForeignPops: kv.hasForeignPops,
       };
     });
   }

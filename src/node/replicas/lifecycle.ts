@@ -30,6 +30,8 @@
  *     removal. The exception is a suspect replica for which the group has created a successor.
  */
 import {
+  HISTORY_TERMS,
+  historyOfTerm,
   META_GROUP,
   type Counter,
   type GroupId,
@@ -340,7 +342,10 @@ export class Lifecycle {
     );
   }
 
-  /** Lets a suspect replica resume with the entries in its log. */
+  /**
+   * Lets a suspect replica resume with the entries in its log. It moves to a term of the next history, so any leader
+   * that needs its vote starts that history (docs/decisions/0126-rewinds.md).
+   */
   resume(replica: Replica): void {
     const { host, store, recover } = this.deps;
     const { group, id, raft } = replica;
@@ -348,9 +353,10 @@ export class Lifecycle {
     if (this.busy.has(group) || found === undefined) return;
     const { hardState } = found;
     // The replica may have seen later terms since the node started, but it didn't vote in them.
-    const isLater = raft.term > hardState.term;
-    const known = isLater ? { ...hardState, term: raft.term, vote: 0 } : hardState;
+    const term = Math.max(raft.term, (historyOfTerm(hardState.term) + 1) * HISTORY_TERMS);
+    const known = { ...hardState, term, vote: 0 };
     this.busy.add(group);
+    store.saveHardState(group, known);
     store.clearSuspect(group);
     host.removeReplica(group);
     host.whenDurable(() =>

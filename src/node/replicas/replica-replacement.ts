@@ -8,6 +8,7 @@ import {
   beginEntry,
   ByteWriter,
   finishEntry,
+  HISTORY_TERMS,
   type NodeId,
   type ReplicaId,
   type Term,
@@ -18,8 +19,6 @@ import { historyOf } from '../../meta/index.js';
 import { EntryKind, NO_CONFIGURATION, type Configuration } from '../../raft/index.js';
 import type { Successor } from '../../storage/index.js';
 
-/** How many terms the lost replicas may have advanced without the survivor knowing. */
-const TERMS_APART = 2 ** 20;
 /**
  * Each recovery of the meta group starts a numbered history (see `historyOf`). The successor's term is raised by
  * `TERMS_PER_HISTORY` times that number. One history therefore needs 256 elections to catch up with the terms of the
@@ -61,7 +60,8 @@ export function successorOf({
   return {
     replica,
     configuration,
-    term: term + TERMS_APART + TERMS_PER_HISTORY * historyOf({ configurationVersion: version }),
+    // The jump starts a new history, and skips the terms that the lost replicas may have used.
+    term: term + HISTORY_TERMS + TERMS_PER_HISTORY * historyOf({ configurationVersion: version }),
     entries: [
       { kind: EntryKind.normal, data: w.take() },
       { kind: EntryKind.configuration, data: configurationEntries.encode(configuration) },

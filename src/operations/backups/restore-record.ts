@@ -110,7 +110,7 @@ export async function clearShards(calls: ClusterCalls, restore: string): Promise
     });
 }
 
-/** Makes every shard use only versions above `version` from now on. */
+/** Makes every shard skip the versions of earlier clusters. `version` is the highest one that is known. */
 export async function skipVersions(calls: ClusterCalls, restore: string, version: number): Promise<void> {
   for (const { id: shard } of calls.shards) {
     const request = { action: 'skip_versions', shard, restore, records: EMPTY_BYTES, piece: null } as const;

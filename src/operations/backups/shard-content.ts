@@ -83,6 +83,8 @@ export async function readShard(
       throw corrupt(name, `has files that don't reproduce the state that shard ${shard.id} had at the cut`);
     }
     await finishTransactions(shard, kv, pause);
+    // A restored cluster has no node that could confirm the delivery of these pops (docs/decisions/0127-state-in-copies.md).
+    for (const undoing = kv.undoUnsettledPops(); undoing.next().done !== true;) await pause();
     await visitKeys(kv, visitor);
   } finally {
     kv.close();
@@ -153,15 +155,16 @@ async function replay(
 
 /**
  * Completes the cross-shard transactions that were prepared but not yet applied in this shard at the cut. A transaction
- * is applied if its home shard, which decides the outcome, had committed it by the cut.
+ * is applied if its home shard, which decides the outcome, had committed it by the cut. Otherwise it is aborted.
  */
 async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisitor['onPause']): Promise<void> {
   let { index } = shard;
-  for (const name of shard.committed) {
-    const part = kv.transactions.prepared.get(name);
+  const { prepared } = kv.transactions;
+  for (const name of new Set([...shard.committed, ...prepared.keys()])) {
+    const part = prepared.get(name);
     if (part === undefined) throw corrupt(`shard ${shard.id}`, `is missing the prepared transaction ${name}`);
     const [command, entry] = [new ByteWriter(32), new ByteWriter(64)];
-    encodeFinish(command, part.id, true);
+    encodeFinish(command, part.id, shard.committed.includes(name));
     beginEntry(entry);
     appendCommand(entry, command.buffer, 0, command.length);
     finishEntry(entry, kv.timestampMs(), 1);

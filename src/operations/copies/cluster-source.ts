@@ -12,6 +12,7 @@ import { lineOf } from '../bytes-text.js';
 import type { SourceEntry } from './tally.js';
 import { ALL_SLOTS, DATABASES, onTargetClock, type KeyPage, type SlotRange } from './target.js';
 import type { Mirror, SourceProgress, Source } from './mirror.js';
+import { unsettledAmong, untilPopsSettle } from './unsettled-pops.js';
 
 const PROBE_MS = 250;
 /** `EVENT_TYPE_CLEARED` of proto/quorate/v1/cache.proto. */
@@ -114,7 +115,15 @@ export class ClusterSource implements Source {
     // Delete the keys that the source doesn't have. If there are placement rules, check all slots, because a key may be
     // in a different shard than its hash slot suggests.
     mirror.prune(bulk.placements.isEmpty ? slots : ALL_SLOTS);
-    mirror.copy(`slots ${slots.firstSlot} to ${slots.lastSlot}`, pagesOf(bulk, slots));
+    mirror.copy(`slots ${slots.firstSlot} to ${slots.lastSlot}`, this.settledPagesOf(slots));
+  }
+
+  /** A scan can't find a queue that unsettled pops have emptied. The feed reports the pops that come later. */
+  private async *settledPagesOf(slots: SlotRange): AsyncGenerator<KeyPage> {
+    for (const database of DATABASES) {
+      await untilPopsSettle(this.deps, database);
+      yield* pagesOf(this.deps.bulk, slots, [database]);
+    }
   }
 
   async read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
@@ -127,7 +136,13 @@ export class ClusterSource implements Source {
       this.hasNotedChanging = true;
       mirror?.defer(database, key);
     });
-    return onTargetClock(states, this.aheadMs);
+    // If the source were lost now, the target must still have the elements that no client has received.
+    const unsettled = await unsettledAmong(this.deps, database, states);
+    for (const { key } of unsettled) mirror?.defer(database, key);
+    return onTargetClock(
+      states.filter((state) => !unsettled.has(state)),
+      this.aheadMs,
+    );
   }
 
   progress(): SourceProgress | null {

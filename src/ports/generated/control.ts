@@ -1968,9 +1968,11 @@ export interface ShardAtRest {
   readonly commits: readonly string[];
   /** The home shards of the prepared transactions. */
   readonly homes: readonly number[];
+  /** True if the shard has an unsettled pop whose key now belongs to another shard. */
+  readonly hasForeignPops: boolean;
 }
 export const SHARD_AT_REST: pb.JsonMessageType<ShardAtRest> = /* @__PURE__ */ pb.messageType({
-  create: (): ShardAtRest => ({ position: SHARD_AT_CUT.create(), ownership: pb.EMPTY_BYTES, prepared: [], commits: [], homes: [] }),
+  create: (): ShardAtRest => ({ position: SHARD_AT_CUT.create(), ownership: pb.EMPTY_BYTES, prepared: [], commits: [], homes: [], hasForeignPops: false }),
   readField(m: pb.Draft<ShardAtRest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.position = pb.readMessage(r, tag, SHARD_AT_CUT, m.position); return;
@@ -1978,6 +1980,7 @@ export const SHARD_AT_REST: pb.JsonMessageType<ShardAtRest> = /* @__PURE__ */ pb
       case 3: m.prepared = pb.append(m.prepared, r.expect(tag, 2).text()); return;
       case 4: m.commits = pb.append(m.commits, r.expect(tag, 2).text()); return;
       case 5: m.homes = pb.readUint32List(r, tag, m.homes); return;
+      case 6: m.hasForeignPops = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -1987,8 +1990,9 @@ export const SHARD_AT_REST: pb.JsonMessageType<ShardAtRest> = /* @__PURE__ */ pb
     pb.writeStringList(w, 3, m.prepared);
     pb.writeStringList(w, 4, m.commits);
     pb.writeUint32List(w, 5, m.homes);
+    pb.writeBool(w, 6, m.hasForeignPops);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_AT_CUT.schema(use), ownership: pb.SCALAR_SCHEMAS.bytes, prepared: pb.listSchema(pb.SCALAR_SCHEMAS.string), commits: pb.listSchema(pb.SCALAR_SCHEMAS.string), homes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_AT_CUT.schema(use), ownership: pb.SCALAR_SCHEMAS.bytes, prepared: pb.listSchema(pb.SCALAR_SCHEMAS.string), commits: pb.listSchema(pb.SCALAR_SCHEMAS.string), homes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), hasForeignPops: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 /** This message is also the content of a backup's `meta` file. */

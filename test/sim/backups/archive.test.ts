@@ -318,7 +318,27 @@ test('H10 after a second restore of the same archive, versions are above those o
     return Number(/"version": (\d+)/.exec(manifest)?.[1]);
   };
   const first = await restored(17);
-  expect(await restored(18)).toBeGreaterThan(first + 1e9);
+  // Two seconds have passed, in which the first cluster can have made two million changes.
+  expect(await restored(18)).toBeGreaterThan(first + 1.9e6);
+  // This cluster's clock is behind the versions in the backups.
+  expect(await restored(1)).toBeGreaterThan(first + 1e9);
+});
+
+test('E262 two restores of the same backup use different versions, although neither cluster is backed up', async () => {
+  const old = new BackupWorld(1, 16, undefined, ONE_NODE);
+  old.fill('key:', 5);
+  await old.json('backup create backups');
+  const versionsAfter = async (waitMs: number): Promise<number[]> => {
+    const copy = new BackupWorld(1, 17, old.store, ONE_NODE);
+    copy.run(waitMs);
+    await copy.json('restore backups');
+    const lastVersion = (): number => copy.leaderOf(1).life?.kvs.at(-1)?.lastVersion ?? 0;
+    const restored = lastVersion();
+    copy.fill('key:', 100);
+    return [restored - 5, lastVersion()];
+  };
+  const [[, highest = 0], [lowest]] = [await versionsAfter(0), await versionsAfter(1000)];
+  expect(lowest).toBeGreaterThan(highest);
 });
 
 test('after a FLUSHALL, a restore without --at is rejected instead of restoring nothing', async () => {

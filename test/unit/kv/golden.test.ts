@@ -253,7 +253,7 @@ function acrossShards(): Uint8Array[] {
   ];
 }
 
-/** The second skip is to a lower version, and changes nothing. */
+/** The first skip goes to the entry's time, so the second changes nothing. */
 function versions(): Uint8Array[] {
   const skipTo = (version: number): Uint8Array => encoded((w) => encodeSkipVersions(w, version));
   return [encodeEntry(NOW_MS, [skipTo(2 ** 33), skipTo(5), cmd.versioned(cmd.set('a', '1'))])];

@@ -308,9 +308,11 @@ export interface ScanOperation {
   readonly endSlot: number;
   /** If set, the page doesn't extend past this cursor. */
   readonly endCursor: number;
+  /** If set, the page has no keys. It lists the unsettled pops of the shard that owns `first_slot` instead, for the keys with this database and prefix. */
+  readonly listsPops: boolean;
 }
 export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.messageType({
-  create: (): ScanOperation => ({ prefix: pb.EMPTY_BYTES, cursor: 0, count: 0, database: 0, firstSlot: 0, endSlot: 0, endCursor: 0 }),
+  create: (): ScanOperation => ({ prefix: pb.EMPTY_BYTES, cursor: 0, count: 0, database: 0, firstSlot: 0, endSlot: 0, endCursor: 0, listsPops: false }),
   readField(m: pb.Draft<ScanOperation>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.prefix = r.expect(tag, 2).view(); return;
@@ -320,6 +322,7 @@ export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.
       case 5: m.firstSlot = r.expect(tag, 0).uint32(); return;
       case 6: m.endSlot = r.expect(tag, 0).uint32(); return;
       case 7: m.endCursor = r.expect(tag, 0).uint32(); return;
+      case 8: m.listsPops = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -331,6 +334,7 @@ export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.
     pb.writeUint32(w, 5, m.firstSlot);
     pb.writeUint32(w, 6, m.endSlot);
     pb.writeUint32(w, 7, m.endCursor);
+    pb.writeBool(w, 8, m.listsPops);
   },
 });
 
@@ -345,9 +349,10 @@ export interface ScanPage {
   readonly endSlot: number;
   /** A hash of the placements that were used to assign keys to slots, or 0 if there are none. If it changes between pages, restart the scan. */
   readonly placementsDigest: number;
+  readonly pops: readonly PopRange[];
 }
 export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageType({
-  create: (): ScanPage => ({ keys: [], cursor: 0, isLast: false, nowMs: 0, endSlot: 0, placementsDigest: 0 }),
+  create: (): ScanPage => ({ keys: [], cursor: 0, isLast: false, nowMs: 0, endSlot: 0, placementsDigest: 0, pops: [] }),
   readField(m: pb.Draft<ScanPage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.keys = pb.append(m.keys, r.expect(tag, 2).view()); return;
@@ -356,6 +361,7 @@ export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageTyp
       case 4: m.nowMs = r.expect(tag, 0).uint64(); return;
       case 5: m.endSlot = r.expect(tag, 0).uint32(); return;
       case 6: m.placementsDigest = r.expect(tag, 0).uint32(); return;
+      case 7: m.pops = pb.append(m.pops, pb.readMessage(r, tag, POP_RANGE)); return;
       default: r.skip(tag);
     }
   },
@@ -366,6 +372,33 @@ export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageTyp
     pb.writeUint64(w, 4, m.nowMs);
     pb.writeUint32(w, 5, m.endSlot);
     pb.writeUint32(w, 6, m.placementsDigest);
+    pb.writeMessages(w, 7, POP_RANGE, m.pops);
+  },
+});
+
+/** Pops whose elements the shard will requeue unless their delivery is confirmed. They are grouped by session, and by the hash slot of their key, ignoring placements. A session's later pops have higher sequence numbers. */
+export interface PopRange {
+  readonly session: number;
+  readonly slot: number;
+  readonly lowestSequence: number;
+  readonly highestSequence: number;
+}
+export const POP_RANGE: pb.MessageType<PopRange> = /* @__PURE__ */ pb.messageType({
+  create: (): PopRange => ({ session: 0, slot: 0, lowestSequence: 0, highestSequence: 0 }),
+  readField(m: pb.Draft<PopRange>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.session = r.expect(tag, 0).uint64(); return;
+      case 2: m.slot = r.expect(tag, 0).uint32(); return;
+      case 3: m.lowestSequence = r.expect(tag, 0).uint64(); return;
+      case 4: m.highestSequence = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PopRange>) {
+    pb.writeUint64(w, 1, m.session);
+    pb.writeUint32(w, 2, m.slot);
+    pb.writeUint64(w, 3, m.lowestSequence);
+    pb.writeUint64(w, 4, m.highestSequence);
   },
 });
 

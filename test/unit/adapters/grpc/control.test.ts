@@ -185,7 +185,14 @@ const SAMPLES: {
     request: { step: 'pause', shards: [3, 4], pauseMsMax: 45 },
     response: {
       shards: [
-        { position: POSITION, ownership: Uint8Array.of(1), prepared: ['1-2'], commits: ['3-4'], homes: [4] },
+        {
+          position: POSITION,
+          ownership: Uint8Array.of(1),
+          prepared: ['1-2'],
+          commits: ['3-4'],
+          homes: [4],
+          hasForeignPops: true,
+        },
       ],
       pauseMs: 4,
     },

@@ -1,6 +1,6 @@
 /** After a lost majority, a shard deliberately drops its sessions and feed positions. */
 import { expect, test } from 'vitest';
-import { ByteWriter } from '../../../../src/base/index.js';
+import { ByteWriter, HISTORY_TERMS } from '../../../../src/base/index.js';
 import { createKv, encodeRecovered, KvError, Tag, type Kv } from '../../../../src/kv/index.js';
 import { cmd, encodeEntry } from '../kv-driver.js';
 
@@ -79,4 +79,22 @@ test('E124 every feed reader must reload the whole state, whatever its position'
   for (const position of [lost, beyond])
     expect(kv.feed.read(position, 1024, out)).toMatchObject({ kind: 'other_history' });
   expect(kv.feed.read({ index: 2, term: 1000, version: 1 }, 1024, out)).toMatchObject({ kind: 'changes' });
+});
+
+test('E260 the first timestamped entry of each history skips versions, with or without a snapshot in between', () => {
+  const kv = createKv(OPTIONS);
+  apply(kv, 1, 1, NOW_MS, cmd.set('a', '1'));
+  kv.apply(2, HISTORY_TERMS, new Uint8Array(0), null);
+  for (const shard of [copyOf(kv), kv]) {
+    apply(shard, 3, HISTORY_TERMS, NOW_MS + 5, cmd.set('a', '2'));
+    expect(shard.lastVersion).toBe((NOW_MS + 5) * 1000 + 1);
+  }
+  for (const shard of [copyOf(kv), kv]) {
+    expect(shard.stateHash()).toBe(kv.stateHash());
+    apply(shard, 4, HISTORY_TERMS + 1, NOW_MS + 5, cmd.set('a', '3'));
+    expect(shard.lastVersion).toBe((NOW_MS + 5) * 1000 + 2);
+    // The clock hasn't passed the last version, so it says nothing about the versions that were lost.
+    apply(shard, 5, 2 * HISTORY_TERMS, NOW_MS, cmd.set('a', '4'));
+    expect(shard.lastVersion).toBe((NOW_MS + 5) * 1000 + 1e9 + 3);
+  }
 });

@@ -1,0 +1,58 @@
+/** A backup contains the popped elements that its cluster may still redeliver (docs/decisions/0127-state-in-copies.md). */
+import { expect, test } from 'vitest';
+
+import { REDELIVER_AFTER_MS } from '../../../src/group/writes/maintenance.js';
+import { askRedis } from '../clients/resp-call.js';
+import { popWithoutReading, UNREAD } from '../clients/unread-pops.js';
+import { merging } from '../hand-overs/requests.js';
+import { BackupWorld } from '../worlds/backup-world.js';
+
+/** The shard that has the key `q`, and the other shard. */
+const [SOURCE, TARGET] = [2, 1];
+
+function withUnsettledPops(): { world: BackupWorld; client: { destroy(): void } } {
+  const world = new BackupWorld(2, 1);
+  world.set('rule:q*', 'redeliver=true');
+  world.run(2000);
+  world.ask(['RPUSH', 'q', UNREAD, 'b', 'c', 'd'], ['ZADD', 'q:sorted', '1', 'x', '2', 'y']);
+  const pops = [
+    ['LPOP', 'q'],
+    ['LPOP', 'q'],
+    ['RPOP', 'q'],
+    ['ZPOPMIN', 'q:sorted', '2'],
+  ];
+  const client = popWithoutReading(world, pops);
+  expect([world.number('LLEN', 'q'), world.number('EXISTS', 'q:sorted')]).toEqual([1, 0]);
+  return { world, client };
+}
+
+async function expectAllElements({ store }: BackupWorld, flags = ''): Promise<void> {
+  const copy = new BackupWorld(1, 2, store, { nodes: 1 });
+  await copy.json(`restore backups${flags}`);
+  const ask = (...command: string[]): string => askRedis(copy, copy.leaderOf(1), command);
+  expect(ask('LRANGE', 'q', '0', '-1').replace(UNREAD, 'a')).toBe('[a b c d]');
+  expect(ask('ZRANGE', 'q:sorted', '0', '-1', 'WITHSCORES')).toBe('[x 1 y 2]');
+}
+
+test('E264 a backup and an archive cut restore the elements of unsettled pops, in order', async () => {
+  const { world } = withUnsettledPops();
+  const { id } = await world.json<{ id: string }>('backup create backups');
+  const { cuts } = await world.archive('', [() => undefined]);
+  await expectAllElements(world, ` --backup ${id}`);
+  await expectAllElements(world, ` --backup ${cuts[1]?.id}`);
+});
+
+test.each(['merged', 'split'])(
+  'E265 a cut waits until the unsettled pops of a %s shard have reached their keys',
+  async (kind) => {
+    const { world, client } = withUnsettledPops();
+    if (kind === 'merged') world.finish(world.beginHandOver(merging(TARGET, SOURCE)));
+    else world.split(SOURCE, 8193);
+    expect((await world.quorate('backup create backups --timeout 2s')).err).toContain(
+      `shard ${SOURCE} is still delivering popped elements`,
+    );
+    client.destroy();
+    await world.json(`backup create backups --timeout ${2 * REDELIVER_AFTER_MS}ms`);
+    await expectAllElements(world);
+  },
+);
