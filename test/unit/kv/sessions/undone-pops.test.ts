@@ -192,3 +192,20 @@ test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])(
     expect(new RuleDriver().run(putBack(1, Uint8Array.from(undo)))).toBe('-malformed');
   },
 );
+
+test('E264 a rebuilt shard undoes all pops in order, even if they are large or stranded and their key is sealed', () => {
+  const d = new RuleDriver(REDELIVERS);
+  const elements = Array.from({ length: 20_000 }, (_, i) => `e${i}`);
+  d.apply(call('rpush', 'q', ...elements));
+  const before = resultOf(d, request(LIST[1]));
+  for (const [i, pop] of ['lpop q 19000', 'lpop q', 'lpop q', 'lpop q'].entries())
+    resultOf(d, ofNode(request(pop), i + 1));
+  const { state } = d.kv as Kv & LocalState;
+  const next = { firstSlot: 0, lastSlot: 0, placements: NO_PLACEMENTS };
+  state.setOwnership({ ...state.ownership, epoch: 1, next });
+  state.seal();
+  expect([d.run(putBack(4)), d.run(putBack(3))]).toEqual([1n, 1n]);
+  expect([d.kv.unsettledPops.get(77)?.strandedCount, d.kv.hasForeignPops]).toEqual([2, false]);
+  expect([...d.kv.undoUnsettledPops()].length).toBeGreaterThan(0);
+  expect(resultOf(d, request(LIST[1]))).toEqual(before);
+});
