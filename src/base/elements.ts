@@ -129,14 +129,6 @@ export function* elementsOfPiece(piece: Uint8Array): Generator<Element> {
   }
 }
 
-/** How much the piece adds to its collection's length. For a stream, only entries count. */
-export function sizeOfPiece(piece: Uint8Array): number {
-  const isStream = typeOfPiece(piece) === 'stream';
-  let size = 0;
-  for (const element of elementsOfPiece(piece)) if (!isStream || wordOf(element[0]) === 'entry') size++;
-  return size;
-}
-
 /** Decodes one of an element's short strings, such as a number. Returns '' if the string is missing or too long. */
 export function wordOf(string: Uint8Array | undefined): string {
   return string === undefined || string.length > SCORE_BYTES_MAX ? '' : decodeUtf8(string);

@@ -206,12 +206,9 @@ export class BulkClient {
     return states;
   }
 
-  /**
-   * Returns the number of elements in each key's collection, or 0 for a string. Missing keys are left out. No values
-   * are transferred.
-   */
-  async sizesOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
-    const sizes = new Map<Uint8Array, number>();
+  /** Returns each key's version. Missing keys are left out. No values are transferred. */
+  async versionsOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
+    const versions = new Map<Uint8Array, number>();
     for (const group of groupBy(keys, (key) => this.shardOf(key, database))) {
       for (let at = 0; at < group.length; at += BATCH_KEYS_MAX) {
         const batch = group.slice(at, at + BATCH_KEYS_MAX);
@@ -221,11 +218,11 @@ export class BulkClient {
           elementIndex: BEYOND_ELEMENTS,
         });
         if (ranges === null) throw new QuorateError('UNAVAILABLE', 'the keys could not be read back');
-        for (const [i, { version, size }] of ranges.entries())
-          if (version !== 0) sizes.set(batch[i] as Uint8Array, size);
+        for (const [i, { version }] of ranges.entries())
+          if (version !== 0) versions.set(batch[i] as Uint8Array, version);
       }
     }
-    return sizes;
+    return versions;
   }
 
   /** Whether `key` is a staging key in which a collection is being assembled with this `writer` token (see `write`). */

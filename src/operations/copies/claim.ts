@@ -11,6 +11,7 @@ import { QuorateError } from '../../base/errors/index.js';
 import { BulkClient } from '../../client/index.js';
 import type { ReadOnlySetting } from '../../settings/index.js';
 import { usageError, withCache, type AdminClient } from '../cluster.js';
+import { KeySample } from './key-sample.js';
 import {
   becomeWriter,
   copyNoteOf,
@@ -21,7 +22,7 @@ import {
   setCopyNote,
 } from './read-only.js';
 import type { Tally } from './tally.js';
-import { ALL_SLOTS, DATABASES, KeySample, Target, type DatabaseChoice } from './target.js';
+import { ALL_SLOTS, DATABASES, Target, type DatabaseChoice } from './target.js';
 
 /** While `quorate follow` runs, the reason in the cluster's `readOnly` setting starts with this text. */
 export const FOLLOWING = 'it follows ';
@@ -150,10 +151,10 @@ export class Claim {
     );
   }
 
-  /** Reads back a sample of the written keys, and reports those that the cluster has dropped, for example by eviction. */
+  /** Reads back a sample of the written keys, and reports those that the cluster has dropped or changed. */
   async checkWritten(tally: Tally): Promise<void> {
     const { checked, lost } = await this.sample.check(this.bulk);
-    const doubt = `${lost} of ${count(checked, 'key that was', 'keys that were')} read back ${lost === 1 ? 'is' : 'are'} missing or incomplete; check the cluster's memory, eviction policy and rules`;
+    const doubt = `${lost} of ${count(checked, 'key that was', 'keys that were')} read back ${lost === 1 ? 'is' : 'are'} missing or different; check the cluster's memory, eviction policy and rules`;
     tally.setWarning('lost keys', lost === 0 ? null : doubt);
   }
 

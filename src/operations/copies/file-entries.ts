@@ -72,8 +72,12 @@ export async function* entriesOf(
 /** Reports on a snapshot that has been read completely. */
 export function reportSnapshot({ hasChecksum, functionLibraries }: RdbReader, report: Report): void {
   if (!hasChecksum) report("the snapshot has no checksum, so corruption can't be detected", false);
-  if (functionLibraries > 0)
-    report(`${count(functionLibraries, 'function library', 'function libraries')} skipped`, true);
+  reportLibraries(functionLibraries, report);
+}
+
+/** Function libraries are never copied. */
+export function reportLibraries(libraries: number, report: Report): void {
+  if (libraries > 0) report(`${count(libraries, 'function library', 'function libraries')} skipped`, true);
 }
 
 function readerFor(firstByte: number, valueBytesMax: number): RdbFile | ExportReader {

@@ -7,8 +7,10 @@
  *
  * A large collection is read in full after each change. To keep a busy collection from delaying all other keys, the
  * mirror copies all changed large collections in one round, and then skips them for a while. A round that skips a
- * changed large collection doesn't advance `applied`, the position up to which the target is up to date.
+ * changed large collection doesn't advance `applied`, the position up to which the target is up to date. Streams
+ * whose consumer groups may have changed are read on the same schedule.
  */
+import { GroupStreams, nameOf } from './group-streams.js';
 import type { SourceEntry } from './tally.js';
 import type { KeyPage, SlotRange, Target } from './target.js';
 
@@ -54,6 +56,9 @@ export interface Source {
 /** Iterates over keys page by page, and yields the size of each page. */
 type Scan = AsyncGenerator<number>;
 
+/** Why keys are read. `groups` rereads streams that may have changed, and writes only those that have. */
+type Purpose = 'change' | 'groups' | 'copy' | 'prune';
+
 export class Mirror {
   /** The target has everything before this position. Null until the initial copy is complete. */
   applied: SourceProgress | null = null;
@@ -67,6 +72,9 @@ export class Mirror {
   /** Changed keys by database, as strings with one character per byte. */
   private changed = new Map<number, Set<string>>();
   private changedCount = 0;
+  /** Null unless the source can't report which consumer groups have changed. */
+  private groupStreams: GroupStreams | null = null;
+  private areGroupsChanged = false;
   private readonly scans = new Map<string, Scan>();
   /** True once keys may be in flight to the target. */
   private hasRead = false;
@@ -96,6 +104,15 @@ export class Mirror {
     this.changedCount -= keys.size;
     keys.add(nameOf(key));
     this.changedCount += keys.size;
+  }
+
+  /**
+   * Reports that any stream's consumer groups may have changed. A source that needs this must call it once before it
+   * starts a copy, so that the mirror remembers the streams.
+   */
+  onGroupsChanged(): void {
+    this.groupStreams ??= new GroupStreams();
+    this.areGroupsChanged = true;
   }
 
   /** Marks a key that couldn't be read, so that it is retried in the next round. */
@@ -156,14 +173,24 @@ export class Mirror {
         await this.transfer({ database, keys }, 'change');
       }
       if (isLargeDue) {
+        await this.transferGroups();
         this.largeDueMs = this.target.nowMs + LARGE_PAUSE_FACTOR * this.largeSpentMs;
         this.largeSpentMs = 0;
-      }
+      } else this.hasDeferred ||= this.areGroupsChanged;
       await this.advanceScans(changedCount);
       if (this.isScanning) continue;
       if (!this.hasDeferred) this.applied = progress ?? this.applied;
       if (this.changedCount <= waiting) await this.sleep(IDLE_MS);
     }
+  }
+
+  /** Runs between reads, so every stream that was read before the groups changed is already known. */
+  private async transferGroups(): Promise<void> {
+    if (!this.areGroupsChanged) return;
+    this.areGroupsChanged = false;
+    const beganMs = this.target.nowMs;
+    for (const page of this.groupStreams?.pages() ?? []) await this.transfer(page, 'groups');
+    this.largeSpentMs += this.target.nowMs - beganMs;
   }
 
   /**
@@ -191,7 +218,7 @@ export class Mirror {
     }
   }
 
-  private async transfer({ database, keys }: KeyPage, purpose: 'change' | 'copy' | 'prune'): Promise<void> {
+  private async transfer({ database, keys }: KeyPage, purpose: Purpose): Promise<void> {
     for (let done = 0; done < keys.length;) {
       const batch = keys.slice(done, done + this.batchKeys);
       done += batch.length;
@@ -203,7 +230,8 @@ export class Mirror {
         const fitting = Math.ceil((batch.length * BATCH_BYTES) / bytes);
         this.batchKeys = Math.min(fitting, Math.max(this.batchKeys, 4 * batch.length), BATCH_KEYS_MAX);
         const wanted = purpose === 'prune' ? entries.filter(({ value }) => value === null) : entries;
-        await this.target.write(wanted, purpose !== 'copy');
+        const changed = this.groupStreams?.record(database, wanted) ?? wanted;
+        await this.target.write(purpose === 'groups' ? changed : wanted, purpose !== 'copy');
         if (this.noteLarge(wanted) && purpose === 'change') this.largeSpentMs += this.target.nowMs - beganMs;
       });
     }
@@ -225,10 +253,6 @@ export class Mirror {
   private inTurn(work: () => Promise<void>): Promise<void> {
     return (this.lastWrite = this.lastWrite.then(work));
   }
-}
-
-function nameOf(key: Uint8Array): string {
-  return Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1');
 }
 
 function largeIdOf(database: number, key: Uint8Array): string {

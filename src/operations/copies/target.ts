@@ -1,8 +1,9 @@
 /** The destination of a copy. Filters out keys that Quorate can't store, writes the rest, and counts both. */
-import { sizeOfPiece, SLOT_COUNT, slotOfKey } from '../../base/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
 import { KEY_BYTES_MAX } from '../../kv/index.js';
-import { keyIdOf, keyOfId, type SourceEntry, type Tally } from './tally.js';
+import type { KeySample } from './key-sample.js';
+import type { SourceEntry, Tally } from './tally.js';
 
 /** The latest expiry time that a cluster accepts, in the year 144,683. Redis accepts later ones. */
 const EXPIRES_AT_MS_MAX = 2 ** 52;
@@ -175,64 +176,4 @@ export function onTargetClock<T extends KeyState>(entries: T[], aheadMs: number)
   return entries.map((entry) =>
     entry.expiresAtMs === 0 ? entry : { ...entry, expiresAtMs: Math.max(1, entry.expiresAtMs - aheadMs) },
   );
-}
-
-const KEYS_MAX = 10_000;
-/**
- * A missing key isn't counted as lost if it expires this soon, because a node with a fast clock may have removed it.
- */
-const EXPIRY_MARGIN_MS = 10_000;
-
-/**
- * An evenly spread sample of the keys that a copy has written, plus its large collections. Reading the sample back
- * shows whether the cluster has kept the keys with all their elements.
- */
-export class KeySample {
-  private readonly written = new Map<string, { readonly expiresAtMs: number; readonly size: number }>();
-  /** The length so far of each unfinished collection, keyed by the `key` array that its pieces share. */
-  private readonly sizes = new WeakMap<Uint8Array, number>();
-  private stride = 1;
-  private seen = 0;
-
-  /** Call this before the keys are sent: until the write is acknowledged, their state is unknown. */
-  forget(states: readonly KeyState[]): void {
-    for (const state of states) this.written.delete(keyIdOf(state) ?? '');
-  }
-
-  /** Call this for each acknowledged write, in order. */
-  add(state: KeyState): void {
-    const id = keyIdOf(state);
-    if (id === null) return;
-    this.written.delete(id);
-    const { key, value, piece, expiresAtMs } = state;
-    if (value === null) return;
-    const isLarge = piece !== undefined && !(piece.isFirst && piece.isLast);
-    if (!isLarge && this.seen++ % this.stride !== 0) return;
-    const size =
-      piece === undefined ? 0 : (piece.isFirst ? 0 : (this.sizes.get(key) ?? 0)) + sizeOfPiece(value);
-    if (piece?.isLast === false) return void this.sizes.set(key, size);
-    this.written.set(id, { expiresAtMs, size });
-    if (this.written.size <= KEYS_MAX) return;
-    this.stride *= 2;
-    for (const [i, dropped] of [...this.written.keys()].entries())
-      if (i % 2 === 1) this.written.delete(dropped);
-  }
-
-  /** Writes can continue during the check. */
-  async check(bulk: Pick<BulkClient, 'sizesOf' | 'clusterMs'>): Promise<{ checked: number; lost: number }> {
-    const before = new Map(this.written);
-    const keys = [...before.keys()].map(keyOfId);
-    let lost = 0;
-    for (const database of new Set(keys.map((key) => key.database))) {
-      const names = keys.filter((key) => key.database === database).map(({ key }) => key);
-      const sizes = await bulk.sizesOf(database, names);
-      for (const key of names) {
-        const id = keyIdOf({ database, key }) ?? '';
-        const entry = this.written.get(id);
-        if (entry === undefined || entry !== before.get(id) || entry.size === sizes.get(key)) continue;
-        if (entry.expiresAtMs === 0 || entry.expiresAtMs > bulk.clusterMs + EXPIRY_MARGIN_MS) lost++;
-      }
-    }
-    return { checked: before.size, lost };
-  }
 }

@@ -340,6 +340,52 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     },
   );
 
+  it('I3 E270 has the progress of its consumers copied by the time that is reported, without notifications', async () => {
+    const { url, redis } = await startRedis('--notify-keyspace-events', 'EA');
+    // The stream has several pieces, so it is read less often than other keys.
+    await redis.eval("for i = 1, 5000 do redis.call('XADD', 'jobs', i, 'f', 'v') end", 0);
+    await redis.xgroup('CREATE', 'jobs', 'g', 0);
+    for (const consumer of ['a', 'b']) await redis.xgroup('CREATECONSUMER', 'jobs', 'g', consumer);
+    const follower = start(`import ${url} --follow --method scan`);
+    await until(() => follower.notes.join().includes('the copy is complete'), 'the first copy');
+    const lines = `XREADGROUP GROUP g a COUNT 9 STREAMS jobs >|XCLAIM jobs g b 0 1|XAUTOCLAIM jobs g b 0 0 COUNT 3`;
+    for (const [name = '', ...words] of lines.split('|').map((line) => line.split(' '))) {
+      await redis.call(name, ...words);
+      await untilEqual(await keysOfRedis(redis));
+    }
+    await redis.eval("redis.call('XACK', 'jobs', 'g', 1, 2)", 0);
+    const acknowledgedMs = Date.now();
+    await until(async () => {
+      const { out } = await run('config get readOnly.copiedUpTo');
+      return Number(/\d{13}/.exec(out)?.[0]) > acknowledgedMs;
+    }, 'a later time is reported');
+    expect(await run('promote --force --yes')).toMatchObject({ code: 0, out: has('it has all writes') });
+    expect(await keysOfCluster(bulk)).toEqual(await keysOfRedis(redis));
+    expect((await follower.ended).code).toBe(0);
+  });
+
+  it('E271 with --merge has only its changed streams copied again, and a flush and a function library are reported', async () => {
+    const { url, redis } = await startRedis('--notify-keyspace-events', 'EA');
+    for (const key of ['idle', 'busy']) {
+      await redis.xadd(key, 1, 'f', 'v');
+      await redis.xgroup('CREATE', key, 'g', 0);
+      await redis.xreadgroup('GROUP', 'g', 'c', 'STREAMS', key, '>');
+    }
+    const follower = sandbox.start(wordsOf(`import ${url} --follow --method scan --merge`));
+    const untilNoted = (text: string) => until(() => follower.err.includes(text), text);
+    await untilNoted('the copy is complete');
+    await quorate.xadd('idle', 2, 'f', 'v');
+    await redis.xack('busy', 'g', 1);
+    await until(async () => (await quorate.xpending('busy', 'g'))[0] === 0, 'the acknowledgment is copied');
+    expect(await quorate.xlen('idle')).toBe(2);
+    await redis.flushall();
+    await untilNoted('may have deleted keys');
+    await redis.call('FUNCTION', 'LOAD', "#!lua name=l\nredis.register_function('f', function() end)");
+    await untilNoted('1 function library skipped');
+    follower.process.kill('SIGINT');
+    expect(await follower.ended).toMatchObject({ code: 1, out: has('is incomplete') });
+  });
+
   it('with hidden settings and only some notifications is scanned again before the promotion', async () => {
     const hidden = ['CONFIG', 'PSYNC'].flatMap((name) => ['--rename-command', name, '']);
     const { url, redis } = await startRedis(...hidden, '--notify-keyspace-events', 'Egx');

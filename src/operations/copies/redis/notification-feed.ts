@@ -1,7 +1,8 @@
 /**
  * Receives a Redis server's changes through keyspace notifications, for servers that reject PSYNC, as most managed
- * services do. Notifications are lost when the connection drops, so all keys are scanned after every connect. FLUSHALL,
- * FLUSHDB and SWAPDB send no notifications, so they are detected from their counters in INFO.
+ * services do. Notifications are lost when the connection drops, so all keys are scanned after every connect. Some
+ * commands send no notifications, so they are detected from their counters in INFO
+ * (docs/decisions/0129-changes-without-notifications.md).
  *
  * If the server hides its settings or those counters, some changes may go unreported. In that case, only a full scan
  * can prove that the copy is up to date.
@@ -11,7 +12,16 @@ import { ErrorReply, listOf, textOf, type RedisConnection, type Reply } from './
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const SETTING = 'notify-keyspace-events';
-const UNNOTIFIED = ['cmdstat_flushall', 'cmdstat_flushdb', 'cmdstat_swapdb'];
+/**
+ * Commands after which any key may have changed without a notification. CONFIG SET may have turned notifications off
+ * for a moment, and CONFIG RESETSTAT may have hidden a call of the other commands.
+ */
+const KEYSPACE_COMMANDS = [
+  ...['flushall', 'flushdb', 'swapdb', 'sflush', 'trimslots', 'cluster|flushslot'],
+  ...['replicaof', 'slaveof', 'debug', 'config|set', 'config|resetstat'],
+];
+/** Commands that can change a stream's consumer groups without a notification. */
+const GROUP_COMMANDS = ['xreadgroup', 'xack', 'xclaim', 'xautoclaim', 'xackdel', 'xdelex', 'xnack'];
 /**
  * If notifications may be incomplete, the keys are scanned again periodically. These scans are at least this far apart,
  * and take at most a tenth of the time.
@@ -23,8 +33,8 @@ const CHANNEL = /^__key(event|space)@(\d+)__:/;
 export class NotificationFeed implements ServerFeed {
   readonly position = null;
   completeAtMs = 0;
-  /** The call counts of the commands that send no notifications. */
-  private unnotified = '';
+  /** The server's call count for each command, at the last poll. */
+  private calls = new Map<string, number>();
   private isScanDue = true;
   /** When `recheck` last requested a new scan. Only a scan that starts after this time satisfies the request. */
   private recheckedAtMs = 0;
@@ -32,7 +42,7 @@ export class NotificationFeed implements ServerFeed {
   private scan = { beganMs: 0, runningMs: 0 };
   /** Whether the server is known to send any notifications. */
   private isProven = false;
-  /** The server's change count at the first poll. Null until then. */
+  /** The server's change count when it was first read. Null after a command that sends no notifications. */
   private firstChanges: number | null = null;
   /** The outstanding PING. All notifications for earlier writes arrive before its reply. */
   private ping: {
@@ -63,6 +73,7 @@ export class NotificationFeed implements ServerFeed {
     else if (!/[KE]/.test(classes) || !classes.includes('A'))
       throw feed.notNotified(`has ${SETTING} "${classes}"`);
     feed.isProven = classes !== null;
+    deps.mirror.onGroupsChanged();
     if (classes?.includes('E') !== false) await feed.subscriber.call('PSUBSCRIBE', '__keyevent@*__:*');
     if (classes?.includes('E') !== true) feed.subscriber.send([['PSUBSCRIBE', '__keyspace@*__:*']]);
     return feed;
@@ -83,22 +94,28 @@ export class NotificationFeed implements ServerFeed {
     const atMs = Date.now();
     if (this.classes !== null && (await classesOf(this.control)) !== this.classes)
       throw new QuorateError('UNAVAILABLE', `${SETTING} has changed on ${this.deps.address}`);
-    const calls = await this.control.info('commandstats');
-    const unnotified = UNNOTIFIED.map((name) => calls.get(name)?.split(',')[0]).join();
-    if (unnotified !== this.unnotified) [this.isScanDue, this.firstChanges] = [true, null];
-    this.unnotified = unnotified;
+    // Read this before the call counts, so that they include every command that it has counted.
     const changes = this.isProven
       ? 0
       : Number((await this.control.info('persistence')).get('rdb_changes_since_last_save'));
-    this.firstChanges = Math.min(this.firstChanges ?? changes, changes);
-    const isVerified = this.classes !== null && calls.size > 0;
-    const { scan } = this;
+    const { scan, calls: before } = this;
     const { mirror } = this.deps;
+    const calls = (this.calls = await callsOf(this.control));
+    const wasCalled = (name: string): boolean => calls.get(name) !== before.get(name);
+    const wasReset = [...before].some(([name, count]) => (calls.get(name) ?? 0) < count);
+    const isKeyspaceChanged = wasReset || KEYSPACE_COMMANDS.some(wasCalled);
+    const areGroupsChanged = GROUP_COMMANDS.some(wasCalled);
+    this.isScanDue ||= isKeyspaceChanged;
+    if (areGroupsChanged) mirror.onGroupsChanged();
+    // The server counts these changes too. They must not be mistaken for writes whose notifications are turned off.
+    this.firstChanges =
+      isKeyspaceChanged || areGroupsChanged ? null : Math.min(this.firstChanges ?? changes, changes);
+    const isVerified = this.classes !== null && calls.size > 0;
     if (mirror.isScanning) scan.runningMs = atMs;
     const pauseMs = Math.max(RESCAN_MS_MIN, RESCAN_FACTOR * (scan.runningMs - scan.beganMs));
     // Don't rescan if clients also write to the target (`--merge`), because the scan would overwrite their writes.
     if (!isVerified && mirror.target.isExclusive && atMs > scan.runningMs + pauseMs) this.isScanDue = true;
-    this.ping = { atMs, isAfterWrites: changes > this.firstChanges, isVerified };
+    this.ping = { atMs, isAfterWrites: changes > (this.firstChanges ?? changes), isVerified };
     this.subscriber.send([['PING']]);
   }
 
@@ -140,6 +157,17 @@ export class NotificationFeed implements ServerFeed {
       },
     );
   }
+}
+
+/** How often each command has run. Empty if the server hides that. */
+async function callsOf(connection: RedisConnection): Promise<Map<string, number>> {
+  const lines = await connection.info('commandstats');
+  return new Map(
+    Array.from(lines, ([name, line]) => [
+      name.replace('cmdstat_', ''),
+      Number(/calls=(\d+)/.exec(line)?.[1] ?? 0),
+    ]),
+  );
 }
 
 async function classesOf(connection: RedisConnection): Promise<string | null> {

@@ -32,6 +32,8 @@ export class RedisServers {
   primaries: readonly string[];
   /** The primary that the source replicates, as of the last `check`. Null if the source isn't a replica. */
   upstream: string | null = null;
+  /** The most function libraries that a `check` has found on any server. */
+  functionLibraries = 0;
   /**
    * Set this if the copy only scans and doesn't follow the source's changes. A scan alone misses keys that move between
    * servers.
@@ -118,6 +120,8 @@ export class RedisServers {
   private async checkServer(address: string): Promise<void> {
     const connection = await this.at(address);
     await this.compareClocks(connection);
+    const libraries = Number((await connection.info('memory')).get('number_of_libraries')) || 0;
+    this.functionLibraries = Math.max(this.functionLibraries, libraries);
     const info = await connection.info('replication');
     const isReplica = info.get('role') === 'slave';
     if (isReplica && info.get('master_link_status') !== 'up')

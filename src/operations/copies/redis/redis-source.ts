@@ -6,6 +6,7 @@ import { setMaxListeners } from 'node:events';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import { lineOf } from '../../bytes-text.js';
+import { reportLibraries, reportTo } from '../file-entries.js';
 import type { Mirror, SourceProgress, Source } from '../mirror.js';
 import type { SourceEntry } from '../tally.js';
 import { ALL_SLOTS, type KeyPage } from '../target.js';
@@ -72,24 +73,26 @@ export class RedisSource implements Source {
     [this.feeds, this.servers] = [feeds, null];
     const servers = await this.findServers(signal, () => mirror.target.nowMs);
     this.servers = servers;
-    const reportUpstream = (): void => {
+    const reportProblems = (): void => {
       const { upstream } = servers;
       const doubt = `the source is a replica of ${upstream} and may be missing the latest writes; follow the primary instead`;
       mirror.target.tally.setWarning('replica', upstream !== null && this.options.follows ? doubt : null);
+      reportLibraries(servers.functionLibraries, reportTo(this.deps.note, mirror.target.tally));
     };
-    reportUpstream();
+    reportProblems();
     // Resume from `position` only if it lists the current primaries. A primary that has since disappeared may have had
     // changes that were never read.
     const isSameShape = Object.keys(position ?? {}).join() === servers.primaries.join();
+    const hasCopied = mirror.target.tally.keys > 0;
     const follow = async (address: string): Promise<never> => {
       const from = isSameShape ? ((position as Positions)[address] ?? null) : null;
-      const feed = await this.openFeed(this.depsOf(address, servers, mirror, signal), from);
+      const feed = await this.openFeed(this.depsOf(address, servers, mirror, signal, hasCopied), from);
       feeds.set(address, feed);
       return Promise.race([feed.run(), this.repeat(() => feed.poll(), POLL_MS, signal)]);
     };
     return Promise.race([
       ...servers.primaries.map(follow),
-      this.repeat(() => servers.check().then(reportUpstream), POLL_MS, signal),
+      this.repeat(() => servers.check().then(reportProblems), POLL_MS, signal),
     ]);
   }
 
@@ -139,11 +142,13 @@ export class RedisSource implements Source {
     return { position: null, completeAtMs: Date.now(), run: never, poll: () => Promise.resolve() };
   }
 
+  /** `hasCopied` is true if an earlier attempt has written keys. */
   private depsOf(
     address: string,
     servers: RedisServers,
     mirror: Mirror,
     signal: AbortSignal,
+    hasCopied: boolean,
   ): ServerFeedDeps {
     const { note } = this.deps;
     async function* pages(): AsyncGenerator<KeyPage> {
@@ -152,10 +157,13 @@ export class RedisSource implements Source {
     return {
       ...{ address, servers, mirror, signal, note },
       prune: () => {
-        if (!mirror.prune(ALL_SLOTS) && mirror.applied !== null)
-          note(
-            `${address} deleted keys without reporting which ones; with --merge, they stay in the cluster`,
+        if (!mirror.prune(ALL_SLOTS) && hasCopied)
+          mirror.target.tally.setWarning(
+            'deleted keys',
+            `${address} may have deleted keys without reporting which ones; with --merge, they stay in the cluster`,
           );
+        // A feed prunes once before its first copy. Any later call is for deletions that it has missed.
+        hasCopied = true;
       },
       copyAll: () => mirror.copy(address, pages()),
     };

@@ -1,4 +1,4 @@
-/** The scans that replace keyspace notifications when a server hides its settings. */
+/** The scans that replace keyspace notifications when a server hides its settings, or a command sends none. */
 import { afterEach, expect, test, vi } from 'vitest';
 
 import { NotificationFeed } from '../../../../../src/operations/copies/redis/notification-feed.js';
@@ -7,7 +7,8 @@ import type { ServerFeedDeps } from '../../../../../src/operations/copies/redis/
 afterEach(() => void vi.useRealTimers());
 
 /** `pong` answers the pending PING, and resolves when the feed waits for more. */
-async function openFeed(): Promise<{ feed: NotificationFeed; pong: () => Promise<void>; scans: number[] }> {
+async function openFeed(calls: Record<string, number> = {}) {
+  const onGroupsChanged = vi.fn();
   const replies: Buffer[][] = [];
   const scans: number[] = [];
   let wake = (): void => undefined;
@@ -15,7 +16,10 @@ async function openFeed(): Promise<{ feed: NotificationFeed; pong: () => Promise
   const connection = {
     call: () => Promise.resolve([]),
     callIfAllowed: () => Promise.resolve([]),
-    info: () => Promise.resolve(new Map()),
+    info: () =>
+      Promise.resolve(
+        new Map(Object.entries(calls).map(([name, count]) => [`cmdstat_${name}`, `calls=${count},usec=1`])),
+      ),
     send: () => undefined,
     nextReply: () => replies.shift(),
     receive: () =>
@@ -27,7 +31,12 @@ async function openFeed(): Promise<{ feed: NotificationFeed; pong: () => Promise
   const deps = {
     address: 'redis:6379',
     servers: { at: () => Promise.resolve(connection), connectTo: () => Promise.resolve(connection) },
-    mirror: { isScanning: false, target: { isExclusive: true }, untilNotFull: () => Promise.resolve() },
+    mirror: {
+      onGroupsChanged,
+      isScanning: false,
+      target: { isExclusive: true },
+      untilNotFull: () => Promise.resolve(),
+    },
     note: () => undefined,
     prune: () => undefined,
     copyAll: () => scans.push(Date.now()),
@@ -41,7 +50,7 @@ async function openFeed(): Promise<{ feed: NotificationFeed; pong: () => Promise
     wake();
     return untilWaiting();
   };
-  return { feed, pong, scans };
+  return { feed, pong, scans, onGroupsChanged };
 }
 
 test('a recheck that arrives during a PING still gets a scan that is dated after it', async () => {
@@ -62,3 +71,25 @@ test('a recheck that arrives during a PING still gets a scan that is dated after
   expect(feed.completeAtMs).toBe(1500);
   expect(scans.at(-1)).toBe(1500);
 });
+
+test.each([
+  [{ get: 9 }, 0, 0],
+  [{ xack: 1 }, 0, 1],
+  [{ flushdb: 2 }, 1, 0],
+  [{ 'config|set': 1 }, 1, 0],
+  // The counters were reset, and a flush has brought its own counter back to the old value.
+  [{ info: 1 }, 1, 0],
+])(
+  'E271 the counters %o cause %i full scans and %i reads of the groups',
+  async (change, scanCount, readCount) => {
+    const calls = { info: 100, flushdb: 1 };
+    const { feed, pong, scans, onGroupsChanged } = await openFeed(calls);
+    await feed.poll().then(pong);
+    scans.length = 0;
+    onGroupsChanged.mockClear();
+    Object.assign(calls, change);
+    await feed.poll().then(pong);
+    await feed.poll().then(pong);
+    expect([scans.length, onGroupsChanged.mock.calls.length]).toEqual([scanCount, readCount]);
+  },
+);
