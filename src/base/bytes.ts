@@ -327,41 +327,48 @@ export function writeU32(b: Uint8Array, at: number, value: number): void {
   b[at + 3] = value;
 }
 
+/** UTF-8 can't represent a lone surrogate, so two different strings that contain one could encode to the same bytes. */
+export const LONE_SURROGATE = /\p{Surrogate}/u;
+
 /**
- * Decodes UTF-8. Malformed sequences become U+FFFD, but encoded surrogates and overlong 3- and 4-byte forms are
- * accepted.
+ * Decodes UTF-8 as `TextDecoder` does, except that a byte order mark is kept. Malformed sequences, which include
+ * overlong forms and surrogates, become U+FFFD. Use `decodeExactUtf8` unless the text is only displayed or is known to
+ * be valid.
  */
 export function decodeUtf8(b: Uint8Array, start = 0, end = b.length): string {
   let text = '';
   let i = start;
   while (i < end) {
-    const c = b[i++] as number;
-    if (c < 0x80) {
-      text += String.fromCharCode(c);
+    const first = b[i++] as number;
+    if (first < 0x80) {
+      text += String.fromCharCode(first);
       continue;
     }
-    const extra = c >= 0xf0 && c < 0xf5 ? 3 : c >= 0xe0 ? 2 : c >= 0xc2 ? 1 : 0;
-    if (extra === 0 || c >= 0xf5 || i + extra > end) {
-      text += '\ufffd';
-      continue;
+    const extra = first < 0xc2 || first > 0xf4 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : 3;
+    // The second byte's range excludes overlong forms, surrogates and code points above U+10FFFF.
+    let min = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
+    let max = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
+    let code = first & (0x3f >> extra);
+    let missing = extra;
+    for (; missing > 0 && i < end; missing--, i++) {
+      const next = b[i] as number;
+      if (next < min || next > max) break;
+      code = (code << 6) | (next & 63);
+      min = 0x80;
+      max = 0xbf;
     }
-    let code = c & (0x3f >> extra);
-    let ok = true;
-    for (let k = 0; k < extra; k++) {
-      const d = b[i + k] as number;
-      if ((d & 0xc0) !== 0x80) ok = false;
-      code = (code << 6) | (d & 63);
-    }
-    if (!ok || code > 0x10ffff) {
-      text += '\ufffd';
-      continue;
-    }
-    i += extra;
-    text += String.fromCodePoint(code);
+    text += extra > 0 && missing === 0 ? String.fromCodePoint(code) : '\ufffd';
   }
   return text;
 }
 
+/** Returns null if the bytes aren't valid UTF-8, so different bytes never become the same string. */
+export function decodeExactUtf8(b: Uint8Array, start = 0, end = b.length): string | null {
+  const text = decodeUtf8(b, start, end);
+  return !text.includes('\ufffd') || equalBytes(b, encodeUtf8(text), start, end) ? text : null;
+}
+
+/** A lone surrogate becomes U+FFFD, so check text from users with `LONE_SURROGATE` first. */
 export function encodeUtf8(text: string): Uint8Array {
   const writer = new ByteWriter(text.length * 3 + 1);
   writer.utf8(text);

@@ -47,6 +47,12 @@ export async function runCommandLine(given: readonly string[], deps: CliDeps): P
   const named = words.filter((word) => !word.startsWith('-')).slice(0, 1);
   await addCommands(program, named, deps, setExitCode);
   try {
+    // Node.js has already replaced invalid bytes with U+FFFD, so such an argument would name a different key or value.
+    const invalid = words.findIndex((word) => word.includes('\ufffd'));
+    if (invalid >= 0)
+      program.error(
+        `error: argument ${invalid + 1} is not valid UTF-8, or contains U+FFFD; pass a binary value on standard input, and use a Redis client for a binary key`,
+      );
     await program.parseAsync(words, { from: 'user' });
     return exitCode;
   } catch (thrown) {

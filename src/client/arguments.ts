@@ -2,7 +2,7 @@
  * Validates and parses the public API's arguments. An INVALID_ARGUMENT error names the argument, what was expected, and
  * what was passed.
  */
-import { QuorateError } from '../base/index.js';
+import { LONE_SURROGATE, QuorateError } from '../base/index.js';
 
 export function invalidArgument(
   name: string,
@@ -87,8 +87,6 @@ export function readInteger(
   );
 }
 
-/** UTF-8 can't represent a lone surrogate, so two different strings that contain one could encode to the same bytes. */
-export const LONE_SURROGATE = /\p{Surrogate}/u;
 const NAME_LENGTH_MAX = 256;
 
 /** Validates the name of a namespace, tag, codec or election candidate. */

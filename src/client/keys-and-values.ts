@@ -8,6 +8,7 @@ import {
   encodeUtf8,
   equalBytes,
   isBytes,
+  LONE_SURROGATE,
   QuorateError,
   SLOT_COUNT,
   slotOfKey,
@@ -17,7 +18,7 @@ import {
 import type { Entropy } from '../ports/index.js';
 import { invalidArgument } from './arguments.js';
 
-/** A string is encoded as UTF-8. A key has at most 65,535 bytes. */
+/** A string is encoded as UTF-8, and is rejected if it has an unpaired surrogate. A key has at most 65,535 bytes. */
 export type Key = string | Uint8Array;
 
 /**
@@ -29,15 +30,15 @@ export type Value = Uint8Array | string | number | bigint | boolean | object | n
 export const KEY_BYTES_MAX = 65_535;
 /** V8 keeps typed arrays of up to this many bytes on its heap, where they are cheap to allocate. */
 const SHORT_TEXT_MAX = 64;
-const VALUE_ACCEPTED =
-  'a Uint8Array, a string, or a JSON value (a plain object, array, finite number, boolean or null)';
+const DEPTH_MAX = 100;
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const lossyDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Throws INVALID_ARGUMENT. */
 export function encodeKey(key: unknown, name = 'key'): Uint8Array {
-  const bytes = typeof key === 'string' ? encodeText(key) : key;
+  const bytes = typeof key === 'string' ? encodeText(key, name) : key;
   if (!isBytes(bytes)) throw invalidArgument(name, key, 'a string or a Uint8Array');
   if (bytes.length > KEY_BYTES_MAX) {
     throw new QuorateError(
@@ -49,55 +50,89 @@ export function encodeKey(key: unknown, name = 'key'): Uint8Array {
   return bytes;
 }
 
-/** Throws the same errors as `encodeKey`, but encodes the key only if it might be too long. */
+/** Throws the same errors as `encodeKey`, but encodes the key only if it might be invalid. */
 export function checkKey(key: unknown, name: string): Key {
-  return typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX ? key : encodeKey(key, name);
+  const isValid = typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX && !LONE_SURROGATE.test(key);
+  return isValid ? key : encodeKey(key, name);
 }
 
 /** Returns bytes unchanged, a string as UTF-8, and anything else as JSON. Throws INVALID_ARGUMENT. */
 export function encodeValue(value: unknown, name = 'value'): Uint8Array {
   if (isBytes(value)) return value;
-  return encodeText(typeof value === 'string' ? value : jsonOf(value, name));
+  return typeof value === 'string' ? encodeText(value, name) : encodeJson(value, name);
 }
 
 /** Encodes any value as JSON, including a string. Throws INVALID_ARGUMENT. */
 export function encodeJson(value: unknown, name = 'value'): Uint8Array {
-  return encodeText(jsonOf(value, name));
+  try {
+    // `JSON.stringify` escapes lone surrogates.
+    return encoder.encode(JSON.stringify(checked(value, isJsonLeaf, () => true, name)));
+  } catch (cause) {
+    const problem = cause instanceof Error ? cause.message : String(cause);
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      `${name}: can't be stored as JSON: ${problem}`,
+      { argument: name },
+      { cause },
+    );
+  }
 }
 
 /** Most keys are short ASCII strings, for which a loop is several times faster than `TextEncoder`. */
-function encodeText(text: string): Uint8Array {
-  if (text.length > SHORT_TEXT_MAX) return encoder.encode(text);
+function encodeText(text: string, name: string): Uint8Array {
+  if (text.length > SHORT_TEXT_MAX) return encodeAnyText(text, name);
   const bytes = new Uint8Array(text.length);
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);
-    if (code > 0x7f) return encoder.encode(text);
+    if (code > 0x7f) return encodeAnyText(text, name);
     bytes[i] = code;
   }
   return bytes;
 }
 
-function jsonOf(value: unknown, name: string): string {
-  if (!isJson(value)) throw invalidArgument(name, value, VALUE_ACCEPTED);
-  let text: unknown;
-  try {
-    text = JSON.stringify(value);
-  } catch (error) {
-    throw invalidArgument(name, value, VALUE_ACCEPTED, error);
-  }
-  if (typeof text !== 'string') throw invalidArgument(name, value, VALUE_ACCEPTED);
-  return text;
+function encodeAnyText(text: string, name: string): Uint8Array {
+  if (LONE_SURROGATE.test(text))
+    throw invalidArgument(name, text, "a string without unpaired surrogates, which UTF-8 can't represent");
+  return encoder.encode(text);
+}
+
+export function isJsonLeaf(value: unknown): boolean {
+  return value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value);
 }
 
 /**
- * Whether JSON can represent the value. `JSON.stringify` would write a Map as `{}` and NaN as `null`, so those are
- * rejected.
+ * Returns the value if it consists only of arrays, plain objects and supported leaves. JSON and MessagePack would
+ * silently change anything else. Undefined properties are allowed: encoding drops them, but a missing property also
+ * reads as undefined.
  */
-function isJson(value: unknown): boolean {
-  if (value === null || typeof value === 'boolean' || typeof value === 'string') return true;
-  if (typeof value === 'number') return Number.isFinite(value);
-  if (typeof value !== 'object') return false;
-  return Array.isArray(value) || 'toJSON' in value || isPlainObject(value);
+export function checked(
+  value: unknown,
+  isLeaf: (value: unknown) => boolean,
+  isName: (name: string) => boolean,
+  path: string,
+  depth = 0,
+): unknown {
+  if (isLeaf(value)) return value;
+  if (depth > DEPTH_MAX)
+    throw new TypeError(`the value is circular, or is nested more than ${DEPTH_MAX} levels deep`);
+  const isList = Array.isArray(value);
+  if (!isList && !isPlainObject(value)) {
+    throw new TypeError(
+      `${path} (${kindOf(value)}) would not read back unchanged; convert it to plain data, or use the codec 'structured'`,
+    );
+  }
+  for (const [name, part] of isList ? value.entries() : Object.entries(value)) {
+    if (typeof name === 'string' && !isName(name))
+      throw new TypeError(`${path} has a property name that would not read back unchanged`);
+    if (!isLeaf(part) && (isList || part !== undefined))
+      checked(part, isLeaf, isName, `${path}.${name}`, depth + 1);
+  }
+  return value;
+}
+
+export function kindOf(value: unknown): string {
+  if (typeof value === 'number') return String(value);
+  return typeof value === 'object' && value !== null ? (value.constructor?.name ?? 'object') : typeof value;
 }
 
 export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
@@ -128,8 +163,25 @@ export function decodeValue(bytes: Uint8Array, form: 'bytes' | 'string' | 'json'
   );
 }
 
+/** Throws WRONG_TYPE if the bytes aren't valid UTF-8. */
 export function decodeString(bytes: Uint8Array, start: number, end: number): string {
-  return decoder.decode(bytes.subarray(start, end));
+  const text = exactTextOf(bytes.subarray(start, end));
+  if (text !== null) return text;
+  throw new QuorateError('WRONG_TYPE', "the data is not valid UTF-8; read it with the option `as: 'bytes'`");
+}
+
+/** Returns null if the bytes aren't valid UTF-8. */
+export function exactTextOf(bytes: Uint8Array): string | null {
+  try {
+    return decoder.decode(bytes);
+  } catch {
+    return null;
+  }
+}
+
+/** Invalid bytes become U+FFFD, so use this only where mistaking one key for another is harmless. */
+export function lossyTextOf(bytes: Uint8Array): string {
+  return lossyDecoder.decode(bytes);
 }
 
 /** Throws WRONG_TYPE when the value is not JSON. */
@@ -175,7 +227,7 @@ export function withHolder(owner: Uint8Array, token: number, name: string): Uint
 /** The reverse of `withHolder`. Returns null for any other value. */
 export function holderOf(value: Uint8Array): { token: number; name: string } | null {
   if (!equalBytes(value.subarray(0, PREFIX_BYTES.length), PREFIX_BYTES)) return null;
-  const text = decodeString(value, PREFIX_BYTES.length, value.length);
+  const text = exactTextOf(value.subarray(PREFIX_BYTES.length)) ?? '';
   const [, token, name] = /^[0-9a-f]{32} ([0-9]+) (.+)$/s.exec(text) ?? [];
   return name === undefined ? null : { token: Number(token), name };
 }

@@ -2,7 +2,7 @@
  * Converts values to stored bytes and back, by default or in the form that `as` selects
  * (docs/decisions/0119-sdk-values.md).
  */
-import { isBytes, QuorateError } from '../base/index.js';
+import { isBytes, LONE_SURROGATE, QuorateError } from '../base/index.js';
 import {
   decodeBareValue,
   encodeEnvelope,
@@ -12,7 +12,7 @@ import {
   type StoredEntry,
 } from '../codec/cache/index.js';
 import type { ValueFormats } from '../ports/index.js';
-import { invalidArgument, LONE_SURROGATE, readChoice } from './arguments.js';
+import { invalidArgument, readChoice } from './arguments.js';
 import { messageOf } from './client-events.js';
 import { decodeValue, encodeJson, encodeValue } from './keys-and-values.js';
 
@@ -66,23 +66,22 @@ export function encodeInForm(
   name = 'value',
 ): CodedValue {
   if (value === undefined) throw invalidArgument(name, value, 'a value (use delete() to remove a key)');
-  if (form === 'json') return coded('json', encodeJson(value, name), true);
-  if (form === 'string') {
-    if (typeof value !== 'string')
-      throw invalidArgument(name, value, "a string, because the `as` option is 'string'");
-    return coded('string', encodeValue(value), true);
-  }
-  if (form !== undefined) {
-    if (!isBytes(value))
-      throw invalidArgument(name, value, `a Uint8Array, because the \`as\` option is '${form}'`);
-    return coded('bytes', new Uint8Array(value), true);
-  }
+  if (form !== undefined) return coded(form === 'raw' ? 'bytes' : form, encodeBare(value, form, name), true);
   try {
     return encodeByType(formats, value);
   } catch (cause) {
     const message = `${name}: can't be stored: ${messageOf(cause)}`;
     throw new QuorateError('INVALID_ARGUMENT', message, { argument: name }, { cause });
   }
+}
+
+/** Encodes a value without an envelope. The result shares no memory with it. Throws INVALID_ARGUMENT. */
+export function encodeBare(value: unknown, form: ValueForm, name: string): Uint8Array {
+  if (form === 'json') return encodeJson(value, name);
+  if (form === 'string' && typeof value === 'string') return encodeValue(value, name);
+  if (form !== 'string' && isBytes(value)) return new Uint8Array(value);
+  const type = form === 'string' ? 'a string' : 'a Uint8Array';
+  throw invalidArgument(name, value, `${type}, because the \`as\` option is '${form}'`);
 }
 
 /** The default encoding. Throws if the structured format doesn't support the value. */

@@ -12,7 +12,7 @@ interface Base64 {
 }
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder();
+const decoder = new TextDecoder('utf-8', { fatal: true });
 
 export const msgpackFormat: ValueFormat = {
   encode: (value) => encode(value, { ignoreUndefined: true }),

@@ -4,7 +4,7 @@
  */
 import * as z from 'zod';
 
-import { QuorateError } from '../../base/index.js';
+import { LONE_SURROGATE, QuorateError } from '../../base/index.js';
 import { fromPercentEncoding, textOf } from './bytes-text.js';
 import { unknownField } from './route.js';
 
@@ -18,6 +18,8 @@ const JSON_PARTS_MAX = 100_000;
  * option is internal to zod, so a test checks that it still works.
  */
 const FIRST_ISSUE_ONLY: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: true };
+/** In valid UTF-8, only an escape can produce a lone surrogate. */
+const SURROGATE_ESCAPE = /\\ud[89a-f]/i;
 const [QUOTE, BACKSLASH, COMMA, BRACKET, BRACE] = [0x22, 0x5c, 0x2c, 0x5b, 0x7b];
 
 export function invalidArgument(message: string): QuorateError {
@@ -52,11 +54,26 @@ function checkParts(bytes: Uint8Array): void {
 }
 
 function parse(bytes: Uint8Array): unknown {
+  if (bytes.length === 0) return {};
+  const text = textOf(bytes) ?? '';
+  let body: unknown;
   try {
-    return bytes.length === 0 ? {} : JSON.parse(textOf(bytes) ?? '');
+    body = JSON.parse(text);
   } catch {
     throw invalidArgument('the body is not JSON');
   }
+  if (SURROGATE_ESCAPE.test(text) && hasLoneSurrogate(body))
+    throw invalidArgument('a string in the body has an unpaired surrogate; send binary data as Base64');
+  return body;
+}
+
+function hasLoneSurrogate(body: unknown): boolean {
+  const parts = [body];
+  for (const part of parts) {
+    if (typeof part === 'string' && LONE_SURROGATE.test(part)) return true;
+    if (typeof part === 'object' && part !== null) for (const inner of Object.values(part)) parts.push(inner);
+  }
+  return false;
 }
 
 /** Counts the commas, arrays and objects outside of strings. */

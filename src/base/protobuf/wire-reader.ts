@@ -9,7 +9,7 @@
  * - Unknown fields are skipped without being parsed and groups are rejected, so nesting is never deeper than in the
  *   known message types.
  */
-import { decodeUtf8, EMPTY_BYTES } from '../bytes.js';
+import { decodeExactUtf8, EMPTY_BYTES } from '../bytes.js';
 import { WireType } from './wire-writer.js';
 
 /** Longer lists are rejected, because each item needs an object that may be larger than its encoded bytes. */
@@ -158,12 +158,14 @@ export class WireReader {
     return this.bytes.subarray(at, at + count);
   }
 
-  /** Reads the text of a length-delimited field; invalid UTF-8 becomes U+FFFD. */
+  /** Reads the text of a length-delimited field, which protobuf requires to be valid UTF-8. */
   text(): string {
     const count = this.byteCount();
     const at = this.position;
     this.position = at + count;
-    return decodeUtf8(this.bytes, at, at + count);
+    const text = decodeExactUtf8(this.bytes, at, at + count);
+    if (text === null) throw new MalformedMessage('a string is not valid UTF-8');
+    return text;
   }
 
   /** Skips the value of the field with this tag. */

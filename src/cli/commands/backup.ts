@@ -266,8 +266,7 @@ function readKeyFile(file: string | undefined): string | null {
   } catch (error) {
     throw QuorateError.is(error) ? new QuorateError(error.code, error.message, { next: MAKE_KEY }) : error;
   }
-  // Reject invalid UTF-8. Invalid bytes all decode to the same replacement character, which would weaken the key.
-  if (secret.length >= SECRET_LENGTH_MIN && !secret.includes('\ufffd')) return secret;
+  if (secret.length >= SECRET_LENGTH_MIN) return secret;
   const what = `the key in ${file} must be text with at least ${SECRET_LENGTH_MIN} characters`;
   throw new QuorateError('INVALID_ARGUMENT', what, { next: MAKE_KEY });
 }

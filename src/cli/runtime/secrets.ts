@@ -1,4 +1,5 @@
 /** Reads passwords and tokens from files, the environment or the terminal. */
+import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { QuorateError } from '../../base/errors/index.js';
 import type { LoginOptions } from '../../ports/index.js';
@@ -34,8 +35,11 @@ export async function readLogin(
 export function readSecret(file: string): string {
   let problem = 'it is empty';
   try {
-    const secret = readFileSync(file, 'utf8').replace(/\r?\n$/, '');
-    if (secret !== '') return secret;
+    const bytes = readFileSync(file);
+    const secret = bytes.toString().replace(/\r?\n$/, '');
+    // Decoding would turn all invalid bytes into the same character, and so weaken the secret.
+    if (!isUtf8(bytes)) problem = 'it is not UTF-8 text (encode random bytes as Base64)';
+    else if (secret !== '') return secret;
   } catch (error) {
     problem = (error as NodeJS.ErrnoException).code ?? String(error);
   }

@@ -16,15 +16,9 @@ import {
   type CallOptions,
   type ReadOptions,
 } from '../client-options.js';
-import {
-  decodeValue,
-  encodeJson,
-  encodeKey,
-  encodeValue,
-  isPlainObject,
-  type Key,
-} from '../keys-and-values.js';
-import { commandCall, encodeArgument, type CommandArgument } from '../keys/command-calls.js';
+import { decodeValue, encodeKey, exactTextOf, isPlainObject, type Key } from '../keys-and-values.js';
+import { commandCall, encodeArgument, resultOfWrite, type CommandArgument } from '../keys/command-calls.js';
+import { encodeBare } from '../value-forms.js';
 
 type ElementForm = 'string' | 'bytes' | 'json';
 
@@ -134,7 +128,7 @@ export class CollectionKey<T> {
 
   /** Throws INVALID_ARGUMENT. */
   encode(name: string, element: T): Uint8Array {
-    return this.form === 'json' ? encodeJson(element, name) : encodeValue(element, name);
+    return encodeBare(element, this.form, name);
   }
 
   /** Throws INVALID_ARGUMENT. */
@@ -158,7 +152,15 @@ export class CollectionKey<T> {
 
   /** Converts a reply of alternating fields and values. */
   readonly fieldsOf = (reply: DecodedReply): [string, T][] =>
-    inPairs(reply).map(([field, value]) => [textOf(field), this.elementOf(value)]);
+    inPairs(reply).map(([field, value]) => [fieldOf(field), this.elementOf(value)]);
+
+  /** Like `fieldsOf`, but returns an object. Throws WRONG_TYPE for a repeated field, which a stream entry can have. */
+  readonly recordOf = (reply: DecodedReply): Record<string, T> => {
+    const fields = this.fieldsOf(reply);
+    const record = Object.fromEntries(fields);
+    if (Object.keys(record).length === fields.length) return record;
+    throw new QuorateError('WRONG_TYPE', 'an entry has a repeated field; read it with `cache.call`');
+  };
 
   private callOf(command: CollectionCommand<unknown>, usualOptions: readonly string[]): Call<DecodedReply> {
     checkOptions(command.options, [...usualOptions, ...(command.ownOptions ?? [])]);
@@ -174,25 +176,6 @@ export class CollectionKey<T> {
       return reply;
     });
   }
-}
-
-/**
- * Converts a write's reply. If that fails, it throws OUTCOME_UNKNOWN, because any other error would imply that the
- * write had no effect. The error includes the reply, because after a pop the reply is the only copy of the elements.
- */
-function resultOfWrite<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result {
-  try {
-    return result(reply);
-  } catch (cause) {
-    const message = `the command was applied, but ${cause instanceof Error ? cause.message : String(cause)}`;
-    throw new QuorateError('OUTCOME_UNKNOWN', message, { reply: JSON.stringify(plainOf(reply)) }, { cause });
-  }
-}
-
-function plainOf(reply: DecodedReply): unknown {
-  if ('items' in reply) return reply.items.map(plainOf);
-  if (reply.type === 'string') return textOf(reply);
-  return 'number' in reply ? String(reply.number) : 'text' in reply ? reply.text : null;
 }
 
 // Argument helpers. These throw INVALID_ARGUMENT.
@@ -225,6 +208,15 @@ function unexpected({ type }: DecodedReply): never {
 
 function bytesOf(reply: DecodedReply): Uint8Array {
   return reply.type === 'string' ? reply.bytes : unexpected(reply);
+}
+
+function fieldOf(reply: DecodedReply): string {
+  const text = exactTextOf(bytesOf(reply));
+  if (text !== null) return text;
+  throw new QuorateError(
+    'WRONG_TYPE',
+    "a field's name is not valid UTF-8; read it with `cache.call` and the option `as: 'bytes'`",
+  );
 }
 
 export function textOf(reply: DecodedReply): string {

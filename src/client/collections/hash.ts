@@ -45,7 +45,7 @@ export class HashMethods<T> {
       method: 'hash.getAll',
       options,
       words: () => ['HGETALL', at.key],
-      result: (reply) => Object.fromEntries(at.fieldsOf(reply)),
+      result: at.recordOf,
     });
   }
 

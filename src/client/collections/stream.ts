@@ -245,7 +245,7 @@ export class StreamMethods<T> {
   private readonly entriesOf = (reply: DecodedReply): StreamEntry<T>[] =>
     itemsOf(reply)
       .map(pairOf)
-      .map(([id, fields]) => ({ id: textOf(id), fields: Object.fromEntries(this.at.fieldsOf(fields)) }));
+      .map(([id, fields]) => ({ id: textOf(id), fields: this.at.recordOf(fields) }));
 }
 
 /** Accepts only entry IDs, because the server could mistake any other string for a command option. */

@@ -11,7 +11,7 @@ import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
-import { decodeString, encodeKey, isLockValue, type Key } from '../keys-and-values.js';
+import { decodeString, exactTextOf, encodeKey, isLockValue, type Key } from '../keys-and-values.js';
 import { clearCall, deleteCall, readCall } from './operations.js';
 import { scanPages } from './scan-pages.js';
 
@@ -31,7 +31,7 @@ export interface ScanOptions extends CallOptions {
   readonly after?: Key;
   /** `key` (default) sorts by bytes, ascending. `none` buffers nothing, and returns the first keys immediately. */
   readonly order?: 'key' | 'none';
-  /** The format of the keys. Default `string`. */
+  /** The format of the keys. Default `string`, which rejects with WRONG_TYPE at a key that isn't valid UTF-8. */
   readonly as?: 'string' | 'bytes';
 }
 
@@ -61,9 +61,11 @@ export async function inAllShards<T>(
   }
 }
 
+/** `skipsBinaryKeys` is for a namespace, to which only keys that are text belong. */
 export async function* scan(
   deps: ClientDeps,
   options: ScanOptions = {},
+  skipsBinaryKeys = false,
 ): AsyncGenerator<string | Uint8Array> {
   checkOptions(options, [...CALL_OPTIONS, 'prefix', 'limit', 'after', 'order', 'as']);
   const prefix = encodeKey(options.prefix ?? EMPTY_BYTES, 'prefix');
@@ -77,6 +79,7 @@ export async function* scan(
   const pages = (): AsyncIterable<readonly Uint8Array[]> => pagesOf(deps, prefix, options);
   for await (const keys of isOrdered ? inOrder(pages, after, left) : pages()) {
     for (const key of keys) {
+      if (skipsBinaryKeys && exactTextOf(key) === null) continue;
       yield isText ? decodeString(key, 0, key.length) : key.slice();
       if (--left === 0) return;
     }

@@ -19,14 +19,15 @@ import { checkOptions, invalidArgument, readChoice } from '../arguments.js';
 import { Call } from '../calls/call.js';
 import { sharedDeadline } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
+import { messageOf } from '../client-events.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
-import { decodeString, encodeValue, isPlainObject, KEY_BYTES_MAX } from '../keys-and-values.js';
+import { decodeString, encodeValue, exactTextOf, isPlainObject, KEY_BYTES_MAX } from '../keys-and-values.js';
 
 /** A string is sent as UTF-8, and a number as decimal text. */
 export type CommandArgument = string | Uint8Array | number | bigint;
 
 export interface CommandOptions extends CallOptions {
-  /** The format of the strings in the reply. Default `'string'`, which decodes them as UTF-8. */
+  /** The format of the strings in the reply. Default `'string'`, which requires them to be valid UTF-8. */
   readonly as?: 'string' | 'bytes';
 }
 
@@ -87,7 +88,7 @@ export class CommandCalls {
           `${command} was not run, because the nodes disagree about which arguments are keys`,
         );
       if (answer.type === 'error') throw errorOfReply(answer.text);
-      return valueOf(answer, asBytes);
+      return resultOfWrite(answer, (reply) => valueOf(reply, asBytes));
     } finally {
       this.onWrite(args, true);
     }
@@ -115,8 +116,31 @@ export function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedRepl
   return call;
 }
 
+/**
+ * Converts a write's reply. If that fails, it throws OUTCOME_UNKNOWN, because any other error would imply that the
+ * write had no effect. The error includes the whole reply, because after a pop that is the only copy of the elements.
+ */
+export function resultOfWrite<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result {
+  try {
+    return result(reply);
+  } catch (cause) {
+    const message = `the command was applied, and its reply is in details.reply, but ${messageOf(cause)}`;
+    throw new QuorateError('OUTCOME_UNKNOWN', message, { reply: JSON.stringify(plainOf(reply)) }, { cause });
+  }
+}
+
+function plainOf(reply: DecodedReply): unknown {
+  if ('items' in reply) return reply.items.map(plainOf);
+  if (reply.type !== 'string')
+    return 'number' in reply ? String(reply.number) : 'text' in reply ? reply.text : null;
+  const { bytes } = reply;
+  return (
+    exactTextOf(bytes) ?? { base64: btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join('')) }
+  );
+}
+
 export function encodeArgument(given: unknown, index: number): Uint8Array {
-  if (typeof given === 'string' || isBytes(given)) return encodeValue(given);
+  if (typeof given === 'string' || isBytes(given)) return encodeValue(given, `args[${index}]`);
   if (typeof given === 'bigint' || (typeof given === 'number' && !Number.isNaN(given)))
     return encodeValue(String(given).replace('Infinity', 'inf'));
   throw invalidArgument(`args[${index}]`, given, 'a string, a Uint8Array, a number or a bigint');

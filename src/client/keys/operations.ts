@@ -32,7 +32,7 @@ import {
   type ReadOptions,
 } from '../client-options.js';
 import { errorOf, writeOperation } from '../connections/operation.js';
-import { decodeString, encodeKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
+import { lossyTextOf, encodeKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
 import type { Applied, Entry, Written } from './key-client.js';
 
 export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;
@@ -181,8 +181,9 @@ export const readApplied: AnswerReader<Applied> = ({ applied, version }) => ({ a
 
 export const readBytes: AnswerReader<Uint8Array | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? copyBytes(bytes, valueStart, valueEnd) : null;
+/** For a tag's marker. A marker that another client has overwritten with other bytes just matches no value. */
 export const readString: AnswerReader<string | null> = ({ found, bytes, valueStart, valueEnd }) =>
-  found ? decodeString(bytes, valueStart, valueEnd) : null;
+  found ? lossyTextOf(bytes.subarray(valueStart, valueEnd)) : null;
 
 // Operations on several keys in a shard
 

@@ -16,7 +16,7 @@ import type { ClientDeps } from '../client-deps.js';
 import type { ClientEventMap } from '../client-events.js';
 import { CALL_OPTIONS, callOptionsOf, type CallOptions, type ManyOptions } from '../client-options.js';
 import { clientIsClosed } from '../connections/operation.js';
-import { decodeString, KEY_BYTES_MAX } from '../keys-and-values.js';
+import { lossyTextOf, KEY_BYTES_MAX } from '../keys-and-values.js';
 import { retryInTurn, type Updater } from '../coordination/transaction.js';
 import { deleteAllButLocks, scan } from '../keys/all-shards.js';
 import type { Applied, Entry, IncrementOptions, Written } from '../keys/key-client.js';
@@ -246,7 +246,7 @@ class CachedNamespace<T> implements Namespace<T> {
       prefix: prefix + readKey(options.prefix ?? ''),
       ...(options.after !== undefined && { after: prefix + readKey(options.after) }),
     };
-    for await (const key of scan(this.deps, { ...options, ...range }))
+    for await (const key of scan(this.deps, { ...options, ...range }, true))
       yield (key as string).slice(prefix.length);
   }
 
@@ -488,7 +488,7 @@ export class Namespaces {
   onCommand(args: readonly Uint8Array[], isDone: boolean): void {
     for (const argument of args) {
       if (argument.length > KEY_BYTES_MAX) continue;
-      const key = decodeString(argument, 0, argument.length);
+      const key = lossyTextOf(argument);
       for (const namespace of this.byName.values()) namespace.onCommand(key, isDone);
     }
   }

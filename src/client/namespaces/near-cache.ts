@@ -23,7 +23,7 @@ import {
 import { EventType, type ShardChangesMessage } from '../../codec/cache/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
-import { decodeString } from '../keys-and-values.js';
+import { lossyTextOf } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
 import { NO_VALUE, type SharedValue } from './value-coder.js';
 import { MARKER_PREFIX, markerScopeOf } from '../keys/tags.js';
@@ -225,7 +225,7 @@ export class NearCache implements WatchStreamOwner {
     let isInDoubt = resync || handedOver || ended;
     for (const { type, key: bytes, position } of events) {
       if (type === EventType.cleared) isInDoubt = true;
-      const key = decodeString(bytes, 0, bytes.length);
+      const key = lossyTextOf(bytes);
       if (key.startsWith(prefix)) {
         this.onChange(this.copies.get(key.slice(prefix.length)), position.version);
         this.onChange(this.reads.get(key.slice(prefix.length)), position.version);

@@ -3,7 +3,7 @@ import { isBytes, QuorateError } from '../../base/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../codec/cache/index.js';
 import type { ValueFormat, ValueFormats } from '../../ports/index.js';
 import { messageOf } from '../client-events.js';
-import { decodeJson, encodeJson, isPlainObject } from '../keys-and-values.js';
+import { checked, decodeJson, encodeJson, isJsonLeaf, isPlainObject, kindOf } from '../keys-and-values.js';
 import type { Codec, CodecName, StandardSchema } from './namespace.js';
 import { decodeInForm, encodeByType, type CodedValue } from '../value-forms.js';
 
@@ -23,7 +23,7 @@ export interface ValueCoderOptions {
 const LOST_IN_MSGPACK = /^\ufeff|\p{Surrogate}/u;
 
 const JSON_FORMAT: ValueFormat = {
-  encode: (value) => encodeJson(checked(value, isJsonLeaf)),
+  encode: (value) => encodeJson(value),
   decode: (bytes) => decodeJson(bytes, 0, bytes.length),
 };
 
@@ -120,11 +120,10 @@ export class ValueCoder {
 function builtInFormat({ structured, msgpack }: ValueFormats, name: CodecName): ValueFormat {
   if (name === 'structured') return structured;
   if (name !== 'msgpack') return name === 'json' ? JSON_FORMAT : BYTES_FORMAT;
-  return { encode: (value) => msgpack.encode(checked(value, isMsgpackLeaf)), decode: msgpack.decode };
-}
-
-function isJsonLeaf(value: unknown): boolean {
-  return value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value);
+  return {
+    encode: (value) => msgpack.encode(checked(value, isMsgpackLeaf, isMsgpackName, 'value')),
+    decode: msgpack.decode,
+  };
 }
 
 function isMsgpackLeaf(value: unknown): boolean {
@@ -133,31 +132,8 @@ function isMsgpackLeaf(value: unknown): boolean {
   return isJsonLeaf(value) || typeof value === 'number' || isBytes(value);
 }
 
-/**
- * Returns the value if it consists only of arrays, plain objects and supported leaves. JSON and MessagePack would
- * silently change anything else. Undefined properties are allowed: encoding drops them, but a missing property also
- * reads as undefined.
- */
-function checked(value: unknown, isLeaf: (value: unknown) => boolean, path = 'value', depth = 0): unknown {
-  if (isLeaf(value)) return value;
-  if (depth > 100) throw new TypeError('the value is circular, or is nested more than 100 levels deep');
-  const isList = Array.isArray(value);
-  if (!isList && !isPlainObject(value)) {
-    throw new TypeError(
-      `${path} (${kindOf(value)}) would not read back unchanged; the codec 'structured' supports more types`,
-    );
-  }
-  for (const [name, part] of isList ? value.entries() : Object.entries(value)) {
-    if (isLeaf === isMsgpackLeaf && (name === '__proto__' || !isLeaf(name)))
-      throw new TypeError(`${path} has a property name that would not read back unchanged`);
-    if (!isLeaf(part) && (isList || part !== undefined)) checked(part, isLeaf, `${path}.${name}`, depth + 1);
-  }
-  return value;
-}
-
-function kindOf(value: unknown): string {
-  if (typeof value === 'number') return String(value);
-  return typeof value === 'object' && value !== null ? (value.constructor?.name ?? 'object') : typeof value;
+function isMsgpackName(name: string): boolean {
+  return name !== '__proto__' && isMsgpackLeaf(name);
 }
 
 /** A value that several callers may receive. No caller can change what another caller sees. */

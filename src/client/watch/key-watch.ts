@@ -21,7 +21,7 @@ import { checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
-import { decodeString, encodeKey, type Key } from '../keys-and-values.js';
+import { encodeKey, exactTextOf, type Key } from '../keys-and-values.js';
 import { decodeInForm, readForm, type ValueForm } from '../value-forms.js';
 import { WatchStream, type WatchStreamOwner } from './watch-stream.js';
 
@@ -64,6 +64,10 @@ export interface KeyEvent<T> extends EventOfShard {
    * deletes or expirations.
    */
   readonly name?: string;
+  /**
+   * If the key isn't valid UTF-8, each of its non-ASCII bytes appears as an unpaired surrogate. Such a string can't be
+   * mistaken for another key, and the client's methods reject it. Pass them `keyBytes` instead.
+   */
   readonly key: string;
   readonly keyBytes: Uint8Array;
   /**
@@ -412,7 +416,10 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
 }
 
 function textOf(key: Uint8Array): string {
-  return decodeString(key, 0, key.length);
+  return (
+    exactTextOf(key) ??
+    Array.from(key, (byte) => String.fromCharCode(byte < 0x80 ? byte : 0xdc00 + byte)).join('')
+  );
 }
 
 function keysOf(name: string, given: WatchOptions['key']): Uint8Array[] {

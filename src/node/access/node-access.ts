@@ -3,7 +3,7 @@
  * before the node listens or joins a cluster.
  */
 import { AccessControl, AuditTrail, firstTable, USER_TABLE } from '../../access/index.js';
-import { decodeUtf8, QuorateError, type CorrelationIds } from '../../base/index.js';
+import { decodeExactUtf8, QuorateError, type CorrelationIds } from '../../base/index.js';
 import { isRedisName } from '../../kv/index.js';
 import type { MetaState } from '../../meta/index.js';
 import type { Network } from '../../ports/index.js';
@@ -57,7 +57,9 @@ export class NodeAccess {
     const onlyJoins = settings.join.length > 0 && !settings.single && settings.storage === 'disk';
     if (file === '') return done(onlyJoins ? null : this.refusalToBootstrap());
     ports.readMachineFile(file, (error, bytes) => {
-      const password = bytes === null ? '' : decodeUtf8(bytes).replace(/\r?\n$/, '');
+      const password = bytes === null ? '' : decodeExactUtf8(bytes)?.replace(/\r?\n$/, '');
+      if (password === undefined)
+        return done(new QuorateError('REFUSED', `auth.adminPasswordFile: ${file} is not UTF-8 text`));
       const problem = error?.message ?? (bytes === null ? `${file} doesn't exist` : `${file} is empty`);
       if (password === '') return done(new QuorateError('REFUSED', `auth.adminPasswordFile: ${problem}`));
       firstTable(password, { ...ports, isRedisName }, (first) => {

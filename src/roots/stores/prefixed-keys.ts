@@ -2,6 +2,8 @@
  * Helpers shared by Quorate's stores for Keyv, unstorage and express-session. Each store keeps its keys under a prefix,
  * and receives TTLs as plain numbers.
  */
+import { isUtf8 } from 'node:buffer';
+
 import { BatchError, QuorateError, type CacheClient, type ExpiryOptions } from '../../sdk.js';
 
 const PAGE_KEYS = 500;
@@ -36,7 +38,9 @@ export function expiryOf(ttlMs: number | undefined): ExpiryOptions {
 
 /** Yields the keys with this prefix in no particular order, with the prefix removed. */
 export async function* keysOf(cache: CacheClient, prefix: string): AsyncGenerator<string, void> {
-  for await (const key of cache.scan({ prefix, order: 'none' })) yield key.slice(prefix.length);
+  // A key that isn't text can't have been written through a store.
+  for await (const key of cache.scan({ prefix, order: 'none', as: 'bytes' }))
+    if (isUtf8(key)) yield Buffer.from(key).toString().slice(prefix.length);
 }
 
 /**

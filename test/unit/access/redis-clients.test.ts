@@ -29,6 +29,12 @@ class Server extends RespHarness {
   }
 }
 
+it('E273 a rule that is not UTF-8 is rejected, because it would apply to other keys', () => {
+  const server = new Server();
+  for (const pattern of ['\xff*', '\xe0\x80\xaa'])
+    expect(server.say(server.admin, `ACL SETUSER app ~${pattern}`)).toContain('must be valid UTF-8');
+});
+
 describe('logins', () => {
   it('commands after a login wait for it, and a failed login keeps the current user', () => {
     const server = new Server();

@@ -1,6 +1,14 @@
 /** Copying bytes: every length around the thresholds between copy strategies, and copies that share a slab. */
+import { isUtf8 } from 'node:buffer';
 import { describe, expect, it } from 'vitest';
-import { ByteWriter, copyBytes, copyInto, Slab } from '../../../src/base/index.js';
+import {
+  ByteWriter,
+  copyBytes,
+  copyInto,
+  decodeExactUtf8,
+  decodeUtf8,
+  Slab,
+} from '../../../src/base/index.js';
 
 const pattern = (length: number, seed = 0): Uint8Array =>
   Uint8Array.from({ length }, (_, i) => 1 + ((seed + i) % 251));
@@ -59,4 +67,23 @@ it('a writer that starts with no capacity grows', () => {
   const w = new ByteWriter(0);
   w.u32(0x01020304);
   expect([...w.take()]).toEqual([1, 2, 3, 4]);
+});
+
+it('E273 UTF-8 is decoded as the standard requires, for all sequences of boundary bytes', () => {
+  const edges = [
+    0x41, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbd, 0xbf, 0xc1, 0xc2, 0xe0, 0xed, 0xef, 0xf0, 0xf4, 0xf5,
+  ];
+  const standard = new TextDecoder('utf-8', { ignoreBOM: true });
+  const wrong: string[] = [];
+  for (let n = 0; n < 16 ** 4; n++) {
+    const bytes = Buffer.from([0, 4, 8, 12].map((shift) => edges[(n >> shift) & 15] as number));
+    // The fourth byte lies beyond the end of the shorter range, and must not be read.
+    for (const end of [3, 4]) {
+      const text = standard.decode(bytes.subarray(0, end));
+      const exact = isUtf8(bytes.subarray(0, end)) ? text : null;
+      if (decodeUtf8(bytes, 0, end) !== text || decodeExactUtf8(bytes, 0, end) !== exact)
+        wrong.push(bytes.toString('hex', 0, end));
+    }
+  }
+  expect(wrong).toEqual([]);
 });

@@ -28,7 +28,6 @@ describe('values', () => {
     ['a boolean', false, 'false'],
     ['null', null, 'null'],
     ['bytes', new Uint8Array([0x61, 0x62]), 'ab'],
-    ['an object with toJSON', new Date(0), '"1970-01-01T00:00:00.000Z"'],
   ])('%s is stored without an envelope if its format is given', async (_, value, stored) => {
     const { world, client } = await oneShard();
     const as = typeof value === 'string' ? 'string' : value instanceof Uint8Array ? 'bytes' : 'json';
@@ -53,6 +52,7 @@ describe('values', () => {
     ['a symbol', Symbol('s')],
     ['a function', () => 1],
     ['a Map', new Map()],
+    ['a Date', new Date(0)],
     ['an ArrayBuffer', new ArrayBuffer(4)],
     ['a circle', ((circle: Record<string, unknown>) => (circle['self'] = circle))({})],
   ])('%s is rejected as JSON, and the message names the argument', async (_, value) => {
@@ -63,7 +63,7 @@ describe('values', () => {
     ).catch((e: unknown) => e);
     expect(QuorateError.is(error)).toBe(true);
     expect(error).toMatchObject({ code: 'INVALID_ARGUMENT', details: { argument: 'value' } });
-    expect(String(error)).toContain('expected a Uint8Array');
+    expect(String(error)).toContain("value: can't be stored as JSON");
   });
 
   it('are copies that keep no message alive', async () => {

@@ -117,8 +117,8 @@ describe('a text', () => {
     },
   );
 
-  it('that is not UTF-8 is read as U+FFFD', () => {
-    expect(decodeError(field(2, 0xff)).message).toBe('\ufffd');
+  it('that is not UTF-8 is rejected', () => {
+    expect(() => decodeError(field(2, 0xff))).toThrow('not valid UTF-8');
   });
 });
 

@@ -28,6 +28,14 @@ const LOCAL: ApiExposure = {
 const from = (address: string, headers: Record<string, string> = {}): HttpRequest =>
   fakeHttpRequest({ path: '/', caller: new FakeCaller(address) }, headers);
 
+it('E273 a JSON body with an unpaired surrogate is rejected, and an escaped pair is not', () => {
+  const read = (arg: string): object =>
+    readJson(object({ args: list('', z.string()) }), Buffer.from(`{"args":["${arg}"]}`));
+  for (const half of ['\\ud800', 'a\\uDC00', '\\ude00\\ud83d'])
+    expect(() => read(half)).toThrow('unpaired surrogate');
+  expect(read('\\ud83d\\ude00 \\\\ud800')).toEqual({ args: ['😀 \\ud800'] });
+});
+
 describe('the guard', () => {
   it.each<[string, Record<string, string>, Partial<ApiExposure>, boolean]>([
     ['127.0.0.1:5', {}, {}, true],

@@ -11,7 +11,7 @@ import {
   otherGrantsOf,
   usersOf,
 } from '../../../../access/index.js';
-import { decodeUtf8, toHex, type ByteWriter, type QuorateError } from '../../../../base/index.js';
+import { decodeExactUtf8, toHex, type ByteWriter, type QuorateError } from '../../../../base/index.js';
 import {
   argumentsFrom,
   CATEGORIES,
@@ -61,12 +61,15 @@ function replyText(c: CommandContext, text: string): void {
   c.endReply(Outcome.ok);
 }
 
-/** A password may contain any bytes, so it is passed on as its SHA-256 hash. */
-function ruleAt({ args, server }: CommandContext, at: number): string {
+/**
+ * A password may contain any bytes, so it is passed on as its SHA-256 hash. Any other rule must be UTF-8 of
+ * limited length, or the result is null.
+ */
+function ruleAt({ args, server }: CommandContext, at: number): string | null {
   const [start, end] = [args.start(at), args.end(at)];
   const sign = { '>': '#', '<': '!' }[textOf(args, at, 1)];
   if (sign !== undefined) return sign + server.access.passwords.sha256(args.bytes.subarray(start + 1, end));
-  return decodeUtf8(args.bytes, start, Math.min(end, start + WORD_BYTES_MAX));
+  return end - start > WORD_BYTES_MAX ? null : decodeExactUtf8(args.bytes, start, end);
 }
 
 function writeFailure(w: ByteWriter, { code, message, details }: QuorateError): Outcome {
@@ -78,6 +81,10 @@ function writeFailure(w: ByteWriter, { code, message, details }: QuorateError): 
 
 function runSetUser(c: CommandContext): void {
   const rules = Array.from({ length: c.args.count - 3 }, (_, i) => ruleAt(c, i + 3));
+  if (!rules.every((rule) => rule !== null))
+    return c.replyError(
+      `ERR Error in ACL SETUSER: a rule must be valid UTF-8 of at most ${WORD_BYTES_MAX} bytes`,
+    );
   const change = { action: 'setUser', name: textOf(c.args, 2), rules } as const;
   const reply = c.replyOnceDone();
   c.server.node.changeUsers(change, (error) =>
