@@ -22,6 +22,9 @@ export interface ShardRange {
  */
 export const AWAITS_OUTCOME = CommandFlag.write;
 
+/** Marks a linearizable read that must go through the shard's log, as a write does. */
+export const READS_IN_LOG = CommandFlag.readInLog;
+
 export interface CommandGateway {
   /**
    * Runs one encoded command (kv/encoding/command-encoding.ts) on the shard that owns `slot`. `bytes[start, end)` is
@@ -34,8 +37,8 @@ export interface CommandGateway {
    * It runs on exactly the keys that the current map assigns to the shard, or fails with `STALE_MAP` if the map
    * changes.
    *
-   * @param flags For a write, 0 or `AWAITS_OUTCOME`. For a read, the result of `readFlags`. A follower or stale read
-   *   sees the writes submitted before it, and may also see writes submitted after it.
+   * @param flags For a write, 0 or `AWAITS_OUTCOME`. For a read, the result of `readFlags`, or `READS_IN_LOG`.
+   *   A follower or stale read sees the writes submitted before it, and may also see writes submitted after it.
    * @param span The span of the client's request, if it is traced.
    */
   submit(

@@ -476,7 +476,7 @@ export class Gateway implements CommandGateway, CommandSink {
     const sequence = table.sequenceOf(row);
     const asked = table.flagsOf(row);
     const writeFlags = table.has(row, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
-    const flags = table.isWrite(row) ? writeFlags : readFlags(consistencyOf(asked), maxStalenessMsOf(asked));
+    const flags = table.isWrite(row) ? writeFlags : asked;
     let span = this.spans?.take(table.handleOf(row)) ?? null;
     this.release(row);
     for (const { view, slot, request, sink, token, marks } of replacements) {

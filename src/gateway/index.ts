@@ -1,6 +1,7 @@
 /** Routes each client command to its shard's leader, in order, and returns the result. */
 export {
   AWAITS_OUTCOME,
+  READS_IN_LOG,
   SCRATCH_BYTES_KEPT_MAX,
   type ClusterDirectory,
   type CommandGateway,

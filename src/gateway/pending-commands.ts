@@ -637,10 +637,10 @@ export class PendingCounts {
   withOrder(flags: number, shard: GroupId): number {
     const isWrite = hasFlag(flags, CommandFlag.write);
     const ordered = this.orderedOf(shard);
-    if (!isWrite && ordered === 0) return flags;
+    if (!isInLog(flags) && ordered === 0) return flags;
     const inLog = isWrite ? flags : withFlag(flags, CommandFlag.readInLog);
     if (this.readsOf(shard) > 0) return withFlag(inLog, CommandFlag.afterReads);
-    return ordered === 0 ? withFlag(inLog, CommandFlag.alone) : inLog;
+    return isWrite && ordered === 0 ? withFlag(inLog, CommandFlag.alone) : inLog;
   }
 
   add(shard: GroupId, isOrdered: boolean): void {

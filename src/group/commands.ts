@@ -18,7 +18,10 @@ import { putFailed, Tag } from '../kv/index.js';
 
 export const CommandFlag = {
   write: 0x08,
-  /** A read that goes through the log, because its connection has writes pending on the shard. */
+  /**
+   * A read that goes through the log, because its connection has writes pending on the shard, or because it needs a
+   * tick of the shard's clock.
+   */
   readInLog: 0x10,
   /** The connection has reads pending on the shard, and this command must not be applied until they are answered. */
   afterReads: 0x20,

@@ -42,6 +42,11 @@ export interface KvOptions {
   readonly feed?: FeedLimits;
   /** Runs scripts identically on all replicas. Nodes always set it; tests without scripts can omit it. */
   readonly scripts?: ScriptRunner;
+  /**
+   * Seeds the random numbers of reads. It is below 2^32, isn't part of the state, and should differ between replicas and
+   * between starts. Default: 0.
+   */
+  readonly readSalt?: number;
   /** Where cold items are kept; not part of the state. Default: in memory. */
   readonly cold?: ColdTierDeps;
   /**

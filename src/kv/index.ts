@@ -147,3 +147,4 @@ export {
 export { Footprint, type KeyHasher } from './transactions/footprint.js';
 export { LOCKED_KEY_NAME_BYTES_MAX, LockTable, type LockSet } from './lock-table.js';
 export { readOptionsOf } from './commands/stream-arguments.js';
+export { RequestClock } from './state/request-clock.js';

@@ -29,7 +29,7 @@ import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '
 import type { Kv, KvStats, KvOptions, ReadStatus } from './api.js';
 import type { ColdTier } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
-import { isWriteOp } from './encoding/command-encoding.js';
+import { isWriteOp, Op } from './encoding/command-encoding.js';
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { Digest } from './table/hashing.js';
 import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evictor.js';
@@ -53,6 +53,8 @@ import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
 import { SLICE_STEPS, WorkDebt } from './work-budget.js';
 import { NO_LINKS } from './state/key-links.js';
+import { RequestClock } from './state/request-clock.js';
+import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
@@ -87,6 +89,8 @@ interface RunningEntry {
 class ShardKv implements Kv, LocalState {
   state: ShardState;
   aheadOfWallMs = 0;
+  readonly readClock = new RequestClock();
+  readonly readSalt: number;
   private readonly writes: RequestRunner;
   private readonly reads: RequestRunner;
   private readonly versions: VersionRange;
@@ -119,6 +123,7 @@ class ShardKv implements Kv, LocalState {
     const { hashSeed, firstSlot, lastSlot, valueBytesMax, versions = KNOWN_VERSIONS } = options;
     const { initialClusterVersion = versions.max } = options;
     assert(Number.isSafeInteger(hashSeed) && hashSeed >= 0, `hash seed ${hashSeed}`);
+    this.readSalt = options.readSalt ?? 0;
     this.feed = new ChangeFeed(options.feed ?? DEFAULT_FEED);
     const limits = { ...SHARD_LIMITS, ...options.limits };
     this.readDebt = new WorkDebt(limits);
@@ -235,6 +240,7 @@ class ShardKv implements Kv, LocalState {
       // A read is in the log only to preserve its client's order. It can be skipped on replicas where no caller is
       // waiting.
       const isRead = start < end && !isWriteOp(data[start] as number);
+      if (isRead && !reads.isPaused) reads.context.ownClock = this.reserveTicks(data, start, end);
       if (!isRead || results !== null) {
         const runner = isRead ? reads : writes;
         runner.sliceSteps = sliceSteps;
@@ -253,6 +259,14 @@ class ShardKv implements Kv, LocalState {
       entry.at = end;
     }
     return true;
+  }
+
+  /** Only one replica runs a read in the log, but all of them set aside a tick for each of its scripts. */
+  private reserveTicks(data: Uint8Array, start: number, end: number): RequestClock | null {
+    const op = data[start];
+    const count = op === Op.readTransaction ? countScripts(data, start, end) : Number(op === Op.evalRead);
+    const { clock, timestampMs } = this.state;
+    return count === 0 ? null : clock.reserve(timestampMs - this.writes.context.aheadOfWallMs, count);
   }
 
   private prefetchRequests(entry: RunningEntry): void {
@@ -328,6 +342,7 @@ class ShardKv implements Kv, LocalState {
     this.readAtMs = readAtMs;
     if (readAtMs !== 0) state.timestampMs = readAtMs;
     state.needsTime = false;
+    reads.context.ownClock = null;
     state.isReading = state.hasCaller = true;
     reads.sliceSteps = this.sliceSteps;
     return this.endReadSlice(reads.start(bytes, start, end, nowMs, null, out), appliedMs);
@@ -672,6 +687,7 @@ class ShardKv implements Kv, LocalState {
       this.writes.context.aheadOfWallMs = aheadOfWallMs;
       this.readDebt.onTime(Math.max(0, timestampMs - state.timestampMs));
       state.beginEntry(timestampMs);
+      state.clock.followBack(state.timestampMs - aheadOfWallMs);
       return true;
     } catch (error) {
       if (error instanceof ShortBytesError) return false;

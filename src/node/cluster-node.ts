@@ -267,6 +267,7 @@ export class ClusterNode {
     // ---- replicas
     const limits = memoryLimits(settings);
     const slotUsage: Monitor['slotUsage'] = (group, reply) => this.monitor.slotUsage(group, reply);
+    const seed = entropy.u32();
     const memory = new Memory({
       nodeId,
       host,
@@ -276,7 +277,7 @@ export class ClusterNode {
       metrics,
       leaderOf,
       limits,
-      seed: entropy.u32(),
+      seed,
       askRatio: (shard, slots, done) =>
         askSlotUsage({ calls, slotUsage }, shard, (_, usage) => done(usage && ratioOf(usage, slots))),
       proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
@@ -288,6 +289,7 @@ export class ClusterNode {
       memory,
       settings,
       entropy,
+      seed,
       createRaft,
       logger: ports.logger,
       checkpoints: checkpointStore,

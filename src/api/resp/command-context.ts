@@ -22,6 +22,7 @@ import {
   type Arguments,
   type CommandDocs,
   type Join,
+  type RequestClock,
   type Script,
 } from '../../kv/index.js';
 import type { Clock, Entropy } from '../../ports/index.js';
@@ -61,6 +62,8 @@ export interface CommandServer {
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
+  /** For TIME. */
+  readonly requestClock: RequestClock;
   readonly entropy: Entropy;
   readonly splitter: KeySplitter;
   readonly messages: ClusterMessages;
@@ -110,6 +113,8 @@ export interface CommandContext {
   replyFailure(reason: ErrorReason): void;
   /** Sends the command in `scratch`, which has `keys` keys, to the shard of `slot`. The slot may be `ACROSS_SHARDS`. */
   submit(slot: Slot, keys: number): void;
+  /** Makes the command that is submitted next go through its shard's log, even if it only reads. */
+  sendThroughLog?(): void;
   /**
    * Starts a command with `parts` parts, whose results are joined into one reply. If the reply is an array in key
    * order, `partOfKey` gives each key's part, and `scratch` must hold the whole command.

@@ -33,7 +33,7 @@ import {
   type Wait,
 } from '../../kv/index.js';
 import { ACROSS_SHARDS, notServedYetText, unknownCommandText } from '../command-checks.js';
-import { PendingCounts, type Pop, type ResultSink } from '../../gateway/index.js';
+import { PendingCounts, READS_IN_LOG, type Pop, type ResultSink } from '../../gateway/index.js';
 import { Waiter, waitOf, type BlockingDeps, type WaiterOwner } from './blocking.js';
 import { ClientAccess } from './client-access.js';
 import type { CommandSpec } from './command-context.js';
@@ -370,6 +370,7 @@ export class CommandRunner
   }
 
   private sendTransaction(builder: TransactionBuilder, sequence: number): void {
+    if (builder.needsLog) this.sendThroughLog();
     const { replies, deadline, flags } = this;
     const { gateway, clock } = this.server;
     const span = this.spans?.current;
@@ -495,6 +496,10 @@ export class CommandRunner
     const spec = this.server.commands[this.row];
     if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.name, this.args);
     this.submitScratch(slot, sequence);
+  }
+
+  sendThroughLog(): void {
+    if (this.flags === readFlags(Consistency.linearizable)) this.flags = READS_IN_LOG;
   }
 
   beginScatterGather(join: Join, parts: number, keys: number, partOfKey: Int32Array | null): void {

@@ -12,6 +12,7 @@ import {
   ByteWriter,
   copyBytes,
   EMPTY_BYTES,
+  decodeUtf8,
   encodeUtf8,
   fromHex,
   hashBytes,
@@ -47,6 +48,7 @@ const SHARED_BYTES_MAX = 1024 * 1024;
 /** How long to wait for other nodes to respond. */
 const ANSWER_MS = 300;
 const DIGEST_LENGTH = 40;
+const TIME_STRING = /['"]time['"]/i;
 
 export interface StoredScript extends Script {
   /** The digest as clients write it: 40 hexadecimal digits. */
@@ -55,6 +57,8 @@ export interface StoredScript extends Script {
   readonly writesNothing: boolean;
   /** True if the script declares that it may write. */
   readonly mayWrite: boolean;
+  /** True if the text has the string `TIME`, so the script probably calls that command. */
+  readonly namesTime: boolean;
 }
 
 export interface ScriptStoreDeps {
@@ -236,7 +240,8 @@ function scriptOf(text: Uint8Array, createSha1: CreateSha1): StoredScript {
   const { writesNothing, isDeclared } = readScriptOptions(firstLineOf(text));
   const name = createSha1().update(text).digest('hex');
   const digest = String.fromCharCode(...fromHex(name));
-  return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing };
+  const namesTime = TIME_STRING.test(decodeUtf8(text, 0, text.length));
+  return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing, namesTime };
 }
 
 /** Returns the first line, including its newline. */

@@ -30,7 +30,7 @@ import { ListenerRouting } from './listener-routing.js';
 import { RuntimeSettings, type NodeOperations } from './node-operations.js';
 import { RespMetrics } from './metrics.js';
 import { KeySplitter } from './multi-shard/scatter-gather.js';
-import { ResultEncoder, type ScriptObserver } from '../../kv/index.js';
+import { RequestClock, ResultEncoder, type ScriptObserver } from '../../kv/index.js';
 import { createScriptObserver } from './command-observer.js';
 import { ShardScripts, type ScriptStore } from './script-store.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
@@ -133,6 +133,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly timers: Timers;
   readonly tickets: Tickets;
   readonly blocked: BlockedClients;
+  readonly requestClock = new RequestClock();
   readonly entropy: Entropy;
   readonly input: InputBudget;
   readonly limits: RespLimits;

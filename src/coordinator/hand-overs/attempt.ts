@@ -328,6 +328,7 @@ export class Attempt {
     const floor = {
       lastVersion: Math.max(0, ...summaries.map(({ lastVersion }) => lastVersion)),
       timestampMs: Math.max(0, ...summaries.map(({ timestampMs }) => timestampMs)),
+      clockUs: Math.max(0, ...summaries.map(({ clockUs }) => clockUs)),
     };
     const { list: links } = NO_LINKS.with(
       summaries.flatMap((summary) => summary.links),
@@ -337,7 +338,7 @@ export class Attempt {
       const tally = shard.last?.summary?.tally ?? new Tally();
       const last = shard.isTarget
         ? { ...floor, tally, links }
-        : { lastVersion: 0, timestampMs: 0, tally, links: [] };
+        : { lastVersion: 0, timestampMs: 0, clockUs: 0, tally, links: [] };
       this.receive(shard, shard.records.splice(0), last, (strays) => {
         received.add(strays);
         done();

@@ -15,6 +15,7 @@ import { chargeLimit } from '../eviction/budget.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
+import { seedOf, type RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
 import { STRING_TYPE } from '../table/item.js';
 import type { Forest } from '../table/tree.js';
@@ -86,6 +87,10 @@ export interface LocalState {
   readonly state: ShardState;
   /** See `Kv.aheadOfWallMs`. */
   readonly aheadOfWallMs: number;
+  /** The clock for reads outside the log, which can't advance the shard's clock. */
+  readonly readClock: RequestClock;
+  /** Gives this replica's reads different random numbers than other replicas' reads. It is below 2^32. */
+  readonly readSalt: number;
 }
 
 /**
@@ -152,11 +157,10 @@ export class CommandContext implements CollectionHost {
   guard: KeyGuard | null = null;
   /** See `setIgnoresLimits`. */
   ignoresLimits = false;
-  /**
-   * A shard runs its part of a cross-shard transaction twice: to prepare it, and after the commit. This is the number
-   * of changes to the shard in between. `seed` subtracts it, so that both runs get the same random numbers.
-   */
-  versionsSinceSeed = 0;
+  /** Set if the request's ticks don't come from the usual clock, but were set aside for it or are being repeated. */
+  ownClock: RequestClock | null = null;
+  /** Gives shards different random numbers for the same tick. */
+  salt = 0;
   /** Frees the resources of a paused request that is abandoned. */
   onAbandoned: (() => void) | null = null;
   private prng: Prng | null = null;
@@ -182,8 +186,7 @@ export class CommandContext implements CollectionHost {
     this.scriptKey = EMPTY_BYTES;
     this.largeScratch = null;
     this.state.isDraining = false;
-    // Reads keep their random number generator. Otherwise SRANDMEMBER would return the same members until the next
-    // write.
+    this.salt = this.local?.readSalt ?? this.state.ownership.firstSlot;
     if (this.local === null) this.prng = null;
     else this.aheadOfWallMs = this.local.aheadOfWallMs;
   }
@@ -193,7 +196,7 @@ export class CommandContext implements CollectionHost {
     this.onAbandoned?.();
     this.guard = null;
     this.ignoresLimits = false;
-    this.versionsSinceSeed = 0;
+    this.ownClock = null;
   }
 
   // Keys.
@@ -652,14 +655,19 @@ export class CommandContext implements CollectionHost {
     return Math.min(Math.max(0, expiryMs), Number.MAX_SAFE_INTEGER);
   }
 
-  /** A seed below 2^32 that is the same on every replica. */
-  get seed(): number {
-    const version = this.state.lastVersion - this.versionsSinceSeed;
-    return (Math.imul(version | 0, 0x9e3779b1) ^ (this.state.timestampMs % 2 ** 32)) >>> 0;
+  /** The clock that the running request takes its ticks from. */
+  get clock(): RequestClock {
+    const { ownClock, local, state } = this;
+    if (ownClock !== null || local === null) return ownClock ?? state.clock;
+    local.readClock.followBack(this.wallMs);
+    local.readClock.advanceTo(state.clock.lastUs);
+    return local.readClock;
   }
 
-  /** Random numbers that are the same on every replica. */
+  /** Random numbers for commands. A write gets the same ones on every replica. All reads share one generator. */
   get random(): Prng {
-    return (this.prng ??= new Prng(this.seed));
+    return (this.prng ??= new Prng(
+      this.local === null ? seedOf(this.clock.tick(this.wallMs), this.salt) : this.salt,
+    ));
   }
 }

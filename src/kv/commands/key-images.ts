@@ -2,7 +2,10 @@
  * Internal commands that transfer a key's value to another shard within a transaction
  * (docs/decisions/0116-transactions-across-shards.md). The key's value and expiry are encoded as an image:
  *
- *   image:  u8 form | u64 wall-clock expiry, or 0 | the string, or (u32 length | piece)… of a collection
+ *   image:  u8 form | u64 wall-clock expiry, or 0 | u64 the shard's latest tick
+ *           | the string, or (u32 length | piece)… of a collection
+ *
+ * The tick (state/request-clock.ts) makes TIME increase for the scripts that write a key, whichever shard runs them.
  */
 import {
   ByteReader,
@@ -31,7 +34,7 @@ const IMPORT_KEY = { id: 501, isWrite: true };
  * What an image contains. An `expiry` image has no value: the key keeps its value, and only its expiry is updated.
  */
 const Form = { absent: 0, string: 1, collection: 2, expiry: 3 } as const;
-const IMAGE_HEAD_BYTES = 9;
+const IMAGE_HEAD_BYTES = 17;
 /** How many times more it costs to encode a piece's elements than to copy its bytes. */
 const PIECE_COST_FACTOR = 8;
 const EVENT_NAMES: readonly number[] = Object.values(EventName);
@@ -71,6 +74,7 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
   const w = new ByteWriter(IMAGE_HEAD_BYTES + (exists && hasValue && isString ? c.foundLength : 0));
   w.u8(!exists ? Form.absent : !hasValue ? Form.expiry : isString ? Form.string : Form.collection);
   w.u64(exists && found.expiryMs !== 0 ? Math.max(1, found.expiryMs - c.aheadOfWallMs) : 0);
+  w.u64(c.clock.lastUs);
   if (!exists || !hasValue) return w.view();
   c.work.allocate(c.foundLength);
   if (isString) {
@@ -103,8 +107,9 @@ function* runImportKey(c: CommandContext): Pausable<void> {
   const { args, state } = c;
   const event = integerAt(args, 3) as EventName;
   const image = new ByteReader(args.bytes, args.start(2), args.end(2));
-  const [form, wallExpiryMs] = [image.u8(), image.u64()];
+  const [form, wallExpiryMs, clockUs] = [image.u8(), image.u64(), image.u64()];
   if (form > Form.expiry || !EVENT_NAMES.includes(event)) throw malformed('image of a key');
+  c.clock.advanceTo(clockUs);
   // The key hadn't expired on the source shard's clock, but this shard's clock may be ahead.
   const expiryMs = wallExpiryMs === 0 ? 0 : Math.max(state.timestampMs + 1, c.expiryOf(wallExpiryMs, true));
   if (form === Form.collection) {

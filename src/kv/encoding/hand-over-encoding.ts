@@ -15,7 +15,7 @@
  *                  result: int 1 if more strays (keys that the shard stores but doesn't own) are left
  *
  *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio | [summary] | record…
- *   summary:  u64 lastVersion | u64 timestampMs | tally | links (base/linked-keys.ts)
+ *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | tally | links (base/linked-keys.ts)
  *   tally:    u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
  *   edit:     u8 `Edit` | its operands
@@ -86,24 +86,27 @@ export class Tally {
 export interface Summary {
   readonly lastVersion: number;
   readonly timestampMs: number;
+  /** The shard's latest tick (state/request-clock.ts). */
+  readonly clockUs: number;
   readonly tally: Tally;
   /** Keys that requests have used together. A target shard merges these links into its own. */
   readonly links: readonly LinkedKeys[];
 }
 
-export function putSummary(w: ByteWriter, { lastVersion, timestampMs, tally, links }: Summary): void {
+export function putSummary(w: ByteWriter, { lastVersion, timestampMs, clockUs, tally, links }: Summary): void {
   w.u64(lastVersion);
   w.u64(timestampMs);
+  w.u64(clockUs);
   tally.encode(w);
   putLinks(w, links);
 }
 
 /** @throws ShortBytesError */
 export function readSummary(r: ByteReader): Summary {
-  const [lastVersion, timestampMs] = [r.u64(), r.u64()];
+  const [lastVersion, timestampMs, clockUs] = [r.u64(), r.u64(), r.u64()];
   // Leave half of the safe integer range for later versions and timestamps.
   if (Math.max(lastVersion, timestampMs) > 2 ** 52) throw malformed('summary of a hand-over');
-  return { lastVersion, timestampMs, tally: Tally.read(r), links: readLinks(r) };
+  return { lastVersion, timestampMs, clockUs, tally: Tally.read(r), links: readLinks(r) };
 }
 
 // Records.

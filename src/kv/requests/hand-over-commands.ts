@@ -148,10 +148,11 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
  * Seals the target shard after its last `receive`, so that the attempt can commit. It also advances this shard's clock
  * to the source shards' time. Otherwise, a key that had already expired in a source shard could be live again here.
  */
-function prepare(state: ShardState, { lastVersion, timestampMs, tally, links }: Summary): void {
+function prepare(state: ShardState, { lastVersion, timestampMs, clockUs, tally, links }: Summary): void {
   const { handOver } = state;
   state.seal();
   state.advanceTime(timestampMs);
+  state.clock.advanceTo(clockUs);
   state.addLinks(links);
   handOver.isPrepared = true;
   handOver.versionFloor = lastVersion;

@@ -90,6 +90,8 @@ export class RequestRunner {
   private mark = 0;
   private debt: WorkDebt | null = null;
   private allowedSteps = 0;
+  /** The shard's latest tick when the request began. */
+  private clockBeforeUs = 0;
   private isInSession = false;
   /**
    * The request's bytes, if it is a pop that may have to be recorded, so that its elements can be put back if they
@@ -161,6 +163,7 @@ export class RequestRunner {
     this.isInSession = false;
     this.pop = null;
     this.versionedKeyAt = 0;
+    this.clockBeforeUs = state.clock.lastUs;
     context.beginRequest(out, nowMs);
     context.usedKeys.isTracking = false;
     this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
@@ -369,6 +372,8 @@ export class RequestRunner {
     out.length = this.mark;
     this.versionedKeyAt = 0;
     this.state.draft.release();
+    // Nobody has seen the request's ticks, and the state must not depend on where the request was stopped.
+    this.state.clock.lastUs = this.clockBeforeUs;
     this.context.usedKeys.isTracking = false;
     if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));

@@ -41,6 +41,7 @@ import { ResultEncoder, writeError, writeVerbatim, type RespVersion } from '../r
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
 import type { ScriptHost } from './lua/host.js';
+import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/key-links.js';
 
 /** The maximum total size of the messages that a script publishes. They are sent along with its reply. */
@@ -96,6 +97,8 @@ export class ShardScriptHost implements ScriptHost {
    * queue when memory is full.
    */
   private isDraining = false;
+  /** The run's tick, or 0 until it needs one. */
+  private tickUs = 0;
   // The command that is running.
   private command!: Command;
   private args!: Arguments;
@@ -109,6 +112,16 @@ export class ShardScriptHost implements ScriptHost {
     private readonly observer: ScriptObserver | null,
   ) {
     this.database = context.state.database;
+  }
+
+  /** The time of this run, in microseconds since the epoch. No other run on the shard has the same. */
+  get timeUs(): number {
+    const { context } = this;
+    return (this.tickUs ||= context.clock.tick(context.wallMs));
+  }
+
+  randomSeed(): number {
+    return seedOf(this.timeUs, this.context.salt);
   }
 
   call(args: Arguments, version: RespVersion, reply: ByteWriter): Pausable<void> | null {
@@ -271,10 +284,10 @@ const ping: NodeCommand = (c, args, host) => {
   else putText(c.out, 'PONG');
 };
 
-const time: NodeCommand = ({ out, wallMs }) => {
+const time: NodeCommand = ({ out }, _args, { timeUs }) => {
   putArray(out, 2);
-  putString(out, String(Math.floor(wallMs / 1000)));
-  putString(out, String(Math.floor((wallMs % 1000) * 1000)));
+  putString(out, String(Math.floor(timeUs / 1e6)));
+  putString(out, String(timeUs % 1e6));
 };
 
 const select: NodeCommand = ({ out }, args, host) => {

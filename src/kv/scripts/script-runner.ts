@@ -170,7 +170,7 @@ export function* runEval(
   const savepoint = isRead ? null : state.savepoint();
   const succeeded = yield* runScript(
     compiled,
-    { bytes, argumentsStart, seed: c.seed, budget: work },
+    { bytes, argumentsStart, budget: work },
     host,
     out,
   );

@@ -69,6 +69,7 @@ interface SendingShard {
   readonly databases: Databases;
   readonly lastVersion: number;
   readonly timestampMs: number;
+  readonly clock: { readonly lastUs: number };
   readonly handOver: { readonly isSealed: boolean };
   readonly links: KeyLinks;
 }
@@ -259,6 +260,7 @@ export class KeySender {
       putSummary(w, {
         lastVersion: shard.lastVersion,
         timestampMs: shard.timestampMs,
+        clockUs: shard.clock.lastUs,
         tally: this.tally,
         links: shard.links.list,
       });

@@ -38,6 +38,7 @@ export interface ReplicatedRules extends Pick<
 type Fields =
   | 'clusterVersion'
   | 'timestampMs'
+  | 'clock'
   | 'lastVersion'
   | 'budget'
   | 'readOnly'

@@ -70,6 +70,7 @@ import { HandOverState } from './hand-over-state.js';
 import type { KeySender } from './key-sender.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
+import { RequestClock } from './request-clock.js';
 import { NO_LINKS } from './key-links.js';
 import { ShardTransactions } from './shard-transactions.js';
 
@@ -109,6 +110,7 @@ export class ShardState {
   clusterVersion = KNOWN_VERSIONS.max;
   /** The highest timestamp of an applied entry, in milliseconds since the epoch. */
   timestampMs = 0;
+  readonly clock = new RequestClock();
   /** The version of the latest change; 0 before the first. */
   lastVersion = 0;
   readonly sessions = new Sessions();

@@ -6,8 +6,8 @@
  *
  *   u8 0 | u64 floor
  *   u8 1 | id | u64 map version | u16 count | u32 participant…
- *   u8 2 | id | u64 map version | u32 home | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs
- *        | u64 version | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
+ *   u8 3 | id | u64 map version | u32 home | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs
+ *        | u64 clockUs | u32 salt | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
  */
 import { ByteReader, ByteWriter, type GroupId, type MapVersion } from '../../base/index.js';
 import { expectEnd, malformed, putKey, readFlag, readKey } from '../encoding/command-encoding.js';
@@ -26,8 +26,10 @@ export interface PartMoment {
   /** The log's time at the transaction's first `prepare` in this shard. */
   readonly timeMs: number;
   readonly aheadOfWallMs: number;
-  /** The version of the shard's latest change at that time. It seeds random numbers. */
-  readonly version: number;
+  /** The shard's latest tick before the part ran (request-clock.ts). */
+  readonly clockUs: number;
+  /** See `CommandContext.salt`. */
+  readonly salt: number;
 }
 
 export interface PreparedPart extends LockSet, PartMoment {
@@ -56,7 +58,7 @@ interface Encoded {
   readonly b: number;
 }
 
-const Kind = { floor: 0, commit: 1, prepared: 2 } as const;
+const Kind = { floor: 0, commit: 1, prepared: 3 } as const;
 
 /** The key of a transaction in the maps below. */
 export function transactionKeyOf({ driver, sequence }: TransactionId): string {
@@ -118,7 +120,8 @@ export class ShardTransactions {
     w.u8(prepared.isWholeShard ? 1 : 0);
     w.u64(prepared.timeMs);
     w.u64(prepared.aheadOfWallMs);
-    w.u64(prepared.version);
+    w.u64(prepared.clockUs);
+    w.u32(prepared.salt);
     w.u64(prepared.reservedBytes);
     w.u32(locks.length);
     for (const lock of locks) w.u32(lock);
@@ -205,7 +208,8 @@ export class ShardTransactions {
       isWholeShard: readFlag(r),
       timeMs: r.u64(),
       aheadOfWallMs: r.u64(),
-      version: r.u64(),
+      clockUs: r.u64(),
+      salt: r.u32(),
       reservedBytes: r.u64(),
       locks: readLocks(r),
       keyNames: readKeyNames(r),

@@ -12,6 +12,7 @@
  *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
  *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
+ *   if a request has taken a tick:  u8 14 | u64 the latest tick (request-clock.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if it has cold items (items on disk):  u8 6 | u64 number of cold items
  *   if it has sessions:  u8 3 (sessions) and u8 21 (long replies and unsettled pops), see sessions.ts
@@ -72,6 +73,7 @@ const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_READ_ONLY = 9;
 const CHUNK_WORK_DEBT = 10;
 const CHUNK_SCRIPT = 11;
+const CHUNK_CLOCK = 14;
 const CHUNK_OWNERSHIP = 20;
 const CHUNK_LINKS = 23;
 const CHUNK_TRANSACTION = 24;
@@ -102,6 +104,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeSessions(state.sessions).reverse(),
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
+      ...encodeClock(state),
       ...encodeWorkDebt(state),
       ...encodeTransactions(state).reverse(),
       ...encodeLinks(state),
@@ -243,6 +246,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
       refuseIf(reader.remaining !== 0, 'the work debt has the wrong length');
+    } else if (kind === CHUNK_CLOCK) {
+      this.state.clock.lastUs = reader.u64();
+      refuseIf(reader.remaining !== 0, 'the clock has the wrong length');
     } else if (kind === CHUNK_SCRIPT) {
       refuseIf(!this.state.scripts.load(reader) || reader.remaining !== 0, 'invalid script');
     } else if (kind === CHUNK_SESSIONS) {
@@ -489,6 +495,14 @@ function encodeWorkDebt({ debt }: ShardState): Uint8Array[] {
   const w = new ByteWriter(16);
   w.u8(CHUNK_WORK_DEBT);
   w.u64(debt.steps);
+  return [w.take()];
+}
+
+function encodeClock({ clock }: ShardState): Uint8Array[] {
+  if (clock.lastUs === 0) return [];
+  const w = new ByteWriter(16);
+  w.u8(CHUNK_CLOCK);
+  w.u64(clock.lastUs);
   return [w.take()];
 }
 

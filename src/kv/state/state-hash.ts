@@ -38,6 +38,7 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.word(state.links.digest.b);
   }
   if (state.debt.steps !== 0) digest.integer(state.debt.steps);
+  if (state.clock.lastUs !== 0) digest.integer(state.clock.lastUs);
   if (state.transactions.isUsed) {
     digest.integer(state.transactions.floor);
     digest.word(state.transactions.sumA);

@@ -105,9 +105,11 @@ export function* runWithGuests(c: CommandContext, state: ShardState, run: Nested
   scratch.feed = keys;
   scratch.clusterVersion = state.clusterVersion;
   scratch.timestampMs = Math.max(state.timestampMs, c.nowMs);
-  scratch.lastVersion = c.seed;
+  scratch.lastVersion = scratch.timestampMs % 2 ** 32;
   inner.beginRequest(new ByteWriter(64), scratch.timestampMs);
   inner.aheadOfWallMs = c.aheadOfWallMs;
+  inner.ownClock = c.clock;
+  inner.salt = c.salt;
   inner.guard = keys;
   c.onAbandoned = () => {
     inner.closeCollections();

@@ -39,6 +39,7 @@ import {
 import { PartFlag, readPartHead, readShards, readTransactionId } from '../encoding/transaction-encoding.js';
 import { runTransaction } from './transaction.js';
 import { runEval, type ScriptRunner } from '../scripts/script-runner.js';
+import { RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
 import { transactionKeyOf, type PartMoment, type PreparedPart } from '../state/shard-transactions.js';
 import { NESTED_COMMAND_STEPS, stepsForBytes, type Pausable } from '../work-budget.js';
@@ -85,11 +86,11 @@ export class PartRunner {
     if (earlier === null && transactions.prepared.size >= PREPARED_MAX) throw BUSY;
     state.work.charge(2 * stepsForBytes(part.length));
 
-    const { timeMs, aheadOfWallMs, version } = earlier ?? this.now();
+    const moment = this.firstRunMoment(earlier);
     const keys = new LockCollector(state, isRead, earlier);
     const { charge, lastVersion } = state;
     const savepoint = state.savepoint();
-    const hasRun = yield* this.runAt({ timeMs, aheadOfWallMs, version }, keys, flags);
+    const hasRun = yield* this.runAt(moment, keys, flags);
     const hasChanges = state.lastVersion !== lastVersion;
     const reservedBytes = Math.max(0, state.charge - charge);
     yield* state.rollBack(savepoint);
@@ -100,9 +101,7 @@ export class PartRunner {
       home,
       isRead,
       isWholeShard: keys.isWholeShard,
-      timeMs,
-      aheadOfWallMs,
-      version,
+      ...moment,
       reservedBytes,
       locks: [...keys.locks],
       keyNames: keys.keyNames,
@@ -127,7 +126,7 @@ export class PartRunner {
     if (reader.remaining > 0) {
       const keys = new LockCollector(state, (flags & PartFlag.read) !== 0, earlier);
       const savepoint = state.savepoint();
-      if (!(yield* this.runAt(earlier ?? this.now(), keys, flags))) return yield* state.rollBack(savepoint);
+      if (!(yield* this.runAt(this.firstRunMoment(earlier), keys, flags))) return yield* state.rollBack(savepoint);
     } else {
       if (earlier !== null) yield* this.runAgain(earlier);
       putArray(out, 0);
@@ -206,9 +205,15 @@ export class PartRunner {
     putInt(c.out, hasExpired || hasChanged ? 0 : 1);
   }
 
-  private now(): PartMoment {
-    const { timestampMs, lastVersion } = this.state;
-    return { timeMs: timestampMs, aheadOfWallMs: this.c.aheadOfWallMs, version: lastVersion };
+  /** All rounds of a transaction see the keys as of the first round's time, but each round takes new ticks. */
+  private firstRunMoment(earlier: PreparedPart | null): PartMoment {
+    const { c, state } = this;
+    return {
+      timeMs: earlier?.timeMs ?? state.timestampMs,
+      aheadOfWallMs: earlier?.aheadOfWallMs ?? c.aheadOfWallMs,
+      clockUs: state.clock.lastUs,
+      salt: c.salt,
+    };
   }
 
   /**
@@ -249,12 +254,14 @@ export class PartRunner {
   private *runAt(moment: PartMoment, guard: KeyGuard, flags: number): Pausable<boolean> {
     const { c, state } = this;
     const { timestampMs } = state;
-    const { nowMs, aheadOfWallMs } = c;
+    const { nowMs, aheadOfWallMs, salt } = c;
+    const clock = new RequestClock(moment.clockUs);
     this.flags = flags;
     c.guard = guard;
     c.nowMs = moment.timeMs;
     c.aheadOfWallMs = moment.aheadOfWallMs;
-    c.versionsSinceSeed = state.lastVersion - moment.version;
+    c.ownClock = clock;
+    c.salt = moment.salt;
     try {
       for (const rest = this.runPart(c); ; yield) {
         state.timestampMs = moment.timeMs;
@@ -267,7 +274,9 @@ export class PartRunner {
       c.guard = null;
       c.nowMs = nowMs;
       c.aheadOfWallMs = aheadOfWallMs;
-      c.versionsSinceSeed = 0;
+      c.ownClock = null;
+      c.salt = salt;
+      state.clock.advanceTo(clock.lastUs);
     }
   }
 

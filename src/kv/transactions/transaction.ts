@@ -6,7 +6,7 @@
  * Redis, a command that fails puts its error in the result, and the other commands still run. A transaction that
  * exceeds its work budget is rolled back completely.
  */
-import { readU32, type ByteReader } from '../../base/index.js';
+import { ByteReader, readU32, ShortBytesError } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { PrefixPlan } from '../commands/growth.js';
 import { beginNested, checkKeys, readCall, runCommand, runNested } from '../commands/registry.js';
@@ -26,6 +26,7 @@ import {
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError, putNil, RESULT_BYTES_MAX } from '../encoding/result.js';
+import { forEachNested } from '../encoding/transaction-encoding.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
 import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../work-budget.js';
 
@@ -104,6 +105,25 @@ export function* runTransaction(
     }
     if (work.shouldPause) yield;
   }
+}
+
+/** Returns the number of scripts in the transaction `bytes[start, end)`, or 0 if its head is malformed. */
+export function countScripts(bytes: Uint8Array, start: number, end: number): number {
+  const reader = new ByteReader(bytes, start, end);
+  let count = 0;
+  try {
+    readOp(reader);
+    for (let left = reader.u32(); left > 0; left--) {
+      reader.u8();
+      reader.u64();
+      readKey(reader);
+    }
+    reader.u32();
+    forEachNested(bytes, reader.position, end, (_, at) => (count += Number(isScript(bytes[at] as number))));
+  } catch (error) {
+    if (!(error instanceof ShortBytesError)) throw error;
+  }
+  return count;
 }
 
 /**

@@ -37,6 +37,8 @@ export interface ReplicaLoaderDeps {
   readonly createRaft: typeof createRaft;
   readonly createKv: (options: KvOptions) => Kv;
   readonly entropy: Entropy;
+  /** Random for every start. */
+  readonly seed: number;
   readonly logger: Logger;
   readonly host: Host;
   readonly view: ClusterView;
@@ -136,6 +138,7 @@ function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
     sliceSteps: SLICE_STEPS,
     skippedIn: view.skippedIn(group),
     feed: feedLimits(deps),
+    readSalt: fnv(deps.seed, String(group)),
   });
   memory.configure(kv);
   return kv;

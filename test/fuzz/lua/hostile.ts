@@ -34,7 +34,7 @@ for (const text of [...KEYS, ...ARGUMENTS]) {
 }
 
 /** A host without data. ECHO returns its argument, and SLOW pauses. */
-function fakeHost(budget: WorkBudget): ScriptHost {
+function fakeHost(budget: WorkBudget, seed: number): ScriptHost {
   function* slowly(reply: ByteWriter): Pausable<void> {
     for (let i = 0; i < 10; i++) {
       budget.charge(100);
@@ -44,6 +44,7 @@ function fakeHost(budget: WorkBudget): ScriptHost {
   }
   return {
     createSha1,
+    randomSeed: () => seed,
     isAllowed: () => true,
     call(args, version, reply) {
       const word = (i: number): Buffer => Buffer.from(args.bytes.subarray(args.start(i), args.end(i)));
@@ -83,9 +84,9 @@ class Run {
     seed: number,
   ) {
     const budget = (this.budget = new WorkBudget(limits.steps, limits.memoryBytes));
-    const input = { bytes: INPUT.view(), argumentsStart: 0, seed: seed >>> 0, budget };
+    const input = { bytes: INPUT.view(), argumentsStart: 0, budget };
     if (typeof script === 'string') this.result = `-${script}\r\n`;
-    else this.work = runScript(script, input, fakeHost(budget), this.reply);
+    else this.work = runScript(script, input, fakeHost(budget, seed), this.reply);
   }
 
   get steps(): number {

@@ -83,6 +83,8 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   const { user } = c.client;
   assert(user !== null, 'a script was sent by a client that is not logged in');
   if (!user.permissions.allowsEverything) putValue(scratch, user.permissions.encodedText);
+  // Only the log can put a read-only script's time in order with the times of other scripts.
+  if (script.namesTime) c.sendThroughLog?.();
   c.submit(slot, keyCount);
 }
 

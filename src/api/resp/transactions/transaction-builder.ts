@@ -54,6 +54,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   reply!: TransactionReply;
   /** Whether the connection's next commands have to wait for the reply. */
   isBlocking = false;
+  /** Whether the transaction must go through the log, even if it only reads. */
+  needsLog = false;
   /** Why the transaction can't run, or '' if it can. */
   refusal = '';
 
@@ -91,6 +93,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands);
     this.refusal = '';
+    this.needsLog = false;
     this.slot = NO_SLOT;
     this.partCount = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
@@ -209,6 +212,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   submit(slot: Slot, keys: number): void {
     this.reply.addResult(this.addToPart(slot, keys), this.row);
+  }
+
+  sendThroughLog(): void {
+    this.needsLog = true;
   }
 
   sharesScript(slot: Slot, script: Script): boolean {

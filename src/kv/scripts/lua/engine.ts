@@ -60,7 +60,7 @@ export function* runScript(
   reply: ByteWriter,
 ): Pausable<boolean> {
   input.budget.charge(RUN_STEPS);
-  const machine = new Machine(script.chunk, getGlobal, input.budget, input.seed);
+  const machine = new Machine(script.chunk, getGlobal, input.budget, host);
   const interpreter = new Interpreter(machine);
   const globals = machine.state(RunGlobals);
   machine.state(RedisSession).host = host;

@@ -12,8 +12,6 @@ export interface ScriptInput {
    * number of arguments | u32 length and bytes of each`.
    */
   readonly argumentsStart: number;
-  /** The seed for random numbers. It is below 2^32. */
-  readonly seed: number;
   readonly budget: WorkBudget;
 }
 
@@ -29,6 +27,8 @@ export interface ScriptHost {
    * @throws BudgetExceededError
    */
   call(args: Arguments, version: 2 | 3, reply: ByteWriter): Pausable<void> | null;
+  /** Returns the seed for `math.random`, which is below 2^48. Called only if the script needs it. */
+  randomSeed(): number;
   /** Whether the script's user may run the command. Undefined if there is no such command. */
   isAllowed(args: Arguments): boolean | undefined;
 }

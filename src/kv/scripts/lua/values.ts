@@ -89,8 +89,8 @@ export const DepthCost = {
 /** The running script, as library functions see it. */
 export interface Runtime {
   readonly budget: WorkBudget;
-  /** The seed for `math.random`. It is below 2^32. */
-  readonly seed: number;
+  /** See `ScriptHost.randomSeed`. */
+  readonly seeds: { randomSeed(): number };
   /** Returns an id that is unique within this run. */
   newId(): number;
   /** An error with this message, prefixed with the position of the Lua code that called the running library function. */

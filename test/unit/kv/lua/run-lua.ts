@@ -49,7 +49,7 @@ function encodeArguments(keys: readonly string[], argv: readonly string[]): Uint
   return out.buffer.subarray(0, out.length);
 }
 
-function hostOf(call: NonNullable<LuaOptions['call']>): ScriptHost {
+function hostOf(call: NonNullable<LuaOptions['call']>, seed: number): ScriptHost {
   return {
     call(args, version, reply) {
       const words = Array.from({ length: args.count }, (_, i) =>
@@ -59,6 +59,7 @@ function hostOf(call: NonNullable<LuaOptions['call']>): ScriptHost {
       return null;
     },
     createSha1,
+    randomSeed: () => seed,
     isAllowed: () => true,
   };
 }
@@ -78,9 +79,9 @@ export function* startLua(
     return { reply: `-${script}\r\n`, isOk: false, exceeded: null, steps: 0, memoryBytes: 0, pauses: 0 };
   const budget = new WorkBudget(steps, memoryBytes);
   const bytes = encodeArguments(options.keys ?? [], options.argv ?? []);
-  const host = options.host ?? hostOf(options.call ?? (() => '+OK\r\n'));
+  const host = options.host ?? hostOf(options.call ?? (() => '+OK\r\n'), options.seed ?? 1);
   const out = new ByteWriter();
-  const run = runScript(script, { bytes, argumentsStart: 0, seed: options.seed ?? 1, budget }, host, out);
+  const run = runScript(script, { bytes, argumentsStart: 0, budget }, host, out);
   let pauses = 0;
   const outcome = (isOk: boolean, exceeded: LuaOutcome['exceeded']): LuaOutcome => ({
     reply: exceeded === null ? textOf(out.buffer.subarray(0, out.length)) : '',

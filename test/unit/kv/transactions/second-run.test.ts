@@ -28,7 +28,7 @@ test('a part whose script met a key of another shard is applied while that key i
   const own = { firstSlot: 0, lastSlot: 8191, placements: NO_PLACEMENTS };
   const shard = new RuleDriver({}, own);
   shard.run(step.prepare(1, [cmd.set('b', '1'), evalCommand("redis.pcall('GET', 'a')", ['b'])]));
-  const summary = { lastVersion: 0, timestampMs: 0, tally: new Tally(), links: [] };
+  const summary = { lastVersion: 0, timestampMs: 0, clockUs: 0, tally: new Tally(), links: [] };
   shard.apply(
     encoded((w) => encodeSetOwnership(w, { ...own, epoch: 1, next: { ...own, lastSlot: 16_383 } })),
     encoded((w) => beginReceive(w, 1, 0, summary)),

@@ -26,14 +26,16 @@ import { holdReplies } from '../../pubsub/hold-replies.js';
 const SAVE_STARTED = 'Background saving started';
 const REWRITE_STARTED = 'Background append only file rewriting started';
 
-/** Replies with this node's wall clock time, as seconds and microseconds. */
+/** Replies with this node's wall clock time, as seconds and microseconds. No two calls get the same time. */
 function runTime(c: CommandContext): void {
-  const wallMs = c.server.clock.wallMs();
-  const seconds = Math.floor(wallMs / 1000);
+  const { clock, requestClock } = c.server;
+  const wallMs = clock.wallMs();
+  requestClock.followBack(wallMs);
+  const timeUs = requestClock.tick(wallMs);
   const w = c.beginReply();
   writeArray(w, 2);
-  writeBulkText(w, String(seconds));
-  writeBulkText(w, String(Math.floor((wallMs - seconds * 1000) * 1000)));
+  writeBulkText(w, String(Math.floor(timeUs / 1e6)));
+  writeBulkText(w, String(timeUs % 1e6));
   c.endReply(Outcome.ok);
 }
 

@@ -1,5 +1,4 @@
 /** Lua's `math` library. Every result is the same on all CPUs and Node versions; see ../portable-math.ts. */
-import { Prng } from '../../../../base/index.js';
 import {
   acos,
   asin,
@@ -85,12 +84,14 @@ const INT32_MAX = 0x7fff_ffff;
  * state by 0x5deece66d and adds 11. The state is kept in two 24-bit halves, so that the products are exact.
  */
 class RandomNumbers {
-  private high = 0;
-  private low = 0;
+  private high: number;
+  private low: number;
 
   constructor(runtime: Runtime) {
-    // Scramble the seed, because consecutive seeds would produce similar first numbers.
-    this.seed(new Prng(runtime.seed).u32());
+    // Seed all 48 bits. With 32, two of 65,000 runs would be likely to draw the same numbers.
+    const seed = runtime.seeds.randomSeed();
+    this.high = Math.floor(seed / HALF_STATE);
+    this.low = seed % HALF_STATE;
   }
 
   seed(seed: number): void {

@@ -185,7 +185,7 @@ export class Machine implements OperatorRuntime {
     main: Chunk,
     readonly getGlobal: GlobalLookup,
     readonly budget: WorkBudget,
-    readonly seed: number,
+    readonly seeds: Runtime['seeds'],
   ) {
     this.thread = this.newThread(this.load(main));
     this.thread.status = 'running';
