@@ -40,6 +40,7 @@ import {
 import { Item } from '../../../src/kv/table/item.js';
 import { KeptVersions } from '../../../src/kv/types/kept-collections.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
+import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, toBytes, type Shown } from './kv-driver.js';
 import { liveBlocks } from './types/types-driver.js';
 
@@ -663,6 +664,14 @@ test('no corrupt batch makes the target throw', () => {
     damaged[prng.below(Math.min(120, damaged.length + 1))] = prng.pick([0, 1, 3, 252, 253, 254, 255]);
     expect([0n, BigInt(Receipt.broken)]).toContain(pair.begin().target.run(pair.receiveCommand(damaged)));
   }
+});
+
+test('E251 the target continues after the time that scripts got in the source', () => {
+  const pair = new Pair(false, { scripts: scriptRunner });
+  const time = evalCommand("local t = redis.call('TIME') return t[1] * 1e6 + t[2]", ['{a}']);
+  const before = pair.source.apply(...Array.from({ length: 1500 }, () => time)).at(-1);
+  const after = pair.begin().catchUp().finish().target.run(time);
+  expect(Number(String(after).slice(2))).toBe(Number(String(before).slice(2)) + 1);
 });
 
 test('the commands, a batch and the snapshot chunk have the bytes of the golden file', () => {

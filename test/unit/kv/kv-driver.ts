@@ -276,14 +276,18 @@ export function applyTo(kv: Kv, entry: Uint8Array, index: number): Shown[] {
 
 /**
  * The state hash without linked keys. Transactions and scripts record their keys as linked, so this is needed to
- * compare them with a standalone command.
+ * compare them with a standalone command. The clock is left out too, because a random read advances it only inside a
+ * write.
  */
 export function hashWithoutLinks(kv: Kv): string {
   const { state } = kv as unknown as { state: ShardState };
   const { links } = state;
+  const { lastUs } = state.clock;
   state.links = NO_LINKS;
+  state.clock.lastUs = 0;
   const hash = kv.stateHash();
   state.links = links;
+  state.clock.lastUs = lastUs;
   return hash;
 }
 
