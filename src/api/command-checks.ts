@@ -85,15 +85,28 @@ export function withPlacementHint(
   args: Arguments,
   database: number,
 ): string {
-  return `${error}. ${addKeys(new PlacementHint(), command, args).text(database)}`;
+  return `${error}. ${addKeys(new PlacementHint(), database, command, args).text()}`;
 }
 
-export function addKeys(hint: PlacementHint, command: Command, args: Arguments): PlacementHint {
+/** Adds the keys that decide where the command runs. */
+export function addKeys(
+  hint: PlacementHint,
+  database: number,
+  command: Command,
+  args: Arguments,
+): PlacementHint {
+  const isScript = command.categories.includes('scripting');
+  let hasKey = false;
   for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
-      hint.add(args.bytes, args.start(at), args.end(at));
+    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+      if (isScript && args.start(at) === args.end(at)) continue;
+      hint.add(database, args.bytes, args.start(at), args.end(at));
+      hasKey = true;
+    }
   }
-  return hint;
+  if (isScript && !hasKey) hint.addDatabase(database);
+  const target = command.definition?.targetDatabaseOf?.(args) ?? -1;
+  return target < 0 || target === database ? hint : hint.addDatabase(target);
 }
 
 const OTHER_KEYS = 'NOPERM this user has no permissions to access all keys that this command may touch';

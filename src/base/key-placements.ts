@@ -231,32 +231,64 @@ export function placementProblem({ database, prefix }: PlacedKeys): string | nul
 
 /** The longest prefix that a `PlacementHint` suggests. */
 const HINT_BYTES_MAX = 48;
-/** Only this many keys are considered for a hint. */
-const HINT_KEYS_MAX = 1024;
 /** Matches a key's first segment (up to and including the first colon), if it needs no quoting in a shell. */
 const FIRST_SEGMENT = /^\w[\w.@/-]*:/;
 
 /**
- * Suggests a `quorate place` command that would put a set of keys in one shard. The text goes into errors that a Lua
- * script can catch and act on, so it must be identical on all replicas.
+ * Suggests `quorate place` commands that would put a set of keys in one shard. The text goes into errors that a Lua
+ * script can catch and act on, so it depends only on the keys, and not even on the current placements.
  */
 export class PlacementHint {
   /** The first segment that all keys so far share, with one character per byte. Null before the first key. */
   private common: string | null = null;
-  private keysLeft = HINT_KEYS_MAX;
+  /** Bit N is set for database N. */
+  private databases = 0;
+  private canUseTags = true;
 
-  add(bytes: Uint8Array, start = 0, end = bytes.length): this {
-    if (start === end || this.common === '' || this.keysLeft-- <= 0) return this;
-    const head = String.fromCharCode(...bytes.subarray(start, Math.min(end, start + HINT_BYTES_MAX)));
-    const segment = FIRST_SEGMENT.exec(head)?.[0] ?? '';
-    this.common = (this.common ?? segment) === segment ? segment : '';
+  add(database: number, bytes: Uint8Array, start = 0, end = bytes.length): this {
+    this.databases |= 1 << database;
+    const { common } = this;
+    if (common === null) {
+      const head = String.fromCharCode(...bytes.subarray(start, Math.min(end, start + HINT_BYTES_MAX)));
+      this.common = FIRST_SEGMENT.exec(head)?.[0] ?? '';
+      return this;
+    }
+    for (let i = 0; i < common.length && this.common !== ''; i++)
+      if (start + i >= end || bytes[start + i] !== common.charCodeAt(i)) this.common = '';
     return this;
   }
 
+  /** Adds all keys of a database. */
+  addDatabase(database: number): this {
+    this.databases |= 1 << database;
+    this.common = '';
+    return this.withoutTags();
+  }
+
+  /** Leaves out the advice to use hash tags, for a request that they wouldn't help. */
+  withoutTags(): this {
+    this.canUseTags = false;
+    return this;
+  }
+
+  copy(): PlacementHint {
+    return Object.assign(new PlacementHint(), this);
+  }
+
   /** Returns a sentence to append to an error message. */
-  text(database: number): string {
-    const command = placeCommandOf(this.common ?? '', database);
-    return `Give the keys a common hash tag, as in {user1}:a and {user1}:b, or keep them in one shard with: ${command}`;
+  text(): string {
+    const databases: number[] = [];
+    for (let database = 0; database < DATABASES; database++)
+      if ((this.databases & (1 << database)) !== 0) databases.push(database);
+    // A prefix applies in all databases, but a database's placement would override it.
+    if (databases.length > 1) {
+      const commands = databases.map((database) => `${placeCommandOf('', database)} --shard ID`);
+      return `Place the databases in the same shard, with one ID for all: ${commands.join('; ')}`;
+    }
+    const command = placeCommandOf(this.common ?? '', databases[0] ?? 0);
+    return this.canUseTags
+      ? `Give the keys a common hash tag, as in {user1}:a and {user1}:b, if none of them is placed, or keep them in one shard with: ${command}`
+      : `Keep the keys in one shard with: ${command}`;
   }
 }
 

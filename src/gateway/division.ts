@@ -295,7 +295,10 @@ export function divideTransaction(
     return whole(slot, isAsRouted ? request : transactionOf(slot, watched, pieces, origin).request);
   }
   const { divides } = origin.sink;
-  if (divides !== 'atomic' && (watched.length > 0 || divides !== 'transactions')) return 'severalShards';
+  // The keys were in one shard when the transaction was sent. Clients retry if it fails as if a watched key had changed.
+  if (divides === 'transactions' && watched.length > 0)
+    return { pieces: [], join: () => Uint8Array.of(Tag.nil) };
+  if (divides !== 'atomic' && divides !== 'transactions') return 'severalShards';
   const writer = watched.filter(({ database }) => database === WRITER_DATABASE);
   const groups = groupSlots.map(() => ({ watched: [...writer], pieces: [] as Piece[] }));
   pieces.forEach((piece, at) => groups[groupOf[at] as number]?.pieces.push(piece));

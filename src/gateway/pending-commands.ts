@@ -562,7 +562,7 @@ export interface ResultSink {
   /**
    * Which requests may be divided if a hand-over spreads their keys over multiple shards:
    * - `commands`: commands such as MSET.
-   * - `transactions`: those commands, and also transactions without watched keys.
+   * - `transactions`: those commands, and also transactions. A transaction with watched keys is aborted instead.
    * - `atomic`: every request, by running it as a cross-shard transaction.
    * A request that may not be divided fails with `KvError.severalShards`.
    */

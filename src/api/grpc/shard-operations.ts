@@ -333,7 +333,7 @@ export class ShardOperation {
     if (otherKey !== undefined) {
       const isForCopy = isPrivileged || fields.isBatch || stagingKey.length > 0 || this.isRangeRead;
       if (isForCopy) {
-        const hint = new PlacementHint().add(routedBy).add(otherKey).text(database);
+        const hint = new PlacementHint().add(database, routedBy).add(database, otherKey).text();
         return invalid(
           `the keys must be in one shard if a transaction sets is_batch or a bulk copy field, such as writer or range_length. ${hint}`,
         );

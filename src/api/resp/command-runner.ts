@@ -56,6 +56,7 @@ import { WatchedKeys } from './transactions/client-transaction.js';
 /** The row (index in the command table) that stands for an unknown command. */
 const UNKNOWN_ROW = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
+const NIL_RESULT = Uint8Array.of(Tag.nil);
 
 /** The dependencies that the server shares among all connections' commands. */
 export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps, BlockingDeps {
@@ -326,7 +327,8 @@ export class CommandRunner
     if (user === null) return this.refuse(text);
     if (name === 'multi') transaction.open();
     if (name === 'discard') transaction.end();
-    if (name === 'watch') (transaction.watched ??= new WatchedKeys()).break();
+    if (name === 'watch')
+      (transaction.watched ??= new WatchedKeys(this.server.directory.map().routingVersion)).break();
     this.refuse(text);
     if (node?.selectsDatabase && !transaction.isOpen) this.quit();
   }
@@ -388,7 +390,8 @@ export class CommandRunner
         gateway.submitAtomic(encoded.view(), slots.slice(0, count), deadline, this, token, 0, span);
       else gateway.submit(slot, encoded.buffer, 0, encoded.length, deadline, this, token, flags, span);
     }
-    if (partCount === 0) this.onResult(replies.addPart(), OK_RESULT, 0, OK_RESULT.length);
+    const result = builder.isAborted ? NIL_RESULT : OK_RESULT;
+    if (partCount === 0) this.onResult(replies.addPart(), result, 0, result.length);
   }
 
   continueNextTurn(resume: () => void): void {

@@ -83,7 +83,7 @@ const BYTES_HEAD_BYTES = 5;
 
 const WHOLE_SHARDS_TOO =
   'CROSSSLOT a transaction cannot both use all keys (as FLUSHDB and KEYS do) and move values between shards. ' +
-  'Nothing was applied';
+  'Nothing was applied. Run that command outside the transaction';
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLargeAcrossShards);
 const WRONG_TYPE = Uint8Array.of(Tag.error, KvError.wrongType);
 const NIL = Uint8Array.of(Tag.nil);

@@ -7,7 +7,14 @@
  *
  * Methods throw only before they change anything. The command's caller turns the exception into an error result.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, PlacementHint, Prng, type LogIndex } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  Prng,
+  type LogIndex,
+  type PlacementHint,
+} from '../../base/index.js';
 import { EncodedArguments, lengthOf, reject, type Arguments } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import { OUT_OF_MEMORY, PREFIX_FULL, putBytes, WRONG_TYPE } from '../encoding/result.js';
@@ -73,11 +80,11 @@ export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
   /**
-   * `hint` names the key, for the error message. It is null if the command is blocked by a hand-over (a transfer of
-   * keys between shards). With a hint, only this command fails. Without one, the whole request fails and can be
+   * `key` is for the error message. It is null if the command is blocked by a hand-over (a transfer of
+   * keys between shards). With a key, only this command fails. Without one, the whole request fails and can be
    * retried.
    */
-  constructor(readonly hint: PlacementHint | null = null) {
+  constructor(readonly key: Uint8Array | null = null) {
     super('the key belongs to another shard');
   }
 }
@@ -135,10 +142,8 @@ export class CommandContext implements CollectionHost {
   keyBytes: Uint8Array = EMPTY_BYTES;
   keyStart = 0;
   keyEnd = 0;
-  /**
-   * The first key that the running script declared. Empty if no script is running, or if the script declared no keys.
-   */
-  scriptKey: Uint8Array = EMPTY_BYTES;
+  /** The running script, or null. */
+  script: { placementHint(): PlacementHint } | null = null;
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
   tally = 0;
   /** Any other data that a command needs to pass to those functions. */
@@ -183,12 +188,14 @@ export class CommandContext implements CollectionHost {
     this.out = out;
     this.nowMs = nowMs;
     this.versionBefore = this.state.lastVersion;
-    this.scriptKey = EMPTY_BYTES;
+    this.script = null;
     this.largeScratch = null;
     this.state.isDraining = false;
-    this.salt = this.local?.readSalt ?? this.state.ownership.firstSlot;
-    if (this.local === null) this.prng = null;
-    else this.aheadOfWallMs = this.local.aheadOfWallMs;
+    // The replica's own ticks may coincide with the shard's, so they need another salt.
+    const { local } = this;
+    this.salt = local !== null && this.ownClock === null ? local.readSalt : this.state.ownership.firstSlot;
+    if (local === null) this.prng = null;
+    else this.aheadOfWallMs = local.aheadOfWallMs;
   }
 
   /** Called when a paused request will never be resumed. */
@@ -263,7 +270,7 @@ export class CommandContext implements CollectionHost {
     // it had when it was prepared. The shard wasn't sealed then and didn't own the key, so the part gets the error for
     // a key of another shard.
     const isSealed = !this.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
-    throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
+    throw new WrongShardError(isSealed ? null : bytes.subarray(start, end));
   }
 
   /** @throws LockConflict */
@@ -666,8 +673,6 @@ export class CommandContext implements CollectionHost {
 
   /** Random numbers for commands. A write gets the same ones on every replica. All reads share one generator. */
   get random(): Prng {
-    return (this.prng ??= new Prng(
-      this.local === null ? seedOf(this.clock.tick(this.wallMs), this.salt) : this.salt,
-    ));
+    return (this.prng ??= new Prng(this.local?.readSalt ?? seedOf(this.clock.tick(this.wallMs), this.salt)));
   }
 }

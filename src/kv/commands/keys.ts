@@ -1,5 +1,5 @@
 /** Commands on keys of any type. Commands on the whole keyspace are in keyspace.ts. DUMP and RESTORE are in dump.ts. */
-import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
+import { EMPTY_BYTES, equalBytes, PlacementHint } from '../../base/index.js';
 import {
   INT64_MIN,
   int64At,
@@ -136,8 +136,7 @@ function runExpire(c: CommandContext, unitMs: number, isAbsolute: boolean): void
 const INT32_MIN = -(2 ** 31);
 const INT32_MAX = 2 ** 31 - 1;
 const OTHER_DATABASE_ELSEWHERE =
-  'CROSSSLOT in the other database this key belongs to another shard; nothing was applied. ' +
-  'Place both databases in the same shard with: quorate place database N --shard ID';
+  'CROSSSLOT in the other database this key belongs to another shard; nothing was applied';
 const SAME_OBJECT = 'ERR source and destination objects are the same';
 
 /**
@@ -175,7 +174,10 @@ function copyFound(
 ): boolean | null {
   const { args, state } = c;
   const targetSlot = state.placements.slotOf(database, args.bytes, args.start(targetAt), args.end(targetAt));
-  if (!state.ownsSlot(targetSlot)) reject(OTHER_DATABASE_ELSEWHERE);
+  if (!state.ownsSlot(targetSlot))
+    reject(
+      `${OTHER_DATABASE_ELSEWHERE}. ${new PlacementHint().addDatabase(state.database).addDatabase(database).text()}`,
+    );
   const { found, draft } = state;
   const { isCold } = found;
   const length = c.foundLength;

@@ -13,6 +13,7 @@ import {
   containsSlots,
   Glob,
   hasSlot,
+  PlacementHint,
   type ByteReader,
   type OwnedKeys,
   type Slot,
@@ -388,8 +389,7 @@ function runFlushSlots(c: CommandContext): void {
 }
 
 const SWAP_STRANDS_KEYS =
-  'CROSSSLOT these databases have different placements, so their keys would end up in the wrong shards. ' +
-  'Place both in the same shard with: quorate place database N --shard ID';
+  'CROSSSLOT these databases have different placements, so their keys would end up in the wrong shards';
 
 /** Every shard makes the same decision to accept or reject the swap, whether or not it has keys in these databases. */
 function runSwapdb(c: CommandContext): void {
@@ -400,7 +400,8 @@ function runSwapdb(c: CommandContext): void {
   const slotOf = (database: number): number | undefined =>
     placements.ofDatabase(checkDatabase(database))?.slot;
   const haveSameSlot = slotOf(first) === slotOf(second);
-  if (!state.ownsAllSlots && !haveSameSlot) reject(SWAP_STRANDS_KEYS);
+  if (!state.ownsAllSlots && !haveSameSlot)
+    reject(`${SWAP_STRANDS_KEYS}. ${new PlacementHint().addDatabase(first).addDatabase(second).text()}`);
   c.checkWholeShard();
   state.swap(first, second);
   putOk(out);

@@ -9,7 +9,7 @@ import {
   ShortBytesError,
   type ByteReader,
   type ByteWriter,
-  type PlacementHint,
+  PlacementHint,
 } from '../../base/index.js';
 import {
   ArgumentError,
@@ -297,17 +297,17 @@ function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: 
   out.length = mark;
   if (error instanceof ArgumentError) putErrorText(out, error.text);
   else if (error instanceof Refusal) putError(out, error.error);
-  else if (error instanceof WrongShardError && error.hint !== null)
-    putErrorText(out, otherShardText(c, error.hint));
+  else if (error instanceof WrongShardError && error.key !== null)
+    putErrorText(out, otherShardText(c, error.key));
   else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
   else throw error;
 }
 
 /** The error for a script that uses a key in another shard. It starts with Redis' error text. */
-function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHint): string {
+function otherShardText({ script, state }: CommandContext, key: Uint8Array): string {
   return (
     'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +
-    hint.add(scriptKey).text(state.database)
+    (script?.placementHint() ?? new PlacementHint()).add(state.database, key).text()
   );
 }
 

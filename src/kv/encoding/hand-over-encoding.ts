@@ -93,7 +93,10 @@ export interface Summary {
   readonly links: readonly LinkedKeys[];
 }
 
-export function putSummary(w: ByteWriter, { lastVersion, timestampMs, clockUs, tally, links }: Summary): void {
+export function putSummary(
+  w: ByteWriter,
+  { lastVersion, timestampMs, clockUs, tally, links }: Summary,
+): void {
   w.u64(lastVersion);
   w.u64(timestampMs);
   w.u64(clockUs);

@@ -5,7 +5,14 @@
  * be identical on all replicas, even when an old log is replayed. Read docs/decisions/0041-scripts.md before you change
  * either.
  */
-import { ByteWriter, MatchBudget, PlacementHint, slotOfKey, type KeyPlacements } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  MatchBudget,
+  PlacementHint,
+  slotOfKey,
+  type KeyPlacements,
+} from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
 import type { Permissions } from '../acl/index.js';
 import type { CommandContext } from '../commands/command-context.js';
@@ -23,6 +30,7 @@ import {
   wrongArityText,
   type Arguments,
 } from '../encoding/arguments.js';
+import { readValue } from '../encoding/command-encoding.js';
 import {
   beginReply,
   endReply,
@@ -40,7 +48,7 @@ import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
 import { ResultEncoder, writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
-import type { ScriptHost } from './lua/host.js';
+import type { ScriptHost, ScriptInput } from './lua/host.js';
 import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/key-links.js';
 
@@ -99,19 +107,23 @@ export class ShardScriptHost implements ScriptHost {
   private isDraining = false;
   /** The run's tick, or 0 until it needs one. */
   private tickUs = 0;
+  /** The database in which the script was sent, before any SELECT. */
+  private readonly firstDatabase: number;
+  private hint: PlacementHint | null = null;
   // The command that is running.
   private command!: Command;
   private args!: Arguments;
 
   constructor(
     private readonly context: CommandContext,
+    private readonly input: ScriptInput,
     private readonly isReadOnly: boolean,
     /** Null if the script is unrestricted. */
     private readonly permissions: Permissions | null,
     readonly createSha1: CreateSha1,
     private readonly observer: ScriptObserver | null,
   ) {
-    this.database = context.state.database;
+    this.database = this.firstDatabase = context.state.database;
   }
 
   /** The time of this run, in microseconds since the epoch. No other run on the shard has the same. */
@@ -122,6 +134,11 @@ export class ShardScriptHost implements ScriptHost {
 
   randomSeed(): number {
     return seedOf(this.timeUs, this.context.salt);
+  }
+
+  /** Returns a new hint with whatever decides the script's shard, to which the caller adds the key that is elsewhere. */
+  placementHint(): PlacementHint {
+    return (this.hint ??= hintOf(this.input, this.firstDatabase)).copy();
   }
 
   call(args: Arguments, version: RespVersion, reply: ByteWriter): Pausable<void> | null {
@@ -206,10 +223,12 @@ export class ShardScriptHost implements ScriptHost {
 
   private otherShardsText({ name, definition }: Command, args: Arguments): string {
     const at = definition?.patternAt?.(args) ?? 0;
-    const pattern = at === 0 ? EVERY_KEY : args.bytes.subarray(args.start(at), args.end(at));
+    const hint = this.placementHint().withoutTags();
+    if (at === 0) hint.addDatabase(this.database);
+    else hint.add(this.database, args.bytes, args.start(at), args.end(at));
     return (
       `ERR '${name}' in a script would miss the keys of other shards. Call it outside the script, or with a pattern that ` +
-      `only matches keys of the script's shard. ${new PlacementHint().add(pattern).add(this.context.scriptKey).text(this.database)}`
+      `only matches keys of the script's shard. ${hint.text()}`
     );
   }
 
@@ -242,6 +261,26 @@ export class ShardScriptHost implements ScriptHost {
     if (this.context.state.work.shouldPause) yield;
     encoder.encode(reply, this.result.buffer, 0, this.result.length, version, this.command.name);
   }
+}
+
+/**
+ * A script runs in the shard of its non-empty keys. If it has no keys, a placement can attract it by its database or by
+ * its first argument. If all of its keys are empty, only its database can.
+ */
+function hintOf({ bytes, argumentsStart }: ScriptInput, database: number): PlacementHint {
+  const reader = new ByteReader(bytes, argumentsStart);
+  const [keyCount, argumentCount] = [reader.u32(), reader.u32()];
+  const hint = new PlacementHint();
+  if (keyCount === 0 && argumentCount > 0)
+    return hint.add(database, bytes, readValue(reader), reader.position).withoutTags();
+  let hasKey = false;
+  for (let left = keyCount; left > 0; left--) {
+    const start = readValue(reader);
+    if (start === reader.position) continue;
+    hint.add(database, bytes, start, reader.position);
+    hasKey = true;
+  }
+  return hasKey ? hint : hint.addDatabase(database);
 }
 
 function unknownText(args: Arguments): string {

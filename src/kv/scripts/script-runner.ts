@@ -150,7 +150,6 @@ export function* runEval(
     const start = readValue(reader);
     // Empty keys aren't checked, because BullMQ passes an empty string for a key that it doesn't need.
     if (i < keyCount && start < reader.position) c.checkKey(bytes, start, reader.position);
-    if (i === 0) c.scriptKey = bytes.subarray(start, keyCount > 0 ? reader.position : start);
     work.charge(1);
     if (work.shouldPause) yield;
   }
@@ -166,14 +165,19 @@ export function* runEval(
     return endReply(out, begunAt);
   }
   const permissions = rulesStart === end ? null : runner.permissionsOf(bytes, rulesStart, end);
-  const host = new ShardScriptHost(c, isRead, permissions, runner.compiled.createSha1, runner.observer);
-  const savepoint = isRead ? null : state.savepoint();
-  const succeeded = yield* runScript(
-    compiled,
-    { bytes, argumentsStart, budget: work },
-    host,
-    out,
+  const input = { bytes, argumentsStart, budget: work };
+  const host = new ShardScriptHost(
+    c,
+    input,
+    isRead,
+    permissions,
+    runner.compiled.createSha1,
+    runner.observer,
   );
+  c.script = host;
+  const savepoint = isRead ? null : state.savepoint();
+  const succeeded = yield* runScript(compiled, input, host, out);
+  c.script = null;
   endReply(out, begunAt);
   if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
   if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);

@@ -5,7 +5,7 @@
  * its own changed keys, and returns the changed guests in the result. Each changed key gets one event in the change
  * feed.
  */
-import { appendCommand, ByteWriter, SLOT_COUNT } from '../../base/index.js';
+import { appendCommand, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
 import { reject } from '../encoding/arguments.js';
@@ -20,8 +20,8 @@ import type { Item } from '../table/item.js';
 import type { Pausable } from '../work-budget.js';
 import { TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
 
-const UNDECLARED_KEY =
-  'ERR a script whose keys are in several shards can only use the keys that it declares. Declare this key, or see: quorate place --help';
+const ONLY_DECLARED_KEYS =
+  'ERR a script whose keys are in several shards can only use the keys that it declares';
 /** The cost of setting up the scratch state. */
 const SCRATCH_STEPS = 2000;
 
@@ -42,6 +42,7 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
    * that is looked up in the scratch state is added to `keys`.
    */
   loads: 'guests' | 'own' | null = 'guests';
+  private readonly hint = new PlacementHint();
 
   constructor(private readonly state: ShardState) {
     super(NO_FEED);
@@ -51,7 +52,11 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
     const { database } = this.state;
     const id = keyIdOf(database, bytes, start, end);
     if (this.keys.has(id)) return;
-    if (this.loads === null) reject(UNDECLARED_KEY);
+    if (this.loads === null) {
+      const hint = this.hint.copy().add(database, bytes, start, end);
+      reject(`${ONLY_DECLARED_KEYS}, so declare this key if you can. ${hint.text()}`);
+    }
+    this.hint.add(database, bytes, start, end);
     const name = bytes.subarray(start, end);
     this.keys.set(id, {
       database,
@@ -63,7 +68,7 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
   }
 
   onWholeShard(): void {
-    reject(UNDECLARED_KEY);
+    reject(`${ONLY_DECLARED_KEYS}. ${this.hint.copy().addDatabase(this.state.database).text()}`);
   }
 
   override record(

@@ -3,7 +3,7 @@
  * is the share of the transaction that one shard runs. Each part runs twice: once when it is prepared, and again after
  * the commit.
  */
-import { copyBytes, PlacementHint } from '../../base/index.js';
+import { copyBytes, EMPTY_BYTES } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { KvError, Refusal } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
@@ -92,10 +92,10 @@ export class CommittedKeys implements KeyGuard {
 
   onKey(bytes: Uint8Array, start: number, end: number): void {
     if (!this.prepared.isWholeShard && !this.locks.has(lockOf(this.c.hash(bytes, start, end))))
-      throw new WrongShardError(new PlacementHint().add(bytes, start, end));
+      throw new WrongShardError(bytes.subarray(start, end));
   }
 
   onWholeShard(): void {
-    if (!this.prepared.isWholeShard) throw new WrongShardError(new PlacementHint());
+    if (!this.prepared.isWholeShard) throw new WrongShardError(EMPTY_BYTES);
   }
 }

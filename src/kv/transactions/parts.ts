@@ -126,7 +126,8 @@ export class PartRunner {
     if (reader.remaining > 0) {
       const keys = new LockCollector(state, (flags & PartFlag.read) !== 0, earlier);
       const savepoint = state.savepoint();
-      if (!(yield* this.runAt(this.firstRunMoment(earlier), keys, flags))) return yield* state.rollBack(savepoint);
+      if (!(yield* this.runAt(this.firstRunMoment(earlier), keys, flags)))
+        return yield* state.rollBack(savepoint);
     } else {
       if (earlier !== null) yield* this.runAgain(earlier);
       putArray(out, 0);

@@ -15,6 +15,7 @@ import {
   placementProblem,
   PLACEMENTS_MAX,
   type GroupId,
+  type KeyPlacement,
   type KeyPlacements,
   type MonoMs,
   type PlacedKeys,
@@ -164,11 +165,12 @@ export class PlacementChanges {
     const wanted = wider === undefined ? shard : map.shardIdOfSlot(wider.slot);
     if (wider !== undefined && shard !== 0 && shard !== wanted)
       return refuse(`${describePlaced(wider)} already includes these keys and is placed in shard ${wanted}`);
-    if (
-      request.action === 'add' &&
-      present !== undefined &&
-      [0, map.shardIdOfSlot(present.slot)].includes(shard)
-    ) {
+    const ranges = this.deps.gateway.shards();
+    // After a merge, a shard's databases can have different slots, which SWAPDB rejects. Naming the shard unites them.
+    const isThere = ({ slot }: KeyPlacement): boolean =>
+      map.shardIdOfSlot(slot) === shard &&
+      (keys.database === undefined || ranges.some((range) => slot === slotIn(range, keys)));
+    if (request.action === 'add' && present !== undefined && (shard === 0 || isThere(present))) {
       if (isQueue === present.isQueue) return done(false);
       return this.replace(state, current.with({ ...present, isQueue }), '', failed, changed);
     }
@@ -181,7 +183,6 @@ export class PlacementChanges {
       const next = current.with({ ...keys, slot: slotIn(home, keys), isQueue });
       this.replace(state, next, `place ${describePlaced(keys)} in shard ${home.shard}`, failed, changed);
     };
-    const ranges = this.deps.gateway.shards();
     const named = ranges.length === 1 ? ranges[0] : ranges.find((range) => range.shard === wanted);
     if (named !== undefined) return placeIn(named);
     // Find out how many of the new placement's keys each shard has. `count` reports only keys that would leave a shard,

@@ -24,6 +24,18 @@ function begin(world: PlainWorld, request: PlaceRequest): () => string {
   return () => outcome;
 }
 
+test('E255 the advice for SWAPDB also works for databases that a merge has put in one shard', async () => {
+  const world = new BackupWorld(3, 1);
+  for (const id of [1, 2]) await world.json(`place database ${id} --shard ${id}`);
+  world.merge(1, 2);
+  const [error = ''] = world.ask(['SWAPDB', '1', '2']);
+  const commands = error.match(/place database \d+ --shard/g) ?? [];
+  expect(commands).toHaveLength(2);
+  for (const command of commands) await world.json(`${command} 1`);
+  expect(world.ask(['SWAPDB', '1', '2'])[0]).toContain('OK');
+  expect(await world.json('place database 2 --shard 1')).toMatchObject({ changed: false });
+});
+
 test('presets place their keys, protect them, and can be run again', async () => {
   const world = new BackupWorld(4, 1);
   await world.json("rules set 'bull:*' --max-memory 1mb --yes");

@@ -243,7 +243,7 @@ test('a shard that does not report its tag holds back only the commands that sha
   expect(c.results).toEqual([1n, 1n, 2n, 'OK', 11n, 21n]);
 });
 
-test('requests are divided as their listener allows, and a script gets its text for the new shard', () => {
+test('E256 requests are divided as their listener allows, and a script gets its text for the new shard', () => {
   const w = new World();
   const [free, strict, generic] = [
     new Connection('transactions'),
@@ -271,7 +271,7 @@ test('requests are divided as their listener allows, and a script gets its text 
   w.serve();
   expect(free.results).toEqual([
     ['OK', '=:7\r\n', ['$2', '$3'], 2n],
-    '-severalShards',
+    null,
     ['=:7\r\n'],
     '=:7\r\n',
     '-severalShards',

@@ -45,7 +45,9 @@ test('the keys of a placement are counted once over many pages', () => {
 });
 
 test.each([
-  [['bull:a:1', '', 'bull:b'], 'bullmq'],
+  [['bull:a:1', 'bull:b'], 'bullmq'],
+  [['bull:a', ''], 'database 3'],
+  [['bull:a', 'bull'], 'database 3'],
   [['rq:job:1', 'rq:queues'], 'rq'],
   [['app:a', 'app:b'], 'prefix app:'],
   [['queue:default', 'queues'], 'database 3'],
@@ -53,6 +55,6 @@ test.each([
   [['quorate:a', 'quorate:b'], 'database 3'],
 ])('the hint for %j is `quorate place %s`', (keys, words) => {
   const hint = new PlacementHint();
-  for (const key of keys) hint.add(toBytes(key));
-  expect(hint.text(3).split('quorate place ')[1]).toBe(words);
+  for (const key of keys) hint.add(3, toBytes(key));
+  expect(hint.text().split('quorate place ')[1]).toBe(words);
 });

@@ -113,7 +113,7 @@ function runDiscard(c: CommandContext): void {
 function runWatch(c: CommandContext): void {
   const { transaction } = c.client;
   if (transaction.isOpen) return c.replyError('ERR WATCH inside MULTI is not allowed');
-  const watched = (transaction.watched ??= new WatchedKeys());
+  const watched = (transaction.watched ??= new WatchedKeys(c.server.directory.map().routingVersion));
   const { args } = c;
   let bytes = watched.size;
   for (let i = 1; i < args.count; i++) {

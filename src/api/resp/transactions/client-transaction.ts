@@ -189,6 +189,9 @@ export class WatchedKeys {
   isBroken = false;
   private readonly encoded = new ByteWriter(WATCHED_BYTES_INITIAL);
 
+  /** `routingVersion` is that of the shard map at the first WATCH. */
+  constructor(readonly routingVersion: number) {}
+
   /** The total size of all keys. */
   get size(): number {
     return this.encoded.length;

@@ -14,9 +14,11 @@ import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
 import {
   beginNestedCommands,
   beginTransaction,
+  DATABASE_COUNT,
   failureText,
   finishTransaction,
   isWriteOp,
+  parseInteger,
   putDatabase,
   type Join,
   type Script,
@@ -56,6 +58,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   isBlocking = false;
   /** Whether the transaction must go through the log, even if it only reads. */
   needsLog = false;
+  /** Whether EXEC must reply as if a watched key had changed. There are no parts then. */
+  isAborted = false;
   /** Why the transaction can't run, or '' if it can. */
   refusal = '';
 
@@ -93,7 +97,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands);
     this.refusal = '';
-    this.needsLog = false;
+    this.needsLog = this.isAborted = false;
     this.slot = NO_SLOT;
     this.partCount = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
@@ -127,26 +131,44 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       // limit. The connection is then closed, and its queued commands are gone.
       if (this.client.isClosed) return false;
     }
-    if (this.refusal === SEVERAL_SHARDS || this.refusal === SEVERAL_SLOTS)
-      this.refusal += `. ${this.placementHint()}`;
+    if (this.refusal === SEVERAL_SHARDS || this.refusal === SEVERAL_SLOTS) this.rejectSeparateKeys();
     this.finish();
     this.endTransaction();
     return true;
   }
 
-  /** Returns a hint on how to put the watched keys and the first commands' keys in one shard. */
+  /**
+   * Handles keys that are in several shards or slots. If keys have moved since WATCH, the transaction is aborted as if a
+   * watched key had changed, because that is the failure that clients retry. Otherwise the error says what to do.
+   */
+  private rejectSeparateKeys(): void {
+    this.isAborted = this.watched !== null && this.watched.routingVersion !== this.routingVersion;
+    this.refusal = this.isAborted ? '' : `${this.refusal}. ${this.placementHint()}`;
+    this.partCount = 0;
+  }
+
+  /** Returns a hint on how to put the watched keys and the commands' keys in one shard. */
   private placementHint(): string {
-    const { args, server, client } = this;
+    const { args, server } = this;
     const hint = new PlacementHint();
-    this.watched?.forEach((_database, key) => hint.add(key));
+    let { database } = this;
+    this.watched?.forEach((watchedIn, key) => hint.add(watchedIn, key));
     args.rewind();
-    for (
-      let left = args.length, budget = HINT_ARGUMENTS_MAX;
-      left > 0 && budget > 0;
-      left--, budget -= args.count
-    )
-      addKeys(hint, (server.commands[args.moveToNext()] as CommandSpec).command.resolve(args), args);
-    return hint.text(client.database);
+    for (let left = args.length, budget = HINT_ARGUMENTS_MAX; left > 0; left--) {
+      const spec = server.commands[args.moveToNext()] as CommandSpec;
+      if (spec.node?.selectsDatabase === true) {
+        const selected = args.count === 2 ? parseInteger(args.bytes, args.start(1), args.end(1)) : -1;
+        if (selected >= 0 && selected < DATABASE_COUNT) database = selected;
+      }
+      if (spec.access === ShardAccess.none) continue;
+      const command = spec.command.resolve(args);
+      if (command.keys.length === 0 && this.refusal === SEVERAL_SHARDS)
+        return `Run '${spec.name}' outside the transaction, because it uses all shards`;
+      // Placing the whole database also covers the keys that there is no time to look at.
+      if ((budget -= args.count) < 0) hint.addDatabase(database);
+      else addKeys(hint, database, command, args);
+    }
+    return hint.text();
   }
 
   /** Ends the client's transaction now, or after the shards have responded if there is more to do then. */

@@ -37,6 +37,74 @@ function placed(list: readonly KeyPlacement[], routing: RespRouting = 'forward',
 const USE_OTHER_KEY = "return(redis.call('INCR',ARGV[1]))";
 const SCAN = "return(redis.call('SCAN',0,'MATCH',ARGV[1],'COUNT',100)[2])";
 
+/** Runs the `quorate place` commands in an error. Placements get different slots unless `--shard` is given. */
+function placementsIn(error: string): KeyPlacement[] {
+  const commands = [...error.matchAll(/quorate place (prefix|database) ([^\s|;]+)( --shard ID)?/g)];
+  return commands.map(([, kind, value = '', shard], i) => {
+    const slot = 5000 + (shard === undefined ? 4000 * i : 0);
+    return kind === 'prefix' ? { prefix: value, slot, isQueue: false } : database(Number(value), slot);
+  });
+}
+
+const USE_FIXED_KEY = "return(redis.call('INCR','app:b'))";
+const USE_DATABASE_3 = "redis.call('SELECT',3)return(redis.call('INCR','b'))";
+const MANY_KEYS = Array.from({ length: 5000 }, (_, i) => `app:${i}`).join(' ');
+
+test.each(
+  Object.entries({
+    'a script whose first key is empty': `EVAL ${USE_FIXED_KEY} 2  query:1`,
+    'a script whose keys are all empty': `EVAL ${USE_FIXED_KEY} 1  app:a`,
+    'a script whose keys have two prefixes': `EVAL ${USE_FIXED_KEY} 2 app:{a} other:{a}`,
+    'a script without keys': `EVAL ${USE_FIXED_KEY} 0`,
+    'a script without keys, with another argument': `EVAL ${USE_FIXED_KEY} 0 other:a`,
+    'a script without keys that scans': `EVAL ${SCAN} 0 app:*`,
+    'a script that counts keys': "EVAL return(redis.call('DBSIZE')) 1 app:a",
+    'a script that selects a database': `EVAL ${USE_DATABASE_3} 1 a`,
+    'a command on the empty key': 'SUNION  app:a',
+    'a command with many keys': `SUNION ${MANY_KEYS} other`,
+    'a copy to another database': 'COPY app:a app:b DB 3',
+    'a transaction in two databases': 'WATCH a; MULTI; SELECT 2; SET b 1; EXEC',
+    'a transaction with a script without keys': 'WATCH app:a; MULTI; EVAL return 0; EXEC',
+    'a transaction with many keys': `WATCH app:a; MULTI; DEL ${MANY_KEYS}; DEL other; EXEC`,
+  }),
+)('E255 the advice makes %s work', (_name, request) => {
+  const error = placed([]).ask(request);
+  expect(error).toMatch(/quorate place/);
+  expect(placed(placementsIn(error)).ask(request)).not.toMatch(/(^|\|)-/);
+});
+
+test.each([
+  `EVAL ${USE_FIXED_KEY} 2 app:a app:c`,
+  `EVAL ${USE_FIXED_KEY} 2 app:a other:c`,
+  "EVAL return(redis.call('DBSIZE')) 2 app:a app:c",
+])('E255 the advice makes a script across shards work: %s', (request) => {
+  const error = placed([], 'forward', 16, false).ask(request);
+  expect(error).toMatch(/^-ERR a script whose keys are in several shards/);
+  expect(placed(placementsIn(error), 'forward', 16, false).ask(request)).toMatch(/^:\d/);
+});
+
+test('E255 no placement is suggested for a watched transaction that needs all shards', () => {
+  expect(placed([]).ask('WATCH a; MULTI; DBSIZE; EXEC')).toMatch(/-CROSSSLOT .*Run 'dbsize' outside[^:]*$/);
+});
+
+test.each([
+  ['forward', true, '*-1|'],
+  ['moved', false, '*-1|'],
+  ['forward', false, '*2|+OK|+OK|'],
+] as const)('E256 EXEC after a placement has separated its keys (%s, fast: %s)', (routing, isFast, reply) => {
+  const { ask, gateway, harness } = placed([], routing, 16, isFast);
+  for (let shard = 1; shard <= 16; shard++) harness.directory.leaders.set(shard, harness.directory.nodeId);
+  const transaction = 'MULTI; SET {a} 1; SET bull:{a} 1; EXEC';
+  ask('WATCH {a}');
+  gateway.placements = new KeyPlacements([BULL]);
+  gateway.placeInShards(gateway.placements, 2);
+  harness.directory.routingVersion++;
+  expect(ask(transaction)).toBe(`+OK|+QUEUED|+QUEUED|${reply}`);
+  if (reply !== '*-1|') return;
+  expect(ask('GET {a}; GET bull:{a}')).toBe('$-1|$-1|');
+  expect(ask(`WATCH {a}; ${transaction}`)).toMatch(/-CROSSSLOT .*quorate place database 0/);
+});
+
 test('without a placement, each error names the command that adds one', () => {
   const { ask } = placed([]);
   expect(ask('RENAME bull:a bull:b')).toMatch(/^-CROSSSLOT .*: quorate place bullmq\|$/);
@@ -97,7 +165,7 @@ test('E219 SWAPDB, MOVE and COPY strand no key between databases with different 
   const { ask } = placed([BULL, database(1, 0), database(2, 0), database(3, 9000)]);
   ask('MSET a 0 b 0 bull:a 0; SELECT 1; MSET a 1 b 1');
   for (const command of ['SWAPDB 0 1', 'SWAPDB 3 1', 'MOVE a 0', 'MOVE a 3', 'COPY a b DB 3'])
-    expect(ask(command)).toMatch(/^-CROSSSLOT .*quorate place database N --shard ID\|$/);
+    expect(ask(command)).toMatch(/^-CROSSSLOT .*(: |; )quorate place database 1 --shard ID/);
   expect(ask('SWAPDB 1 2; SELECT 2; MOVE a 1; COPY b c DB 1; SELECT 1; EXISTS a c')).toBe(
     '+OK|+OK|:1|:1|+OK|:2|',
   );

@@ -36,7 +36,9 @@ export const step = {
   /** The guests are strings without an expiry. */
   withGuests(guests: Record<string, string>, ownKeys: readonly string[], request: Uint8Array): Uint8Array {
     const imports = Object.entries(guests).map(([key, value]) =>
-      requestOf((w) => encodeImportKey(w, 0, Buffer.from(key), Buffer.from(`\x01${'\0'.repeat(16)}${value}`))),
+      requestOf((w) =>
+        encodeImportKey(w, 0, Buffer.from(key), Buffer.from(`\x01${'\0'.repeat(16)}${value}`)),
+      ),
     );
     const keys = ownKeys.map((key) => ({ database: 0, bytes: Buffer.from(key) }));
     return requestOf((w) => {

@@ -280,7 +280,7 @@ describe('on a listener that redirects', () => {
     const client = harness.connect(true, 'moved');
     expect(ask(harness, client, 'MULTI', 'SET a 1', 'SET b 1', 'EXEC', 'EXEC')).toBe(
       "+OK|+QUEUED|+QUEUED|-CROSSSLOT Keys in request don't hash to the same slot. Give the keys a common hash tag, as in " +
-        '{user1}:a and {user1}:b, or keep them in one shard with: quorate place database 0|-ERR EXEC without MULTI|',
+        '{user1}:a and {user1}:b, if none of them is placed, or keep them in one shard with: quorate place database 0|-ERR EXEC without MULTI|',
     );
     expect(ask(harness, client, 'MULTI', 'SET {a}1 1', 'SET {a}2 1', 'EXEC')).toMatch(/\*2\|\+OK\|\+OK\|$/);
   });
