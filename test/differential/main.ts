@@ -6,6 +6,7 @@ import { parseArgs } from 'node:util';
 import fc from 'fast-check';
 
 import { Sandbox } from '../../chaos/processes/process-cluster.js';
+import { runConcurrentScripts } from './concurrent-runs.js';
 import { startServers } from './servers.js';
 
 const { values } = parseArgs({
@@ -24,8 +25,19 @@ const left = new Set(values.without.split(','));
 let differences = 0;
 let streams = 0;
 try {
-  const { comparison, streamsWithout } = await startServers(sandbox, Number(values.shards), values.only);
+  const { comparison, ports, streamsWithout } = await startServers(
+    sandbox,
+    Number(values.shards),
+    values.only,
+  );
   for (let seed = Number(values.seed); performance.now() < endMs; seed++) {
+    if (values.only === '' && !left.has('concurrent-scripts')) {
+      for (const violation of await runConcurrentScripts(ports, seed)) {
+        console.log(violation);
+        differences++;
+        left.add('concurrent-scripts');
+      }
+    }
     let playing: Promise<unknown> = Promise.resolve();
     const property = fc.asyncProperty(streamsWithout(left), async (stream) => {
       streams++;

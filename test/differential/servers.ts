@@ -42,6 +42,7 @@ export async function startRedis(sandbox: Sandbox): Promise<number> {
 
 export interface Servers {
   readonly comparison: Comparison;
+  readonly ports: { readonly redis: number; readonly quorate: number };
   /** The commands that are compared. */
   readonly names: readonly string[];
   /** Returns random streams that omit the named commands. */
@@ -79,6 +80,7 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
   );
   return {
     comparison: new Comparison(port, node.ports.resp, allowed),
+    ports: { redis: port, quorate: node.ports.resp },
     names,
     streamsWithout: (without) => {
       const kept = names.filter((name) => !without.has(name.split('|')[0] ?? ''));

@@ -66,6 +66,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { TRANSACTION_SCENARIOS } = await import('../transactions/scenarios.js');
       return throwing(TRANSACTION_SCENARIOS[arena.scenario]);
     }
+    case 'scripts': {
+      const { runScriptArena } = await import('./script-arena.js');
+      return throwing(runScriptArena);
+    }
     case 'backup': {
       const { runBackups } = await import('../transactions/backup-run.js');
       return throwing(runBackups);

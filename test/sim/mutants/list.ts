@@ -8,6 +8,7 @@ import { HAND_OVER_MUTANTS } from './hand-over-mutants.js';
 import { LIFECYCLE_MUTANTS } from './lifecycle-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
+import { SCRIPT_MUTANTS } from './script-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
 import { TRANSACTION_MUTANTS } from './transaction-mutants.js';
 import { UPGRADE_MUTANTS } from './upgrade-mutants.js';
@@ -23,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HAND_OVER_MUTANTS,
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
+  ...SCRIPT_MUTANTS,
   ...TIER_MUTANTS,
   ...TRANSACTION_MUTANTS,
   ...UPGRADE_MUTANTS,

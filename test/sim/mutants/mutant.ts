@@ -16,6 +16,7 @@
  * - `witness`: Complete nodes in scripted scenarios that forward a read to a deposed leader (`witness-arena.ts`).
  * - `transaction`: Complete nodes in scripted scenarios with a fault at one step of a cross-shard transaction
  *   (`transactions/scenarios.ts`).
+ * - `scripts`: Complete nodes that run concurrent scripts with time and randomness (`script-arena.ts`).
  * - `backup`: Complete nodes under faults, whose backups are then restored (`transactions/backup-run.ts`).
  */
 import type { FaultKind } from '../faults/fault-plan.js';
@@ -37,6 +38,7 @@ export type ArenaOptions =
   | { readonly kind: 'upgrade' }
   | { readonly kind: 'witness'; readonly scenario: WitnessScenario }
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
+  | { readonly kind: 'scripts' }
   | { readonly kind: 'backup' }
   | { readonly kind: 'lifecycle' }
   | { readonly kind: 'disk' };

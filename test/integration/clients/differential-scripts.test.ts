@@ -1,0 +1,19 @@
+/**
+ * Sends concurrent and pipelined scripts that use time and randomness to a Redis server and to Quorate. The replies of
+ * both must have the same properties. `npm run differential` runs more seeds.
+ */
+import { afterEach, expect, it } from 'vitest';
+
+import { Sandbox } from '../../../chaos/processes/process-cluster.js';
+import { runConcurrentScripts } from '../../differential/concurrent-runs.js';
+import { hasRedis, startServers } from '../../differential/servers.js';
+
+const SEEDS = [1, 2, 3];
+const sandbox = new Sandbox();
+afterEach(() => sandbox.close());
+
+it('E251 concurrent scripts get their own time and random numbers, as in Redis', async (context) => {
+  if (!hasRedis()) context.skip('Redis 7.0 is not installed (apt-get install redis-tools)');
+  const { ports } = await startServers(sandbox, 4);
+  for (const seed of SEEDS) expect(await runConcurrentScripts(ports, seed)).toEqual([]);
+});
