@@ -21,7 +21,9 @@ export interface Workload {
 
 const REQUESTS = 400;
 const NOW = "local t = redis.call('TIME') local now = t[1] .. string.format('%06d', t[2]) ";
-const WRITE_TIME = `${NOW} local n for _, key in ipairs(KEYS) do n = redis.call('INCR', key) end return {now, n}`;
+/** The other key grows, because a script with keys in two shards runs in the shard that has more bytes. */
+const WRITE_TIME = `${NOW} if KEYS[2] then redis.call('APPEND', KEYS[2], now) end
+  return {now, redis.call('INCR', KEYS[1])}`;
 const READ_TIME = `${NOW} return {now, redis.call('GET', KEYS[1]) or 0}`;
 const LIMITER = `${NOW} redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now - 600e6)
   if redis.call('ZCARD', KEYS[1]) >= tonumber(ARGV[1]) then return 0 end
@@ -64,7 +66,7 @@ export function workloadsOf(seed: number, prefix: string): Workload[] {
       name: 'the time of scripts on one key',
       pipelines: deal(() => {
         if (prng.chance(0.4)) return script('EVAL_RO', READ_TIME, [key('n')]);
-        return script('EVAL', WRITE_TIME, prng.chance(0.05) ? [key(prng.below(20)), key('n')] : [key('n')]);
+        return script('EVAL', WRITE_TIME, prng.chance(0.05) ? [key('n'), key(prng.below(4))] : [key('n')]);
       }),
       check: (replies) => checkTimes(replies.map((each) => pairsOf(resultsOf(each)))),
     },

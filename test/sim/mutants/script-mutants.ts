@@ -36,12 +36,4 @@ export const SCRIPT_MUTANTS: readonly Mutant[] = [
     find: 'if (script.namesTime) ',
     replace: 'if (false) ',
   },
-  {
-    name: 'time-stays-in-its-shard',
-    rule: 'time increases for the scripts that write a key, whichever shard runs them',
-    arena: ARENA,
-    file: 'src/kv/commands/key-images.ts',
-    find: 'c.clock.advanceTo(clockUs);',
-    replace: '',
-  },
 ];

@@ -1,7 +1,7 @@
 /** The requests of one log entry share no time and no random numbers, and all replicas agree on both. */
 import { expect, test } from 'vitest';
-import { withWallClock } from '../../../../src/base/index.js';
-import { createKv } from '../../../../src/kv/index.js';
+import { ByteWriter, withWallClock } from '../../../../src/base/index.js';
+import { createKv, encodeImportKey } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import {
   call,
@@ -154,4 +154,15 @@ test('E254 a prepared part keeps its time and random numbers, which no other scr
   expectIncreasing(pairs.map(([timeUs = 0]) => timeUs));
   expect([...'abcde'].map((key) => d.read(cmd.get(key)))).toEqual(pairs.map(([, n]) => `$${n}`));
   expectSameReplicas(d);
+});
+
+test("E251 a key's image carries its shard's time to a shard whose clock is behind", () => {
+  const [source, target] = [shard(), shard()];
+  source.nowMs += 300;
+  const [before = 0] = numbersOf(source.run(TIME));
+  const image = Buffer.from(String(source.run(call('export-key', 'k', 100))).slice(1), 'latin1');
+  const w = new ByteWriter();
+  encodeImportKey(w, 0, Buffer.from('k'), image);
+  target.run(w.view());
+  expect(numbersOf(target.run(TIME))).toEqual([before + 1]);
 });
