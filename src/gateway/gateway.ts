@@ -34,7 +34,6 @@ import {
   hasFlag,
   isInLog,
   maxStalenessMsOf,
-  readFlags,
   type CommandSink,
 } from '../group/index.js';
 import type { Host } from '../host/index.js';
