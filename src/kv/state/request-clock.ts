@@ -38,7 +38,7 @@ export class RequestClock {
     if (timeUs > this.lastUs) this.lastUs = Math.min(timeUs, Number.MAX_SAFE_INTEGER);
   }
 
-  /** Starts over if the wall clock has been set back. Otherwise, time would stand still until that clock caught up. */
+  /** Starts over if the wall clock has been set back. Otherwise, time would stop until that clock caught up. */
   followBack(wallMs: number): void {
     if (this.lastUs > 1000 * wallMs + LEAD_US_MAX) this.lastUs = 0;
   }
