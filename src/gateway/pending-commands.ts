@@ -580,7 +580,7 @@ export interface ResultSink {
   /**
    * Which requests may be divided if a hand-over spreads their keys over multiple shards:
    * - `commands`: commands such as MSET.
-   * - `transactions`: those commands, and also transactions without watched keys.
+   * - `transactions`: those commands, and also transactions. A transaction with watched keys is aborted instead.
    * - `atomic`: every request, by running it as a cross-shard transaction.
    * A request that may not be divided fails with `KvError.severalShards`.
    */
@@ -666,10 +666,10 @@ export class PendingCounts {
   withOrder(flags: number, shard: GroupId): number {
     const isWrite = hasFlag(flags, CommandFlag.write);
     const ordered = this.orderedOf(shard);
-    if (!isWrite && ordered === 0) return flags;
+    if (!isInLog(flags) && ordered === 0) return flags;
     const inLog = isWrite ? flags : withFlag(flags, CommandFlag.readInLog);
     if (this.readsOf(shard) > 0) return withFlag(inLog, CommandFlag.afterReads);
-    return ordered === 0 ? withFlag(inLog, CommandFlag.alone) : inLog;
+    return isWrite && ordered === 0 ? withFlag(inLog, CommandFlag.alone) : inLog;
   }
 
   add(shard: GroupId, isOrdered: boolean): void {

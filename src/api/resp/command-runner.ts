@@ -34,7 +34,7 @@ import {
   type Wait,
 } from '../../kv/index.js';
 import { ACROSS_SHARDS, notServedYetText, unknownCommandText } from '../command-checks.js';
-import { PendingCounts, type Pop, type ResultSink } from '../../gateway/index.js';
+import { PendingCounts, READS_IN_LOG, type Pop, type ResultSink } from '../../gateway/index.js';
 import { Waiter, waitOf, type BlockingDeps, type WaiterOwner } from './blocking.js';
 import { ClientAccess } from './client-access.js';
 import type { CommandSpec } from './command-context.js';
@@ -57,6 +57,7 @@ import { WatchedKeys } from './transactions/client-transaction.js';
 /** The row (index in the command table) that stands for an unknown command. */
 const UNKNOWN_ROW = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
+const NIL_RESULT = Uint8Array.of(Tag.nil);
 
 /** The dependencies that the server shares among all connections' commands. */
 export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps, BlockingDeps {
@@ -340,7 +341,8 @@ export class CommandRunner
     if (user === null) return this.refuse(text);
     if (name === 'multi') transaction.open();
     if (name === 'discard') transaction.end();
-    if (name === 'watch') (transaction.watched ??= new WatchedKeys()).break();
+    if (name === 'watch')
+      (transaction.watched ??= new WatchedKeys(this.server.directory.map().routingVersion)).break();
     this.refuse(text);
     if (node?.selectsDatabase && !transaction.isOpen) this.quit();
   }
@@ -389,6 +391,7 @@ export class CommandRunner
   }
 
   private sendTransaction(builder: TransactionBuilder, sequence: number): void {
+    if (builder.needsLog) this.sendThroughLog();
     const { replies, deadline, flags } = this;
     const { gateway, clock } = this.server;
     const span = this.spans?.current;
@@ -406,7 +409,8 @@ export class CommandRunner
         gateway.submitAtomic(encoded.view(), slots.slice(0, count), deadline, this, token, 0, span);
       else gateway.submit(slot, encoded.buffer, 0, encoded.length, deadline, this, token, flags, span);
     }
-    if (partCount === 0) this.onResult(replies.addPart(), OK_RESULT, 0, OK_RESULT.length);
+    const result = builder.isAborted ? NIL_RESULT : OK_RESULT;
+    if (partCount === 0) this.onResult(replies.addPart(), result, 0, result.length);
   }
 
   continueNextTurn(resume: () => void): void {
@@ -514,6 +518,10 @@ export class CommandRunner
     const spec = this.server.commands[this.row];
     if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.name, this.args);
     this.submitScratch(slot, sequence);
+  }
+
+  sendThroughLog(): void {
+    if (this.flags === readFlags(Consistency.linearizable)) this.flags = READS_IN_LOG;
   }
 
   beginScatterGather(join: Join, parts: number, keys: number, partOfKey: Int32Array | null): void {

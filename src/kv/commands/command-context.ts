@@ -7,7 +7,14 @@
  *
  * Methods throw only before they change anything. The command's caller turns the exception into an error result.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, PlacementHint, Prng, type LogIndex } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  Prng,
+  type LogIndex,
+  type PlacementHint,
+} from '../../base/index.js';
 import { EncodedArguments, lengthOf, reject, type Arguments } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import { OUT_OF_MEMORY, PREFIX_FULL, putBytes, WRONG_TYPE } from '../encoding/result.js';
@@ -15,6 +22,7 @@ import { chargeLimit } from '../eviction/budget.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
+import { seedOf, type RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
 import { STRING_TYPE } from '../table/item.js';
 import type { Forest } from '../table/tree.js';
@@ -72,11 +80,11 @@ export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
   /**
-   * `hint` names the key, for the error message. It is null if the command is blocked by a hand-over (a transfer of
-   * keys between shards). With a hint, only this command fails. Without one, the whole request fails and can be
+   * `key` is for the error message. It is null if the command is blocked by a hand-over (a transfer of
+   * keys between shards). With a key, only this command fails. Without one, the whole request fails and can be
    * retried.
    */
-  constructor(readonly hint: PlacementHint | null = null) {
+  constructor(readonly key: Uint8Array | null = null) {
     super('the key belongs to another shard');
   }
 }
@@ -86,6 +94,10 @@ export interface LocalState {
   readonly state: ShardState;
   /** See `Kv.aheadOfWallMs`. */
   readonly aheadOfWallMs: number;
+  /** The clock for reads outside the log, which can't advance the shard's clock. */
+  readonly readClock: RequestClock;
+  /** Gives this replica's reads different random numbers than other replicas' reads. It is below 2^32. */
+  readonly readSalt: number;
 }
 
 /**
@@ -130,10 +142,8 @@ export class CommandContext implements CollectionHost {
   keyBytes: Uint8Array = EMPTY_BYTES;
   keyStart = 0;
   keyEnd = 0;
-  /**
-   * The first key that the running script declared. Empty if no script is running, or if the script declared no keys.
-   */
-  scriptKey: Uint8Array = EMPTY_BYTES;
+  /** The running script, or null. */
+  script: { placementHint(): PlacementHint } | null = null;
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
   tally = 0;
   /** Any other data that a command needs to pass to those functions. */
@@ -152,11 +162,10 @@ export class CommandContext implements CollectionHost {
   guard: KeyGuard | null = null;
   /** See `setIgnoresLimits`. */
   ignoresLimits = false;
-  /**
-   * A shard runs its part of a cross-shard transaction twice: to prepare it, and after the commit. This is the number
-   * of changes to the shard in between. `seed` subtracts it, so that both runs get the same random numbers.
-   */
-  versionsSinceSeed = 0;
+  /** Set if the request's ticks don't come from the usual clock, but were set aside for it or are being repeated. */
+  ownClock: RequestClock | null = null;
+  /** Gives shards different random numbers for the same tick. */
+  salt = 0;
   /** Frees the resources of a paused request that is abandoned. */
   onAbandoned: (() => void) | null = null;
   private prng: Prng | null = null;
@@ -179,13 +188,14 @@ export class CommandContext implements CollectionHost {
     this.out = out;
     this.nowMs = nowMs;
     this.versionBefore = this.state.lastVersion;
-    this.scriptKey = EMPTY_BYTES;
+    this.script = null;
     this.largeScratch = null;
     this.state.isDraining = false;
-    // Reads keep their random number generator. Otherwise SRANDMEMBER would return the same members until the next
-    // write.
-    if (this.local === null) this.prng = null;
-    else this.aheadOfWallMs = this.local.aheadOfWallMs;
+    // The replica's own ticks may coincide with the shard's, so they need another salt.
+    const { local } = this;
+    this.salt = local !== null && this.ownClock === null ? local.readSalt : this.state.ownership.firstSlot;
+    if (local === null) this.prng = null;
+    else this.aheadOfWallMs = local.aheadOfWallMs;
   }
 
   /** Called when a paused request will never be resumed. */
@@ -193,7 +203,7 @@ export class CommandContext implements CollectionHost {
     this.onAbandoned?.();
     this.guard = null;
     this.ignoresLimits = false;
-    this.versionsSinceSeed = 0;
+    this.ownClock = null;
   }
 
   // Keys.
@@ -260,7 +270,7 @@ export class CommandContext implements CollectionHost {
     // it had when it was prepared. The shard wasn't sealed then and didn't own the key, so the part gets the error for
     // a key of another shard.
     const isSealed = !this.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
-    throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
+    throw new WrongShardError(isSealed ? null : bytes.subarray(start, end));
   }
 
   /** @throws LockConflict */
@@ -657,14 +667,17 @@ export class CommandContext implements CollectionHost {
     return Math.min(Math.max(0, expiryMs), Number.MAX_SAFE_INTEGER);
   }
 
-  /** A seed below 2^32 that is the same on every replica. */
-  get seed(): number {
-    const version = this.state.lastVersion - this.versionsSinceSeed;
-    return (Math.imul(version | 0, 0x9e3779b1) ^ (this.state.timestampMs % 2 ** 32)) >>> 0;
+  /** The clock that the running request takes its ticks from. */
+  get clock(): RequestClock {
+    const { ownClock, local, state } = this;
+    if (ownClock !== null || local === null) return ownClock ?? state.clock;
+    local.readClock.followBack(this.wallMs);
+    local.readClock.advanceTo(state.clock.lastUs);
+    return local.readClock;
   }
 
-  /** Random numbers that are the same on every replica. */
+  /** Random numbers for commands. A write gets the same ones on every replica. All reads share one generator. */
   get random(): Prng {
-    return (this.prng ??= new Prng(this.seed));
+    return (this.prng ??= new Prng(this.local?.readSalt ?? seedOf(this.clock.tick(this.wallMs), this.salt)));
   }
 }

@@ -39,6 +39,7 @@ export interface ReplicatedRules extends Pick<
 type Fields =
   | 'clusterVersion'
   | 'timestampMs'
+  | 'clock'
   | 'lastVersion'
   | 'budget'
   | 'readOnly'

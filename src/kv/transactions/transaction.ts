@@ -6,7 +6,7 @@
  * Redis, a command that fails puts its error in the result, and the other commands still run. But a transaction is
  * rolled back completely if it hits a limit: its work budget, the shard's memory, or the size of a result.
  */
-import { readU32, type ByteReader } from '../../base/index.js';
+import { ByteReader, readU32, ShortBytesError } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { PrefixPlan } from '../commands/growth.js';
 import {
@@ -33,6 +33,7 @@ import {
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError, putNil, Refusal, Tag } from '../encoding/result.js';
+import { forEachNested } from '../encoding/transaction-encoding.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
 import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../work-budget.js';
 
@@ -117,6 +118,25 @@ export function* runTransaction(
     }
     if (work.shouldPause) yield;
   }
+}
+
+/** Returns the number of scripts in the transaction `bytes[start, end)`, or 0 if its head is malformed. */
+export function countScripts(bytes: Uint8Array, start: number, end: number): number {
+  const reader = new ByteReader(bytes, start, end);
+  let count = 0;
+  try {
+    readOp(reader);
+    for (let left = reader.u32(); left > 0; left--) {
+      reader.u8();
+      reader.u64();
+      readKey(reader);
+    }
+    reader.u32();
+    forEachNested(bytes, reader.position, end, (_, at) => (count += Number(isScript(bytes[at] as number))));
+  } catch (error) {
+    if (!(error instanceof ShortBytesError)) throw error;
+  }
+  return count;
 }
 
 /**
