@@ -7,6 +7,7 @@ import fc from 'fast-check';
 
 import { Sandbox } from '../../chaos/processes/process-cluster.js';
 import { runConcurrentScripts } from './concurrent-runs.js';
+import { runDrains, startTinyNode } from './drain-runs.js';
 import { startServers } from './servers.js';
 
 const { values } = parseArgs({
@@ -30,7 +31,18 @@ try {
     Number(values.shards),
     values.only,
   );
+  const tinyPort = await startTinyNode(sandbox, Number(values.shards));
   for (let seed = Number(values.seed); performance.now() < endMs; seed++) {
+    for (const [server, port] of Object.entries({ redis: ports.redis, quorate: tinyPort })) {
+      if (values.only !== '' || left.has('drains')) break;
+      await runDrains(port, seed, port === tinyPort && seed === Number(values.seed)).catch(
+        (error: unknown) => {
+          console.log(`seed ${seed}, drains on ${server}: ${String(error)}`);
+          differences++;
+          left.add('drains');
+        },
+      );
+    }
     if (values.only === '' && !left.has('concurrent-scripts')) {
       for (const violation of await runConcurrentScripts(ports, seed)) {
         console.log(violation);

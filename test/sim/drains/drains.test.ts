@@ -1,7 +1,7 @@
 /** Without a fault, a write delivers its whole reply or changes nothing (docs/internals/spec.md, C6). */
 import { expect, test } from 'vitest';
 
-import { OUTPUT_BYTES_MAX } from '../../differential/drain-workload.js';
+import { OUTPUT_BYTES_MAX } from '../../support/drain-workload.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,5 +1,5 @@
 /**
- * One run of the drain workload (test/differential/drain-workload.ts) on complete nodes with tiny limits. Redis clients,
+ * One run of the drain workload (test/support/drain-workload.ts) on complete nodes with tiny limits. Redis clients,
  * SDK clients and HTTP clients take elements through all nodes, and many of them stop reading for a while. There are no
  * faults, but a shard may split or change its leader.
  */
@@ -8,8 +8,7 @@ import { inspect } from 'node:util';
 
 import { QuorateError } from '../../../src/base/index.js';
 import type { HttpListeners } from '../../../src/ports/index.js';
-import { DrainWorkload, OUTPUT_BYTES_MAX } from '../../differential/drain-workload.js';
-import type { Command } from '../../differential/raw-client.js';
+import { DrainWorkload, OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { FakeCaller } from '../../support/access.js';
 import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
 import { sendRedis, show } from '../clients/resp-call.js';

@@ -7,7 +7,8 @@
 import assert from 'node:assert/strict';
 
 import type { Prng } from '../../src/base/index.js';
-import type { Command } from './raw-client.js';
+
+export type Command = readonly string[];
 
 /** `limits.outputBytesMax` for this workload. A single take often returns more than this. */
 export const OUTPUT_BYTES_MAX = 16 * 1024;
