@@ -34,6 +34,7 @@ import type {
   OpenColdDisk,
   OpenOrderedStore,
   PasswordHasher,
+  RepairOrderedStore,
   PeerNetwork,
   ReadProcess,
   ReplicaObserver,
@@ -54,6 +55,8 @@ export interface NodePorts {
   /** The memory budget for partially received requests, shared with the gRPC server. */
   readonly input: InputBudget;
   readonly openStore: OpenOrderedStore;
+  /** Absent if the stores have no files that could be repaired. */
+  readonly repairStore?: RepairOrderedStore;
   readonly logSizes: LogSizes;
   readonly openColdDisk: OpenColdDisk;
   /** The node's own storage, which is in memory with `--storage memory`. */

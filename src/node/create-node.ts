@@ -149,6 +149,7 @@ class QuorateNode implements Node {
       {
         directory: settings.data,
         openStore: ports.openStore,
+        repairStore: ports.repairStore,
         logSizes: ports.logSizes,
         entropy: ports.entropy,
         files: ports.files,
@@ -632,7 +633,7 @@ class QuorateNode implements Node {
 }
 
 function isDiskFull(cause: unknown): boolean {
-  return isError(cause) && 'code' in cause && cause.code === 'ENOSPC';
+  return isError(cause) && 'code' in cause && (cause.code === 'ENOSPC' || cause.code === 'EDQUOT');
 }
 
 function portInUse(error: Error): boolean {

@@ -43,7 +43,7 @@ export interface StoreRecord {
  * An ordered key-value store with atomic batches (LevelDB in production).
  *
  * At most one `write` may be in flight, because LevelDB doesn't order concurrent writes. Implementations assert this.
- * After an error, all later calls fail. Callbacks are always invoked from the event loop, never synchronously.
+ * After a failed write, all later calls fail. Callbacks are always invoked from the event loop, never synchronously.
  */
 export interface OrderedStore {
   /** Returns a new, empty batch. */
@@ -62,6 +62,12 @@ export type OpenOrderedStore = (
   path: string,
   done: (error: Error | null, store: OrderedStore | null) => void,
 ) => void;
+
+/**
+ * Makes a corrupt store usable again, without the records that can't be read. The store must be closed. If that isn't
+ * possible, the store is unchanged.
+ */
+export type RepairOrderedStore = (path: string, done: Done) => void;
 
 /**
  * The file operations needed by the journal, checkpoints and the watermark (a file that records the log's last durable

@@ -253,7 +253,13 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
       return;
     }
     if (supervised !== null) report(supervised.channel);
-    else if (settings.storage === 'disk') storeSettings(settings.data, loaded.toStore);
+    else if (settings.storage === 'disk') {
+      try {
+        storeSettings(settings.data, loaded.toStore);
+      } catch (thrown) {
+        return fatal(fatalReasonOf(thrown), 'failed to store the settings', thrown);
+      }
+    }
     logger.info('listening', {
       grpc: settings.grpc,
       peer: settings.peer,

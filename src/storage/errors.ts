@@ -49,6 +49,12 @@ export class StorageError extends Error {
   }
 }
 
+/** Whether an `OrderedStore` failed because its files are damaged, rather than for a reason that may go away. */
+export function isCorruption(error: Error): boolean {
+  const { code } = error as { code?: unknown };
+  return code === 'CORRUPT' || code === 'LOG_UNUSABLE';
+}
+
 /** Converts a caught value into an `Error`. */
 export function toError(thrown: unknown): Error {
   return isError(thrown) ? thrown : new Error(String(thrown));

@@ -71,7 +71,7 @@ function refusalOf(text: string, directory: string, known: VersionRange): Error 
 }
 
 function unknownFormat(directory: string): Error {
-  const what = `${formatPath(directory)} is not a Quorate format file; check the path of the data directory`;
+  const what = `${formatPath(directory)} is not a Quorate format file; check the path of the data directory. If the path is right, the file is corrupt: replace it with a copy from another node`;
   return new StorageError('UNKNOWN_FORMAT', what);
 }
 

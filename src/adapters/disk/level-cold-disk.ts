@@ -8,7 +8,7 @@
 import { mkdir, rm } from 'node:fs/promises';
 import { ClassicLevel } from 'classic-level';
 import type { ColdDisk, ColdWrite, Done, OpenColdDisk } from '../../ports/index.js';
-import { describeLevelError } from './level-store.js';
+import { describeLevelError } from './level-errors.js';
 
 type Level = ClassicLevel<Uint8Array, Uint8Array>;
 

@@ -8,21 +8,22 @@
  * writes that were gone after the store was reopened.
  */
 import { ClassicLevel } from 'classic-level';
-import { spawn } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
-import { createRequire } from 'node:module';
+import { mkdir } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from '../../base/index.js';
 import {
   type Done,
   type LogSizes,
   type OpenOrderedStore,
   type OrderedStore,
+  type RepairOrderedStore,
   type StoreBatch,
   type StoreRange,
   type StoreRecord,
 } from '../../ports/index.js';
-import { flushDriveCache, hasCrashed } from '../platform/index.js';
+import { flushDriveCache } from '../platform/index.js';
+import { checkFiles, CrashLoopGuard, repairLevelStore } from './level-damage.js';
+import { describeLevelError } from './level-errors.js';
 
 type Level = ClassicLevel<Uint8Array, Uint8Array>;
 
@@ -36,7 +37,9 @@ const OPTIONS = {
 } as const;
 /** The maximum number of open files, if the process's open file limit is high enough. */
 const OPEN_FILES_MAX = 1000;
-const MISSING_FILE = /IO error: .*: No such file or directory$/;
+/** A killed process keeps its locks until the kernel has freed its memory, so opening waits this long for a lock. */
+const LOCK_WAIT_MS = 3_000;
+const LOCK_POLL_MS = 50;
 /** Records per call into LevelDB while scanning. */
 const SCAN_STEP_RECORDS = 1000;
 const SCAN_STEP_BYTES = 1024 * 1024;
@@ -54,21 +57,20 @@ const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 export function levelLog(
   journalBytes: number,
   openFilesMax = OPEN_FILES_MAX,
-): { openStore: OpenOrderedStore; logSizes: LogSizes } {
+): { openStore: OpenOrderedStore; repairStore: RepairOrderedStore; logSizes: LogSizes } {
   return {
     openStore: levelStores(journalBytes / 16, openFilesMax),
+    repairStore,
     logSizes: { journalBytes, sectorBytes: 4096, generationBytes: 6 * journalBytes },
   };
 }
 
-/**
- * Whether a LevelDB error message means that a file is missing. Windows translates its part of the message into the
- * user's language, so this also checks whether the manifest that the message names exists.
- */
-function reportsMissingFile(message: string): boolean {
-  const manifest = /IO error: (.*MANIFEST-\d+): /.exec(message)?.[1];
-  return MISSING_FILE.test(message) || (manifest !== undefined && !existsSync(manifest));
-}
+const repairStore: RepairOrderedStore = (path, done) => {
+  repairLevelStore(path).then(
+    () => onNextTurn(() => done(null)),
+    (error: unknown) => onNextTurn(() => done(describeLevelError(error, 'repair failed'))),
+  );
+};
 
 /** Returns a function that opens stores with a write buffer of this many bytes. */
 export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_MAX): OpenOrderedStore {
@@ -80,21 +82,33 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
       // Create the store's directory here, because the library would make it world-readable. The enclosing data
       // directory may be world-readable too, if the node didn't create it.
       await mkdir(path, { recursive: true, mode: 0o700 });
-      const level: Level = new ClassicLevel<Uint8Array, Uint8Array>(path, options);
-      await level.open();
-      return level;
+      // Without CURRENT, LevelDB would create a new store here and delete the existing files.
+      const createIfMissing = !(await checkFiles(path));
+      return openWhenUnlocked(new ClassicLevel(path, { ...options, createIfMissing }));
     };
     open().then(
       (level) => onNextTurn(() => done(null, new LevelStore(level, guard))),
       async (error: unknown) => {
-        if ((error as Coded).code !== 'LOG_UNUSABLE') await guard.end();
         const described = describeLevelError(error, `can't open ${path}`);
-        // LevelDB reports a missing table as corruption, but a missing manifest as an I/O error.
-        if (reportsMissingFile(described.message)) described.code = 'CORRUPT';
+        if (described.code !== 'LOG_UNUSABLE') await guard.end();
         onNextTurn(() => done(described, null));
       },
     );
   };
+}
+
+async function openWhenUnlocked(level: Level): Promise<Level> {
+  for (let waitedMs = 0; ; waitedMs += LOCK_POLL_MS) {
+    try {
+      await level.open();
+      return level;
+    } catch (error) {
+      const { code, message } = describeLevelError(error, '');
+      const isHeldElsewhere = code === 'LOCKED' && !message.includes('already held by process');
+      if (!isHeldElsewhere || waitedMs >= LOCK_WAIT_MS) throw error;
+    }
+    await sleep(LOCK_POLL_MS);
+  }
 }
 
 /**
@@ -166,8 +180,7 @@ class LevelStore implements OrderedStore {
     if (this.failure) return onNextTurn(() => done(this.failure, []));
     this.collect(range).then(
       (records) => onNextTurn(() => done(null, records)),
-      (error: unknown) =>
-        onNextTurn(() => done((this.failure = describeLevelError(error, 'scan failed')), [])),
+      (error: unknown) => onNextTurn(() => done(describeLevelError(error, 'scan failed'), [])),
     );
   }
 
@@ -225,87 +238,4 @@ class LevelStore implements OrderedStore {
  */
 function onNextTurn(run: () => void): void {
   setImmediate(run);
-}
-
-interface Coded {
-  readonly code?: unknown;
-  readonly cause?: unknown;
-}
-
-/** Adds the error codes that callers check, which LevelDB provides only as text. */
-export function describeLevelError(thrown: unknown, what: string): Error & { code?: string } {
-  const cause = (thrown as Coded).cause ?? thrown;
-  const text = cause instanceof Error ? cause.message : String(cause);
-  const error: Error & { code?: string } = new Error(`${what}: ${text}`, { cause: thrown });
-  const code = codeOf(cause, text);
-  if (code !== null) error.code = code;
-  return error;
-}
-
-function codeOf(cause: unknown, text: string): string | null {
-  const code = (cause as Coded).code;
-  if (code === 'LEVEL_LOCKED') return 'LOCKED';
-  if (code === 'LEVEL_CORRUPTION') return 'CORRUPT';
-  if (text.includes('No space left on device')) return 'ENOSPC';
-  if (text.includes('Input/output error')) return 'EIO';
-  if (text.includes('Permission denied')) return 'EACCES';
-  if (text.includes('Too many open files')) return 'EMFILE';
-  return typeof code === 'string' ? code : null;
-}
-
-// Prevents a corrupt store from crashing the node at every start. LevelDB doesn't verify checksums during compaction,
-// so a corrupt table can make it abort the process. That can't be caught here, and it happens again at every start,
-// when the compaction resumes.
-//
-// A file in the store's directory therefore counts attempts to open it, and is removed once an attempt has survived for
-// a while. After two crashes, the store is first opened in a child process. If the child crashes too, opening fails
-// with `LOG_UNUSABLE`.
-
-/** Pending compactions start when the store is opened, so an attempt that survives this long has succeeded. */
-const SUCCESS_MS = 5_000;
-const TRIAL_MS = 2_000;
-const CRASHES_SUSPICIOUS = 2;
-
-const TRIAL = `const { ClassicLevel } = require(process.argv[1]);
-const level = new ClassicLevel(process.argv[2], { createIfMissing: false });
-level.open().then(() => setTimeout(() => level.close(), ${TRIAL_MS}), () => undefined);`;
-
-export class CrashLoopGuard {
-  private readonly file: string;
-
-  constructor(private readonly store: string) {
-    this.file = `${store}/OPENINGS`;
-  }
-
-  /** Call this before opening the store. Rejects with `LOG_UNUSABLE` if opening it would crash the process. */
-  async begin(): Promise<void> {
-    if (!existsSync(this.store)) return;
-    const crashes = existsSync(this.file) ? Number(await readFile(this.file, 'latin1')) || 0 : 0;
-    if (crashes >= CRASHES_SUSPICIOUS && (await crashesProcess(this.store))) {
-      const what = `a corrupt file in ${this.store} crashes the process; replace the node (docs/operations/troubleshooting.md#disk-failure)`;
-      throw Object.assign(new Error(what), { code: 'LOG_UNUSABLE' });
-    }
-    await writeFile(this.file, String(crashes + 1));
-    setTimeout(() => void this.end(), SUCCESS_MS).unref();
-  }
-
-  /**
-   * Records that the attempt to open the store didn't crash the process, whether or not it succeeded. If the counter
-   * file can't be removed, the worst case is an unnecessary test in a child process.
-   */
-  async end(): Promise<void> {
-    await rm(this.file, { force: true }).catch(() => undefined);
-  }
-}
-
-function crashesProcess(store: string): Promise<boolean> {
-  const library = createRequire(import.meta.url).resolve('classic-level');
-  const child = spawn(process.execPath, ['-e', TRIAL, library, store], {
-    stdio: 'ignore',
-    windowsHide: true,
-  });
-  return new Promise((resolve, reject) => {
-    child.once('error', reject);
-    child.once('exit', (code, signal) => resolve(hasCrashed(code, signal)));
-  });
 }

@@ -14,6 +14,7 @@ export {
 } from './files.js';
 export { lowerHelperPriority, lowerPriorityWhileStarting } from './priority.js';
 export {
+  CAN_LIST_PROCESSES,
   DETACHED,
   hasCrashed,
   listProcesses,

@@ -47,6 +47,8 @@ export function hasCrashed(code: number | null, signal: NodeJS.Signals | null): 
   return signal === 'SIGABRT' || signal === 'SIGSEGV' || signal === 'SIGBUS';
 }
 
+export const CAN_LIST_PROCESSES = IS_LINUX;
+
 export interface ListedProcess {
   readonly pid: number;
   readonly parentPid: number;
@@ -55,11 +57,11 @@ export interface ListedProcess {
 }
 
 /**
- * Lists this user's processes that have `word` on their command line. The list is always empty on systems other than
- * Linux.
+ * Lists this user's processes that have `word` on their command line. Zombies have no command line. The list is
+ * always empty without `CAN_LIST_PROCESSES`.
  */
 export function listProcesses(word: string): ListedProcess[] {
-  const pids = IS_LINUX ? readdirSync('/proc').filter((name) => /^\d+$/.test(name)) : [];
+  const pids = CAN_LIST_PROCESSES ? readdirSync('/proc').filter((name) => /^\d+$/.test(name)) : [];
   return pids.map(Number).flatMap((pid) => {
     try {
       const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');

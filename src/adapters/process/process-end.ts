@@ -25,16 +25,50 @@ const REFUSALS: ReadonlySet<string> = new Set([
   'ENOTDIR',
 ]);
 const DENIED: ReadonlySet<string> = new Set(['EACCES', 'EPERM']);
-const DAMAGED: ReadonlySet<string> = new Set(['CORRUPT', 'LOG_UNUSABLE', 'CORRUPT_NODE_RECORD']);
 const PORT_PROBLEMS: ReadonlySet<string> = new Set(['EADDRINUSE', 'EADDRNOTAVAIL']);
-const NO_SPACE: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'DISK_FULL']);
-const DISK_PROBLEMS: ReadonlySet<string> = new Set([
-  'ENOSPC',
-  'EIO',
-  'EROFS',
-  'EDQUOT',
-  'EMFILE',
-  'DISK_FULL',
+
+const FREE_SPACE =
+  'free up disk space, then restart the node; see docs/operations/troubleshooting.md#disk-full';
+/** The problems of the disk or the machine that leave the data intact, with what the operator can do about each. */
+const DISK_PROBLEMS: ReadonlyMap<string, string> = new Map([
+  ['ENOSPC', FREE_SPACE],
+  ['EDQUOT', FREE_SPACE],
+  ['DISK_FULL', FREE_SPACE],
+  [
+    'EMFILE',
+    'raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, or nofile for a container), then restart the node',
+  ],
+  ['ENFILE', "raise the system's open file limit (`sysctl fs.file-max`), then restart the node"],
+  ['EFBIG', 'raise the file size limit (`ulimit -f`, or LimitFSIZE in systemd), then restart the node'],
+  ['ENOMEM', 'give the process more memory or address space (`ulimit -v`), then restart the node'],
+  ['ENOLCK', 'move the data directory to a file system that supports locks, then restart the node'],
+  [
+    'EROFS',
+    'mount the file system for writing, then restart the node; if it became read-only by itself, check the disk first',
+  ],
+]);
+
+const GRANT_ACCESS = 'give this process read and write access to the files, then restart the node';
+const REPLACE_NODE =
+  'the data directory is corrupt; move it away, and start the server with --join to replace this node ' +
+  '(docs/operations/troubleshooting.md#disk-failure)';
+/** Advice for an error code. It takes precedence over the advice for the exit reason. */
+const NEXT_BY_CODE: ReadonlyMap<string, string> = new Map([
+  ...DISK_PROBLEMS,
+  ['EACCES', GRANT_ACCESS],
+  ['EPERM', GRANT_ACCESS],
+  ['LOCKED', 'stop the other process or wait for it to exit, or use a different directory (--data DIR)'],
+  [
+    'DIRECTORY_GONE',
+    'restore the data directory and restart the node; with an empty directory, it joins as a new node',
+  ],
+]);
+const DAMAGED: ReadonlySet<string> = new Set([
+  'CORRUPT',
+  'LOG_UNUSABLE',
+  'LOG_MISSING',
+  'CORRUPT_NODE_RECORD',
+  'CORRUPT_COLD_RECORD',
 ]);
 
 /** Classifies the error that prevented a node from starting. */
@@ -44,7 +78,7 @@ export function fatalReasonOf(error: unknown): FatalReason {
     // EACCES from `listen` means a privileged port (below 1024), not a file permission problem.
     if (PORT_PROBLEMS.has(code) || ('syscall' in cause && cause.syscall === 'listen')) return 'port_in_use';
     if (REFUSALS.has(code)) return 'refused';
-    if (DISK_PROBLEMS.has(code)) return 'disk';
+    if (code === 'EIO' || DISK_PROBLEMS.has(code) || ('syscall' in cause && 'path' in cause)) return 'disk';
   }
   return 'internal';
 }
@@ -74,21 +108,13 @@ const NEXT: Readonly<Partial<Record<FatalReason, string>>> = {
   internal: 'restart the node (acknowledged writes are safe), and report this log line as a bug',
 };
 
-/** The advice for a write that failed because too many files were open, which isn't a disk problem. */
-const NEXT_WITHOUT_FILES =
-  'raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, or nofile for a container), then restart the node';
-
 function nextOf(reason: FatalReason, cause: unknown): string | undefined {
-  if (reason === 'refused' && hasCode(cause, DENIED))
-    return 'give this process read and write access to the files, then restart the node';
-  if (reason === 'refused' && hasCode(cause, DAMAGED))
-    return 'the data directory is corrupt; replace this node (docs/operations/troubleshooting.md#disk-failure)';
-  if (hasCode(cause, new Set(['DIRECTORY_GONE'])))
-    return 'restore the data directory and restart the node; with an empty directory, it joins as a new node';
-  if (hasCode(cause, new Set(['EMFILE']))) return NEXT_WITHOUT_FILES;
-  if (hasCode(cause, NO_SPACE))
-    return 'free up disk space, then restart the node; see docs/operations/troubleshooting.md#disk-full';
-  return NEXT[reason];
+  if (reason === 'port_in_use') return NEXT[reason];
+  for (const [code, next] of NEXT_BY_CODE) if (hasCode(cause, new Set([code]))) return next;
+  if (!hasCode(cause, DAMAGED)) return NEXT[reason];
+  return reason === 'refused'
+    ? REPLACE_NODE
+    : 'restart the node, which then rebuilds the corrupt data; check the disk if this happens again';
 }
 
 /** Logs the reason and exits immediately with the reason's exit code. */

@@ -75,6 +75,7 @@ export interface CliDeps {
 export interface Platform {
   readonly STOP_SIGNALS: readonly NodeJS.Signals[];
   readonly DETACHED: SpawnOptions;
+  readonly CAN_LIST_PROCESSES: boolean;
   requestStop(server: ChildProcess): void;
   listProcesses(
     word: string,

@@ -17,7 +17,13 @@ import {
   type RaftOptions,
 } from '../../raft/index.js';
 import { memoryPlan, tailBytesMax, type NodeSettings } from '../../settings/index.js';
-import type { CheckpointPointer, CheckpointStore, LogStore, RecoveredGroup } from '../../storage/index.js';
+import {
+  StorageError,
+  type CheckpointPointer,
+  type CheckpointStore,
+  type LogStore,
+  type RecoveredGroup,
+} from '../../storage/index.js';
 
 export interface RecoveryDeps {
   readonly host: Host;
@@ -117,8 +123,13 @@ function loadNewest(
   ) => void,
 ): void {
   const broken: CheckpointPointer[] = [];
+  const fail = (error: Error): void =>
+    deps.host.fatal('disk', `failed to read a checkpoint of group ${recovered.group}`, error);
+  let readError: Error | null = null;
   const attempt = (i: number): void => {
     const pointer = pointers[i];
+    // An I/O error may be temporary, so an unreadable file is only dropped if the state can be restored without it.
+    if (pointer === undefined && readError !== null && recovered.truncatedIndex > 0) return fail(readError);
     // Each attempt needs a new state machine, because a corrupt file may have left partial data in the previous one.
     const machine = deps.machineOf(recovered.group);
     if (pointer === undefined) return done(machine, null, broken, 0);
@@ -136,6 +147,11 @@ function loadNewest(
           unknown,
         );
         return;
+      }
+      if (error !== null && !(error instanceof StorageError)) {
+        // Other errors, such as a missing permission or too many open files, say nothing about the file.
+        if (!('code' in error && error.code === 'EIO')) return fail(error);
+        readError = error;
       }
       deps.logger.error('checkpoint is corrupt, falling back', {
         group: recovered.group,

@@ -10,6 +10,7 @@ import {
   openCheckpoints,
   openLogStore,
   readSecretFile,
+  StorageError,
   type CheckpointPointer,
   type LogStore,
   type RecoveredGroup,
@@ -33,6 +34,7 @@ export type RecoveryPorts = Pick<
   | 'logSizes'
   | 'metrics'
   | 'openStore'
+  | 'repairStore'
   | 'timers'
 >;
 
@@ -134,9 +136,10 @@ function recoverIn(
     };
     if (isDry) done(null, recovery);
     else
-      dropBroken(ports, directory, store, group, () =>
-        succeed(ports, store, membership, group, (error) => done(error, error === null ? recovery : null)),
-      );
+      dropBroken(ports, directory, store, group, (readError) => {
+        if (readError !== null) return done(readError, null);
+        succeed(ports, store, membership, group, (error) => done(error, error === null ? recovery : null));
+      });
   };
   readSecretFile(ports, directory, (error, secret) => {
     if (error !== null) return done(error, null);
@@ -194,13 +197,15 @@ function dropBroken(
   directory: string,
   store: LogStore,
   { checkpoints }: RecoveredGroup,
-  done: () => void,
+  done: (error: Error | null) => void,
 ): void {
   const files = openCheckpoints({ ...ports, directory });
   const check = (pointer: CheckpointPointer | undefined, left: readonly CheckpointPointer[]): void => {
-    if (pointer === undefined) return done();
+    if (pointer === undefined) return done(null);
     const machine = new MetaMachine(() => undefined);
     files.load(META_GROUP, pointer, machine.loader(), (error) => {
+      // Other errors, such as a missing permission, say nothing about the file.
+      if (error !== null && !(error instanceof StorageError)) return done(error);
       if (error !== null) store.dropCheckpoint(META_GROUP, pointer.file);
       check(left[0], left.slice(1));
     });

@@ -206,6 +206,8 @@ function truncated(endsAt: number, neededTo: number): StorageError {
 /** Converts an exception from a check or from the loader into a `StorageError`. */
 export function asCorrupt(thrown: unknown): StorageError {
   if (thrown instanceof StorageError) return thrown;
+  // V8 reports a lack of memory as a `RangeError`, but that doesn't make the file corrupt.
+  if (thrown instanceof RangeError && thrown.message === 'Array buffer allocation failed') throw thrown;
   const isUnknown = [UnknownCheckpointVersion, UnknownSnapshotFormat, UnknownVersionError].some(
     (kind) => thrown instanceof kind,
   );

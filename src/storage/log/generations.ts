@@ -26,7 +26,7 @@ import type {
 } from '../../ports/index.js';
 import type { Entry } from '../../raft/index.js';
 import { runSteps, type Step } from '../atomic-file.js';
-import { StorageError } from '../errors.js';
+import { isCorruption, StorageError } from '../errors.js';
 import type { Run } from './run.js';
 
 const DIRECTORY_NAME = /^entries-(\d+)$/;
@@ -348,11 +348,6 @@ export class Generations {
     }
     return generation;
   }
-}
-
-function isCorruption(error: Error): boolean {
-  const { code } = error as { code?: unknown };
-  return code === 'CORRUPT' || code === 'LOG_UNUSABLE';
 }
 
 /** Collects the consecutive entries that a read requested. */

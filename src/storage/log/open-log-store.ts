@@ -2,10 +2,11 @@
  * Opens a node's log. It is safe to crash after any of these steps:
  *
  *   1. Read FORMAT, and reject an unsupported format before touching anything.
- *   2. Open the state store, a LevelDB database. Its lock keeps other processes out.
+ *   2. Open and read the state store, a LevelDB database whose lock keeps other processes out. Repair it if it is
+ *      corrupt.
  *   3. Write FORMAT if it doesn't exist.
- *   4. Read the state store, the journal (the write-ahead file) and the watermark (the number of the last fsynced
- *      batch). Replay the journal, and verify the entries after the checkpoints (recovery.ts).
+ *   4. Read the journal (the write-ahead file) and the watermark (the number of the last fsynced batch).
+ *      Replay the journal, and verify the entries after the checkpoints (recovery.ts).
  *   5. Write the first batch straight to the state store (a *drain*). The batch has the journal's contents, any log
  *      truncations, and a mark for each replica that may have lost data (a *suspect* replica). It is durable before any
  *      replica starts. After a crash in this step, the next startup finds the same suspect replicas, either from the
@@ -22,10 +23,12 @@ import type {
   Logger,
   LogSizes,
   OpenOrderedStore,
+  RepairOrderedStore,
   Timers,
 } from '../../ports/index.js';
 import type { LogStore } from '../api.js';
 import { runSteps, type Step } from '../atomic-file.js';
+import { isCorruption } from '../errors.js';
 import { checkFormat, writeFormat } from '../format-file.js';
 import { Generations } from './generations.js';
 import { Journal, readJournal, type JournalFound } from './journal.js';
@@ -39,6 +42,7 @@ export interface LogStoreDeps {
   /** The data directory, which contains FORMAT, WATERMARK and `log/`. */
   readonly directory: string;
   readonly openStore: OpenOrderedStore;
+  readonly repairStore?: RepairOrderedStore | undefined;
   readonly logSizes: LogSizes;
   readonly files: Files;
   readonly crc32: Crc32;
@@ -108,9 +112,8 @@ class Opening {
           keeping((present) => (this.hasFormat = present), next),
         ),
       (next) => runSteps(this.hasFormat ? [] : makeDirectories, next),
-      (next) => this.openState(next),
+      (next) => this.openState((error) => (error ? this.repairState(error, next) : next(null))),
       (next) => (this.hasFormat ? next(null) : writeFormat(files, directory, versions.min, next)),
-      (next) => this.state.load(keeping((found) => (this.stateFound = found), next)),
       (next) =>
         readWatermark(
           deps,
@@ -138,12 +141,23 @@ class Opening {
 
   private openState(done: Done): void {
     this.deps.openStore(`${this.deps.logDirectory}/state`, (error, store) => {
-      if (store !== null) {
-        this.state = new StateStore(store, this.deps.crc32);
+      if (store === null) return done(error);
+      this.state = new StateStore(store, this.deps.crc32);
+      this.state.load((loadError, found) => {
+        if (loadError) return store.close(() => done(loadError));
+        this.stateFound = found;
         this.closers.push(store.close.bind(store), this.generations.close.bind(this.generations));
-      }
-      done(error);
+        done(null);
+      });
     });
+  }
+
+  /** Recovery finds out whether the repair lost any records, just as it does for records that LevelDB dropped. */
+  private repairState(error: Error, done: Done): void {
+    const { repairStore, logDirectory, logger } = this.deps;
+    if (!isCorruption(error) || repairStore === undefined) return done(error);
+    logger.error("the log's state store is corrupt; repairing it", { error: error.message });
+    runSteps([(next) => repairStore(`${logDirectory}/state`, next), (next) => this.openState(next)], done);
   }
 
   private recover(done: Done): void {

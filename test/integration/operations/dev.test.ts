@@ -1,11 +1,12 @@
 /** Tests `quorate dev`: the ready line, dev.json, its startup errors, and that no process outlives it. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { nodePorts, isAlive, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 interface DevJson {
   readonly nodes: readonly {
@@ -111,6 +112,24 @@ describe('quorate dev', () => {
 
     await dev.kill('SIGKILL');
     await until(() => !nodes.some((node) => isAlive(node.pid)), 'the children end too');
+  });
+
+  it('E285 keeps a second run out even without dev.json, and starts right after it was killed', async (context) => {
+    skipWithout('/proc', context);
+    const words = ['dev', '--data', 'dev', '--nodes', '1', '--shards', '1'];
+    const first = sandbox.start([...words, ...bases]);
+    await first.untilPrinted('quorate: ready, 1 node, 1 shard\n');
+    const pid = devJson().nodes[0]?.pid ?? 0;
+    rmSync(sandbox.path('dev', 'dev.json'));
+    expect(await sandbox.run(...words, '--fresh', ...(await baseFlags()))).toMatchObject({
+      code: 78,
+      err: expect.stringContaining(`in use by process ${pid}`),
+    });
+
+    await first.kill('SIGKILL');
+    const second = sandbox.start([...words, ...bases]);
+    await second.untilPrinted('quorate: ready, 1 node, 1 shard\n');
+    await second.kill('SIGINT');
   });
 
   it('reports a port that is in use before it starts anything', async () => {

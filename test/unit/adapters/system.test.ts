@@ -106,6 +106,10 @@ describe('afterEvent', () => {
 it.each([
   ['ENOSPC', /^free up disk space.*#disk-full$/],
   ['EDQUOT', /^free up disk space.*#disk-full$/],
+  ['EACCES', /^give this process read and write access/],
+  ['EMFILE', /^raise the open file limit/],
+  ['EROFS', /^mount the file system for writing/],
+  ['CORRUPT', /^restart the node, which then rebuilds/],
   ['EIO', /^check the disk.*#disk-failure$/],
 ])("a fatal %s is logged with the next step, and exits with its reason's code", (code, advice) => {
   const exit = vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
@@ -133,6 +137,7 @@ describe('the reason for a failed start', () => {
     expect(fatalReasonOf(new QuorateError('WRONG_CLUSTER', 'x'))).toBe('refused');
     expect(fatalReasonOf(coded('CORRUPT'))).toBe('refused');
     expect(fatalReasonOf(coded('ENOSPC'))).toBe('disk');
+    expect(fatalReasonOf(coded('ESTALE', { syscall: 'open', path: 'FORMAT' }))).toBe('disk');
     expect(fatalReasonOf(new Error('wrapped', { cause: coded('EADDRINUSE') }))).toBe('port_in_use');
     expect(fatalReasonOf(new Error('whatever'))).toBe('internal');
   });

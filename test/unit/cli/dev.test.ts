@@ -29,6 +29,7 @@ import { checkPorts, decideShape, planNodes } from '../../../src/cli/commands/de
 import type { DevOptions } from '../../../src/cli/commands/dev/plan.js';
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';
+import { skipWithout } from '../../support/platforms/features.js';
 
 const SHAPE = { nodes: 3, shards: 16, replicas: 3 };
 const OPTIONS: DevOptions = {
@@ -181,6 +182,27 @@ describe('the directory', () => {
     expect(await findRunning(directory)).toBe(process.pid);
     await new Promise((resolve) => server.close(resolve));
     expect(await findRunning(directory)).toBe(0);
+  });
+
+  it('E285 is not blocked by a dev.json whose pid and port now belong to other programs', async (context) => {
+    skipWithout('/proc', context);
+    const server = createServer((socket) => socket.destroy());
+    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+    const { port } = server.address() as AddressInfo;
+    prepareDirectory(directory, SHAPE, []);
+    const addresses = { grpc: `127.0.0.1:${port}`, resp: 'r', moved: 'm', http: 'h' };
+    writeRunning(directory, [{ id: 1, pid: process.pid, ...addresses, data: 'n1' }]);
+    const noCluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
+    // The port check comes after the directory check, and ends the run before any node is started.
+    const words = ['dev', '--data', directory, '--nodes', '1', '--base-grpc', String(port)];
+    const { err } = await runCommand(words, noCluster);
+    await new Promise((resolve) => server.close(resolve));
+    expect(err).toContain(`port ${port} on 127.0.0.1 (the grpc listener of node 1) is in use`);
+  });
+
+  it('is empty if a first start was killed while it wrote the shape file', () => {
+    writeFileSync(path.join(directory, 'dev-settings.json.tmp'), '{');
+    expect(inspectDirectory(directory)).toEqual({ kind: 'empty' });
   });
 
   it('lists the running nodes whole, and forgets them', async () => {

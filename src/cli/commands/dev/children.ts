@@ -18,6 +18,7 @@ import type { PlannedNode } from './plan.js';
  * `shutdown.timeoutMs`.
  */
 const STOP_MS_MAX = 40_000;
+const WATCH_PARENT = '--watch-parent';
 
 /** What is needed to start this program again as a child process. */
 export interface Launcher {
@@ -50,7 +51,7 @@ export class NodeProcess {
     this.words = [...serverWords(node, others), ...flags];
     const log = openSync(node.logFile, 'a');
     const [command, ...leading] = launcher.self;
-    this.process = spawn(command, [...leading, ...this.words, '--watch-parent'], {
+    this.process = spawn(command, [...leading, ...this.words, WATCH_PARENT], {
       ...launcher.platform.DETACHED,
       stdio: ['pipe', log, log],
       // Each node divides the machine's memory and cores by the number of nodes to get its share.
@@ -157,15 +158,31 @@ const POLL_MS = 50;
  * systems other than Linux.
  */
 export function findServers(platform: Platform, directories: readonly string[]): number[] {
+  return listServers(platform, directories).map(({ pid }) => pid);
+}
+
+function listServers(
+  platform: Platform,
+  directories: readonly string[],
+): ReturnType<Platform['listProcesses']> {
   if (directories.length === 0) return [];
   const wanted = new Set(directories.map(realPath));
   const servers = platform.listProcesses('server').filter(({ words, workingDirectory }) => {
     const directory = dataDirectoryIn(words);
     return directory !== undefined && wanted.has(realPath(path.resolve(workingDirectory, directory)));
   });
-  return servers
-    .filter(({ parentPid }) => !servers.some(({ pid }) => pid === parentPid))
-    .map(({ pid }) => pid);
+  return servers.filter(({ parentPid }) => !servers.some(({ pid }) => pid === parentPid));
+}
+
+/** Waits for the nodes of a killed `quorate dev`, which hold their directories and ports while they shut down. */
+export async function waitForOrphans(platform: Platform, directories: readonly string[]): Promise<void> {
+  const hasOrphans = (): boolean =>
+    listServers(platform, directories).some(
+      ({ words, parentPid }) =>
+        words.includes(WATCH_PARENT) && !platform.listProcesses('dev').some(({ pid }) => pid === parentPid),
+    );
+  const endMs = performance.now() + STOP_MS_MAX;
+  while (hasOrphans() && performance.now() < endMs) await sleep(POLL_MS);
 }
 
 /** Shuts down the servers with these data directories gracefully, and kills those that take too long. */

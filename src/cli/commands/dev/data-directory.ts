@@ -52,7 +52,7 @@ export type DirectoryState =
 export function inspectDirectory(data: string): DirectoryState {
   if (!existsSync(data)) return { kind: 'empty' };
   if (!statSync(data).isDirectory()) return { kind: 'foreign', problem: `${data} is not a directory` };
-  const names = readdirSync(data).filter((name) => !isSystemFile(name));
+  const names = readdirSync(data).filter((name) => !isSystemFile(name) && name !== `${SHAPE_FILE}.tmp`);
   if (names.length === 0) return { kind: 'empty' };
   const foreign = names.find((name) => !OWN_FILE_NAMES.test(name));
   if (foreign !== undefined || !names.includes(SHAPE_FILE)) {
@@ -75,6 +75,12 @@ export function nodeDirectories(data: string): string[] {
   return names.filter((name) => /^n\d+$/.test(name)).map((name) => path.join(data, name));
 }
 
+/** Like `nodeDirectories`, but includes the nodes that have only a log, as in-memory nodes do. */
+export function everyNodePath(data: string): string[] {
+  const names = existsSync(data) ? readdirSync(data) : [];
+  return names.flatMap((name) => /^n\d+/.exec(name) ?? []).map((name) => path.join(data, name));
+}
+
 function readShape(file: string): DirectoryState {
   let stored: Partial<ClusterShape & { format: number }>;
   try {
@@ -95,7 +101,7 @@ function readShape(file: string): DirectoryState {
   return { kind: 'ours', shape: { nodes, shards, replicas } };
 }
 
-/** Returns the pid of a running node of this directory's cluster, or 0 if there is none. */
+/** Returns the pid of a node in `dev.json` that appears to be running, or 0 if there is none. */
 export async function findRunning(data: string): Promise<number> {
   // Check the port too, because after a crash or a reboot the pid may belong to an unrelated process.
   for (const { pid, grpc } of readRunning(data)) if (isAlive(pid) && (await isListening(grpc))) return pid;
@@ -112,7 +118,7 @@ function readRunning(data: string): RunningNode[] {
     const { nodes } = JSON.parse(readFileSync(path.join(data, RUNNING_FILE), 'utf8')) as {
       nodes: RunningNode[];
     };
-    return nodes;
+    return [...nodes];
   } catch {
     return []; // the list is missing or corrupt
   }

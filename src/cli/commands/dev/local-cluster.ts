@@ -16,7 +16,7 @@ import { parseStatus } from '../../../operations/node-status.js';
 import { count } from '../../../operations/text.js';
 import type { StatusResponse } from '../../../ports/index.js';
 import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../../settings/index.js';
-import type { CliDeps } from '../../runtime/cli-deps.js';
+import type { CliDeps, Platform } from '../../runtime/cli-deps.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import {
   commandLine,
@@ -25,9 +25,11 @@ import {
   restartCommand,
   signalServers,
   stopServers,
+  waitForOrphans,
   type Launcher,
 } from './children.js';
 import {
+  everyNodePath,
   findRunning,
   forgetRunning,
   hasNodeData,
@@ -61,13 +63,13 @@ const PROCESS_PORTS_MAX = PROCESSES_MAX * PORTS_PER_PROCESS;
 const OTHER_DIRECTORY = 'choose a different directory with --data DIR';
 
 export async function runLocalCluster(options: DevOptions, deps: CliDeps): Promise<number> {
-  const prepared = await prepare(options);
+  const platform = await deps.loadPlatform();
+  const prepared = await prepare(options, platform);
   if ('problem' in prepared) {
     deps.printError(`quorate: ${prepared.problem}`);
     deps.printError(`  next: ${prepared.next}`);
     return prepared.exitCode;
   }
-  const platform = await deps.loadPlatform();
   return new LocalCluster(options, prepared.shape, prepared.nodes, { ...deps, platform }).run();
 }
 
@@ -76,12 +78,12 @@ type Prepared =
   | (Refusal & { readonly exitCode: number });
 
 /** Checks everything that can be checked before a process is started or a file changed. */
-async function prepare(options: DevOptions): Promise<Prepared> {
+async function prepare(options: DevOptions, platform: Platform): Promise<Prepared> {
   const directory = inspectDirectory(options.data);
   if (directory.kind === 'foreign') {
     return { problem: directory.problem, next: OTHER_DIRECTORY, exitCode: EXIT_CODES.refused };
   }
-  const runningPid = await findRunning(options.data);
+  const runningPid = await findUser(options.data, platform);
   if (runningPid !== 0) {
     const problem = `${options.data} is in use by process ${runningPid}`;
     return {
@@ -111,6 +113,17 @@ async function prepare(options: DevOptions): Promise<Prepared> {
     nodes.map((node) => node.logFile),
   );
   return { shape: decided.shape, nodes };
+}
+
+/**
+ * Returns the pid of a server that uses this directory, or 0 if there is none. The process list is preferred, because
+ * `dev.json` is missing while a cluster starts, and outdated after it was killed.
+ */
+async function findUser(data: string, platform: Platform): Promise<number> {
+  if (!platform.CAN_LIST_PROCESSES) return findRunning(data);
+  const directories = everyNodePath(data);
+  await waitForOrphans(platform, directories);
+  return findServers(platform, directories)[0] ?? 0;
 }
 
 class LocalCluster {

@@ -1,12 +1,17 @@
-/** A store whose corrupt files crash the process is rejected after two crashes. */
-import { spawnSync } from 'node:child_process';
+/** Opening a LevelDB store after crashes and kills, and the classification of its errors. */
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { promisify } from 'node:util';
 import { ClassicLevel } from 'classic-level';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { CrashLoopGuard, levelStores } from '../../../../src/adapters/disk/level-store.js';
+import { CrashLoopGuard } from '../../../../src/adapters/disk/level-damage.js';
+import { describeLevelError } from '../../../../src/adapters/disk/level-errors.js';
+import { levelStores } from '../../../../src/adapters/disk/level-store.js';
+import type { OrderedStore } from '../../../../src/ports/index.js';
 import { skipWithout } from '../../../support/platforms/features.js';
 
 const KEYS = 100;
@@ -73,4 +78,50 @@ it('a store without its manifest counts as corrupt', async () => {
   writeFileSync(`${store}/CURRENT`, 'MANIFEST-000002\n');
   const error = await new Promise((resolve) => levelStores(64 * 1024)(store, resolve));
   expect(error).toMatchObject({ code: 'CORRUPT' });
+});
+
+it('E283 the test in a child process never touches the store itself, so it cannot keep it locked', async () => {
+  const store = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
+  onTestFinished(() => rmSync(store, { recursive: true, force: true }));
+  await makeTables(store);
+  writeFileSync(`${store}/OPENINGS`, '2');
+  const before = readdirSync(store);
+  await new CrashLoopGuard(store).begin();
+  // Opening a store always replaces its manifest.
+  expect(readdirSync(store)).toEqual(before);
+});
+
+it('E284 opening waits for a lock whose holder is about to exit', async (context) => {
+  skipWithout("Linux's build of LevelDB", context);
+  const store = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
+  onTestFinished(() => rmSync(store, { recursive: true, force: true }));
+  // The holder exits when the second attempt to open the store has begun, which each attempt shows by replacing LOG.
+  const script = `const fs = require('node:fs');
+    const store = process.argv[1];
+    new (require('classic-level').ClassicLevel)(store).open().then(() => {
+      fs.rmSync(store + '/LOG');
+      setInterval(() => fs.existsSync(store + '/LOG.old') && process.exit(0), 5);
+      console.log('open');
+    });`;
+  const holder = spawn(process.execPath, ['-e', script, store], { stdio: ['ignore', 'pipe', 'inherit'] });
+  onTestFinished(() => void holder.kill('SIGKILL'));
+  await once(holder.stdout, 'data');
+  const opened = (await promisify(levelStores(64 * 1024))(store)) as OrderedStore;
+  expect(await new Promise((resolve) => opened.close(resolve))).toBeNull();
+});
+
+it.for([
+  ['IO error: /d/000005.ldb: Invalid argument', 'CORRUPT'],
+  ['IO error: /d/000005.ldb: No such file or directory', 'CORRUPT'],
+  ['IO error: /d/000005.ldb: Too many open files', 'EMFILE'],
+  ['IO error: /d/000005.ldb: Too many open files in system', 'ENFILE'],
+  ['IO error: /d/000005.ldb: Cannot allocate memory', 'ENOMEM'],
+  ['IO error: /d/000005.ldb: Input/output error', 'EIO'],
+  ['IO error: /d/MANIFEST-000002: Permission denied', 'EACCES'],
+  ['IO error: /d/000006.log: Disk quota exceeded', 'EDQUOT'],
+  ['IO error: /d/LOCK: Read-only file system', 'EROFS'],
+  ['IO error: /d/000006.log: Structure needs cleaning', 'EIO'],
+])('E281 "%s" is classified as %s', ([text, code]) => {
+  const thrown = Object.assign(new Error(text), { code: 'LEVEL_IO_ERROR' });
+  expect(describeLevelError(thrown, 'failed').code).toBe(code);
 });

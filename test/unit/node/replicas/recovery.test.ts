@@ -33,10 +33,13 @@ const RECOVERED: RecoveredGroup = {
   logBytes: 500,
 };
 
+/** The checkpoints that the last `recover` dropped. */
+let dropped: string[] = [];
+
 /** Recovers on a node where reading any checkpoint fails with this error. By default the files are corrupt. */
 function recover(
   recovered: RecoveredGroup,
-  failure = new StorageError('CORRUPT_CHECKPOINT', 'frame 1: wrong CRC'),
+  failure: Error = new StorageError('CORRUPT_CHECKPOINT', 'frame 1: wrong CRC'),
 ): TestNode {
   const node = new TestHosts(3).start().node(1);
   const checkpoints: CheckpointStore = Object.assign(Object.create(node.checkpoints), {
@@ -44,7 +47,8 @@ function recover(
       done(failure, null, 0);
     }) satisfies CheckpointStore['load'],
   });
-  node.host.store.dropCheckpoint = () => undefined;
+  dropped = [];
+  node.host.store.dropCheckpoint = (_group, file) => void dropped.push(file);
   recoverGroup(
     {
       host: node.host,
@@ -98,6 +102,21 @@ test('E125 a checkpoint with an unknown cluster version does not count as corrup
   const wrapped = new StorageError('CORRUPT_CHECKPOINT', 'checkpoint file: unreadable', { cause });
   const node = recover(RECOVERED, wrapped);
   expect([node.fatals, node.host.replica(GROUP)]).toEqual([['refused'], null]);
+});
+
+test.for(['EMFILE', 'EACCES', 'ENOMEM', 'EIO'])(
+  'E282 if checkpoints can’t be read (%s), the node exits and keeps them',
+  (code) => {
+    const node = recover(RECOVERED, Object.assign(new Error(code), { code }));
+    expect([node.fatals, node.host.replica(GROUP), dropped]).toEqual([['disk'], null, []]);
+  },
+);
+
+test('E282 a checkpoint with an I/O error is dropped if the log still has all entries', () => {
+  const whole = { truncatedIndex: 0, truncatedTerm: 0, termRuns: [{ index: 1, term: 1 }] };
+  const failure = Object.assign(new Error('EIO'), { code: 'EIO' });
+  const node = recover({ ...RECOVERED, ...whole, checkpoints: [NEWEST] }, failure);
+  expect([node.fatals, node.replica(GROUP).suspect, dropped]).toEqual([[], null, [NEWEST.file]]);
 });
 
 test('the meta group is loaded first, then several others at a time, and the callback is called once', () => {

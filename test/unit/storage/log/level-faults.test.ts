@@ -1,8 +1,18 @@
 /** The log on real LevelDB and real files, with the corruption that the simulated disk imitates. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { MetricsRegistry, Prng } from '../../../../src/base/index.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { levelLog } from '../../../../src/adapters/disk/level-store.js';
@@ -10,6 +20,7 @@ import { nodeFiles } from '../../../../src/adapters/disk/node-files.js';
 import { systemTimers } from '../../../../src/adapters/system.js';
 import type { Logger } from '../../../../src/ports/index.js';
 import { openLogStore, type LogStore } from '../../../../src/storage/index.js';
+import { skipWithout } from '../../../support/platforms/features.js';
 import { SeededEntropy } from '../../../sim/world/ports.js';
 import { CONFIGURATION, groupOf, makeEntry } from '../harness.js';
 
@@ -122,4 +133,84 @@ describe('the log over LevelDB', () => {
     await expect(open(directory)).rejects.toMatchObject({ code: 'LOCKED' });
     await close(log);
   });
+});
+
+describe('E280 damage to a LevelDB file', () => {
+  const HARMS: Record<string, (file: string) => void> = {
+    missing: (file) => rmSync(file),
+    empty: (file) => truncateSync(file, 0),
+    'cut in half': (file) => truncateSync(file, statSync(file).size >> 1),
+    zeroed: (file) => writeFileSync(file, new Uint8Array(statSync(file).size)),
+    'has a flipped bit': (file) => flip(file),
+  };
+  const KINDS = { CURRENT: /^CURRENT$/, manifest: /^MANIFEST-/, table: /\.ldb$/, log: /\.log$/ };
+  const cases = (store: string, kinds: (keyof typeof KINDS)[]) =>
+    kinds.flatMap((kind) => Object.keys(HARMS).map((harm) => ({ store, kind, harm })));
+  let original = '';
+
+  // The second start turns the stores' logs into tables, and writes to the state's new log.
+  beforeAll(async () => {
+    original = await makeLog();
+    await close(await open(original));
+  });
+
+  function copy(): string {
+    const directory = join(root, String(++directories));
+    cpSync(original, directory, { recursive: true });
+    return directory;
+  }
+
+  function damage({ store, kind, harm }: ReturnType<typeof cases>[number]): string {
+    const directory = copy();
+    HARMS[harm]?.(filesOf(`${directory}/log/${store}`, KINDS[kind]).at(-1) as string);
+    return directory;
+  }
+
+  it.for(cases('entries-000001', ['CURRENT', 'manifest', 'table']))(
+    'a generation’s $kind is $harm: the replica is suspect',
+    async (damaged) => {
+      const log = await open(damage(damaged));
+      expect(groupOf(log, 1).suspect).toMatch(/^log entry \d+ is missing or corrupt$/);
+      await close(log);
+    },
+  );
+
+  it.for(cases('state', ['CURRENT', 'manifest']))(
+    'the state’s $kind is $harm: nothing is lost',
+    async (damaged) => {
+      const log = await open(damage(damaged));
+      expect(groupOf(log, 1)).toMatchObject({ suspect: null, lastIndex: 100 });
+      await close(log);
+    },
+  );
+
+  // A flipped bit may hit a record that was overwritten later, which loses nothing.
+  it.for(cases('state', ['table']).filter(({ harm }) => harm !== 'has a flipped bit'))(
+    'the state’s table is $harm: the loss is recorded',
+    async (damaged) => {
+      const log = await open(damage(damaged));
+      expect(log.hasLostBatches).toBe(true);
+      expect(log.recovered.groups.filter(({ suspect }) => suspect === null)).toEqual([]);
+      await close(log);
+    },
+  );
+
+  it.for(['state', 'entries-000001'])(
+    'E281 a log file in %s can’t be opened: the start fails, and nothing is lost',
+    async (store, context) => {
+      skipWithout("Linux's build of LevelDB", context);
+      const directory = await makeLog();
+      const file = filesOf(`${directory}/log/${store}`, KINDS.log).at(-1) as string;
+      const bytes = readFileSync(file);
+      // Permissions don't stop root, but a link to itself does.
+      rmSync(file);
+      symlinkSync(file, file);
+      await expect(open(directory)).rejects.toMatchObject({ code: 'ELOOP' });
+      rmSync(file);
+      writeFileSync(file, bytes);
+      const log = await open(directory);
+      expect(groupOf(log, 1)).toMatchObject({ suspect: null, lastIndex: 100 });
+      await close(log);
+    },
+  );
 });
