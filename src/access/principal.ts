@@ -60,11 +60,11 @@ export class Principal {
 
   /**
    * Charges a request of this size to the quotas and returns ''. If a quota is exhausted, charges nothing and returns
-   * the reason.
+   * the reason, unless `mayOverdraw` is set.
    */
-  chargeRequest(bytes: number, nowMs: MonoMs): string {
-    if (this.requests.isEmpty(nowMs)) return this.tooManyRequests;
-    if (this.bytes.isEmpty(nowMs)) return this.tooManyBytes;
+  chargeRequest(bytes: number, nowMs: MonoMs, mayOverdraw = false): string {
+    if (this.requests.isEmpty(nowMs) && !mayOverdraw) return this.tooManyRequests;
+    if (this.bytes.isEmpty(nowMs) && !mayOverdraw) return this.tooManyBytes;
     this.requests.take(1);
     this.bytes.take(bytes);
     return '';

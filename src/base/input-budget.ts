@@ -2,14 +2,18 @@
  * A single memory budget for partially received commands and messages, shared by all connections and protocols. Without
  * it, a few clients that each send 55 MiB of a 56 MiB command and then stall could use up all memory.
  *
- * A sender is a connection or call with an incomplete command. When the budget is exhausted, the node stops reading
+ * A sender is a connection or call with an incomplete command or transaction. When the budget is exhausted, the node stops reading
  * from senders, and they wait. Those that hold the least memory resume first. One sender has priority: the node keeps
  * reading from it, even beyond the budget, until its command is complete. This lets commands of any size get through.
  * Priority normally goes to the sender whose command started first. While others are waiting, a sender that sends less
  * than `SENDER_BYTES_MIN` in `CHECK_MS` is rejected as too slow. If the rejected sender had priority, the newest
  * waiting sender gets it.
  *
- * Invariant: the total is at most `bytesMax`, plus one command of the maximum size, plus one read per connection.
+ * Some input is kept for as long as its client wants, such as watched keys and blocked commands. It may use half of the
+ * budget. Beyond that, the oldest is evicted, so that idle clients can't keep others out.
+ *
+ * Invariant: the total is at most `bytesMax`, plus one transaction and one command of the maximum size, plus one read
+ * per connection.
  */
 
 /**
@@ -22,7 +26,13 @@ const SENDER_BYTES_MIN = 32 * 1024;
 /** How many bytes a resumed connection is expected to read before it calls `hold` again. */
 const READ_BYTES = 64 * 1024;
 
-/** A connection or call with an incomplete command. */
+/** Input that is kept after its command was received. */
+export interface KeptInput {
+  /** Drops the input and lets the client know. It has already been released. */
+  evictInput(): void;
+}
+
+/** A connection or call with an incomplete command or transaction. */
 export interface PartialInput {
   /** The total bytes received from this sender, used to measure its speed. */
   readonly receivedBytes: number;
@@ -47,6 +57,10 @@ interface Holding {
 export class InputBudget {
   /** Ordered by when the commands started. */
   private readonly holdings = new Map<PartialInput, Holding>();
+  /** The size of each kept input, oldest first. */
+  private readonly kept = new Map<KeptInput, number>();
+  private keptBytes = 0;
+  /** Includes `keptBytes`. */
   private heldBytes = 0;
   private waitingCount = 0;
   private isChecking = false;
@@ -95,20 +109,30 @@ export class InputBudget {
     if (this.waitingCount > 0) this.resumeWaiting();
   }
 
-  /**
-   * Reserves memory for complete commands that are queued, as in a transaction. Returns false if the budget is
-   * exhausted.
-   */
-  take(bytes: number): boolean {
-    if (this.heldBytes + bytes > this.bytesMax) return false;
+  /** Records the size of a kept input, and evicts older ones if they leave no room for it. */
+  keep(input: KeptInput, bytes: number): void {
+    this.forget(input);
+    for (const oldest of this.kept.keys()) {
+      if (this.keptBytes + bytes <= this.bytesMax / 2) break;
+      this.forget(oldest);
+      oldest.evictInput();
+    }
+    this.kept.set(input, bytes);
+    this.keptBytes += bytes;
     this.heldBytes += bytes;
-    return true;
   }
 
-  /** Releases memory that `take` reserved. */
-  give(bytes: number): void {
-    this.heldBytes -= bytes;
+  /** Call this when a kept input is no longer needed. */
+  releaseKept(input: KeptInput): void {
+    this.forget(input);
     if (this.waitingCount > 0) this.resumeWaiting();
+  }
+
+  private forget(input: KeptInput): void {
+    const bytes = this.kept.get(input) ?? 0;
+    this.kept.delete(input);
+    this.keptBytes -= bytes;
+    this.heldBytes -= bytes;
   }
 
   private isPrioritized(sender: PartialInput): boolean {

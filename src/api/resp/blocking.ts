@@ -88,7 +88,7 @@ const TIMED_OUT = Uint8Array.of(Tag.nullArray);
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
 const UNBLOCKED = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
 const TOO_MANY_KEYS = `ERR too many keys for a blocking command: the limit is ${BLOCKED_KEYS_MAX}`;
-const NO_MEMORY = 'TRYAGAIN blocked commands are using too much memory; nothing was applied';
+const EVICTED = 'TRYAGAIN newer blocked commands needed the memory of this command; nothing was applied';
 
 /** The dependencies that all connections' blocking commands share. */
 export interface BlockingDeps {
@@ -230,7 +230,8 @@ export class Waiter implements ResultSink, TicketHolder {
   private readonly startMs: MonoMs;
   private readonly endMs: MonoMs;
   private cancelTimer: CancelTimer | null = null;
-  private heldBytes = 0;
+  /** Whether the command counts toward the input budget. */
+  private isKept = false;
 
   constructor(
     private readonly deps: BlockingDeps,
@@ -261,10 +262,8 @@ export class Waiter implements ResultSink, TicketHolder {
     const keyCount = wait.endAt - wait.firstAt;
     if (keyCount > BLOCKED_KEYS_MAX) return this.finish(errorOf(TOO_MANY_KEYS));
     const bytes = 2 * this.call.length + KEY_OVERHEAD_BYTES * keyCount;
-    if (bytes > SMALL_INPUT_BYTES) {
-      if (!deps.input.take(bytes)) return this.finish(errorOf(NO_MEMORY));
-      this.heldBytes = bytes;
-    }
+    this.isKept = bytes > SMALL_INPUT_BYTES;
+    if (this.isKept) deps.input.keep(this, bytes);
     if (!this.plan()) return;
     if (this.parts.length === 1 && (isBusy || !command.isWrite) && !this.needsIds) this.try(null);
     else this.look();
@@ -286,6 +285,10 @@ export class Waiter implements ResultSink, TicketHolder {
     return true;
   }
 
+  evictInput(): void {
+    if (this.ending === undefined) this.endWith(errorOf(EVICTED));
+  }
+
   /**
    * Call this when the connection starts closing. A blocked command ends without a reply. If a try that may take
    * elements is in flight, though, the command first waits for that try's result.
@@ -305,7 +308,7 @@ export class Waiter implements ResultSink, TicketHolder {
     this.round = null;
     this.leave();
     this.deps.gateway.forget(this);
-    if (this.heldBytes > 0) this.deps.input.give(this.heldBytes);
+    if (this.isKept) this.deps.input.releaseKept(this);
   }
 
   private endWith(result: Uint8Array): void {

@@ -129,7 +129,9 @@ export class ClientAccess implements Client, ConnectionLogin {
     if (login === null) return '';
     if (login.principal.user.bytesPerSecondMax > 0) this.chargedUser = login.principal;
     const isFree = !command.needsLogin || EXEMPT_FROM_QUOTAS.has(command.name);
-    const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs);
+    // Only a transaction's first command can be rejected. Otherwise one that is larger than the quota could never run.
+    const mayOverdraw = this.owner.client.transaction.queuedCount > 0;
+    const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs, mayOverdraw);
     if (problem === '') this.audit.begin(login, command, args);
     else this.deps.access.refusals.quota.inc();
     return problem && `TRYAGAIN ${problem}; nothing was applied`;

@@ -9,7 +9,7 @@
  * - `beginScatterGather` followed by one `submitPart` per part
  */
 import type { AccessControl, Credentials } from '../../access/index.js';
-import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../base/index.js';
+import type { ByteWriter, ErrorReason, InputBudget, MonoMs, Slot } from '../../base/index.js';
 import type { Command } from '../../kv/index.js';
 import {
   failureText,
@@ -62,6 +62,7 @@ export interface CommandServer {
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
   readonly entropy: Entropy;
+  readonly input: InputBudget;
   readonly splitter: KeySplitter;
   readonly messages: ClusterMessages;
   readonly tracking: Tracking;

@@ -12,7 +12,6 @@ import {
   KNOWN_VERSIONS,
   type ByteWriter,
   type ErrorReason,
-  type InputBudget,
   type MonoMs,
   type Slot,
 } from '../../base/index.js';
@@ -63,7 +62,6 @@ export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps, Bl
   transactions: TransactionBuilder;
   readonly tracer: Tracer | null;
   /** The memory budget for commands that are incomplete or queued for EXEC. */
-  readonly input: InputBudget;
 }
 
 /** The connection whose commands are run. */
@@ -335,7 +333,7 @@ export class CommandRunner
   private queue({ access }: CommandSpec, command: Command): void {
     const { server, client, args, row } = this;
     const { transaction } = client;
-    const refusal = transaction.add(row, args, server.limits.commandBytesMax, server.input);
+    const refusal = transaction.add(row, args, server.limits.commandBytesMax);
     if (refusal !== '') return this.refuse(refusal);
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;

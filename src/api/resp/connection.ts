@@ -80,6 +80,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   private readsAhead = false;
   /** True if the incomplete command is charged to the input budget. */
   private holdsInput = false;
+  /** Whether part of the held input is an incomplete command. The rest is the open transaction. */
+  private holdsCommand = false;
   /** True if reading stopped because the input budget is exhausted. */
   private waitsForInput = false;
   /** The number of bytes received after the connection stopped reading commands. */
@@ -269,7 +271,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       }
       const parsed = this.parser.next();
       if (parsed === Parsed.more) return this.waitForMore();
-      if (this.holdsInput) this.releaseInput();
+      if (this.holdsInput) this.onCommandReceived();
       if (parsed === Parsed.error) return this.refuse('protocol', this.parser.error);
       this.deps.turns.addWork(this.parser.argumentBytes);
       if (parsed === Parsed.oversized) this.runner.refuseOversized();
@@ -310,16 +312,18 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.discardedBytes > this.deps.limits.commandBytesMax) this.destroy();
   }
 
-  // The memory budget for incomplete commands.
+  // The memory budget for incomplete commands and transactions.
 
   private waitForMore(): void {
     const bytes = this.parser.heldBytes;
     const isLarge = bytes > SMALL_INPUT_BYTES;
     if ((isLarge || this.parser.isSkipping) && this.client.user === null)
       return this.refuse('protocol', NEEDS_LOGIN);
-    if (isLarge) {
+    this.holdsCommand = isLarge;
+    const heldBytes = (isLarge ? bytes : 0) + this.client.transaction.heldBytes;
+    if (heldBytes > 0) {
       this.holdsInput = true;
-      if (!this.deps.input.hold(this, bytes)) {
+      if (!this.deps.input.hold(this, heldBytes)) {
         this.waitsForInput = true;
         return this.flow.pause();
       }
@@ -327,12 +331,19 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.flow.resume();
   }
 
+  /** A transaction keeps its place among the senders until it ends, so that it can complete whatever its size. */
+  private onCommandReceived(): void {
+    this.holdsCommand = false;
+    if (!this.client.transaction.isOpen) this.releaseInput();
+  }
+
   private releaseInput(): void {
-    this.holdsInput = this.waitsForInput = false;
+    this.holdsInput = this.holdsCommand = this.waitsForInput = false;
     this.deps.input.release(this);
   }
 
   get isBlockedByNode(): boolean {
+    if (this.client.transaction.isRunning) return true;
     // A connection that may resume reading will do so in the next turn.
     if (this.flow.isReading || this.waitsForInput || this.mayReadAgain()) return false;
     return !this.flow.hasTooMuchUnsent(this.runner.replies.keptBytes);
@@ -344,8 +355,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   refuseInput(): void {
+    const { holdsCommand } = this;
     this.releaseInput();
-    if (this.phase !== 'open') return;
+    this.client.transaction.failAsTooSlow();
+    if (this.phase !== 'open' || !holdsCommand) return;
     this.parser.release();
     this.refuse('slow_input', TOO_SLOW);
   }

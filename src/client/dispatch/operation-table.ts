@@ -405,7 +405,9 @@ export function checkRoomForCall(table: OperationTable, limits: PendingLimits, b
   const count = table.count - table.batchedCount;
   const bytesBefore = table.bytes - table.batchedBytes;
   const isFull = count >= Math.min(limits.pendingCountMax, PENDING_COUNT_LIMIT);
-  if (isFull || bytesBefore + bytes > limits.pendingBytesMax) throw overloaded(count, bytesBefore);
+  // A call that exceeds the limit on its own is accepted if it is the only one, because a retry could never succeed.
+  if (isFull || (count > 0 && bytesBefore + bytes > limits.pendingBytesMax))
+    throw overloaded(count, bytesBefore);
 }
 
 /** Throws OVERLOADED if batch calls are at their limit. */

@@ -232,6 +232,14 @@ describe('quotas', () => {
     expect(server.say(client, 'INCR n')).toBe(':12\r\n');
   });
 
+  it('E288 a transaction that is larger than the bucket runs, and is paid for afterwards', () => {
+    const server = new Server();
+    const client = server.app('role=writer requests=10');
+    const transaction = multibulk('MULTI') + multibulk('INCR', 'n').repeat(25) + multibulk('EXEC');
+    expect(server.ask(client, transaction)).toMatch(/:25\r\n$/);
+    expect(server.ask(client, transaction)).toMatch(/^\+OK\r\n-TRYAGAIN user app .*-EXECABORT /s);
+  });
+
   it('a reply that is larger than the bucket is served, and paid for afterwards', () => {
     const server = new Server();
     const client = server.app('role=reader bytes=1000');

@@ -114,6 +114,13 @@ describe('limits', () => {
     expect(outcomes[1]?.error).toMatchObject({ retry: 'backoff' });
   });
 
+  it('E288 accept a call above the byte limit if it is the only one', async () => {
+    const { world, client } = await oneShard({ pendingBytesMax: 10_000 });
+    const outcomes = [20_000, 1].map((bytes) => outcomeOf(client.set('k', new Uint8Array(bytes))));
+    await world.run(20);
+    expect(outcomes.map(({ code }) => code)).toEqual(['ok', 'OVERLOADED']);
+  });
+
   it('reject an operation that is too large for a message', async () => {
     const { world, client } = await oneShard();
     const outcome = outcomeOf(client.set('k', new Uint8Array(16 * 1024 * 1024)));

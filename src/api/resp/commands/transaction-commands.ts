@@ -84,6 +84,8 @@ class WatchScan extends MultiShardScan {
 
 /** The limit on the total size of one connection's watched keys. */
 const WATCHED_BYTES_MAX = 1024 * 1024;
+/** A watched key is stored with its database, version and length. */
+const WATCHED_KEY_OVERHEAD_BYTES = 11;
 
 function runMulti(c: CommandContext): void {
   const { transaction } = c.client;
@@ -95,10 +97,13 @@ function runMulti(c: CommandContext): void {
 function runExec(c: CommandContext): void {
   const { transaction } = c.client;
   if (!transaction.isOpen) return c.replyError('ERR EXEC without MULTI');
-  const { isFailed, watched } = transaction;
-  if (!isFailed && !watched?.isBroken) return c.runTransaction();
+  const { isFailed, failureText, watched } = transaction;
+  if (!isFailed && !watched?.isBroken) {
+    transaction.beginRunning();
+    return c.runTransaction();
+  }
   transaction.end();
-  if (isFailed) return c.replyError('EXECABORT Transaction discarded because of previous errors.');
+  if (isFailed) return c.replyError(failureText);
   // A WATCH failed, so the watched keys' versions are unknown. Reply as if one of the keys had changed.
   writeNullArray(c.beginReply(), c.client.version);
   c.endReply(Outcome.ok);
@@ -124,14 +129,17 @@ function runWatch(c: CommandContext): void {
     }
     bytes += args.end(i) - args.start(i);
   }
-  if (bytes <= WATCHED_BYTES_MAX) return c.startScan(new WatchScan(args, watched, c.server.gateway));
+  if (bytes <= WATCHED_BYTES_MAX) {
+    transaction.keepWatched(bytes + WATCHED_KEY_OVERHEAD_BYTES * args.count, c.server.input);
+    return c.startScan(new WatchScan(args, watched, c.server.gateway));
+  }
   watched.break();
   c.replyError(`ERR a connection may watch at most ${WATCHED_BYTES_MAX} bytes of keys`);
 }
 
 /** Inside a transaction, UNWATCH is queued and has no effect, because EXEC ends the watch anyway. */
 function runUnwatch(c: CommandContext): void {
-  c.client.transaction.watched = null;
+  c.client.transaction.unwatch();
   c.replyOk();
 }
 

@@ -4,20 +4,33 @@
  *   none --WATCH--> watching --MULTI--> open --EXEC, DISCARD, RESET--> none
  *                                        \--a command is rejected--> failed --EXEC (aborted), DISCARD, RESET--> none
  */
-import { ByteReader, ByteWriter, readU32, SMALL_INPUT_BYTES, type InputBudget } from '../../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  readU32,
+  SMALL_INPUT_BYTES,
+  type InputBudget,
+  type KeptInput,
+} from '../../../base/index.js';
 import { putWatchedKey, readKey, type Arguments } from '../../../kv/index.js';
 import { IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
 
 const TOO_MANY = `ERR a transaction can have at most ${QUEUED_COMMANDS_MAX} commands; split it into several transactions`;
 const TOO_LONG =
   'ERR the transaction is larger than limits.commandBytesMax allows; split it into several transactions';
-const NO_MEMORY = "TRYAGAIN other clients' commands are using the memory that this transaction needs";
+const FAILED = 'EXECABORT Transaction discarded because of previous errors.';
+const TOO_SLOW =
+  'EXECABORT Transaction discarded because it was left open while the node was low on memory for incoming requests; send it again without pauses';
 
-export class ClientTransaction {
+export class ClientTransaction implements KeptInput {
   /** Whether commands are currently being queued. */
   isOpen = false;
   /** True if a command was rejected, so EXEC will run nothing. */
   isFailed = false;
+  /** The reply to EXEC if `isFailed` is true. */
+  failureText = FAILED;
+  /** True from EXEC until the transaction ends. Its commands and watched keys are in use, so they can't be dropped. */
+  isRunning = false;
   /**
    * True if a queued command needs no shard, such as PUBLISH (late-commands.ts). EXEC then doesn't start until the
    * connection's earlier commands have their replies.
@@ -28,8 +41,7 @@ export class ClientTransaction {
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;
   private queue: QueuedCommands | null = null;
-  /** The bytes that the queue has reserved from the input budget, `input`. */
-  private heldBytes = 0;
+  /** The budget that the watched keys count toward, or null if they are too small to count. */
   private input: InputBudget | null = null;
 
   open(): void {
@@ -45,6 +57,12 @@ export class ClientTransaction {
     return this.queue?.size ?? 0;
   }
 
+  /** The memory that counts as the connection's incomplete input. */
+  get heldBytes(): number {
+    const capacity = this.queue?.capacity ?? 0;
+    return capacity > SMALL_INPUT_BYTES ? capacity : 0;
+  }
+
   /** The queued commands, which are kept until `end`. */
   get commands(): QueuedCommands {
     return (this.queue ??= new QueuedCommands());
@@ -54,39 +72,59 @@ export class ClientTransaction {
   fail(): void {
     if (!this.isOpen) return;
     this.isFailed = true;
-    this.release();
+    this.queue?.clear(IDLE_BUFFER_BYTES_MAX);
+  }
+
+  /** Drops the queued commands, because other clients are waiting for their memory. */
+  failAsTooSlow(): void {
+    if (!this.isOpen || this.isRunning) return;
+    if (!this.isFailed) this.failureText = TOO_SLOW;
+    this.fail();
+  }
+
+  /** Counts the watched keys, which will have this size, toward the input budget. */
+  keepWatched(bytes: number, input: InputBudget): void {
+    if (bytes <= SMALL_INPUT_BYTES) return;
+    this.input = input;
+    input.keep(this, bytes);
+  }
+
+  /** Drops the watched keys. EXEC then replies as if one of them had changed. */
+  evictInput(): void {
+    this.watched = new WatchedKeys();
+    this.watched.break();
+  }
+
+  unwatch(): void {
+    this.watched = null;
+    this.releaseWatched();
+  }
+
+  beginRunning(): void {
+    this.isRunning = true;
+    this.releaseWatched();
   }
 
   /** Queues a command. Returns an error text if there is no space for it, and otherwise ''. */
-  add(row: number, args: Arguments, bytesMax: number, input: InputBudget): string {
+  add(row: number, args: Arguments, bytesMax: number): string {
     // As in Redis, commands after a rejected one still get QUEUED, although they won't run.
     if (this.isFailed) return '';
     const { commands } = this;
     if (commands.length >= QUEUED_COMMANDS_MAX) return TOO_MANY;
     commands.add(row, args);
-    if (commands.size > bytesMax) return TOO_LONG;
-    return commands.capacity === this.heldBytes || this.holdMemory(commands.capacity, input) ? '' : NO_MEMORY;
+    return commands.size > bytesMax ? TOO_LONG : '';
   }
 
   /** Clears the transaction, including the watched keys. */
   end(): void {
-    this.isOpen = this.isFailed = this.hasLateCommands = this.mayWrite = false;
-    this.watched = null;
-    this.release();
-  }
-
-  private holdMemory(capacity: number, input: InputBudget): boolean {
-    if (capacity <= SMALL_INPUT_BYTES) return true;
-    if (!input.take(capacity - this.heldBytes)) return false;
-    this.heldBytes = capacity;
-    this.input = input;
-    return true;
-  }
-
-  private release(): void {
+    this.isOpen = this.isFailed = this.isRunning = this.hasLateCommands = this.mayWrite = false;
+    this.failureText = FAILED;
     this.queue?.clear(IDLE_BUFFER_BYTES_MAX);
-    this.input?.give(this.heldBytes);
-    this.heldBytes = 0;
+    this.unwatch();
+  }
+
+  private releaseWatched(): void {
+    this.input?.releaseKept(this);
     this.input = null;
   }
 }

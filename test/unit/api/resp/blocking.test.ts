@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { BLOCKED_KEYS_MAX } from '../../../../src/api/resp/limits.js';
 import { KvError, Tag } from '../../../../src/kv/index.js';
-import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
+import { INPUT_BYTES_MAX, multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 
 const NIL = '*-1\r\n';
 const pair = (key: string, element: string): string => multibulk(key, element);
@@ -371,7 +371,7 @@ test('a blocked subscriber gets its messages', () => {
   expect(client.text).toMatch(/hello\r\n$/);
 });
 
-test('the keys and the memory of blocked commands are limited', () => {
+test('E287 the keys of a blocked command are limited, and the oldest commands give up their memory', () => {
   const h = new Harness();
   const block = (count: number): FakeStream => {
     const client = h.connect();
@@ -381,9 +381,10 @@ test('the keys and the memory of blocked commands are limited', () => {
   expect(block(BLOCKED_KEYS_MAX + 1).text).toMatch(/^-ERR too many keys/);
   const clients = Array.from({ length: 13 }, () => block(BLOCKED_KEYS_MAX));
   expect([clients[0]?.text, clients[12]?.text]).toEqual([
+    expect.stringMatching(/^-TRYAGAIN newer blocked commands needed the memory/),
     '',
-    expect.stringMatching(/^-TRYAGAIN blocked commands are using too much memory/),
   ]);
+  expect(h.input.bytes).toBeLessThanOrEqual(INPUT_BYTES_MAX / 2);
   for (const client of clients) client.destroy();
   h.settle();
   expect([h.input.bytes, h.waitQueues.ticketCount]).toEqual([0, 0]);

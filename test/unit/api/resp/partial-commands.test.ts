@@ -1,5 +1,6 @@
-/** The budget for partially received commands, across all connections. */
+/** The budget for partially received commands, open transactions and watched keys, across all connections. */
 import { describe, expect, it } from 'vitest';
+import { KvGateway } from './kv-gateway.js';
 import { INPUT_BYTES_MAX, multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 
 describe('partially received commands', () => {
@@ -36,4 +37,68 @@ describe('partially received commands', () => {
     expect(silent?.ended).toBe(true);
     expect(waiting?.paused).toBe(false);
   });
+});
+
+describe('open transactions', () => {
+  const SET = multibulk('SET', 'a', 'x'.repeat(INPUT_BYTES_MAX / 16));
+  const EXEC = multibulk('EXEC');
+
+  /** Sends SETs one by one, for as long as the node reads. Returns how many SETs are left. */
+  function send(harness: RespHarness, client: FakeStream, count: number): number {
+    for (; count > 0 && !client.paused; count--) harness.ask(client, SET);
+    return count;
+  }
+
+  function begin(harness: RespHarness): FakeStream {
+    const client = harness.connect();
+    harness.ask(client, multibulk('MULTI'));
+    return client;
+  }
+
+  it('E286 may be larger than the budget, and take turns if they are', () => {
+    const harness = new RespHarness({}, new KvGateway(1));
+    const [first, second] = [begin(harness), begin(harness)] as const;
+    expect(send(harness, first, 24)).toBe(0);
+    expect(send(harness, second, 24)).toBe(23);
+    expect(harness.ask(first, EXEC)).toBe(`*24\r\n${'+OK\r\n'.repeat(24)}`);
+    expect(send(harness, second, 23)).toBe(0);
+    expect(harness.ask(second, EXEC)).toBe(`*24\r\n${'+OK\r\n'.repeat(24)}`);
+    expect(harness.input.bytes).toBe(0);
+  });
+
+  it('E286 are kept while they are idle, until another client waits for their memory', () => {
+    const harness = new RespHarness({}, new KvGateway(1));
+    const idle = begin(harness);
+    send(harness, idle, 24);
+    const { bytes } = harness.input;
+    for (let i = 0; i < 60; i++) harness.time.advance(1_000);
+    expect(harness.input.bytes).toBe(bytes);
+
+    const active = begin(harness);
+    expect(send(harness, active, 2)).toBe(1);
+    for (let i = 0; i < 2; i++) {
+      // An occasional command doesn't make the transaction active.
+      harness.ask(idle, multibulk('PING'));
+      harness.time.advance(1_000);
+    }
+    harness.settle();
+    expect(send(harness, active, 1)).toBe(0);
+    expect(harness.ask(active, EXEC)).toBe('*2\r\n+OK\r\n+OK\r\n');
+    expect(harness.ask(idle, multibulk('SET', 'b', '1') + EXEC + multibulk('GET', 'b'))).toMatch(
+      /^\+QUEUED\r\n-EXECABORT Transaction discarded because it was left open .*\r\n\$-1\r\n$/,
+    );
+    expect(harness.input.bytes).toBe(0);
+  });
+});
+
+it('E287 the oldest watched keys give up their memory, and their transaction runs nothing', () => {
+  const harness = new RespHarness({}, new KvGateway(1));
+  const watch = multibulk('WATCH', ...Array.from({ length: 16 }, (_, i) => `${i}`.padEnd(50_000, '.')));
+  const clients = Array.from({ length: 8 }, () => harness.connect());
+  for (const client of clients) expect(harness.ask(client, watch)).toBe('+OK\r\n');
+  expect(harness.input.bytes).toBeLessThanOrEqual(INPUT_BYTES_MAX / 2);
+  const transaction = multibulk('MULTI') + multibulk('INCR', 'n') + multibulk('EXEC');
+  const replies = clients.map((client) => harness.ask(client, transaction).replace('+OK\r\n+QUEUED\r\n', ''));
+  expect(replies).toEqual([...Array<string>(6).fill('*-1\r\n'), '*1\r\n:1\r\n', '*1\r\n:2\r\n']);
+  expect(harness.input.bytes).toBe(0);
 });

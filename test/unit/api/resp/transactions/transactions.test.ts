@@ -102,20 +102,13 @@ describe('MULTI and EXEC', () => {
     expect(replies).toMatch(/-EXECABORT Transaction discarded because of previous errors\.\r\n\$-1\r\n$/);
   });
 
-  it('queue no more than the command size limit, or the memory limit across all clients', () => {
+  it('queue no more than the command size limit', () => {
     const harness = new RespHarness({ commandBytesMax: 1024 * 1024 }, new KvGateway(1));
     const set = multibulk('SET', 'a', 'x'.repeat(400_000));
     const client = harness.connect();
     expect(harness.ask(client, multibulk('MULTI') + set.repeat(3) + multibulk('EXEC'))).toMatch(
       /^\+OK\r\n\+QUEUED\r\n\+QUEUED\r\n-ERR the transaction is larger than .*\r\n-EXECABORT /,
     );
-    const others = Array.from({ length: 20 }, () => harness.connect());
-    const replies = others.map((other) => harness.ask(other, multibulk('MULTI') + set));
-    expect(replies.at(-1)).toBe(
-      "+OK\r\n-TRYAGAIN other clients' commands are using the memory that this transaction needs\r\n",
-    );
-    for (const other of others) other.closed();
-    expect(harness.input.bytes).toBe(0);
     expect(harness.ask(client, multibulk('MULTI') + set + multibulk('EXEC'))).toMatch(/\*1\r\n\+OK\r\n$/);
     expect(harness.input.bytes).toBe(0);
   });
