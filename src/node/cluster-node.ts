@@ -249,6 +249,7 @@ export class ClusterNode {
       fatal: ports.fatal,
       addressProblems: options.addressProblems,
       hasMetaLeader: () => !served.leaderless().includes(META_GROUP),
+      checkMembership: () => registration.registerAgain(),
     });
     this.hintCache = new LeaderHintCache(view.hints, options.storeHints);
     const meta = (this.meta = new MetaClient({ self, host, view, calls, client: controlClient }));

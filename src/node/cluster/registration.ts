@@ -48,7 +48,7 @@ export class NodeRegistration {
   /** Set once the meta group's state has included this boot, or another member has accepted a link from it. */
   private wasMember = false;
   private isOver = false;
-  /** A peer rejected a link for a reason that only the meta group can confirm. */
+  /** There is a doubt about this node's membership that only the meta group can settle. */
   private mustRegisterAgain = false;
 
   constructor(private readonly deps: NodeRegistrationDeps) {}
@@ -79,7 +79,12 @@ export class NodeRegistration {
 
   /** Called when a peer rejects a link from this node. */
   onRefusedByPeer(reason: string): void {
-    if (reason === 'OLD_DATA_DIRECTORY' || reason === 'NODE_REMOVED') this.mustRegisterAgain = true;
+    if (reason === 'OLD_DATA_DIRECTORY' || reason === 'NODE_REMOVED') this.registerAgain();
+  }
+
+  /** The response is either a rejection or the current cluster state. */
+  registerAgain(): void {
+    this.mustRegisterAgain = true;
   }
 
   /** Called when a peer accepts a link from this boot, which it wouldn't do if it knew that this node was removed. */

@@ -14,6 +14,8 @@ import type { PeerRegistry } from './peer-registry.js';
 
 const ASK_EVERY_MS = 1000;
 const CALL_MS = 2000;
+/** The minimum time between two membership checks. Each one costs the meta group a log entry. */
+const CHECK_EVERY_MS = 10_000;
 /**
  * Timeout for the calls at startup. It is longer, because their responses show whether this node was started with the
  * right data directory and addresses.
@@ -31,6 +33,8 @@ export interface SeedNodesDeps {
   /** The members that this node hasn't received anything from recently. */
   readonly silentNodes: () => readonly NodeId[];
   readonly hasMetaLeader: () => boolean;
+  /** Asks the meta group whether this node is still a member. */
+  readonly checkMembership: () => void;
   readonly fatal: Fatal;
 }
 
@@ -38,6 +42,7 @@ export class SeedNodes {
   private readonly addresses: readonly string[];
   private readonly asked = new Set<string>();
   private nextAtMs: MonoMs = 0;
+  private nextCheckAtMs: MonoMs = 0;
   private turn = 0;
   private isStopped = false;
 
@@ -111,5 +116,17 @@ export class SeedNodes {
     const node = view.state.nodes.find(({ instanceId }) => instanceId === self.instanceId);
     const { addresses, profile } = self;
     if (node !== undefined) book.learn({ node: node.id, bootNumber: profile.bootNumber, addresses });
+    else if (!isStart) this.onUnknownMember();
+  }
+
+  /**
+   * Called when a member that isn't in this node's map has responded. If this node was removed during a partition, and
+   * all members that it knew are gone, no peer is left to reject its links and tell it so.
+   */
+  private onUnknownMember(): void {
+    const { clock, hasMetaLeader, checkMembership } = this.deps;
+    if (hasMetaLeader() || clock.monoMs() < this.nextCheckAtMs) return;
+    this.nextCheckAtMs = clock.monoMs() + CHECK_EVERY_MS;
+    checkMembership();
   }
 }

@@ -66,3 +66,22 @@ test.for(['is down', 'was removed too'])(
     expect(world.rejectionOf(absent)).toBe('NODE_REMOVED');
   },
 );
+
+test('E289 a node that was removed during a partition learns of it through --join, even if all its peers were replaced', () => {
+  const world = new LongLivedWorld(1, 33, { nodes: 4 });
+  const absent = world.machineOf(4);
+  const peers = [1, 2, 3].map((node) => world.machineOf(node));
+  world.network.isolate(4);
+  world.run(5_000);
+  world.remove(4);
+  world.cluster.add();
+  for (const peer of peers) {
+    world.settle(({ nodes }) => nodes.filter(({ state }) => state === 'up').length === 4);
+    world.remove(peer.nodeId);
+    world.until('its end', 30_000, () => (peer.life === null ? null : `${peer.name} runs`));
+    world.cluster.add(peer);
+  }
+  world.network.heal();
+  world.until('its end', 30_000, () => (absent.life === null ? null : 'node 4 runs'));
+  expect(absent.log.tail().join()).toContain('node 4 was removed from the cluster');
+});

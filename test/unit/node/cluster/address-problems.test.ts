@@ -46,6 +46,7 @@ function seedsOf(world: Addresses, join: readonly string[]) {
     clock: world.world.clock,
     addressProblems: world.problems,
     silentNodes: () => facts.silentNodes,
+    checkMembership: () => undefined,
     hasMetaLeader: () => facts.hasMetaLeader,
     fatal: (_reason, message) => void ends.push(message),
   });
