@@ -55,6 +55,8 @@ resources:
 persistence:
   # Kubernetes doesn't allow changes to the size or the class after the installation.
   size: 10Gi
+  # The size of one more volume, on which the init Job records that the cluster exists. It needs only a few bytes.
+  recordSize: 1Gi
   # Empty means the default storage class.
   storageClass: ''
   # Retain or Delete the volumes of scaled-down pods. With Delete, `kubectl scale --replicas 0` deletes all data.

@@ -1,4 +1,5 @@
 /** `quorate init`: creates a cluster from the nodes that are waiting to be initialized. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
 
 import { QuorateError, type ErrorReason, type NodeAddresses } from '../../base/index.js';
@@ -43,6 +44,7 @@ interface InitOptions {
   readonly allowFewer?: boolean;
   readonly nodes?: number;
   readonly ifNeeded?: boolean;
+  readonly record?: string;
 }
 
 export function define(init: Command, { cluster }: CommandSetup): void {
@@ -88,13 +90,18 @@ export function define(init: Command, { cluster }: CommandSetup): void {
       '--if-needed',
       'succeed without changes if an endpoint already belongs to a cluster; requires --nodes',
     )
+    .option(
+      '--record <FILE>',
+      "write the cluster's id to this file, and never create a cluster if it has one; requires --if-needed",
+    )
     .addHelpText(
       'after',
       '\nA cluster is created only once. Running init again fails, except with --if-needed.',
     );
 }
 
-function checkOptions({ nodes, replicas, allowFewer, ifNeeded }: InitOptions): void {
+function checkOptions({ nodes, replicas, allowFewer, ifNeeded, record }: InitOptions): void {
+  if (record !== undefined && ifNeeded !== true) throw usageError('--record requires --if-needed');
   if (nodes === undefined && ifNeeded === true)
     throw usageError(
       '--if-needed requires --nodes, because a node that is down may already belong to a cluster',
@@ -108,16 +115,20 @@ function checkOptions({ nodes, replicas, allowFewer, ifNeeded }: InitOptions): v
 
 /** Retries until a cluster exists, whether or not this command creates it (docs/decisions/0122-orchestrators.md). */
 async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<void> {
-  const { shards, replicas, nodes = 0, allowFewer = false, wait = WAIT_MS } = options;
+  const { shards, replicas, nodes = 0, allowFewer = false, wait = WAIT_MS, record } = options;
   const { tty } = run.deps;
   const untilMs = tty.monoMs() + wait;
   const attempt = async (): Promise<void> => {
     const clusterId = await clusterIdAtEndpoints(run);
-    if (clusterId !== '')
+    if (clusterId !== '') {
+      writeRecord(record, clusterId);
       return run.print({ clusterId, created: false }, [`cluster ${clusterId} already exists`]);
+    }
+    requireNoRecord(record);
     const waitMs = Math.min(ATTEMPT_MS, Math.max(0, Math.ceil(untilMs - tty.monoMs())));
     const request = { shards, replicas, nodes, allowFewer, waitMs };
     const created = await run.call('init', request, waitMs + run.timeoutMs, interrupted);
+    writeRecord(record, created.clusterId);
     run.print({ ...created, created: true }, describeCluster(created));
   };
   const interrupt = new Interrupt(tty);
@@ -134,6 +145,28 @@ async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<vo
   } finally {
     interrupt.dispose();
   }
+}
+
+function readRecord(file: string): string {
+  return existsSync(file) ? readFileSync(file, 'utf8').trim() : '';
+}
+
+function writeRecord(file: string | undefined, clusterId: string): void {
+  if (file !== undefined && readRecord(file) !== clusterId)
+    writeFileSync(file, `${clusterId}\n`, { flush: true });
+}
+
+/** Empty servers don't prove that there is no cluster, because its data may be on servers that aren't running. */
+function requireNoRecord(file: string | undefined): void {
+  const clusterId = file === undefined ? '' : readRecord(file);
+  if (clusterId === '') return;
+  throw new QuorateError(
+    'REFUSED',
+    `all servers are empty, but ${file} records that cluster ${clusterId} was created before`,
+    {
+      next: `start the servers that have its data; if all of its data is lost, delete ${file} to create a new cluster`,
+    },
+  );
 }
 
 /**

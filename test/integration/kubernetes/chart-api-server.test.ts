@@ -141,7 +141,8 @@ it('installs with the default values, and Kubernetes admits its pods', async () 
   );
   await untilPods(3);
   await untilPods(1, 'init');
-  expect(await list('persistentvolumeclaims')).toHaveLength(3);
+  expect(await list('persistentvolumeclaims', 'node')).toHaveLength(3);
+  expect(await list('persistentvolumeclaims')).toHaveLength(4);
 });
 
 it('scales up without a drain, a restart or new Secrets', async () => {

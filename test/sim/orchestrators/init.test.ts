@@ -1,5 +1,8 @@
 /** `quorate init --if-needed`, as an orchestrator runs it: repeatedly, and regardless of which servers are up. */
-import { expect, test } from 'vitest';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
 import { WORLD } from '../world/loop.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
@@ -55,6 +58,26 @@ test('E242 init creates no second cluster while the members are down, even if it
 
   for (const machine of machines.slice(3)) cluster.start(machine);
   expect((await init(world, 5, '10s')).out).toBe(`cluster ${clusterId} already exists\n`);
+});
+
+test('E290 init creates no second cluster from empty servers while its record of the first one exists', async () => {
+  const directory = mkdtempSync(path.join(tmpdir(), 'quorate-record-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const record = path.join(directory, 'cluster-id');
+  const command = `quorate init --nodes 3 --if-needed --record ${record} --endpoint n1:7600,n2:7600,n3:7600`;
+  const first = new DoctorWorld(1, 1, { nodes: 3, skipsBootstrap: true });
+  // A record that was lost is written again by the next run.
+  for (let run = 0; run < 2; run++) {
+    rmSync(record, { force: true });
+    expect((await first.type(command)).code).toBe(0);
+    expect([readFileSync(record, 'utf8').trim()]).toEqual(clusterIds(first));
+  }
+
+  const empty = new DoctorWorld(1, 2, { nodes: 3, skipsBootstrap: true });
+  expect((await empty.type(command)).err).toContain(`cluster ${clusterIds(first)[0]} was created before`);
+  expect(clusterIds(empty)).toEqual(['']);
+  rmSync(record);
+  expect((await empty.type(command)).out).toContain(': 3 nodes');
 });
 
 test('init rejects options that are unsafe or can never be satisfied', async () => {

@@ -30,7 +30,7 @@ export class Pod implements Endpoint {
   readonly ip: string;
   isReady = false;
   isTerminating = false;
-  /** The exit code of each run of a container, or null if it was killed. */
+  /** The exit code of each run of the main container, or null if it was killed. */
   readonly exitCodes: (number | null)[] = [];
   private isRestartDelayed = false;
   private readonly runs: Running[] = [];
@@ -104,6 +104,13 @@ export class Pod implements Endpoint {
     return this.spawn({ ...this.container, command, args: [] }).ended;
   }
 
+  /** Like `kubectl exec -c NAME` with an init container. */
+  execInInitContainer(name: string, ...command: string[]): Promise<Finished> {
+    const container = this.template.spec.initContainers?.find((each) => each.name === name);
+    if (container === undefined) throw new Error(`${this.name} has no init container named ${name}`);
+    return this.spawn({ ...container, command, args: [] }).ended;
+  }
+
   /** Sends a probe of the test's own choosing, with the port and scheme of the readiness probe. */
   responds(urlPath: string): Promise<boolean> {
     const httpGet = this.container.readinessProbe?.httpGet ?? unsupported('pods without a readiness probe');
@@ -154,7 +161,7 @@ export class Pod implements Endpoint {
     if (container === this.container) this.runProbes(running).catch(this.deps.onError);
     const { code } = await running.ended;
     this.setReady(false);
-    this.exitCodes.push(code);
+    if (container === this.container) this.exitCodes.push(code);
     return code === 0;
   }
 

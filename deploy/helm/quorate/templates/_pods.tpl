@@ -5,7 +5,9 @@ labels:
   {{- include "quorate.releaseLabels" .root | nindent 2 }}
   app.kubernetes.io/component: {{ .component }}
   {{- with .root.Values.podLabels }}{{ toYaml . | nindent 2 }}{{ end }}
-{{- with .root.Values.podAnnotations }}
+{{- /* Without this annotation, `kubectl exec` prints which container it chose. */}}
+{{- $own := eq .component "node" | ternary (dict "kubectl.kubernetes.io/default-container" "quorate") dict }}
+{{- with merge $own .root.Values.podAnnotations }}
 annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
@@ -40,7 +42,6 @@ priorityClassName: {{ quote . }}
 {{- define "quorate.container" -}}
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
-command: [quorate]
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false
@@ -91,7 +92,7 @@ securityContext:
 {{/*
 The pod of a Job that runs `steps` one after another as the admin user. Each step has a `name`, the `args` of a
 `quorate` command, and optionally a `passwordSecret` for QUORATE_NEW_PASSWORD. The commands connect to the first
-`podCount` pods, which defaults to `nodes`.
+`podCount` pods, which defaults to `nodes`. If `recordClaim` is given, that claim is mounted at /record.
 */}}
 {{- define "quorate.adminPod" -}}
 metadata: {{- include "quorate.podMetadata" . | nindent 2 }}
@@ -104,6 +105,7 @@ spec:
     {{- range $steps }}
     - name: {{ .name }}
       {{- include "quorate.container" $.root | nindent 6 }}
+      command: [quorate]
       args: {{ toJson .args }}
       env:
         {{- include "quorate.cliEnv" (dict "root" $.root "count" ($.podCount | default $.root.Values.nodes) "user" "admin") | nindent 8 }}
@@ -113,8 +115,59 @@ spec:
         {{- end }}
       resources: {{- toYaml $.root.Values.jobResources | nindent 8 }}
       volumeMounts: {{- include "quorate.mounts" $.root | nindent 8 }}
+        {{- if $.recordClaim }}
+        - { name: record, mountPath: /record }
+        {{- end }}
     {{- end }}
   {{- end }}
   {{- end }}
   volumes: {{- include "quorate.volumes" (dict "root" .root "user" "admin" "tlsFiles" (list "ca.crt")) | nindent 4 }}
+    {{- with .recordClaim }}
+    - { name: record, persistentVolumeClaim: { claimName: {{ . }} } }
+    {{- end }}
+{{- end }}
+
+{{/* The image, settings and volumes of a node. */}}
+{{- define "quorate.nodeContainer" -}}
+{{- $seedCount := min .Values.nodes 3 -}}
+{{ include "quorate.container" . }}
+env:
+  - name: POD_NAME
+    valueFrom: { fieldRef: { fieldPath: metadata.name } }
+  - name: HOST_NAME
+    valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+  - name: ZONE
+    valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+  {{- /* /data is owned by root and may contain lost+found, so the node gets a private subdirectory. */}}
+  - { name: QUORATE_DATA, value: /data/node }
+  - { name: QUORATE_GRPC, value: '0.0.0.0:7600' }
+  - name: QUORATE_ADVERTISE_HOST
+    value: $(POD_NAME).{{ include "quorate.podDomain" . }}
+  - name: QUORATE_JOIN
+    value: {{ include "quorate.podHosts" (dict "root" . "count" $seedCount "suffix" ":7600") }}
+  {{- /* If a scale-down left a removed node's data on the volume, delete it and join as a new node. */}}
+  - { name: QUORATE_REJOIN_IF_REMOVED, value: 'true' }
+  - { name: QUORATE_SHUTDOWN_TIMEOUT_MS, value: {{ printf "%ds" (int .Values.shutdownTimeoutSeconds) }} }
+  - { name: QUORATE_TLS_CERT, value: /etc/quorate/tls/tls.crt }
+  - { name: QUORATE_TLS_KEY, value: /etc/quorate/tls/tls.key }
+  {{- if .Values.insecure }}
+  - { name: QUORATE_INSECURE, value: 'true' }
+  {{- /* Nodes still use TLS with each other. They join with the certificate, since a join token expires. */}}
+  - { name: QUORATE_TLS_MODE, value: optional }
+  - { name: QUORATE_TLS_PEER, value: required }
+  {{- else }}
+  - { name: QUORATE_AUTH_ADMIN_PASSWORD_FILE, value: /etc/quorate/auth/admin-password }
+  {{- end }}
+  {{- /* These make `kubectl exec POD -- quorate status` work. */}}
+  {{- include "quorate.cliEnv" (dict "root" . "count" $seedCount "user" "admin") | nindent 2 }}
+  {{- /* ZONE is empty unless Kubernetes copies the host's zone to the pod. `k8s:` avoids an empty label. */}}
+  {{- $defaults := dict "label" "zone=k8s:$(ZONE),host=$(HOST_NAME)" "httpHosts" (include "quorate.serviceHost" .) }}
+  {{- range $setting, $value := mergeOverwrite $defaults .Values.settings }}
+  - name: QUORATE_{{ regexReplaceAll "([A-Z])" $setting "_${1}" | replace "." "_" | upper }}
+    value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+  {{- end }}
+resources: {{- toYaml .Values.resources | nindent 2 }}
+volumeMounts:
+  - { name: data, mountPath: /data }
+  {{- include "quorate.mounts" . | nindent 2 }}
 {{- end }}
