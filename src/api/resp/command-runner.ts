@@ -12,7 +12,6 @@ import {
   KNOWN_VERSIONS,
   type ByteWriter,
   type ErrorReason,
-  type InputBudget,
   type MonoMs,
   type Slot,
 } from '../../base/index.js';
@@ -65,7 +64,6 @@ export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps, Bl
   transactions: TransactionBuilder;
   readonly tracer: Tracer | null;
   /** The memory budget for commands that are incomplete or queued for EXEC. */
-  readonly input: InputBudget;
 }
 
 /** The connection whose commands are run. */
@@ -356,7 +354,7 @@ export class CommandRunner
       (command.id !== 0 &&
         command.hasWholeKeys(args.count) &&
         limitErrorOf(command, args, server.valueBytesMax)) ||
-      transaction.add(row, args, server.limits.commandBytesMax, server.input);
+      transaction.add(row, args, server.limits.commandBytesMax);
     if (refusal !== '') return this.refuse(refusal);
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
