@@ -10,6 +10,7 @@ import { LIBRARY_TESTS } from './test/support/runner/library-tests.js';
 import { SummaryReporter } from './test/support/runner/reporter.js';
 import { INTEGRATION_TESTS, IS_SHORT, SIM_TESTS } from './test/support/runner/run-length.js';
 import { SlowFirstSequencer } from './test/support/runner/sequencer.js';
+import { filesExcludedFrom } from './test/support/runner/test-parts.js';
 
 /**
  * The timeout for CPU-bound tests. It is generous, because their duration depends mostly on how busy the machine is.
@@ -31,11 +32,15 @@ const IO_TESTS = [
   'test/unit/setup-script.test.ts',
 ];
 
+const EXCLUDED = ['**/node_modules/**', ...filesExcludedFrom(process.env['QUORATE_TEST_PART'])];
+const SEED_PROPERTIES = 'test/support/runner/seed-properties.ts';
+
 /** Files share a worker's modules, since loading and optimizing them again costs more than the tests. No test may leave state in a module. */
 const IN_THREADS = {
   pool: 'threads',
   isolate: false,
-  setupFiles: ['test/support/runner/byte-equality.ts'],
+  exclude: EXCLUDED,
+  setupFiles: ['test/support/runner/byte-equality.ts', SEED_PROPERTIES],
   maxWorkers: 2,
   testTimeout: COMPUTING_MS_MAX,
   hookTimeout: COMPUTING_MS_MAX,
@@ -44,6 +49,8 @@ const IN_THREADS = {
 
 const IN_PROCESSES = {
   pool: 'forks',
+  exclude: EXCLUDED,
+  setupFiles: [SEED_PROPERTIES],
   maxWorkers: 2,
   testTimeout: 240_000,
   hookTimeout: 240_000,
@@ -63,7 +70,7 @@ export default defineConfig({
           ...IN_THREADS,
           name: 'quick',
           include: ['test/**/*.test.ts'],
-          exclude: [...IO_TESTS, 'test/{sim,integration,structure/breaking}/**', '**/node_modules/**'],
+          exclude: [...IO_TESTS, 'test/{sim,integration,structure/breaking}/**', ...EXCLUDED],
           sequence: { groupOrder: 0 },
         },
       },

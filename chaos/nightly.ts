@@ -1,43 +1,46 @@
 /**
- * `npm run chaos:nightly` performs three long runs with every kind of fault, each with its own report. The first uses a
- * cold tier, and the second uses TLS and users. The third also reads the change feeds, which requires an edited build.
- * The command passes only if every run passes and every kind of fault occurred often enough to be meaningful.
+ * `npm run chaos:nightly -- --run NAME` performs one long run with every kind of fault. The run `tier` uses a cold tier,
+ * `secure` uses TLS and users, and `feed` also reads the change feeds, which requires an edited build. The command passes
+ * only if the run passes and every kind of fault occurred often enough to be meaningful.
  */
-import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { WORKLOADS } from './clients/workloads.js';
 import { FAULTS } from './faults.js';
 import { readCommandLine, type CommandLine } from './options.js';
 import { play } from './play.js';
-import { hasPassed, type Report } from './report/report.js';
+import { hasPassed } from './report/report.js';
 
 /** The extra arguments for each run. */
-const RUNS = [['--tier'], ['--secure'], ['--workload', WORKLOADS.join(',')]];
-const TIMES_MIN = 20;
+const RUNS = new Map([
+  ['tier', ['--tier']],
+  ['secure', ['--secure']],
+  ['feed', ['--workload', WORKLOADS.join(',')]],
+]);
+/** Together, the three runs inject each kind of fault more than 20 times. */
+const TIMES_MIN = 7;
 
-const { values } = parseArgs({
+const { run, seed, minutes, report } = parseArgs({
   options: {
+    run: { type: 'string', default: '' },
     seed: { type: 'string', default: String(Math.floor(Math.random() * 1e6)) },
     minutes: { type: 'string', default: '20' },
-    report: { type: 'string', default: 'data/chaos-nightly' },
+    report: { type: 'string' },
   },
-});
-
-const reports: Report[] = [];
-for (const [i, own] of RUNS.entries()) {
-  const seed = String(Number(values.seed) + i);
-  const directory = path.join(values.report, seed);
-  const args = ['--seed', seed, '--minutes', values.minutes, '--report', directory, ...own];
-  reports.push(await play(readCommandLine(args, () => 0) as CommandLine));
+}).values;
+const own = RUNS.get(run);
+if (own === undefined) {
+  process.stderr.write(`chaos:nightly: --run must be one of ${[...RUNS.keys()].join(', ')}\n`);
+  process.exit(2);
 }
 
-const played = reports.flatMap(({ faults }) => faults.map(({ kind }) => kind));
+const args = ['--seed', seed, '--minutes', minutes, '--report', report ?? `data/chaos-${run}`, ...own];
+const outcome = await play(readCommandLine(args, () => 0) as CommandLine);
+
+const played = outcome.faults.map(({ kind }) => kind);
 const counts = FAULTS.map((kind) => ({ kind, times: played.filter((other) => other === kind).length }));
 const rare = counts.filter(({ times }) => times < TIMES_MIN);
 process.stdout.write(`faults: ${counts.map(({ kind, times }) => `${kind} ${times}`).join(', ')}\n`);
 for (const { kind, times } of rare)
   process.stdout.write(`${kind} was injected only ${times} times; expected at least ${TIMES_MIN}\n`);
-const passed = reports.filter(hasPassed).length;
-process.stdout.write(`${passed} of ${RUNS.length} runs passed\n`);
-process.exitCode = passed === RUNS.length && rare.length === 0 ? 0 : 1;
+process.exitCode = hasPassed(outcome) && rare.length === 0 ? 0 : 1;

@@ -3,13 +3,14 @@
  * even after a failure. The last line shows the totals, and the exit code is 0 only if nothing failed.
  *
  * Without `--all` it skips most whole-node tests (test/support/runner/run-length.ts) and all static checks but the
- * first, unless other arguments select tests by path. `npm run check` runs all static checks.
+ * first, unless other arguments select tests by path. `npm run check` runs all static checks. `--ci` is like `--all`, but
+ * leaves out the files that only the nightly run includes (test/support/runner/test-parts.ts).
  *
  * Tests with real processes and sockets mostly wait, but are sensitive to CPU delays. The static checks, the other unit
  * tests and the simulator are CPU-bound, so they run concurrently at a low priority.
  */
 import { spawn } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -19,7 +20,7 @@ const bin = (...parts) => [process.execPath, path.join(root, 'node_modules', ...
 
 const args = process.argv.slice(2);
 /** The paths of the selected tests. */
-const picked = args.filter((arg) => arg !== '--all');
+const picked = args.filter((arg) => arg !== '--all' && arg !== '--ci');
 const isShort = args.length === 0;
 
 /** The static checks, which run sequentially. */
@@ -48,12 +49,17 @@ function run([program, ...args], priority, environment = {}) {
 const total = { passed: 0, failed: 0, skipped: 0 };
 /** Printed last, so that a truncated CI log still shows them. */
 const failures = [];
+/** The duration of each step and test file, as `{ name, seconds }`. */
+const times = [];
+const TIMES_FILE = 'build/test-times.tsv';
+const SLOWEST_SHOWN = 15;
 
 async function runStep(name, command, priority) {
   const startedMs = performance.now();
   const code = await run(command, priority);
-  const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
-  console.log(`${code === 0 ? 'ok    ' : 'FAILED'} ${name} (${seconds} s)`);
+  const seconds = (performance.now() - startedMs) / 1000;
+  times.push({ name, seconds });
+  console.log(`${code === 0 ? 'ok    ' : 'FAILED'} ${name} (${seconds.toFixed(1)} s)`);
   total[code === 0 ? 'passed' : 'failed']++;
 }
 
@@ -63,6 +69,7 @@ async function runTests(options, priority) {
   const code = await run([...bin('vitest', 'vitest.mjs'), 'run', ...options], priority, {
     QUORATE_TEST_COUNTS: counts,
     ...(isShort ? { QUORATE_TEST_LENGTH: 'short' } : {}),
+    ...(args.includes('--ci') ? { QUORATE_TEST_PART: 'ci' } : {}),
   });
   let result = { passed: 0, failed: 0, skipped: 0 };
   try {
@@ -76,6 +83,16 @@ async function runTests(options, priority) {
   if (result.passed + result.failed + result.skipped === 0) result.failed = 1;
   for (const kind of Object.keys(total)) total[kind] += result[kind];
   failures.push(...(result.failures ?? []));
+  times.push(...(result.times ?? []));
+}
+
+function reportTimes() {
+  times.sort((a, b) => b.seconds - a.seconds);
+  const lines = times.map(({ name, seconds }) => `${seconds.toFixed(1)}\t${name}\n`);
+  mkdirSync(path.dirname(path.join(root, TIMES_FILE)), { recursive: true });
+  writeFileSync(path.join(root, TIMES_FILE), lines.join(''));
+  console.log(`\nThe slowest files, in seconds (${TIMES_FILE} has all of them):`);
+  console.log(lines.slice(0, SLOWEST_SHOWN).join(''));
 }
 
 const projects = (...names) => names.flatMap((name) => ['--project', name]);
@@ -98,6 +115,7 @@ async function runBackground() {
 
 await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs'), '--if-needed']);
 await Promise.all([runForeground(), runBackground()]);
+reportTimes();
 for (const failure of failures) console.log(failure);
 if (total.skipped > 0)
   console.log(`${total.skipped} tests were skipped; the output above shows what each one needs`);

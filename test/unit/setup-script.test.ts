@@ -34,5 +34,5 @@ it('a fresh clone is set up once, and again when the lock file changes', () => {
 it("the README's two commands begin with the set-up, and CI runs its test command", () => {
   const { scripts } = JSON.parse(readFileSync('package.json', 'utf8')) as { scripts: Record<string, string> };
   for (const name of ['start', 'test']) expect(scripts[name]).toMatch(/^node scripts\/setup\.mjs && /);
-  expect(readFileSync('.ci/run', 'utf8')).toMatch(/^npm test -- --all$/m);
+  expect(readFileSync('.ci/run', 'utf8')).toMatch(/^npm test -- --ci$/m);
 });

@@ -22,6 +22,7 @@ const HELP = `npm run sim:mutants -- [options]
 
 Breaks one rule of the source at a time, in a copy, and plays seeds until a checker sees it.
   --only NAME     this mutant alone; may be repeated
+  --part I/N      every Nth mutant, starting with the Ith
   --seeds N       seeds to play for each (default ${SEEDS_MAX})
   --seconds N     time for each (default ${SECONDS_MAX})
   --children N    mutants at a time (default ${CHILDREN})
@@ -182,6 +183,7 @@ function parseOptions(): Options {
   const { values } = parseArgs({
     options: {
       only: { type: 'string', multiple: true },
+      part: { type: 'string', default: '1/1' },
       seeds: { type: 'string' },
       seconds: { type: 'string' },
       children: { type: 'string' },
@@ -195,8 +197,11 @@ function parseOptions(): Options {
     if (!MUTANTS.some((mutant) => mutant.name === name))
       throw new Error(`--only: there is no mutant ${name}`);
   }
+  const [part = 0, parts = 0] = /^(\d+)\/(\d+)$/.exec(values.part)?.slice(1).map(Number) ?? [];
+  if (part < 1 || part > parts) throw new Error(`--part: expected a part such as 1/2, not ${values.part}`);
+  const named = only.length === 0 ? MUTANTS : MUTANTS.filter((mutant) => only.includes(mutant.name));
   return {
-    mutants: only.length === 0 ? MUTANTS : MUTANTS.filter((mutant) => only.includes(mutant.name)),
+    mutants: named.filter((_, i) => i % parts === part - 1),
     seeds: whole('--seeds', values.seeds, SEEDS_MAX),
     seconds: whole('--seconds', values.seconds, SECONDS_MAX),
     children: whole('--children', values.children, CHILDREN),

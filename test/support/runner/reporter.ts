@@ -1,13 +1,15 @@
 /**
  * A custom reporter that prints a line per file, every failure in full, and finally `N passed, N failed`. Skipped tests
- * are listed with their reason, so that they don't go unnoticed. If QUORATE_TEST_COUNTS is set, the counts and failures
- * go to that file, and scripts/test.mjs prints them after all of its runs.
+ * are listed with their reason, so that they don't go unnoticed. With QUORATE_TEST_SKIPS=fail, which the scripts in
+ * `.ci` set, they are failures. If QUORATE_TEST_COUNTS is set, the counts, failures and durations go to that file, and
+ * scripts/test.mjs prints them after all of its runs.
  */
 import { writeFileSync } from 'node:fs';
 import type { UserConsoleLog } from 'vitest';
 import type { Reporter, SerializedError, TestCase, TestModule, Vitest } from 'vitest/node';
 
 import { withSourcePositions } from './bundled-tests.js';
+import { TEST_SEED } from './test-seed.js';
 
 interface Counts {
   passed: number;
@@ -23,22 +25,22 @@ export class SummaryReporter implements Reporter {
     this.vitest = vitest;
   }
 
+  onTestRunStart(): void {
+    this.print(`seed: QUORATE_TEST_SEED=${TEST_SEED}`);
+  }
+
   onUserConsoleLog(log: UserConsoleLog): void {
     this.print(`       ${log.content.trimEnd()}`);
   }
 
   onTestModuleEnd(module: TestModule): void {
     const counts = count([module]);
-    const seconds = (module.diagnostic().duration / 1000).toFixed(1);
+    const seconds = secondsOf(module).toFixed(1);
     const skipped = counts.skipped > 0 ? `, ${counts.skipped} skipped` : '';
     this.print(
       `${module.ok() ? 'ok    ' : 'FAILED'} ${module.relativeModuleId} (${counts.passed} passed${skipped}, ${seconds} s)`,
     );
-    for (const test of module.children.allTests('skipped')) {
-      const result = test.result();
-      const note = result.state === 'skipped' ? result.note : undefined;
-      this.print(`       SKIPPED ${test.fullName}${note === undefined ? '' : `: ${note}`}`);
-    }
+    for (const skip of skipsOf(module)) this.print(`       SKIPPED ${skip}`);
   }
 
   onTestRunEnd(modules: readonly TestModule[], unhandled: readonly SerializedError[]): void {
@@ -46,10 +48,22 @@ export class SummaryReporter implements Reporter {
     for (const error of unhandled) this.addFailure('outside of any test', error);
     const counts = count(modules);
     counts.failed += unhandled.length;
+    if (process.env['QUORATE_TEST_SKIPS'] === 'fail') this.failSkips(modules, counts);
+    const times = modules.map((module) => ({ name: module.relativeModuleId, seconds: secondsOf(module) }));
     const file = process.env['QUORATE_TEST_COUNTS'];
     const failures = this.failures.splice(0);
     if (file === undefined) this.print([...failures, describeCounts(counts)].join('\n'));
-    else writeFileSync(file, JSON.stringify({ ...counts, failures }));
+    else writeFileSync(file, JSON.stringify({ ...counts, failures, times }));
+  }
+
+  private failSkips(modules: readonly TestModule[], counts: Counts): void {
+    for (const module of modules) {
+      for (const skip of skipsOf(module))
+        this.failures.push(`\nFAILED ${module.relativeModuleId} > ${skip}\n  CI doesn't allow skipped tests.`);
+    }
+    if (counts.skipped > 0) process.exitCode = 1;
+    counts.failed += counts.skipped;
+    counts.skipped = 0;
   }
 
   private collectFailures(module: TestModule): void {
@@ -78,6 +92,21 @@ export class SummaryReporter implements Reporter {
     if (this.vitest) this.vitest.logger.log(line);
     else process.stdout.write(`${line}\n`);
   }
+}
+
+/** Includes the time to load the file, since some files do their work while they define their tests. */
+function secondsOf(module: TestModule): number {
+  const { collectDuration, duration } = module.diagnostic();
+  return (collectDuration + duration) / 1000;
+}
+
+/** Returns each skipped test's name and reason. */
+function skipsOf(module: TestModule): string[] {
+  return [...module.children.allTests('skipped')].map((test) => {
+    const result = test.result();
+    const note = result.state === 'skipped' ? result.note : undefined;
+    return note === undefined ? test.fullName : `${test.fullName}: ${note}`;
+  });
 }
 
 function errorsOf(test: TestCase): readonly SerializedError[] {

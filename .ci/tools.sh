@@ -1,0 +1,86 @@
+# shellcheck shell=sh
+# Installs the tools that tests need. .ci/run, .ci/nightly and .ci/runtimes source this file from the repository's root.
+# Debian's packages need root, and conda-forge's need micromamba. If a tool is still missing afterward, the run fails.
+
+# Each entry is PACKAGE:PROGRAM, or PACKAGE:python:MODULE. The redis-server package isn't needed, because redis-tools
+# contains the same binary (test/differential/servers.ts).
+DEBIAN_FOR_CI='strace:strace redis-tools:redis-cli lz4:lz4 faketime:faketime nftables:nft chromium:chromium zsh:zsh fish:fish
+  curl:curl openssl:openssl procps:ps prometheus:promtool prometheus-redis-exporter:prometheus-redis-exporter
+  protobuf-compiler:protoc protobuf-compiler-grpc:grpc_python_plugin python3-grpcio:python:grpc
+  python3-protobuf:python:google.protobuf python3-redis:python:redis python3-celery:python:celery python3-rq:python:rq
+  ruby-sidekiq:sidekiq'
+DEBIAN_FOR_NIGHTLY='docker-compose:docker-compose systemd:systemd-analyze'
+# Each entry is PACKAGE=VERSION:PROGRAM.
+CONDA_FOR_CI='seaweedfs=4.18:weed kubernetes-helm=4.2.0:helm actionlint=1.7.12:actionlint grpcurl=1.9.3:grpcurl'
+CONDA_FOR_NIGHTLY='kubernetes-server=1.34.3:kube-apiserver etcd=3.4.16:etcd'
+
+# Runs an installation up to three times, because any request to a registry may fail. Only a failure prints its output.
+retry() {
+  for attempt in 1 2 3; do
+    output=$("$@" 2>&1) && return
+    printf '%s\nci: attempt %s of 3 failed: %s\n' "$output" "$attempt" "$*" >&2
+    [ "$attempt" = 3 ] || sleep $((attempt * 10))
+  done
+  return 1
+}
+
+# Prints the packages of the entries that aren't installed.
+missing_packages() {
+  for entry in "$@"; do
+    case $entry in
+      *:python:*) /usr/bin/python3 -c "import ${entry##*:}" ;;
+      *) command -v "${entry##*:}" ;;
+    esac >/dev/null 2>&1 || printf '%s ' "${entry%%:*}"
+  done
+}
+
+# `--force-unsafe-io` skips an fsync for each installed file.
+apt_install() {
+  apt-get update &&
+    DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@"
+}
+
+from_debian() {
+  missing=$(missing_packages "$@")
+  if [ -n "$missing" ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+    # shellcheck disable=SC2086
+    retry apt_install $missing || true
+    missing=$(missing_packages "$@")
+  fi
+  [ -z "$missing" ] || { echo "ci: tools are missing; as root, run: apt-get install $missing" >&2; return 1; }
+}
+
+conda_install() {
+  rm -rf "$1" && micromamba create -y -q -p "$1" -c conda-forge "$2" && touch "$1/installed"
+}
+
+# Installs PACKAGE=VERSION unless an earlier run did, and prints the directory of its programs.
+from_conda_forge() {
+  prefix="${TMPDIR:-/tmp}/quorate-${1%=*}-${1#*=}"
+  if [ ! -e "$prefix/installed" ] && ! { command -v micromamba >/dev/null && retry conda_install "$prefix" "$1"; }; then
+    echo "ci: $1 could not be installed; check that micromamba is on PATH, and that it can reach conda-forge" >&2
+    return 1
+  fi
+  echo "$prefix/bin"
+}
+
+# Installs the npm packages and the tools for `ci` or for `nightly`, and makes a skipped test count as a failure.
+install_tools() {
+  debian=$DEBIAN_FOR_CI conda=$CONDA_FOR_CI
+  [ "$1" = ci ] || debian="$debian $DEBIAN_FOR_NIGHTLY" conda="$conda $CONDA_FOR_NIGHTLY"
+  node scripts/setup.mjs &
+  installers=$!
+  retry npm ci --prefix test/libraries --ignore-scripts --no-audit --no-fund &
+  installers="$installers $!"
+  # shellcheck disable=SC2086
+  from_debian $debian &
+  installers="$installers $!"
+  is_complete=true
+  for entry in $conda; do
+    command -v "${entry#*:}" >/dev/null && continue
+    if programs=$(from_conda_forge "${entry%:*}"); then PATH="$PATH:$programs"; else is_complete=false; fi
+  done
+  for installer in $installers; do wait "$installer" || is_complete=false; done
+  $is_complete || { echo "ci: FAILED: not every tool could be installed; see the messages above" >&2; return 1; }
+  export PATH QUORATE_TEST_SKIPS=fail
+}

@@ -1,0 +1,52 @@
+/**
+ * Which test files a run includes, set by QUORATE_TEST_PART:
+ *   (unset)  all files
+ *   ci       `.ci/run`: all files except those in NIGHTLY_ONLY
+ *   NAME     one part of `.ci/nightly`. Each file belongs to exactly one part.
+ */
+import { readdirSync } from 'node:fs';
+
+/** Each part's path prefixes, relative to `test/`. A file belongs to the first part that matches. */
+export const TEST_PARTS = {
+  packaging: ['integration/clients/sdk-package.', 'integration/operations/platforms.'],
+  deployment: [
+    'integration/kubernetes/',
+    'integration/operations/compose.',
+    'integration/operations/systemd.',
+  ],
+  browser: ['integration/http/console', 'integration/chaos/timeline.'],
+  processes: ['integration/'],
+  libraries: ['libraries/'],
+  'random-runs': ['sim/random-runs/'],
+  'hand-overs': ['sim/hand-overs/'],
+  transactions: ['sim/transactions/'],
+  sim: ['sim/'],
+  unit: [''],
+} satisfies Record<string, string[]>;
+
+/** The files that `.ci/run` leaves to the nightly run. */
+export const NIGHTLY_ONLY: readonly string[] = [].map((name) => `test/integration/${name}.test.ts`);
+
+/** Returns the test files below a directory, except those of installed packages and of the rule-breaking examples. */
+export function testFiles(directory = 'test'): string[] {
+  return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
+    const file = `${directory}/${entry.name}`;
+    if (!entry.isDirectory()) return /\.test\.\w+$/.test(file) ? [file] : [];
+    return entry.name === 'node_modules' || file === 'test/structure/breaking' ? [] : testFiles(file);
+  });
+}
+
+function partOf(file: string): string | undefined {
+  return Object.entries(TEST_PARTS).find(([, prefixes]) =>
+    prefixes.some((prefix) => file.startsWith(`test/${prefix}`)),
+  )?.[0];
+}
+
+export function filesExcludedFrom(part: string | undefined): readonly string[] {
+  if (part === undefined) return [];
+  if (part === 'ci') return NIGHTLY_ONLY;
+  if (!(part in TEST_PARTS))
+    throw new Error(`QUORATE_TEST_PART must be ci, ${Object.keys(TEST_PARTS).join(', ')}; got "${part}"`);
+  // This file reports missing libraries in place of their tests.
+  return [...testFiles(), 'test/libraries/not-installed.ts'].filter((file) => partOf(file) !== part);
+}
