@@ -11,7 +11,7 @@ import { seedsToPlay } from '../../support/runner/run-length.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 const STREAMS_PER_SEED = 120;
-const SEEDS = seedsToPlay(2, 8);
+const SEEDS = seedsToPlay(4, 8);
 /** More seeds are played until every collection command has been answered. */
 const SEEDS_MAX = 8;
 

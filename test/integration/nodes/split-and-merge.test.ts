@@ -146,9 +146,7 @@ async function connectClients(nodes: readonly ServerNode[], errors: unknown[]): 
 }
 
 it('a cluster goes from 1 shard to 16 and back under load, without an error or a lost write', async () => {
-  // With a memory limit, each of the 30 hand-overs would first wait a second for its budget. The chaos runs cover
-  // memory limits.
-  const nodes = await createNodes(sandbox, 3, ['--memory-max', '0']);
+  const nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, 1);
   const admin = new RunningCluster(
     nodes.map(({ grpc }) => grpc),

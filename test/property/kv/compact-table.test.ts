@@ -199,11 +199,11 @@ function exercise(seed: number, keyCount: number, steps: number): void {
 }
 
 describe('the compact table agrees with a simple model', () => {
-  it.each([11, 12, 13, 14].slice(0, seedsToPlay(2, 4)))('in operations of few keys, seed %i', (seed) => {
+  it.each([11, 12, 13, 14].slice(0, seedsToPlay(4)))('in operations of few keys, seed %i', (seed) => {
     exercise(seed, seed % 2 === 0 ? 300 : 2000, 250_000);
   });
 
-  it.each([21, 22, 23, 24].slice(0, seedsToPlay(2, 4)))('in operations of many keys, seed %i', (seed) => {
+  it.each([21, 22, 23, 24].slice(0, seedsToPlay(4)))('in operations of many keys, seed %i', (seed) => {
     exercise(seed, seed % 2 === 0 ? 20_000 : 80_000, 250_000);
   });
 

@@ -81,7 +81,7 @@ function resultOf(kv: Kv, index: number, entry: Uint8Array): string {
   return results[0] as string;
 }
 
-test.each([1, 2].slice(0, seedsToPlay(1, 2)))(
+test.each([1, 2].slice(0, seedsToPlay(2)))(
   'mutated calls of every command have the same result on every replica (seed %i)',
   (seed) => {
     const prng = new Prng(seed);

@@ -47,7 +47,7 @@ function keepWriting(world: FollowingWorld, source: CacheClient): () => Promise<
   };
 }
 
-test.each([1, 2].slice(0, seedsToPlay(1, 2)))(
+test.each([1, 2].slice(0, seedsToPlay(2)))(
   'I3 I4 the promoted cluster equals its source, although followers and leaders were killed (seed %i)',
   (seed) => {
     const world = new FollowingWorld(seed);

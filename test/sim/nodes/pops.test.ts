@@ -189,7 +189,7 @@ test('E206 pops that exceed the capacity wait, and the idle node releases its ca
   expect(kvOf(leader).state.sessions.longBytes).toBe(0);
 });
 
-test.each([1, 2].slice(0, seedsToPlay(1, 2)))(
+test.each([1, 2].slice(0, seedsToPlay(2)))(
   'E202 E205 workers get every job while nodes are killed and cut off (seed %i)',
   (seed) => {
     const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));

@@ -135,7 +135,7 @@ function startClients(world: BackupWorld, seed: number): () => void {
   };
 }
 
-test.each([1, 2, 3].slice(0, seedsToPlay(1, 3)))(
+test.each([1, 2, 3].slice(0, seedsToPlay(3)))(
   'E224 pipelines keep their order, and DBSIZE is exact, through splits, merges and placements (seed %i)',
   async (seed) => {
     const world = new BackupWorld(1, seed);

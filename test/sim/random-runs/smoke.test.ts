@@ -30,7 +30,7 @@ test('the seed list is not empty', () => {
 });
 
 /** These seeds never found a bug. */
-const PLAIN_SEEDS = Array.from({ length: seedsToPlay(1, 6) }, (_, i) => i + 1);
+const PLAIN_SEEDS = Array.from({ length: seedsToPlay(6) }, (_, i) => i + 1);
 
 for (const seed of [...PLAIN_SEEDS, ...SEEDS.slice(0, seedsToPlay(SEEDS.length))]) {
   test(`seed ${seed} passes`, () => {

@@ -23,7 +23,7 @@ function entries(count: number): [string, string][] {
 describe('a multi-key call', () => {
   it('E163 is accepted whole even above the pending call limit, and leaves capacity for single calls', async () => {
     const { world, client } = await oneShard({ sessions: true });
-    const many = outcomeOf(client.setMany(entries(140_000).map(([key]) => [key, 'v'] as [string, string])));
+    const many = outcomeOf(client.setMany(entries(140_000)));
     const single = outcomeOf(client.set('single', 'v'));
     await world.run(2000);
     expect([many.state, single.state]).toEqual(['ok', 'ok']);

@@ -254,8 +254,7 @@ function contentOf(d: KvDriver, key: string, database: number): Shown[] {
   return commands.map((command) => d.read(cmd.inDatabase(database, command)));
 }
 
-// The first four seeds cover all scenarios.
-test.each([1, 6, 2, 5, 3, 4].slice(0, 2 * seedsToPlay(2, 3)))(
+test.each([1, 6, 2, 5, 3, 4].slice(0, 2 * seedsToPlay(3)))(
   'keys of every type arrive with their versions while they change (seed %d)',
   (seed) => {
     const prng = new Prng(seed);

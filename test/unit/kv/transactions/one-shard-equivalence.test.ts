@@ -146,7 +146,7 @@ class Clusters {
   }
 }
 
-const SEEDS = [1, 2, 3].slice(0, seedsToPlay(1, 3));
+const SEEDS = [1, 2, 3].slice(0, seedsToPlay(3));
 
 test.each(SEEDS)('four shards answer and store what one shard does (seed %i)', (seed) => {
   const prng = new Prng(seed);
