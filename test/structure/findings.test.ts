@@ -10,7 +10,7 @@ import { expect, it } from 'vitest';
 import { FINDING_KINDS } from '../../src/operations/findings/finding.js';
 
 const DIRECTORY = path.resolve(import.meta.dirname, '..', 'sim', 'doctor');
-const TITLE = /test\(\s*['"`]finding ([a-z_, ]+): /g;
+const TITLE = /test(?:\.each\(.*?\))?\(\s*['"`]finding ([a-z_, ]+): /g;
 
 /** The kinds of findings that the test titles name. */
 function playedIn(source: string): string[] {
