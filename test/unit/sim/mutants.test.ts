@@ -6,6 +6,7 @@ import { MUTANTS } from '../../sim/mutants/list.js';
 import { editsOf, plant } from '../../sim/mutants/mutant.js';
 import { judgeNodeRun, judgeThrown } from '../../sim/mutants/verdict.js';
 import { RaftViolation } from '../../support/raft/violation.js';
+import { unknownNames } from '../../support/unknown-names.js';
 
 const ROOT = new URL('../../../', import.meta.url);
 const sources = new Map<string, string>();
@@ -33,8 +34,17 @@ describe('the list', () => {
         expect(after).not.toBe(before);
         changed.set(edit.file, after);
       }
+      for (const file of changed.keys()) {
+        const added = editsOf(mutant).flatMap((edit) => (edit.file === file ? edit.replace : []));
+        expect(unknownNames(sourceOf(file), added.join('\n'))).toEqual([]);
+      }
     });
   }
+});
+
+it('a replacement that uses a renamed variable or member is reported', () => {
+  const added = "const sum = total + state.noSuchField + state.commit; this.commit('text', sum, gone);";
+  expect(unknownNames('let total, state;', added)).toEqual(['noSuchField', 'commit', 'gone']);
 });
 
 describe('plant', () => {
