@@ -8,6 +8,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { Prng } from '../../src/base/index.js';
 import { createNodes, isReady, until, type Sandbox, type ServerNode } from './process-cluster.js';
 import { ReplyError, RespClient } from '../clients/resp-client.js';
 
@@ -139,6 +140,7 @@ export async function killDuringCheckpoints(
     files,
     acknowledged: writers.reduce((sum, { acknowledged }) => sum + acknowledged, 0),
   });
+  const delays = new Prng(rounds);
   for (let round = 1; round <= rounds; round++) {
     node.start();
     await until(() => isReady(node), `the node is ready in round ${round}`, 40_000);
@@ -150,7 +152,7 @@ export async function killDuringCheckpoints(
     const enough = round === 1 ? CLIENTS * KEYS * 2 : CLIENTS;
     await until(() => tally(0).acknowledged > before + enough, 'writes are acknowledged', 60_000);
     await until(() => checkpointFiles(node).some(isTemporary), 'a checkpoint is being written', 60_000);
-    await sleep(Math.random() * DELAY_MS_MAX);
+    await sleep(delays.below(DELAY_MS_MAX));
     await node.kill();
     await Promise.all(writing);
     for (const client of clients) client.close();

@@ -4,7 +4,6 @@
  * skipped.
  */
 import { spawn, spawnSync } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
@@ -22,6 +21,7 @@ import {
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { seededBytes } from '../../support/runner/test-seed.js';
 
 const HAS_SERVER = spawnSync('weed', ['version']).error === undefined;
 const MIB = 1024 * 1024;
@@ -40,7 +40,7 @@ afterAll(async () => {
 async function keepsItsPromises(store: BackupStore): Promise<void> {
   expect((await store.list()).size).toBe(0);
   // For S3: one request, exactly one part, and two parts.
-  const files = new Map([0, 5, 8 * MIB, 8 * MIB + 3].map((bytes) => [`a/${bytes}`, randomBytes(bytes)]));
+  const files = new Map([0, 5, 8 * MIB, 8 * MIB + 3].map((bytes) => [`a/${bytes}`, seededBytes(bytes)]));
   for (const [name, bytes] of files) await store.write(name, asChunks(bytes));
   async function* broken(): AsyncIterable<Uint8Array> {
     yield* asChunks(new Uint8Array(9 * MIB));

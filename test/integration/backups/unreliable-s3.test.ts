@@ -9,6 +9,7 @@ import { afterAll, afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { openStore } from '../../../src/adapters/disk/backup/index.js';
 import { asChunks, joinChunks } from '../../../src/operations/backups/chunk-reader.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
+import { seededBytes } from '../../support/runner/test-seed.js';
 
 const MIB = 1024 * 1024;
 const sandbox = new Sandbox();
@@ -99,14 +100,14 @@ it.each([
 it('an upload continues with the part that failed, and survives a lost response to its last request', async () => {
   const s3 = new FakeS3();
   s3.faults = { create: [503], part: [500, 429], complete: ['cut'] };
-  const content = randomBytes(8 * MIB + 5);
+  const content = seededBytes(8 * MIB + 5);
   await (await s3.start()).write('a/file', asChunks(content));
   expect([content.equals(s3.object), s3.checksumHeaders]).toEqual([true, ['md5', 'md5']]);
 });
 
 it('an interrupted download resumes where it stopped, and ends if the file is too short', async () => {
   const s3 = new FakeS3();
-  s3.object = randomBytes(1000);
+  s3.object = seededBytes(1000);
   s3.faults = { get: ['cut', 503, 'cut'] };
   const read = await joinChunks((await s3.start()).read('a/file', 2000));
   expect([s3.object.equals(read), s3.rangeStarts]).toEqual([true, [0, 500, 750]]);

@@ -9,6 +9,7 @@ import { summaryOf } from '../../../chaos/report/summary.js';
 import { runChaos } from '../../../chaos/run.js';
 import { judge } from '../../../chaos/verdict/judge.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
+import { TEST_SEED } from '../../support/runner/test-seed.js';
 
 /** The run waits for every fault to end. On a busy machine a drain or a split under load takes minutes. */
 const RUN_MS_MAX = 480_000;
@@ -22,8 +23,7 @@ afterEach(() => sandbox.close());
 it(
   'a cluster keeps all its guarantees under injected faults',
   async () => {
-    const seed = Math.floor(Math.random() * 1e6);
-    const { options } = readCommandLine(['--minutes', '0.25'], () => seed) as CommandLine;
+    const { options } = readCommandLine(['--minutes', '0.25'], () => TEST_SEED) as CommandLine;
     const notes: string[] = [];
     // Moving all of a node's data takes longer than this run.
     const faults = options.faults.filter((kind) => kind !== 'exchange');

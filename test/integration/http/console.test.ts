@@ -1,5 +1,4 @@
 /** The web console in a real browser, on one real cluster. The tests build on each other. */
-import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import type { Browser, Page, Request } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
@@ -14,6 +13,7 @@ import {
   until,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { seededBytes } from '../../support/runner/test-seed.js';
 import { dayOfSamples, thousandNodes } from './simulated-stream.js';
 
 const SCRIPT = '<img src=x onerror="document.title=1"><script>document.title=1</script>';
@@ -167,7 +167,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   });
 
   it('shows the beginning of 8 MiB of bytes, and downloads all', async () => {
-    const value = Buffer.concat([Buffer.from([0xff, 0, 0x41]), randomBytes(LARGE_BYTES - 3)]);
+    const value = Buffer.concat([Buffer.from([0xff, 0, 0x41]), seededBytes(LARGE_BYTES - 3)]);
     await api.call('putKey', { key: 'Li4', keyEncoding: 'base64url', body: value });
     await page.getByRole('searchbox').fill('..');
     await press('Explain');

@@ -1,6 +1,5 @@
 /** The HTTP API of a real cluster, called by a client that has only the OpenAPI document. The tests build on each other. */
 import { execFileSync } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
 import { readdirSync, readFileSync, mkdirSync } from 'node:fs';
 import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -16,6 +15,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { skipWithout } from '../../support/platforms/features.js';
+import { seededBytes } from '../../support/runner/test-seed.js';
 
 const VALUE_BYTES_MAX = 8 * 1024 * 1024;
 type Events = AsyncGenerator<ServerEvent>;
@@ -128,7 +128,7 @@ describe('keys', () => {
   });
 
   it('may have 8 MiB of any bytes, and not one more than the limit', async () => {
-    const value = randomBytes(VALUE_BYTES_MAX);
+    const value = seededBytes(VALUE_BYTES_MAX);
     const key = { key: Buffer.from([0, 255, 46]).toString('base64url'), keyEncoding: 'base64url' };
     expect((await api.call('putKey', { ...key, body: value })).status).toBe(200);
     expect(value.equals((await other.call<Buffer>('getKey', key)).body)).toBe(true);
@@ -260,7 +260,7 @@ describe('administration', () => {
 });
 
 describe('data', () => {
-  const large = randomBytes(3 * 1024 * 1024);
+  const large = seededBytes(3 * 1024 * 1024);
   const valueOf = async (key: string): Promise<Buffer> => (await other.call<Buffer>('getKey', { key })).body;
 
   beforeAll(async () => {

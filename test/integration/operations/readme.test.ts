@@ -131,7 +131,7 @@ async function showsFourNodes(): Promise<boolean> {
   return nodes.filter(({ state, alive }) => state === 'up' && alive).length === 4;
 }
 
-it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async () => {
+it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async (context) => {
   const [first, second, ...blocks] = [
     ...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm),
   ];
@@ -140,10 +140,11 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(6);
   const cluster = await startDevCluster();
   const shell = startJob('bash', '-e', '-O', 'expand_aliases');
+  const notInstalled = new Set<string>();
   for (const [, language, code = ''] of blocks) {
     if (code.includes('shard split')) await until(showsFourNodes, '`quorate status` shows four nodes');
     const missing = missingFor(code);
-    if (missing !== undefined) console.warn(`README.md: skipped a block, since ${missing} is not installed`);
+    if (missing !== undefined) notInstalled.add(missing);
     else await (language === 'js' ? runRecipe(code) : type(shell, code));
   }
 
@@ -158,6 +159,8 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   await cluster.ended;
   await startDevCluster();
   await type(shell, 'quorate get greeting # prints: hello\n');
+  if (notInstalled.size > 0)
+    context.skip(`the other blocks passed, but some need ${[...notInstalled].join(' and ')}`);
 });
 
 describe('the recipes of docs/guides/sdk.md', () => {

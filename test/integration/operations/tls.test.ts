@@ -103,7 +103,7 @@ async function restartEach(
   }
 }
 
-it('E177 real clients use every port with TLS, and clients without TLS get an error', async () => {
+it('E177 real clients use every port with TLS, and clients without TLS get an error', async (context) => {
   await makeCertificates('certs');
   const [node] = await createNodes(sandbox, 1, [
     '--single',
@@ -177,6 +177,8 @@ it('E177 real clients use every port with TLS, and clients without TLS get an er
   const healthCheck =
     /CMD \["node", "-e", "(.+)"\]/.exec(readFileSync('Dockerfile', 'utf8'))?.[1] ?? 'missing';
   expect(spawnSync(process.execPath, ['-e', healthCheck.replace(':7700', `:${ports.http}`)]).status).toBe(0);
+  if (!hasTool('redis-cli'))
+    context.skip('all clients passed except redis-cli, which is not installed (apt-get install redis-tools)');
 });
 
 it('E179 a cluster changes to TLS node by node, and to another CA, and no client notices', async () => {

@@ -1,11 +1,11 @@
 /** Reads and writes that bypass Node's streams are really used, and stay in order with the streams' buffered data. */
-import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { DirectWriter, isBorrowed, readDirectly } from '../../../../src/adapters/tcp/streams.js';
 import { skipWithout, systemHas } from '../../../support/platforms/features.js';
+import { seededBytes } from '../../../support/runner/test-seed.js';
 
 async function socketPair(): Promise<{ accepted: Socket; opened: Socket }> {
   const server = createServer().listen(0, '127.0.0.1');
@@ -34,7 +34,7 @@ it('this version of Node has the handle that direct reads and writes need', asyn
 
 it('all bytes come in order and before the end, although the reader pauses and the writer finds the socket full', async () => {
   const { accepted, opened } = await socketPair();
-  const sent = randomBytes(16 * 1024 * 1024);
+  const sent = seededBytes(16 * 1024 * 1024);
   const chunks: Buffer[] = [];
   let readWhilePaused = 0;
   readDirectly(accepted, (bytes) => {
