@@ -45,12 +45,13 @@ jobs:
         if: ${{ !cancelled() }}
 
   all:
-    name: All checks and tests
+    name: Checks and tests
     runs-on: ubuntu-24.04
-    # .ci/run installs the tools that tests need from Debian, which requires root.
+    # .ci/run installs the tools that tests need from Debian, which requires root. It fails if a test is skipped, and
+    # some tests mount a small file system or drop packets, which requires a privileged container.
     container:
       image: node:20-bookworm
-      options: --init
+      options: --init --privileged
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
@@ -63,6 +64,11 @@ jobs:
         with:
           init-shell: none
       - run: .ci/run
+      - uses: actions/upload-artifact@v7
+        if: ${{ !cancelled() }}
+        with:
+          name: test-times
+          path: build/test-times.tsv
 
   clients:
     name: Client package on Bun and Deno

@@ -59,7 +59,9 @@ export class SummaryReporter implements Reporter {
   private failSkips(modules: readonly TestModule[], counts: Counts): void {
     for (const module of modules) {
       for (const skip of skipsOf(module))
-        this.failures.push(`\nFAILED ${module.relativeModuleId} > ${skip}\n  CI doesn't allow skipped tests.`);
+        this.failures.push(
+          `\nFAILED ${module.relativeModuleId} > ${skip}\n  CI doesn't allow skipped tests.`,
+        );
     }
     if (counts.skipped > 0) process.exitCode = 1;
     counts.failed += counts.skipped;

@@ -1,8 +1,8 @@
 /**
  * How much a test run covers, set by QUORATE_TEST_LENGTH:
  *   short   `npm test`: a sample of the tests of whole nodes, and a quarter of the seeds
- *   (unset) every test: `npm test -- --all`, CI, and `npx vitest run PATH`
- *   long    `.ci/nightly`: every test, with more seeds or rounds in the slowest ones
+ *   (unset) the usual seeds: `npm test -- --all`, CI, and `npx vitest run PATH`
+ *   long    `.ci/nightly`: more seeds or rounds in the slowest ones
  */
 const LENGTH = process.env['QUORATE_TEST_LENGTH'];
 

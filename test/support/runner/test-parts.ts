@@ -8,7 +8,11 @@ import { readdirSync } from 'node:fs';
 
 /** Each part's path prefixes, relative to `test/`. A file belongs to the first part that matches. */
 export const TEST_PARTS = {
-  packaging: ['integration/clients/sdk-package.', 'integration/operations/platforms.'],
+  packaging: [
+    'integration/clients/sdk-package.',
+    'integration/clients/package-smoke.',
+    'integration/operations/platforms.',
+  ],
   deployment: [
     'integration/kubernetes/',
     'integration/operations/compose.',
@@ -24,8 +28,26 @@ export const TEST_PARTS = {
   unit: [''],
 } satisfies Record<string, string[]>;
 
-/** The files that `.ci/run` leaves to the nightly run. */
-export const NIGHTLY_ONLY: readonly string[] = [].map((name) => `test/integration/${name}.test.ts`);
+/** The files that `.ci/run` leaves to the nightly run. Each comment names the tests that cover the subject in CI. */
+export const NIGHTLY_ONLY: readonly string[] = [
+  // Packaging: clients/package-smoke, and `npm run smoke`.
+  'clients/sdk-package',
+  'operations/platforms',
+  // Deployment: kubernetes/chart.
+  'kubernetes/chart-api-server',
+  'kubernetes/lifecycle',
+  'operations/compose',
+  'operations/systemd',
+  // Browser: http/console-smoke.
+  'http/console',
+  'chaos/timeline',
+  // Draining and removing nodes: sim/moves, and operations/operations.
+  'operations/administration',
+  // Rolling restarts: sim/nodes/rolling-restart, and operations/upgrade.
+  'operations/rolling-restart',
+  // New addresses: sim/nodes/changed-addresses, and nodes/newcomers.
+  'nodes/changed-addresses',
+].map((name) => `test/integration/${name}.test.ts`);
 
 /** Returns the test files below a directory, except those of installed packages and of the rule-breaking examples. */
 export function testFiles(directory = 'test'): string[] {

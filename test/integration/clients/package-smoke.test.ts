@@ -1,0 +1,45 @@
+/**
+ * The files that the package `quorate` ships are enough to run a server. `npm run smoke` covers the client package, and the
+ * nightly run tests both packages as users get them (sdk-package.test.ts).
+ */
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
+import path from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+
+import { RespClient } from '../../../chaos/clients/resp-client.js';
+import {
+  createNodes,
+  Sandbox,
+  untilReady,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+
+it('a server runs from the packed files, with only its declared dependencies', async () => {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  // `prepack` would change dist/, which the other tests are using.
+  const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
+    encoding: 'utf8',
+  });
+  const [{ files }] = JSON.parse(listing) as [{ files: { path: string }[] }];
+  for (const file of files) cpSync(file.path, sandbox.path('quorate', file.path));
+  const { bin, dependencies } = JSON.parse(readFileSync('package.json', 'utf8')) as {
+    bin: { quorate: string };
+    dependencies: object;
+  };
+  for (const name of Object.keys(dependencies)) {
+    const link = sandbox.path('node_modules', name);
+    mkdirSync(path.dirname(link), { recursive: true });
+    symlinkSync(path.resolve('node_modules', name), link);
+  }
+
+  const [node] = (await createNodes(sandbox, 1, ['--single', '--shards', '1'])) as [ServerNode];
+  node.program = sandbox.path('quorate', bin.quorate);
+  node.start();
+  await untilReady(node, 'the packed server is ready');
+  expect((await fetch(`http://127.0.0.1:${node.ports.http}/`)).status, 'the console').toBe(200);
+  const client = await RespClient.connect(node.resp);
+  onTestFinished(() => client.close());
+  expect(await client.call('INCR', 'a')).toBe(1);
+});

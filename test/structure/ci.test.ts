@@ -1,0 +1,137 @@
+/** The scripts in `.ci` run every test file, call commands that exist, and can't pass without their tools. */
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
+
+import { readCommandLine } from '../../chaos/options.js';
+import { SUITES } from '../../scripts/bench/suite-list.js';
+import { skipWithout } from '../support/platforms/features.js';
+import { filesExcludedFrom, NIGHTLY_ONLY, TEST_PARTS, testFiles } from '../support/runner/test-parts.js';
+
+const VITEST = path.resolve('node_modules/vitest/vitest.mjs');
+/** The file that documents each command's options. */
+const HELP_FILES: Readonly<Record<string, string>> = {
+  sim: 'test/sim/main.ts',
+  'sim:mutants': 'test/sim/mutants/main.ts',
+  differential: 'test/differential/main.ts',
+  'fuzz:lua': 'test/fuzz/lua/main.ts',
+  chaos: 'chaos/options.ts',
+  'chaos:nightly': 'chaos/nightly.ts',
+  queues: 'test/libraries/queues/experiment/main.ts',
+};
+
+const read = (file: string): string => readFileSync(file, 'utf8');
+const [, table = ''] = /<<'END'\n([^]*?)\nEND/.exec(read('.ci/nightly')) ?? [];
+const commands = table.split('\n').map((line) => line.replace(/^\S+ +/, ''));
+/** The environment without the settings of the run that this test is part of. */
+const ENVIRONMENT = Object.fromEntries(
+  Object.entries(process.env).filter(([name]) => !/^(QUORATE_TEST_|VITEST)/.test(name)),
+);
+
+function temporaryDirectory(): string {
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-ci-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
+}
+
+describe('every test file', () => {
+  const files = testFiles();
+
+  it('belongs to a Vitest project', () => {
+    const words = [VITEST, 'list', '--filesOnly'];
+    const { stdout } = spawnSync(process.execPath, words, { encoding: 'utf8', env: ENVIRONMENT });
+    const listed = new Set(stdout.replaceAll('\\', '/').match(/test\/\S+/g));
+    const hasLibraries = existsSync('test/libraries/node_modules');
+    const expected = files.filter((file) => hasLibraries || !file.startsWith('test/libraries/'));
+    expect(expected).toContain('test/structure/ci.test.ts');
+    expect(expected.filter((file) => !listed.has(file))).toEqual([]);
+  });
+
+  it('is run by exactly one part of the nightly run', () => {
+    const run = commands.flatMap((command) => {
+      const [, part] = /^run_tests (\S+)$/.exec(command) ?? [];
+      const excluded = new Set(part === undefined ? files : filesExcludedFrom(part));
+      return files.filter((file) => !excluded.has(file));
+    });
+    expect(run.sort()).toEqual(files.toSorted());
+  });
+});
+
+it('the lists of test files name only files that exist, and CI keeps a test of each part', () => {
+  const files = testFiles();
+  expect(NIGHTLY_ONLY.filter((file) => !files.includes(file))).toEqual([]);
+  for (const [part, prefixes] of Object.entries(TEST_PARTS)) {
+    expect(prefixes.filter((prefix) => !files.some((file) => file.startsWith(`test/${prefix}`)))).toEqual([]);
+    const excluded = new Set([...filesExcludedFrom(part), ...filesExcludedFrom('ci')]);
+    expect(
+      files.some((file) => !excluded.has(file)),
+      part,
+    ).toBe(true);
+  }
+});
+
+it.each(commands.filter((command) => command.startsWith('npm run ')))(
+  '%s is a valid command',
+  async (command) => {
+    const [, , script = '', , ...words] = command.replaceAll('$seed', '1').split(' ');
+    expect((JSON.parse(read('package.json')) as { scripts: object }).scripts).toHaveProperty([script]);
+    if (words.length === 0) return;
+    const suite = script === 'bench' ? await SUITES.find(({ name }) => name === words[0])?.load() : undefined;
+    const help = suite?.HELP ?? read(HELP_FILES[script] ?? `the help of ${script}`);
+    const flags = words.filter((word) => word.startsWith('--'));
+    expect(
+      flags.filter((flag) => !new RegExp(`${flag}\\b|'?${flag.slice(2)}'?: \\{ type`).test(help)),
+    ).toEqual([]);
+    if (script === 'chaos') expect(readCommandLine(words, () => 0)).not.toBeNull();
+  },
+);
+
+describe('E295 CI fails', () => {
+  it('if a test is skipped, while an ordinary run only prints the reason', () => {
+    const root = temporaryDirectory();
+    writeFileSync(
+      path.join(root, 'a.test.js'),
+      "test('a', ({ skip }) => skip('no tool'));\ntest('b', () => {});",
+    );
+    const reporter = JSON.stringify(path.resolve('test/support/runner/reporter.ts'));
+    writeFileSync(
+      path.join(root, 'vitest.config.mjs'),
+      `import { SummaryReporter } from ${reporter};
+      export default { test: { globals: true, pool: 'threads', reporters: [new SummaryReporter()] } };`,
+    );
+    const run = (env: NodeJS.ProcessEnv): unknown[] => {
+      const { status, stdout } = spawnSync(process.execPath, [VITEST, 'run'], {
+        cwd: root,
+        encoding: 'utf8',
+        env,
+      });
+      return [status, stdout.includes('SKIPPED a: no tool'), stdout.trim().split('\n').at(-1)];
+    };
+    expect(run({ ...ENVIRONMENT, QUORATE_TEST_SKIPS: 'fail' })).toEqual([1, true, '1 passed, 1 failed']);
+    expect(run(ENVIRONMENT)).toEqual([0, true, '1 passed, 0 failed, 1 skipped']);
+  });
+
+  it.for([
+    ['npm', 3],
+    ['apt_install', 3],
+    ['conda_install', 3],
+    ['nothing', 0],
+  ] as const)('if and only if an installer keeps failing: %s', ([broken, attempts], context) => {
+    skipWithout('a Unix shell', context);
+    // Functions replace the programs, so that nothing is installed.
+    const script = `set -eu; . .ci/tools.sh
+      node() { :; }; sleep() { :; }; micromamba() { :; }; id() { echo 0; }
+      npm() { :; }; conda_install() { :; }; apt_install() { cp "$TMPDIR/apt-get" "$TMPDIR/debian-tool"; }
+      ${broken}() { false; }
+      DEBIAN_FOR_CI=package:debian-tool CONDA_FOR_CI=package=1:conda-tool PATH="$TMPDIR:$PATH"
+      install_tools ci; printenv QUORATE_TEST_SKIPS`;
+    const TMPDIR = temporaryDirectory();
+    writeFileSync(path.join(TMPDIR, 'apt-get'), '', { mode: 0o755 });
+    const env = { ...ENVIRONMENT, TMPDIR };
+    const { status, stdout, stderr } = spawnSync('sh', ['-c', script], { encoding: 'utf8', env });
+    expect(stderr.match(/attempt \d of 3 failed/g) ?? [], stderr).toHaveLength(attempts);
+    expect([status, stdout]).toEqual(attempts === 0 ? [0, 'fail\n'] : [1, '']);
+  });
+});
