@@ -3,12 +3,14 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import fc from 'fast-check';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { readCommandLine } from '../../chaos/options.js';
 import { SUITES } from '../../scripts/bench/suite-list.js';
 import { skipWithout } from '../support/platforms/features.js';
 import { filesExcludedFrom, NIGHTLY_ONLY, TEST_PARTS, testFiles } from '../support/runner/test-parts.js';
+import { TEST_SEED } from '../support/runner/test-seed.js';
 
 const VITEST = path.resolve('node_modules/vitest/vitest.mjs');
 /** The file that documents each command's options. */
@@ -87,6 +89,11 @@ it.each(commands.filter((command) => command.startsWith('npm run ')))(
     if (script === 'chaos') expect(readCommandLine(words, () => 0)).not.toBeNull();
   },
 );
+
+it('fast-check is seeded, and no test calls the unseeded generator', () => {
+  expect(fc.readConfigureGlobal().seed).toBe(TEST_SEED);
+  expect(testFiles().filter((file) => /Math\.random\(/.test(read(file)))).toEqual([]);
+});
 
 describe('E295 CI fails', () => {
   it('if a test is skipped, while an ordinary run only prints the reason', () => {

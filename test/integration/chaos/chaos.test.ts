@@ -1,7 +1,7 @@
 /**
  * A short chaos run (`npm run chaos`) on five real nodes, from startup to the verdict. Any kind of fault may be picked.
  */
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFailed } from 'vitest';
 
 import { readCommandLine, type CommandLine } from '../../../chaos/options.js';
 import { reportOf } from '../../../chaos/report/report.js';
@@ -25,6 +25,8 @@ it(
   async () => {
     const { options } = readCommandLine(['--minutes', '0.25'], () => TEST_SEED) as CommandLine;
     const notes: string[] = [];
+    // After a timeout, only the notes show what the run was waiting for.
+    onTestFailed(() => console.log(notes.join('\n')));
     // Moving all of a node's data takes longer than this run.
     const faults = options.faults.filter((kind) => kind !== 'exchange');
     // These are counts rather than rates, because the duration depends on the seed and the machine's load.
