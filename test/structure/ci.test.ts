@@ -95,7 +95,7 @@ it('fast-check is seeded, and no test calls the unseeded generator', () => {
   expect(testFiles().filter((file) => /Math\.random\(/.test(read(file)))).toEqual([]);
 });
 
-describe('E295 CI fails', () => {
+describe('CI fails', () => {
   it('if a test is skipped, while an ordinary run only prints the reason', () => {
     const root = temporaryDirectory();
     writeFileSync(
