@@ -60,7 +60,7 @@ export function commandListsOf(
   given: fc.Arbitrary<Command>,
   hasScripts: boolean,
   hasTransactions: boolean,
-  isKey = (word: string): boolean => KEYS.includes(word),
+  isKey = (word: string): boolean => KEYS.includes(word) || word === LEX_KEY,
 ): fc.Arbitrary<Command[]> {
   const one = given.map(withFirmReply);
   const changed = fc
