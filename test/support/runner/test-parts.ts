@@ -36,6 +36,7 @@ export const NIGHTLY_ONLY: readonly string[] = [
   // Deployment: kubernetes/chart.
   'kubernetes/chart-api-server',
   'kubernetes/lifecycle',
+  'kubernetes/recovery',
   'operations/compose',
   'operations/systemd',
   // Browser: http/console-smoke.
