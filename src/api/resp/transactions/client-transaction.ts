@@ -91,7 +91,7 @@ export class ClientTransaction implements KeptInput {
 
   /** Drops the watched keys. EXEC then replies as if one of them had changed. */
   evictInput(): void {
-    this.watched = new WatchedKeys();
+    this.watched = new WatchedKeys(this.watched?.routingVersion ?? 0);
     this.watched.break();
   }
 
