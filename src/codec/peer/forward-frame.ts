@@ -5,7 +5,7 @@
  *   request      u64 mapVersion | u32 count
  *                | (u32 id | u32 shard | u8 hops | u16 lane | u32 remainingMs | u32 length | command)…
  *   response     u64 mapVersion | u32 count | (u32 id | u32 length | result)…
- *   gossip       u32 node | u64 mapVersion | u32 count | (u32 group | u64 term | u32 configuration | u32 leader)…
+ *   gossip       u32 node | u64 mapVersion | u32 count | (u32 group | u64 term | u64 configuration | u32 leader)…
  *   map request  u64 the version that the sender has
  *   map          u64 version | u32 length | encoded map
  *
@@ -72,7 +72,7 @@ function beginForwardFrame(w: ByteWriter, kind: number): void {
 
 const REQUEST_BYTES_MIN = 19;
 const RESPONSE_BYTES_MIN = 8;
-const GOSSIP_BYTES = 20;
+const GOSSIP_BYTES = 24;
 const HAS_CONTEXT = 2 ** 31;
 const HAS_WITNESS = 2 ** 30;
 
@@ -211,7 +211,7 @@ export class GossipWriter extends BatchWriter {
     this.addItem();
     putId(this.w, group);
     putSafe(this.w, term);
-    putId(this.w, configurationVersion);
+    putSafe(this.w, configurationVersion);
     putId(this.w, leader);
   }
 }
@@ -358,7 +358,7 @@ function readGossip(reader: ByteReader, visitor: ForwardVisitor): void {
   for (let i = 0; i < count; i++) {
     const group = reader.u32();
     const term = reader.u64();
-    const configurationVersion = reader.u32();
+    const configurationVersion = reader.u64();
     const leader = reader.u32();
     visitor.onGossipGroup(group, term, configurationVersion, leader);
   }

@@ -58,7 +58,7 @@ interface ReportedEntry {
 interface GroupFacts {
   readonly leaders: Map<Term, ReplicaId>;
   /** Keyed by term and index. */
-  readonly entries: Map<number, EntryFacts>;
+  readonly entries: Map<number | string, EntryFacts>;
   readonly committed: Map<LogIndex, { term: Term; crc: number }>;
   readonly hashes: Map<LogIndex, { hash: string; who: string }>;
   highestCommitted: LogIndex;
@@ -256,7 +256,8 @@ export class SafetyCheckers implements ReplicaObserver {
     crc: number,
     previousTerm: Term,
   ): void {
-    const key = term * 2 ** 32 + index;
+    // A number is faster, but is exact only until the group's second recovery.
+    const key = term < 2 ** 21 ? term * 2 ** 32 + index : `${term} ${index}`;
     const known = facts.entries.get(key);
     if (!known) {
       facts.entries.set(key, { term, crc, previousTerm });

@@ -64,3 +64,21 @@ test('E140 a second recovery from any node is rejected while the first one is re
   startAlone(world, one, '700s');
   expect(recoverMetaOf(world, two)).toMatch(/the meta group will have a majority.*replica \d+ on node/);
 });
+
+test('E320 a meta group that is recovered repeatedly keeps working with versions above 2^32', () => {
+  const world = new PlainWorld(1, 74);
+  const { machines } = world.cluster;
+  const [one, two, three] = machines as [Machine, Machine, Machine];
+  world.ask(['SET', 'kept', 'before']);
+  for (let version = 0; version <= 2 ** 32;) {
+    for (const machine of machines) world.cluster.crash(machine, 'power');
+    expect(recoverMetaOf(world, one)).toMatchObject({ isAlone: false });
+    startAlone(world, one, '700s');
+    world.cluster.start(two);
+    world.cluster.start(three);
+    world.settle(({ shards }) => shards.find(({ id }) => id === 0)?.replicas.length === 3);
+    version = world.shard(0).configurationVersion;
+  }
+  expect(world.cluster.failure).toBeNull();
+  expect(world.ask(['GET', 'kept'])[0]).toContain('before');
+});
