@@ -12,6 +12,7 @@ import {
   readOwnership,
   SLOT_COUNT,
   type GroupId,
+  type MonoMs,
   type NodeId,
   type Ownership,
 } from '../../base/index.js';
@@ -42,6 +43,8 @@ import type { WritePauses } from './write-pauses.js';
 
 /** Timeout for one step, excluding the pause. */
 const STEP_MS = 2000;
+/** How long cuts wait for a merged shard that is unavailable. This leaves time for an election. */
+const MERGED_WAIT_MS = 5000;
 const NOT_SETTINGS = [
   LEADERS_BY_LOAD_ENTRY,
   REPLACED_NODES_ENTRY,
@@ -72,11 +75,13 @@ export class CutTaker {
   /** Only one cut at a time may pause writes, because two concurrent cuts would end each other's pauses. */
   private isPausing = false;
   /**
-   * Extra shards for the next attempt to query. A cut skips a shard that a merge has emptied if that shard has no
-   * leader. But such a shard may be the home of an unfinished (prepared) transaction: the shard that stores its
+   * Extra shards for the next attempt to query. A cut skips a shard that a merge has emptied if that shard stays
+   * unavailable. But such a shard may be the home of an unfinished (prepared) transaction: the shard that stores its
    * commit record. An attempt that skipped a home fails, and lists the homes here.
    */
   private mergedHomes: readonly GroupId[] = [];
+  /** The merged shards that failed their latest check, and since when they have been failing. */
+  private unavailableSinceMs = new Map<GroupId, MonoMs>();
 
   constructor(
     private readonly deps: CutTakerDeps,
@@ -88,20 +93,53 @@ export class CutTaker {
    * cluster state after the cut, and can reject the cut.
    */
   take(
+    request: ControlMethods['backupCut']['request'],
+    refusalIn: (state: MetaState) => ControlFailure | null,
+    reply: Answered<'backupCut'>,
+  ): void {
+    const before = this.deps.view.state;
+    this.chooseMerged(before, (merged) => this.takeWith(before, merged, request, refusalIn, reply));
+  }
+
+  /**
+   * Finds the merged shards that a cut must include. They may still have unsettled pops, but mustn't block backups if
+   * they stay unavailable. Only a check shows that, because a node remembers a shard's last leader forever.
+   */
+  private chooseMerged({ shards }: MetaState, next: (merged: GroupId[]) => void): void {
+    const { clock, leaderOf } = this.deps;
+    const merged = shards.filter(({ mergedAtMs }) => mergedAtMs !== undefined).map(({ id }) => id);
+    const nowMs = clock.monoMs();
+    const sinceMs = new Map<GroupId, MonoMs>();
+    let waiting = merged.length;
+    const onChecked = (): void => {
+      if (--waiting > 0) return;
+      this.unavailableSinceMs = sinceMs;
+      next(merged.filter((id) => nowMs - (sinceMs.get(id) ?? nowMs) < MERGED_WAIT_MS));
+    };
+    if (waiting === 0) return onChecked();
+    for (const id of merged) {
+      const onUnavailable = (): void => {
+        sinceMs.set(id, this.unavailableSinceMs.get(id) ?? nowMs);
+        onChecked();
+      };
+      const leader = leaderOf(id);
+      if (leader === 0) onUnavailable();
+      else this.askAll(new Map([[leader, [id]]]), 'check', 0, onUnavailable, onChecked);
+    }
+  }
+
+  private takeWith(
+    before: MetaState,
+    merged: readonly GroupId[],
     { pauseMsMax, withUsers = false }: ControlMethods['backupCut']['request'],
     refusalIn: (state: MetaState) => ControlFailure | null,
     reply: Answered<'backupCut'>,
   ): void {
-    const { view, meta, leaderOf } = this.deps;
-    const before = view.state;
+    const { meta, leaderOf } = this.deps;
     const leaders = new Map<NodeId, GroupId[]>();
     const homes = this.mergedHomes.filter((id) => shardWithId(before, id) !== undefined);
     this.mergedHomes = [];
-    // A merged shard may still have unsettled pops, but it mustn't block backups if it is unavailable.
-    const merged = before.shards.filter(
-      ({ id, mergedAtMs }) => mergedAtMs !== undefined && leaderOf(id) !== 0,
-    );
-    for (const shard of new Set([...shardsToCut(before), ...homes, ...merged.map(({ id }) => id)])) {
+    for (const shard of new Set([...shardsToCut(before), ...homes, ...merged])) {
       const leader = leaderOf(shard);
       if (leader === 0) return reply(noLeaderOf(shard), null);
       if (!leaders.has(leader)) leaders.set(leader, []);

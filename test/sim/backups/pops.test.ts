@@ -6,6 +6,7 @@ import { askRedis } from '../clients/resp-call.js';
 import { popWithoutReading, UNREAD } from '../clients/unread-pops.js';
 import { merging } from '../hand-overs/requests.js';
 import { BackupWorld } from '../worlds/backup-world.js';
+import { makeSuspect } from '../worlds/offline-edits.js';
 
 /** The shard that has the key `q`, and the other shard. */
 const [SOURCE, TARGET] = [2, 1];
@@ -56,3 +57,25 @@ test.each(['merged', 'split'])(
     await expectAllElements(world);
   },
 );
+
+test("E321 a merged shard that has lost its majority doesn't block backups", async () => {
+  const world = new BackupWorld(2, 1);
+  world.ask(['RPUSH', 'q', 'a', 'b', 'c', 'd'], ['ZADD', 'q:sorted', '1', 'x', '2', 'y']);
+  world.merge(TARGET, SOURCE);
+  const lost = world.cluster.machines.slice(0, 2);
+  for (const machine of lost) makeSuspect(world, machine, SOURCE);
+  for (const machine of lost) world.cluster.start(machine);
+  world.run(10_000);
+  expect(world.cluster.leaders(SOURCE)).toEqual([]);
+  await world.json('backup create backups');
+  await expectAllElements(world);
+});
+
+test('E321 a cut waits for a merged shard with unsettled pops whose leader has just failed', async () => {
+  const { world, client } = withUnsettledPops();
+  world.merge(TARGET, SOURCE);
+  world.cluster.crash(world.leaderOf(SOURCE), 'power');
+  client.destroy();
+  await world.json(`backup create backups --timeout ${2 * REDELIVER_AFTER_MS}ms`);
+  await expectAllElements(world);
+});
