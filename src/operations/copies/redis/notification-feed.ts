@@ -12,14 +12,16 @@ import { ErrorReply, listOf, textOf, type RedisConnection, type Reply } from './
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const SETTING = 'notify-keyspace-events';
-/**
- * Commands after which any key may have changed without a notification. CONFIG SET may have turned notifications off
- * for a moment, and CONFIG RESETSTAT may have hidden a call of the other commands.
- */
+/** Commands after which any key may have changed without a notification. */
 const KEYSPACE_COMMANDS = [
   ...['flushall', 'flushdb', 'swapdb', 'sflush', 'trimslots', 'cluster|flushslot'],
-  ...['replicaof', 'slaveof', 'debug', 'config|set', 'config|resetstat'],
+  ...['replicaof', 'slaveof'],
 ];
+/**
+ * Commands that rarely change a key, but can hide changes. CONFIG SET may have turned notifications off for a moment,
+ * and CONFIG RESETSTAT may have hidden a call of the other commands.
+ */
+const HIDING_COMMANDS = ['debug', 'config|set', 'config|resetstat'];
 /** Commands that can change a stream's consumer groups without a notification. */
 const GROUP_COMMANDS = ['xreadgroup', 'xack', 'xclaim', 'xautoclaim', 'xackdel', 'xdelex', 'xnack'];
 /**
@@ -101,11 +103,18 @@ export class NotificationFeed implements ServerFeed {
     const { scan, calls: before } = this;
     const { mirror } = this.deps;
     const calls = (this.calls = await callsOf(this.control));
-    const wasCalled = (name: string): boolean => calls.get(name) !== before.get(name);
+    const wasCalled = (name: string): boolean => ![before.get(name) ?? 0, 0].includes(calls.get(name) ?? 0);
     const wasReset = [...before].some(([name, count]) => (calls.get(name) ?? 0) < count);
-    const isKeyspaceChanged = wasReset || KEYSPACE_COMMANDS.some(wasCalled);
+    const isReplaced = KEYSPACE_COMMANDS.some(wasCalled);
+    const isKeyspaceChanged = isReplaced || wasReset || HIDING_COMMANDS.some(wasCalled);
     const areGroupsChanged = GROUP_COMMANDS.some(wasCalled);
-    this.isScanDue ||= isKeyspaceChanged;
+    this.isScanDue ||= mirror.target.isExclusive ? isKeyspaceChanged : isReplaced;
+    // With `--merge`, a scan would overwrite what clients have written to the target, probably for nothing.
+    if (isKeyspaceChanged && !this.isScanDue)
+      mirror.target.tally.setWarning(
+        'hidden changes',
+        `CONFIG or DEBUG was run on ${this.deps.address}, so some of its changes may not have been reported; if so, import again`,
+      );
     if (areGroupsChanged) mirror.onGroupsChanged();
     // The server counts these changes too. They must not be mistaken for writes whose notifications are turned off.
     this.firstChanges =

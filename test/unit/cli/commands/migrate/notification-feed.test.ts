@@ -7,7 +7,8 @@ import type { ServerFeedDeps } from '../../../../../src/operations/copies/redis/
 afterEach(() => void vi.useRealTimers());
 
 /** `pong` answers the pending PING, and resolves when the feed waits for more. */
-async function openFeed(calls: Record<string, number> = {}) {
+async function openFeed(calls: Record<string, number> = {}, isExclusive = true) {
+  const setWarning = vi.fn();
   const onGroupsChanged = vi.fn();
   const replies: Buffer[][] = [];
   const scans: number[] = [];
@@ -34,7 +35,7 @@ async function openFeed(calls: Record<string, number> = {}) {
     mirror: {
       onGroupsChanged,
       isScanning: false,
-      target: { isExclusive: true },
+      target: { isExclusive, tally: { setWarning } },
       untilNotFull: () => Promise.resolve(),
     },
     note: () => undefined,
@@ -50,7 +51,7 @@ async function openFeed(calls: Record<string, number> = {}) {
     wake();
     return untilWaiting();
   };
-  return { feed, pong, scans, onGroupsChanged };
+  return { feed, pong, scans, onGroupsChanged, setWarning };
 }
 
 test('a recheck that arrives during a PING still gets a scan that is dated after it', async () => {
@@ -91,5 +92,24 @@ test.each([
     await feed.poll().then(pong);
     await feed.poll().then(pong);
     expect([scans.length, onGroupsChanged.mock.calls.length]).toEqual([scanCount, readCount]);
+  },
+);
+
+test.each([
+  [{ 'config|set': 2 }, 0, 1],
+  [{ debug: 1 }, 0, 1],
+  [{ info: 1, flushdb: 0, 'config|set': 0 }, 0, 1],
+  [{ swapdb: 1 }, 1, 0],
+])(
+  'E322 with --merge, the counters %o cause %i full scans and %i warnings',
+  async (change, scanCount, warningCount) => {
+    const calls = { info: 100, flushdb: 1, 'config|set': 1 };
+    const { feed, pong, scans, setWarning } = await openFeed(calls, false);
+    await feed.poll().then(pong);
+    scans.length = 0;
+    Object.assign(calls, change);
+    await feed.poll().then(pong);
+    await feed.poll().then(pong);
+    expect([scans.length, setWarning.mock.calls.length]).toEqual([scanCount, warningCount]);
   },
 );
