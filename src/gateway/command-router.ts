@@ -219,7 +219,16 @@ export class CommandRouter {
   /** Whether the command must wait for its client to read, or is behind a command that does. */
   private mustDelay({ delayed }: ShardRoute, row: number): boolean {
     const { table } = this.deps;
-    return (delayed.size > 0 && delayed.has(table.sinkOf(row).unanswered)) || table.lacksRoomForReply(row);
+    return (delayed.size > 0 && delayed.has(table.sinkOf(row).unanswered)) || this.waitsForClient(row);
+  }
+
+  /**
+   * A command whose keys may have moved is sent regardless, and its shard rejects it. The connection's earlier commands
+   * can't be rerouted until then, and there may be no room before they have their replies.
+   */
+  private waitsForClient(row: number): boolean {
+    const { table } = this.deps;
+    return table.lacksRoomForReply(row) && table.viewOf(row)?.isCurrent !== false;
   }
 
   private delay(route: ShardRoute, command: HeldCommand): void {
@@ -246,7 +255,7 @@ export class CommandRouter {
     const row = table.rowOf(command.handle);
     if (row < 0) return true;
     // An overdue command is left for the gateway to fail.
-    if (table.lacksRoomForReply(row) || table.extendDeadline(row) <= clock.monoMs()) return false;
+    if (this.waitsForClient(row) || table.extendDeadline(row) <= clock.monoMs()) return false;
     const isSent = this.sendHeld(route, command);
     if (isSent) table.unmark(row, Mark.waitsForClient);
     else this.reroute(route);

@@ -122,7 +122,7 @@ interface HeldRequest {
   atomicOrigin: Origin | null;
   /** See `Attempt.isOrdered`. */
   isOrdered: boolean;
-  /** True if the request failed as part of a batch, and must now run by itself. */
+  /** True if the request must run by itself, for example because it failed as part of a batch. */
   isAlone: boolean;
   /** The map that `division` is based on. */
   map: ShardMap | null;
@@ -415,7 +415,7 @@ export class Rerouter {
       const progress = this.send(next, waitingShards);
       if (progress === 'atomic') {
         held.splice(keptCount, index - keptCount);
-        return keptCount === 0 && !this.hasCommandsInFlight(counts) ? this.runTransaction(detour) : undefined;
+        return keptCount === 0 && this.mayStart(next, counts) ? this.runTransaction(detour) : undefined;
       }
       if (progress === 'skipped' || progress === 'blocked') held[keptCount++] = next;
       if (progress === 'skipped') for (const shard of next.shards) waitingShards.add(shard);
@@ -430,11 +430,19 @@ export class Rerouter {
     counts.heldFrom = NEVER;
   }
 
-  private hasCommandsInFlight(counts: PendingCounts): boolean {
+  /**
+   * A transaction starts when its connection has no commands in flight. The exception is a later command that waits for
+   * the client to read, because the client may need the transaction's reply first. Such a command uses other keys, but
+   * other held requests may depend on it, so they can't share the transaction.
+   */
+  private mayStart(transaction: HeldRequest, counts: PendingCounts): boolean {
     const { table } = this.deps;
-    for (let row = counts.firstRow; row >= 0; row = table.olderOfSink(row))
-      if (table.stateOf(row) !== PendingState.rerouted) return true;
-    return false;
+    for (let row = counts.firstRow; row >= 0; row = table.olderOfSink(row)) {
+      if (table.stateOf(row) === PendingState.rerouted) continue;
+      if (!table.has(row, Mark.waitsForClient) || table.sequenceOf(row) < transaction.sequence) return false;
+      transaction.isAlone = true;
+    }
+    return true;
   }
 
   /**
