@@ -9,9 +9,9 @@ import {
   int64At,
   isWord,
   lengthOf,
-  LimitError,
   parseInteger,
   reject,
+  rejectOverLimit,
   SYNTAX_ERROR,
   wordAt,
   type Arguments,
@@ -82,7 +82,7 @@ function checkActions(args: Arguments): void {
   span.count = span.to = span.writtenTo = 0;
   for (let at = FIRST_ACTION_AT; (at = readAction(args, at)) >= 0;) {
     if (++span.count > ACTIONS_MAX)
-      throw new LimitError(`ERR more than ${ACTIONS_MAX} operations in one BITFIELD`);
+      rejectOverLimit(`ERR more than ${ACTIONS_MAX} operations in one BITFIELD`);
     const from = Math.floor(action.offset / 8);
     const to = Math.floor((action.offset + action.bits - 1) / 8) + 1;
     span.from = Math.min(span.from, from);
@@ -107,7 +107,7 @@ function runBitfield(c: CommandContext): void {
   checkActions(c.args);
   const { from, to, writtenFrom, writtenTo } = span;
   if (writtenTo > 0 && !c.isWrite) reject('ERR BITFIELD_RO only supports the GET subcommand');
-  if (writtenTo > c.grownBytesMax) reject(BAD_BIT_OFFSET);
+  if (writtenTo > c.grownBytesMax) rejectOverLimit(BAD_BIT_OFFSET);
   const exists = c.findString(1);
   const value = exists ? c.foundValue : EMPTY_BYTES;
   if (writtenTo === 0) return void runActions(c, value, 0, value.length);

@@ -9,6 +9,7 @@ import {
   isWord,
   parseInteger,
   reject,
+  rejectOverLimit,
   SYNTAX_ERROR,
   wordAt,
   type Arguments,
@@ -27,7 +28,8 @@ export const BAD_BIT_OFFSET = 'ERR bit offset is not an integer or out of range'
 
 /** @throws ArgumentError unless the bit `offset` is within a value of `bytesMax` bytes. */
 export function checkBitOffset(offset: number, bytesMax = BIT_OFFSETS / 8): number {
-  return offset >= 0 && offset < 8 * bytesMax ? offset : reject(BAD_BIT_OFFSET);
+  if (!(offset >= 0 && offset < BIT_OFFSETS)) reject(BAD_BIT_OFFSET);
+  return offset < 8 * bytesMax ? offset : rejectOverLimit(BAD_BIT_OFFSET);
 }
 
 // GETBIT and SETBIT.

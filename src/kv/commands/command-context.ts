@@ -8,7 +8,7 @@
  * Methods throw only before they change anything. The command's caller turns the exception into an error result.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, PlacementHint, Prng, type LogIndex } from '../../base/index.js';
-import { EncodedArguments, lengthOf, reject, type Arguments } from '../encoding/arguments.js';
+import { EncodedArguments, lengthOf, rejectOverLimit, type Arguments } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import { OUT_OF_MEMORY, PREFIX_FULL, putBytes, WRONG_TYPE } from '../encoding/result.js';
 import { chargeLimit } from '../eviction/budget.js';
@@ -246,7 +246,7 @@ export class CommandContext implements CollectionHost {
    * @throws WrongShardError, ArgumentError, LockConflict
    */
   checkKey(bytes: Uint8Array, start: number, end: number): void {
-    if (end - start > KEY_BYTES_MAX) reject(KEY_TOO_LONG);
+    if (end - start > KEY_BYTES_MAX) rejectOverLimit(KEY_TOO_LONG);
     this.state.work.spend(stepsForKey(end - start));
     if (this.state.ownsKey(bytes, start, end)) {
       const { usedKeys, state, guard } = this;
@@ -595,7 +595,8 @@ export class CommandContext implements CollectionHost {
 
   /** @throws ArgumentError if argument `valueAt` is too long for a value. */
   checkValue(valueAt: number): void {
-    if (lengthOf(this.args, valueAt) > this.valueBytesMax) reject(valueTooLongText(this.valueBytesMax));
+    if (lengthOf(this.args, valueAt) > this.valueBytesMax)
+      rejectOverLimit(valueTooLongText(this.valueBytesMax));
   }
 
   /** The size limit of a request's result. */

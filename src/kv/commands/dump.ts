@@ -37,6 +37,7 @@ import {
   isWord,
   parseInteger,
   reject,
+  rejectOverLimit,
   SYNTAX_ERROR,
   wordAt,
   type Arguments,
@@ -172,7 +173,7 @@ function readStringHead(reader: ByteReader): StringHead {
 function* readWholeString(c: CommandContext, reader: ByteReader): Pausable<Uint8Array> {
   const { encoding, storedLength, length } = readStringHead(reader);
   if (encoding === 'integer') return readString(reader, length) as Uint8Array;
-  if (length > c.grownBytesMax) reject(valueTooLongText(c.grownBytesMax));
+  if (length > c.grownBytesMax) rejectOverLimit(valueTooLongText(c.grownBytesMax));
   const stored = reader.view(storedLength);
   if (encoding === 'plain') return stored;
   c.state.work.charge(Math.ceil(length / EXPANDED_BYTES_PER_STEP));
@@ -194,7 +195,7 @@ function* readElements(
     if (value.problem !== null) reject(`ERR the payload cannot be restored: ${value.problem}`);
     if (done === true) break;
     if (isElement(step)) {
-      if (bytesOfElement(step) > ELEMENT_BYTES_MAX) reject(valueTooLongText(ELEMENT_BYTES_MAX));
+      if (bytesOfElement(step) > ELEMENT_BYTES_MAX) rejectOverLimit(valueTooLongText(ELEMENT_BYTES_MAX));
       if (!addElement(c, collection, step)) reject(BAD_FORMAT);
     } else if (step === WHOLE_STRING) value.string = yield* readWholeString(c, reader);
     else {

@@ -322,7 +322,7 @@ export const SHARD_ERRORS: readonly number[] = [
   KvError.notServedYet,
 ];
 /** The errors for size limits that Redis doesn't have. */
-const SIZE_ERRORS: readonly number[] = [KvError.tooLarge, KvError.valueTooLong];
+const SIZE_ERRORS: readonly number[] = [KvError.tooLarge, KvError.valueTooLong, KvError.tooLargeAcrossShards];
 
 /**
  * Fails the whole request if the command hit a size limit and the request writes. A later command may otherwise delete

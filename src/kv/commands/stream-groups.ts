@@ -10,6 +10,7 @@ import {
   isWord,
   lengthOf,
   reject,
+  rejectOverLimit,
   SYNTAX_ERROR,
   textOf,
   type Arguments,
@@ -68,7 +69,7 @@ export function nameAt(args: Arguments, at: number): Uint8Array {
 /** The name of a group or consumer that the command may create. */
 function newNameAt(args: Arguments, at: number): Uint8Array {
   if (lengthOf(args, at) > NAME_BYTES_MAX)
-    reject(`ERR the name of a consumer group or consumer is longer than ${NAME_BYTES_MAX} bytes`);
+    rejectOverLimit(`ERR the name of a consumer group or consumer is longer than ${NAME_BYTES_MAX} bytes`);
   return nameAt(args, at);
 }
 

@@ -4,6 +4,7 @@ import {
   isWord,
   lengthOf,
   reject,
+  rejectOverLimit,
   SYNTAX_ERROR,
   wrongArityText,
   type Arguments,
@@ -165,7 +166,7 @@ function runXadd(c: CommandContext): void {
   if (options.given === 'all' && options.id.isZero)
     reject('ERR The ID specified in XADD must be greater than 0-0');
   if (args.end(args.count - 1) - args.start(fieldsAt) > ENTRY_BYTES_MAX)
-    reject('ERR Elements are too large to be stored');
+    rejectOverLimit('ERR Elements are too large to be stored');
   const stream = c.open(1, STREAM);
   if (!stream.exists && !options.createsStream) return putNil(out);
   if (stream.lastId.isMax)

@@ -11,6 +11,7 @@ import {
   parseInt64,
   printInteger,
   reject,
+  rejectOverLimit,
   SYNTAX_ERROR,
   textOf,
   wordAt,
@@ -332,12 +333,18 @@ function growthOfSetrange(growth: Growth, args: Arguments): void {
   if (length <= GROWN_VALUE_BYTES_MAX) growth.extend(1, length, STRING_TOO_LONG);
 }
 
+/** Redis has the same error for a string that would grow beyond this size. */
+const REDIS_STRING_BYTES_MAX = 512 * 1024 * 1024;
+
 /** Writes argument `partAt` over the value at `offset`, and returns the new length. */
 function splice(c: CommandContext, exists: boolean, offset: number, partAt: number): void {
   const { args } = c;
   const oldLength = exists ? c.foundLength : 0;
   const end = offset + lengthOf(args, partAt);
-  if (end > c.grownBytesMax) return putError(c.out, KvError.stringTooLong);
+  if (end > c.grownBytesMax) {
+    if (end <= REDIS_STRING_BYTES_MAX && c.state.canRollBack) rejectOverLimit(STRING_TOO_LONG);
+    return putError(c.out, KvError.stringTooLong);
+  }
   c.storePart(exists, offset, args.bytes, args.start(partAt), args.end(partAt));
   putInt(c.out, Math.max(oldLength, end));
 }

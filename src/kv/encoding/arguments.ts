@@ -93,6 +93,11 @@ export function wrongArityText(name: string): string {
   return `ERR wrong number of arguments for '${name}' command`;
 }
 
+/** Throws a `LimitError`. */
+export function rejectOverLimit(text: string): never {
+  throw new LimitError(text);
+}
+
 /** Throws an `ArgumentError`. */
 export function reject(text: string): never {
   throw new ArgumentError(text);

@@ -19,6 +19,7 @@ import {
   lengthOf,
   PATTERN_BYTES_MAX,
   reject,
+  rejectOverLimit,
   textOf,
   wrongArityText,
   type Arguments,
@@ -145,7 +146,10 @@ export class ShardScriptHost implements ScriptHost {
     return command.clusterVersion > clusterVersion ? container : command;
   }
 
-  /** Returns the reason why the script isn't allowed to run the command, or '' if it is allowed. */
+  /**
+   * Returns the reason why the script isn't allowed to run the command, or '' if it is allowed.
+   * @throws LimitError
+   */
   private errorOf(command: Command, args: Arguments): string {
     if (!command.fitsArity(args.count)) return WRONG_ARITY;
     const isData = command.id !== 0;
@@ -154,10 +158,10 @@ export class ShardScriptHost implements ScriptHost {
     // Redis allows FLUSHALL and SWAPDB, but here they would reach only one shard.
     if (command.flags.includes('noscript') || (command.isWrite && command.keys.length === 0))
       return NOT_ALLOWED;
+    const sizeError = command.sizeErrorOf(args);
+    if (sizeError !== '' && this.context.state.canRollBack) rejectOverLimit(sizeError);
     const error =
-      command.sizeErrorOf(args) ||
-      this.denialOf(command, args) ||
-      (command.definition?.scriptError?.(args) ?? '');
+      sizeError || this.denialOf(command, args) || (command.definition?.scriptError?.(args) ?? '');
     if (error !== '') return error;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
     return isData && this.needsOtherShards(command, args) ? this.otherShardsText(command, args) : '';
@@ -306,7 +310,7 @@ function publisher(toShardChannel: boolean): NodeCommand {
   return ({ out, state }, args, host) => {
     const length = lengthOf(args, 1) + lengthOf(args, 2);
     if ((host.messages?.length ?? 0) + length > MESSAGES_BYTES_MAX)
-      reject(`ERR a script may publish at most ${MESSAGES_BYTES_MAX} bytes`);
+      rejectOverLimit(`ERR a script may publish at most ${MESSAGES_BYTES_MAX} bytes`);
     state.work.allocate(2 * length);
     putMessage((host.messages ??= new ByteWriter(64)), toShardChannel, args);
     putInt(out, 0);
