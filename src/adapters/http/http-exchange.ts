@@ -184,11 +184,12 @@ export class HttpExchange implements HttpRequest {
 
 /** One connection's view of the listener's unsent responses. A connection has one response in progress at a time. */
 export class HttpOutput implements CallerOutput {
+  readonly fillRatio = 0;
   private keepsResponse = false;
 
   constructor(private readonly unsent: UnsentResponses) {}
 
-  get fillRatio(): number {
+  get sharedFillRatio(): number {
     return this.unsent.keptBytes / this.unsent.bytesMax;
   }
 

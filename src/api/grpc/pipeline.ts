@@ -552,7 +552,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   hasRoomForReply(): boolean {
-    return hasRoomForWrite(this.fillRatio);
+    return hasRoomForWrite(this.guard.output, this.fillRatio);
   }
 
   /** The size of the unread results as a fraction of their limit, for this stream or its whole connection. */

@@ -45,8 +45,8 @@ export function resultOfCommand(command: Uint8Array): ResultOf {
 }
 
 /** `fillRatio` is the size of the client's unread results as a fraction of their limit. */
-export function hasRoomForWrite(fillRatio: number): boolean {
-  return fillRatio <= FULL_RATIO;
+export function hasRoomForWrite(output: CallerOutput | undefined, fillRatio: number): boolean {
+  return Math.max(fillRatio, output?.sharedFillRatio ?? 0) <= FULL_RATIO;
 }
 
 /**

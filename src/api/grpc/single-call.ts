@@ -282,7 +282,8 @@ export class SingleCall implements ResultSink {
   }
 
   hasRoomForReply(): boolean {
-    return hasRoomForWrite(this.guard.output?.fillRatio ?? 0);
+    const { output } = this.guard;
+    return hasRoomForWrite(output, output?.fillRatio ?? 0);
   }
 
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {

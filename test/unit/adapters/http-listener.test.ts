@@ -8,6 +8,8 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { HttpExchange, HttpOutput, UnsentResponses } from '../../../src/adapters/http/http-exchange.js';
 import { createHttpListeners, PIPELINED_MAX } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
+import { admitResult, hasRoomForWrite, ResultOf } from '../../../src/api/grpc/result-admission.js';
+import type { GrpcLimits } from '../../../src/api/grpc/call-deps.js';
 import { InputBudget, QuorateError } from '../../../src/base/index.js';
 import type { CloseListener } from '../../../src/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
@@ -147,6 +149,15 @@ describe('the HTTP listener', () => {
     while (sockets.length <= CONNECTIONS_MAX) sockets.push(await open(path));
     expect(await firstClosed).toBe(1);
     for (const socket of sockets) socket.destroy();
+  });
+
+  it("E315 one client's unread response to a write delays other clients' writes, but doesn't fail their reads", () => {
+    const limits = { outputBytesMax: 100_000, grpcMessageBytesMax: 100_000 } as GrpcLimits;
+    const unsent = new UnsentResponses(limits.outputBytesMax);
+    unsent.keptBytes = 60_000;
+    const other = new HttpOutput(unsent);
+    expect(admitResult(limits, other, other.fillRatio, ResultOf.read, 10_000)).toBeNull();
+    expect(hasRoomForWrite(other, other.fillRatio)).toBe(false);
   });
 
   it('closes the connection with the most unread bytes, and not a download that has waited longer', () => {
