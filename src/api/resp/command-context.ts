@@ -107,6 +107,8 @@ export interface CommandContext {
   replyError(text: string): void;
   /** Like `replyError`, but for text that quotes a client's bytes. Each character is written as one byte. */
   replyErrorBytes(text: string): void;
+  /** Like `replyError`, but for a limit that Redis doesn't have. It fails a whole transaction that writes. */
+  replyLimitError(text: string): void;
   replyFailure(reason: ErrorReason): void;
   /** Sends the command in `scratch`, which has `keys` keys, to the shard of `slot`. The slot may be `ACROSS_SHARDS`. */
   submit(slot: Slot, keys: number): void;
@@ -165,6 +167,10 @@ export abstract class DirectReplies {
   replyErrorBytes(text: string): void {
     writeErrorBytes(this.beginReply(), text);
     this.endReply(Outcome.error);
+  }
+
+  replyLimitError(text: string): void {
+    this.replyError(text);
   }
 
   replyFailure(reason: ErrorReason): void {

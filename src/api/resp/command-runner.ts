@@ -107,6 +107,8 @@ export class CommandRunner
   readonly login: ClientAccess;
   replies: ReplyQueue;
   nowMs: MonoMs = 0;
+  /** When a command last succeeded in a shard or had to wait for the client, or the client read buffered replies. */
+  progressMs: MonoMs = -Infinity;
   /**
    * True if the last command was simply passed on to one shard. Such a command's cost can be estimated from its size.
    */
@@ -137,8 +139,6 @@ export class CommandRunner
   /** The remaining work of an EXEC that takes more than one turn of the event loop. */
   private continuation: (() => void) | null = null;
   private isClosed = false;
-  /** When a command last succeeded in a shard, or had to wait for the client to read. */
-  private progressMs: MonoMs = -Infinity;
   /** True once the connection is being closed by `expel`. No more push messages are sent. */
   private isExpelled = false;
   private readonly deferred: Deferred[] = [];

@@ -118,7 +118,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   get activeMs(): MonoMs {
-    return this.runner.nowMs;
+    return Math.max(this.runner.nowMs, this.runner.progressMs);
   }
 
   get lastCommand(): string {
@@ -171,6 +171,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   onDrain(): void {
+    this.runner.progressMs = this.deps.clock.monoMs();
     this.flow.onDrain();
   }
 

@@ -10,6 +10,7 @@ import {
   beginCall,
   encodeCall,
   isWord,
+  LimitError,
   limitErrorOf,
   notServedText,
   Outcome,
@@ -99,7 +100,8 @@ export function dispatch(c: CommandContext, spec: CommandSpec, command: Command)
     run(c);
   } catch (error) {
     if (!(error instanceof ArgumentError)) throw error;
-    c.replyErrorBytes(error.text);
+    if (error instanceof LimitError) c.replyLimitError(error.text);
+    else c.replyErrorBytes(error.text);
   }
 }
 
@@ -137,7 +139,7 @@ function sendWhole(c: CommandContext, command: Command): void {
   const keys = countKeysInShard(gateway, database, slot, command, args);
   if (keys >= 0) c.submit(slot, keys);
   else if (c.routing.isAtomic) c.submit(ACROSS_SHARDS, countKeys(command, args));
-  else c.replyError(withPlacementHint(SEVERAL_SHARDS, command, args, database));
+  else c.replyLimitError(withPlacementHint(SEVERAL_SHARDS, command, args, database));
 }
 
 /** Sends one part per shard. The command's arguments must all be keys, each followed by the same number of values. */

@@ -3,7 +3,8 @@ import { expect, test } from 'vitest';
 
 import { OUTPUT_BYTES_MAX } from '../../differential/drain-workload.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
-import { askRedis, sendRedis } from '../clients/resp-call.js';
+import { askRedis, sendRedis, show } from '../clients/resp-call.js';
+import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { runDrains, TinyWorld } from './run.js';
@@ -132,4 +133,105 @@ test('E306 the SDK waits for a large reply on a slow link', async () => {
     const client = await world.connect({ deadline: '30s' }, { transport });
     expect(await client.call<string>('GETDEL', 'k')).toHaveLength(3_000_001);
   });
+});
+
+/** With two shards, `b` and `f` are in shard 1, on either side of `SPLIT_SLOT`, and `a` is in shard 2. */
+const SPLIT_SLOT = 3200;
+
+/** Increments a counter, and returns its value followed by enough padding to fill the connection's buffer. */
+const count = (key: string): string[] => [
+  'EVAL',
+  "return redis.call('INCR', KEYS[1]) .. string.rep('x', 800000)",
+  '1',
+  key,
+];
+
+test.each([
+  ['scripts', [count('b')]],
+  ['transactions that now span two shards', [['MULTI'], count('b'), ['INCR', 'f'], ['EXEC']]],
+])('E310 a split reroutes delayed %s, although later commands are delayed too', async (_what, take) => {
+  const world = new TinyWorld(2, 1, 2 * 1024 * 1024);
+  const numbers = ['1', '2', '3', '4'];
+  // The first reply from shard 2 can't be sent before those from shard 1, so the buffer stays full.
+  const commands = [...numbers.flatMap(() => take), ...numbers.map(() => count('a'))];
+  const pending = world.pipeline(world.leaderOf(1), commands, 4000);
+  world.run(500);
+  world.split(1, SPLIT_SLOT);
+  const replies = (await world.play(() => pending)).filter((reply) => !/^(OK|QUEUED)$/.test(reply));
+  expect(replies.map((reply) => /^\[?(\d+)x/.exec(reply)?.[1] ?? reply)).toEqual([...numbers, ...numbers]);
+});
+
+test.each([
+  ['a key that is too long', "redis.pcall('SET', string.rep('k', 70000), job)"],
+  ['a message that is too long', "redis.pcall('PUBLISH', 'jobs', string.rep(job, 200))"],
+  ['too many arguments', "redis.pcall('INFO', unpack({string.byte(job, 1, 2000)}))"],
+  ['a string that grows too long', "redis.pcall('SETRANGE', 'log', 100000000, job)"],
+  ['a bitmap that grows too long', "redis.pcall('SETBIT', 'seen', 4000000000, 1)"],
+  ['a bit field beyond the longest string', "redis.pcall('BITFIELD', 'seen', 'SET', 'u8', 4000000000, 1)"],
+  [
+    'a group name that is too long',
+    "redis.pcall('XGROUP', 'CREATE', 's', string.rep('g', 70000), '0', 'MKSTREAM')",
+  ],
+])('E311 %s rolls back a script that uses pcall', (_what, call) => {
+  const world = new CacheWorld({ shards: 1 });
+  const via = world.leaderOf(1);
+  askRedis(world, via, ['RPUSH', 'q', BATCH]);
+  const script = `local job = redis.call('LPOP', KEYS[1]) ${call} return 1`;
+  expect(askRedis(world, via, ['EVAL', script, '1', 'q'])).toMatch(/^ERR /);
+  expect(world.number('LLEN', 'q')).toBe(1);
+});
+
+test.each([
+  ['KEYS with a pattern that is too long', ['KEYS', '*'.repeat(2000)]],
+  ['SCAN with a pattern that is too long', ['SCAN', '0', 'MATCH', '*'.repeat(2000)]],
+  ['a script with a key that is too long', ['EVAL', 'return 1', '1', 'k'.repeat(70_000)]],
+  ['a script that is too long', ['EVAL', `return 1${' '.repeat(1024 * 1024)}`, '0']],
+])('E312 %s, which the node rejects, fails the whole transaction', (_what, read) => {
+  const world = new CacheWorld({ shards: 1 });
+  const via = world.leaderOf(1);
+  askRedis(world, via, ['SET', 'k', 'v']);
+  expect(sendRedis(world, via, [['MULTI'], read, ['DEL', 'k'], ['EXEC']])().at(-1)).toMatch(
+    /^(ERR|EXECABORT) /,
+  );
+  expect(world.number('EXISTS', 'k')).toBe(1);
+});
+
+test('E311 a script that locks too many keys fails its cross-shard transaction', () => {
+  const world = new CacheWorld({ shards: 2 });
+  const via = world.leaderOf(1);
+  const script = `for i = 1, 40 do
+    local keys = {}
+    for j = 1, 7000 do keys[j] = '{b}' .. (i * 7000 + j) end
+    redis.call('EXISTS', unpack(keys))
+  end`;
+  askRedis(world, via, ['SET', 'a', 'v']);
+  const transaction = [['MULTI'], ['EVAL', script, '1', 'b'], ['DEL', 'a'], ['EXEC']];
+  expect(sendRedis(world, via, transaction)().at(-1)).toMatch(/^CROSSSLOT .* too many/);
+  expect(world.number('EXISTS', 'a')).toBe(1);
+});
+
+test('E314 the idle timeout does not close a connection whose client is still reading its replies', async () => {
+  const world = new CacheWorld({ shards: 1 });
+  const via = world.leaderOf(1);
+  sendRedis(world, via, [
+    ['SETRANGE', 'k', '3000000', 'x'],
+    ['CONFIG', 'SET', 'timeout', '1'],
+  ])();
+  const parser = new RespReplies();
+  const reply = await world.play(
+    () =>
+      new Promise<string>((resolve) => {
+        const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
+          onData: (bytes) => {
+            for (const each of parser.push(bytes)) resolve(show(each));
+            stream.pause();
+            void world.sleep(bytes.length / 700).then(() => stream.resume());
+          },
+          onDrain: () => undefined,
+          onClose: () => resolve(''),
+        });
+        stream.write(encodeRequest(['GETDEL', 'k']));
+      }),
+  );
+  expect(reply.length).toBe(3_000_001);
 });

@@ -19,7 +19,8 @@ import type { CreateSimNode, Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 
-const REPLY_BYTES_MAX = 3 * OUTPUT_BYTES_MAX;
+/** The size limit of a shard's result, as a multiple of the output limit. */
+const REPLY_RATIO = 3;
 const TAKES_PER_CLIENT = 40;
 /** Longer than a request's timeout, and shorter than the grace period of a client that reads nothing. */
 const PAUSE_MS_MAX = 8000;
@@ -30,11 +31,15 @@ const textOf = (reply: unknown): string =>
 
 type HttpHandler = Parameters<HttpListeners['listen']>[1];
 
-/** A cluster in which every limit on replies is a few kilobytes. */
+/**
+ * A cluster in which every limit on replies is a few kilobytes. A Redis client then has only one write that returns data
+ * in flight. A larger `outputBytesMax` allows one more for each 128 KiB (see `ASSUMED_VALUE_BYTES`).
+ */
 export class TinyWorld extends CacheWorld {
   constructor(
     shards: number,
     seed: number,
+    outputBytesMax = OUTPUT_BYTES_MAX,
     readonly httpHandlers = new Map<string, HttpHandler>(),
   ) {
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) => {
@@ -44,9 +49,9 @@ export class TinyWorld extends CacheWorld {
       };
       const limits = {
         ...settings.limits,
-        outputBytesMax: OUTPUT_BYTES_MAX,
-        outputSoftBytesMax: OUTPUT_BYTES_MAX / 4,
-        grpcMessageBytesMax: OUTPUT_BYTES_MAX / 2,
+        outputBytesMax,
+        outputSoftBytesMax: outputBytesMax / 4,
+        grpcMessageBytesMax: outputBytesMax / 2,
         requestTimeoutMs: 5000,
       };
       return nodeUnderTest(null)(
@@ -55,7 +60,7 @@ export class TinyWorld extends CacheWorld {
         onRaft,
         onKv,
         {
-          limits: { replyBytesMax: REPLY_BYTES_MAX, longReplyBytesMax: OUTPUT_BYTES_MAX },
+          limits: { replyBytesMax: REPLY_RATIO * outputBytesMax, longReplyBytesMax: OUTPUT_BYTES_MAX },
         },
       );
     };
@@ -107,7 +112,7 @@ export async function runDrains(seed: number): Promise<string[]> {
   const workload = new DrainWorkload(prng, '');
   const pauseMs = (): number => prng.pick([0, 50, prng.below(PAUSE_MS_MAX)]);
   const takes = <T>(take: () => T): T[] => Array.from({ length: TAKES_PER_CLIENT }, take);
-  const oversized = workload.oversizedTake(REPLY_BYTES_MAX);
+  const oversized = workload.oversizedTake(REPLY_RATIO * OUTPUT_BYTES_MAX);
   sendRedis(world, world.leaderOf(1), workload.setUp)();
 
   const redisClient = async (via: Machine, commands: readonly Command[]): Promise<string[]> => {

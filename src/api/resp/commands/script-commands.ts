@@ -16,6 +16,7 @@ import {
   Outcome,
   parseInteger,
   putValue,
+  SCRIPT_BYTES_MAX,
   textOf,
   writeArray,
   writeBulkText,
@@ -36,8 +37,9 @@ function runEval(c: CommandContext, isReadOnly: boolean): void {
   const keyCount = readKeyCount(c);
   if (keyCount < 0) return;
   const script = c.server.scripts.learn(args.bytes, args.start(1), args.end(1));
-  if (script === undefined) return c.replyErrorBytes(c.server.scripts.error);
-  submitScript(c, script, keyCount, isReadOnly);
+  if (script !== undefined) submitScript(c, script, keyCount, isReadOnly);
+  else if (lengthOf(args, 1) > SCRIPT_BYTES_MAX) c.replyLimitError(c.server.scripts.error);
+  else c.replyErrorBytes(c.server.scripts.error);
 }
 
 function runEvalSha(c: CommandContext, isReadOnly: boolean): void {
@@ -68,7 +70,7 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   const firstArgument = FIRST_KEY + keyCount;
   for (let i = FIRST_KEY; i < firstArgument; i++) {
     if (args.end(i) - args.start(i) > KEY_BYTES_MAX) {
-      return c.replyError(KEY_TOO_LONG);
+      return c.replyLimitError(KEY_TOO_LONG);
     }
   }
   const slot = slotOfScript(c, firstArgument);
@@ -101,7 +103,7 @@ function slotOfScript(c: CommandContext, firstArgument: number): number {
     if (slot < 0) slot = next;
     if (gateway.shardOf(next) === gateway.shardOf(slot)) continue;
     if (c.routing.isAtomic) return ACROSS_SHARDS;
-    c.replyError(withPlacementHint(OTHER_SHARDS, commandNamed('eval'), args, database));
+    c.replyLimitError(withPlacementHint(OTHER_SHARDS, commandNamed('eval'), args, database));
     return -1;
   }
   if (slot >= 0) return slot;

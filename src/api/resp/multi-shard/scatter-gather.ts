@@ -63,6 +63,11 @@ export class ScatterGather implements MultiShardCommand {
     private readonly isWrite: boolean,
     parts: number,
     private readonly partOfKey: Int32Array | null,
+    /**
+     * True in a transaction that writes, which may have deleted the values that were read. If a part of an MGET is
+     * rejected, only its keys then get the error.
+     */
+    private readonly keepsValues = false,
   ) {
     assert(parts > 0, 'a command without parts');
     assert(
@@ -119,7 +124,7 @@ export class ScatterGather implements MultiShardCommand {
     assert(this.remaining === 0, `${this.remaining} parts of ${name} are missing`);
     encoder.values = encoder.nulls = 0;
     if (this.failure !== null) return this.encodeFailure(w, encoder, this.failure);
-    if (this.refusal !== null) {
+    if (this.refusal !== null && !(this.keepsValues && this.arrays.length > 0)) {
       if (this.isWrite && this.applied) return this.encodePartly(w, encoder, this.refusalText);
       writeErrorBytes(w, this.refusalText);
       return Outcome.error;
@@ -133,7 +138,7 @@ export class ScatterGather implements MultiShardCommand {
   private keep(part: number, bytes: Uint8Array, start: number, end: number, bytesMax: number): void {
     this.resultBytes += end - start;
     if (this.keptBytes + end - start > bytesMax) this.refusal ??= KvError.tooLarge;
-    if (this.refusal === null && this.failure === null) {
+    if (this.keepsValues || (this.refusal === null && this.failure === null)) {
       this.arrays[part] = copyBytes(bytes, start, end);
       this.keptBytes += end - start;
     } else {
@@ -182,8 +187,9 @@ export class ScatterGather implements MultiShardCommand {
     const readers = this.arrays.map((bytes) => new ByteReader(bytes, 5)); // skip the tag and count
     const order = this.partOfKey as Int32Array;
     for (let key = 0; key < order.length; key++) {
-      const reader = readers[order[key] as number] as ByteReader;
-      encoder.encodeOne(w, reader, version, name);
+      const reader = readers[order[key] as number];
+      if (reader === undefined) writeErrorBytes(w, this.refusalText);
+      else encoder.encodeOne(w, reader, version, name);
     }
   }
 }

@@ -223,7 +223,9 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   beginScatterGather(join: Join, parts: number, _keys: number, partOfKey: Int32Array | null): void {
     const { spec } = this;
-    this.joined = new JoinedReply(new ScatterGather(NO_SEQUENCE, join, spec.isWrite, parts, partOfKey), spec);
+    const { mayWrite } = this.client.transaction;
+    const command = new ScatterGather(NO_SEQUENCE, join, spec.isWrite, parts, partOfKey, mayWrite);
+    this.joined = new JoinedReply(command, spec);
     this.reply.addStep(this.joined);
   }
 
@@ -244,6 +246,12 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       joined.partOfResult.push(this.addToPart(scan.encodeQuery(cursor, scratch), 0));
     }
     this.reply.addStep(joined);
+  }
+
+  override replyLimitError(text: string): void {
+    // A later command may delete the data that this one would have returned.
+    if (this.client.transaction.mayWrite) this.refusal = text;
+    else this.replyError(text);
   }
 
   replyLater(): void {

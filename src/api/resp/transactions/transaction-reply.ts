@@ -21,6 +21,7 @@ import {
   Outcome,
   outcomeOf,
   PARTLY_APPLIED_TEXT,
+  putErrorText,
   readErrorText,
   skipResult,
   Tag,
@@ -40,6 +41,16 @@ import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
 const RESULTS_AT = 5;
 /** Marks a command whose reply is in `special`. */
 const SPECIAL = -1;
+/** The failures with which a healthy node or shard rejects a part before it runs. */
+const LIMIT_REASONS: readonly ErrorReason[] = [
+  'OUT_OF_MEMORY',
+  'PREFIX_FULL',
+  'DISK_FULL',
+  'TOO_LARGE',
+  'OVERLOADED',
+  'SESSIONS_FULL',
+  'READ_ONLY',
+];
 
 export class TransactionReply implements MultiShardCommand {
   /** Set when the transaction is sent. */
@@ -142,7 +153,7 @@ export class TransactionReply implements MultiShardCommand {
     this.remaining--;
     const start = reader.position;
     const tag = reader.u8();
-    if (tag === Tag.failed) this.takeFailure(reader);
+    if (tag === Tag.failed) this.takeFailure(part, reader);
     else if (tag === Tag.error) this.takeRefusal(part, reader, start);
     else if (tag === Tag.nil) this.isAborted = true;
     else if (tag === Tag.array) this.keep(part, reader, start, bytesMax);
@@ -184,8 +195,13 @@ export class TransactionReply implements MultiShardCommand {
     if (this.refusal === KvError.other) this.errorText = readErrorText(reader);
   }
 
-  private takeFailure(reader: ByteReader): void {
+  private takeFailure(part: number, reader: ByteReader): void {
     const reason = reasonFromNumber(reader.u8());
+    if (this.writes.length > 1 && this.isWrite && LIMIT_REASONS.includes(reason)) {
+      const error = new ByteWriter();
+      putErrorText(error, failureText(reason, ''));
+      return this.takeRefusal(part, new ByteReader(error.view(), 1), 0);
+    }
     const worst = this.failure === null ? reason : worseFailure(this.failure, reason);
     if (worst !== this.failure) this.detail = reader.string16();
     this.failure = worst;

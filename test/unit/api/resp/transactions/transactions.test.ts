@@ -275,6 +275,31 @@ describe('with keys in several shards, on a fast listener', () => {
     );
   });
 
+  it.each(['SUNION a b', 'EVAL return 2 a b'])('E312 applies nothing if %s spans shards', (read) => {
+    const harness = new RespHarness();
+    const client = harness.connect(true, 'forward', true);
+    ask(harness, client, 'SADD a 1', 'SADD b 2');
+    expect(ask(harness, client, 'MULTI', read, 'DEL a b', 'EXEC')).toMatch(/QUEUED\|-CROSSSLOT [^|]*\|$/);
+    expect(ask(harness, client, 'EXISTS a b')).toBe(':2|');
+  });
+
+  it.each(['OUT_OF_MEMORY', 'SESSIONS_FULL', 'OVERLOADED'] as const)(
+    'E313 delivers the replies of the applied parts if another shard reports %s',
+    (reason) => {
+      const harness = new RespHarness();
+      const client = harness.connect(true, 'forward', true);
+      ask(harness, client, 'SET a job');
+      harness.gateway.failing.set(1, { reason, message: '' });
+      expect(ask(harness, client, 'MULTI', 'GETDEL a', 'SET b 2', 'EXEC')).toMatch(
+        /\|\*2\|\$3\|job\|-(OOM|TRYAGAIN) [^|]*\|$/,
+      );
+      ask(harness, client, 'SET a job');
+      expect(ask(harness, client, 'MULTI', 'MGET b a', 'DEL a', 'SET b 2', 'EXEC')).toMatch(
+        /\|\*3\|\*2\|-(OOM|TRYAGAIN) [^|]*\|\$3\|job\|:1\|-(OOM|TRYAGAIN) [^|]*\|$/,
+      );
+    },
+  );
+
   it('E182 is rejected before anything is applied when keys are watched', () => {
     const harness = new RespHarness();
     const client = harness.connect(true, 'forward', true);
