@@ -84,7 +84,7 @@ function slotOfKeyWithBrace(bytes: Uint8Array, start: number, open: number, end:
 
 /**
  * A shard that may have lost acknowledged writes starts a new history, and shows this by raising its Raft term into a
- * later block of this many terms (docs/decisions/0126-rewinds.md).
+ * later block of this many terms (docs/decisions/0125-rewinds.md).
  */
 export const HISTORY_TERMS = 2 ** 20;
 

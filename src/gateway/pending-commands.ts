@@ -588,7 +588,7 @@ export interface ResultSink {
   /**
    * Whether the client has read enough of its replies for another write that returns data (`Mark.needsSession`). If
    * not, the gateway delays that write and the sink's later commands on its shard, because a write's reply is never
-   * dropped (docs/decisions/0135-replies-of-writes.md). This must become true once all earlier replies have been read.
+   * dropped (docs/decisions/0129-replies-of-writes.md). This must become true once all earlier replies have been read.
    */
   hasRoomForReply?(token: number): boolean;
   /**

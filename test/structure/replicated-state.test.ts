@@ -1,9 +1,9 @@
-/** New replicated state needs a row in decision 0127, which says what each kind of copy does with it. */
+/** New replicated state needs a row in decision 0126, which says what each kind of copy does with it. */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-const DECISION = 'docs/decisions/0127-state-in-copies.md';
+const DECISION = 'docs/decisions/0126-state-in-copies.md';
 
 /** Returns the source of a file, or of all files in a directory. */
 function sourceOf(place: string): string {

@@ -100,7 +100,7 @@ const UNDO_BYTES_PER_STEP = 8;
 /** A flushed table is kept for the undo. Tables allocate memory in segments, so even a tiny one costs this much. */
 const DETACHED_TABLE_BYTES = SEGMENT_BYTES;
 
-/** After a rewind, versions continue at the log's time in microseconds (docs/decisions/0126-rewinds.md). */
+/** After a rewind, versions continue at the log's time in microseconds (docs/decisions/0125-rewinds.md). */
 const VERSIONS_PER_MS = 1000;
 /** How many versions to skip instead, if the log's time is behind a version that is known to have been used. */
 const VERSION_MARGIN = 1_000_000_000;

@@ -344,7 +344,7 @@ export class Lifecycle {
 
   /**
    * Lets a suspect replica resume with the entries in its log. It moves to a term of the next history, so any leader
-   * that needs its vote starts that history (docs/decisions/0126-rewinds.md).
+   * that needs its vote starts that history (docs/decisions/0125-rewinds.md).
    */
   resume(replica: Replica): void {
     const { host, store, recover } = this.deps;

@@ -83,7 +83,7 @@ export async function readShard(
       throw corrupt(name, `has files that don't reproduce the state that shard ${shard.id} had at the cut`);
     }
     await finishTransactions(shard, kv, pause);
-    // A restored cluster has no node that could confirm the delivery of these pops (docs/decisions/0127-state-in-copies.md).
+    // A restored cluster has no node that could confirm the delivery of these pops (docs/decisions/0126-state-in-copies.md).
     for (const undoing = kv.undoUnsettledPops(); undoing.next().done !== true;) await pause();
     await visitKeys(kv, visitor);
   } finally {

@@ -1,6 +1,6 @@
 /**
  * Keeps exports and standbys from losing popped elements that their source may still requeue. Such a pop is unsettled:
- * its elements are in none of the keys, and may not have reached a client (docs/decisions/0127-state-in-copies.md).
+ * its elements are in none of the keys, and may not have reached a client (docs/decisions/0126-state-in-copies.md).
  */
 import { EMPTY_BYTES, slotOfKey } from '../../base/index.js';
 import type { BulkClient, KeyState } from '../../client/index.js';

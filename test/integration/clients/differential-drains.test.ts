@@ -9,7 +9,7 @@ const SEEDS = [1, 2, 3];
 const sandbox = new Sandbox();
 afterEach(() => sandbox.close());
 
-it('E300 each element is delivered or still stored, as in Redis', async (context) => {
+it('E281 each element is delivered or still stored, as in Redis', async (context) => {
   if (!hasRedis()) context.skip('Redis 7.0 is not installed (apt-get install redis-tools)');
   const [redis, quorate] = [await startRedis(sandbox), await startTinyNode(sandbox, 4)];
   for (const seed of SEEDS) {

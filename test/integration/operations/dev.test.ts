@@ -114,7 +114,7 @@ describe('quorate dev', () => {
     await until(() => !nodes.some((node) => isAlive(node.pid)), 'the children end too');
   });
 
-  it('E285 keeps a second run out even without dev.json, and starts right after it was killed', async (context) => {
+  it('E274 keeps a second run out even without dev.json, and starts right after it was killed', async (context) => {
     skipWithout('/proc', context);
     const words = ['dev', '--data', 'dev', '--nodes', '1', '--shards', '1'];
     const first = sandbox.start([...words, ...bases]);

@@ -340,7 +340,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     },
   );
 
-  it('I3 E270 has the progress of its consumers copied by the time that is reported, without notifications', async () => {
+  it('I3 E264 has the progress of its consumers copied by the time that is reported, without notifications', async () => {
     const { url, redis } = await startRedis('--notify-keyspace-events', 'EA');
     // The stream has several pieces, so it is read less often than other keys.
     await redis.eval("for i = 1, 5000 do redis.call('XADD', 'jobs', i, 'f', 'v') end", 0);
@@ -364,7 +364,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     expect((await follower.ended).code).toBe(0);
   });
 
-  it('E271 with --merge has only its changed streams copied again, and a flush and a function library are reported', async () => {
+  it('E265 with --merge has only its changed streams copied again, and a flush and a function library are reported', async () => {
     const { url, redis } = await startRedis('--notify-keyspace-events', 'EA');
     for (const key of ['idle', 'busy']) {
       await redis.xadd(key, 1, 'f', 'v');

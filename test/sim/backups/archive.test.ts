@@ -324,7 +324,7 @@ test('H10 after a second restore of the same archive, versions are above those o
   expect(await restored(1)).toBeGreaterThan(first + 1e9);
 });
 
-test('E262 two restores of the same backup use different versions, although neither cluster is backed up', async () => {
+test('E259 two restores of the same backup use different versions, although neither cluster is backed up', async () => {
   const old = new BackupWorld(1, 16, undefined, ONE_NODE);
   old.fill('key:', 5);
   await old.json('backup create backups');

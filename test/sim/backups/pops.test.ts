@@ -1,4 +1,4 @@
-/** A backup contains the popped elements that its cluster may still redeliver (docs/decisions/0127-state-in-copies.md). */
+/** A backup contains the popped elements that its cluster may still redeliver (docs/decisions/0126-state-in-copies.md). */
 import { expect, test } from 'vitest';
 
 import { REDELIVER_AFTER_MS } from '../../../src/group/writes/maintenance.js';
@@ -35,7 +35,7 @@ async function expectAllElements({ store }: BackupWorld, flags = ''): Promise<vo
   expect(ask('ZRANGE', 'q:sorted', '0', '-1', 'WITHSCORES')).toBe('[x 1 y 2]');
 }
 
-test('E264 a backup and an archive cut restore the elements of unsettled pops, in order', async () => {
+test('E261 a backup and an archive cut restore the elements of unsettled pops, in order', async () => {
   const { world } = withUnsettledPops();
   const { id } = await world.json<{ id: string }>('backup create backups');
   const { cuts } = await world.archive('', [() => undefined]);
@@ -44,7 +44,7 @@ test('E264 a backup and an archive cut restore the elements of unsettled pops, i
 });
 
 test.each(['merged', 'split'])(
-  'E265 a cut waits until the unsettled pops of a %s shard have reached their keys',
+  'E262 a cut waits until the unsettled pops of a %s shard have reached their keys',
   async (kind) => {
     const { world, client } = withUnsettledPops();
     if (kind === 'merged') world.finish(world.beginHandOver(merging(TARGET, SOURCE)));
@@ -58,7 +58,7 @@ test.each(['merged', 'split'])(
   },
 );
 
-test("E321 a merged shard that has lost its majority doesn't block backups", async () => {
+test("E296 a merged shard that has lost its majority doesn't block backups", async () => {
   const world = new BackupWorld(2, 1);
   world.ask(['RPUSH', 'q', 'a', 'b', 'c', 'd'], ['ZADD', 'q:sorted', '1', 'x', '2', 'y']);
   world.merge(TARGET, SOURCE);
@@ -71,7 +71,7 @@ test("E321 a merged shard that has lost its majority doesn't block backups", asy
   await expectAllElements(world);
 });
 
-test('E321 a cut waits for a merged shard with unsettled pops whose leader has just failed', async () => {
+test('E296 a cut waits for a merged shard with unsettled pops whose leader has just failed', async () => {
   const { world, client } = withUnsettledPops();
   world.merge(TARGET, SOURCE);
   world.cluster.crash(world.leaderOf(SOURCE), 'power');

@@ -13,7 +13,7 @@ const BATCH = 'x'.repeat(10_000);
 const BATCHES = 300;
 const POP_SCRIPT = ['EVAL', "return redis.call('LPOP', KEYS[1])", '1', 'q'];
 
-test('E300 with tiny limits and slow readers, each element is delivered or still stored', async () => {
+test('E281 with tiny limits and slow readers, each element is delivered or still stored', async () => {
   const replies: string[] = [];
   for (let seed = 1; seed <= Math.max(3, seedsToPlay(8, 400)); seed++)
     replies.push(
@@ -47,7 +47,7 @@ test.each([
   ['follower', [POP_SCRIPT]],
   ['leader', [['LPOP', 'q']]],
   ['follower', [['MULTI'], ['LINDEX', 'q', '0'], ['LTRIM', 'q', '1', '-1'], ['EXEC']]],
-])('E301 a pipeline through the %s waits for its client, and others pass it: %j', async (where, take) => {
+])('E282 a pipeline through the %s waits for its client, and others pass it: %j', async (where, take) => {
   const { world, via } = setUp(where);
   const pending = world.pipeline(via, Array.from({ length: BATCHES }, () => take).flat(), 9000);
   world.run(7000);
@@ -61,7 +61,7 @@ test.each([
   );
 });
 
-test('E301 a client that reads nothing for the grace period is disconnected, and its delayed writes never run', async () => {
+test('E282 a client that reads nothing for the grace period is disconnected, and its delayed writes never run', async () => {
   const { world, via } = setUp('follower');
   const replies = await world.play(() => world.pipeline(via, Array(BATCHES).fill(POP_SCRIPT), 15_000));
   expect(replies.length).toBeLessThan(BATCHES);
@@ -69,14 +69,14 @@ test('E301 a client that reads nothing for the grace period is disconnected, and
   expect(Number(askRedis(world, via, ['LLEN', 'q']))).toBeGreaterThan(BATCHES - 30);
 });
 
-test('E302 a pipeline that ends with QUIT gets all of its replies, however late the client starts reading', async () => {
+test('E283 a pipeline that ends with QUIT gets all of its replies, however late the client starts reading', async () => {
   const { world, via } = setUp('leader');
   const commands = [...Array.from({ length: 3 }, () => ['LPOP', 'q', '4']), ['QUIT']];
   const replies = await world.play(() => world.pipeline(via, commands, 9000));
   expect(replies.map((reply) => Math.round(reply.length / BATCH.length))).toEqual([4, 4, 4, 0]);
 });
 
-test('E303 a transaction whose KEYS has too many results applies nothing', () => {
+test('E284 a transaction whose KEYS has too many results applies nothing', () => {
   const world = new TinyWorld(2, 1);
   const via = world.leaderOf(1);
   const transaction = [['MULTI'], ['KEYS', '*'], ['FLUSHDB'], ['EXEC']];
@@ -94,7 +94,7 @@ test.each([
   ['a reply that is too large', ['HRANDFIELD', 'h', '-100', 'WITHVALUES']],
   ['a script whose reply is too large', ['EVAL', "return string.rep('x', 100000)", '1', 'h']],
   ['a key that is too long', ['GET', 'k'.repeat(70_000)]],
-])('E303 %s fails the whole transaction', (_what, read) => {
+])('E284 %s fails the whole transaction', (_what, read) => {
   const world = new TinyWorld(1, 1);
   const via = world.leaderOf(1);
   askRedis(world, via, ['HSET', 'h', 'f', BATCH]);
@@ -104,7 +104,7 @@ test.each([
   expect(world.number('EXISTS', 'h')).toBe(1);
 });
 
-test("E305 an idle SDK client doesn't occupy the shard's space for replies", async () => {
+test("E286 an idle SDK client doesn't occupy the shard's space for replies", async () => {
   const { world } = setUp('leader');
   await world.play(async () => {
     for (let i = 0; i < 3; i++) {
@@ -114,7 +114,7 @@ test("E305 an idle SDK client doesn't occupy the shard's space for replies", asy
   });
 });
 
-test('E306 the SDK waits for a large reply on a slow link', async () => {
+test('E287 the SDK waits for a large reply on a slow link', async () => {
   const BYTES_PER_MS = 1500;
   const world = new CacheWorld({ shards: 1 });
   askRedis(world, world.leaderOf(1), ['SETRANGE', 'k', '3000000', 'x']);
@@ -149,7 +149,7 @@ const count = (key: string): string[] => [
 test.each([
   ['scripts', [count('b')]],
   ['transactions that now span two shards', [['MULTI'], count('b'), ['INCR', 'f'], ['EXEC']]],
-])('E310 a split reroutes delayed %s, although later commands are delayed too', async (_what, take) => {
+])('E289 a split reroutes delayed %s, although later commands are delayed too', async (_what, take) => {
   const world = new TinyWorld(2, 1, 2 * 1024 * 1024);
   const numbers = ['1', '2', '3', '4'];
   // The first reply from shard 2 can't be sent before those from shard 1, so the buffer stays full.
@@ -172,7 +172,7 @@ test.each([
     'a group name that is too long',
     "redis.pcall('XGROUP', 'CREATE', 's', string.rep('g', 70000), '0', 'MKSTREAM')",
   ],
-])('E311 %s rolls back a script that uses pcall', (_what, call) => {
+])('E290 %s rolls back a script that uses pcall', (_what, call) => {
   const world = new CacheWorld({ shards: 1 });
   const via = world.leaderOf(1);
   askRedis(world, via, ['RPUSH', 'q', BATCH]);
@@ -186,7 +186,7 @@ test.each([
   ['SCAN with a pattern that is too long', ['SCAN', '0', 'MATCH', '*'.repeat(2000)]],
   ['a script with a key that is too long', ['EVAL', 'return 1', '1', 'k'.repeat(70_000)]],
   ['a script that is too long', ['EVAL', `return 1${' '.repeat(1024 * 1024)}`, '0']],
-])('E312 %s, which the node rejects, fails the whole transaction', (_what, read) => {
+])('E291 %s, which the node rejects, fails the whole transaction', (_what, read) => {
   const world = new CacheWorld({ shards: 1 });
   const via = world.leaderOf(1);
   askRedis(world, via, ['SET', 'k', 'v']);
@@ -196,7 +196,7 @@ test.each([
   expect(world.number('EXISTS', 'k')).toBe(1);
 });
 
-test('E311 a script that locks too many keys fails its cross-shard transaction', () => {
+test('E290 a script that locks too many keys fails its cross-shard transaction', () => {
   const world = new CacheWorld({ shards: 2 });
   const via = world.leaderOf(1);
   const script = `for i = 1, 40 do
@@ -210,7 +210,7 @@ test('E311 a script that locks too many keys fails its cross-shard transaction',
   expect(world.number('EXISTS', 'a')).toBe(1);
 });
 
-test('E314 the idle timeout does not close a connection whose client is still reading its replies', async () => {
+test('E293 the idle timeout does not close a connection whose client is still reading its replies', async () => {
   const world = new CacheWorld({ shards: 1 });
   const via = world.leaderOf(1);
   sendRedis(world, via, [

@@ -65,7 +65,7 @@ test('E140 a second recovery from any node is rejected while the first one is re
   expect(recoverMetaOf(world, two)).toMatch(/the meta group will have a majority.*replica \d+ on node/);
 });
 
-test('E320 a meta group that is recovered repeatedly keeps working with versions above 2^32', () => {
+test('E295 a meta group that is recovered repeatedly keeps working with versions above 2^32', () => {
   const world = new PlainWorld(1, 74);
   const { machines } = world.cluster;
   const [one, two, three] = machines as [Machine, Machine, Machine];

@@ -67,7 +67,7 @@ test.for(['is down', 'was removed too'])(
   },
 );
 
-test('E289 a node that was removed during a partition learns of it through --join, even if all its peers were replaced', () => {
+test('E278 a node that was removed during a partition learns of it through --join, even if all its peers were replaced', () => {
   const world = new LongLivedWorld(1, 33, { nodes: 4 });
   const absent = world.machineOf(4);
   const peers = [1, 2, 3].map((node) => world.machineOf(node));

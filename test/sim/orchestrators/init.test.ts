@@ -60,7 +60,7 @@ test('E242 init creates no second cluster while the members are down, even if it
   expect((await init(world, 5, '10s')).out).toBe(`cluster ${clusterId} already exists\n`);
 });
 
-test('E290 init creates no second cluster from empty servers while its record of the first one exists', async () => {
+test('E279 init creates no second cluster from empty servers while its record of the first one exists', async () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'quorate-record-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const record = path.join(directory, 'cluster-id');

@@ -1,4 +1,4 @@
-/** What a client sees when a shard loses acknowledged writes (docs/decisions/0126-rewinds.md). */
+/** What a client sees when a shard loses acknowledged writes (docs/decisions/0125-rewinds.md). */
 import { expect, test } from 'vitest';
 
 import type { CacheClient, WatchEvent } from '../../../src/client/index.js';
@@ -45,8 +45,8 @@ async function nextToken(cache: CacheClient): Promise<number> {
 }
 
 test.each([
-  ['E260 `shard recover` from a lagging replica', recoverFromLaggingReplica, { nodes: 7, seed: 3 }],
-  ['E261 a power loss on all nodes without fsync', losePower, { sync: false, seed: 1 }],
+  ['E257 `shard recover` from a lagging replica', recoverFromLaggingReplica, { nodes: 7, seed: 3 }],
+  ['E258 a power loss on all nodes without fsync', losePower, { sync: false, seed: 1 }],
 ])('%s: versions and tokens increase, and clients are told', (_name, rewind, options) => {
   const world = new CacheWorld({ shards: 1, ...options });
   return world.play(async () => {

@@ -22,7 +22,7 @@ async function expectCode(code: string, calls: readonly (() => unknown)[]): Prom
 }
 
 test(
-  'E273 a string with an unpaired surrogate is rejected wherever it would become UTF-8',
+  'E267 a string with an unpaired surrogate is rejected wherever it would become UTF-8',
   playing(async (cache) => {
     await expectCode('INVALID_ARGUMENT', [
       () => cache.set(HALF, 'v'),
@@ -58,7 +58,7 @@ test(
 );
 
 test(
-  'E273 a value that would read back as another value is rejected',
+  'E267 a value that would read back as another value is rejected',
   playing(async (cache) => {
     const json = cache.list('k', { as: 'json' });
     await expectCode('INVALID_ARGUMENT', [
@@ -75,7 +75,7 @@ test(
 );
 
 test(
-  'E273 bytes that are not UTF-8 never read as a string',
+  'E267 bytes that are not UTF-8 never read as a string',
   playing(async (cache) => {
     await cache.set(BINARY, BINARY);
     await cache.set('n:json', Uint8Array.of(0x22, 0xff, 0x22), { as: 'bytes' });
@@ -100,7 +100,7 @@ test(
 );
 
 test(
-  'E273 a watch reports a binary key under a name that no other key has',
+  'E267 a watch reports a binary key under a name that no other key has',
   playing(async (cache) => {
     const watch = cache.watch({ as: 'string' });
     await watch.ready();
@@ -112,7 +112,7 @@ test(
 );
 
 test(
-  'E274 the error for a reply that cannot be decoded has everything that the command removed',
+  'E268 the error for a reply that cannot be decoded has everything that the command removed',
   playing(async (cache) => {
     await cache.call('RPUSH', 'list', 'a', BINARY, 'c');
     await cache.call('RPUSH', 'json', '{"id":1}', BINARY);

@@ -151,7 +151,7 @@ describe('the HTTP listener', () => {
     for (const socket of sockets) socket.destroy();
   });
 
-  it("E315 one client's unread response to a write delays other clients' writes, but doesn't fail their reads", () => {
+  it("E294 one client's unread response to a write delays other clients' writes, but doesn't fail their reads", () => {
     const limits = { outputBytesMax: 100_000, grpcMessageBytesMax: 100_000 } as GrpcLimits;
     const unsent = new UnsentResponses(limits.outputBytesMax);
     unsent.keptBytes = 60_000;

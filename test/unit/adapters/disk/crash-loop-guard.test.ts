@@ -80,7 +80,7 @@ it('a store without its manifest counts as corrupt', async () => {
   expect(error).toMatchObject({ code: 'CORRUPT' });
 });
 
-it('E283 the test in a child process never touches the store itself, so it cannot keep it locked', async () => {
+it('E272 the test in a child process never touches the store itself, so it cannot keep it locked', async () => {
   const store = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(store, { recursive: true, force: true }));
   await makeTables(store);
@@ -91,7 +91,7 @@ it('E283 the test in a child process never touches the store itself, so it canno
   expect(readdirSync(store)).toEqual(before);
 });
 
-it('E284 opening waits for a lock whose holder is about to exit', async (context) => {
+it('E273 opening waits for a lock whose holder is about to exit', async (context) => {
   skipWithout("Linux's build of LevelDB", context);
   const store = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(store, { recursive: true, force: true }));
@@ -121,7 +121,7 @@ it.for([
   ['IO error: /d/000006.log: Disk quota exceeded', 'EDQUOT'],
   ['IO error: /d/LOCK: Read-only file system', 'EROFS'],
   ['IO error: /d/000006.log: Structure needs cleaning', 'EIO'],
-])('E281 "%s" is classified as %s', ([text, code]) => {
+])('E270 "%s" is classified as %s', ([text, code]) => {
   const thrown = Object.assign(new Error(text), { code: 'LEVEL_IO_ERROR' });
   expect(describeLevelError(thrown, 'failed').code).toBe(code);
 });

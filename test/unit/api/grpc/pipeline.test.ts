@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { CacheExpiryKind, type PipelineRequestWriter } from '../../../../src/codec/cache/index.js';
 import { slotOfKey } from '../../../../src/base/index.js';
-import { batch, GrpcHarness, errorOf, readResponses, utf8, type FakeMessageStream } from './grpc-harness.js';
+import { batch, GrpcHarness, readResponses, utf8, type FakeMessageStream } from './grpc-harness.js';
 
 function put(w: PipelineRequestWriter, id: number, key: string, value: string): void {
   w.set(id, utf8(key), utf8(value), CacheExpiryKind.none, 0, 0, false);

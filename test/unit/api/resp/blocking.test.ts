@@ -371,7 +371,7 @@ test('a blocked subscriber gets its messages', () => {
   expect(client.text).toMatch(/hello\r\n$/);
 });
 
-test('E287 the keys of a blocked command are limited, and the oldest commands give up their memory', () => {
+test('E276 the keys of a blocked command are limited, and the oldest commands give up their memory', () => {
   const h = new Harness();
   const block = (count: number): FakeStream => {
     const client = h.connect();

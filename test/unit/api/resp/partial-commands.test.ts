@@ -55,7 +55,7 @@ describe('open transactions', () => {
     return client;
   }
 
-  it('E286 may be larger than the budget, and take turns if they are', () => {
+  it('E275 may be larger than the budget, and take turns if they are', () => {
     const harness = new RespHarness({}, new KvGateway(1));
     const [first, second] = [begin(harness), begin(harness)] as const;
     expect(send(harness, first, 24)).toBe(0);
@@ -66,7 +66,7 @@ describe('open transactions', () => {
     expect(harness.input.bytes).toBe(0);
   });
 
-  it('E286 are kept while they are idle, until another client waits for their memory', () => {
+  it('E275 are kept while they are idle, until another client waits for their memory', () => {
     const harness = new RespHarness({}, new KvGateway(1));
     const idle = begin(harness);
     send(harness, idle, 24);
@@ -91,7 +91,7 @@ describe('open transactions', () => {
   });
 });
 
-it('E287 the oldest watched keys give up their memory, and their transaction runs nothing', () => {
+it('E276 the oldest watched keys give up their memory, and their transaction runs nothing', () => {
   const harness = new RespHarness({}, new KvGateway(1));
   const watch = multibulk('WATCH', ...Array.from({ length: 16 }, (_, i) => `${i}`.padEnd(50_000, '.')));
   const clients = Array.from({ length: 8 }, () => harness.connect());

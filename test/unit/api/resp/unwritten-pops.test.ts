@@ -149,7 +149,7 @@ test('E204 a reply that the stream still holds is not settled yet, and is never 
   expect(fates).toEqual(['a settled', 'b settled']);
 });
 
-test('E300 a reply that is larger than the output limit is delivered', () => {
+test('E281 a reply that is larger than the output limit is delivered', () => {
   const { client, fates, send, deliver } = setUp('x'.repeat(5000), true, { outputBytesMax: 4096 });
   send('LPOP a');
   deliver('a');

@@ -81,7 +81,7 @@ test('E124 every feed reader must reload the whole state, whatever its position'
   expect(kv.feed.read({ index: 2, term: 1000, version: 1 }, 1024, out)).toMatchObject({ kind: 'changes' });
 });
 
-test('E260 the first timestamped entry of each history skips versions, with or without a snapshot in between', () => {
+test('E257 the first timestamped entry of each history skips versions, with or without a snapshot in between', () => {
   const kv = createKv(OPTIONS);
   apply(kv, 1, 1, NOW_MS, cmd.set('a', '1'));
   kv.apply(2, HISTORY_TERMS, new Uint8Array(0), null);

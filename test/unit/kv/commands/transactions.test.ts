@@ -1,7 +1,7 @@
 /** Transactions in a shard: several commands run at one log position, if the watched keys have not changed. */
 import { describe, expect, it } from 'vitest';
-import { growth, growthOf, ITEM_CHARGE_BYTES, KvError, Tag } from '../../../../src/kv/index.js';
-import { cmd, encodeEntry, KvDriver } from '../kv-driver.js';
+import { growth, growthOf, ITEM_CHARGE_BYTES } from '../../../../src/kv/index.js';
+import { cmd, KvDriver } from '../kv-driver.js';
 
 /** A key's current version, or 0 if the key is absent. */
 function versionOf(driver: KvDriver, key: string): number {
@@ -98,7 +98,7 @@ describe('transaction', () => {
     expect(driver.run(cmd.get('n'))).toBe('$2');
   });
 
-  it('E303 applies nothing if its results exceed the size limit', () => {
+  it('E284 applies nothing if its results exceed the size limit', () => {
     const driver = new KvDriver({ valueBytesMax: 40 * 1024 * 1024 });
     driver.run(cmd.set('large', new Uint8Array(35 * 1024 * 1024)));
     const get = cmd.get('large');

@@ -110,7 +110,7 @@ test('a node whose session is rejected learns a grant time that the shard accept
   expect(d.run(ofNode(cmd.set('k', 'v'), 1, { grantedMs }))).toBe('OK');
 });
 
-test("E307 a node's pops that were sent before it saw a rejection are rejected too, even if there is room again", () => {
+test("E288 a node's pops that were sent before it saw a rejection are rejected too, even if there is room again", () => {
   const d = filled();
   const pop = cmd.getDel('k');
   expect(d.run(ofNode(pop, 2))).toBe('-repliesFull');

@@ -193,7 +193,7 @@ test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])(
   },
 );
 
-test('E264 a rebuilt shard undoes all pops in order, even if they are large or stranded and their key is sealed', () => {
+test('E261 a rebuilt shard undoes all pops in order, even if they are large or stranded and their key is sealed', () => {
   const d = new RuleDriver(REDELIVERS);
   const elements = Array.from({ length: 20_000 }, (_, i) => `e${i}`);
   d.apply(call('rpush', 'q', ...elements));

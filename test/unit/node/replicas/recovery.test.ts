@@ -105,14 +105,14 @@ test('E125 a checkpoint with an unknown cluster version does not count as corrup
 });
 
 test.for(['EMFILE', 'EACCES', 'ENOMEM', 'EIO'])(
-  'E282 if checkpoints can’t be read (%s), the node exits and keeps them',
+  'E271 if checkpoints can’t be read (%s), the node exits and keeps them',
   (code) => {
     const node = recover(RECOVERED, Object.assign(new Error(code), { code }));
     expect([node.fatals, node.host.replica(GROUP), dropped]).toEqual([['disk'], null, []]);
   },
 );
 
-test('E282 a checkpoint with an I/O error is dropped if the log still has all entries', () => {
+test('E271 a checkpoint with an I/O error is dropped if the log still has all entries', () => {
   const whole = { truncatedIndex: 0, truncatedTerm: 0, termRuns: [{ index: 1, term: 1 }] };
   const failure = Object.assign(new Error('EIO'), { code: 'EIO' });
   const node = recover({ ...RECOVERED, ...whole, checkpoints: [NEWEST] }, failure);

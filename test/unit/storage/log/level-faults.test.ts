@@ -135,7 +135,7 @@ describe('the log over LevelDB', () => {
   });
 });
 
-describe('E280 damage to a LevelDB file', () => {
+describe('E269 damage to a LevelDB file', () => {
   const HARMS: Record<string, (file: string) => void> = {
     missing: (file) => rmSync(file),
     empty: (file) => truncateSync(file, 0),
@@ -196,7 +196,7 @@ describe('E280 damage to a LevelDB file', () => {
   );
 
   it.for(['state', 'entries-000001'])(
-    'E281 a log file in %s can’t be opened: the start fails, and nothing is lost',
+    'E270 a log file in %s can’t be opened: the start fails, and nothing is lost',
     async (store, context) => {
       skipWithout("Linux's build of LevelDB", context);
       const directory = await makeLog();

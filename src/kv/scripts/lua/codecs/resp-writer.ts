@@ -4,7 +4,7 @@ import type { WorkBudget } from '../../../work-budget.js';
 import { formatFloat, numberToString } from '../numbers.js';
 import { writeString } from '../strings.js';
 import { LuaTable } from '../table.js';
-import { LuaError, typeName, type LuaValue, type Runtime } from '../values.js';
+import { typeName, type LuaValue, type Runtime } from '../values.js';
 import { INT64_LIMIT } from './binary-numbers.js';
 import { chargeScan, PIECE_BYTES, type Job } from './job.js';
 import { CR, FORMAT_BYTES, LF, RespType } from './resp-types.js';

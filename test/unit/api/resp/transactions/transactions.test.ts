@@ -113,7 +113,7 @@ describe('MULTI and EXEC', () => {
     expect(harness.input.bytes).toBe(0);
   });
 
-  it("E300 deliver replies that exceed the client's output limit", () => {
+  it("E281 deliver replies that exceed the client's output limit", () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
     const client = harness.connect();
     harness.ask(client, multibulk('SET', 'a', 'x'.repeat(300_000)));
@@ -132,7 +132,7 @@ describe('MULTI and EXEC', () => {
   });
 });
 
-it('E304 a pipelined read that exceeds the output limit gets its reply if the next command deletes the key', () => {
+it('E285 a pipelined read that exceeds the output limit gets its reply if the next command deletes the key', () => {
   const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
   const client = harness.connect();
   harness.ask(client, multibulk('SET', 'a', 'x'.repeat(600_000)));
@@ -268,7 +268,7 @@ describe('with keys in several shards, on a fast listener', () => {
     );
   });
 
-  it.each(['SUNION a b', 'EVAL return 2 a b'])('E312 applies nothing if %s spans shards', (read) => {
+  it.each(['SUNION a b', 'EVAL return 2 a b'])('E291 applies nothing if %s spans shards', (read) => {
     const harness = new RespHarness();
     const client = harness.connect(true, 'forward', true);
     ask(harness, client, 'SADD a 1', 'SADD b 2');
@@ -277,7 +277,7 @@ describe('with keys in several shards, on a fast listener', () => {
   });
 
   it.each(['OUT_OF_MEMORY', 'SESSIONS_FULL', 'OVERLOADED'] as const)(
-    'E313 delivers the replies of the applied parts if another shard reports %s',
+    'E292 delivers the replies of the applied parts if another shard reports %s',
     (reason) => {
       const harness = new RespHarness();
       const client = harness.connect(true, 'forward', true);

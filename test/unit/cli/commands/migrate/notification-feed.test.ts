@@ -81,7 +81,7 @@ test.each([
   // The counters were reset, and a flush has brought its own counter back to the old value.
   [{ info: 1 }, 1, 0],
 ])(
-  'E271 the counters %o cause %i full scans and %i reads of the groups',
+  'E265 the counters %o cause %i full scans and %i reads of the groups',
   async (change, scanCount, readCount) => {
     const calls = { info: 100, flushdb: 1 };
     const { feed, pong, scans, onGroupsChanged } = await openFeed(calls);
@@ -101,7 +101,7 @@ test.each([
   [{ info: 1, flushdb: 0, 'config|set': 0 }, 0, 1],
   [{ swapdb: 1 }, 1, 0],
 ])(
-  'E322 with --merge, the counters %o cause %i full scans and %i warnings',
+  'E297 with --merge, the counters %o cause %i full scans and %i warnings',
   async (change, scanCount, warningCount) => {
     const calls = { info: 100, flushdb: 1, 'config|set': 1 };
     const { feed, pong, scans, setWarning } = await openFeed(calls, false);
