@@ -156,9 +156,9 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
       swarm: { nodes: 3, replicas: 3, memory: null },
     },
     file: 'src/kv/transactions/transaction.ts',
-    find: '    if (!isFull || isWriteOp(buffer[start] as number)) {',
-    replace: `    if (at === end && context.index % 50 === 0) context.putNil();
-    else if (!isFull || isWriteOp(buffer[start] as number)) {`,
+    find: '    if (!isFull) {',
+    replace: `    if (at === end && c.index % 50 === 0) putNil(out);
+    else if (!isFull) {`,
   },
 ];
 

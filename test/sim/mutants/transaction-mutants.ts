@@ -175,7 +175,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     arena: scenario('readOnly'),
     file: PARTS,
     find: 'yield* this.runAt(prepared, new CommittedKeys',
-    replace: 'yield* this.runAt(this.now(), new CommittedKeys',
+    replace: 'yield* this.runAt(this.firstRunMoment(null), new CommittedKeys',
   },
   {
     name: 'finish-refused',
