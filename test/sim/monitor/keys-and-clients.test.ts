@@ -136,6 +136,8 @@ test('with many keys and prefixes, the estimate is close and the list is bounded
   const world = await DoctorWorld.settled(4, 5);
   const pairs = Array.from({ length: 30_000 }, (_, i) => [i % 3 === 0 ? `page:${i}` : `user${i}:name`, 'x']);
   world.ask(['MSET', ...pairs.flat()]);
+  // MSET is acknowledged once it is committed. A read waits until every shard has applied it, but a sample doesn't.
+  expect(world.number('DBSIZE')).toBe(30_000);
   const rows = prefixesOf(world);
   expect(rows.length).toBeLessThanOrEqual(257);
   expect((rows.find(({ prefix }) => prefix === 'page:')?.keys ?? 0) / 10_000).toBeCloseTo(1, 0.7);
