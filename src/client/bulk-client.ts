@@ -380,9 +380,11 @@ export class BulkClient {
         rangeOffset: index * READ_PIECE_BYTES,
         keepsVersion: index === 0,
       }));
-      const answers = await Promise.all(wanted.map((fields) => this.readRanges([key], fields)));
+      const answers = await Promise.all(
+        wanted.map((fields) => this.readRanges([key], fields).catch(nullIfOverloaded)),
+      );
       const ranges: Range[] = [];
-      // A node drops responses while it has too many waiting to be sent, so read any missing range again.
+      // A node rejects reads while it has too many responses waiting to be sent, so read any missing range again.
       for (const [i, fields] of wanted.entries())
         ranges.push(answers[i]?.[0] ?? (await this.readRange(key, fields)));
       const [first] = ranges as [Range];
@@ -677,6 +679,11 @@ export class BulkClient {
   private shardOf(key: Uint8Array, database: number): GroupId {
     return this.deps.dispatcher.routes.shardOfKey(key, database);
   }
+}
+
+function nullIfOverloaded(error: unknown): null {
+  if (QuorateError.is(error) && error.code === 'OVERLOADED') return null;
+  throw error;
 }
 
 function isTooLarge(error: unknown): boolean {
