@@ -21,6 +21,8 @@ const { values } = parseArgs({
 });
 const endMs = performance.now() + Number(values.minutes) * 60_000;
 const sandbox = new Sandbox();
+/** A sandbox holds one cluster. */
+const tinySandbox = new Sandbox();
 /** Commands that showed a difference and are no longer sent. */
 const left = new Set(values.without.split(','));
 let differences = 0;
@@ -31,7 +33,7 @@ try {
     Number(values.shards),
     values.only,
   );
-  const tinyPort = await startTinyNode(sandbox, Number(values.shards));
+  const tinyPort = await startTinyNode(tinySandbox, Number(values.shards));
   for (let seed = Number(values.seed); performance.now() < endMs; seed++) {
     for (const [server, port] of Object.entries({ redis: ports.redis, quorate: tinyPort })) {
       if (values.only !== '' || left.has('drains')) break;
@@ -93,6 +95,7 @@ try {
   }
 } finally {
   await sandbox.close();
+  await tinySandbox.close();
 }
 console.log(`${streams} streams, ${differences} commands with differences`);
 process.exitCode = differences > 0 ? 1 : 0;
