@@ -11,18 +11,15 @@ import { SummaryReporter } from './test/support/runner/reporter.js';
 import { INTEGRATION_TESTS, IS_SHORT, SIM_TESTS } from './test/support/runner/run-length.js';
 import { SlowFirstSequencer } from './test/support/runner/sequencer.js';
 import { filesExcludedFrom } from './test/support/runner/test-parts.js';
+import { TEST_V8_FLAGS } from './test/support/runner/v8-flags.js';
 
 /**
  * The timeout for CPU-bound tests. It is generous, because their duration depends mostly on how busy the machine is.
  */
 const COMPUTING_MS_MAX = 1_200_000;
 
-// These flags apply to the worker threads, not to processes that tests start. Tests run a lot of code only a few times,
-// so fast compilation matters more than fast code. They also produce a lot of short-lived garbage.
-v8.setFlagsFromString('--always-sparkplug --max-inlined-bytecode-size-cumulative=200');
-// Later versions don't have this flag.
-if (process.version.startsWith('v20.')) v8.setFlagsFromString('--interrupt-budget=500000');
-v8.setFlagsFromString('--max-semi-space-size=64');
+// The worker threads inherit these flags.
+v8.setFlagsFromString(TEST_V8_FLAGS.join(' '));
 
 /** Unit tests that use real sockets, timers or child processes, and so must not be starved of CPU time. */
 const IO_TESTS = [

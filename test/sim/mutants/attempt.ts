@@ -1,5 +1,5 @@
 /**
- * A child process of the mutation check, which runs inside a copy of the source. It runs seeds in one arena and prints
+ * A child process of the mutation check, which is bundled with a mutant's edits. It runs seeds in one arena and prints
  * a JSON line for each. It exits after the first seed that a checker catches, or after the last seed if `all` is set.
  */
 import type { ArenaOptions } from './mutant.js';

@@ -1,17 +1,16 @@
 /**
- * Runs a tree's seeds in child processes until a checker catches one, or the seeds or time run out. A child that prints
+ * Runs a build's seeds in child processes until a checker catches one, or the seeds or time run out. A child that prints
  * nothing for a while is considered hung. It is killed, and a new child continues with the next seed. A hang doesn't
  * count as a catch.
  */
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
+import { TEST_V8_FLAGS } from '../../support/runner/v8-flags.js';
 import type { Attempt, Played } from './attempt.js';
 import type { ArenaOptions } from './mutant.js';
 import type { Catch } from './verdict.js';
 
 const SILENCE_MS = 60_000;
-const RUNNER = fileURLToPath(new URL('../../../scripts/run-bundled.mjs', import.meta.url));
 
 export interface HuntOptions {
   readonly arena: ArenaOptions;
@@ -31,7 +30,7 @@ export interface HuntResult {
   readonly lastUncaught: string | null;
 }
 
-export async function hunt(tree: string, options: HuntOptions): Promise<HuntResult> {
+export async function hunt(program: string, options: HuntOptions): Promise<HuntResult> {
   const beginMs = performance.now();
   const endMs = beginMs + options.secondsMax * 1000;
   const left = [...options.seeds];
@@ -41,7 +40,7 @@ export async function hunt(tree: string, options: HuntOptions): Promise<HuntResu
   let played = 0;
   while (left.length > 0 && (caught === null || options.all === true) && performance.now() < endMs) {
     const attempt: Attempt = { arena: options.arena, seeds: [...left], all: options.all === true };
-    const why = await runChild(tree, attempt, endMs, (run) => {
+    const why = await runChild(program, attempt, endMs, (run) => {
       left.shift();
       played++;
       if (run.caught !== null) caught ??= { seed: run.seed, ...run.caught };
@@ -63,15 +62,13 @@ export async function hunt(tree: string, options: HuntOptions): Promise<HuntResu
 
 /** Resolves to null if the child finished, or otherwise to the reason why it didn't. */
 function runChild(
-  tree: string,
+  program: string,
   attempt: Attempt,
   endMs: number,
   onPlayed: (played: Played) => void,
 ): Promise<string | null> {
   return new Promise((resolve, reject) => {
-    const script = 'test/sim/mutants/attempt.ts';
-    const child = spawn(process.execPath, [RUNNER, script, JSON.stringify(attempt)], {
-      cwd: tree,
+    const child = spawn(process.execPath, [...TEST_V8_FLAGS, program, JSON.stringify(attempt)], {
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     let why: string | null = null;

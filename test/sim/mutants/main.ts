@@ -3,14 +3,12 @@
  * unmodified source must then pass every seed that caught a mutant. Exits with 1 if a mutant survives or the unmodified
  * source fails, and with 2 for invalid options.
  */
-import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { hunt, type HuntResult } from './hunt.js';
 import { MUTANTS } from './list.js';
 import { editsOf, type ArenaOptions, type Mutant } from './mutant.js';
-import { makeTree, removeTree } from './tree.js';
+import { MutantBuilder } from './mutant-builder.js';
 
-const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const SEEDS_MAX = 300;
 const SECONDS_MAX = 240;
 const CHILDREN = 2;
@@ -87,25 +85,23 @@ async function main(): Promise<number> {
 async function huntAll(options: Options): Promise<Row[]> {
   const rows: Row[] = [];
   const waiting = [...options.mutants];
+  const seeds = Array.from({ length: options.seeds }, (_, i) => i + 1);
   const work = async (): Promise<void> => {
-    for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
-      const row = { mutant, ...(await huntOne(mutant, options)) };
-      rows.push(row);
-      if (!options.json) console.log(describeRow(row));
+    const builder = new MutantBuilder();
+    try {
+      for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
+        const program = await builder.build(editsOf(mutant));
+        const result = await hunt(program, { arena: mutant.arena, seeds, secondsMax: options.seconds });
+        const row = { mutant, ...result };
+        rows.push(row);
+        if (!options.json) console.log(describeRow(row));
+      }
+    } finally {
+      await builder.close();
     }
   };
   await Promise.all(Array.from({ length: options.children }, work));
   return rows;
-}
-
-async function huntOne(mutant: Mutant, options: Options): Promise<HuntResult> {
-  const tree = makeTree(ROOT, editsOf(mutant));
-  try {
-    const seeds = Array.from({ length: options.seeds }, (_, i) => i + 1);
-    return await hunt(tree, { arena: mutant.arena, seeds, secondsMax: options.seconds });
-  } finally {
-    removeTree(tree);
-  }
 }
 
 function describeRow({ mutant, caught, played, seconds, uncaught }: Row): string {
@@ -140,12 +136,12 @@ async function playUnbroken(rows: readonly Row[], options: Options): Promise<Con
   const waiting = [...arenas.values()];
   const failures: string[] = [];
   let played = 0;
-  const tree = makeTree(ROOT, []);
-  const work = async (): Promise<void> => {
+  const builder = new MutantBuilder();
+  const work = async (program: string): Promise<void> => {
     for (let one = waiting.shift(); one !== undefined; one = waiting.shift()) {
       const { arena } = one;
       const seeds = [...one.seeds];
-      const result = await hunt(tree, { arena, seeds, secondsMax: options.seconds, all: true });
+      const result = await hunt(program, { arena, seeds, secondsMax: options.seconds, all: true });
       played += result.played;
       const where = JSON.stringify(arena);
       if (result.caught !== null) {
@@ -157,9 +153,10 @@ async function playUnbroken(rows: readonly Row[], options: Options): Promise<Con
     }
   };
   try {
-    await Promise.all(Array.from({ length: options.children }, work));
+    const program = await builder.build([]);
+    await Promise.all(Array.from({ length: options.children }, () => work(program)));
   } finally {
-    removeTree(tree);
+    await builder.close();
   }
   return { played, failures };
 }

@@ -1,0 +1,11 @@
+/**
+ * V8 flags for tests and simulations, but not for the real nodes that tests start. Tests run a lot of code only a few
+ * times, so fast compilation matters more than fast code. They also produce a lot of short-lived garbage.
+ */
+export const TEST_V8_FLAGS = [
+  '--always-sparkplug',
+  '--max-inlined-bytecode-size-cumulative=200',
+  '--max-semi-space-size=64',
+  // Later versions don't have this flag.
+  ...(process.version.startsWith('v20.') ? ['--interrupt-budget=500000'] : []),
+];
