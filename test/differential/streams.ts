@@ -1,6 +1,8 @@
 /** Random command streams: single commands, transactions, scripts, and keys that expire during the stream. */
 import fc from 'fast-check';
 
+import { ByteWriter } from '../../src/base/index.js';
+import * as kv from '../../src/kv/index.js';
 import { LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
 import type { Command } from './raw-client.js';
 import { ANY_WORD, KEYS } from './redis-syntax.js';
@@ -67,7 +69,8 @@ export function commandListsOf(
     .tuple(one, fc.nat(), fc.constantFrom('drop', 'add', 'replace'), ANY_WORD)
     .map(([words, at, change, word]) => withFirmReply(changeWord(words, at, change, word)));
   const script = fc.tuple(fc.constantFrom('call', 'pcall'), one, fc.nat(7)).map(([call, words, die]) => {
-    const keys = die === 0 ? [] : words.filter(isKey);
+    const positions = keyPositionsOf(words);
+    const keys = die === 0 ? [] : words.filter((word, at) => isKey(word) || positions.has(at));
     return ['EVAL', `return redis.${call}(unpack(ARGV))`, String(keys.length), ...keys, ...words];
   });
   const plain = fc.oneof(
@@ -82,6 +85,18 @@ export function commandListsOf(
     { weight: 12, arbitrary: plain.map((command) => [command]) },
     { weight: hasTransactions ? 1 : 0, arbitrary: transaction },
   );
+}
+
+/** The positions that the command treats as keys. Any word can be there, such as `WEIGHTS` in `ZINTER 2 a WEIGHTS`. */
+function keyPositionsOf(words: Command): Set<number> {
+  const w = new ByteWriter();
+  for (const word of words) kv.putValue(w, Buffer.from(word, 'latin1'));
+  const args = kv.argumentsFrom(new kv.EncodedArguments().read(w.buffer, 0, w.length), 1);
+  const positions = new Set<number>();
+  for (const spec of kv.COMMANDS[kv.findRow(args)]?.resolve(args).keys ?? [])
+    for (let at = kv.firstKeyAt(spec, args); at <= kv.lastKeyAt(spec, args); at += spec.step)
+      positions.add(at);
+  return positions;
 }
 
 /**

@@ -7,7 +7,7 @@ import { expect, it } from 'vitest';
 import { DATA_COMMAND_LIST } from '../../src/kv/index.js';
 import { generatorsOf, TYPE_NAMES } from '../support/collection-commands.js';
 import { AllowedDifferences, Verdict } from '../differential/allowed-differences.js';
-import { streamsOf } from '../differential/streams.js';
+import { commandListsOf, streamsOf } from '../differential/streams.js';
 import { multibulk } from './api/resp/resp-harness.js';
 
 const CROSS_SLOT = '-CROSSSLOT no\r\n';
@@ -76,4 +76,20 @@ it('every command on a collection has a generator, and is compared', () => {
   expect(generated.filter((name) => new AllowedDifferences(1).isCompared(name)).sort()).toEqual(
     served.sort(),
   );
+});
+
+it.each([
+  ['zinter 2 a WEIGHTS 1', 'a WEIGHTS'],
+  ['zunionstore b 2 a AGGREGATE MIN', 'b a AGGREGATE'],
+  ['lmpop 2 a LEFT RIGHT', 'a LEFT'],
+  ['xread STREAMS a 0 10 text', 'a 0'],
+  ['object encoding text', 'text'],
+  ['mset a 1 text 2', 'a text'],
+])('a script that runs %s declares every word that is used as a key, or none', (line, keys) => {
+  const declared = fc
+    .sample(commandListsOf(fc.constant(line.split(' ')), true, false), { seed: 1, numRuns: 1000 })
+    .flat()
+    .filter(([name]) => name === 'EVAL')
+    .map((words) => words.slice(3, 3 + Number(words[2])).join(' '));
+  expect(new Set(declared)).toEqual(new Set([keys, '']));
 });
