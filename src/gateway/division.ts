@@ -83,7 +83,10 @@ export interface Piece {
 
 export interface Division {
   readonly pieces: readonly Piece[];
-  /** Joins one result per piece, none of which is an error. Null if the only piece is the whole request. */
+  /**
+   * Joins one result per piece. Only a transaction's results may be errors. Null if the only piece is the whole
+   * request.
+   */
   readonly join: ((results: readonly Uint8Array[]) => Uint8Array) | null;
 }
 
@@ -308,9 +311,9 @@ export function divideTransaction(
     const w = new ByteWriter(64);
     putArray(w, divisions.length);
     let at = 0;
-    for (const division of divisions) {
+    for (const [index, division] of divisions.entries()) {
       const own = elements.slice(at, (at += division.pieces.length));
-      w.bytes(own.find(([tag]) => tag === Tag.error) ?? division.join?.(own) ?? (own[0] as Uint8Array));
+      w.bytes(errorOf(own, nested[index] as Parsed) ?? division.join?.(own) ?? (own[0] as Uint8Array));
     }
     return w.view();
   };
@@ -320,6 +323,14 @@ export function divideTransaction(
     ),
     join,
   };
+}
+
+/**
+ * The error that replaces a divided command's results, if any. MGET reports errors per key instead, because the
+ * transaction may have deleted the values that the other shards returned.
+ */
+function errorOf(results: readonly Uint8Array[], { command }: Parsed): Uint8Array | undefined {
+  return command?.name === 'mget' ? undefined : results.find(([tag]) => tag === Tag.error);
 }
 
 /**
@@ -420,9 +431,10 @@ function joinResults(
   return w.view();
 }
 
+/** An error in place of an array stands for each of its elements. */
 function elementsInOrder(arrays: readonly Uint8Array[], arrayOfElement: readonly number[]): Uint8Array[] {
-  const elements = arrays.map((array) => elementsOf(array).values());
-  return arrayOfElement.map((index) => elements[index]?.next().value as Uint8Array);
+  const elements = arrays.map((array) => (array[0] === Tag.error ? null : elementsOf(array).values()));
+  return arrayOfElement.map((index) => (elements[index]?.next().value ?? arrays[index]) as Uint8Array);
 }
 
 /** Returns views of the results in an array. */

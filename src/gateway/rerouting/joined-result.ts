@@ -1,6 +1,17 @@
 /** Waits for the results of all pieces of a divided request (division.ts), and joins them into one result. */
 import { ByteWriter, copyBytes, reasonFromNumber, type ErrorReason } from '../../base/index.js';
-import { isWriteOp, KvError, putFailed, Tag, worseFailure, type Script } from '../../kv/index.js';
+import {
+  failureText,
+  isTransaction,
+  isWriteOp,
+  KvError,
+  PART_REJECTIONS,
+  putErrorText,
+  putFailed,
+  Tag,
+  worseFailure,
+  type Script,
+} from '../../kv/index.js';
 import type { PendingCounts, ResultSink } from '../pending-commands.js';
 import type { Division } from '../division.js';
 
@@ -55,6 +66,10 @@ export class JoinedResult implements ResultSink {
       ({ request }, index) => isWriteOp(request[0] as number) && hasRun(results[index] as Uint8Array),
     );
     if (hasWritten) {
+      // The applied parts' replies may be the only copy of what they removed. The other parts' commands get the error.
+      const isOfTransaction = division.pieces.every(({ request }) => isTransaction(request[0] as number));
+      if (isOfTransaction && division.join !== null && problems.every(isRejection))
+        return division.join(results.map(failureAsError));
       const w = new ByteWriter(128);
       putFailed(w, 'OUTCOME_UNKNOWN', 'only part of the command was applied', 0);
       return w.view();
@@ -67,6 +82,17 @@ export class JoinedResult implements ResultSink {
 function hasRun([tag, error]: Uint8Array): boolean {
   if (tag !== Tag.error) return tag !== Tag.failed;
   return error === KvError.replyNotKept;
+}
+
+function isRejection(problem: Uint8Array): boolean {
+  return problem[0] === Tag.error || PART_REJECTIONS.includes(reasonOf(problem));
+}
+
+function failureAsError(result: Uint8Array): Uint8Array {
+  if (result[0] !== Tag.failed) return result;
+  const w = new ByteWriter(128);
+  putErrorText(w, failureText(reasonOf(result), ''));
+  return w.view();
 }
 
 function reasonOf([tag, number = 0]: Uint8Array): ErrorReason {

@@ -52,6 +52,18 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   INTERNAL: 'OUTCOMEUNKNOWN internal error; the command may or may not have been applied',
 };
 
+/** The failures with which a healthy node or shard rejects its part of a transaction before it runs. */
+export const PART_REJECTIONS: readonly ErrorReason[] = [
+  'OUT_OF_MEMORY',
+  'PREFIX_FULL',
+  'DISK_FULL',
+  'TOO_LARGE',
+  'OVERLOADED',
+  'SESSIONS_FULL',
+  'READ_ONLY',
+  'STALE_MAP',
+];
+
 /** For a multi-shard command that was applied on only some of its shards. */
 export const PARTLY_APPLIED_TEXT = 'OUTCOMEUNKNOWN the command was only partially applied';
 

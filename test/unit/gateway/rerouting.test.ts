@@ -308,6 +308,31 @@ test('a write of which only a part was applied has an unknown outcome', () => {
   expect(c.results).toEqual(['!OUTCOME_UNKNOWN 0', 'OK']);
 });
 
+test.each([
+  ['a size limit', null, /value/i],
+  ['a lack of memory', 'OUT_OF_MEMORY', /OOM/],
+] as const)(
+  'E298 a divided transaction delivers its applied part if %s stops the other',
+  (_what, reason, error) => {
+    const [w, c] = [new World(), new Connection('transactions')];
+    w.send(c, STAYS, call('set', STAYS, 'job'));
+    w.serve();
+    const tooLong = call('set', MOVES, 'x'.repeat(2000));
+    w.send(c, STAYS, transaction([], call('mget', MOVES, STAYS), call('getdel', STAYS), tooLong));
+    w.seal();
+    w.setMap(2, LOW, HIGH);
+    const target = w.node(1).replica(2);
+    while (!target.handed.some(({ bytes }) => bytes.length > tooLong.length)) {
+      for (const shard of [1, 2]) while (w.node(1).replica(shard).handed.length > 0) w.runNext(shard);
+      w.run(0.01);
+    }
+    if (reason !== null) target.refuse(reason);
+    w.serve();
+    const rejected: unknown = expect.stringMatching(error);
+    expect(c.results[1]).toEqual([[rejected, '$job'], '$job', rejected]);
+  },
+);
+
 test('when a shard is retired, its unsent commands go to the new owner, and an in-doubt write is abandoned', () => {
   const [w, c, popper] = [new World(), new Connection(), new Connection()];
   const source = w.node(1).replica(1);

@@ -20,6 +20,7 @@ import {
   KvError,
   Outcome,
   outcomeOf,
+  PART_REJECTIONS,
   PARTLY_APPLIED_TEXT,
   putErrorText,
   readErrorText,
@@ -41,16 +42,6 @@ import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
 const RESULTS_AT = 5;
 /** Marks a command whose reply is in `special`. */
 const SPECIAL = -1;
-/** The failures with which a healthy node or shard rejects a part before it runs. */
-const LIMIT_REASONS: readonly ErrorReason[] = [
-  'OUT_OF_MEMORY',
-  'PREFIX_FULL',
-  'DISK_FULL',
-  'TOO_LARGE',
-  'OVERLOADED',
-  'SESSIONS_FULL',
-  'READ_ONLY',
-];
 
 export class TransactionReply implements MultiShardCommand {
   /** Set when the transaction is sent. */
@@ -197,7 +188,7 @@ export class TransactionReply implements MultiShardCommand {
 
   private takeFailure(part: number, reader: ByteReader): void {
     const reason = reasonFromNumber(reader.u8());
-    if (this.writes.length > 1 && this.isWrite && LIMIT_REASONS.includes(reason)) {
+    if (this.writes.length > 1 && this.isWrite && PART_REJECTIONS.includes(reason)) {
       const error = new ByteWriter();
       putErrorText(error, failureText(reason, ''));
       return this.takeRefusal(part, new ByteReader(error.view(), 1), 0);

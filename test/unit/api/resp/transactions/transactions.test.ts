@@ -293,6 +293,14 @@ describe('with keys in several shards, on a fast listener', () => {
     },
   );
 
+  it("E298 delivers the replies of the applied parts if another part can't follow its slots", () => {
+    const harness = new RespHarness();
+    const client = harness.connect(true, 'forward', true);
+    ask(harness, client, 'SET a job');
+    harness.gateway.failing.set(1, { reason: 'STALE_MAP', message: '' });
+    expect(ask(harness, client, 'MULTI', 'GETDEL a', 'DBSIZE', 'EXEC')).toMatch(/\|\*2\|\$3\|job\|-[^|]*\|$/);
+  });
+
   it('E182 is rejected before anything is applied when keys are watched', () => {
     const harness = new RespHarness();
     const client = harness.connect(true, 'forward', true);
