@@ -126,4 +126,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   loadPlatform,
   self: [process.execPath, ...process.execArgv, fileURLToPath(import.meta.url)],
 });
+// Exiting would discard the output that a full pipe hasn't accepted yet.
+for (const stream of [process.stdout, process.stderr])
+  if (stream.writableLength > 0) await new Promise((flushed) => void stream.write('', flushed));
 process.exit(exitCode);

@@ -114,6 +114,13 @@ describe('get, set and del', () => {
     expect((await inShell('"$@" > /dev/full', 'get bytes')).code).toBe(1);
   });
 
+  it('E300 the program waits for a full pipe before it exits, unless the reader leaves', async () => {
+    const toFullPipe = '(head -c 65536 /dev/zero; "$@") | ';
+    const { out: help } = await inShell(`${toFullPipe}(sleep 2; tail -c +65537)`, 'get --help');
+    expect(help).toContain('--raw');
+    expect(await inShell(`${toFullPipe}sleep 2`, 'get --help')).toMatchObject({ code: 0, err: '' });
+  });
+
   it.each([
     ['two\nlines é', 'two\nlines é\n'],
     ['\x1b[2J"\\\u009b\u202e', '"\\x1b[2J\\"\\\\\\xc2\\x9b\\xe2\\x80\\xae"\n'],
