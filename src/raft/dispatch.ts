@@ -94,6 +94,7 @@ export function stepMessage(state: RaftState, message: Message): StepVerdict {
   if (dropReason !== null) return dropReason;
   if (findContradiction(state, message) !== null) return 'malformed';
   if (hasImplausibleNumber(state, message)) return 'leap';
+  if (state.configuration.version === 0) state.versionAtJoin ||= message.configurationVersion;
   if (message.type === 'removed') {
     handleRemoved(state, message);
     return 'taken';
@@ -310,13 +311,16 @@ function findContradiction(state: RaftState, message: Message): string | null {
 function hasImplausibleNumber(state: RaftState, message: Message): boolean {
   const { term, configuration, log } = state;
   if (isImplausible(term, message.term)) return true;
-  if (isImplausible(configuration.version, message.configurationVersion)) return true;
+  // A new replica replays old configurations, which may be many recoveries behind the one that added it.
+  const isNew = configuration.version === 0;
+  const version = isNew ? 0 : Math.max(configuration.version, state.versionAtJoin);
+  if (isImplausible(version, message.configurationVersion)) return true;
   if (message.type !== 'snapshot') return false;
   const { snapshot } = message;
   return (
     isImplausibleIndex(log.lastIndex, snapshot.index) ||
-    isImplausible(configuration.version, snapshot.configuration.version) ||
-    isImplausibleId(configuration.highestId, snapshot.configuration.highestId)
+    isImplausible(version, snapshot.configuration.version) ||
+    isImplausibleId(isNew ? 0 : Math.max(configuration.highestId, state.id), snapshot.configuration.highestId)
   );
 }
 

@@ -84,6 +84,11 @@ export class RaftState {
   /** Whether this replica is in the configuration's `voters` or `outgoing`. */
   isVoter = false;
   isSoleVoter = false;
+  /**
+   * The group's configuration version according to the first message, if this replica started without a configuration.
+   * Otherwise 0.
+   */
+  versionAtJoin = 0;
 
   ticks = 0;
   /** Ticks since the leader's last message or the last granted vote. On a leader, ticks since the last CheckQuorum. */

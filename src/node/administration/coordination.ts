@@ -15,7 +15,7 @@ import {
 } from '../../coordinator/index.js';
 import type { Gateway } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
-import { isPlanFinished, MetaMachine, type MetaState } from '../../meta/index.js';
+import { isPlanFinished, membersOf, MetaMachine, type MetaState } from '../../meta/index.js';
 import type { EventRecorder, OrderRequest, ReportedMembers, ShardUsage } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
 import type { LogStore } from '../../storage/index.js';
@@ -78,6 +78,7 @@ export class Coordination {
     this.orders = new Orders({
       ...rest,
       metaTerm: () => this.metaTerm,
+      membersOf: (group) => membersOf(deps.view.state, group),
       awaitApplied: (leader, learner, done) => this.awaitApplied(leader, learner, done),
       clock,
       timers,

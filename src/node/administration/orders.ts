@@ -18,6 +18,7 @@ import {
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { encodeRecovered } from '../../kv/index.js';
+import type { GroupMembers } from '../../meta/index.js';
 import type {
   CatchUp,
   Clock,
@@ -54,6 +55,8 @@ export interface OrdersDeps {
   readonly logger: Logger;
   /** The highest meta group term that this node has seen. */
   readonly metaTerm: () => Term;
+  /** The group's members in this node's copy of the cluster state. */
+  readonly membersOf: (group: GroupId) => GroupMembers | null;
   /** Whether a node has announced that it is shutting down, and hasn't restarted since. */
   readonly isStopping: (node: NodeId) => boolean;
   /** Waits briefly for a learner to reach its leader's current applied index. `problem` is null on success. */
@@ -112,7 +115,7 @@ export class Orders {
 
   private dispatch(order: OrderRequest, reply: Reply): void {
     const replica = this.deps.host.replica(order.group);
-    const problem = replica === null ? null : problemOfNumbers(order, replica.configuration);
+    const problem = replica === null ? null : problemOfNumbers(order, this.knownNumbersOf(replica, order));
     if (problem !== null)
       return reply({ code: 'REFUSED', message: `${nameOf(order.group)}: ${problem}` }, null);
     if (order.action === 'gone') {
@@ -150,6 +153,21 @@ export class Orders {
       case 'transfer_leader':
         this.transferLeader(replica, order, reply);
     }
+  }
+
+  /**
+   * A successor's id and version grow with each recovery of the meta group, so they can be any distance ahead of the
+   * replica's. The meta group records them before the order is sent.
+   */
+  private knownNumbersOf(
+    { group, configuration }: Replica,
+    { action }: OrderRequest,
+  ): Pick<Configuration, 'version' | 'highestId'> {
+    const recorded = action === 'succeed' ? this.deps.membersOf(group) : null;
+    return {
+      version: Math.max(configuration.version, recorded?.configurationVersion ?? 0),
+      highestId: Math.max(configuration.highestId, recorded?.highestId ?? 0),
+    };
   }
 
   /**
@@ -366,8 +384,8 @@ export function problemOfTerm({ coordinatorTerm }: OrderRequest, known: Term): s
 
 /**
  * Returns null if the order's replica ids and configuration version are plausible next values for the group. These
- * numbers only increase, so accepting a huge one could make the group run out of them. Recovering a group does skip
- * some numbers, but few enough that other nodes still accept the new values (docs/decisions/0035-term-jumps.md).
+ * numbers only increase, so accepting a huge one could make the group run out of them.
+ * The limits are explained in docs/decisions/0035-term-jumps.md.
  */
 export function problemOfNumbers(
   { add, expectedVersion }: OrderRequest,

@@ -82,3 +82,30 @@ test('E295 a meta group that is recovered repeatedly keeps working with versions
   expect(world.cluster.failure).toBeNull();
   expect(world.ask(['GET', 'kept'])[0]).toContain('before');
 });
+
+test('E295 a shard can be recovered after repeated recoveries of the meta group', () => {
+  const world = new PlainWorld(1, 74);
+  const { machines } = world.cluster;
+  const [one, ...others] = machines as [Machine, Machine, Machine];
+  world.ask(['SET', 'kept', 'before']);
+  // By the last round, the id and the version of the shard's successor are both beyond the limits for jumps.
+  for (let seed = 1, isLast = false; !isLast; seed++) {
+    isLast = world.shard(0).configurationVersion > 3 * 2 ** 32;
+    for (const machine of machines) world.cluster.crash(machine, 'power');
+    expect(recoverMetaOf(world, one, false, seed)).toMatchObject({ isAlone: false });
+    startAlone(world, one, '700s');
+    if (isLast) {
+      const replica = world.shard(1).replicas.find(({ node }) => node === one.nodeId)?.replica ?? 0;
+      world.manage({ action: 'recover', group: 1, replica });
+      world.until('recovered', 20_000, () => {
+        const { replicas } = world.shard(1);
+        return replicas.length === 1 ? null : JSON.stringify(world.look()?.plans.at(-1));
+      });
+    }
+    for (const machine of others) world.cluster.start(machine);
+    world.settle(({ shards }) => shards.every(({ replicas }) => replicas.length === 3));
+  }
+  expect(world.cluster.failure).toBeNull();
+  expect(world.shard(1).replicas.every(({ replica }) => replica > 2 ** 20)).toBe(true);
+  expect(world.ask(['GET', 'kept'])[0]).toContain('before');
+});

@@ -9,7 +9,12 @@ import { SIM_LOG_SIZES } from '../world/disk.js';
 import { NodeTimers, plainCompressor, SeededEntropy } from '../world/ports.js';
 
 /** Applies `quorate recover-meta` to the files of a machine that is down. */
-export function recoverMetaOf(world: PlainWorld, machine: Machine, isDry = false): MetaRecovery | string {
+export function recoverMetaOf(
+  world: PlainWorld,
+  machine: Machine,
+  isDry = false,
+  seed = machine.nodeId,
+): MetaRecovery | string {
   const owner = world.loop.owner();
   let outcome: MetaRecovery | string = 'no answer';
   const ports = {
@@ -21,7 +26,7 @@ export function recoverMetaOf(world: PlainWorld, machine: Machine, isDry = false
     logSizes: SIM_LOG_SIZES,
     files: machine.disk.files(owner),
     crc32,
-    entropy: new SeededEntropy(new Prng(machine.nodeId)),
+    entropy: new SeededEntropy(new Prng(seed)),
     compressor: plainCompressor,
     authenticator: null,
     controlClient: world.network.control(owner).client,

@@ -2,7 +2,15 @@
  * Invalid messages are dropped before they have any effect. Non-members are ignored, and notified if they were removed.
  */
 import { expect, test } from 'vitest';
-import type { Entry, Message, MessageType, Raft } from '../../../src/raft/index.js';
+import { configurationEntries } from '../../../src/codec/index.js';
+import {
+  EntryKind,
+  NO_CONFIGURATION,
+  type Entry,
+  type Message,
+  type MessageType,
+  type Raft,
+} from '../../../src/raft/index.js';
 import {
   makeConfiguration,
   makeEntries,
@@ -173,6 +181,18 @@ test('E146 terms after a year of elections, and after a recovery, are accepted; 
   const fresh = makeFollower(IDS);
   expect(fresh.step(makeMessage('heartbeat', { term: 2 ** 40 }))).toBe('taken');
   expect(fresh.step(makeMessage('heartbeat', { term: 2 ** 53 - 1 }))).toBe('leap');
+});
+
+test('E295 a new replica that replays an old configuration measures jumps from the version at which it joined', () => {
+  const raft = makeFollower(IDS, [], { id: 4 }, { configuration: NO_CONFIGURATION });
+  const head = { to: 4, configurationVersion: 2 ** 34 };
+  const data = configurationEntries.encode(makeConfiguration(IDS));
+  const entries = [{ index: 1, term: 1, kind: EntryKind.configuration, data }];
+  raft.step(makeMessage('append', { ...head, entries, commit: 1 }));
+  settle(raft);
+  raft.applyConfiguration(makeConfiguration(IDS));
+  expect(raft.step(makeMessage('heartbeat', head))).toBe('taken');
+  expect(raft.step(makeMessage('heartbeat', { ...head, configurationVersion: 2 ** 35 }))).toBe('leap');
 });
 
 test('E146 a replica in the highest possible term does not campaign, and does not crash', () => {

@@ -70,6 +70,7 @@ class World {
       timers: { after: () => () => undefined, soon: () => undefined },
       logger: quietLogger,
       metaTerm: () => 7,
+      membersOf: () => null,
       isStopping: (node) => node === 5,
       awaitApplied: (_leader, _learner, done) => this.awaitApplied(done),
       succeed: () => undefined,
