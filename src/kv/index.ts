@@ -130,7 +130,13 @@ export * from './resp/error-texts.js';
 export * from './resp/reply-writer.js';
 export { ResultEncoder } from './resp/reply-writer.js';
 export { CompiledScripts } from './scripts/compiled-scripts.js';
-export { compileScript, runScript, SCRIPT_BYTES_MAX, type CompiledScript } from './scripts/lua/engine.js';
+export {
+  compileScript,
+  isCompileLimit,
+  runScript,
+  SCRIPT_BYTES_MAX,
+  type CompiledScript,
+} from './scripts/lua/engine.js';
 export type { ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
 export { BudgetExceededError, SLICE_STEPS, type Pausable } from './work-budget.js';

@@ -143,6 +143,12 @@ export class AllowedDifferences {
     if (KEY_OF_OTHER_SHARD.test(quorate) && this.shards > 1 && mayUseUndeclaredKeys(command))
       return Verdict.ends;
     if (this.mayRefuse(name, subcommand, quorate, isInScript)) return Verdict.ends;
+    if (
+      name === 'exec' &&
+      /^\*\d/.test(redis) &&
+      queued.some((each) => this.mayFailTransaction(each, quorate))
+    )
+      return Verdict.ends;
     if (name === 'exec' && !NOTHING.test(redis)) return this.compareEach(exchange, queued);
     if (CALL.test(command[1] ?? ''))
       return this.compare({ ...exchange, command: command.slice(3 + Number(command[2])) }, [], true);
@@ -150,6 +156,14 @@ export class AllowedDifferences {
     if (comparison === undefined || !COMPARISONS[comparison](exchange)) return Verdict.different;
     if (comparison === 'by their length, until they differ' && sameElements(exchange, 1)) return Verdict.same;
     return ENDING.includes(comparison) ? Verdict.ends : Verdict.same;
+  }
+
+  /** A script that needs keys of another shard fails its whole transaction with the error that it would get alone. */
+  private mayFailTransaction(command: Command, reply: string): boolean {
+    if (KEY_OF_OTHER_SHARD.test(reply)) return this.shards > 1 && mayUseUndeclaredKeys(command);
+    if (!CALL.test(command[1] ?? '') || !REFUSALS['in scripts, with several shards'].error.test(reply))
+      return false;
+    return this.mayRefuse(command[3 + Number(command[2])]?.toLowerCase() ?? '', '', reply, true);
   }
 
   private mayRefuse(name: string, subcommand: string, reply: string, isInScript: boolean): boolean {

@@ -48,6 +48,22 @@ it.each([
   expect(new AllowedDifferences(shards).compare(exchange)).toBe(verdict);
 });
 
+it.each([
+  [8, `${CALL}|GET|a`, NON_LOCAL, Verdict.ends],
+  [1, `${CALL}|GET|a`, NON_LOCAL, Verdict.different],
+  [8, `${CALL.replace('|0', '|1|a')}|GET|a`, NON_LOCAL, Verdict.different],
+  [8, 'GET|a', NON_LOCAL, Verdict.different],
+  [8, `${CALL}|KEYS|*`, PARTIAL, Verdict.ends],
+  [8, `${CALL}|GET|a`, PARTIAL, Verdict.different],
+  [8, `${CALL}|FLUSHDB`, NOT_IN_SCRIPT, Verdict.different],
+])(
+  'with %i shards, a transaction with %s that fails as a whole with %j',
+  (shards, words, quorate, verdict) => {
+    const exchange = { command: ['EXEC'], redis: array('x'), quorate, elapsedMs: 0 };
+    expect(new AllowedDifferences(shards).compare(exchange, [words.split('|')])).toBe(verdict);
+  },
+);
+
 function sample(...commands: string[]): (readonly string[])[][] {
   const syntax = new Map(commands.map((command) => [command, fc.constant(command.split(' '))]));
   return fc

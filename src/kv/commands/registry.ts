@@ -295,14 +295,14 @@ function* finishNested(
 }
 
 function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: number): void {
+  if (error instanceof WrongShardError && error.key !== null)
+    error = new LimitError(otherShardText(c, error.key));
   if (error instanceof LimitError && c.state.canRollBack) throw error;
   // Charge for building the reply, even if it turned out to be too large.
   c.state.work.spend(REJECTION_STEPS + stepsForBytes(out.length - mark));
   out.length = mark;
   if (error instanceof ArgumentError) putErrorText(out, error.text);
   else if (error instanceof Refusal) putError(out, error.error);
-  else if (error instanceof WrongShardError && error.key !== null)
-    putErrorText(out, otherShardText(c, error.key));
   else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
   else throw error;
 }

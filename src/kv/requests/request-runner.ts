@@ -10,7 +10,7 @@
 import { ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
 import { WrongShardError, type CommandContext } from '../commands/command-context.js';
 import { readCall, runCommand } from '../commands/registry.js';
-import { ArgumentError } from '../encoding/arguments.js';
+import { ArgumentError, LimitError } from '../encoding/arguments.js';
 import {
   COMMAND_HEADER_BYTES,
   databaseOf,
@@ -378,6 +378,7 @@ export class RequestRunner {
     if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
+    if (error instanceof LimitError && this.state.canRollBack) return putErrorText(out, error.text);
     // The errors below aren't stored in the session, because they are retryable or depend only on the request's bytes.
     this.isInSession = false;
     if (error instanceof LockConflict) putError(out, KvError.locked);

@@ -99,6 +99,8 @@ export class ShardScriptHost implements ScriptHost {
   database: number;
   /** The messages that the script has published, or null if there are none. */
   messages: ByteWriter | null = null;
+  /** The error for the latest call of a Redis command that isn't supported, or '' if there was no such call. */
+  unsupportedText = '';
   private readonly result = new ByteWriter(64);
   /**
    * Whether the script has popped or removed an element, which is the first thing a queue worker's script does. If so,
@@ -137,6 +139,10 @@ export class ShardScriptHost implements ScriptHost {
     return seedOf(this.timeUs, this.context.salt);
   }
 
+  onLimit(message: string): void {
+    if (this.context.state.canRollBack) rejectOverLimit(`ERR ${message}`);
+  }
+
   /** Returns a new hint with whatever decides the script's shard, to which the caller adds the key that is elsewhere. */
   placementHint(): PlacementHint {
     return (this.hint ??= hintOf(this.input, this.firstDatabase)).copy();
@@ -149,6 +155,7 @@ export class ShardScriptHost implements ScriptHost {
     const command = this.find(args);
     const error = command === undefined ? unknownText(args) : this.errorOf(command, args);
     if (command === undefined || error !== '') {
+      if (command === undefined && error !== UNKNOWN) this.unsupportedText = error;
       writeError(reply, error);
       return null;
     }
@@ -194,7 +201,9 @@ export class ShardScriptHost implements ScriptHost {
       sizeError || this.denialOf(command, args) || (command.definition?.scriptError?.(args) ?? '');
     if (error !== '') return error;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
-    return isData && this.needsOtherShards(command, args) ? this.otherShardsText(command, args) : '';
+    if (!isData || !this.needsOtherShards(command, args)) return '';
+    const text = this.otherShardsText(command, args);
+    return this.context.state.canRollBack ? rejectOverLimit(text) : text;
   }
 
   private denialOf(command: Command, args: Arguments): string {

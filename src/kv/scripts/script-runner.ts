@@ -7,6 +7,7 @@
 import { decodeUtf8, equalBytes, type ByteReader } from '../../base/index.js';
 import { Permissions } from '../acl/index.js';
 import type { CommandContext } from '../commands/command-context.js';
+import { rejectOverLimit } from '../encoding/arguments.js';
 import {
   expectEnd,
   malformed,
@@ -26,7 +27,7 @@ import {
 import { writeErrorBytes } from '../resp/reply-writer.js';
 import type { Pausable, WorkBudget } from '../work-budget.js';
 import type { CompiledScripts } from './compiled-scripts.js';
-import { runScript, type CompiledScript } from './lua/engine.js';
+import { isCompileLimit, runScript, type CompiledScript } from './lua/engine.js';
 import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 
 /** The cost of looking up a script and starting the interpreter. */
@@ -168,6 +169,7 @@ export function* runEval(
   const compiled = transaction?.compile(runner, script, work) ?? runner.compile(script, work);
   const begunAt = beginReply(out);
   if (typeof compiled === 'string') {
+    if (state.canRollBack && isCompileLimit(compiled)) rejectOverLimit(compiled);
     writeErrorBytes(out, compiled);
     return endReply(out, begunAt);
   }
@@ -187,6 +189,9 @@ export function* runEval(
   c.script = null;
   endReply(out, begunAt);
   if (out.length - begunAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
+  // A script may probe for a command and do without it. If it fails instead, its transaction must not go on to write.
+  if (!succeeded && transaction !== null && state.canRollBack && host.unsupportedText !== '')
+    rejectOverLimit(host.unsupportedText);
   if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
   if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);
   if (succeeded && host.messages !== null) putMessagesBefore(out, begunAt - REPLY_HEAD_BYTES, host.messages);

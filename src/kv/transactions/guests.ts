@@ -8,7 +8,7 @@
 import { appendCommand, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
-import { reject } from '../encoding/arguments.js';
+import { rejectOverLimit } from '../encoding/arguments.js';
 import { DATABASE_COUNT, malformed, readKey } from '../encoding/command-encoding.js';
 import { OUT_OF_MEMORY, putArray, putBytes } from '../encoding/result.js';
 import { GUEST_BYTES_MAX, keyIdOf } from '../encoding/transaction-encoding.js';
@@ -54,7 +54,7 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
     if (this.keys.has(id)) return;
     if (this.loads === null) {
       const hint = this.hint.copy().add(database, bytes, start, end);
-      reject(`${ONLY_DECLARED_KEYS}, so declare this key if you can. ${hint.text()}`);
+      rejectOverLimit(`${ONLY_DECLARED_KEYS}, so declare this key if you can. ${hint.text()}`);
     }
     this.hint.add(database, bytes, start, end);
     const name = bytes.subarray(start, end);
@@ -68,7 +68,7 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
   }
 
   onWholeShard(): void {
-    reject(`${ONLY_DECLARED_KEYS}. ${this.hint.copy().addDatabase(this.state.database).text()}`);
+    rejectOverLimit(`${ONLY_DECLARED_KEYS}. ${this.hint.copy().addDatabase(this.state.database).text()}`);
   }
 
   override record(

@@ -44,6 +44,7 @@ function fakeHost(budget: WorkBudget, seed: number): ScriptHost {
   }
   return {
     createSha1,
+    onLimit: () => undefined,
     randomSeed: () => seed,
     isAllowed: () => true,
     call(args, version, reply) {

@@ -8,6 +8,7 @@ import {
   beginScript,
   commandNamed,
   isWord,
+  isCompileLimit,
   KEY_BYTES_MAX,
   KEY_TOO_LONG,
   lengthOf,
@@ -38,7 +39,8 @@ function runEval(c: CommandContext, isReadOnly: boolean): void {
   if (keyCount < 0) return;
   const script = c.server.scripts.learn(args.bytes, args.start(1), args.end(1));
   if (script !== undefined) submitScript(c, script, keyCount, isReadOnly);
-  else if (lengthOf(args, 1) > SCRIPT_BYTES_MAX) c.replyLimitError(c.server.scripts.error);
+  else if (lengthOf(args, 1) > SCRIPT_BYTES_MAX || isCompileLimit(c.server.scripts.error))
+    c.replyLimitError(c.server.scripts.error);
   else c.replyErrorBytes(c.server.scripts.error);
 }
 

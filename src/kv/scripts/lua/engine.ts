@@ -3,7 +3,7 @@ import type { ByteWriter } from '../../../base/index.js';
 import type { Pausable } from '../../work-budget.js';
 import type { ScriptHost, ScriptInput } from './host.js';
 import type { Chunk } from './compiler/bytecode.js';
-import { compile, SCRIPT_BYTES_MAX } from './compiler/parser.js';
+import { compile, isCompileLimit, SCRIPT_BYTES_MAX } from './compiler/parser.js';
 import { getGlobal, RunGlobals } from './globals.js';
 import { readArguments, RedisSession, writeErrorReply, writeReply } from './libraries/redis.js';
 import { STRING_BYTES_MAX, stringFromBytes } from './strings.js';
@@ -11,7 +11,7 @@ import { LuaError } from './values.js';
 import { Interpreter } from './vm/interpreter.js';
 import { Machine } from './vm/machine.js';
 
-export { SCRIPT_BYTES_MAX, STRING_BYTES_MAX };
+export { isCompileLimit, SCRIPT_BYTES_MAX, STRING_BYTES_MAX };
 
 const CHUNK_NAME = 'user_script';
 /** The cost of setting up a run. */

@@ -29,6 +29,11 @@ export interface ScriptHost {
   call(args: Arguments, version: 2 | 3, reply: ByteWriter): Pausable<void> | null;
   /** Returns the seed for `math.random`, which is below 2^48. Called only if the script needs it. */
   randomSeed(): number;
+  /**
+   * Called before the script gets an error for a limit that Redis doesn't have. If the request may write, this throws an
+   * error that the script can't catch.
+   */
+  onLimit(message: string): void;
   /** Whether the script's user may run the command. Undefined if there is no such command. */
   isAllowed(args: Arguments): boolean | undefined;
 }

@@ -89,12 +89,14 @@ export const DepthCost = {
 /** The running script, as library functions see it. */
 export interface Runtime {
   readonly budget: WorkBudget;
-  /** See `ScriptHost.randomSeed`. */
-  readonly seeds: { randomSeed(): number };
+  /** See `ScriptHost`. */
+  readonly host: { randomSeed(): number; onLimit(message: string): void };
   /** Returns an id that is unique within this run. */
   newId(): number;
   /** An error with this message, prefixed with the position of the Lua code that called the running library function. */
   error(message: string): LuaError;
+  /** Like `error`, for a limit that Redis doesn't have. See `ScriptHost.onLimit`. */
+  limitError(message: string): LuaError;
   /** The error `bad argument #N to 'NAME' (problem)` for the running library function. `index` starts at 0. */
   argumentError(index: number, problem: string): LuaError;
   /**

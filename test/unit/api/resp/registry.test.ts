@@ -285,7 +285,6 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
           nameOf(foreign),
         ).toEqual(refused);
         if (!isForScripts(command)) continue;
-        // The script succeeds, so nothing is rolled back.
         const { reply, ...after } = outcomeOf(
           shard,
           inScript('return redis.pcall(unpack(ARGV)).err', foreign),

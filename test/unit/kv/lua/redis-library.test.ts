@@ -28,6 +28,7 @@ const SLOW_ECHO: ScriptHost = {
     reply.bytes(Buffer.from(bulk(Buffer.from(last).toString('latin1')), 'latin1'));
   },
   createSha1,
+  onLimit: () => undefined,
   randomSeed: () => 1,
   isAllowed: (args) => [undefined, true, false][args.count - 1],
 };

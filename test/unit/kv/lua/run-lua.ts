@@ -59,6 +59,7 @@ function hostOf(call: NonNullable<LuaOptions['call']>, seed: number): ScriptHost
       return null;
     },
     createSha1,
+    onLimit: () => undefined,
     randomSeed: () => seed,
     isAllowed: () => true,
   };

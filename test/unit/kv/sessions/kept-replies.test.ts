@@ -27,6 +27,16 @@ test.each([
   expect(d.run(ofNode(RESOLVE, 1))).toEqual(reply);
 });
 
+test("a duplicate of a script that hit a limit doesn't run, even if it would now succeed", () => {
+  const d = new RuleDriver();
+  const script = evalCommand("return redis.call('SETRANGE', 'k', redis.call('GET', 'offset'), 'x')", ['k']);
+  d.run(cmd.set('offset', '100000000'));
+  const reply = d.run(ofNode(script, 1));
+  d.run(cmd.set('offset', '0'));
+  expect(d.run(ofNode(script, 1))).toEqual(reply);
+  expect(d.read(cmd.get('k'))).toBeNull();
+});
+
 test('a write that was resolved as not applied never runs', () => {
   const d = new RuleDriver();
   expect(d.run(ofNode(RESOLVE, 1))).toBe('-notApplied');

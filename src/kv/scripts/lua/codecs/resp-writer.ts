@@ -12,6 +12,7 @@ import { TableWalk } from './table-walk.js';
 
 /** As in Redis, a table that is nested too deeply is replaced with an error. The rest of the reply is kept. */
 export const REPLY_DEPTH_MAX = 1000;
+const TOO_DEEP = 'reached lua stack limit';
 /** Longer error messages are truncated. */
 export const ERROR_BYTES_MAX = 64 * 1024;
 
@@ -92,6 +93,7 @@ export class RespWriter implements Job {
     private readonly version: 2 | 3,
     private readonly out: ByteWriter,
     private readonly budget: WorkBudget,
+    private readonly host: Runtime['host'],
   ) {}
 
   advance(): boolean {
@@ -152,8 +154,10 @@ export class RespWriter implements Job {
   private writeTable(table: LuaTable): void {
     const { budget } = this;
     budget.charge(LOOKUP_STEPS);
-    if (this.walk?.depth === REPLY_DEPTH_MAX)
-      return this.writeLine(RespType.error, 'ERR reached lua stack limit');
+    if (this.walk?.depth === REPLY_DEPTH_MAX) {
+      this.host.onLimit(TOO_DEEP);
+      return this.writeLine(RespType.error, `ERR ${TOO_DEEP}`);
+    }
     if (this.writeSpecialTable(table)) return budget.charge(RESP3_TYPE_STEPS);
     const { array } = table;
     let length = 0;

@@ -22,6 +22,14 @@ const CHUNK_BYTES = 1024;
 /** The cost of a compile error. Throwing an exception is slow. */
 const ERROR_STEPS = 500;
 
+const TOO_LONG = `: script is longer than ${SCRIPT_BYTES_MAX} bytes`;
+const TOO_COMPLEX = ': script is too complex';
+
+/** Whether a compile error is due to a limit that Redis doesn't have. */
+export function isCompileLimit(message: string): boolean {
+  return message.endsWith(TOO_LONG) || message.endsWith(TOO_COMPLEX);
+}
+
 export interface Compilation {
   /** The compiled code, or an error message without the chunk's name, such as `:1: unexpected symbol near '+'`. */
   readonly result: Chunk | string;
@@ -38,7 +46,7 @@ export interface Compilation {
 export function compile(source: string, chunkName: string, depth: number): Compilation {
   if (source.length > SCRIPT_BYTES_MAX)
     return {
-      result: `: script is longer than ${SCRIPT_BYTES_MAX} bytes`,
+      result: TOO_LONG,
       steps: SETUP_STEPS,
       memoryBytes: 0,
     };
@@ -50,7 +58,7 @@ export function compile(source: string, chunkName: string, depth: number): Compi
     result = new Parser(source, budget, depth).parse(chunkName);
   } catch (error) {
     if (error instanceof CompileError) result = `:${error.line}: ${error.message}`;
-    else if (error instanceof BudgetExceededError) result = ': script is too complex';
+    else if (error instanceof BudgetExceededError) result = TOO_COMPLEX;
     else throw error;
   }
   return {

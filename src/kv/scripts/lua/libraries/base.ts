@@ -1,5 +1,5 @@
 /** The subset of Lua's basic functions that Redis provides. */
-import { compile, SCRIPT_BYTES_MAX } from '../compiler/parser.js';
+import { compile, isCompileLimit, SCRIPT_BYTES_MAX } from '../compiler/parser.js';
 import { numberToString } from '../numbers.js';
 import { allocateString, StringBuilder } from '../strings.js';
 import { LuaTable } from '../table.js';
@@ -216,6 +216,7 @@ function loadSource(runtime: Runtime, source: string, name: string): Results {
   // The script's budget is charged only after compiling. While the compiler runs, it has a separate budget.
   runtime.budget.charge(steps);
   runtime.budget.allocate(memoryBytes);
+  if (typeof result === 'string' && isCompileLimit(result)) runtime.host.onLimit(`load${result}`);
   return typeof result === 'string'
     ? [undefined, displayName(name, SYNTAX_NAME_BYTES) + result]
     : machine.load(result);

@@ -89,7 +89,7 @@ class RandomNumbers {
 
   constructor(runtime: Runtime) {
     // Seed all 48 bits. With 32, two of 65,000 runs would be likely to draw the same numbers.
-    const seed = runtime.seeds.randomSeed();
+    const seed = runtime.host.randomSeed();
     this.high = Math.floor(seed / HALF_STATE);
     this.low = seed % HALF_STATE;
   }

@@ -62,7 +62,10 @@ export class RedisSession {
  */
 export function writeReply(runtime: Runtime, value: LuaValue, out: ByteWriter): Pausable<void> {
   const { budget } = runtime;
-  return finishJob(new RespWriter(value, runtime.state(RedisSession).version, out, budget), budget);
+  return finishJob(
+    new RespWriter(value, runtime.state(RedisSession).version, out, budget, runtime.host),
+    budget,
+  );
 }
 
 /** The bytes of a command and of its reply. */
@@ -181,6 +184,7 @@ class Command implements Job {
     budget.charge(ARGUMENT_STEPS);
     if (total > COMMAND_BYTES_MAX) {
       this.problem = `the command's arguments are larger than the limit of ${COMMAND_BYTES_MAX} bytes`;
+      this.runtime.host.onLimit(this.problem);
       return;
     }
     if (total > session.commandBytesCharged) {

@@ -92,7 +92,7 @@ export class Matcher {
     this.budget.charge(SETUP_STEPS);
     this.pattern = pattern;
     if (syntax !== 'plain') {
-      if (pattern.length > PATTERN_BYTES_MAX) throw runtime.error('pattern too long');
+      if (pattern.length > PATTERN_BYTES_MAX) throw runtime.limitError('pattern too long');
       // In Lua 5.1, a zero byte ends the pattern.
       this.budget.chargeBytes(pattern.length);
       const zero = pattern.indexOf('\0');

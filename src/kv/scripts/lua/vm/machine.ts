@@ -185,7 +185,7 @@ export class Machine implements OperatorRuntime {
     main: Chunk,
     readonly getGlobal: GlobalLookup,
     readonly budget: WorkBudget,
-    readonly seeds: Runtime['seeds'],
+    readonly host: Runtime['host'],
   ) {
     this.thread = this.newThread(this.load(main));
     this.thread.status = 'running';
@@ -212,7 +212,9 @@ export class Machine implements OperatorRuntime {
   }
 
   enter(cost: number): void {
-    if (this.depth + cost > DEPTH_MAX) throw this.error('stack overflow');
+    // Redis has about the same limits for calls, but allows deeper data and backtracking.
+    if (this.depth + cost > DEPTH_MAX)
+      throw cost === DepthCost.data ? this.limitError('stack overflow') : this.error('stack overflow');
     this.thread.depth += cost;
   }
 
@@ -234,6 +236,11 @@ export class Machine implements OperatorRuntime {
 
   error(message: string): LuaError {
     return this.raise(this.thread.frame?.native ? 1 : 0, message);
+  }
+
+  limitError(message: string): LuaError {
+    this.host.onLimit(message);
+    return this.error(message);
   }
 
   /**
@@ -329,7 +336,7 @@ export class Machine implements OperatorRuntime {
   reserve(end: number): void {
     const { stack } = this.thread;
     if (end <= stack.length) return;
-    if (end > STACK_SLOTS_MAX) throw this.error('stack overflow');
+    if (end > STACK_SLOTS_MAX) throw this.limitError('stack overflow');
     this.budget.allocate(SLOT_BYTES * (end - stack.length));
     while (stack.length < end) stack.push(undefined);
   }
@@ -343,7 +350,7 @@ export class Machine implements OperatorRuntime {
     const { thread } = this;
     const { stack } = thread;
     if (wanted === ALL) {
-      if (count > VALUES_MAX) throw this.error('stack overflow');
+      if (count > VALUES_MAX) throw this.limitError('stack overflow');
       this.reserve(slot + count);
       wanted = count;
     }
