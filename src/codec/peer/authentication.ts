@@ -18,10 +18,10 @@ import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
 
 /**
  * The first bytes of an offer. A build that doesn't expect an offer reads them as a frame length of 1.4 GB, and rejects
- * the connection. The digit is the format number (docs/internals/formats.md), so builds with different formats can't
+ * the connection. The digits are the format number (docs/internals/formats.md), so builds with different formats can't
  * connect to each other.
  */
-export const OFFER_MAGIC = encodeUtf8('QNA9');
+export const OFFER_MAGIC = encodeUtf8('QN10');
 export const NAME_DIGEST_BYTES = 16;
 export const CHALLENGE_BYTES = 32;
 export const OFFER_BYTES = 114;
