@@ -13,6 +13,7 @@ DEBIAN_FOR_NIGHTLY='docker-compose:docker-compose systemd:systemd-analyze'
 # Each entry is PACKAGE=VERSION:PROGRAM.
 CONDA_FOR_CI='seaweedfs=4.18:weed kubernetes-helm=4.2.0:helm actionlint=1.7.12:actionlint grpcurl=1.9.3:grpcurl'
 CONDA_FOR_NIGHTLY='kubernetes-server=1.34.3:kube-apiserver etcd=3.4.16:etcd'
+LIBRARIES=test/libraries
 
 # Runs an installation up to three times, because any request to a registry may fail. Only a failure prints its output.
 retry() {
@@ -64,13 +65,20 @@ from_conda_forge() {
   echo "$prefix/bin"
 }
 
+# Installs the packages of test/libraries, unless an earlier run installed them from the same lock file.
+install_libraries() {
+  lock=$LIBRARIES/package-lock.json installed=$LIBRARIES/node_modules/.installed-lock.json
+  cmp -s "$lock" "$installed" && return
+  npm ci --prefix "$LIBRARIES" --ignore-scripts --no-audit --no-fund && cp "$lock" "$installed"
+}
+
 # Installs the npm packages and the tools for `ci` or for `nightly`, and makes a skipped test count as a failure.
 install_tools() {
   debian=$DEBIAN_FOR_CI conda=$CONDA_FOR_CI
   [ "$1" = ci ] || debian="$debian $DEBIAN_FOR_NIGHTLY" conda="$conda $CONDA_FOR_NIGHTLY"
   node scripts/setup.mjs &
   installers=$!
-  retry npm ci --prefix test/libraries --ignore-scripts --no-audit --no-fund &
+  retry install_libraries &
   installers="$installers $!"
   # shellcheck disable=SC2086
   from_debian $debian &

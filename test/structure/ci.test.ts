@@ -133,6 +133,7 @@ describe('CI fails', () => {
       npm() { :; }; conda_install() { :; }; apt_install() { cp "$TMPDIR/apt-get" "$TMPDIR/debian-tool"; }
       ${broken}() { false; }
       DEBIAN_FOR_CI=package:debian-tool CONDA_FOR_CI=package=1:conda-tool PATH="$TMPDIR:$PATH"
+      LIBRARIES=$TMPDIR; mkdir "$LIBRARIES/node_modules"; touch "$LIBRARIES/package-lock.json"
       install_tools ci; printenv QUORATE_TEST_SKIPS`;
     const TMPDIR = temporaryDirectory();
     writeFileSync(path.join(TMPDIR, 'apt-get'), '', { mode: 0o755 });
