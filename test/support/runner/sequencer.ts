@@ -2,7 +2,7 @@
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const SLOW =
-  /\/(random-runs\/|integration\/chaos\/|(lifecycle|structure|raft\/chaos|peer-network|changed-addresses|storage-in-memory|administration|operations)\.test)/;
+  /\/(random-runs\/|integration\/chaos\/|(lifecycle|structure|raft\/chaos|peer-network|changed-addresses|storage-in-memory|administration|operations|differential)\.test)/;
 
 export class SlowFirstSequencer extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
