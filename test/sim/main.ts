@@ -30,6 +30,8 @@ const STEPS_DEFAULT = 600;
 const SHRINK_SECONDS_DEFAULT = 60;
 const LOG_LINES_SHOWN = 40;
 const PROGRESS_MS = 10_000;
+/** A slow machine fits fewer runs into `--minutes`, so a batch may take this many times as long to hit every mark. */
+const OVERTIME_FACTOR = 3;
 
 const HELP = `npm run sim -- [options]
   --seed N          seed of the first run; run i has seed N + i (default: random, printed)
@@ -79,11 +81,7 @@ function main(): number {
   console.log(`seed: ${options.seed}`);
   const batch = new Batch();
   playAll(options, batch);
-  // A batch with selected fault kinds or planted bugs doesn't need full coverage.
-  const isWhole =
-    (options.kinds ?? options.faults ?? options.breakRule ?? options.handOvers ?? options.transactions) ===
-    null;
-  const shortcomings = isWhole ? batch.shortcomings() : [];
+  const shortcomings = needsFullCoverage(options) ? batch.shortcomings() : [];
   for (const line of shortcomings) console.log(`batch: ${line}`);
   console.log(batch.totalsLine());
   console.log(batch.sdkLine());
@@ -97,12 +95,20 @@ function main(): number {
   return failed === 0 ? 0 : 1;
 }
 
+/** A batch with selected fault kinds or planted bugs doesn't need full coverage. */
+function needsFullCoverage({ kinds, faults, breakRule, handOvers, transactions }: Options): boolean {
+  return (kinds ?? faults ?? breakRule ?? handOvers ?? transactions) === null;
+}
+
 function playAll(options: Options, batch: Batch): void {
   const { minutes, seed: firstSeed, runs } = options;
   const beginMs = performance.now();
   let progressAtMs = beginMs + PROGRESS_MS;
-  const isOver = (): boolean =>
-    minutes > 0 ? performance.now() - beginMs >= minutes * 60_000 : batch.runs >= runs;
+  const isOver = (): boolean => {
+    if (minutes === 0) return batch.runs >= runs;
+    const lacksMarks = needsFullCoverage(options) && batch.missingMarks().length > 0;
+    return performance.now() - beginMs >= minutes * 60_000 * (lacksMarks ? OVERTIME_FACTOR : 1);
+  };
   while (!isOver()) {
     const seed = firstSeed + batch.runs;
     const startMs = performance.now();

@@ -92,6 +92,7 @@ export class HandOverFaults {
     if (step === null) return;
     this.world.marks.hit(`hand_over_${step}`);
     late.onStep();
+    this.abortForStrike(step);
     const strike = this.armed.find((each) => each.step === step);
     if (strike === undefined) return;
     this.armed = this.armed.filter((each) => each !== strike);
@@ -100,6 +101,14 @@ export class HandOverFaults {
     // Strike either now or slightly later, when the step's messages are in flight.
     if (prng.chance(0.5)) this.hit(prng);
     else this.machineFaults.later(prng.unit() * 5, () => this.hit(prng));
+  }
+
+  /** A hand-over is rarely aborted by chance, so a strike that waits for an abort requests one. */
+  private abortForStrike(step: Step): void {
+    const strike = this.armed.find((each) => each.step === 'aborting');
+    const { state } = this.world.checkers.truth;
+    if (strike === undefined || state === null || step !== 'beginning') return;
+    this.administrators.request(strike.prng, { action: 'abort', plan: openHandOver(state)?.id ?? 0 });
   }
 
   private hit(prng: Prng): void {

@@ -125,7 +125,7 @@ export class Batch {
 
   /** Coverage gaps that fail a batch although its runs passed. Empty if there are none or the batch is too small. */
   shortcomings(): string[] {
-    const marks = this.wallMs < MARKS_AFTER_MS ? [] : this.missingMarks();
+    const marks = this.missingMarks();
     if (this.runs < WHOLE_BATCH_RUNS) return marks;
     const none = COUNTERS.filter((name) => this.totals[name] === 0).map(
       (name) => `no ${name} in ${this.runs} runs`,
@@ -139,7 +139,9 @@ export class Batch {
     return [...none, ...noSdk, ...seedsWithFewOperations, ...marks];
   }
 
-  private missingMarks(): string[] {
+  /** Describes each required mark that wasn't hit. Empty if the batch is too short to require them. */
+  missingMarks(): string[] {
+    if (this.wallMs < MARKS_AFTER_MS) return [];
     return REQUIRED_MARKS.filter((mark) => !this.marks.has(mark)).map(
       (mark) => `the mark ${mark} was never hit in ${this.runs} runs`,
     );
