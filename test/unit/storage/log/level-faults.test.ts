@@ -36,12 +36,20 @@ const silent: Logger = {
   child: () => silent,
 };
 
+const { logSizes, ...stores } = levelLog(256 * 1024);
+/**
+ * The entries of `makeLog` fill most of a generation of this size. After a restart, the log would relocate the entries
+ * of an emptier generation in the background, and delete the files that the tests are about to damage.
+ */
+const GENERATION_BYTES = 128 * 1024;
+
 function open(directory: string): Promise<LogStore> {
   return new Promise((resolve, reject) =>
     openLogStore(
       {
         directory,
-        ...levelLog(256 * 1024),
+        ...stores,
+        logSizes: { ...logSizes, generationBytes: GENERATION_BYTES },
         entropy: new SeededEntropy(new Prng(1)),
         files: nodeFiles,
         crc32,
