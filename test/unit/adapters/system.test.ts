@@ -88,7 +88,10 @@ describe('afterEvent', () => {
 
   it('reports an error as uncaught before the next job runs, so that a broken node sends nothing more', async () => {
     const ran: string[] = [];
-    process.setUncaughtExceptionCaptureCallback((error) => ran.push(String(error)));
+    // In a worker thread, many versions of Node.js pass the same error to this callback twice in a row.
+    process.setUncaughtExceptionCaptureCallback((error) => {
+      if (ran.at(-1) !== String(error)) ran.push(String(error));
+    });
     try {
       afterEvent(() => {
         afterEvent(() => ran.push('send'));
