@@ -22,7 +22,7 @@ Breaks one rule of the source at a time, in a copy, and plays seeds until a chec
   --only NAME     this mutant alone; may be repeated
   --part I/N      every Nth mutant, starting with the Ith
   --seeds N       seeds to play for each (default ${SEEDS_MAX})
-  --seconds N     time for each (default ${SECONDS_MAX})
+  --seconds N     CPU time for each (default ${SECONDS_MAX})
   --children N    mutants at a time (default ${CHILDREN})
   --list          names and rules, and no runs
   --json          the report as JSON
