@@ -34,6 +34,7 @@ import {
   isWriteOp,
   keyCountOfScriptAt,
   lastKeyAt,
+  PARTLY_APPLIED_TEXT,
   putWatchedKey,
   putArray,
   putDatabase,
@@ -327,10 +328,16 @@ export function divideTransaction(
 
 /**
  * The error that replaces a divided command's results, if any. MGET reports errors per key instead, because the
- * transaction may have deleted the values that the other shards returned.
+ * transaction may have deleted the values that the other shards returned. A write's error is definite only if none of
+ * its pieces was applied.
  */
 function errorOf(results: readonly Uint8Array[], { command }: Parsed): Uint8Array | undefined {
-  return command?.name === 'mget' ? undefined : results.find(([tag]) => tag === Tag.error);
+  const errors = results.filter(([tag]) => tag === Tag.error);
+  if (errors.length === 0 || command?.name === 'mget') return undefined;
+  if (errors.length === results.length || command?.isWrite !== true) return errors[0];
+  const w = new ByteWriter(128);
+  putErrorText(w, PARTLY_APPLIED_TEXT);
+  return w.view();
 }
 
 /**

@@ -333,6 +333,16 @@ test.each([
   },
 );
 
+test('E298 a write in a divided transaction has an unknown outcome if only one of its pieces was applied', () => {
+  const [w, c] = [new World(), new Connection('transactions')];
+  const tooLong = call('set', MOVES, 'x'.repeat(2000));
+  w.send(c, STAYS, transaction([], call('mset', STAYS, '1', MOVES, '2'), tooLong));
+  w.seal();
+  w.setMap(2, LOW, HIGH);
+  w.serve();
+  expect(c.results[0]).toEqual([expect.stringContaining('OUTCOMEUNKNOWN'), expect.stringMatching(/value/i)]);
+});
+
 test('when a shard is retired, its unsent commands go to the new owner, and an in-doubt write is abandoned', () => {
   const [w, c, popper] = [new World(), new Connection(), new Connection()];
   const source = w.node(1).replica(1);
