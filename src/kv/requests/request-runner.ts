@@ -372,8 +372,11 @@ export class RequestRunner {
     out.length = this.mark;
     this.versionedKeyAt = 0;
     this.state.draft.release();
-    // Nobody has seen the request's ticks, and the state must not depend on where the request was stopped.
-    this.state.clock.lastUs = this.clockBeforeUs;
+    if (error instanceof BudgetExceededError && this.context.local === null) {
+      // The state must not depend on where the request was stopped, but the next one needs a different first tick.
+      this.state.clock.lastUs = this.clockBeforeUs;
+      this.state.clock.tick(this.context.wallMs);
+    }
     this.context.usedKeys.isTracking = false;
     if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));

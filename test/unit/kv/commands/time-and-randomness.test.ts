@@ -132,12 +132,34 @@ test('a script leaves no seed and no settings for the next one', () => {
   expect(first).not.toBe(second);
 });
 
-test('a request that exceeds its budget leaves the clock as it was', () => {
-  const [d, other] = [shard({ limits: { requestStepsMax: 10_000 } }), shard()];
-  expect(d.run(evalCommand(`${NOW} while true do end`))).toBe('-tooMuchWork');
-  other.apply();
-  expect(d.kv.stateHash()).toBe(other.kv.stateHash());
+test('a request that exceeds its budget takes one tick, wherever it was stopped', () => {
+  const [early, late] = [evalCommand('while true do end'), evalCommand(`${NOW} while true do end`)];
+  const other = shard();
+  other.run(TIME);
+  for (const request of [early, late, cmd.transaction([TIME, TIME, late])]) {
+    const d = shard({ limits: { requestStepsMax: 10_000 } });
+    expect(d.run(request)).toBe('-tooMuchWork');
+    expect(d.kv.stateHash()).toBe(other.kv.stateHash());
+  }
 });
+
+test.each([
+  ['a limit', "redis.call('SETRANGE', 'k', 1e9, 'x')"],
+  ['a limit of the interpreter', "string.find('a', ('a'):rep(300000))"],
+  ['its budget', 'while true do end'],
+])(
+  "E253 a script that is rolled back by %s doesn't pass its random numbers on to the next",
+  (_what, code) => {
+    const options = { limits: { requestStepsMax: 100_000 } };
+    const toss = (onTails: string): boolean[] =>
+      shard(options)
+        .apply(...times(100, () => evalCommand(`if math.random() < 0.1 then ${onTails} end return 1`)))
+        .map((result) => numbersOf(result)[0] === 1);
+    const expected = toss('return 0');
+    expect(new Set(expected).size).toBe(2);
+    expect(toss(code)).toEqual(expected);
+  },
+);
 
 test('E254 a prepared part keeps its time and random numbers, which no other script gets', () => {
   const d = shard();
