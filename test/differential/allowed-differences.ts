@@ -158,12 +158,14 @@ export class AllowedDifferences {
     return ENDING.includes(comparison) ? Verdict.ends : Verdict.same;
   }
 
-  /** A script that needs keys of another shard fails its whole transaction with the error that it would get alone. */
+  /** A script that Quorate rejects fails its whole transaction with the error that it would get alone. */
   private mayFailTransaction(command: Command, reply: string): boolean {
     if (KEY_OF_OTHER_SHARD.test(reply)) return this.shards > 1 && mayUseUndeclaredKeys(command);
-    if (!CALL.test(command[1] ?? '') || !REFUSALS['in scripts, with several shards'].error.test(reply))
-      return false;
-    return this.mayRefuse(command[3 + Number(command[2])]?.toLowerCase() ?? '', '', reply, true);
+    if (!CALL.test(command[1] ?? '')) return false;
+    const [name = '', subcommand = ''] = command
+      .slice(3 + Number(command[2]))
+      .map((word) => word.toLowerCase());
+    return this.mayRefuse(name, subcommand, reply, true);
   }
 
   private mayRefuse(name: string, subcommand: string, reply: string, isInScript: boolean): boolean {

@@ -55,7 +55,8 @@ it.each([
   [8, 'GET|a', NON_LOCAL, Verdict.different],
   [8, `${CALL}|KEYS|*`, PARTIAL, Verdict.ends],
   [8, `${CALL}|GET|a`, PARTIAL, Verdict.different],
-  [8, `${CALL}|FLUSHDB`, NOT_IN_SCRIPT, Verdict.different],
+  [1, `${CALL}|FLUSHDB`, NOT_IN_SCRIPT, Verdict.ends],
+  [1, `${CALL}|CONFIG|GET|save`, NOT_IN_SCRIPT, Verdict.different],
 ])(
   'with %i shards, a transaction with %s that fails as a whole with %j',
   (shards, words, quorate, verdict) => {

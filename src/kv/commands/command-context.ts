@@ -143,7 +143,7 @@ export class CommandContext implements CollectionHost {
   keyStart = 0;
   keyEnd = 0;
   /** The running script, or null. */
-  script: { placementHint(): PlacementHint } | null = null;
+  script: { readonly canCatchOutOfMemory: boolean; placementHint(): PlacementHint } | null = null;
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
   tally = 0;
   /** Any other data that a command needs to pass to those functions. */

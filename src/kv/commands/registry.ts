@@ -316,24 +316,21 @@ function otherShardText({ script, state }: CommandContext, key: Uint8Array): str
 }
 
 /** Errors that depend on the state of the whole shard, not only on a command's keys. */
-export const SHARD_ERRORS: readonly number[] = [
-  KvError.outOfMemory,
-  KvError.prefixFull,
-  KvError.notServedYet,
-];
+const SHARD_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.prefixFull, KvError.notServedYet];
 /** The errors for size limits that Redis doesn't have. */
 const SIZE_ERRORS: readonly number[] = [KvError.tooLarge, KvError.valueTooLong, KvError.tooLargeAcrossShards];
 
 /**
- * Fails the whole request if the command hit a size limit and the request writes. A later command may otherwise delete
- * the data that this one failed to return. In a cross-shard transaction, the `SHARD_ERRORS` fail the request too,
- * because the run at commit wouldn't get them.
+ * Fails the whole request if it writes, and the command got an error that it wouldn't get in Redis. Other commands may
+ * otherwise delete the data that this one failed to return or to store. In a cross-shard transaction, the `SHARD_ERRORS`
+ * always fail the request, because the run at commit wouldn't get them.
  */
-function endNested({ state, guard }: CommandContext, out: ByteWriter, mark: number): void {
+function endNested({ state, guard, script }: CommandContext, out: ByteWriter, mark: number): void {
   state.work.spend(stepsForBytes(out.length - mark));
   state.work.check();
   if (out.length === mark || out.buffer[mark] !== Tag.error) return;
   const error = out.buffer[mark + 1] as KvError;
-  if ((state.canRollBack && SIZE_ERRORS.includes(error)) || (guard !== null && SHARD_ERRORS.includes(error)))
-    throw new Refusal(error);
+  if (guard !== null && SHARD_ERRORS.includes(error)) throw new Refusal(error);
+  if (!state.canRollBack || (error === KvError.outOfMemory && script?.canCatchOutOfMemory === true)) return;
+  if (SIZE_ERRORS.includes(error) || SHARD_ERRORS.includes(error)) throw new Refusal(error);
 }

@@ -99,8 +99,10 @@ export class ShardScriptHost implements ScriptHost {
   database: number;
   /** The messages that the script has published, or null if there are none. */
   messages: ByteWriter | null = null;
-  /** The error for the latest call of a Redis command that isn't supported, or '' if there was no such call. */
-  unsupportedText = '';
+  /** Whether the script has called a command that works in Redis' scripts, but not here. */
+  hasCalledUnsupported = false;
+  /** The number of write commands that the script has called, including the one that is running. */
+  private writeCount = 0;
   private readonly result = new ByteWriter(64);
   /**
    * Whether the script has popped or removed an element, which is the first thing a queue worker's script does. If so,
@@ -121,6 +123,7 @@ export class ShardScriptHost implements ScriptHost {
     private readonly context: CommandContext,
     private readonly input: ScriptInput,
     private readonly isReadOnly: boolean,
+    private readonly isInTransaction: boolean,
     /** Null if the script is unrestricted. */
     private readonly permissions: Permissions | null,
     readonly createSha1: CreateSha1,
@@ -133,6 +136,11 @@ export class ShardScriptHost implements ScriptHost {
   get timeUs(): number {
     const { context } = this;
     return (this.tickUs ||= context.clock.tick(context.wallMs));
+  }
+
+  /** Redis checks its memory only before a transaction, and before a script's first write. */
+  get canCatchOutOfMemory(): boolean {
+    return !this.isInTransaction && this.writeCount <= 1;
   }
 
   randomSeed(): number {
@@ -155,7 +163,10 @@ export class ShardScriptHost implements ScriptHost {
     const command = this.find(args);
     const error = command === undefined ? unknownText(args) : this.errorOf(command, args);
     if (command === undefined || error !== '') {
-      if (command === undefined && error !== UNKNOWN) this.unsupportedText = error;
+      this.hasCalledUnsupported ||=
+        command === undefined
+          ? error !== UNKNOWN
+          : error === NOT_ALLOWED && !command.flags.includes('noscript');
       writeError(reply, error);
       return null;
     }
@@ -248,6 +259,7 @@ export class ShardScriptHost implements ScriptHost {
   private readonly run = (c: CommandContext): RemainingWork => {
     const { command, args } = this;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
+    if (command.isWrite) this.writeCount++;
     this.isDraining ||= c.state.isDraining;
     if (this.exceedsMemory(command, args)) return putError(c.out, KvError.outOfMemory);
     beginNested(c, this.database, command.isWrite);

@@ -27,7 +27,7 @@ import {
 import { writeErrorBytes } from '../resp/reply-writer.js';
 import type { Pausable, WorkBudget } from '../work-budget.js';
 import type { CompiledScripts } from './compiled-scripts.js';
-import { isCompileLimit, runScript, type CompiledScript } from './lua/engine.js';
+import { errorOfReply, isCompileLimit, runScript, type CompiledScript } from './lua/engine.js';
 import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 
 /** The cost of looking up a script and starting the interpreter. */
@@ -179,6 +179,7 @@ export function* runEval(
     c,
     input,
     isRead,
+    transaction !== null,
     permissions,
     runner.compiled.createSha1,
     runner.observer,
@@ -190,8 +191,10 @@ export function* runEval(
   endReply(out, begunAt);
   if (out.length - begunAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
   // A script may probe for a command and do without it. If it fails instead, its transaction must not go on to write.
-  if (!succeeded && transaction !== null && state.canRollBack && host.unsupportedText !== '')
-    rejectOverLimit(host.unsupportedText);
+  if (host.hasCalledUnsupported && transaction !== null && state.canRollBack) {
+    const error = errorOfReply(out, begunAt);
+    if (error !== null) rejectOverLimit(error);
+  }
   if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
   if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);
   if (succeeded && host.messages !== null) putMessagesBefore(out, begunAt - REPLY_HEAD_BYTES, host.messages);

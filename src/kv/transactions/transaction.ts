@@ -9,14 +9,7 @@
 import { ByteReader, readU32, ShortBytesError } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { PrefixPlan } from '../commands/growth.js';
-import {
-  beginNested,
-  checkKeys,
-  readCall,
-  runCommand,
-  runNested,
-  SHARD_ERRORS,
-} from '../commands/registry.js';
+import { beginNested, checkKeys, readCall, runCommand, runNested } from '../commands/registry.js';
 import {
   DATABASE_COUNT,
   databaseOf,
@@ -32,7 +25,7 @@ import {
   routeTagOf,
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
-import { KvError, putArray, putError, putNil, Refusal, Tag } from '../encoding/result.js';
+import { KvError, putArray, putError, putNil, Refusal } from '../encoding/result.js';
 import { forEachNested } from '../encoding/transaction-encoding.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
 import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../work-budget.js';
@@ -107,12 +100,8 @@ export function* runTransaction(
       if (rest !== undefined) yield* rest;
     }
     isFull ||= out.length - mark > c.replyBytesMax;
-    if (state.canRollBack) {
-      if (isFull) throw TOO_LARGE;
-      const error = out.buffer[resultAt + 1] as KvError;
-      if (out.buffer[resultAt] === Tag.error && SHARD_ERRORS.includes(error)) throw new Refusal(error);
-    }
     if (isFull) {
+      if (state.canRollBack) throw TOO_LARGE;
       out.length = resultAt;
       putError(out, KvError.transactionTooLarge);
     }

@@ -32,7 +32,7 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     rule: 'a transaction or script applies nothing if one of its reads exceeds a size limit',
     arena,
     file: 'src/kv/commands/registry.ts',
-    find: 'state.canRollBack && SIZE_ERRORS.includes(error)',
+    find: 'SIZE_ERRORS.includes(error)',
     replace: 'false',
   },
   {
@@ -40,7 +40,7 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     rule: 'a transaction applies nothing if its results are too large',
     arena,
     file: 'src/kv/transactions/transaction.ts',
-    find: 'if (isFull) throw TOO_LARGE;',
+    find: 'if (state.canRollBack) throw TOO_LARGE;',
     replace: '',
     without: [{ file: 'src/kv/transactions/transaction.ts', find: 'if (!isFull) {', replace: '{' }],
   },

@@ -2,6 +2,7 @@
 import type { ByteWriter } from '../../../base/index.js';
 import type { Pausable } from '../../work-budget.js';
 import type { ScriptHost, ScriptInput } from './host.js';
+import { RespType } from './codecs/resp-types.js';
 import type { Chunk } from './compiler/bytecode.js';
 import { compile, isCompileLimit, SCRIPT_BYTES_MAX } from './compiler/parser.js';
 import { getGlobal, RunGlobals } from './globals.js';
@@ -79,4 +80,10 @@ export function* runScript(
   reply.length = replyStart;
   writeErrorReply(machine, error.value, script.digest, interpreter.errorLine, reply);
   return false;
+}
+
+/** Returns the text of the reply that `runScript` appended at `start` if it is an error, whether raised or returned. */
+export function errorOfReply(reply: ByteWriter, start: number): string | null {
+  const isError = reply.buffer[start] === RespType.error;
+  return isError ? stringFromBytes(reply.buffer, start + 1, reply.length - '\r\n'.length) : null;
 }

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../../../src/base/index.js';
 import { encodeEvict, encodeSetBudget, type ItemRef } from '../../../../src/kv/index.js';
 import { KeyHasher } from '../../../../src/kv/table/hashing.js';
+import { evalCommand } from '../../../support/script-engine.js';
 import { call, cmd } from '../kv-driver.js';
 import { encoded, RuleDriver, setRules, type Rules } from './rule-driver.js';
 
@@ -79,7 +80,7 @@ describe('a full prefix', () => {
     const shard = full();
     const hash = shard.kv.stateHash();
     const text = "redis.call('DEL', 'a:0') redis.call('SET', 'a:2', '') redis.call('COPY', 'b:0', 'a:3')";
-    expect(shard.script(text)).toContain('-OOM the prefix of the key');
+    expect(shard.run(evalCommand(text))).toBe('-prefixFull');
     expect([shard.usedBytes('a:'), shard.kv.stateHash()]).toEqual([200, hash]);
   });
 

@@ -30,6 +30,7 @@ const ESCAPES = new Map(Object.entries({ a: '\x07', b: '\b', f: '\f', n: '\n', r
  * slow.
  */
 const NAME_BYTES_MAX = 4096;
+export const NAME_TOO_LONG = `a name is longer than ${NAME_BYTES_MAX} bytes`;
 /** How much of a token an error message shows. */
 const QUOTED_BYTES_MAX = 256;
 /** The cost of scanning and parsing one token. */
@@ -226,7 +227,7 @@ export class Lexer {
 
   private scanName(): Token {
     this.skipAlphanumeric();
-    if (this.at - this.tokenStart > NAME_BYTES_MAX) throw this.errorNear('name too long');
+    if (this.at - this.tokenStart > NAME_BYTES_MAX) throw new CompileError(this.scanLine, NAME_TOO_LONG);
     this.name = this.intern(this.source.slice(this.tokenStart, this.at));
     return this.name.token;
   }

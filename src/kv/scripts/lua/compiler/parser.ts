@@ -7,7 +7,7 @@ import { BudgetExceededError, WorkBudget } from '../../../work-budget.js';
 import { DEPTH_MAX, DepthCost } from '../values.js';
 import { ALL, Op, Origin, originBits, REGISTER_MASK, type Chunk } from './bytecode.js';
 import { CodeBuilder, Expression, FALSE, NIL, NO_JUMP, TRUE } from './code-builder.js';
-import { CompileError, Lexer, Name, type Token } from './lexer.js';
+import { CompileError, Lexer, Name, NAME_TOO_LONG, type Token } from './lexer.js';
 
 /** The maximum length of a script's source text. */
 export const SCRIPT_BYTES_MAX = 1024 * 1024;
@@ -27,7 +27,7 @@ const TOO_COMPLEX = ': script is too complex';
 
 /** Whether a compile error is due to a limit that Redis doesn't have. */
 export function isCompileLimit(message: string): boolean {
-  return message.endsWith(TOO_LONG) || message.endsWith(TOO_COMPLEX);
+  return [TOO_LONG, TOO_COMPLEX, NAME_TOO_LONG].some((limit) => message.endsWith(limit));
 }
 
 export interface Compilation {

@@ -75,11 +75,11 @@ it('E299 a script whose reply is nested too deeply is rolled back', () => {
   expectRolledBack(ask('EVAL', script, '1', 'a'), 'stack limit');
 });
 
-it('E299 a script that is too complex to compile fails a transaction that writes', () => {
-  expectRolledBack(
-    transact(['EVAL', `return a${'+a'.repeat(500_000)}`, '1', 'a'], ['DEL', 'a']),
-    'too complex',
-  );
+it.each([
+  ['too complex', `return a${'+a'.repeat(500_000)}`],
+  ['name is longer', `local ${'a'.repeat(5000)}`],
+])("E299 a script that exceeds a compiler's limit fails a transaction that writes: %s", (error, script) => {
+  expectRolledBack(transact(['EVAL', script, '1', 'a'], ['DEL', 'a']), error);
 });
 
 it('E299 an unsupported command fails a transaction that writes, unless the script handles the error', () => {
@@ -89,11 +89,24 @@ it('E299 an unsupported command fails a transaction that writes, unless the scri
 });
 
 it.each([
+  ["return redis.pcall('SORT', KEYS[1])", 'does not support'],
+  ["redis.pcall('SORT', KEYS[1]) error('my own')", 'my own'],
+  ["redis.call('LASTSAVE')", 'not allowed'],
+  ["redis.call('FLUSHDB')", 'not allowed'],
+])(
+  'E299 a script that fails after an unsupported call gives the transaction its error: %s',
+  (code, error) => {
+    expectRolledBack(transact(['EVAL', code, '1', 'a'], ['DEL', 'a']), error);
+  },
+);
+
+it.each([
   'unpack({}, 1, 8001)',
   "string.find('a', ('()'):rep(33))",
   'local function f() f() end f()',
   "redis.call('LPOP', KEYS[1])",
   "redis.call('NOSUCH')",
+  "redis.call('CONFIG', 'GET', 'save')",
 ])('an error that Redis has too can be caught, and lets a transaction continue: %s', (code) => {
   expect(ask('EVAL', `pcall(function() ${code} end) return 7`, '1', 'a')).toBe(':7\r\n');
   expect(transact(['EVAL', code, '1', 'a'], ['DEL', 'a'])).toMatch(/^\*2\r\n-.*\r\n:1\r\n$/);
