@@ -8,15 +8,16 @@ import { defineConfig } from 'vitest/config';
 import { bundledTests } from './test/support/runner/bundled-tests.js';
 import { LIBRARY_TESTS } from './test/support/runner/library-tests.js';
 import { SummaryReporter } from './test/support/runner/reporter.js';
-import { INTEGRATION_TESTS, IS_SHORT, SIM_TESTS } from './test/support/runner/run-length.js';
+import { INTEGRATION_TESTS, IS_LONG, IS_SHORT, SIM_TESTS } from './test/support/runner/run-length.js';
 import { SlowFirstSequencer } from './test/support/runner/sequencer.js';
 import { filesExcludedFrom } from './test/support/runner/test-parts.js';
 import { TEST_V8_FLAGS } from './test/support/runner/v8-flags.js';
 
 /**
  * The timeout for CPU-bound tests. It is generous, because their duration depends mostly on how busy the machine is.
+ * In the nightly run, one test may take most of its part's time.
  */
-const COMPUTING_MS_MAX = 1_200_000;
+const COMPUTING_MS_MAX = IS_LONG ? 7_200_000 : 1_200_000;
 
 // The worker threads inherit these flags.
 v8.setFlagsFromString(TEST_V8_FLAGS.join(' '));

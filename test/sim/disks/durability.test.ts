@@ -3,7 +3,7 @@
  * full and prints their counts.
  */
 import { expect, test } from 'vitest';
-import { seedsToPlay } from '../../support/runner/run-length.js';
+import { IS_LONG, seedsToPlay } from '../../support/runner/run-length.js';
 import { Marks } from '../checks/marks.js';
 import {
   DISK_WORKS,
@@ -13,7 +13,6 @@ import {
   type Place,
 } from '../worlds/durability-world.js';
 
-const IS_LONG = seedsToPlay(0, 1) === 1;
 const CUTS = seedsToPlay(20, 400);
 const FLIPS_PER_PLACE = seedsToPlay(6, 200);
 const ROUNDS_PER_CLUSTER = 25;

@@ -1,6 +1,6 @@
 /** Every state of a small model of transactions during a hand-over is safe and can make progress, and each rule is necessary. */
 import { expect, test } from 'vitest';
-import { seedsToPlay } from '../../support/runner/run-length.js';
+import { IS_LONG } from '../../support/runner/run-length.js';
 import { checkModel, RULES, type Rule, type Scenario, type Transaction } from './model.js';
 
 const write = (...keys: number[]): Transaction => ({ kind: 'write', keys });
@@ -33,7 +33,7 @@ const LONG_SCENARIOS: Record<string, Scenario> = {
   readAndMerge: { ...PARTICIPANT_MERGES, transactions: [write(0, 1), read(1, 0), write(0)] },
 };
 
-test.each(Object.entries<Scenario>({ ...SCENARIOS, ...(seedsToPlay(1, 2) > 1 ? LONG_SCENARIOS : {}) }))(
+test.each(Object.entries<Scenario>({ ...SCENARIOS, ...(IS_LONG ? LONG_SCENARIOS : {}) }))(
   'E232 the model is strictly serializable, and ends without locks or records: %s',
   (_name, scenario) => {
     expect(checkModel(scenario)).toMatchObject({ violation: null, canSucceed: true });

@@ -7,6 +7,7 @@
 const LENGTH = process.env['QUORATE_TEST_LENGTH'];
 
 export const IS_SHORT = LENGTH === 'short';
+export const IS_LONG = LENGTH === 'long';
 
 export const SIM_TESTS = IS_SHORT
   ? [
@@ -27,5 +28,5 @@ const SHORT_PART = 1 / 4;
 /** How many seeds or rounds a test runs: `usual` in CI, and `long` in the nightly run. */
 export function seedsToPlay(usual: number, long = usual): number {
   if (IS_SHORT) return Math.ceil(usual * SHORT_PART);
-  return LENGTH === 'long' ? long : usual;
+  return IS_LONG ? long : usual;
 }
