@@ -8,7 +8,7 @@ import { Prng } from '../../../src/base/index.js';
 import { chargeLimit } from '../../../src/kv/eviction/budget.js';
 import { growth, growthOf, Tag, type Kv } from '../../../src/kv/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../src/kv/rules/shard-rules.js';
-import { SLICE_STEPS } from '../../../src/kv/work-budget.js';
+import { SLICE_STEPS, WorkBudget } from '../../../src/kv/work-budget.js';
 import { EDGE_INTEGERS } from '../../fuzz/mutations.js';
 import {
   drawFill,
@@ -102,17 +102,26 @@ function requestOf([first = '', ...args]: Words): Uint8Array {
   return callWith(name.toLowerCase(), args.map(latin1Bytes));
 }
 
-/** Applies an entry of one request. Returns the result, and the most steps that were spent without a pause. */
+/**
+ * Applies an entry of one request. Returns the result, and the most steps that were spent without a pause. A reply is
+ * charged for as a whole when it is complete, so the elements that earlier slices copied into it are subtracted.
+ */
 function applyInSlices(kv: Kv, index: number, entry: Uint8Array): { result: Buffer; sliceStepsMax: number } {
   const { work } = stateOf(kv);
   let result = Buffer.alloc(0);
+  let copiedSteps = 0;
+  work.shortenSlice = (steps) => {
+    copiedSteps += steps;
+    WorkBudget.prototype.shortenSlice.call(work, steps);
+  };
   kv.apply(index, 1, entry, {
     onResult: (_at, bytes, start, end) => (result = Buffer.from(bytes.subarray(start, end))),
   });
   let sliceStepsMax = work.sliceEnd - work.stepsLeft;
   while (kv.isPaused) {
+    const copiedEarlier = copiedSteps;
     kv.continueApply();
-    sliceStepsMax = Math.max(sliceStepsMax, work.sliceEnd - work.stepsLeft);
+    sliceStepsMax = Math.max(sliceStepsMax, work.sliceEnd - work.stepsLeft - copiedEarlier);
   }
   return { result, sliceStepsMax };
 }
