@@ -249,7 +249,9 @@ export function generationsOf(world: StorageWorld): string[] {
 /** Flips a bit in a batch of the journal. The opening batch has number 1, and isn't in the journal. */
 export function damageBatch({ disk }: StorageWorld, number: number | 'last'): void {
   const file = must(disk.fileBytes(JOURNAL), 'journal');
-  const batches = findJournalBatches(file, must(decodeJournalHeader(file, crc32), 'header'), 0, crc32);
+  // A misdirected write may have destroyed the header, and with it every batch.
+  const header = decodeJournalHeader(file, crc32);
+  const batches = header === null ? [] : findJournalBatches(file, header, 0, crc32);
   if (number === 'last' && batches.length === 0) return;
   const batch = number === 'last' ? batches.at(-1) : batches.find((each) => each.number === number);
   disk.corruptFile(JOURNAL, must(batch, `batch ${number}`).changes.byteOffset);
