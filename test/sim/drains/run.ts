@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
 
 import { QuorateError } from '../../../src/base/index.js';
+import { LONG_REPLY_KEPT_MS } from '../../../src/kv/sessions.js';
 import type { HttpListeners } from '../../../src/ports/index.js';
 import { DrainWorkload, OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
 import { FakeCaller } from '../../support/access.js';
@@ -149,7 +150,8 @@ export async function runDrains(seed: number): Promise<string[]> {
       httpClient(prng.pick(cluster.machines)),
     ];
     const taken = (await Promise.all(clients)).flat();
-    const reader = await world.connect({ deadline: '60s' });
+    // An idle session may keep a fixed share of replies. Here that can fill the shard's limit, until they are dropped.
+    const reader = await world.connect({ deadline: 2 * LONG_REPLY_KEPT_MS });
     for (const [name = '', ...args] of workload.leftovers)
       workload.onReply(textOf(await reader.call(name, ...args)));
     return taken;
