@@ -607,10 +607,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.host.store.fetch(this.group, lo, hi, bytesMax, (error, entries) => {
       if (this.stopped) return;
       if (error !== null && 'code' in error && error.code === 'CORRUPT_ENTRY') {
-        this.markSuspect(`a log record is corrupt: ${error.message}`);
-        return;
-      }
-      if (error !== null) {
+        // Old entries are mostly read to rebuild another replica, when the group can least afford to lose this one.
+        if (!this.checkpoints.discardCorruptEntry(lo))
+          return this.markSuspect(`a log record is corrupt: ${error.message}`);
+        this.logger.error('corrupt log records', { error: error.message, isCoveredByCheckpoint: true });
+      } else if (error !== null) {
         this.host.fatal('disk', `failed to read the log of group ${this.group}`, error);
         return;
       }

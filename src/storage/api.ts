@@ -97,7 +97,7 @@ export interface LogStore {
   installSnapshot(group: GroupId, snapshot: SnapshotMeta, checkpoint: CheckpointPointer): void;
   /** Records a new checkpoint. The previous newest checkpoint is kept as the second one. */
   saveCheckpoint(group: GroupId, checkpoint: CheckpointPointer): void;
-  /** Removes the record of a checkpoint that was found to be corrupt. */
+  /** Removes the record of a checkpoint that is corrupt, or that corruption has made useless. */
   dropCheckpoint(group: GroupId, file: string): void;
   /**
    * Drops the entries up to `index`. Their disk space is freed later, when the whole LevelDB store that holds them is

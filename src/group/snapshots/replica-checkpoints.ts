@@ -251,6 +251,24 @@ export class ReplicaCheckpoints implements CheckpointSource {
     replica.raft.onCompacted(index);
   }
 
+  /**
+   * Gets rid of a corrupt log entry by truncating the log up to the newest checkpoint. A follower that needs the entry
+   * then gets a snapshot. Returns false if no checkpoint covers the entry.
+   */
+  discardCorruptEntry(index: LogIndex): boolean {
+    const [newest, older] = this.pointers;
+    if (newest === undefined || index > newest.index) return false;
+    const { replica, host } = this;
+    if (index < replica.raft.status().firstIndex) return true;
+    // The older checkpoint is useless without the entries after it.
+    if (older !== undefined) host.store.dropCheckpoint(replica.group, older.file);
+    this.pointers = [newest];
+    this.bytesBetween = 0;
+    host.store.truncatePrefix(replica.group, newest.index, newest.term);
+    replica.raft.onCompacted(newest.index);
+    return true;
+  }
+
   /** Retains the entries after this index for a backup, up to `logBytesMax`. Pass Infinity to release them. */
   keepLogAfter(index: LogIndex): void {
     const isReleased = index > this.keptAfter;
