@@ -11,15 +11,15 @@ import { runChaos } from '../run.js';
 import { judge } from '../verdict/judge.js';
 import { BUGS, PLANTED_BUGS, type BugName } from './planted-bugs.js';
 
+/** The runs in which a bug must be found. A time limit wouldn't do, because a broken cluster takes minutes to give up on. */
+const RUNS_MAX = 4;
 const HELP = `npm run chaos:bugs -- [options]
   --only BUG     one of ${BUGS.join(', ')}; may be repeated (default: all, then the unmodified build)
   --seconds N    how long each run injects faults (default 30)
-  --seed N       seed of each bug's first run (default 1); runs repeat for up to two minutes until the bug is found
+  --seed N       seed of each bug's first run (default 1); each bug gets up to ${RUNS_MAX} runs
   --help
 The exit code is 0 only if each bug was found by a checker for its rule, and the unmodified build passed.`;
 const NODES = 5;
-/** No new run for a bug starts after this much time. */
-const HUNT_MS_MAX = 120_000;
 
 const { values } = parseArgs({
   options: {
@@ -48,21 +48,23 @@ async function failedChecks(
 }
 
 /**
- * Repeats runs until one detects the bug or time runs out. One run isn't enough, because the effect of a fault depends
+ * Repeats runs until one detects the bug. One run isn't enough, because the effect of a fault depends
  * on the machine's timing.
  */
 async function hunt(name: BugName): Promise<boolean> {
   const { rule, faults, workloads, seenBy, evicts = false } = PLANTED_BUGS[name];
   const beganMs = performance.now();
   let witnesses: string[] = [];
-  for (let seed = Number(values.seed); witnesses.length === 0; seed++) {
-    if (performance.now() - beganMs > HUNT_MS_MAX) break;
-    const failed = await failedChecks({ bug: name, faults, workloads, evicts }, seed);
+  let failed: string[] = [];
+  for (let run = 0; run < RUNS_MAX && witnesses.length === 0; run++) {
+    failed = await failedChecks({ bug: name, faults, workloads, evicts }, Number(values.seed) + run);
     witnesses = failed.filter((check) => seenBy.includes(check));
   }
   const seconds = ((performance.now() - beganMs) / 1000).toFixed(0);
   const verdict = witnesses.length > 0 ? `found by ${witnesses.join(', ')}` : 'NOT FOUND';
   process.stdout.write(`${name.padEnd(21)} ${verdict.padEnd(32)} ${seconds.padStart(4)} s  ${rule}\n`);
+  if (witnesses.length === 0)
+    process.stdout.write(`  its last run failed: ${failed.join(', ') || 'nothing'}\n`);
   return witnesses.length > 0;
 }
 
