@@ -41,7 +41,8 @@ const COMPARISONS = {
     withoutNegativeZero(redis) === withoutNegativeZero(quorate),
   'ignoring times and tree sizes': sameStreamFacts,
   'unless Redis checks the key first': ({ redis, quorate }: Exchange) =>
-    (NOTHING.test(redis) || redis.startsWith('-BUSYKEY ')) && isError(quorate),
+    ((NOTHING.test(redis) || redis.startsWith('-BUSYKEY ')) && isError(quorate)) ||
+    (redis.startsWith('-WRONGTYPE ') && INVALID_ARGUMENT.test(quorate)),
   'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
   'unless both fail in a script': ({ redis, quorate }: Exchange) =>
     isError(redis) && quorate.includes('with BLOCK option from scripts'),
@@ -85,6 +86,8 @@ const ENDING: readonly Comparison[] = [
 
 /** Redis' reply when a key is missing or a watched key has changed: null, 0 or -1. */
 const NOTHING = /^([$*]-1|_|:0|:-1)\r/;
+
+const INVALID_ARGUMENT = /^-ERR (syntax error|value is not an integer|invalid expire time)/;
 
 /** The servers round times, and read their clocks once for many commands. */
 const ROUNDING_MS = 1000;

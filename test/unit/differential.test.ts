@@ -29,6 +29,8 @@ it.each([
   [8, `${CALL}|KEYS|*`, '*0\r\n', PARTIAL, Verdict.ends],
   [1, `${CALL}|KEYS|*`, '*0\r\n', PARTIAL, Verdict.different],
   [8, `${CALL}|KEYS|*`, '*1\r\n$1\r\na\r\n', '*0\r\n', Verdict.different],
+  [1, 'BITCOUNT|a|0|x', '-WRONGTYPE x\r\n', '-ERR value is not an integer\r\n', Verdict.same],
+  [1, 'BITCOUNT|a|0|1', '-WRONGTYPE x\r\n', '-ERR internal error\r\n', Verdict.different],
   [1, 'PTTL|a', ':1000000\r\n', ':996000\r\n', Verdict.same],
   [1, 'PTTL|a', ':1000000\r\n', ':990000\r\n', Verdict.different],
   [1, 'EXPIRETIME|a', ':4102444800\r\n', ':4102444810\r\n', Verdict.different],
