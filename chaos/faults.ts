@@ -35,6 +35,15 @@ export const FAULTS = [
   ...HAND_OVER_FAULTS,
 ] as const;
 export type FaultName = (typeof FAULTS)[number];
+/** The faults that affect only the links between nodes. */
+export const NETWORK_FAULTS: readonly FaultName[] = [
+  'partition',
+  'one-way',
+  'partial',
+  'flap',
+  'slow-net',
+  'loss',
+];
 
 export interface PlayedFault {
   readonly kind: FaultName;

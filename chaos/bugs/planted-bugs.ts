@@ -167,8 +167,15 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
         from: 'end - start <= ALWAYS_KEPT_BYTES_MAX || this.hasRoomFor(session)',
         to: 'end - start <= 31',
       },
+      // Without this delay, a fault would rarely come between a pop's commit and its response.
+      {
+        file: 'gateway/forwarding/forward-server.js',
+        from: 'this.deps.host.atTurnEnd(this.onTurnEnd);',
+        to: 'setTimeout(this.onTurnEnd, 100);',
+      },
     ],
-    faults: ['kill', 'partition', 'one-way'],
+    // If nodes die too, the check must tolerate some lost jobs.
+    faults: ['partition', 'one-way'],
     workloads: ['queue'],
     seenBy: ['queues'],
   },

@@ -70,7 +70,7 @@ function orderProblems({ pushes, destinations }: QueueFindings): string[] {
   return problems;
 }
 
-function problemsOf(found: QueueFindings): string[] {
+function problemsOf(found: QueueFindings, canNodesDie: boolean): string[] {
   const { kind, pushes, delivered, interruptedTakes } = found;
   const problems = [...new Set(found.errors)];
   const present = accountedFor(found);
@@ -80,7 +80,8 @@ function problemsOf(found: QueueFindings): string[] {
     if (status === 'fail') problems.push(`${id} was rejected, but was queued anyway`);
   }
   const missing = missingJobs(found);
-  if (kind !== 'popped') problems.push(...missing.map((id) => `${id} was acknowledged, but is lost`));
+  if (kind !== 'popped' || !canNodesDie)
+    problems.push(...missing.map((id) => `${id} was acknowledged, but is lost`));
   else if (missing.length > interruptedTakes)
     problems.push(
       `${missing.length} jobs are lost, such as ${missing[0]}, but only ${interruptedTakes} pops were interrupted`,
@@ -97,7 +98,11 @@ function problemsOf(found: QueueFindings): string[] {
   return [...problems, ...orderProblems(found)];
 }
 
-export function checkQueues(findings: readonly QueueFindings[]): Check {
+/**
+ * A living node also closes a connection if a pop's outcome is unknown, but must then requeue the job. So interrupted
+ * pops excuse lost jobs only if `canNodesDie`.
+ */
+export function checkQueues(findings: readonly QueueFindings[], canNodesDie: boolean): Check {
   const sum = (count: (found: QueueFindings) => number): number =>
     findings.reduce((total, found) => total + count(found), 0);
   const acknowledged = sum(
@@ -109,6 +114,6 @@ export function checkQueues(findings: readonly QueueFindings[]): Check {
       `${acknowledged} acknowledged jobs met their delivery guarantees: ` +
       `with redelivery, ${sum((found) => repeatedIn(accountedFor(found)).length)} were delivered twice; ` +
       `without it, ${sum((found) => missingJobs(found).length)} were lost when their consumer's node failed`,
-    problems: firstFew(findings.flatMap(problemsOf)),
+    problems: firstFew(findings.flatMap((found) => problemsOf(found, canNodesDie))),
   };
 }

@@ -19,6 +19,7 @@ import { checkHandOvers } from './check-hand-overs.js';
 import { checkKeys } from './check-keys.js';
 import { checkLocks } from './check-locks.js';
 import { checkNear } from './check-near.js';
+import { NETWORK_FAULTS } from '../faults.js';
 import { checkQueues } from './check-queues.js';
 import { checkHandles, checkMemory } from './check-resources.js';
 import { checkSets } from './check-sets.js';
@@ -41,7 +42,8 @@ export function judge(run: Evidence): Check[] {
   if (run.locks !== null) checks.push(checkLocks(run.locks));
   if (run.bank !== null) checks.push(checkBank(run.bank));
   if (run.appends !== null) checks.push(checkAppends(run.appends));
-  if (run.queues !== null) checks.push(checkQueues(run.queues));
+  const canNodesDie = options.faults.some((fault) => !NETWORK_FAULTS.includes(fault));
+  if (run.queues !== null) checks.push(checkQueues(run.queues, canNodesDie));
   if (options.evicts) checks.push(checkEvictions(run));
   if (run.metrics) checks.push(checkTier(run.metrics));
   if (feeds !== null) checks.push(checkFeeds(feeds));

@@ -12,7 +12,11 @@ import {
  * `a` and then `b` were acknowledged, `c` has an unknown outcome, and `d` was rejected. `a` was consumed, and `b` is
  * still queued.
  */
-function problemsOf(kind: QueueKind, changes: Partial<QueueFindings> = {}): readonly string[] {
+function problemsOf(
+  kind: QueueKind,
+  changes: Partial<QueueFindings> = {},
+  canNodesDie = true,
+): readonly string[] {
   const pushes: QueueFindings['pushes'] = new Map([
     ['a', { status: 'ok', callNs: 1, returnNs: 2 }],
     ['b', { status: 'ok', callNs: 3, returnNs: 4 }],
@@ -29,7 +33,7 @@ function problemsOf(kind: QueueKind, changes: Partial<QueueFindings> = {}): read
     waiting: ['b'],
     destinations,
   };
-  return checkQueues([{ ...usual, ...changes }]).problems;
+  return checkQueues([{ ...usual, ...changes }], canNodesDie).problems;
 }
 
 it.each(QUEUE_KINDS)(
@@ -46,6 +50,12 @@ it.each(QUEUE_KINDS)(
 
 it.each(QUEUE_KINDS)('%s: a blocking command gets no error', (kind) => {
   expect(problemsOf(kind, { errors: ['BLPOP: CLUSTERDOWN'] })).toEqual(['BLPOP: CLUSTERDOWN']);
+});
+
+it('a plain pop loses no job if no node can die', () => {
+  expect(problemsOf('popped', { waiting: [], interruptedTakes: 1 }, false)).toEqual([
+    'b was acknowledged, but is lost',
+  ]);
 });
 
 it('a plain pop loses at most one job for each interrupted pop, and duplicates none', () => {
