@@ -20,6 +20,6 @@ describe('a faulty clock', () => {
     expect(new OurDate(5).getTime()).toBe(5);
     expect(new OurDate() instanceof OurDate).toBe(true);
     faults = NO_FAULTS;
-    expect(Math.round((OurDate.now() - Date.now()) / 60_000)).toBe(0);
+    expect(Math.round(Math.abs(OurDate.now() - Date.now()) / 60_000)).toBe(0);
   });
 });
