@@ -65,10 +65,12 @@ function applyAll(kv: Kv, index: number, entry: Uint8Array): { results: string[]
   return { results, pauses };
 }
 
-/** The state without its work debt, which even a failed request changes. */
+/** The state without its work debt and its request clock, which even a failed request changes. */
 function contentsOf(kv: Kv): string[] {
   const [header, ...rest] = chunksOf(kv, 1);
-  const items = rest.filter((chunk) => chunk[0] !== 10).map((chunk) => Buffer.from(chunk).toString('latin1'));
+  const items = rest
+    .filter((chunk) => chunk[0] !== 10 && chunk[0] !== 14)
+    .map((chunk) => Buffer.from(chunk).toString('latin1'));
   return [Buffer.from(header as Uint8Array).toString('hex'), `feed at ${kv.feed.version}`, ...items.sort()];
 }
 
