@@ -131,11 +131,11 @@ function withFirmEnds(words: Command): Command {
 function withFirmReply(given: Command): Command {
   const [name = ''] = given;
   const isLex = /lex/i.test(name) || given.includes('BYLEX');
-  return withShortTimeout(withFirmEnds(given), NO_TIMEOUT).map((word, i) => {
+  return withShortTimeout(withFirmEnds(given), NO_TIMEOUT).map((word, i, words) => {
     if (isLex && i === (/store/i.test(name) ? 2 : 1)) return LEX_KEY;
     // That key may hold only a sorted set with equal scores.
     if (word === LEX_KEY) return 'a';
-    return /^x/i.test(name) ? firmStreamWord(given, i) : word;
+    return /^x/i.test(name) ? firmStreamWord(words, i) : word;
   });
 }
 
