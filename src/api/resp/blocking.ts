@@ -104,7 +104,7 @@ export interface BlockingDeps {
 
 /** The clients that found nothing to take and are waiting. */
 export class BlockedClients {
-  readonly waiters = new Set<Waiter>();
+  readonly commands = new Set<BlockedCommand>();
   /** The number of blocked clients that have a timeout. */
   timedCount = 0;
 
@@ -113,7 +113,7 @@ export class BlockedClients {
     directory.onChange(() => {
       if (version === directory.map().version) return;
       ({ version } = directory.map());
-      for (const waiter of [...this.waiters]) waiter.onMap();
+      for (const blocking of [...this.commands]) blocking.onMap();
     });
   }
 
@@ -123,12 +123,12 @@ export class BlockedClients {
 }
 
 /** The connection of a blocking command. */
-export interface WaiterOwner {
+export interface BlockedCommandOwner {
   readonly routing: { readonly isAtomic: boolean };
   /** Returns an error text if the user may no longer run the command, and otherwise ''. */
   denialOf(command: Command, args: Arguments): string;
   /**
-   * Called once, unless the waiter is closed. A null `result` means that the command gets no reply and the connection
+   * Called once, unless the command is closed. A null `result` means that the command gets no reply and the connection
    * must close. `startMs` is the command's start time, adjusted to exclude the time spent waiting.
    */
   onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void;
@@ -163,8 +163,8 @@ interface Round {
 }
 
 /**
- * Returns the command's `Wait` (its keys and timeout), or null if the command needs no `Waiter`. Any command that may
- * block needs a `Waiter`. So do these commands if their keys are in multiple shards:
+ * Returns the command's `Wait` (its keys and timeout), or null if the command needs no `BlockedCommand`. Any command that may
+ * block needs a `BlockedCommand`. So do these commands if their keys are in multiple shards:
  * - LMPOP and ZMPOP, because if they ran as a cross-shard transaction, the popped elements couldn't be put back when
  *   the client disconnects.
  * - XREAD on a listener that doesn't run cross-shard commands atomically.
@@ -193,7 +193,7 @@ function isInOneShard(gateway: CommandGateway, database: number, command: Comman
 }
 
 /** One blocking command, from its start to its reply. */
-export class Waiter implements ResultSink, TicketHolder {
+export class BlockedCommand implements ResultSink, TicketHolder {
   readonly settlesPops = true;
   /** True once the command has found nothing, or got no response, at least once. */
   isBlocked = false;
@@ -235,8 +235,8 @@ export class Waiter implements ResultSink, TicketHolder {
 
   constructor(
     private readonly deps: BlockingDeps,
-    private readonly owner: WaiterOwner,
-    /** The gateway's counts of pending requests. A connection's waiters reuse this object, one after another. */
+    private readonly owner: BlockedCommandOwner,
+    /** The gateway's counts of pending requests. A connection's blocked commands reuse this object, one after another. */
     readonly unanswered: PendingCounts,
     private readonly command: Command,
     args: Arguments,
@@ -328,7 +328,7 @@ export class Waiter implements ResultSink, TicketHolder {
     const { tickets, blocked } = this.deps;
     this.cancelTimer?.();
     for (const { ticket } of this.parts) tickets.leave(ticket);
-    if (blocked.waiters.delete(this) && this.endMs !== Infinity) blocked.timedCount--;
+    if (blocked.commands.delete(this) && this.endMs !== Infinity) blocked.timedCount--;
   }
 
   // Keys and shards.
@@ -432,7 +432,7 @@ export class Waiter implements ResultSink, TicketHolder {
     if (clock.monoMs() >= this.timeoutAtMs) return this.endWith(TIMED_OUT);
     if (!this.isBlocked && this.endMs !== Infinity) blocked.timedCount++;
     this.isBlocked = true;
-    blocked.waiters.add(this);
+    blocked.commands.add(this);
     // After a failure, poll instead of parking. A key may still be ready, so the leader would wake the client
     // immediately, only for the request to fail again.
     if (!hasFailed && !this.park(false)) return;
@@ -464,7 +464,7 @@ export class Waiter implements ResultSink, TicketHolder {
   /** A single timer covers whichever comes first: the timeout, the next look or the ticket renewal. */
   private setTimer(isRenewal = false): void {
     const { clock, timers, blocked } = this.deps;
-    const pollMs = Math.max(POLL_MS, (1000 * blocked.waiters.size) / LOOKS_PER_SECOND_MAX);
+    const pollMs = Math.max(POLL_MS, (1000 * blocked.commands.size) / LOOKS_PER_SECOND_MAX);
     const delayMs = Math.min(isRenewal ? TICKET_RENEWAL_MS : pollMs, this.timeoutAtMs - clock.monoMs());
     this.cancelTimer?.();
     this.cancelTimer = timers.after(Math.max(0, Math.ceil(delayMs)), () => this.onTimer(isRenewal));

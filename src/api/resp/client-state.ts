@@ -148,7 +148,7 @@ export interface ClientConnection {
   /** Whether commands are currently being read from the client. */
   readonly isReading: boolean;
   /** The blocking command in progress. */
-  readonly waiter: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
+  readonly blocking: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
   /** Closes the connection now. */
   destroy(): void;
 }

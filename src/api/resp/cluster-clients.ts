@@ -143,10 +143,10 @@ export class ClusterClients implements BusListener {
       return void this.jobs.add(this.visit(action === ClientsAction.kill, filters, callerId, answer), bytes);
     }
     if (action === ClientsAction.unblock || action === ClientsAction.unblockWithError) {
-      const waiter = this.deps.client(Number(filters[0]?.value))?.waiter;
+      const blocking = this.deps.client(Number(filters[0]?.value))?.blocking;
       return answer(
         ClientsStatus.ok,
-        waiter?.unblock(action === ClientsAction.unblockWithError) === true ? 1 : 0,
+        blocking?.unblock(action === ClientsAction.unblockWithError) === true ? 1 : 0,
       );
     }
     if (action === ClientsAction.unpause) pause.end();

@@ -34,7 +34,7 @@ import {
 } from '../../kv/index.js';
 import { ACROSS_SHARDS, notServedYetText, unknownCommandText } from '../command-checks.js';
 import { PendingCounts, READS_IN_LOG, type Pop, type ResultSink } from '../../gateway/index.js';
-import { Waiter, waitOf, type BlockingDeps, type WaiterOwner } from './blocking.js';
+import { BlockedCommand, waitOf, type BlockingDeps, type BlockedCommandOwner } from './blocking.js';
 import { ClientAccess } from './client-access.js';
 import type { CommandSpec } from './command-context.js';
 import { DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
@@ -97,7 +97,7 @@ export class CommandRunner
     ReadResender,
     PushReceiver,
     MonitoringClient,
-    WaiterOwner
+    BlockedCommandOwner
 {
   readonly client = new ClientState();
   /** This connection's pending commands. The gateway maintains the counts. */
@@ -113,9 +113,9 @@ export class CommandRunner
    */
   wasPassedOn = false;
   /** The blocking command in progress. No other command runs at the same time, and later commands wait for it. */
-  waiter: Waiter | null = null;
-  private waiterSequence = 0;
-  private waiterCounts: PendingCounts | null = null;
+  blocking: BlockedCommand | null = null;
+  private blockedSequence = 0;
+  private blockedCounts: PendingCounts | null = null;
   /** True if the last blocking command didn't have to wait. */
   private isBusyWorker = false;
   /**
@@ -204,7 +204,7 @@ export class CommandRunner
     return (
       this.isPreparing ||
       this.awaitsNode ||
-      this.waiter !== null ||
+      this.blocking !== null ||
       (this.waitsToBlock && replies.count > 0) ||
       this.continuation !== null ||
       replies.isBlocked ||
@@ -288,7 +288,7 @@ export class CommandRunner
       !server.monitors.isActive;
     if (wait === null) dispatch(this, spec, command);
     else if (wait instanceof ArgumentError) this.replyErrorBytes(wait.text);
-    else this.startWaiter(command, wait);
+    else this.startBlocking(command, wait);
     if (client.tracking !== null) endCaching(client, spec);
     assert(!replies.isWriting, 'a command began a reply but did not end it');
     if (server.monitors.isActive) this.observer.reportToMonitors(command);
@@ -450,8 +450,8 @@ export class CommandRunner
   close(): void {
     this.isClosed = true;
     this.continuation = null;
-    this.waiter?.close();
-    this.waiter = null;
+    this.blocking?.close();
+    this.blocking = null;
     this.client.transaction.end();
     this.forgetMessages();
     this.client.isClosed = true;
@@ -465,7 +465,7 @@ export class CommandRunner
 
   // Blocking commands.
 
-  /** Returns what the current command waits for, or null if it needs no `Waiter` and is sent like any other command. */
+  /** Returns what the current command waits for, or null if it needs no `BlockedCommand` and is sent like any other command. */
   private waitOf(command: Command): Wait | ArgumentError | null {
     const { args, server, client } = this;
     try {
@@ -476,15 +476,15 @@ export class CommandRunner
     }
   }
 
-  private startWaiter(command: Command, wait: Wait): void {
+  private startBlocking(command: Command, wait: Wait): void {
     const { args, server, client } = this;
-    this.waiterSequence = this.addCommand(wait.endAt - wait.firstAt, args.argumentBytes);
-    const counts = (this.waiterCounts ??= new PendingCounts());
+    this.blockedSequence = this.addCommand(wait.endAt - wait.firstAt, args.argumentBytes);
+    const counts = (this.blockedCounts ??= new PendingCounts());
     const span = this.spans?.current ?? null;
-    const waiter = new Waiter(server, this, counts, command, args, wait, client.database, span);
-    this.waiter = waiter;
-    if (this.replies.hasInputEnded && command.isWrite && waiter.mayBlock) waiter.stop();
-    else waiter.start(this.isBusyWorker);
+    const blocking = new BlockedCommand(server, this, counts, command, args, wait, client.database, span);
+    this.blocking = blocking;
+    if (this.replies.hasInputEnded && command.isWrite && blocking.mayBlock) blocking.stop();
+    else blocking.start(this.isBusyWorker);
   }
 
   denialOf(command: Command, args: Arguments): string {
@@ -492,10 +492,10 @@ export class CommandRunner
   }
 
   onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void {
-    const { replies, waiterSequence: sequence } = this;
-    if (pop !== undefined && this.waiter?.isBlocked === true) this.source.onUnblocked();
-    this.isBusyWorker = this.waiter?.hasServedAtOnce === true;
-    this.waiter = null;
+    const { replies, blockedSequence: sequence } = this;
+    if (pop !== undefined && this.blocking?.isBlocked === true) this.source.onUnblocked();
+    this.isBusyWorker = this.blocking?.hasServedAtOnce === true;
+    this.blocking = null;
     // The time spent blocked doesn't count as idle time.
     this.nowMs = this.server.clock.monoMs();
     replies.setStart(sequence, startMs);
@@ -632,7 +632,7 @@ export class CommandRunner
 
   push(bytes: Uint8Array, end: number, isUrgent = false): void {
     if (this.isClosed || this.isExpelled) return;
-    this.replies.push(this.client.version, bytes, end, isUrgent, this.waiter?.mayBlock);
+    this.replies.push(this.client.version, bytes, end, isUrgent, this.blocking?.mayBlock);
     this.source.onReply();
   }
 

@@ -14,7 +14,7 @@
 import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../base/index.js';
 import type { ByteStream, StreamHandler } from '../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../stream-flow-control.js';
-import type { Waiter } from './blocking.js';
+import type { BlockedCommand } from './blocking.js';
 import { BEHIND_BLOCKED_BYTES_MAX } from './limits.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
 import { clientIdOf, type ClientConnection, type ClientState } from './client-state.js';
@@ -139,8 +139,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     return this.runner.client;
   }
 
-  get waiter(): Waiter | null {
-    return this.runner.waiter;
+  get blocking(): BlockedCommand | null {
+    return this.runner.blocking;
   }
 
   get receiver(): PushReceiver {
@@ -185,7 +185,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.probesLeft = PROBES;
     // A blocking command's pop may still be waiting for a shard leader. The client may be gone, so the pop shouldn't be
     // sent to the shard. Closing the connection is the only way to cancel it.
-    if (this.waiter?.isTaking === true && replies.output.length === 0) return this.destroy();
+    if (this.blocking?.isTaking === true && replies.output.length === 0) return this.destroy();
     if (this.flow.isReading) this.runner.forgetMessages();
     this.closeWhenIdle();
   }
@@ -211,7 +211,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (!this.runner.continueCommands()) return this.cutOff('half_reply');
     const mayRead = this.waitsForTurn || this.mayReadAgain();
     this.waitsForTurn = false;
-    const hasCommands = this.flow.isReading ? this.readsAhead && this.waiter === null : mayRead;
+    const hasCommands = this.flow.isReading ? this.readsAhead && this.blocking === null : mayRead;
     if (this.phase === 'open' && hasCommands) this.readCommands();
     const { replies } = this.runner;
     if (replies.count > 0 || replies.output.length > 0) return;
@@ -222,7 +222,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   /** Keeps serving, but ends the connection as soon as it is idle or a command would block. */
   closeWhenIdle(): void {
     this.closesWhenIdle = true;
-    this.waiter?.stop();
+    this.blocking?.stop();
     this.deps.turns.schedule(this);
   }
 
@@ -230,7 +230,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   quit(): void {
     if (this.phase !== 'open') return;
     this.phase = 'draining';
-    this.waiter?.stop();
+    this.blocking?.stop();
     this.deps.turns.schedule(this);
   }
 
@@ -266,7 +266,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.deps.turns.startTiming();
     this.readsAhead = false;
     while (this.phase === 'open') {
-      if (this.runner.waiter !== null) return this.readAhead();
+      if (this.runner.blocking !== null) return this.readAhead();
       if (this.mustPause()) return this.flow.pause();
       if (this.deps.turns.isWorkDone) {
         this.waitsForTurn = true;
@@ -287,7 +287,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   /** Keeps reading while a command is blocked, because a paused stream wouldn't report that the client has closed. */
   private readAhead(): void {
-    if (this.closesWhenIdle) this.waiter?.stop();
+    if (this.closesWhenIdle) this.blocking?.stop();
     this.readsAhead = true;
     if (this.parser.unparsedBytes > BEHIND_BLOCKED_BYTES_MAX) this.flow.pause();
     else this.flow.resume();

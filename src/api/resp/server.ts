@@ -190,7 +190,7 @@ class Server implements RespServer, ConnectionDeps {
     deps.metrics.gaugeValue(
       'blocked_clients',
       'Redis clients waiting in a blocking command',
-      () => this.blocked.waiters.size,
+      () => this.blocked.commands.size,
     );
     this.settings = new RuntimeSettings(deps.limits.connectionsMax);
     this.statistics = new ServerStatistics(this.commands, this.metrics, this.settings, clock, {

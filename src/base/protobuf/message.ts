@@ -49,7 +49,7 @@ export function messageType<T extends object, Extra>(
     encode(value: Readonly<Partial<T>>) {
       const w = new WireWriter(256);
       fields.writeFields(w, value);
-      return w.handOver();
+      return w.detach();
     },
     decode: (bytes: Uint8Array) => readFields(new WireReader().reset(bytes), fields, fields.create()),
   };

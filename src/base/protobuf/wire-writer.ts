@@ -15,7 +15,7 @@ export const WireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const
 
 const CAPACITY_BYTES = 4096;
 /**
- * For a message above this size, `handOver` gives the caller the writer's buffer instead of a copy. That saves time,
+ * For a message above this size, `detach` gives the caller the writer's buffer instead of a copy. That saves time,
  * and the writer doesn't hold on to a large buffer.
  */
 const COPIED_BYTES_MAX = 64 * 1024;
@@ -234,7 +234,7 @@ export class WireWriter extends ByteWriter {
   }
 
   /** Returns the message as bytes that the caller then owns, and empties the writer. */
-  handOver(): Uint8Array {
+  detach(): Uint8Array {
     const length = this.length;
     if (length <= COPIED_BYTES_MAX) {
       this.length = 0;

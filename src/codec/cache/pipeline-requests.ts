@@ -185,7 +185,7 @@ export class PipelineRequestWriter {
   /** Returns the encoded message, which the caller then owns. Call `begin` before using the writer again. */
   finish(): Uint8Array {
     this.operations = 0;
-    return this.w.handOver();
+    return this.w.detach();
   }
 
   /**

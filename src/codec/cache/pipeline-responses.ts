@@ -174,7 +174,7 @@ export class PipelineResponseWriter {
     w.length = putIntegerField(w.buffer, w.length, PipelineResponseTag.mapVersion, mapVersion);
     writeMessage(w, PipelineResponseTag.session >>> 3, SESSION_MESSAGE, session, true);
     this.results = 0;
-    return w.handOver();
+    return w.detach();
   }
 
   /** Returns a message that only announces the size of the next message. Call it between `finish` and `begin`. */
@@ -183,7 +183,7 @@ export class PipelineResponseWriter {
     const w = this.w;
     w.reserve(integerFieldBytes(nextBytes));
     w.length = putIntegerField(w.buffer, w.length, PipelineResponseTag.nextBytes, nextBytes);
-    return w.handOver();
+    return w.detach();
   }
 }
 

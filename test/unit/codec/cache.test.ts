@@ -66,13 +66,13 @@ describe('integers', () => {
     const w = new WireWriter();
     for (const value of [-(2n ** 63n), 2n ** 63n - 1n, 2n ** 53n, -(2n ** 53n)]) {
       w.sint64(value);
-      expect(new WireReader().reset(w.handOver()).sint64()).toBe(value);
+      expect(new WireReader().reset(w.detach()).sint64()).toBe(value);
     }
     for (const value of [0, -1, 1, 2 ** 52, -(2 ** 52), 2 ** 53 - 1, -(2 ** 53 - 1)]) {
       w.sint64(value);
-      const fromNumber = w.handOver();
+      const fromNumber = w.detach();
       w.sint64(BigInt(value));
-      expect(w.handOver()).toEqual(fromNumber);
+      expect(w.detach()).toEqual(fromNumber);
       expect(new WireReader().reset(fromNumber).sint64()).toBe(value);
     }
   });
@@ -102,7 +102,7 @@ describe('a nested message', () => {
     const bodyAt = w.openNested();
     w.bytes(new Uint8Array(count).fill(7));
     w.closeNested(bodyAt);
-    const r = new WireReader().reset(w.handOver(), 1);
+    const r = new WireReader().reset(w.detach(), 1);
     expect(Buffer.compare(r.view(), new Uint8Array(count).fill(7))).toBe(0);
     expect(r.atEnd).toBe(true);
   });
@@ -172,7 +172,7 @@ function field4(body: Uint8Array): Uint8Array {
   const w = new WireWriter();
   w.tag(4, 2);
   w.delimited(body);
-  return w.handOver();
+  return w.detach();
 }
 
 describe('unusual messages, according to proto3', () => {

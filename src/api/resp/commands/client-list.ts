@@ -96,14 +96,14 @@ export function describeClient(connection: ClientConnection, lastCommand: string
   return fields.map(([name, value]) => `${name}=${value}`).join(' ');
 }
 
-function flagsOf({ client, waiter }: ClientConnection): string {
+function flagsOf({ client, blocking }: ClientConnection): string {
   const isSubscriber = clientTypeOf(client) === 'pubsub';
   const { tracking } = client;
   const flags = [
     client.isMonitor ? 'O' : '',
     isSubscriber ? 'P' : '',
     client.transaction.isOpen ? 'x' : '',
-    waiter?.isBlocked === true ? 'b' : '',
+    blocking?.isBlocked === true ? 'b' : '',
     tracking === null ? '' : 't',
     tracking?.isRedirectBroken === true ? 'R' : '',
     tracking?.options.isBroadcast === true ? 'B' : '',

@@ -22,7 +22,7 @@ function write(t: ReplicaUnderTest, sink: RecordingSink, token: number): void {
   sink.quiet = false;
 }
 
-function handingOver(options = {}): { t: ReplicaUnderTest; sink: RecordingSink } {
+function transferring(options = {}): { t: ReplicaUnderTest; sink: RecordingSink } {
   const t = new ReplicaUnderTest(IDS, options).lead();
   t.replica.raft.transferLeader(2);
   t.settle();
@@ -40,7 +40,7 @@ function wait(t: ReplicaUnderTest, ms: number): void {
 }
 
 test('E20 writes that arrive during a transfer are held, and then rejected with the new leader’s id', () => {
-  const { t, sink } = handingOver();
+  const { t, sink } = transferring();
   write(t, sink, 1);
   write(t, sink, 2);
   t.settle();
@@ -56,7 +56,7 @@ test('E20 writes that arrive during a transfer are held, and then rejected with 
 });
 
 test('E20 a vote for the target ends the hold, without naming a leader', () => {
-  const { t, sink } = handingOver();
+  const { t, sink } = transferring();
   write(t, sink, 1);
   t.settle();
   const { lastIndex, term } = t.replica.raft;
@@ -66,7 +66,7 @@ test('E20 a vote for the target ends the hold, without naming a leader', () => {
 });
 
 test('E20 held writes are proposed in order if the target did not take over', () => {
-  const { t, sink } = handingOver({ electionTicks: 10 });
+  const { t, sink } = transferring({ electionTicks: 10 });
   write(t, sink, 1);
   const get = getCommand('a');
   t.replica.submitWrite(get, 0, get.length, sink, 2);
@@ -100,7 +100,7 @@ test('E20 a newly elected leader accepts writes, and proposes them after its fir
 });
 
 test('E20 held writes are bounded: above the limit all are rejected until the transfer ends', () => {
-  const { t, sink } = handingOver({ electionTicks: 10 });
+  const { t, sink } = transferring({ electionTicks: 10 });
   const count = (HELD_BATCHES_MAX + 1) * ENTRY_COMMANDS_MAX;
   for (let i = 0; i < count; i++) write(t, sink, i);
   t.settle();
@@ -122,7 +122,7 @@ test('E20 held writes are bounded: above the limit all are rejected until the tr
 });
 
 test('E20 no write is held beyond the time limit, even by a leader that cannot commit', () => {
-  const { t, sink } = handingOver(PATIENT);
+  const { t, sink } = transferring(PATIENT);
   write(t, sink, 1);
   wait(t, HOLD_MS_MAX);
   expect(sink.lines).toEqual([]);
@@ -143,7 +143,7 @@ test('E20 no write is held beyond the time limit, even by a leader that cannot c
 });
 
 test('a stopping node rejects held writes as definitely not executed', () => {
-  const { t, sink } = handingOver();
+  const { t, sink } = transferring();
   write(t, sink, 1);
   t.settle();
   t.replica.stop();
