@@ -18,13 +18,18 @@ const LEVELS = {
   group: 4,
   host: 5,
   coordinator: 6,
-  gateway: 6,
+  bus: 6,
+  gateway: 7,
+  membership: 7,
   client: 7,
+  replicas: 8,
   operations: 8,
   api: 9,
-  node: 10,
-  cli: 10,
-  roots: 11,
+  monitor: 10,
+  admin: 10,
+  node: 11,
+  cli: 11,
+  roots: 12,
 };
 
 /** The replicated state machines are told of the world by its types alone. */

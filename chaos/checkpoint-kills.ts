@@ -11,10 +11,10 @@ if (!Number.isInteger(rounds) || rounds < 1) {
 }
 const sandbox = new Sandbox();
 try {
-  const { during, files, acknowledged } = await killDuringCheckpoints(sandbox, rounds, (tally) => {
-    if (tally.rounds % 10 === 0)
+  const { during, files, acknowledged } = await killDuringCheckpoints(sandbox, rounds, (counts) => {
+    if (counts.rounds % 10 === 0)
       process.stdout.write(
-        `${tally.rounds} kills, ${tally.during} of them during a checkpoint; ${tally.acknowledged} writes acknowledged\n`,
+        `${counts.rounds} kills, ${counts.during} of them during a checkpoint; ${counts.acknowledged} writes acknowledged\n`,
       );
   });
   process.stdout.write(

@@ -21,11 +21,11 @@ export async function runChaosCommand(
       // The nodes and commands that the harness starts must not inherit the user's settings, addresses or credentials.
       for (const name of Object.keys(process.env))
         if (name.startsWith('QUORATE_')) Reflect.deleteProperty(process.env, name);
-      return judged(await play(line, { program, command, print }), line.directory);
+      return checked(await play(line, { program, command, print }), line.directory);
     }
     const options = readRunningOptions(flags, drawSeed);
     const report = await playOnRunning(options, { endpoints, access, command, print });
-    return report === null ? { kind: 'interrupted' } : judged(report, options.directory);
+    return report === null ? { kind: 'interrupted' } : checked(report, options.directory);
   } catch (error) {
     if (!(error instanceof Error)) throw error;
     return { kind: error instanceof UsageError ? 'usage' : 'failed', problem: error.message };
@@ -55,8 +55,8 @@ function ownCommandLine(flags: ChaosFlags): CommandLine {
   return { options: { ...options, faults }, directory };
 }
 
-function judged(report: Report, directory: string): ChaosOutcome {
+function checked(report: Report, directory: string): ChaosOutcome {
   const { seed, checks, unchecked = [], faults, repeat } = report;
   const result = { passed: hasPassed(report), seed, checks, unchecked, faults, repeat, report: directory };
-  return { kind: 'judged', result };
+  return { kind: 'checked', result };
 }

@@ -8,7 +8,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { META_GROUP, type Prng, type SlotRange } from '../src/base/index.js';
 import type { NodeFaults } from './cluster/node-faults.js';
 import type { ChaosCluster } from './cluster/cluster.js';
-import { chooseHandOver, followPlan, HAND_OVER_FAULTS, type HandOverFault } from './cluster/hand-overs.js';
+import {
+  chooseSlotMigration,
+  followPlan,
+  SLOT_MIGRATION_FAULTS,
+  type SlotMigrationFault,
+} from './cluster/slot-migrations.js';
 import { losePackets } from './cluster/packet-loss.js';
 
 export const FAULTS = [
@@ -32,7 +37,7 @@ export const FAULTS = [
   'migrate',
   'membership',
   'exchange',
-  ...HAND_OVER_FAULTS,
+  ...SLOT_MIGRATION_FAULTS,
 ] as const;
 export type FaultName = (typeof FAULTS)[number];
 /** The faults that affect only the links between nodes. */
@@ -80,8 +85,8 @@ const CLOCK_RATES = [0.5, 0.95, 1.05, 2] as const;
  */
 const CLOCK_REST_MS = 3_000;
 /**
- * A hand-over is short, so faults would rarely overlap it by chance. The faults in this list are timed to hit a
- * hand-over, if they are enabled for the run.
+ * A slot migration is short, so faults would rarely overlap it by chance. The faults in this list are timed to hit a
+ * slot migration, if they are enabled for the run.
  */
 const AIMED_FAULTS: readonly FaultName[] = ['kill', 'power', 'partition', 'one-way', 'pause'];
 const AIM_CHANCE = 0.7;
@@ -104,7 +109,7 @@ export class Nemesis {
   private readonly weak: number;
   private clockFreeAtMs = 0;
   private isRolling = false;
-  private isHandingOver = false;
+  private isMigratingSlots = false;
   private isHealing = false;
   /** The position of the node that is being replaced, or 0 if there is none. */
   private exchanged = 0;
@@ -165,7 +170,7 @@ export class Nemesis {
       case 'split':
       case 'merge':
       case 'move-slots':
-        return this.handOver(kind);
+        return this.slotMigration(kind);
       case 'rolling':
         return this.rollingRestart();
       case 'clock':
@@ -353,22 +358,22 @@ export class Nemesis {
   /**
    * Runs a split, merge or slot move. Does nothing if one is in progress, because the cluster runs only one at a time.
    */
-  private async handOver(kind: HandOverFault): Promise<void> {
-    if (this.isHandingOver) return;
-    this.isHandingOver = true;
+  private async slotMigration(kind: SlotMigrationFault): Promise<void> {
+    if (this.isMigratingSlots) return;
+    this.isMigratingSlots = true;
     const { cluster, ranges, prng } = this;
     await this.during(kind, 0, async () => {
-      const request = chooseHandOver(kind, (await cluster.fetchStatus())?.shards ?? [], ranges, prng);
+      const request = chooseSlotMigration(kind, (await cluster.fetchStatus())?.shards ?? [], ranges, prng);
       const plan = request && (await cluster.manage(request))?.plan;
       if (!plan) return false;
       await this.disturb(plan.id);
       await followPlan(cluster, plan.id);
       return true;
-    }).finally(() => (this.isHandingOver = false));
+    }).finally(() => (this.isMigratingSlots = false));
   }
 
   /**
-   * Waits for a random phase of a hand-over. It may then abort the plan, and may inject a fault into the coordinator or
+   * Waits for a random phase of a slot migration. It may then abort the plan, and may inject a fault into the coordinator or
    * into the leader of the source or target shard.
    */
   private async disturb(plan: number): Promise<void> {
@@ -377,11 +382,11 @@ export class Nemesis {
     const seen = await followPlan(
       cluster,
       plan,
-      ({ handOver }) => this.isHealing || phases.includes(handOver?.phase ?? ''),
+      ({ slotMigration }) => this.isHealing || phases.includes(slotMigration?.phase ?? ''),
     );
-    const handOver = seen?.handOver;
-    if (!handOver || this.isHealing) return;
-    const place = await cluster.leaderOf(prng.pick([META_GROUP, handOver.source, handOver.target]));
+    const slotMigration = seen?.slotMigration;
+    if (!slotMigration || this.isHealing) return;
+    const place = await cluster.leaderOf(prng.pick([META_GROUP, slotMigration.source, slotMigration.target]));
     await sleep(prng.between(...AIM_DELAY_MS));
     const kinds = AIMED_FAULTS.filter((kind) => this.kinds.includes(kind));
     if (kinds.length > 0 && prng.chance(AIM_CHANCE)) {

@@ -7,7 +7,7 @@ import { summaryOf } from './report/summary.js';
 import { writeReport } from './report/write-report.js';
 import { runChaos } from './run.js';
 import { checkAvailability } from './verdict/check-availability.js';
-import { judge } from './verdict/judge.js';
+import { checkRun } from './verdict/check-run.js';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const INTERRUPTED = 130;
@@ -49,7 +49,7 @@ export async function play({ options, directory }: CommandLine, caller: Caller =
   try {
     const run = await runChaos(sandbox, { ...options, note });
     note(`checking ${run.history.operations.length} operations`);
-    const summary = reportOf(run, judge(run));
+    const summary = reportOf(run, checkRun(run));
     const checks = [...summary.checks, checkAvailability(summary.ranges)];
     const report = { ...summary, checks, repeat: repeatLine(options, command) };
     publish(directory, run, report, print);

@@ -1,6 +1,6 @@
 /**
  * One chaos run. It starts a real cluster, runs clients that record every reply, and injects faults. It then heals all
- * faults, reads everything once more, shuts down gracefully, and checks the results (chaos/verdict/judge.ts).
+ * faults, reads everything once more, shuts down gracefully, and checks the results (chaos/verdict/check-run.ts).
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -38,7 +38,7 @@ import { readEvictions } from './cluster/evictions.js';
 import { FeedReaders } from './feeds/feed-readers.js';
 import { Nemesis } from './faults.js';
 import { isEnded } from './report/run-events.js';
-import { isHandOverFault } from './cluster/hand-overs.js';
+import { isSlotMigrationFault } from './cluster/slot-migrations.js';
 import { rangesOf, shardsWithSlots, tagsOf } from './slot-ranges.js';
 import { serversFor } from './cluster/servers.js';
 import type { DiskContents } from './verdict/check-disks.js';
@@ -100,10 +100,10 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);
   const hasQueues = options.workloads.includes('queue');
   if (hasQueues) for (const [name, rule] of Object.entries(QUEUE_RULES)) await cluster.configure(name, rule);
-  const hasHandOvers = options.faults.some(isHandOverFault);
-  if (hasHandOvers) await cluster.configure('shards.retireAfterMs', String(RETIRE_AFTER_MS));
+  const hasSlotMigrations = options.faults.some(isSlotMigrationFault);
+  if (hasSlotMigrations) await cluster.configure('shards.retireAfterMs', String(RETIRE_AFTER_MS));
   const { shards } = await clusterOf(cluster);
-  const ranges = rangesOf(shards, hasHandOvers);
+  const ranges = rangesOf(shards, hasSlotMigrations);
   const socketsBefore = cluster.pids().map(socketsOf);
   // Without circuit breakers every call is really attempted, so failures reflect the cluster and not the client.
   const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions, breaker: false });
@@ -193,7 +193,8 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const metrics =
     options.hasTier === true ? await inspect('reading metrics', cluster.metrics(access.httpHeaders)) : null;
   await inspect('closing the client', sdk.close());
-  if (hasHandOvers && isHealed !== null) await inspect('retiring merged shards', retireMergedShards(cluster));
+  if (hasSlotMigrations && isHealed !== null)
+    await inspect('retiring merged shards', retireMergedShards(cluster));
   const differences = await inspect('comparing replicas', cluster.verify());
   note('waiting for the cluster to settle');
   const restMsMax = options.bug === null ? REST_MS_MAX : BROKEN_REST_MS_MAX;

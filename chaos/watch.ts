@@ -12,7 +12,7 @@ import type { Usage } from './verdict/check-resources.js';
 
 const EVERY_MS = 1_000;
 /** The timeout for a node's response. It is longer than `EVERY_MS`, because a late sample is better than none. */
-const ANSWER_MS_MAX = 2_000;
+const REPLY_MS_MAX = 2_000;
 const KIB = 1024;
 
 export interface Sample {
@@ -74,7 +74,7 @@ export class Watch {
     let missing = addresses.length;
     return new Promise((resolve) => {
       for (const address of addresses)
-        this.control.call(address, 'cluster', { forwarded: false }, ANSWER_MS_MAX, (_, response) => {
+        this.control.call(address, 'cluster', { forwarded: false }, REPLY_MS_MAX, (_, response) => {
           if (response !== null || --missing === 0) resolve(response);
         });
     });

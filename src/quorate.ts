@@ -50,13 +50,13 @@ async function readPage(address: string, page: string): Promise<string | null> {
   // If the user asked for TLS, credentials must not leave this machine unencrypted.
   const maySend = certificates === null || /^(127\.[\d.]+|localhost|\[::1\]):\d+$/.test(address);
   try {
-    const answer = await fetch(`http://${address}${page}`, {
+    const reply = await fetch(`http://${address}${page}`, {
       headers: maySend ? headers : {},
       signal: AbortSignal.timeout(PAGE_MS),
     });
-    return answer.ok ? await answer.text() : null;
+    return reply.ok ? await reply.text() : null;
   } catch {
-    return null; // refused, reset or timed out; callers don't need to know which
+    return null; // rejected, reset or timed out; callers don't need to know which
   }
 }
 

@@ -8,7 +8,7 @@ import { Sandbox } from '../processes/process-cluster.js';
 import { CLIENT_WORKLOADS } from '../clients/workloads.js';
 import type { ChaosOptions } from '../evidence.js';
 import { runChaos } from '../run.js';
-import { judge } from '../verdict/judge.js';
+import { checkRun } from '../verdict/check-run.js';
 import { BUGS, PLANTED_BUGS, type BugName } from './planted-bugs.js';
 
 /** The runs in which a bug must be found. A time limit wouldn't do, because a broken cluster takes minutes to give up on. */
@@ -39,7 +39,7 @@ async function failedChecks(
   try {
     const seconds = Number(values.seconds);
     const run = await runChaos(sandbox, { nodes: NODES, seconds, seed, note: () => undefined, ...chosen });
-    return judge(run)
+    return checkRun(run)
       .filter(({ problems }) => problems.length > 0)
       .map(({ name }) => name);
   } finally {

@@ -76,7 +76,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a replica that was removed from its group stops and is deleted',
     edits: [
       {
-        file: 'node/replicas/lifecycle.js',
+        file: 'replicas/lifecycle.js',
         from: 'onRemoved(replica, version) {',
         to: 'onRemoved(replica, version) {\n        return;',
       },

@@ -10,7 +10,7 @@ import {
   FeedEvents,
   Item,
   STRING_TYPE,
-  type FeedAnswer,
+  type FeedResult,
   type FeedPosition,
 } from '../../src/kv/index.js';
 
@@ -68,9 +68,9 @@ export class FeedCopy {
   }
 
   /** Applies the events that were read from the copy's position. */
-  take(answer: FeedAnswer, bytes: Uint8Array, start: number, end: number, itemOf: ItemOf): void {
-    if (answer.kind !== 'changes' && answer.kind !== 'end') {
-      failIf(end > start, `the ${answer.kind} reply unexpectedly contains events`);
+  take(reply: FeedResult, bytes: Uint8Array, start: number, end: number, itemOf: ItemOf): void {
+    if (reply.kind !== 'changes' && reply.kind !== 'end') {
+      failIf(end > start, `the ${reply.kind} reply unexpectedly contains events`);
       return;
     }
     const { reader } = this;
@@ -80,10 +80,10 @@ export class FeedCopy {
       failIf(reader.version !== version + 1, `event ${reader.version} followed event ${version}`);
       version = reader.version;
       this.events++;
-      if (this.apply(itemOf) || answer.kind === 'end') continue;
-      this.incompleteUpTo = Math.max(this.incompleteUpTo, answer.newest.index);
+      if (this.apply(itemOf) || reply.kind === 'end') continue;
+      this.incompleteUpTo = Math.max(this.incompleteUpTo, reply.newest.index);
     }
-    const { next } = answer;
+    const { next } = reply;
     failIf(
       next.version !== version,
       `the last event is ${version}, but the next position is ${next.version}`,
@@ -97,11 +97,11 @@ export class FeedCopy {
       `the position moved back from term ${this.position.term} to ${next.term}`,
     );
     failIf(
-      (answer.kind === 'end') !== (end === start),
-      `the ${answer.kind} reply has ${end - start} bytes of events`,
+      (reply.kind === 'end') !== (end === start),
+      `the ${reply.kind} reply has ${end - start} bytes of events`,
     );
     this.position = next;
-    this.isWhole = answer.kind === 'end' || answer.isWhole;
+    this.isWhole = reply.kind === 'end' || reply.isWhole;
   }
 
   /** Describes how the copy differs from the state at its position. Returns null if they are equal. */
@@ -169,12 +169,12 @@ export class FeedCopy {
 }
 
 /**
- * Whether the events include a hand-over. A copy can't follow one, because keys appear and disappear without events, so
+ * Whether the events include a slot migration. A copy can't follow one, because keys appear and disappear without events, so
  * the reader must reload the full state.
  */
-export function hasHandOver(events: Uint8Array): boolean {
+export function hasSlotMigration(events: Uint8Array): boolean {
   for (const event = new FeedEvents().reset(events); event.next();)
-    if (event.kind === EventKind.handOver) return true;
+    if (event.kind === EventKind.slotMigration) return true;
   return false;
 }
 

@@ -8,11 +8,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Prng } from '../../src/base/index.js';
 import { pulseKey, PULSE_MS } from './pulse.js';
 import { record, type ClientContext, type RespConnection } from './workers.js';
-import type { Answer } from './workloads.js';
+import type { WorkloadResult } from './workloads.js';
 
 /** The number of reads that are sent every `PULSE_MS`. */
 const READS = 4;
-const FAILED: Answer = { status: 'fail', output: null };
+const FAILED: WorkloadResult = { status: 'fail', output: null };
 
 export class ImpatientReader {
   private connection: RespConnection | null = null;

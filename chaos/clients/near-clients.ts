@@ -99,9 +99,9 @@ export class NearClients implements NearFindings {
     let fetchedMs = Infinity;
     while (!context.isOver) {
       const [callMs, hitsBefore] = [context.nowNs() / 1e6, rows.stats().nearHits];
-      const answer = rows.getOrLoad(key, load, options);
+      const reply = rows.getOrLoad(key, load, options);
       const isNear = rows.stats().nearHits > hitsBefore;
-      const count = await answer.catch(nullIfRejected);
+      const count = await reply.catch(nullIfRejected);
       if (!isNear) fetchedMs = context.nowNs() / 1e6;
       if (count !== null)
         this.reads.push({ key, count, callMs, reliesOnWatch: callMs - fetchedMs > MAX_STALE_MS });

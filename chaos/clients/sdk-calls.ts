@@ -2,7 +2,7 @@
 import { QuorateError } from '../../src/base/index.js';
 import type { CacheClient, CallOptions } from '../../src/client/index.js';
 import { recordedValue } from './values.js';
-import type { Answer, ClientRequest } from './workloads.js';
+import type { WorkloadResult, ClientRequest } from './workloads.js';
 
 /** The SDK guarantees that a request that fails with any other code wasn't applied. */
 export const MAY_BE_APPLIED: readonly string[] = ['OUTCOME_UNKNOWN', 'INTERNAL'];
@@ -11,7 +11,7 @@ export async function askSdk(
   sdk: CacheClient,
   asked: ClientRequest,
   options: CallOptions = {},
-): Promise<Answer> {
+): Promise<WorkloadResult> {
   try {
     return { status: 'ok', ...(await call(sdk, asked, options)) };
   } catch (error) {
@@ -25,7 +25,7 @@ async function call(
   sdk: CacheClient,
   asked: ClientRequest,
   options: CallOptions,
-): Promise<Omit<Answer, 'status'>> {
+): Promise<Omit<WorkloadResult, 'status'>> {
   const { op, key } = asked;
   const value = asked.text ?? String(asked.value);
   // Redis clients read and increment the same keys, so digits must be stored as plain text.

@@ -17,7 +17,7 @@ import {
   draw,
   twinOf,
   workloadOf,
-  type Answer,
+  type WorkloadResult,
   type ClientRequest,
   type ClientWorkload,
 } from './workloads.js';
@@ -51,8 +51,8 @@ export async function record(
   { history, nowNs }: ClientContext,
   client: number,
   asked: ClientRequest,
-  ask: (asked: ClientRequest) => Promise<Answer>,
-): Promise<Answer> {
+  ask: (asked: ClientRequest) => Promise<WorkloadResult>,
+): Promise<WorkloadResult> {
   const operation = {
     client,
     op: asked.op,
@@ -126,7 +126,7 @@ export abstract class Worker {
         unique: () => `${this.client}.${++this.count}`,
         versionOf: (key) => this.versions.get(key),
       });
-      const ask = (what: ClientRequest): Promise<Answer> => this.ask(what);
+      const ask = (what: ClientRequest): Promise<WorkloadResult> => this.ask(what);
       const { status, version } = await record(context, this.client, this.refine(asked), ask);
       if (version !== undefined) this.versions.set(asked.key, version);
       if (status === 'unknown') this.client = context.history.freshClient();
@@ -142,7 +142,7 @@ export abstract class Worker {
     return asked;
   }
 
-  protected abstract ask(asked: ClientRequest): Promise<Answer>;
+  protected abstract ask(asked: ClientRequest): Promise<WorkloadResult>;
 }
 
 /** An SDK client. It uses session writes, version-conditional writes, and reads at every consistency level. */
@@ -151,7 +151,7 @@ export class SdkWorker extends Worker {
     return asked.op === 'get' ? { ...asked, ...drawConsistency(this.prng) } : asked;
   }
 
-  protected ask(asked: ClientRequest): Promise<Answer> {
+  protected ask(asked: ClientRequest): Promise<WorkloadResult> {
     return askSdk(this.context.sdk, asked);
   }
 }
@@ -173,16 +173,16 @@ const SCRIPT_CHANCE = 0.15;
 export class RespWorker extends Worker {
   private connection: RespConnection | null = null;
 
-  protected async ask(asked: ClientRequest): Promise<Answer> {
+  protected async ask(asked: ClientRequest): Promise<WorkloadResult> {
     try {
       this.connection ??= await this.context.connectResp(this.prng.pick(this.context.addresses()));
     } catch {
       return { status: 'fail', output: null };
     }
-    const lost: Answer = { status: asked.op === 'get' ? 'fail' : 'unknown', output: null };
+    const lost: WorkloadResult = { status: asked.op === 'get' ? 'fail' : 'unknown', output: null };
     const isScript = this.prng.chance(SCRIPT_CHANCE);
-    const answer = callFor(this.connection, asked, isScript).catch((): typeof LOST => LOST);
-    const reply = await Promise.race([answer, sleep<typeof LOST>(REPLY_MS_MAX, LOST, { ref: false })]);
+    const result = callFor(this.connection, asked, isScript).catch((): typeof LOST => LOST);
+    const reply = await Promise.race([result, sleep<typeof LOST>(REPLY_MS_MAX, LOST, { ref: false })]);
     if (reply === LOST) {
       this.close();
       return lost;

@@ -72,7 +72,7 @@ const LARGE_KEYS = 3;
 const LARGE_DOUBLINGS = 8;
 
 /** The reply that a client received. `output` is null for a missing key. */
-export interface Answer {
+export interface WorkloadResult {
   readonly status: HistoryStatus;
   readonly output: HistoryValue;
   readonly version?: number;

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { META_GROUP, type Prng } from '../../src/base/index.js';
-import type { NodeStatus, ReplicaStatus } from '../../src/node/api.js';
+import type { NodeStatus, ReplicaStatus } from '../../src/membership/node-status.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, AdminRequest } from '../../src/ports/index.js';
 import {
   nodePorts,
@@ -45,7 +45,7 @@ const DRAIN_MS = 40_000;
 const POLL_MS = 250;
 /** Exit codes of a server (docs/reference/cli.md). */
 const DISK_FAILED = 74;
-const REFUSED = 78;
+const REJECTED = 78;
 /** How long an fsync hangs before the power is cut. */
 const HELD_MS = [30, 300] as const;
 /**
@@ -146,7 +146,7 @@ export class ChaosCluster {
   }
 
   /**
-   * Returns the log lines that report a state machine exception or an incorrect hand-over copy. Nodes recover from
+   * Returns the log lines that report a state machine exception or an incorrect slot migration copy. Nodes recover from
    * both, so these failures only show up in the logs.
    */
   machineFailures(): string[] {
@@ -154,7 +154,7 @@ export class ChaosCluster {
       .filter((file) => existsSync(file))
       .flatMap(
         (file) =>
-          /^.*((apply|a read) threw; |a hand-over's copy differs).*$/m.exec(
+          /^.*((apply|a read) threw; |a slot migration's copy differs).*$/m.exec(
             readFileSync(file, 'utf8'),
           )?.[0] ?? [],
       );
@@ -308,13 +308,13 @@ export class ChaosCluster {
     const holders = shard.replicas.map(({ node }) => node);
     const spare = cluster.nodes.filter(({ id, state }) => state === 'up' && !holders.includes(id));
     if (spare.length === 0) return false;
-    const answer = await this.manage({
+    const reply = await this.manage({
       action: 'migrate',
       group: shard.id,
       from: prng.pick(holders),
       to: prng.pick(spare).id,
     });
-    return answer !== null && answer.plan !== null;
+    return reply !== null && reply.plan !== null;
   }
 
   /** Drains a node for a limited time, and then puts it back in service. Returns false if the drain was rejected. */
@@ -385,9 +385,9 @@ export class ChaosCluster {
     const endMs = performance.now() + withinMs;
     for (;;) {
       const cluster = await this.fetchStatus();
-      const answers = await Promise.all(this.nodes.map((node) => this.askNode(node, 'status', {}, CALL_MS)));
-      const nodes = answers.flatMap((answer) =>
-        answer === null ? [] : [JSON.parse(answer.json) as NodeStatus],
+      const replies = await Promise.all(this.nodes.map((node) => this.askNode(node, 'status', {}, CALL_MS)));
+      const nodes = replies.flatMap((reply) =>
+        reply === null ? [] : [JSON.parse(reply.json) as NodeStatus],
       );
       const found =
         cluster === null || nodes.length < this.size
@@ -404,9 +404,9 @@ export class ChaosCluster {
     if (cluster === null) return ['no node reports the list of shards'];
     const problems: string[] = [];
     for (const { id } of shardsWithSlots(cluster.shards)) {
-      const answer = await this.ask('verify', { group: id, timeoutMs: 20_000 }, 25_000);
-      const wrong = answer?.replicas.filter(({ verdict }) => verdict !== 'equal') ?? [];
-      if (answer === null) problems.push(`shard ${id}: not verified`);
+      const reply = await this.ask('verify', { group: id, timeoutMs: 20_000 }, 25_000);
+      const wrong = reply?.replicas.filter(({ verdict }) => verdict !== 'equal') ?? [];
+      if (reply === null) problems.push(`shard ${id}: not verified`);
       for (const { node, verdict, detail } of wrong)
         problems.push(`shard ${id} on node ${node}: ${verdict} ${detail}`);
     }
@@ -454,7 +454,7 @@ export class ChaosCluster {
     const node = this.node(place);
     if (node.running?.isEnded !== true) return;
     const isCorrupted = this.corrupted.has(place);
-    if (isCorrupted && node.exitCode === REFUSED) return this.replace(place);
+    if (isCorrupted && node.exitCode === REJECTED) return this.replace(place);
     if (node.exitCode !== allowed && !(isCorrupted && node.hasAborted))
       throw new Error(`node ${place} exited with ${node.end}`);
     node.start();
@@ -524,8 +524,8 @@ export class ChaosCluster {
     deadlineMs = CALL_MS,
   ): Promise<ControlMethods[M]['response'] | null> {
     for (const node of this.nodes) {
-      const answer = await this.askNode(node, method, request, deadlineMs);
-      if (answer !== null) return answer;
+      const reply = await this.askNode(node, method, request, deadlineMs);
+      if (reply !== null) return reply;
     }
     return null;
   }

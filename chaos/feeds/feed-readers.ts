@@ -7,11 +7,11 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
-import { FeedCopy, FeedViolation, hasHandOver, itemsIn } from '../clients/feed-copy.js';
+import { FeedCopy, FeedViolation, hasSlotMigration, itemsIn } from '../clients/feed-copy.js';
 import { feedSocketPath, onLine, type FeedRequest, type FeedResponse } from './feed-calls.js';
 
 const EVERY_MS = 100;
-const ANSWER_MS_MAX = 2_000;
+const REPLY_MS_MAX = 2_000;
 const BYTES_MAX = [100, 1_000, 100_000];
 /** The probability that a reader switches nodes even though its current node is responding. */
 const MOVE_CHANCE = 0.05;
@@ -32,7 +32,7 @@ export interface FeedFindings {
 function ask(dataDirectory: string, request: FeedRequest): Promise<FeedResponse | null> {
   return new Promise((resolve) => {
     const socket = net.connect(feedSocketPath(dataDirectory));
-    const timer = setTimeout(() => socket.destroy(), ANSWER_MS_MAX);
+    const timer = setTimeout(() => socket.destroy(), REPLY_MS_MAX);
     socket.on('error', () => undefined); // `close` follows
     socket.on('close', () => {
       clearTimeout(timer);
@@ -109,7 +109,7 @@ export class FeedReaderOfShard {
       if (reply.kind === 'too_old') return await this.resync();
       const items = new Map(response.items.map((item) => [item.version, item]));
       const events = bytesOf(response.events);
-      if (hasHandOver(events)) return await this.resync();
+      if (hasSlotMigration(events)) return await this.resync();
       copy.take(reply, events, 0, events.length, (_, version, into) => {
         const item = items.get(version);
         if (item === undefined) return false;

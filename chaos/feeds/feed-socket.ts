@@ -21,13 +21,13 @@ export function openFeedSocket(node: Pick<Node, 'feed'>, dataDirectory: string):
   const server = net.createServer((socket) => {
     socket.on('error', () => undefined); // the harness disconnected
     onLine(socket, (line) => {
-      socket.end(`${JSON.stringify(answer(node, JSON.parse(line) as FeedRequest))}\n`);
+      socket.end(`${JSON.stringify(reply(node, JSON.parse(line) as FeedRequest))}\n`);
     });
   });
   server.listen(file);
 }
 
-function answer(node: Pick<Node, 'feed'>, request: FeedRequest): FeedResponse {
+function reply(node: Pick<Node, 'feed'>, request: FeedRequest): FeedResponse {
   const reader = node.feed(request.group)?.open(() => undefined) ?? null;
   if (reader === null) return ELSEWHERE;
   try {

@@ -23,7 +23,7 @@ const VALUE_BYTES = 4096;
  */
 const DELAY_MS_MAX = 60;
 
-export interface KillTally {
+export interface KillCounts {
   readonly rounds: number;
   /** The number of kills that left a partly written checkpoint. */
   readonly during: number;
@@ -125,8 +125,8 @@ const isTemporary = (name: string): boolean => name.startsWith('tmp-');
 export async function killDuringCheckpoints(
   sandbox: Sandbox,
   rounds: number,
-  onRound: (tally: KillTally) => void = () => undefined,
-): Promise<KillTally> {
+  onRound: (counts: KillCounts) => void = () => undefined,
+): Promise<KillCounts> {
   const limits = ['--log-checkpoint-entries', '16', '--log-checkpoint-bytes', '4096'];
   const [node] = (await createNodes(sandbox, 1, ['--single', '--shards', String(SHARDS), ...limits])) as [
     ServerNode,
@@ -134,7 +134,7 @@ export async function killDuringCheckpoints(
   const writers = Array.from({ length: CLIENTS }, (_, id) => new Writer(id));
   let during = 0;
   let files = 0;
-  const tally = (done: number): KillTally => ({
+  const counts = (done: number): KillCounts => ({
     rounds: done,
     during,
     files,
@@ -146,11 +146,11 @@ export async function killDuringCheckpoints(
     await until(() => isReady(node), `the node is ready in round ${round}`, 40_000);
     const clients = await Promise.all(writers.map(() => RespClient.connect(node.resp)));
     await Promise.all(writers.map((writer, i) => writer.verify(clients[i] as RespClient)));
-    const before = tally(0).acknowledged;
+    const before = counts(0).acknowledged;
     const writing = writers.map((writer, i) => writer.write(clients[i] as RespClient));
     // Write every key before the first kill, so that checkpoints have something to write.
     const enough = round === 1 ? CLIENTS * KEYS * 2 : CLIENTS;
-    await until(() => tally(0).acknowledged > before + enough, 'writes are acknowledged', 60_000);
+    await until(() => counts(0).acknowledged > before + enough, 'writes are acknowledged', 60_000);
     await until(() => checkpointFiles(node).some(isTemporary), 'a checkpoint is being written', 60_000);
     await sleep(delays.below(DELAY_MS_MAX));
     await node.kill();
@@ -159,7 +159,7 @@ export async function killDuringCheckpoints(
     const found = checkpointFiles(node);
     files += found.filter((name) => !isTemporary(name)).length;
     if (found.some(isTemporary)) during++;
-    onRound(tally(round));
+    onRound(counts(round));
   }
   // Start the node one last time, verify everything again, and check that its log reports no corrupt file or record.
   node.start();
@@ -171,5 +171,5 @@ export async function killDuringCheckpoints(
     node.log(),
   );
   if (logged !== null) throw new Error(`a kill must not corrupt any data, but the node logged: ${logged[1]}`);
-  return tally(rounds);
+  return counts(rounds);
 }

@@ -246,7 +246,7 @@ export async function statusOf(sandbox: Sandbox, grpc: string): Promise<StatusJs
 
 /** Whether `/readyz` reports the node as ready. */
 export function reportsReady(node: ServerNode): Promise<boolean> {
-  return answersHttp(`http://127.0.0.1:${node.ports.http}/readyz`);
+  return servesHttp(`http://127.0.0.1:${node.ports.http}/readyz`);
 }
 
 /** Like `reportsReady`, but for polling. Fails with the node's last log line if the node has exited. */
@@ -276,13 +276,13 @@ export async function startCluster(
   for (const node of nodes) node.start();
   const init = ['init', '--endpoint', nodes[0]?.grpc ?? '', '--shards', String(shards), '--wait', WAIT];
   const { ports } = nodes[0] ?? {};
-  await until(() => answersHttp(`http://127.0.0.1:${ports?.http}/healthz`), 'the first node listens');
+  await until(() => servesHttp(`http://127.0.0.1:${ports?.http}/healthz`), 'the first node listens');
   const { code, err } = await sandbox.run(...init, ...initFlags);
   if (code !== 0) throw new Error(`quorate init exited with code ${code}: ${err}`);
   await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'all nodes are ready');
 }
 
-async function answersHttp(url: string): Promise<boolean> {
+async function servesHttp(url: string): Promise<boolean> {
   try {
     return (await fetch(url)).status === 200;
   } catch (error) {

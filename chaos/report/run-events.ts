@@ -18,7 +18,7 @@ export interface PlanSpan extends Span {
   /** The affected node, or 0 if there is none. */
   readonly node: number;
   readonly state: string;
-  /** The shards that the plan moves, or the source and target shards of a hand-over. */
+  /** The shards that the plan moves, or the source and target shards of a slot migration. */
   readonly shards: readonly number[];
 }
 
@@ -48,7 +48,7 @@ export function replicaNodesOf(shard: number, samples: readonly Sample[], atMs: 
 
 /**
  * Returns the groups that a write to a slot may have needed during the span. This is normally just the slot's shard.
- * During a hand-over of the slot, it is the source, the target and the meta group. The samples just before and after
+ * During a slot migration of the slot, it is the source, the target and the meta group. The samples just before and after
  * the span count too.
  */
 export function groupsServing(slot: number, samples: readonly Sample[], { fromMs, untilMs }: Span): number[] {
@@ -58,9 +58,10 @@ export function groupsServing(slot: number, samples: readonly Sample[], { fromMs
   const around = seen.slice(Math.max(0, countBefore(fromMs) - 2), countBefore(untilMs) + 1);
   const groups = new Set(around.flatMap(({ cluster }) => ownerOf(cluster?.shards ?? [], slot)?.id ?? []));
   for (const plan of around.flatMap(({ cluster }) => cluster?.plans ?? [])) {
-    const { handOver } = plan;
-    if (isEnded(plan) || !handOver || !hasSlot(handOver, slot) || handOver.phase === 'waiting') continue;
-    groups.add(handOver.source).add(handOver.target);
+    const { slotMigration } = plan;
+    if (isEnded(plan) || !slotMigration || !hasSlot(slotMigration, slot) || slotMigration.phase === 'waiting')
+      continue;
+    groups.add(slotMigration.source).add(slotMigration.target);
   }
   return groups.size > 1 ? [...groups.add(META_GROUP)] : [...groups];
 }
@@ -88,8 +89,8 @@ export function plansOf(samples: readonly Sample[]): PlanSpan[] {
         kind: plan.kind,
         node: plan.node,
         state: plan.state,
-        shards: plan.handOver
-          ? [plan.handOver.source, plan.handOver.target]
+        shards: plan.slotMigration
+          ? [plan.slotMigration.source, plan.slotMigration.target]
           : plan.moves.map(({ group }) => group),
         fromMs,
         untilMs: atMs,

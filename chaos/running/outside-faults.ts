@@ -75,12 +75,12 @@ export class OutsideFaults {
     const [group, holders] = [shard.id, shard.replicas.map(({ node }) => node)];
     if (kind === 'disconnect') return cluster.disconnect() > 0 ? 0 : 'no client uses the Redis protocol';
     if (kind === 'transfer') {
-      const answer = await cluster.ask('transfer', { group, node: 0, forwarded: false });
-      return answer === null ? cluster.lastFailure : shard.leader;
+      const reply = await cluster.ask('transfer', { group, node: 0, forwarded: false });
+      return reply === null ? cluster.lastFailure : shard.leader;
     }
     if (kind === 'checkpoint') {
-      const answer = await cluster.ask('checkpoint', { group, timeoutMs: CHECKPOINT_MS }, 2 * CHECKPOINT_MS);
-      return answer === null ? cluster.lastFailure : 0;
+      const reply = await cluster.ask('checkpoint', { group, timeoutMs: CHECKPOINT_MS }, 2 * CHECKPOINT_MS);
+      return reply === null ? cluster.lastFailure : 0;
     }
     // The remaining faults have to be undone. Skip them while an administrator or a repair may be changing the cluster,
     // because the undo could interfere.
@@ -99,9 +99,9 @@ export class OutsideFaults {
     const stateIn = ({ nodes }: ClusterResponse): string => nodes.find(({ id }) => id === node)?.state ?? '';
     const undo = `quorate node undrain ${node}`;
     this.pendingUndos.add(undo);
-    const answer = await this.manage({ action: 'drain', node });
-    const outcome = answer === null ? this.stage.cluster.lastFailure : node;
-    if (answer !== null)
+    const reply = await this.manage({ action: 'drain', node });
+    const outcome = reply === null ? this.stage.cluster.lastFailure : node;
+    if (reply !== null)
       await this.until((seen) => this.stage.isOver() || stateIn(seen) === 'drained', MOVE_MS);
     // A request that got no response may still have been executed.
     const isUndone = await this.until(async (seen) => {
@@ -147,11 +147,11 @@ export class OutsideFaults {
     )?.firstSlot;
     if (at === undefined) return 'the shard is too small to split';
     const isAtRest = ({ plans }: ClusterResponse): boolean =>
-      plans.every((plan) => isEnded(plan) || !plan.handOver);
+      plans.every((plan) => isEnded(plan) || !plan.slotMigration);
     const plan =
       (await this.manage({ action: 'split', group, at, parts: 0, nodes: [], force: false }))?.plan ?? null;
     const outcome = plan === null ? cluster.lastFailure : 0;
-    const undo = `quorate shard merge ${group} ${plan?.handOver?.target ?? `<the shard with slot ${at}>`}`;
+    const undo = `quorate shard merge ${group} ${plan?.slotMigration?.target ?? `<the shard with slot ${at}>`}`;
     this.pendingUndos.add(undo);
     if (plan !== null) {
       await this.until((seen) => isOver() || isAtRest(seen), MOVE_MS);

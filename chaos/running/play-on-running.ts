@@ -28,7 +28,7 @@ import { isEnded } from '../report/run-events.js';
 import { OPERATIONS_MAX, workersOf } from '../run.js';
 import { rangesOf, shardsWithSlots, tagsOf } from '../slot-ranges.js';
 import { checkAvailability } from '../verdict/check-availability.js';
-import { checkFromOutside, UNCHECKED_FROM_OUTSIDE } from '../verdict/judge.js';
+import { checkFromOutside, UNCHECKED_FROM_OUTSIDE } from '../verdict/check-run.js';
 import { Watch } from '../watch.js';
 import { OUTSIDE_FAULTS, OutsideFaults, type OutsideFault } from './outside-faults.js';
 import { OwnKeys } from './own-keys.js';

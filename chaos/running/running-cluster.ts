@@ -10,7 +10,7 @@ import {
   loadClientCertificates,
 } from '../../src/adapters/index.js';
 import { readTlsOptions } from '../../src/client/index.js';
-import type { NodeStatus } from '../../src/node/api.js';
+import type { NodeStatus } from '../../src/membership/node-status.js';
 import type { ClusterResponse, ControlMethod, ControlMethods } from '../../src/ports/index.js';
 import type { ConnectOptions } from '../../src/sdk.js';
 import { RespClient } from '../clients/resp-client.js';
@@ -52,9 +52,9 @@ export class RunningCluster {
     deadlineMs = CALL_MS,
   ): Promise<ControlMethods[M]['response'] | null> {
     const place = this.askedPlace;
-    const answer = await this.askAt(this.endpoints[place] as string, method, request, deadlineMs);
-    if (answer === null) this.askedPlace = (place + 1) % this.endpoints.length;
-    return answer;
+    const reply = await this.askAt(this.endpoints[place] as string, method, request, deadlineMs);
+    if (reply === null) this.askedPlace = (place + 1) % this.endpoints.length;
+    return reply;
   }
 
   /** Like `ask`, but tries each node in turn. The call must be safe to repeat. */
@@ -64,8 +64,8 @@ export class RunningCluster {
     deadlineMs = CALL_MS,
   ): Promise<ControlMethods[M]['response'] | null> {
     for (let left = this.endpoints.length; left > 0; left--) {
-      const answer = await this.ask(method, request, deadlineMs);
-      if (answer !== null) return answer;
+      const reply = await this.ask(method, request, deadlineMs);
+      if (reply !== null) return reply;
     }
     return null;
   }
@@ -83,9 +83,9 @@ export class RunningCluster {
   async verify(shards: readonly number[]): Promise<string[]> {
     const problems: string[] = [];
     for (const group of shards) {
-      const answer = await this.askAny('verify', { group, timeoutMs: VERIFY_MS }, VERIFY_MS + CALL_MS);
-      if (answer === null) problems.push(`shard ${group}: not verified: ${this.lastFailure}`);
-      for (const { node, verdict, detail } of answer?.replicas ?? [])
+      const reply = await this.askAny('verify', { group, timeoutMs: VERIFY_MS }, VERIFY_MS + CALL_MS);
+      if (reply === null) problems.push(`shard ${group}: not verified: ${this.lastFailure}`);
+      for (const { node, verdict, detail } of reply?.replicas ?? [])
         if (verdict !== 'equal') problems.push(`shard ${group} on node ${node}: ${verdict} ${detail}`);
     }
     return problems;
@@ -98,9 +98,9 @@ export class RunningCluster {
     const nodes: NodeStatus[] = [];
     for (const { id, state, addresses } of seen.nodes) {
       if (state === 'removed') continue;
-      const answer = await this.askAt(addresses.grpc, 'status', {}, CALL_MS);
-      if (answer === null) return [`node ${id} does not respond`];
-      nodes.push(JSON.parse(answer.json) as NodeStatus);
+      const reply = await this.askAt(addresses.grpc, 'status', {}, CALL_MS);
+      if (reply === null) return [`node ${id} does not respond`];
+      nodes.push(JSON.parse(reply.json) as NodeStatus);
     }
     return findZombies(nodes, seen.shards);
   }

@@ -24,7 +24,7 @@ export function residentBytesMax(memoryMaxBytes: number): number {
 
 export function checkMemory(usage: readonly Usage[], memoryMaxBytes: number): Check {
   const boundBytes = residentBytesMax(memoryMaxBytes);
-  const { worst, problems } = judge(
+  const { worst, problems } = check(
     usage,
     ({ residentBytes }) => residentBytes,
     boundBytes,
@@ -38,7 +38,7 @@ export function checkHandles(
   usage: readonly Usage[],
   sockets: readonly { readonly node: number; readonly before: number; readonly after: number }[],
 ): Check {
-  const { worst, problems } = judge(
+  const { worst, problems } = check(
     usage,
     ({ handles }) => handles,
     HANDLES_MAX,
@@ -57,7 +57,7 @@ export function checkHandles(
 }
 
 /** Reports each node's worst sample if it exceeds the bound. Having no samples is also a failure. */
-function judge(
+function check(
   usage: readonly Usage[],
   figureOf: (usage: Usage) => number,
   bound: number,

@@ -5,7 +5,7 @@
  * compare.
  */
 import { META_GROUP } from '../../src/base/index.js';
-import type { NodeStatus } from '../../src/node/api.js';
+import type { NodeStatus } from '../../src/membership/node-status.js';
 import type { ClusterResponse } from '../../src/ports/index.js';
 
 type Seen = Pick<NodeStatus, 'nodeId' | 'replicas'>;

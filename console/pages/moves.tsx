@@ -6,7 +6,7 @@ import type { PlanInfo } from '../../src/ports/index.js';
 import { count, duration, percent, sentence, time, whole } from '../data/format.js';
 import { useCluster } from '../data/live.js';
 import { Badge, Card, Empty, Loaded, Meter } from '../parts/basics.js';
-import { HandOverFacts, MovesTable, PlanButton, toneOfState } from '../parts/plans.js';
+import { SlotMigrationFacts, MovesTable, PlanButton, toneOfState } from '../parts/plans.js';
 import { Table, type Column } from '../parts/table.js';
 
 const FINISHED: readonly Column<PlanInfo>[] = [
@@ -58,7 +58,7 @@ export function MovesPage(): VNode {
 }
 
 function RunningPlan({ plan }: { plan: PlanInfo }): VNode {
-  const { id, state, moves, note, begunMs, handOver } = plan;
+  const { id, state, moves, note, begunMs, slotMigration } = plan;
   const done = moves.filter(({ phase }) => phase === 'done').length;
   const share = sentShare(plan);
   return (
@@ -68,12 +68,12 @@ function RunningPlan({ plan }: { plan: PlanInfo }): VNode {
           {sentence(planName(plan))} <Badge tone={toneOfState(state)}>{state}</Badge>
         </>
       }
-      hint={`${handOver ? 'Running' : `${done} of ${count(moves.length, 'move')} done,`} since ${time(begunMs)}${note && `: ${note}`}`}
+      hint={`${slotMigration ? 'Running' : `${done} of ${count(moves.length, 'move')} done,`} since ${time(begunMs)}${note && `: ${note}`}`}
       actions={
         <>
           {state === 'running' && <PlanButton label="Pause" request={{ action: 'pause', plan: id }} />}
           {state === 'paused' && <PlanButton label="Resume" request={{ action: 'resume', plan: id }} />}
-          {state !== 'aborting' && handOver?.isCommitted !== true && (
+          {state !== 'aborting' && slotMigration?.isCommitted !== true && (
             <PlanButton label="Abort" request={{ action: 'abort', plan: id }} />
           )}
         </>
@@ -83,7 +83,11 @@ function RunningPlan({ plan }: { plan: PlanInfo }): VNode {
         <Meter share={share} label={`Plan ${id}`} tone={toneOfState(state)} />{' '}
         <b>{percent(Math.floor(share * 100) / 100)}</b>
       </div>
-      {handOver ? <HandOverFacts plan={plan} handOver={handOver} /> : <MovesTable plan={plan} />}
+      {slotMigration ? (
+        <SlotMigrationFacts plan={plan} slotMigration={slotMigration} />
+      ) : (
+        <MovesTable plan={plan} />
+      )}
     </Card>
   );
 }

@@ -116,11 +116,15 @@ function rowsOf(cluster: ClusterResponse, load: Load | undefined): Row[] {
   for (const { group, phase } of cluster.plans.flatMap(({ moves }) => moves))
     if (phase !== 'planned' && !isMoveFinished(phase)) states.set(group, ['moving', 'busy']);
   for (const shard of cluster.shards) if (!hasSlots(shard)) states.set(shard.id, ['to be deleted', 'plain']);
-  for (const { handOver } of cluster.plans.filter((plan) => !isOver(plan))) {
-    if (handOver === undefined || ['cleaning', 'over'].includes(handOver.phase) || handOver.source === 0)
+  for (const { slotMigration } of cluster.plans.filter((plan) => !isOver(plan))) {
+    if (
+      slotMigration === undefined ||
+      ['cleaning', 'over'].includes(slotMigration.phase) ||
+      slotMigration.source === 0
+    )
       continue;
-    states.set(handOver.source, ['sending keys', 'busy']);
-    if (handOver.target !== 0) states.set(handOver.target, ['receiving keys', 'busy']);
+    states.set(slotMigration.source, ['sending keys', 'busy']);
+    if (slotMigration.target !== 0) states.set(slotMigration.target, ['receiving keys', 'busy']);
   }
   for (const { id } of leaderless) states.set(id, ['no leader', 'bad']);
   for (const { id } of lost) states.set(id, ['no quorum', 'bad']);
@@ -177,7 +181,7 @@ const FORCE: Field = {
 };
 
 /** Returns the split, merge and move-slots dialogs that are possible with the shard's slots and neighbors. */
-function handOverQuestions(shard: ShardInfo, cluster: ClusterResponse): Record<string, Question> {
+function slotMigrationQuestions(shard: ShardInfo, cluster: ClusterResponse): Record<string, Question> {
   const { id: group, firstSlot, lastSlot } = shard;
   if (group === 0 || !hasSlots(shard)) return {};
   const neighbors = shardsWithSlots(cluster).filter(
@@ -281,7 +285,7 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
     ),
   });
   const questions: Record<string, Question> = {
-    ...handOverQuestions(shard, cluster),
+    ...slotMigrationQuestions(shard, cluster),
     Migrate: {
       title: `Move a replica of shard ${group}`,
       body: others.length === 0 && <p>Every available node already has a replica of this shard.</p>,
@@ -306,8 +310,8 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
       ],
       confirm: 'Transfer',
       async run(valueOf) {
-        const answer = await administer<'transfer'>('transfer', { group, node: Number(valueOf('to')) });
-        return `node ${answer.leader} now leads shard ${group} (took ${answer.tookMs} ms)`;
+        const reply = await administer<'transfer'>('transfer', { group, node: Number(valueOf('to')) });
+        return `node ${reply.leader} now leads shard ${group} (took ${reply.tookMs} ms)`;
       },
     },
     Verify: {
@@ -315,10 +319,10 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
       body: <p>Each replica recomputes the hash of its data, and the hashes are compared.</p>,
       confirm: 'Verify',
       async run() {
-        const answer = await administer<'verify'>('verify', { group, timeoutMs: REPLICAS_WAIT_MS });
+        const reply = await administer<'verify'>('verify', { group, timeoutMs: REPLICAS_WAIT_MS });
         return report(
           `Replicas of shard ${group}`,
-          answer.replicas.map(({ node, verdict, detail }) => [node, verdict, detail]),
+          reply.replicas.map(({ node, verdict, detail }) => [node, verdict, detail]),
         );
       },
     },
@@ -327,10 +331,10 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
       body: <p>Each replica writes its state to disk.</p>,
       confirm: 'Write',
       async run() {
-        const answer = await administer<'checkpoint'>('checkpoint', { group, timeoutMs: REPLICAS_WAIT_MS });
+        const reply = await administer<'checkpoint'>('checkpoint', { group, timeoutMs: REPLICAS_WAIT_MS });
         return report(
           `Checkpoints of shard ${group}`,
-          answer.replicas.map(({ node, outcome, detail }) => [node, outcome, detail]),
+          reply.replicas.map(({ node, outcome, detail }) => [node, outcome, detail]),
         );
       },
     },

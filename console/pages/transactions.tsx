@@ -49,7 +49,7 @@ export function TransactionsPage(): VNode {
               columns={[
                 { title: 'Locked keys', isWide: true, show: lockedKeysOf },
                 { title: 'Shard', value: ({ shard }) => shard, format: whole },
-                { title: 'Waiting for shard', value: ({ home }) => home, format: whole },
+                { title: 'Waiting for shard', value: ({ primary }) => primary, format: whole },
                 { title: 'Locked for', value: ({ ageMs }) => ageMs, format: duration },
               ]}
             />

@@ -1,8 +1,8 @@
 /** Displays a plan's moves, and provides the buttons that start plans. The confirmations match those of the CLI. */
 import type { VNode } from 'preact';
 
-import { dangerOf, handOverText, planName, sentShare } from '../../src/operations/plans.js';
-import type { AdminRequest, HandOverInfo, PlanInfo } from '../../src/ports/index.js';
+import { dangerOf, slotMigrationText, planName, sentShare } from '../../src/operations/plans.js';
+import type { AdminRequest, SlotMigrationInfo, PlanInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, duration, NONE, sentence, size, sum, whole } from '../data/format.js';
 import { goTo } from '../data/place.js';
@@ -71,12 +71,18 @@ export function MovesTable({ plan }: { plan: PlanInfo }): VNode {
 }
 
 /** Shows what a plan moves between shards, and the plan's progress once it has started. */
-export function HandOverFacts({ plan, handOver }: { plan: PlanInfo; handOver: HandOverInfo }): VNode {
-  const { nodes, totalKeys, totalBytes, phase, sentKeys, sentBytes, attempts, note } = handOver;
+export function SlotMigrationFacts({
+  plan,
+  slotMigration,
+}: {
+  plan: PlanInfo;
+  slotMigration: SlotMigrationInfo;
+}): VNode {
+  const { nodes, totalKeys, totalBytes, phase, sentKeys, sentBytes, attempts, note } = slotMigration;
   return (
     <Facts
       rows={{
-        Moves: sentence(handOverText(handOver)),
+        Moves: sentence(slotMigrationText(slotMigration)),
         ...(nodes.length > 0 && { Nodes: nodes.map((node) => <NodeChip key={node} id={node} />) }),
         ...((plan.id === 0 || totalBytes > 0) && {
           Size: `about ${count(totalKeys, 'key')}, ${size(totalBytes)}`,
@@ -112,14 +118,14 @@ export async function requestPlan(label: string, request: AdminRequest): Promise
     ].join('; ');
   };
   if (AT_ONCE.includes(action)) return run();
-  const { plan, problems, losses = [], refusals = [] } = await call(true);
+  const { plan, problems, losses = [], rejections = [] } = await call(true);
   const danger = dangerOf(request);
   return {
     title: `${label}${'node' in request ? ` node ${request.node}` : 'plan' in request ? ` plan ${request.plan}` : 'group' in request ? ` shard ${request.group}` : ''}?`,
     body: (
       <>
-        {plan?.handOver ? (
-          <HandOverFacts plan={plan} handOver={plan.handOver} />
+        {plan?.slotMigration ? (
+          <SlotMigrationFacts plan={plan} slotMigration={plan.slotMigration} />
         ) : (
           <p>
             {danger && `${sentence(danger)}. `}
@@ -134,9 +140,9 @@ export async function requestPlan(label: string, request: AdminRequest): Promise
             Not possible: {problem}
           </Notice>
         ))}
-        {refusals.map((refusal) => (
-          <Notice key={refusal} tone="bad">
-            Not allowed in the cluster's current state: {refusal}
+        {rejections.map((rejection) => (
+          <Notice key={rejection} tone="bad">
+            Not allowed in the cluster's current state: {rejection}
           </Notice>
         ))}
         {losses.map((loss) => (
@@ -146,7 +152,7 @@ export async function requestPlan(label: string, request: AdminRequest): Promise
         ))}
       </>
     ),
-    ...(refusals.length === 0 && { confirm: label }),
+    ...(rejections.length === 0 && { confirm: label }),
     isDangerous: danger !== undefined,
     run,
   };

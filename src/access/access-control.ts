@@ -44,20 +44,20 @@ export interface Credentials {
   readonly secret: Uint8Array;
 }
 
-export interface LoginRefusal {
+export interface LoginRejection {
   readonly code: 'UNAUTHENTICATED' | 'QUOTA_EXCEEDED';
   readonly message: string;
 }
 
-const NO_LOGIN: LoginRefusal = {
+const NO_LOGIN: LoginRejection = {
   code: 'UNAUTHENTICATED',
   message: 'authentication required: log in with a user and password, or with a token',
 };
-const WRONG: LoginRefusal = {
+const WRONG: LoginRejection = {
   code: 'UNAUTHENTICATED',
   message: 'invalid user, password or token; the token may have expired, or the user may be disabled',
 };
-const TOO_MANY: LoginRefusal = {
+const TOO_MANY: LoginRejection = {
   code: 'QUOTA_EXCEEDED',
   message: 'too many failed logins from this address',
 };
@@ -78,7 +78,7 @@ export interface AccessOptions {
   readonly isRecovery: boolean;
 }
 
-type LoginDone = (outcome: Login | LoginRefusal) => void;
+type LoginDone = (outcome: Login | LoginRejection) => void;
 
 interface WaitingLogin {
   readonly client: Client;
@@ -92,9 +92,9 @@ export class AccessControl {
   readonly aclLog: AclLog;
   readonly deletions = new RecentDeletions();
   readonly passwords: PasswordHasher;
-  readonly refusals: Readonly<Record<'login' | 'permission' | 'quota', Counter>>;
+  readonly rejections: Readonly<Record<'login' | 'permission' | 'quota', Counter>>;
   /** Called when a login has wrong credentials. `user` is empty if no user has that name. */
-  onLoginRefused: (user: string, client: Client) => void = () => undefined;
+  onLoginRejected: (user: string, client: Client) => void = () => undefined;
   private readonly principals = new Map<string, Principal>();
   private readonly recovery = new Principal('(recovery)');
   private readonly byToken = new Map<string, Principal>();
@@ -121,11 +121,11 @@ export class AccessControl {
     this.queue = new LoginQueue(deps);
     const counter = (reason: string): Counter =>
       deps.metrics.counter(
-        'access_refused_total',
+        'access_rejected_total',
         'Failed logins, and requests rejected because of permissions or quotas',
         { reason },
       );
-    this.refusals = { login: counter('login'), permission: counter('permission'), quota: counter('quota') };
+    this.rejections = { login: counter('login'), permission: counter('permission'), quota: counter('quota') };
     this.setTable(NO_USERS);
   }
 
@@ -182,7 +182,7 @@ export class AccessControl {
   }
 
   /** Logs in a client that sent no credentials, using its certificate or else as `default`. */
-  logInWithoutCredentials(client: Client): Login | LoginRefusal {
+  logInWithoutCredentials(client: Client): Login | LoginRejection {
     const login = this.implicitLogin(client);
     return login === null ? NO_LOGIN : this.open(login);
   }
@@ -217,15 +217,15 @@ export class AccessControl {
     if (others !== undefined && others.length < SHARING_MAX) return void others.push({ client, done });
     const waiting = [{ client, done }];
     this.sharing.set(key, waiting);
-    const answer = (outcome: Login | LoginRefusal): void => {
+    const reply = (outcome: Login | LoginRejection): void => {
       this.sharing.delete(key);
       for (const each of waiting) {
         if (!('code' in outcome)) {
           each.done(this.open({ ...outcome, client: each.client }));
           continue;
         }
-        this.refusals.login.inc();
-        this.onLoginRefused(name, each.client);
+        this.rejections.login.inc();
+        this.onLoginRejected(name, each.client);
         this.audit.record(
           'access',
           { user: name, client: each.client, action: 'login', details: [proof] },
@@ -239,14 +239,14 @@ export class AccessControl {
       check: (checked) =>
         this.checkPassword(client, user, digest, (login) => {
           checked(login !== null);
-          if (login !== null) answer(login);
+          if (login !== null) reply(login);
         }),
-      refuse: (isChecked) => answer(isChecked ? WRONG : TOO_MANY),
+      reject: (isChecked) => reply(isChecked ? WRONG : TOO_MANY),
     });
   }
 
   /** Reopens a login after `logOut`, if the table still allows it. */
-  resume(login: Login): Login | LoginRefusal {
+  resume(login: Login): Login | LoginRejection {
     return login.proof.kind === 'recovery' || this.problemOf(login) === '' ? this.open(login) : NO_LOGIN;
   }
 
@@ -264,14 +264,14 @@ export class AccessControl {
       : this.validLogin(owner, client, { kind: 'certificate', value: client.subject });
   }
 
-  private open(login: Login): Login | LoginRefusal {
+  private open(login: Login): Login | LoginRejection {
     const { principal, client } = login;
-    const message = principal.connectionRefusal();
+    const message = principal.connectionRejection();
     if (message === '') {
       principal.logins.add(login);
       return login;
     }
-    this.refusals.quota.inc();
+    this.rejections.quota.inc();
     this.audit.record(
       'access',
       { user: principal.name, client, action: 'login', details: [] },

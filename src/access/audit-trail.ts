@@ -20,7 +20,7 @@ const DETAILS_LENGTH_MAX: Readonly<Record<AuditFileName, number>> = {
   data: 2048,
 };
 /** How many denials are recorded individually for each host in each period. */
-const REFUSALS_OF_HOST_MAX = 20;
+const REJECTIONS_OF_HOST_MAX = 20;
 const PERIOD_MS = 10_000;
 const HOSTS_MAX = 1024;
 const WARN_EVERY_MS = 60_000;
@@ -53,7 +53,7 @@ export class AuditTrail {
   private readonly writers: Readonly<Record<AuditFileName, Writer>>;
   private rules: readonly CountingRule[] = [];
   /** The number of denials in this period, by host. */
-  private readonly refusals = new Map<string, number>();
+  private readonly rejections = new Map<string, number>();
   private periodEndMs: MonoMs = 0;
 
   constructor(private readonly deps: AuditDeps) {
@@ -99,7 +99,7 @@ export class AuditTrail {
     { user, client, action, details, correlationId }: AuditEvent,
     result: string,
   ): void {
-    if (file === 'access' && this.countRefusal(client.address) > REFUSALS_OF_HOST_MAX) return;
+    if (file === 'access' && this.countRejection(client.address) > REJECTIONS_OF_HOST_MAX) return;
     const shown = shorten(details, DETAILS_LENGTH_MAX[file]);
     const fields = {
       user,
@@ -116,32 +116,32 @@ export class AuditTrail {
   /** Calls `done` once all queued lines are written. */
   flush(done: () => void): void {
     const { admin, access, data } = this.writers;
-    this.sumUpRefusals();
+    this.sumUpRejections();
     admin.flush(() => access.flush(() => data.flush(done)));
   }
 
   poll(nowMs: MonoMs): void {
-    if (nowMs >= this.periodEndMs) this.sumUpRefusals();
+    if (nowMs >= this.periodEndMs) this.sumUpRejections();
   }
 
   /** Counts a denial, and returns the host's total for this period. */
-  private countRefusal(address: string): number {
-    const { refusals } = this;
+  private countRejection(address: string): number {
+    const { rejections } = this;
     const nowMs = this.deps.clock.monoMs();
     this.poll(nowMs);
-    if (refusals.size === 0) this.periodEndMs = nowMs + PERIOD_MS;
-    const host = refusals.size < HOSTS_MAX ? splitAddress(address).host : 'others';
-    const count = (refusals.get(host) ?? 0) + 1;
-    refusals.set(host, count);
+    if (rejections.size === 0) this.periodEndMs = nowMs + PERIOD_MS;
+    const host = rejections.size < HOSTS_MAX ? splitAddress(address).host : 'others';
+    const count = (rejections.get(host) ?? 0) + 1;
+    rejections.set(host, count);
     return count;
   }
 
-  private sumUpRefusals(): void {
-    for (const [from, all] of this.refusals) {
-      const fields = { from, action: 'more', count: all - REFUSALS_OF_HOST_MAX };
+  private sumUpRejections(): void {
+    for (const [from, all] of this.rejections) {
+      const fields = { from, action: 'more', count: all - REJECTIONS_OF_HOST_MAX };
       if (fields.count > 0) this.writers.access.add({ wallMs: this.deps.clock.wallMs(), fields });
     }
-    this.refusals.clear();
+    this.rejections.clear();
   }
 }
 

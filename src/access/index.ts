@@ -1,5 +1,5 @@
 /** Authentication, authorization and the audit trail (docs/decisions/0045-users.md). */
-export { AccessControl, credentialsOf, type Credentials, type LoginRefusal } from './access-control.js';
+export { AccessControl, credentialsOf, type Credentials, type LoginRejection } from './access-control.js';
 export type { Denial } from './acl-log.js';
 export { ACTIONS } from './actions.js';
 export { ADMIN_DETAILS_LENGTH_MAX, AuditTrail, type AuditEvent } from './audit-trail.js';

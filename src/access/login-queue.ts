@@ -26,7 +26,7 @@ export interface Attempt {
   /** Calls `done` exactly once, possibly synchronously. */
   check(done: (isRight: boolean) => void): void;
   /** `isChecked` is false if the attempt was rejected unchecked because there were too many attempts. */
-  refuse(isChecked: boolean): void;
+  reject(isChecked: boolean): void;
 }
 
 class Line {
@@ -65,7 +65,7 @@ export class LoginQueue {
     const isFull = (known: Line): boolean =>
       known.waiting.length >= (this.waitingCount < WAITING_MAX ? known.lengthMax : 1);
     if (line === undefined || isFull(line)) {
-      this.deps.timers.after(DELAY_MS_MAX, () => attempt.refuse(false));
+      this.deps.timers.after(DELAY_MS_MAX, () => attempt.reject(false));
       return;
     }
     line.waiting.push(attempt);
@@ -104,8 +104,8 @@ export class LoginQueue {
       const surplus = line.waiting.splice(line.lengthMax);
       this.waitingCount -= surplus.length;
       this.release(line);
-      attempt.refuse(true);
-      for (const other of surplus) other.refuse(false);
+      attempt.reject(true);
+      for (const other of surplus) other.reject(false);
       this.checkNext();
     });
   }

@@ -75,7 +75,7 @@ export class Principal {
   }
 
   /** Why the user can't open another connection, or '' if they can. */
-  connectionRefusal(): string {
+  connectionRejection(): string {
     const { connectionsMax } = this.user;
     const hasRoom = connectionsMax === 0 || this.logins.size < connectionsMax;
     return hasRoom ? '' : this.quotaText(`${count(connectionsMax, 'connection')}`);

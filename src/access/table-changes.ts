@@ -96,7 +96,7 @@ export function changeTable(table: UserTable, change: UserChange, deps: ChangeDe
     }
     if (hasAdministrator(next)) return done({ table: next, token });
     done(
-      refused(
+      rejected(
         'this would leave no user who can log in and manage users; first add a user with the admin role',
       ),
     );
@@ -135,11 +135,11 @@ function apply(table: UserTable, change: UserChange, prepared: Prepared, deps: C
     return withRole(table, name, rules);
   }
   const exists = usersOf(table).some((other) => other.name === name);
-  if (exists && action === 'addUser') throw refused(`user ${name} already exists`);
+  if (exists && action === 'addUser') throw rejected(`user ${name} already exists`);
   if (!exists && action !== 'addUser' && action !== 'setUser') throw invalid(`there is no user ${name}`);
   const others = without(table.users, name);
   if (action === 'removeUser') {
-    if (name === DEFAULT_USER) throw refused("The 'default' user cannot be removed");
+    if (name === DEFAULT_USER) throw rejected("The 'default' user cannot be removed");
     return { ...table, users: others };
   }
   const context = { table, hashes, isRedisName };
@@ -164,12 +164,12 @@ function applyWords<T>(first: T, words: readonly string[], next: (value: T, word
 
 /** Passing null as `rules` removes the role. */
 function withRole(table: UserTable, name: string, rules: readonly string[] | null): UserTable {
-  if (BUILT_IN_ROLES.has(name)) throw refused(`role ${name} is built in and can't be changed`);
+  if (BUILT_IN_ROLES.has(name)) throw rejected(`role ${name} is built in and can't be changed`);
   const others = without(table.roles, name);
   if (rules !== null) return { ...table, roles: [...others, { name, rules }] };
   if (others.length === table.roles.length) throw invalid(`there is no role ${name}`);
   const holders = table.users.filter(({ roles }) => roles.includes(name)).map((user) => user.name);
-  if (holders.length > 0) throw refused(`these users still have the role ${name}: ${holders.join(', ')}`);
+  if (holders.length > 0) throw rejected(`these users still have the role ${name}: ${holders.join(', ')}`);
   return { ...table, roles: others };
 }
 
@@ -183,7 +183,7 @@ function tokensAfter(change: UserChange, { user, token }: Prepared, deps: Change
   const nowMs = Math.floor(deps.clock.wallMs());
   const valid = user.tokens.filter(({ expiresMs }) => expiresMs > nowMs);
   if (valid.some((known) => known.name === name))
-    throw refused(`user ${user.name} already has a token named ${name}`);
+    throw rejected(`user ${user.name} already has a token named ${name}`);
   if (lifetimeMs < 1000 || lifetimeMs > TOKEN_LIFETIME_MS_MAX) {
     throw invalid("a token's lifetime must be between 1 second and 3650 days");
   }
@@ -207,4 +207,4 @@ function without<T extends { readonly name: string }>(list: readonly T[], name: 
 }
 
 const invalid = (message: string): QuorateError => new QuorateError('INVALID_ARGUMENT', message);
-const refused = (message: string): QuorateError => new QuorateError('REFUSED', message);
+const rejected = (message: string): QuorateError => new QuorateError('REJECTED', message);

@@ -40,7 +40,7 @@ export class FrontEndMetrics {
     protected readonly registry: MetricsRegistry,
     private readonly protocol: string,
     /** Returns a row's `operation` label. Rows are numbered from 0. */
-    private readonly nameOf: (row: number) => string,
+    private readonly nameOf: (commandIndex: number) => string,
   ) {
     this.bytesIn = registry.counter('bytes_in_total', 'Bytes received from clients');
     this.bytesOut = registry.counter('bytes_out_total', 'Bytes sent to clients');
@@ -64,7 +64,7 @@ export class FrontEndMetrics {
    * `hits` and `misses` apply to successful reads. `reason` applies to writes that failed or whose outcome is unknown.
    */
   protected count(
-    row: number,
+    commandIndex: number,
     outcome: Outcome,
     use: CacheUse,
     keys: number,
@@ -74,8 +74,8 @@ export class FrontEndMetrics {
     durationMs: number,
   ): void {
     const seconds = durationMs / MS_A_SECOND;
-    this.requestCell(row, outcome).inc();
-    this.durationCell(row).observe(seconds);
+    this.requestCell(commandIndex, outcome).inc();
+    this.durationCell(commandIndex).observe(seconds);
     if (use === 'get') {
       this.gets.inc(keys);
       if (outcome === Outcome.ok) {
@@ -86,7 +86,7 @@ export class FrontEndMetrics {
     } else if (use === 'put') {
       this.puts.inc(keys);
       if (outcome === Outcome.ok) this.putSuccesses.inc(keys);
-      else this.putFailed(outcome === Outcome.error ? 'refused' : (reason ?? 'INTERNAL'), keys);
+      else this.putFailed(outcome === Outcome.error ? 'rejected' : (reason ?? 'INTERNAL'), keys);
       this.putSeconds.observe(seconds);
     } else if (use === 'delete') {
       this.deletes.inc(keys);
@@ -94,17 +94,17 @@ export class FrontEndMetrics {
   }
 
   /** The total number of completed operations. */
-  get answeredCount(): number {
+  get completedCount(): number {
     return this.durations.reduce((sum, durations) => sum + (durations?.count ?? 0), 0);
   }
 
   /** Returns null if no operation of this row has completed. */
-  protected totalsOf(row: number): OperationTotals | null {
-    const durations = this.durations[row];
+  protected totalsOf(commandIndex: number): OperationTotals | null {
+    const durations = this.durations[commandIndex];
     if (durations === undefined) return null;
     let failures = 0;
     for (let outcome = Outcome.ok + 1; outcome < OUTCOME_NAMES.length; outcome++) {
-      failures += this.requests[row]?.[outcome]?.value ?? 0;
+      failures += this.requests[commandIndex]?.[outcome]?.value ?? 0;
     }
     return { durations, failures };
   }
@@ -116,26 +116,26 @@ export class FrontEndMetrics {
     this.misses.inc(misses);
   }
 
-  private putFailed(reason: ErrorReason | 'refused', keys: number): void {
+  private putFailed(reason: ErrorReason | 'rejected', keys: number): void {
     this.registry
       .counter('cache_put_failures_total', 'Key writes that failed', { reason: reason.toLowerCase() })
       .inc(keys);
   }
 
-  private requestCell(row: number, outcome: Outcome): Counter {
-    const ofRow = (this.requests[row] ??= []);
-    return (ofRow[outcome] ??= this.registry.counter('requests_total', 'Commands completed', {
-      operation: this.nameOf(row),
+  private requestCell(commandIndex: number, outcome: Outcome): Counter {
+    const ofCommand = (this.requests[commandIndex] ??= []);
+    return (ofCommand[outcome] ??= this.registry.counter('requests_total', 'Commands completed', {
+      operation: this.nameOf(commandIndex),
       protocol: this.protocol,
       outcome: OUTCOME_NAMES[outcome] as string,
     }));
   }
 
-  private durationCell(row: number): Histogram {
-    return (this.durations[row] ??= this.registry.histogram(
+  private durationCell(commandIndex: number): Histogram {
+    return (this.durations[commandIndex] ??= this.registry.histogram(
       'request_duration_seconds',
       'Time from receiving a command to its response',
-      { operation: this.nameOf(row), protocol: this.protocol },
+      { operation: this.nameOf(commandIndex), protocol: this.protocol },
     ));
   }
 }

@@ -41,7 +41,7 @@ export const EXIT_CODES = {
   port_in_use: 69,
   internal: 70,
   disk: 74,
-  refused: 78,
+  rejected: 78,
 } as const;
 export type FatalReason = keyof typeof EXIT_CODES;
 

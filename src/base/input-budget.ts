@@ -44,7 +44,7 @@ export interface PartialInput {
   /** Resumes reading. Never called from inside the same sender's `hold` or `release`. */
   resumeInput(): void;
   /** Drops the incomplete command and reports an error to the client. The sender has already been released. */
-  refuseInput(): void;
+  rejectInput(): void;
 }
 
 interface Holding {
@@ -173,13 +173,13 @@ export class InputBudget {
     this.after(CHECK_MS, () => {
       this.isChecking = false;
       if (this.waitingCount === 0) return;
-      this.refuseSlow();
+      this.rejectSlow();
       this.resumeWaiting();
       if (this.waitingCount > 0) this.checkSoon();
     });
   }
 
-  private refuseSlow(): void {
+  private rejectSlow(): void {
     const slow: PartialInput[] = [];
     for (const [sender, holding] of this.holdings) {
       if (holding.isWaiting || sender.isBlockedByNode) continue;
@@ -192,7 +192,7 @@ export class InputBudget {
       // have to wait for all of them.
       if (this.prioritized === sender) this.prioritized = this.newestWaiting();
       this.release(sender);
-      sender.refuseInput();
+      sender.rejectInput();
     }
   }
 

@@ -1,5 +1,5 @@
 /**
- * Level 10: the command line. It parses flags, calls the cluster or an operation, and prints the result. `CliDeps`
+ * Level 11: the command line. It parses flags, calls the cluster or an operation, and prints the result. `CliDeps`
  * lists its external dependencies.
  */
 export { defaultEndpoints, runCommandLine } from './program.js';

@@ -36,7 +36,7 @@ import {
   type ValueRange,
 } from '../codec/cache/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
-import { Call, type AnswerReader } from './calls/call.js';
+import { Call, type ReplyReader } from './calls/call.js';
 import type { ClientDeps } from './client-deps.js';
 import { inAllShards } from './keys/all-shards.js';
 import { scanPages } from './keys/scan-pages.js';
@@ -196,7 +196,7 @@ export class BulkClient {
    * Lists the pops whose elements may still be requeued, for the keys with this prefix. If `keys` is given, only their
    * shards are queried.
    */
-  async unsettledPops(
+  async unacknowledgedPops(
     database: number,
     prefix: Uint8Array,
     keys?: readonly Uint8Array[],
@@ -380,13 +380,13 @@ export class BulkClient {
         rangeOffset: index * READ_PIECE_BYTES,
         keepsVersion: index === 0,
       }));
-      const answers = await Promise.all(
+      const replies = await Promise.all(
         wanted.map((fields) => this.readRanges([key], fields).catch(nullIfOverloaded)),
       );
       const ranges: Range[] = [];
       // A node rejects reads while it has too many responses waiting to be sent, so read any missing range again.
       for (const [i, fields] of wanted.entries())
-        ranges.push(answers[i]?.[0] ?? (await this.readRange(key, fields)));
+        ranges.push(replies[i]?.[0] ?? (await this.readRange(key, fields)));
       const [first] = ranges as [Range];
       if (first.isCollection) {
         const states = await this.readCollection(database, key, first);
@@ -484,10 +484,10 @@ export class BulkClient {
     const steps = beginSteps();
     for (const key of keys) steps.get(0, key, false);
     const readFields = { ...fields, isRead: true, withExpiryTimes: true };
-    return this.transact(keys[0] as Uint8Array, readFields, steps.finish(), (answer) => {
-      if (answer.valueStart === answer.valueEnd) return null;
+    return this.transact(keys[0] as Uint8Array, readFields, steps.finish(), (reply) => {
+      if (reply.valueStart === reply.valueEnd) return null;
       const results = new PipelineResponseReader().reset(
-        copyBytes(answer.bytes, answer.valueStart, answer.valueEnd),
+        copyBytes(reply.bytes, reply.valueStart, reply.valueEnd),
       );
       const converted: T[] = [];
       for (const key of keys) {
@@ -661,7 +661,7 @@ export class BulkClient {
     key: Uint8Array,
     fields: TransactionFields,
     steps: Uint8Array,
-    read: AnswerReader<T>,
+    read: ReplyReader<T>,
   ): Promise<T> {
     const call = new Call(OperationKind.transaction, key, read);
     call.database = steps.length === 0 ? UNPLACED : (fields.database ?? 0);

@@ -392,10 +392,10 @@ export function connectWith(ports: ClientPorts, options: ConnectOptions): Promis
     const cancelTimer = ports.timers.after(settings.deadlineMs, () =>
       fail(noCluster(settings, dispatcher.lastFailure)),
     );
-    dispatcher.start((refusal) => {
+    dispatcher.start((rejection) => {
       cancelTimer();
-      if (refusal === null) resolve(client);
-      else fail(refusal);
+      if (rejection === null) resolve(client);
+      else fail(rejection);
     });
   });
 }

@@ -211,16 +211,16 @@ export function readClientName(given: unknown): string {
 /** Throws INVALID_ARGUMENT. The message leaves out the value, because errors end up in logs. */
 export function readLoginOptions(options: LoginOptions | undefined): LoginOptions {
   const { user, password, token } = options ?? {};
-  const refuse = (message: string): never => {
+  const reject = (message: string): never => {
     throw new QuorateError('INVALID_ARGUMENT', message);
   };
   for (const [name, value] of Object.entries({ user, password, token })) {
     if (value !== undefined && (typeof value !== 'string' || value === ''))
-      refuse(`${name}: expected a non-empty string`);
+      reject(`${name}: expected a non-empty string`);
   }
-  if (password !== undefined && token !== undefined) refuse('password and token: expected only one of them');
+  if (password !== undefined && token !== undefined) reject('password and token: expected only one of them');
   if (user !== undefined && (password ?? token) === undefined)
-    refuse('user: a password or token is required with a user name');
+    reject('user: a password or token is required with a user name');
   return { user, password, token };
 }
 

@@ -16,7 +16,7 @@ export type { ClientPorts } from './client-deps.js';
 export { optionsOfUrl } from './connection-url.js';
 export { readClientName, readLoginOptions, readTlsOptions } from './client-options.js';
 export { connectWith } from './cache-client.js';
-export type { ClientOperation, OperationAnswer } from './connections/operation.js';
+export type { ClientOperation, OperationReply } from './connections/operation.js';
 export {
   RequestDispatcher,
   type RequestDispatcherOptions,

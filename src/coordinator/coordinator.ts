@@ -16,10 +16,10 @@ import { neededLeaders, neededPlans, PAUSE_MS_MAX, type PlanningFacts } from './
 import { Janitor } from './planning/janitor.js';
 import { createMigrationMetrics, type MigrationMetrics } from './moves/migration-metrics.js';
 import { openMoves, type NodeFacts } from './planning/placement-view.js';
-import { HandOverDriver } from './hand-overs/hand-over-driver.js';
-import { HandOverMetrics } from './hand-overs/hand-over-metrics.js';
+import { SlotMigrationDriver } from './slot-migrations/slot-migration-driver.js';
+import { SlotMigrationMetrics } from './slot-migrations/slot-migration-metrics.js';
 import { PlanDriver } from './moves/plan-driver.js';
-import type { CoordinatorPorts, Refusal } from './ports.js';
+import type { CoordinatorPorts, Rejection } from './ports.js';
 
 /** Time between sweeps, which look for plans that are needed. The interval grows if sweeps are slow. */
 const SWEEP_MS = 1000;
@@ -32,8 +32,8 @@ const SETTLE_MS = 3_000;
 
 export class Coordinator {
   readonly driver: PlanDriver;
-  readonly handOvers: HandOverDriver;
-  readonly handOverMetrics: HandOverMetrics;
+  readonly slotMigrations: SlotMigrationDriver;
+  readonly slotMigrationMetrics: SlotMigrationMetrics;
   private readonly janitor: Janitor;
   private readonly metrics: MigrationMetrics;
   /** When this node became the coordinator, or null if it isn't. */
@@ -59,8 +59,8 @@ export class Coordinator {
       (plan, move) => this.driver.progressOf(plan.id, move)?.entriesBehind ?? 0,
     );
     this.driver = new PlanDriver(ports, this.metrics);
-    this.handOvers = new HandOverDriver(ports);
-    this.handOverMetrics = new HandOverMetrics(registry);
+    this.slotMigrations = new SlotMigrationDriver(ports);
+    this.slotMigrationMetrics = new SlotMigrationMetrics(registry);
     this.janitor = new Janitor(ports, this.metrics);
     this.deadNodes = new DeadNodes(ports);
     this.forgetting = new NodeForgetter(ports, this.deadNodes);
@@ -76,7 +76,7 @@ export class Coordinator {
     return {
       isAlive: (node) => this.ports.isAlive(node),
       isGivenUp: (node) => this.deadNodes.isGivenUp(node, nowMs),
-      isAvoided: (node) => this.driver.snapshotRefusals.isAvoided(node, nowMs),
+      isAvoided: (node) => this.driver.snapshotRejections.isAvoided(node, nowMs),
     };
   }
 
@@ -102,8 +102,8 @@ export class Coordinator {
     this.deadNodes.poll(state, nowMs);
     this.noteNodeChanges(state, nowMs);
     this.driver.poll(state, nowMs);
-    this.handOverMetrics.poll(state, this.handOvers.progress, nowMs);
-    this.handOvers.poll(state, nowMs);
+    this.slotMigrationMetrics.poll(state, this.slotMigrations.progress, nowMs);
+    this.slotMigrations.poll(state, nowMs);
     this.janitor.poll(state, nowMs);
     this.forgetting.poll(state, nowMs);
     if (nowMs < this.sweepAtMs || nowMs - this.sinceMs < SETTLE_MS) return;
@@ -112,10 +112,10 @@ export class Coordinator {
   }
 
   /** Proposes a plan to the meta group. */
-  begin(plan: NewPlan, done: (refusal: Refusal | null, planId: number) => void): void {
-    this.ports.propose(encodeBeginPlan(plan), (refusal, planId) => {
-      if (refusal === null && plan.kind === 'rebalance' && plan.id === 0) this.metrics.rebalances.inc();
-      done(refusal, planId);
+  begin(plan: NewPlan, done: (rejection: Rejection | null, planId: number) => void): void {
+    this.ports.propose(encodeBeginPlan(plan), (rejection, planId) => {
+      if (rejection === null && plan.kind === 'rebalance' && plan.id === 0) this.metrics.rebalances.inc();
+      done(rejection, planId);
     });
   }
 
@@ -124,8 +124,8 @@ export class Coordinator {
     this.lastSweep = '';
     this.deadNodes.forget();
     this.driver.forget();
-    this.handOvers.forget();
-    this.handOverMetrics.forget();
+    this.slotMigrations.forget();
+    this.slotMigrationMetrics.forget();
     this.janitor.forget();
   }
 
@@ -151,7 +151,7 @@ export class Coordinator {
       this.nodeStates,
       facts.areNodesStable,
       this.deadNodes.describe(nowMs),
-      this.driver.snapshotRefusals.describe(nowMs),
+      this.driver.snapshotRejections.describe(nowMs),
       flappingNodes(state.plans, this.ports.wallMs()),
     ].join('/');
     // After a plan is aborted, the next one is delayed. No event marks the end of that delay, so every sweep has to
@@ -166,11 +166,11 @@ export class Coordinator {
     let left = wanted.length;
     this.isPlanning = left > 0;
     for (const plan of wanted) {
-      this.begin(plan, (refusal, planId) => {
+      this.begin(plan, (rejection, planId) => {
         this.isPlanning = --left > 0;
-        if (refusal !== null) {
+        if (rejection !== null) {
           this.lastSweep = '';
-          this.ports.logger.warn('plan rejected', { kind: plan.kind, reason: refusal.message });
+          this.ports.logger.warn('plan rejected', { kind: plan.kind, reason: rejection.message });
         } else if (plan.id === 0) {
           const { kind, note, moves } = plan;
           this.ports.logger.info('plan started', { plan: planId, kind, note, moves: moves.length });

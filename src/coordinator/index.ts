@@ -26,7 +26,7 @@ export {
 } from './planning/recovery-requests.js';
 export { flappingNodes } from './planning/absent-nodes.js';
 export { nextStep, SuspectRepair } from './planning/suspect-repair.js';
-export type { HandOverProgress } from './hand-overs/attempt.js';
+export type { SlotMigrationProgress } from './slot-migrations/attempt.js';
 export { Coordinator } from './coordinator.js';
 export {
   commandToAbort,
@@ -38,14 +38,14 @@ export {
 } from './planning/admin-requests.js';
 export {
   nodesForNewShard,
-  planHandOvers,
+  planSlotMigrations,
   sourceOf,
   splitPoints,
-  type HandOverRequest,
-  type SlotHandOver,
+  type SlotMigrationRequest,
+  type SlotRangeMigration,
   type SlotWeights,
-} from './planning/hand-over-requests.js';
-export type { CoordinatorSettings, CoordinatorPorts, CopyMemory, Refusal, ShardSettings } from './ports.js';
+} from './planning/slot-migration-requests.js';
+export type { CoordinatorSettings, CoordinatorPorts, CopyMemory, Rejection, ShardSettings } from './ports.js';
 export { Balancer } from './balancing/balancer.js';
 export { SMALLER_PERCENT_MIN, type WhyCopyDoesNotFit } from './balancing/policy.js';
 export {

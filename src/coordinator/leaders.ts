@@ -68,11 +68,11 @@ export class LeaderBalance {
         this.round = null;
         return;
       }
-      this.look(next.value, isDraining, nowMs);
+      this.pollGroup(next.value, isDraining, nowMs);
     }
   }
 
-  private look(replica: Replica, isDraining: boolean, nowMs: MonoMs): void {
+  private pollGroup(replica: Replica, isDraining: boolean, nowMs: MonoMs): void {
     if (!replica.serves) {
       this.leadingSinceMs.delete(replica);
       return;

@@ -9,7 +9,7 @@
  *   - A shard gets memory only when that memory is known to be free. After a limit is lowered or a replica is added,
  *     other shares shrink first.
  *
- * A hand-over copies keys from source shards to target shards. The targets' nodes must also free memory for that copy
+ * A slot migration copies keys from source shards to target shards. The targets' nodes must also free memory for that copy
  * (docs/decisions/0115-changing-shards.md).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
@@ -41,18 +41,18 @@ const FULL_RATIO = 0.9;
 /** A share isn't changed by less than this fraction, unless the node is short of memory. */
 const MOVE_RATIO = 0.1;
 /**
- * During a hand-over, keys that can't be evicted get this fraction of their size as headroom, and shares change in much
- * smaller steps (`HAND_OVER_MOVE_RATIO`).
+ * During a slot migration, keys that can't be evicted get this fraction of their size as headroom, and shares change in much
+ * smaller steps (`SLOT_MIGRATION_MOVE_RATIO`).
  */
 const HEADROOM_RATIO = 1 / 16;
-const HAND_OVER_MOVE_RATIO = 1 / 64;
+const SLOT_MIGRATION_MOVE_RATIO = 1 / 64;
 /**
- * During a hand-over, some shards on a node wait for more memory. If the node's shortfall is at most this fraction of
+ * During a slot migration, some shards on a node wait for more memory. If the node's shortfall is at most this fraction of
  * the memory that they wait for, those shards just take what is already free. If the shortfall is larger, the other
  * shards' shares are reduced, even by amounts that would normally be too small to write.
  */
 const LACKING_RATIO = 1 / 8;
-/** A hand-over's copy leaves this fraction of the target shard's budget free for that shard's clients. */
+/** A slot migration's copy leaves this fraction of the target shard's budget free for that shard's clients. */
 const UNCOPIED_RATIO = 1 / 32;
 /** A copy can start once its target has this fraction of its final share. */
 const GRANTED_RATIO = 7 / 8;
@@ -74,12 +74,12 @@ export interface ShardUse {
   readonly budgetItems: number;
   /** See `MemoryRow`. */
   readonly queueBytes?: number;
-  readonly strayBytes?: number;
+  readonly orphanedBytes?: number;
   readonly evictableBytes?: number;
   readonly isUnderPressure?: boolean;
 }
 
-/** The aspects of a hand-over that affect memory. */
+/** The aspects of a slot migration that affect memory. */
 export interface Copy {
   readonly sources: readonly GroupId[];
   readonly targets: readonly GroupId[];
@@ -181,8 +181,8 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const present = presentShares(inputs, d);
   const onNode = groupsByNode(shards);
   const targets = targetsOf(inputs, d);
-  const isHandingOver = (inputs.copy ?? null) !== null;
-  const moveRatio = isHandingOver ? HAND_OVER_MOVE_RATIO : MOVE_RATIO;
+  const isMigratingSlots = (inputs.copy ?? null) !== null;
+  const moveRatio = isMigratingSlots ? SLOT_MIGRATION_MOVE_RATIO : MOVE_RATIO;
 
   // The memory that shards have been given on each node. It goes to another shard only after the current holder's
   // leader has confirmed that it is free.
@@ -206,17 +206,17 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const written = (group: GroupId): number => next.get(group) ?? present(group);
   const needed = (group: GroupId): number => {
     const target = targets.get(group) ?? 0;
-    const isUrgent = isHandingOver || uses.get(group)?.isUnderPressure === true;
+    const isUrgent = isMigratingSlots || uses.get(group)?.isUnderPressure === true;
     const isGrowing = isUrgent && target > present(group) * (1 + moveRatio);
     return isGrowing ? target : written(group);
   };
   for (const [node, groups] of onNode) {
     const limit = limitOn(limits, node, d) ?? 0;
     const neededSum = sumOf(groups.map(needed));
-    // Tolerate a small shortfall during a hand-over. No share can grow while a change to another share on the node is
+    // Tolerate a small shortfall during a slot migration. No share can grow while a change to another share on the node is
     // unconfirmed. If shares were adjusted after every client write, some change would always be unconfirmed, and the
     // copy's target shard would never get any memory.
-    const tolerated = isHandingOver ? (neededSum - sumOf(groups.map(written))) * LACKING_RATIO : 0;
+    const tolerated = isMigratingSlots ? (neededSum - sumOf(groups.map(written))) * LACKING_RATIO : 0;
     if (limit === 0 || neededSum - tolerated <= limit) continue;
     // Small reductions are normally skipped. Write them here, because otherwise the shares would exceed the node's
     // memory, or leave too little for a shard that needs to grow.
@@ -348,16 +348,16 @@ function groupsByNode(shards: readonly MetaShard[]): Map<NodeId, GroupId[]> {
   return onNode;
 }
 
-// ---- hand-overs -------------------------------------------------------------------------------------------------
+// ---- slot migrations -------------------------------------------------------------------------------------------------
 
-/** What a shard needs on one node during a hand-over. */
+/** What a shard needs on one node during a slot migration. */
 interface Need {
   /**
-   * The data that the shard holds and can't evict. This includes `strays` (keys that it stores but doesn't own), unless
+   * The data that the shard holds and can't evict. This includes `orphans` (keys that it stores but doesn't own), unless
    * they can move to disk.
    */
   readonly kept: number;
-  readonly strays: number;
+  readonly orphans: number;
   /** The data that the shard can evict: the amount when the copy started, and its growth since. */
   readonly evictable: number;
   readonly gained: number;
@@ -370,11 +370,11 @@ interface Need {
   readonly isUnderPressure: boolean;
 }
 
-function partsOf(use: ShardUse | undefined, d: Dimension): Pick<Need, 'kept' | 'strays' | 'evictable'> {
-  if (use === undefined || use.charge === 0) return { kept: 0, strays: 0, evictable: 0 };
+function partsOf(use: ShardUse | undefined, d: Dimension): Pick<Need, 'kept' | 'orphans' | 'evictable'> {
+  if (use === undefined || use.charge === 0) return { kept: 0, orphans: 0, evictable: 0 };
   const partOf = (bytes = 0): number => d.useOf(use) * Math.min(1, bytes / use.charge);
   const evictable = partOf(use.evictableBytes);
-  return { kept: d.useOf(use) - evictable, strays: partOf(use.strayBytes), evictable };
+  return { kept: d.useOf(use) - evictable, orphans: partOf(use.orphanedBytes), evictable };
 }
 
 /** `here` lists the shards on the node. */
@@ -399,13 +399,13 @@ function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonl
   const shrinking = sumOf(
     sourceParts.map(({ evictable }, i) => (here.includes(sources[i] as GroupId) ? evictable : 0)),
   );
-  const coming = Math.max(0, (all * ratio) / targets.length - own.strays);
+  const coming = Math.max(0, (all * ratio) / targets.length - own.orphans);
   const comingEvictable = coming === 0 ? 0 : (coming * shrinking) / all;
   return { ...own, comingKept: coming - comingEvictable, comingEvictable };
 }
 
 /**
- * Divides `total` during a hand-over. Data that can't be evicted is served first, then the copy, then caches. Any
+ * Divides `total` during a slot migration. Data that can't be evicted is served first, then the copy, then caches. Any
  * remaining memory is divided as usual.
  */
 function divideByNeed(total: number, needs: readonly Need[], d: Dimension): number[] {
@@ -416,8 +416,8 @@ function divideByNeed(total: number, needs: readonly Need[], d: Dimension): numb
     ({ comingKept }) => comingKept * (1 + HEADROOM_RATIO),
     // A target that is still under pressure after receiving all the expected data gets extra memory, because more may
     // arrive.
-    ({ isUnderPressure, strays, comingKept, comingEvictable }) =>
-      floor + (isUnderPressure && comingKept + comingEvictable === 0 ? strays * (WANT_RATIO - 1) : 0),
+    ({ isUnderPressure, orphans, comingKept, comingEvictable }) =>
+      floor + (isUnderPressure && comingKept + comingEvictable === 0 ? orphans * (WANT_RATIO - 1) : 0),
     ({ evictable, comingEvictable }) => evictable + comingEvictable,
     ({ gained }) => gained,
   ];
@@ -440,9 +440,9 @@ function divideByNeed(total: number, needs: readonly Need[], d: Dimension): numb
 export function whyCopyDoesNotFit(inputs: ShareInputs & { readonly copy: Copy }): string | null {
   const { shards, limits, copy } = inputs;
   for (const target of copy.targets) {
-    const { kept, strays, evictable, comingKept } = needOf(inputs, BYTES, target, []);
+    const { kept, orphans, evictable, comingKept } = needOf(inputs, BYTES, target, []);
     const bytes = kept + evictable + comingKept;
-    if (strays + comingKept === 0 || bytes <= SHARD_BYTES_MAX) continue;
+    if (orphans + comingKept === 0 || bytes <= SHARD_BYTES_MAX) continue;
     return `the target would hold about ${BYTES.describe(bytes)}, but a shard can hold at most 3.5 GiB; move fewer slots`;
   }
   for (const [node, groups] of groupsByNode(shards)) {
@@ -450,9 +450,9 @@ export function whyCopyDoesNotFit(inputs: ShareInputs & { readonly copy: Copy })
     for (const d of [BYTES, ITEMS]) {
       const limit = limitOn(limits, node, d) ?? 0;
       const needs = groups.map((group) => needOf(inputs, d, group, groups));
-      const strays = sumOf(needs.map((need) => Math.min(need.strays, need.kept)));
-      const copied = strays + sumOf(needs.map(({ comingKept }) => comingKept));
-      const others = sumOf(needs.map(({ kept }) => kept)) - strays;
+      const orphans = sumOf(needs.map((need) => Math.min(need.orphans, need.kept)));
+      const copied = orphans + sumOf(needs.map(({ comingKept }) => comingKept));
+      const others = sumOf(needs.map(({ kept }) => kept)) - orphans;
       const room = Math.max(0, limit / (1 + HEADROOM_RATIO) - others);
       if (limit === 0) continue;
       if (copied > room) {

@@ -3,7 +3,7 @@ import { type ErrorReason, type GroupId, type MonoMs, type NodeId, type WallMs }
 import type { MetaState, MetaShard } from '../meta/index.js';
 import type { ControlFailure, Logger, OrderRequest, OrderResponse } from '../ports/index.js';
 
-export interface Refusal {
+export interface Rejection {
   readonly code: ErrorReason;
   readonly message: string;
 }
@@ -18,13 +18,13 @@ export interface CoordinatorSettings {
   readonly isRebalancing: boolean;
   /** How long a node may be down before its replicas are rebuilt elsewhere. Infinity means never. */
   readonly repairAfterMs: number;
-  /** The speed limit for the initial copy of a hand-over (a transfer of keys between shards). */
+  /** The speed limit for the initial copy of a slot migration (a transfer of keys between shards). */
   readonly copyBytesPerSecondMax: number;
   /** How long a merged shard is kept. */
   readonly retireAfterMs: number;
 }
 
-/** Memory accounting for the active hand-over's copy (docs/decisions/0115-changing-shards.md). */
+/** Memory accounting for the active slot migration's copy (docs/decisions/0115-changing-shards.md). */
 export interface CopyMemory {
   /** Why the copy can't fit. Null if it fits or that isn't known yet. */
   whyOutOfMemory(): string | null;
@@ -49,7 +49,7 @@ export interface CoordinatorPorts {
    * Proposes a command to the meta group. `done` is called once it is applied or rejected. `planId` is the plan that
    * the command affected.
    */
-  propose(command: Uint8Array, done: (refusal: Refusal | null, planId: number) => void): void;
+  propose(command: Uint8Array, done: (rejection: Rejection | null, planId: number) => void): void;
   /** Sends an order to a node, or to the group's leader if `node` is 0. */
   order(
     node: NodeId,

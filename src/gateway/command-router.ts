@@ -9,10 +9,10 @@ import type { Host } from '../host/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import type { LeaderHints } from '../topology/index.js';
 import {
-  LANE_COUNT,
+  CONNECTION_QUEUE_COUNT,
   Mark,
   PendingState,
-  type CommandAnswers,
+  type CommandReplies,
   type CommandSpans,
   type PendingCounts,
   type PendingTable,
@@ -32,7 +32,7 @@ export interface CommandRouterDeps {
   readonly hints: LeaderHints;
   readonly metrics: GatewayMetrics;
   readonly table: PendingTable;
-  readonly answers: CommandAnswers;
+  readonly replies: CommandReplies;
   readonly spans: CommandSpans | null;
   readonly forwarder: ShardForwarder;
   readonly sessionWrites: SessionWrites;
@@ -49,7 +49,7 @@ export class CommandRouter {
   private readonly delaying = new Set<ShardRoute>();
   /** A cache, because each command looks up its route several times in a row. */
   private lastRoute: ShardRoute | null = null;
-  private lastLane = 0;
+  private lastQueueId = 0;
   private isStepScheduled = false;
   private isStopped = false;
 
@@ -70,16 +70,16 @@ export class CommandRouter {
   /** Sends a new command to its shard's leader as soon as the route allows it. */
   submit(handle: number, bytes: Uint8Array, start: number, end: number, flags: number): void {
     const { table } = this.deps;
-    const row = table.rowOf(handle);
-    const route = this.routeOf(table.shardOf(row));
-    if (!route.isRerouting && this.mustDelay(route, row))
+    const pendingIndex = table.indexOf(handle);
+    const route = this.routeOf(table.shardOf(pendingIndex));
+    if (!route.isRerouting && this.mustDelay(route, pendingIndex))
       return this.delay(route, {
         handle,
-        sequence: table.sequenceOf(row),
+        sequence: table.sequenceOf(pendingIndex),
         bytes: copyBytes(bytes, start, end),
       });
     if (this.trySend(route, handle, bytes, start, end, flags)) return;
-    route.hold(handle, table.sequenceOf(row), bytes, start, end);
+    route.hold(handle, table.sequenceOf(pendingIndex), bytes, start, end);
     this.reroute(route);
   }
 
@@ -89,33 +89,40 @@ export class CommandRouter {
    */
   readHere(handle: number, bytes: Uint8Array, start: number, end: number, flags: number): boolean {
     const { table, host, nodeId, sink } = this.deps;
-    const row = table.rowOf(handle);
-    const replica = host.replica(table.shardOf(row));
+    const pendingIndex = table.indexOf(handle);
+    const replica = host.replica(table.shardOf(pendingIndex));
     if (replica === null || replica.accepts || !replica.servesAnyReads) return false;
-    table.setLocal(row, nodeId);
+    table.setLocal(pendingIndex, nodeId);
     this.deps.spans?.onSubmitted(handle, replica, flags);
     replica.submitRead(bytes, start, end, sink, handle, flags);
     return true;
   }
 
   /** Sends a read to the leader after the local replica failed to serve it (see `readHere`). */
-  sendToLeader(row: number, command: Uint8Array, start: number, end: number): void {
+  sendToLeader(pendingIndex: number, command: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
-    const handle = table.handleOf(row);
-    const route = this.routeOf(table.shardOf(row));
-    table.setHeld(row);
-    table.setLinearizable(row);
-    const flags = table.sinkOf(row).unanswered.withOrder(Consistency.linearizable, route.shard);
-    if (!this.mustDelay(route, row) && this.trySend(route, handle, command, start, end, flags)) return;
-    route.holdRefused(handle, table.sequenceOf(row), command, start, end);
+    const handle = table.handleOf(pendingIndex);
+    const route = this.routeOf(table.shardOf(pendingIndex));
+    table.setHeld(pendingIndex);
+    table.setLinearizable(pendingIndex);
+    const flags = table.sinkOf(pendingIndex).pending.withOrder(Consistency.linearizable, route.shard);
+    if (!this.mustDelay(route, pendingIndex) && this.trySend(route, handle, command, start, end, flags))
+      return;
+    route.holdRejected(handle, table.sequenceOf(pendingIndex), command, start, end);
     this.reroute(route);
   }
 
-  /** Resends a command that was sent but didn't run. For `suggested`, see `ShardRoute.onRefused`. */
-  sendAgain(row: number, suggested: NodeId | null, command: Uint8Array, start: number, end: number): void {
+  /** Resends a command that was sent but didn't run. For `suggested`, see `ShardRoute.onRejected`. */
+  sendAgain(
+    pendingIndex: number,
+    suggested: NodeId | null,
+    command: Uint8Array,
+    start: number,
+    end: number,
+  ): void {
     const { table } = this.deps;
-    const route = this.takeBack(row, suggested);
-    route.holdRefused(table.handleOf(row), table.sequenceOf(row), command, start, end);
+    const route = this.takeBack(pendingIndex, suggested);
+    route.holdRejected(table.handleOf(pendingIndex), table.sequenceOf(pendingIndex), command, start, end);
     this.stepSoon(route);
   }
 
@@ -123,18 +130,18 @@ export class CommandRouter {
    * Queues a write that is in doubt, which means that its response was lost. Its outcome is requested from the next
    * leader.
    */
-  resolveLater(row: number, suggested: NodeId): void {
-    const route = this.takeBack(row, suggested);
-    route.holdInDoubt(this.deps.table.handleOf(row));
+  resolveLater(pendingIndex: number, suggested: NodeId): void {
+    const route = this.takeBack(pendingIndex, suggested);
+    route.holdInDoubt(this.deps.table.handleOf(pendingIndex));
     this.stepSoon(route);
   }
 
-  private takeBack(row: number, suggested: NodeId | null): ShardRoute {
+  private takeBack(pendingIndex: number, suggested: NodeId | null): ShardRoute {
     const { table, clock } = this.deps;
-    const route = this.routeOf(table.shardOf(row));
-    route.onRefused(suggested, clock.monoMs());
+    const route = this.routeOf(table.shardOf(pendingIndex));
+    route.onRejected(suggested, clock.monoMs());
     this.rerouting.add(route);
-    table.setHeld(row);
+    table.setHeld(pendingIndex);
     return route;
   }
 
@@ -149,20 +156,20 @@ export class CommandRouter {
   ): boolean {
     const { nodeId, table, sessionWrites } = this.deps;
     const target = this.leaderOf(route);
-    const row = table.rowOf(handle);
-    if (!route.turnTo(target, this.viaOf(target)) || sessionWrites.mustWait(row)) return false;
-    if (hasFlag(flags, CommandFlag.readInLog)) table.setReadInLog(row);
-    if (sessionWrites.wrap(row, target === nodeId, bytes, start, end)) {
+    const pendingIndex = table.indexOf(handle);
+    if (!route.turnTo(target, this.viaOf(target)) || sessionWrites.mustWait(pendingIndex)) return false;
+    if (hasFlag(flags, CommandFlag.readInLog)) table.setReadInLog(pendingIndex);
+    if (sessionWrites.wrap(pendingIndex, target === nodeId, bytes, start, end)) {
       const { wrapped } = sessionWrites;
-      this.send(route, row, wrapped.buffer, 0, wrapped.length, flags);
-    } else this.send(route, row, bytes, start, end, flags);
+      this.send(route, pendingIndex, wrapped.buffer, 0, wrapped.length, flags);
+    } else this.send(route, pendingIndex, bytes, start, end, flags);
     return true;
   }
 
-  /** Sends `bytes` to the route's target. `row` is the command's row in the table of pending commands. */
+  /** Sends `bytes` to the route's target. `pendingIndex` is the command's row in the table of pending commands. */
   private send(
     route: ShardRoute,
-    row: number,
+    pendingIndex: number,
     bytes: Uint8Array,
     start: number,
     end: number,
@@ -170,9 +177,9 @@ export class CommandRouter {
   ): void {
     const { nodeId, table, host, metrics, forwarder, sink } = this.deps;
     const { shard, target, via } = route;
-    const handle = table.handleOf(row);
-    const lane = (table.sinkOf(row).unanswered.lane ||= this.nextLane());
-    table.setSent(row, target);
+    const handle = table.handleOf(pendingIndex);
+    const queueId = (table.sinkOf(pendingIndex).pending.queueId ||= this.nextQueueId());
+    table.setSent(pendingIndex, target);
     route.onSent();
     if (target !== nodeId) {
       metrics.forwards.inc();
@@ -182,22 +189,22 @@ export class CommandRouter {
         handle,
         shard,
         encodeHops(flags),
-        table.deadlineOf(row),
+        table.deadlineOf(pendingIndex),
         bytes,
         start,
         end,
-        lane,
+        queueId,
       );
       return;
     }
     const replica = host.replica(shard) as Replica;
     this.deps.spans?.onSubmitted(handle, replica, flags);
-    if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags, lane);
-    else replica.submitRead(bytes, start, end, sink, handle, flags, false, lane);
+    if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags, queueId);
+    else replica.submitRead(bytes, start, end, sink, handle, flags, false, queueId);
   }
 
-  private nextLane(): number {
-    return (this.lastLane = (this.lastLane % (LANE_COUNT - 1)) + 1);
+  private nextQueueId(): number {
+    return (this.lastQueueId = (this.lastQueueId % (CONNECTION_QUEUE_COUNT - 1)) + 1);
   }
 
   /** Returns the node that this node believes to be the shard's leader, or 0 if unknown. */
@@ -217,25 +224,28 @@ export class CommandRouter {
   // Flow control for replies.
 
   /** Whether the command must wait for its client to read, or is behind a command that does. */
-  private mustDelay({ delayed }: ShardRoute, row: number): boolean {
+  private mustDelay({ delayed }: ShardRoute, pendingIndex: number): boolean {
     const { table } = this.deps;
-    return (delayed.size > 0 && delayed.has(table.sinkOf(row).unanswered)) || this.waitsForClient(row);
+    return (
+      (delayed.size > 0 && delayed.has(table.sinkOf(pendingIndex).pending)) ||
+      this.waitsForClient(pendingIndex)
+    );
   }
 
   /**
    * A command whose keys may have moved is sent regardless, and its shard rejects it. The connection's earlier commands
    * can't be rerouted until then, and there may be no room before they have their replies.
    */
-  private waitsForClient(row: number): boolean {
+  private waitsForClient(pendingIndex: number): boolean {
     const { table } = this.deps;
-    return table.lacksRoomForReply(row) && table.viewOf(row)?.isCurrent !== false;
+    return table.lacksRoomForReply(pendingIndex) && table.viewOf(pendingIndex)?.isCurrent !== false;
   }
 
   private delay(route: ShardRoute, command: HeldCommand): void {
     const { table } = this.deps;
-    const row = table.rowOf(command.handle);
-    table.mark(row, Mark.waitsForClient);
-    route.delay(table.sinkOf(row).unanswered, command);
+    const pendingIndex = table.indexOf(command.handle);
+    table.mark(pendingIndex, Mark.waitsForClient);
+    route.delay(table.sinkOf(pendingIndex).pending, command);
     this.delaying.add(route);
   }
 
@@ -252,36 +262,40 @@ export class CommandRouter {
   /** Returns false if the command still has to wait. */
   private trySendDelayed(route: ShardRoute, command: HeldCommand): boolean {
     const { table, clock } = this.deps;
-    const row = table.rowOf(command.handle);
-    if (row < 0) return true;
+    const pendingIndex = table.indexOf(command.handle);
+    if (pendingIndex < 0) return true;
     // An overdue command is left for the gateway to fail.
-    if (this.waitsForClient(row) || table.extendDeadline(row) <= clock.monoMs()) return false;
+    if (this.waitsForClient(pendingIndex) || table.extendDeadline(pendingIndex) <= clock.monoMs())
+      return false;
     const isSent = this.sendHeld(route, command);
-    if (isSent) table.unmark(row, Mark.waitsForClient);
+    if (isSent) table.unmark(pendingIndex, Mark.waitsForClient);
     else this.reroute(route);
     return isSent;
   }
 
   // Responses.
 
-  onRan(row: number): void {
+  onRan(pendingIndex: number): void {
     const { table } = this.deps;
-    this.routeOf(table.shardOf(row)).onRan();
-    if (!table.isOldestOfSink(row)) this.onMayHaveRun(row);
+    this.routeOf(table.shardOf(pendingIndex)).onRan();
+    if (!table.isOldestOfSink(pendingIndex)) this.onMayHaveRun(pendingIndex);
   }
 
   /**
    * Records that the command ran or may have run. Earlier commands from the same connection won't be resent, because
    * they would run out of order.
    */
-  onMayHaveRun(row: number): void {
+  onMayHaveRun(pendingIndex: number): void {
     const { table } = this.deps;
-    this.routeOf(table.shardOf(row)).onMayHaveRun(table.sinkOf(row), table.sequenceOf(row));
+    this.routeOf(table.shardOf(pendingIndex)).onMayHaveRun(
+      table.sinkOf(pendingIndex),
+      table.sequenceOf(pendingIndex),
+    );
   }
 
   /** Called when a command that was sent is removed from the table. */
-  onSettled(row: number): void {
-    const route = this.routeOf(this.deps.table.shardOf(row));
+  onSettled(pendingIndex: number): void {
+    const route = this.routeOf(this.deps.table.shardOf(pendingIndex));
     route.onSettled();
     this.stepSoon(route);
   }
@@ -302,7 +316,7 @@ export class CommandRouter {
   /** Starts a reroute for each shard whose leader has changed while commands are still in flight to the old leader. */
   followLeaders(): void {
     for (const route of this.routes.values()) {
-      if (route.unanswered === 0 || route.target === this.deps.nodeId) continue;
+      if (route.pending === 0 || route.target === this.deps.nodeId) continue;
       if (route.hasLostLeadershipTo(this.leaderOf(route))) this.reroute(route);
     }
   }
@@ -332,16 +346,16 @@ export class CommandRouter {
       this.giveUp(route);
       next = this.nextStep(route, nowMs);
     }
-    if (route.unanswered === 0 && this.deps.isGone(route.shard)) return this.close(route, nowMs);
+    if (route.pending === 0 && this.deps.isGone(route.shard)) return this.close(route, nowMs);
     if (next === 'wait' || this.sendResolves(route, nowMs)) return;
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
     this.rerouting.delete(route);
     for (let i = 0; i < waiting.length; i++) {
       const command = waiting[i] as HeldCommand;
-      const row = this.deps.table.rowOf(command.handle);
-      if (row >= 0 && this.mustDelay(route, row)) this.delay(route, command);
+      const pendingIndex = this.deps.table.indexOf(command.handle);
+      if (pendingIndex >= 0 && this.mustDelay(route, pendingIndex)) this.delay(route, command);
       else if (!this.sendHeld(route, command)) {
-        route.putBack(waiting.slice(i));
+        route.requeue(waiting.slice(i));
         return this.reroute(route);
       }
     }
@@ -349,16 +363,16 @@ export class CommandRouter {
 
   /** Closes a retired shard's route. The shard's sessions are gone too, so writes in doubt can't be resolved. */
   private close(route: ShardRoute, nowMs: MonoMs): void {
-    const { answers, sink } = this.deps;
+    const { replies, sink } = this.deps;
     for (const handle of route.takeInDoubt(0, 0, nowMs))
-      answers.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost, and the shard has since been merged');
+      replies.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost, and the shard has since been merged');
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
     this.rerouting.delete(route);
     this.delaying.delete(route);
     this.routes.delete(route.shard);
     this.lastRoute = null;
     for (const { handle, bytes } of [...waiting, ...[...route.delayed.values()].flat()])
-      sink.onRefused(handle, 'STALE_MAP', 0, bytes, 0, bytes.length);
+      sink.onRejected(handle, 'STALE_MAP', 0, bytes, 0, bytes.length);
   }
 
   private nextStep(route: ShardRoute, nowMs: MonoMs): RouteStep {
@@ -380,34 +394,34 @@ export class CommandRouter {
     const target = this.leaderOf(route);
     let mustWait = false;
     for (const handle of route.takeInDoubt(target, this.viaOf(target), nowMs)) {
-      const row = table.rowOf(handle);
-      if (row < 0) continue;
-      mustWait ||= !table.has(row, Mark.late);
-      sessionWrites.wrapResolve(row);
+      const pendingIndex = table.indexOf(handle);
+      if (pendingIndex < 0) continue;
+      mustWait ||= !table.has(pendingIndex, Mark.late);
+      sessionWrites.wrapResolve(pendingIndex);
       const { buffer, length } = sessionWrites.wrapped;
-      this.send(route, row, buffer, 0, length, CommandFlag.write + CommandFlag.alone);
+      this.send(route, pendingIndex, buffer, 0, length, CommandFlag.write + CommandFlag.alone);
     }
     return mustWait;
   }
 
   /** Returns whether the command may still be sent. If not, the command is failed here. */
   private isStillWanted(route: ShardRoute, { handle, sequence }: HeldCommand, nowMs: MonoMs): boolean {
-    const { table, answers } = this.deps;
-    const row = table.rowOf(handle);
-    if (row < 0) return false;
-    const isSuperseded = route.isSuperseded(table.sinkOf(row), sequence);
-    if (table.has(row, Mark.waitsForRoom)) table.extendDeadline(row);
-    if (!isSuperseded && nowMs < table.deadlineOf(row)) return true;
-    if (!isSuperseded || table.has(row, Mark.waitsForRoom)) answers.failUnsent(row);
-    else answers.fail(handle, 'UNAVAILABLE', "the shard's leader changed, and the command was not run");
+    const { table, replies } = this.deps;
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex < 0) return false;
+    const isSuperseded = route.isSuperseded(table.sinkOf(pendingIndex), sequence);
+    if (table.has(pendingIndex, Mark.waitsForRoom)) table.extendDeadline(pendingIndex);
+    if (!isSuperseded && nowMs < table.deadlineOf(pendingIndex)) return true;
+    if (!isSuperseded || table.has(pendingIndex, Mark.waitsForRoom)) replies.failUnsent(pendingIndex);
+    else replies.fail(handle, 'UNAVAILABLE', "the shard's leader changed, and the command was not run");
     return false;
   }
 
   private sendHeld(route: ShardRoute, { handle, bytes }: HeldCommand): boolean {
     const { table } = this.deps;
-    const row = table.rowOf(handle);
-    if (row < 0) return true;
-    const flags = table.sinkOf(row).unanswered.withOrder(table.flagsOf(row), route.shard);
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex < 0) return true;
+    const flags = table.sinkOf(pendingIndex).pending.withOrder(table.flagsOf(pendingIndex), route.shard);
     return this.trySend(route, handle, bytes, 0, bytes.length, flags);
   }
 
@@ -416,21 +430,22 @@ export class CommandRouter {
    * its reply, so the outcome is looked up later (session-writes.ts). Any other write fails with OUTCOME_UNKNOWN.
    */
   private giveUp(route: ShardRoute): void {
-    const { table, answers, forwarder, sessionWrites } = this.deps;
+    const { table, replies, forwarder, sessionWrites } = this.deps;
     forwarder.recall(route.target, (handle, command, start, end) => {
-      const row = table.rowOf(handle);
-      if (row < 0 || table.shardOf(row) !== route.shard) return false;
-      sessionWrites.keep(row, command, start, end);
+      const pendingIndex = table.indexOf(handle);
+      if (pendingIndex < 0 || table.shardOf(pendingIndex) !== route.shard) return false;
+      sessionWrites.keep(pendingIndex, command, start, end);
       return true;
     });
-    for (let row = 0; row < table.rows; row++) {
-      if (table.stateOf(row) !== PendingState.sent || table.shardOf(row) !== route.shard) continue;
-      if (sessionWrites.onLost(row)) continue;
-      this.countTimeout(row);
-      const isWrite = table.isWrite(row);
-      if (isWrite) this.onMayHaveRun(row);
-      answers.fail(
-        table.handleOf(row),
+    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
+      if (table.stateOf(pendingIndex) !== PendingState.sent || table.shardOf(pendingIndex) !== route.shard)
+        continue;
+      if (sessionWrites.onLost(pendingIndex)) continue;
+      this.countTimeout(pendingIndex);
+      const isWrite = table.isWrite(pendingIndex);
+      if (isWrite) this.onMayHaveRun(pendingIndex);
+      replies.fail(
+        table.handleOf(pendingIndex),
         isWrite ? 'OUTCOME_UNKNOWN' : 'UNAVAILABLE',
         "the shard's leader stopped responding",
       );
@@ -439,9 +454,9 @@ export class CommandRouter {
   }
 
   /** Counts a timeout if the command was forwarded to another node. */
-  countTimeout(row: number): void {
+  countTimeout(pendingIndex: number): void {
     const { table, nodeId, metrics } = this.deps;
-    if (table.targetOf(row) !== nodeId) metrics.forwardTimeouts.inc();
+    if (table.targetOf(pendingIndex) !== nodeId) metrics.forwardTimeouts.inc();
   }
 }
 
@@ -490,7 +505,7 @@ export class ShardRoute {
   via: NodeId = 0;
   isRerouting = false;
   /** The number of commands in flight. */
-  unanswered = 0;
+  pending = 0;
   /** Each connection's delayed commands, in arrival order. */
   readonly delayed = new Map<PendingCounts, HeldCommand[]>();
   /** True if the outcomes of writes in doubt were requested from the target during the current reroute. */
@@ -503,7 +518,7 @@ export class ShardRoute {
   private avoidedUntilMs: MonoMs = 0;
   /** The leader that `avoided` suggested, or 0 if it suggested none. */
   private suggestedLeader: NodeId = 0;
-  private refused: HeldCommand[] = [];
+  private rejected: HeldCommand[] = [];
   private held: HeldCommand[] = [];
   /** Handles of the writes that wait to be resolved. */
   private inDoubt: number[] = [];
@@ -519,7 +534,7 @@ export class ShardRoute {
 
   /** The number of waiting commands. */
   get waiting(): number {
-    return this.refused.length + this.held.length + this.inDoubt.length;
+    return this.rejected.length + this.held.length + this.inDoubt.length;
   }
 
   get hasWritesInDoubt(): boolean {
@@ -544,27 +559,27 @@ export class ShardRoute {
   turnTo(target: NodeId, via: NodeId): boolean {
     if (this.isRerouting || target === 0) return false;
     if (target === this.target && via === this.via) return true;
-    if (this.unanswered > 0) return false;
+    if (this.pending > 0) return false;
     this.target = target;
     this.via = via;
     return true;
   }
 
   onSent(): void {
-    this.unanswered++;
+    this.pending++;
   }
 
   /** A command in flight got its response, or the response is no longer needed. */
   onSettled(): void {
-    if (this.unanswered > 0) this.unanswered--;
-    if (this.unanswered === 0 && !this.isRerouting) this.forgetLastRun();
+    if (this.pending > 0) this.pending--;
+    if (this.pending === 0 && !this.isRerouting) this.forgetLastRun();
   }
 
   /**
    * The target didn't run a command. `suggested` is the leader that it suggested, or 0 for none. `suggested` is null if
    * the target is itself the leader and may be tried again.
    */
-  onRefused(suggested: NodeId | null, nowMs: MonoMs): void {
+  onRejected(suggested: NodeId | null, nowMs: MonoMs): void {
     this.beginReroute(nowMs); // must come first, or `onSettled` would forget which commands ran
     this.onSettled();
     if (suggested === null) return this.onRan();
@@ -581,16 +596,16 @@ export class ShardRoute {
   /** A command ran or may have run, so it supersedes its connection's earlier commands. */
   onMayHaveRun(sink: ResultSink, sequence: number): void {
     // The connection has no other command on this shard, so this one can't supersede any.
-    const { unanswered } = sink;
-    if (!this.isRerouting && unanswered.readsOf(this.shard) + unanswered.orderedOf(this.shard) < 2) return;
-    if (sequence <= (this.lastRun.get(unanswered) ?? 0)) return;
-    this.lastRun.set(unanswered, sequence);
+    const { pending } = sink;
+    if (!this.isRerouting && pending.readsOf(this.shard) + pending.orderedOf(this.shard) < 2) return;
+    if (sequence <= (this.lastRun.get(pending) ?? 0)) return;
+    this.lastRun.set(pending, sequence);
     this.hasLastRun = true;
   }
 
   /** Whether a later command of the same connection ran, or may have run. */
   isSuperseded(sink: ResultSink, sequence: number): boolean {
-    return sequence < (this.lastRun.get(sink.unanswered) ?? 0);
+    return sequence < (this.lastRun.get(sink.pending) ?? 0);
   }
 
   private forgetLastRun(): void {
@@ -605,8 +620,8 @@ export class ShardRoute {
   }
 
   /** Keeps a command that was sent but didn't run. */
-  holdRefused(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
-    this.refused.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
+  holdRejected(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
+    this.rejected.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
   }
 
   /** Adds a delayed command. One that was sent and rejected is older than the commands that are already delayed. */
@@ -648,7 +663,7 @@ export class ShardRoute {
 
   /** Whether to call `step` immediately instead of at the gateway's next timer tick. */
   get isStepDue(): boolean {
-    const isReady = this.isRerouting && this.unanswered === 0 && this.waiting > 0;
+    const isReady = this.isRerouting && this.pending === 0 && this.waiting > 0;
     return isReady && this.reroutesInRow <= QUICK_REROUTES_MAX;
   }
 
@@ -657,7 +672,7 @@ export class ShardRoute {
    * leader is known.
    */
   step(target: NodeId, via: NodeId, nowMs: MonoMs): RouteStep {
-    if (this.unanswered === 0) return this.waiting > 0 && target === 0 ? 'wait' : 'resume';
+    if (this.pending === 0) return this.waiting > 0 && target === 0 ? 'wait' : 'resume';
     // Keep waiting for the outcomes of the writes in doubt. Requesting them again wouldn't make a slow leader any
     // faster.
     if (this.isResolving && target === this.target) return 'wait';
@@ -669,18 +684,18 @@ export class ShardRoute {
 
   /** Whether `leader` now leads the shard while commands are still in flight to another node. */
   hasLostLeadershipTo(leader: NodeId): boolean {
-    return this.unanswered > 0 && !this.isRerouting && leader !== 0 && leader !== this.target;
+    return this.pending > 0 && !this.isRerouting && leader !== 0 && leader !== this.target;
   }
 
   /** The caller has stopped waiting for the target's responses. */
   onGivenUp(): void {
-    this.unanswered = 0;
+    this.pending = 0;
   }
 
   /** Ends the reroute. Returns the waiting commands in the order in which they must be sent. */
   resume(isStillWanted: (command: HeldCommand) => boolean): readonly HeldCommand[] {
-    const waiting = this.refused.sort((a, b) => a.sequence - b.sequence).concat(this.held);
-    this.refused = [];
+    const waiting = this.rejected.sort((a, b) => a.sequence - b.sequence).concat(this.held);
+    this.rejected = [];
     this.held = [];
     const wanted = waiting.filter(isStillWanted);
     // `isStillWanted` fails the commands that won't be resent. In response, their connections may have submitted more
@@ -693,7 +708,7 @@ export class ShardRoute {
   }
 
   /** Requeues commands that couldn't be sent after all, ahead of the commands that arrived in the meantime. */
-  putBack(commands: readonly HeldCommand[]): void {
+  requeue(commands: readonly HeldCommand[]): void {
     this.held = [...commands, ...this.held];
   }
 }

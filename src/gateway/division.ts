@@ -138,12 +138,12 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
  * over to another shard, and `next` is the keys that it will own afterward. Returns `unknown` if the answer depends on
  * keys that the request doesn't declare.
  */
-export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 'refused' | 'unknown' {
+export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 'rejected' | 'unknown' {
   const parsed = parse(request);
   const all = [parsed, ...(parsed.nested ?? [])];
   const stays = ({ database, bytes }: Key): boolean =>
     database === WRITER_DATABASE || hasKey(next, database, bytes, 0, bytes.length);
-  if (all.some((each) => each.command?.keys.length === 0 || !each.keys.every(stays))) return 'refused';
+  if (all.some((each) => each.command?.keys.length === 0 || !each.keys.every(stays))) return 'rejected';
   const mayUseOtherKeys = ({ request: [op = 0], command }: Parsed): boolean =>
     isScript(op) || command?.definition?.checkAccess !== undefined;
   return all.some(mayUseOtherKeys) ? 'unknown' : 'served';

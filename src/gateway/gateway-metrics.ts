@@ -14,7 +14,7 @@ export interface GatewayMetrics {
   readonly rerouted: Counter;
   readonly transactions: Readonly<Record<AttemptOutcome, Counter>>;
   readonly transactionsResolved: (outcome: 'committed' | 'aborted') => Counter;
-  readonly popsPutBack: Counter;
+  readonly popsRequeued: Counter;
   readonly forwardsPassedOn: Counter;
   readonly forwardLatency: Histogram;
   readonly overloaded: (reason: string) => Counter;
@@ -51,8 +51,8 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
         'Parts of cross-shard transactions that a shard leader resolved because the node that started them did not finish them',
         { outcome },
       ),
-    popsPutBack: registry.counter(
-      'pops_put_back_total',
+    popsRequeued: registry.counter(
+      'pops_requeued_total',
       "Pops that were undone because the reply couldn't be sent to the client",
     ),
     forwardsPassedOn: registry.counter(

@@ -1,10 +1,9 @@
 /**
- * The interfaces through which the front ends (RESP and gRPC) use the gateway and the cluster, and their shared limits.
+ * The interfaces through which the front ends (RESP and gRPC) use the gateway, and their shared limits.
  */
-import type { GroupId, KeyPlacements, MonoMs, NodeId, Slot, Term } from '../base/index.js';
+import type { GroupId, KeyPlacements, MonoMs, Slot } from '../base/index.js';
 import { CommandFlag } from '../group/index.js';
 import type { Span } from '../ports/index.js';
-import type { ShardMap } from '../topology/index.js';
 import type { ResultSink } from './pending-commands.js';
 
 /** A shard and its slots, for commands that go to every shard, such as DBSIZE and FLUSHALL. */
@@ -102,21 +101,6 @@ export interface CommandGateway {
    */
   readonly hasRoom: boolean;
   onRoom(listener: () => void): void;
-}
-
-/** Shard leaders and node addresses, for redirects, leader hints and the shard maps sent to clients. */
-export interface ClusterDirectory {
-  readonly nodeId: NodeId;
-  clusterId(): string;
-  map(): ShardMap;
-  /** Returns the shard's known leader, or 0 if unknown. Returns this node only while its replica is serving. */
-  leaderOf(shard: GroupId): NodeId;
-  /** Whether this node has a replica that can serve the shard's `follower` and `stale` reads. */
-  servesAnyReads(shard: GroupId): boolean;
-  /** Returns the leader's term, or 0 if unknown. */
-  leaderTermOf(shard: GroupId): Term;
-  /** Calls `listener` whenever the map or a leader changes. */
-  onChange(listener: () => void): void;
 }
 
 /** A scratch buffer above this size is released after the event loop turn that needed it. */

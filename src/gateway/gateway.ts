@@ -2,7 +2,7 @@
  * The gateway routes every client command on this node to its shard's leader, and routes the response back.
  *
  *   front end -> gateway -> command-router -> local replica, or forwarder -> leader's node
- *   front end <- CommandAnswers <- gateway <-----------------------------------'
+ *   front end <- CommandReplies <- gateway <-----------------------------------'
  *
  * Invariants:
  * - Each command gets exactly one response, never from inside `submit`. The response arrives by the deadline, unless
@@ -47,7 +47,7 @@ import {
   isTransaction,
   isStepOfRead,
   isWriteOp,
-  putRouteTag,
+  putRoutingEpoch,
   Tag,
   Taking,
   takingOf,
@@ -56,7 +56,7 @@ import {
 import type { Clock, Timers, Span } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
 import {
-  CommandAnswers,
+  CommandReplies,
   CommandSpans,
   Mark,
   NEVER,
@@ -77,7 +77,7 @@ import { Pops } from './pops.js';
 import { Rerouter, type Replacement } from './rerouting/rerouter.js';
 import { mayGetSession, SessionWrites } from './session-writes.js';
 import { StrandedPops } from './stranded-pops.js';
-import { TransactionDriver, type SubmitStep } from './transactions/driver.js';
+import { TransactionCoordinator, type SubmitStep } from './transactions/coordinator.js';
 import { TransactionResolver } from './transactions/resolver.js';
 
 /** How often routes are checked while any commands are pending. */
@@ -106,12 +106,12 @@ export interface GatewayDeps {
    * node's previous process isn't mistaken for a response to this one.
    */
   readonly firstBatch: number;
-  /** Random for every start. See `TransactionId.driver`. */
-  readonly driverId: number;
+  /** Random for every start. See `TransactionId.coordinator`. */
+  readonly coordinatorId: number;
   /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
   readonly inflightBytesMax: number;
   /** Why client writes are currently rejected (the disk is nearly full), or null. */
-  readonly writeRefusal: () => ErrorReason | null;
+  readonly writeRejection: () => ErrorReason | null;
   /**
    * Why the cluster is read-only, or null. The shards enforce this. The gateway only keeps rejected writes out of their
    * logs.
@@ -136,7 +136,7 @@ export class Gateway implements CommandGateway, CommandSink {
   /** The node must poll this. */
   readonly transactions: TransactionResolver;
   private readonly table = new PendingTable();
-  private readonly answers: CommandAnswers;
+  private readonly replies: CommandReplies;
   private readonly forwarder: ShardForwarder;
   private readonly sessions: NodeSessions;
   private readonly sessionWrites: SessionWrites;
@@ -156,13 +156,13 @@ export class Gateway implements CommandGateway, CommandSink {
     const { clock, timers, metrics } = deps;
     const spans = deps.host.stages === null ? null : new CommandSpans(this, deps.host.stages);
     this.spans = spans;
-    this.answers = new CommandAnswers({
+    this.replies = new CommandReplies({
       table,
       spans,
       timers,
       overloaded: () => metrics.overloaded('pending'),
       pendingBytesMax: deps.inflightBytesMax,
-      release: (row) => this.release(row),
+      release: (pendingIndex) => this.release(pendingIndex),
     });
     this.forwarder = new ShardForwarder({
       relays: deps.relays,
@@ -176,8 +176,8 @@ export class Gateway implements CommandGateway, CommandSink {
       latency: metrics.forwardLatency,
       onLost: (handle, command, start, end) => this.onLost(handle, command, start, end),
       keep: (handle, command, start, end) => {
-        const row = table.rowOf(handle);
-        if (row >= 0) this.sessionWrites.keep(row, command, start, end);
+        const pendingIndex = table.indexOf(handle);
+        if (pendingIndex >= 0) this.sessionWrites.keep(pendingIndex, command, start, end);
       },
     });
     const now = (): MonoMs => clock.monoMs();
@@ -205,7 +205,7 @@ export class Gateway implements CommandGateway, CommandSink {
       submit,
       isStopped,
       map: deps.map,
-      putBack: metrics.popsPutBack,
+      requeue: metrics.popsRequeued,
     });
     this.strandedPops = new StrandedPops({ replicas: () => deps.host.all(), map: deps.map, submit });
     this.sessionWrites = new SessionWrites({
@@ -213,7 +213,7 @@ export class Gateway implements CommandGateway, CommandSink {
       spans,
       now,
       isStopped,
-      answers: this.answers,
+      replies: this.replies,
       sessions: this.sessions,
       router: () => this.router,
       abandoned: this.pops.abandoned,
@@ -223,7 +223,7 @@ export class Gateway implements CommandGateway, CommandSink {
       ...deps,
       table,
       spans,
-      answers: this.answers,
+      replies: this.replies,
       forwarder: this.forwarder,
       sessionWrites: this.sessionWrites,
       sink: this,
@@ -231,34 +231,34 @@ export class Gateway implements CommandGateway, CommandSink {
     });
     const submitStep: SubmitStep = (shard, request, deadline, sink, token, flags, span) =>
       this.submitToShard(shard, request, 0, request.length, deadline, sink, token, flags, span);
-    const driver = new TransactionDriver({
+    const coordinator = new TransactionCoordinator({
       clock,
       timers,
       metrics,
       submit: submitStep,
-      driverId: deps.driverId,
+      coordinatorId: deps.coordinatorId,
     });
     this.transactions = new TransactionResolver({
       replicas: () => deps.host.all(),
       map: deps.map,
       now,
       submit: submitStep,
-      driver,
+      coordinator,
       metrics,
     });
     this.rerouter = new Rerouter({
       spans,
-      driver,
+      coordinator,
       table,
       timers,
       now,
       isStopped,
-      answers: this.answers,
+      replies: this.replies,
       ownershipOf: deps.ownershipOf,
       submit: (shard, { buffer, length }, sink) =>
         this.submitToShard(shard, buffer, 0, length, now() + OWN_WRITE_MS, sink, 0),
-      replace: (row, replacements) => this.replace(row, replacements),
-      refusals: metrics.rerouted,
+      replace: (pendingIndex, replacements) => this.replace(pendingIndex, replacements),
+      rejections: metrics.rerouted,
     });
     metrics.registerForwardPending(() => this.forwarder.pending);
   }
@@ -267,18 +267,18 @@ export class Gateway implements CommandGateway, CommandSink {
    * Whether any popped elements are being put back, or their delivery has yet to be confirmed to their shard. If the
    * node stopped now, the shard would redeliver unconfirmed elements.
    */
-  get hasUnsettledPops(): boolean {
-    return this.pops.isBusy || this.sessions.hasPopsToSettle;
+  get hasUnacknowledgedPops(): boolean {
+    return this.pops.isBusy || this.sessions.hasPopsToAcknowledge;
   }
 
   // CommandGateway.
 
   get hasRoom(): boolean {
-    return this.answers.hasRoom;
+    return this.replies.hasRoom;
   }
 
   onRoom(listener: () => void): void {
-    this.answers.onRoom(listener);
+    this.replies.onRoom(listener);
   }
 
   get placements(): KeyPlacements {
@@ -339,10 +339,21 @@ export class Gateway implements CommandGateway, CommandSink {
     const map = this.deps.map();
     const shard = map.shardIdOfSlot(0);
     this.rerouter.follow(map);
-    const row = this.addRow(shard, request, 0, request.length, deadline, sink, token, flags, span, null);
-    if (row < 0) return;
-    this.table.setRouting(row, this.rerouter.viewOf(shard), 0);
-    this.rerouter.holdAtomic(row, request, slots);
+    const pendingIndex = this.addPending(
+      shard,
+      request,
+      0,
+      request.length,
+      deadline,
+      sink,
+      token,
+      flags,
+      span,
+      null,
+    );
+    if (pendingIndex < 0) return;
+    this.table.setRouting(pendingIndex, this.rerouter.viewOf(shard), 0);
+    this.rerouter.holdAtomic(pendingIndex, request, slots);
   }
 
   /** Runs a coordinator command in the given shard, without routing by slot. `done` gets a copy of the result. */
@@ -353,14 +364,14 @@ export class Gateway implements CommandGateway, CommandSink {
     waitMs = OWN_WRITE_MS,
   ): void {
     const sink: ResultSink = {
-      unanswered: new PendingCounts(),
+      pending: new PendingCounts(),
       onResult: (_token, bytes, start, end) => done(copyBytes(bytes, start, end)),
     };
     this.submitToShard(shard, command, 0, command.length, this.deps.clock.monoMs() + waitMs, sink, 0);
   }
 
   /** Adds a new command to the table. Returns its row, or -1 if the command is rejected. */
-  private addRow(
+  private addPending(
     shard: GroupId,
     bytes: Uint8Array,
     start: number,
@@ -372,27 +383,27 @@ export class Gateway implements CommandGateway, CommandSink {
     span: Span | null,
     rerouted: Rerouted | null,
   ): number {
-    const { table, answers } = this;
+    const { table, replies } = this;
     if (table.full) {
-      answers.refuseSoon(sink, token);
+      replies.rejectSoon(sink, token);
       return -1;
     }
     const isWrite = isWriteOp(bytes[start] as number);
     const asked = isWrite ? CommandFlag.write : givenFlags;
     const sequence = rerouted === null ? ++this.lastSequence : rerouted.sequence;
     const handle = table.add(sink, token, shard, asked, deadline, sequence, end - start);
-    const row = table.rowOf(handle);
+    const pendingIndex = table.indexOf(handle);
     if (rerouted !== null) {
-      table.mark(row, rerouted.marks);
+      table.mark(pendingIndex, rerouted.marks);
       this.spans?.add(handle, span);
     } else if (span !== null) this.spans?.add(handle, span.child('route', shardAttributes(shard)));
     if (!this.isPolling) this.startPolling();
     if (shard < 0) {
-      answers.failSoon(handle, 'NOT_INITIALIZED', 'this node has not received the shard map yet');
+      replies.failSoon(handle, 'NOT_INITIALIZED', 'this node has not received the shard map yet');
       return -1;
     }
     if (end - start > ENCODED_COMMAND_BYTES_MAX) {
-      answers.failSoon(
+      replies.failSoon(
         handle,
         'TOO_LARGE',
         `the encoded command is larger than ${ENCODED_COMMAND_BYTES_MAX} bytes`,
@@ -400,26 +411,26 @@ export class Gateway implements CommandGateway, CommandSink {
       return -1;
     }
     if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) {
-      answers.failSoon(handle, 'RESTORING', 'the cluster is being restored from a backup');
+      replies.failSoon(handle, 'RESTORING', 'the cluster is being restored from a backup');
       return -1;
     }
-    const refusal = isWrite && !completesWrites(bytes[start] as number) ? this.deps.writeRefusal() : null;
-    if (refusal !== null && !isStepOfRead(bytes, start, end)) {
-      answers.failSoon(handle, refusal, 'this node is low on disk space');
+    const rejection = isWrite && !completesWrites(bytes[start] as number) ? this.deps.writeRejection() : null;
+    if (rejection !== null && !isStepOfRead(bytes, start, end)) {
+      replies.failSoon(handle, rejection, 'this node is low on disk space');
       return -1;
     }
     const readOnlyReason = isWrite ? this.deps.readOnlyReason() : null;
     if (readOnlyReason !== null && isClientWrite(bytes, start, end)) {
-      answers.failSoon(handle, 'READ_ONLY', readOnlyReason);
+      replies.failSoon(handle, 'READ_ONLY', readOnlyReason);
       return -1;
     }
     if (this.isStopped) {
-      answers.failSoon(handle, 'UNAVAILABLE', 'the node is shutting down');
+      replies.failSoon(handle, 'UNAVAILABLE', 'the node is shutting down');
       return -1;
     }
     if (isWrite && mayGetSession(bytes, start, end))
-      table.mark(row, marksOf(takingOf(bytes, start, end), givenFlags));
-    return row;
+      table.mark(pendingIndex, marksOf(takingOf(bytes, start, end), givenFlags));
+    return pendingIndex;
   }
 
   /**
@@ -444,40 +455,51 @@ export class Gateway implements CommandGateway, CommandSink {
     const asked = isWriteOp(bytes[start] as number) ? CommandFlag.write : givenFlags;
     // A read that accepts any staleness doesn't queue behind writes, because they may be waiting for a leader.
     const allowsAnyStaleness = maxStalenessMsOf(asked) >= ANY_STALENESS_MS;
-    const flags = allowsAnyStaleness ? asked : sink.unanswered.withOrder(asked, shard);
-    const row = this.addRow(shard, bytes, start, end, deadline, sink, token, givenFlags, span, rerouted);
-    if (row < 0) return;
-    const handle = table.handleOf(row);
+    const flags = allowsAnyStaleness ? asked : sink.pending.withOrder(asked, shard);
+    const pendingIndex = this.addPending(
+      shard,
+      bytes,
+      start,
+      end,
+      deadline,
+      sink,
+      token,
+      givenFlags,
+      span,
+      rerouted,
+    );
+    if (pendingIndex < 0) return;
+    const handle = table.handleOf(pendingIndex);
     // A read that follows its own connection's writes always goes through the log, so that it sees them.
     const mayReadLocally = !isInLog(flags) && isForAnyReplica(consistencyOf(flags));
     if (view !== null) {
-      const { heldFrom } = sink.unanswered;
-      table.setRouting(row, view, slot);
-      // Most commands carry the shard's route tag, which lets the shard detect an outdated shard map. They are held
+      const { heldFrom } = sink.pending;
+      table.setRouting(pendingIndex, view, slot);
+      // Most commands carry the shard's routing epoch, which lets the shard detect an outdated shard map. They are held
       // until the shard's leader has reported that tag. A follower or stale read needs no tag, so it is held only if
       // its connection's earlier commands are being rerouted.
       const mayPass = mayReadLocally && (allowsAnyStaleness || heldFrom === NEVER);
       if (view.openedAt >= heldFrom && rerouted === null && !mayPass)
-        return this.rerouter.hold(row, bytes, start, end);
+        return this.rerouter.hold(pendingIndex, bytes, start, end);
     }
     if (mayReadLocally && router.readHere(handle, bytes, start, end, flags)) return;
     if (view === null || mayReadLocally) return router.submit(handle, bytes, start, end, flags);
-    // The router copies the bytes, so the route tag can be written temporarily into the caller's buffer.
-    putRouteTag(bytes, start, view.tag);
+    // The router copies the bytes, so the routing epoch can be written temporarily into the caller's buffer.
+    putRoutingEpoch(bytes, start, view.tag);
     router.submit(handle, bytes, start, end, flags);
-    putRouteTag(bytes, start, 0);
+    putRoutingEpoch(bytes, start, 0);
   }
 
   /** See `RerouterDeps.replace`. */
-  private replace(row: number, replacements: readonly Replacement[]): void {
+  private replace(pendingIndex: number, replacements: readonly Replacement[]): void {
     const { table } = this;
-    const deadline = table.deadlineOf(row);
-    const sequence = table.sequenceOf(row);
-    const asked = table.flagsOf(row);
-    const writeFlags = table.has(row, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
-    const flags = table.isWrite(row) ? writeFlags : asked;
-    let span = this.spans?.take(table.handleOf(row)) ?? null;
-    this.release(row);
+    const deadline = table.deadlineOf(pendingIndex);
+    const sequence = table.sequenceOf(pendingIndex);
+    const asked = table.flagsOf(pendingIndex);
+    const writeFlags = table.has(pendingIndex, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
+    const flags = table.isWrite(pendingIndex) ? writeFlags : asked;
+    let span = this.spans?.take(table.handleOf(pendingIndex)) ?? null;
+    this.release(pendingIndex);
     for (const { view, slot, request, sink, token, marks } of replacements) {
       const rerouted = { sequence, marks };
       this.submitTo(
@@ -507,41 +529,51 @@ export class Gateway implements CommandGateway, CommandSink {
   }
 
   forget(sink: ResultSink): void {
-    const { unanswered } = sink;
-    if (unanswered.firstRow < 0) return;
-    for (let row = unanswered.firstRow; row >= 0; row = unanswered.firstRow)
-      if (!this.sessionWrites.onForgotten(row)) this.release(row);
-    this.answers.announceRoom();
+    const { pending } = sink;
+    if (pending.firstIndex < 0) return;
+    for (let pendingIndex = pending.firstIndex; pendingIndex >= 0; pendingIndex = pending.firstIndex)
+      if (!this.sessionWrites.onForgotten(pendingIndex)) this.release(pendingIndex);
+    this.replies.announceRoom();
   }
 
   /** Frees everything that the command holds. */
-  private release(row: number): void {
-    if (this.table.has(row, Mark.inDoubt)) this.router.onMayHaveRun(row);
-    if (this.table.stateOf(row) === PendingState.sent) this.router.onSettled(row);
-    this.sessionWrites.leaveSession(row);
-    this.spans?.end(this.table.handleOf(row), 'CANCELLED');
-    const { unanswered } = this.table.sinkOf(row);
-    this.table.free(row);
-    if (unanswered.heldFrom !== NEVER) this.rerouter.onReleased(unanswered);
+  private release(pendingIndex: number): void {
+    if (this.table.has(pendingIndex, Mark.inDoubt)) this.router.onMayHaveRun(pendingIndex);
+    if (this.table.stateOf(pendingIndex) === PendingState.sent) this.router.onSettled(pendingIndex);
+    this.sessionWrites.leaveSession(pendingIndex);
+    this.spans?.end(this.table.handleOf(pendingIndex), 'CANCELLED');
+    const { pending } = this.table.sinkOf(pendingIndex);
+    this.table.free(pendingIndex);
+    if (pending.heldFrom !== NEVER) this.rerouter.onReleased(pending);
   }
 
   // CommandSink: responses from replicas and peers.
 
   onResult(handle: number, bytes: Uint8Array, start: number, end: number): void {
     const { table } = this;
-    const row = table.rowOf(handle);
-    if (row < 0) return;
-    if (table.stateOf(row) !== PendingState.local) {
-      if (table.sessionOf(row) !== null && this.sessionWrites.onResult(row, bytes, start, end)) return;
-      this.router.onRan(row);
-      if (table.targetOf(row) !== this.deps.nodeId) this.deps.metrics.forwardSuccess.inc();
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex < 0) return;
+    if (table.stateOf(pendingIndex) !== PendingState.local) {
+      if (
+        table.sessionOf(pendingIndex) !== null &&
+        this.sessionWrites.onResult(pendingIndex, bytes, start, end)
+      )
+        return;
+      this.router.onRan(pendingIndex);
+      if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardSuccess.inc();
     }
-    if (!table.has(row, Mark.pop)) return this.answers.answer(row, bytes, start, end);
-    const pop = this.pops.onResult(row, bytes, start, end);
-    this.answers.answer(row, bytes, bytes[start] === Tag.unsettled ? start + 1 : start, end, pop);
+    if (!table.has(pendingIndex, Mark.pop)) return this.replies.reply(pendingIndex, bytes, start, end);
+    const pop = this.pops.onResult(pendingIndex, bytes, start, end);
+    this.replies.reply(
+      pendingIndex,
+      bytes,
+      bytes[start] === Tag.unacknowledged ? start + 1 : start,
+      end,
+      pop,
+    );
   }
 
-  onRefused(
+  onRejected(
     handle: number,
     reason: ErrorReason,
     leaderNode: NodeId,
@@ -550,63 +582,67 @@ export class Gateway implements CommandGateway, CommandSink {
     end: number,
   ): void {
     const { table, sessionWrites, isStopped } = this;
-    const row = table.rowOf(handle);
-    if (row < 0) return;
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex < 0) return;
     this.spans?.onAttemptFailed(handle, reason);
-    if (table.targetOf(row) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
-    if (reason === 'STALE_MAP' && table.viewOf(row) !== null && !table.has(row, Mark.inDoubt))
-      return this.reroute(row, command, start, end);
+    if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
+    if (
+      reason === 'STALE_MAP' &&
+      table.viewOf(pendingIndex) !== null &&
+      !table.has(pendingIndex, Mark.inDoubt)
+    )
+      return this.reroute(pendingIndex, command, start, end);
     // A caller that specified the shard handles STALE_MAP itself.
     const mayRepeat =
       reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
-    if (table.has(row, Mark.inDoubt)) {
+    if (table.has(pendingIndex, Mark.inDoubt)) {
       const isStillResolving = mayRepeat
-        ? sessionWrites.onLost(row, leaderNode)
-        : sessionWrites.onResolveRefused(row);
-      if (!isStillResolving) this.answers.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost', leaderNode);
-    } else if (!mayRepeat || !sessionWrites.mayRepeat(row)) {
-      this.answers.fail(handle, isStopped ? 'UNAVAILABLE' : reason, 'the command was not run', leaderNode);
-    } else if (table.stateOf(row) === PendingState.local) {
-      this.router.sendToLeader(row, command, start, end);
-    } else if (table.sessionOf(row) === null) {
-      this.router.sendAgain(row, leaderNode, command, start, end);
+        ? sessionWrites.onLost(pendingIndex, leaderNode)
+        : sessionWrites.onResolveRejected(pendingIndex);
+      if (!isStillResolving) this.replies.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost', leaderNode);
+    } else if (!mayRepeat || !sessionWrites.mayRepeat(pendingIndex)) {
+      this.replies.fail(handle, isStopped ? 'UNAVAILABLE' : reason, 'the command was not run', leaderNode);
+    } else if (table.stateOf(pendingIndex) === PendingState.local) {
+      this.router.sendToLeader(pendingIndex, command, start, end);
+    } else if (table.sessionOf(pendingIndex) === null) {
+      this.router.sendAgain(pendingIndex, leaderNode, command, start, end);
     } else {
-      sessionWrites.keep(row, command, start, end);
-      sessionWrites.leaveSession(row);
-      const plain = table.commandOf(row) as Uint8Array;
-      this.router.sendAgain(row, leaderNode, plain, 0, plain.length);
+      sessionWrites.keep(pendingIndex, command, start, end);
+      sessionWrites.leaveSession(pendingIndex);
+      const plain = table.commandOf(pendingIndex) as Uint8Array;
+      this.router.sendAgain(pendingIndex, leaderNode, plain, 0, plain.length);
     }
   }
 
   /** Reroutes a command whose shard doesn't serve its keys or has changed since the command was routed. */
-  private reroute(row: number, command: Uint8Array, start: number, end: number): void {
+  private reroute(pendingIndex: number, command: Uint8Array, start: number, end: number): void {
     const { table, sessionWrites, rerouter } = this;
-    if (!sessionWrites.mayRepeat(row)) return rerouter.failOverdue(row);
-    if (table.stateOf(row) === PendingState.sent) this.router.onSettled(row);
-    if (table.sessionOf(row) === null) return rerouter.onRefused(row, command, start, end);
-    sessionWrites.keep(row, command, start, end);
-    sessionWrites.leaveSession(row);
-    const plain = table.commandOf(row) as Uint8Array;
-    rerouter.onRefused(row, plain, 0, plain.length);
+    if (!sessionWrites.mayRepeat(pendingIndex)) return rerouter.failOverdue(pendingIndex);
+    if (table.stateOf(pendingIndex) === PendingState.sent) this.router.onSettled(pendingIndex);
+    if (table.sessionOf(pendingIndex) === null) return rerouter.onRejected(pendingIndex, command, start, end);
+    sessionWrites.keep(pendingIndex, command, start, end);
+    sessionWrites.leaveSession(pendingIndex);
+    const plain = table.commandOf(pendingIndex) as Uint8Array;
+    rerouter.onRejected(pendingIndex, plain, 0, plain.length);
   }
 
   /** The link broke while the command was in flight. */
   private onLost(handle: number, command: Uint8Array, start: number, end: number): void {
     const { table, router } = this;
-    const row = table.rowOf(handle);
-    if (row < 0) return;
-    if (!table.isWrite(row)) {
-      this.onRefused(handle, 'UNAVAILABLE', 0, command, start, end);
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex < 0) return;
+    if (!table.isWrite(pendingIndex)) {
+      this.onRejected(handle, 'UNAVAILABLE', 0, command, start, end);
       return;
     }
     this.deps.metrics.forwardFailures('link_lost').inc();
     this.spans?.onAttemptFailed(handle, 'OUTCOME_UNKNOWN');
-    this.sessionWrites.keep(row, command, start, end);
-    if (this.sessionWrites.onLost(row)) return;
-    router.reroute(router.routeOf(table.shardOf(row)));
-    router.onMayHaveRun(row);
+    this.sessionWrites.keep(pendingIndex, command, start, end);
+    if (this.sessionWrites.onLost(pendingIndex)) return;
+    router.reroute(router.routeOf(table.shardOf(pendingIndex)));
+    router.onMayHaveRun(pendingIndex);
     const message = "the connection to the shard's leader broke while the command was in flight";
-    this.answers.fail(handle, 'OUTCOME_UNKNOWN', message);
+    this.replies.fail(handle, 'OUTCOME_UNKNOWN', message);
   }
 
   // Peer events.
@@ -651,27 +687,27 @@ export class Gateway implements CommandGateway, CommandSink {
   }
 
   private failOverdue(nowMs: MonoMs): void {
-    const { table, answers, router } = this;
+    const { table, replies, router } = this;
     if (table.count === 0) return;
-    for (let row = 0; row < table.rows; row++) {
-      const state = table.stateOf(row);
-      if (state === PendingState.free || table.deadlineOf(row) > nowMs) continue;
-      if (this.sessionWrites.onOverdue(row)) continue;
-      const handle = table.handleOf(row);
+    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
+      const state = table.stateOf(pendingIndex);
+      if (state === PendingState.free || table.deadlineOf(pendingIndex) > nowMs) continue;
+      if (this.sessionWrites.onOverdue(pendingIndex)) continue;
+      const handle = table.handleOf(pendingIndex);
       if (state === PendingState.rerouted) {
-        this.rerouter.onOverdue(row);
+        this.rerouter.onOverdue(pendingIndex);
         continue;
       }
       if (state === PendingState.held) {
         // Delayed commands count toward the node's limit on pending commands, so they may wait only while others fit.
-        const mayWait = table.has(row, Mark.waitsForClient | Mark.waitsForRoom) && answers.hasRoom;
-        if (!mayWait || table.extendDeadline(row) <= nowMs) answers.failUnsent(row);
+        const mayWait = table.has(pendingIndex, Mark.waitsForClient | Mark.waitsForRoom) && replies.hasRoom;
+        if (!mayWait || table.extendDeadline(pendingIndex) <= nowMs) replies.failUnsent(pendingIndex);
         continue;
       }
-      const isUnknown = state === PendingState.sent && table.isWrite(row);
-      if (state === PendingState.sent) router.countTimeout(row);
-      if (isUnknown) router.onMayHaveRun(row);
-      answers.fail(
+      const isUnknown = state === PendingState.sent && table.isWrite(pendingIndex);
+      if (state === PendingState.sent) router.countTimeout(pendingIndex);
+      if (isUnknown) router.onMayHaveRun(pendingIndex);
+      replies.fail(
         handle,
         isUnknown ? 'OUTCOME_UNKNOWN' : 'DEADLINE_EXCEEDED',
         'timed out waiting for a reply',
@@ -683,12 +719,12 @@ export class Gateway implements CommandGateway, CommandSink {
     const { table } = this;
     this.isStopped = true;
     this.router.stop();
-    for (let row = 0; row < table.rows; row++) {
-      const state = table.stateOf(row);
+    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
+      const state = table.stateOf(pendingIndex);
       if (state === PendingState.free) continue;
-      const isUnknown = state === PendingState.sent && table.isWrite(row);
+      const isUnknown = state === PendingState.sent && table.isWrite(pendingIndex);
       const reason = isUnknown ? 'OUTCOME_UNKNOWN' : 'UNAVAILABLE';
-      this.answers.fail(table.handleOf(row), reason, 'the node is shutting down');
+      this.replies.fail(table.handleOf(pendingIndex), reason, 'the node is shutting down');
     }
     this.forwarder.stopped = true;
   }

@@ -1,6 +1,6 @@
 /**
  * The gateway's pending commands. `PendingTable` stores them, `PendingCounts` counts them per connection,
- * `CommandSpans` traces the sampled ones, and `CommandAnswers` responds to each exactly once.
+ * `CommandSpans` traces the sampled ones, and `CommandReplies` responds to each exactly once.
  */
 import {
   assert,
@@ -30,9 +30,9 @@ import {
 import { putFailed, Tag, type Script } from '../kv/index.js';
 import type { Span, Timers } from '../ports/index.js';
 
-const ROW_BITS = 20;
-const ROWS_MAX = 1 << ROW_BITS;
-const ROWS_RESERVED = 1 << 16;
+const INDEX_BITS = 20;
+const PENDING_MAX = 1 << INDEX_BITS;
+const PENDING_RESERVED = 1 << 16;
 
 /**
  * A `held` or `sent` command is tracked by its shard's route to the leader (`ShardRoute` in command-router.ts). `local`
@@ -76,7 +76,7 @@ export const NEVER = 2 ** 30 - 1;
 /** The gateway's view of a shard. It is valid as long as the shard serves the same keys (rerouting/rerouter.ts). */
 export class ShardView {
   /**
-   * The shard's route tag, which changes whenever the shard starts or stops serving some keys. It is 0 until the shard
+   * The shard's routing epoch, which changes whenever the shard starts or stops serving some keys. It is 0 until the shard
    * has reported a tag that matches `keys`.
    */
   tag = 0;
@@ -144,7 +144,7 @@ export class PendingTable {
    */
   private nextOfSink = new Int32Array(this.capacity);
   private previousOfSink = new Int32Array(this.capacity);
-  private readonly freeRows: number[] = [];
+  private readonly freeIndexes: number[] = [];
   private used = 0;
   /** The number of pending commands, and their total size. */
   count = 0;
@@ -152,7 +152,7 @@ export class PendingTable {
 
   /** True if no row is free, so new commands must be rejected. */
   get full(): boolean {
-    return this.count >= ROWS_MAX;
+    return this.count >= PENDING_MAX;
   }
 
   /**
@@ -160,7 +160,7 @@ export class PendingTable {
    * that have already started.
    */
   get nearlyFull(): boolean {
-    return this.count >= ROWS_MAX - ROWS_RESERVED;
+    return this.count >= PENDING_MAX - PENDING_RESERVED;
   }
 
   add(
@@ -172,238 +172,244 @@ export class PendingTable {
     sequence: number,
     bytes: number,
   ): number {
-    let row = this.freeRows.pop();
-    if (row === undefined) {
-      assert(this.used < ROWS_MAX, 'pending table is full');
+    let pendingIndex = this.freeIndexes.pop();
+    if (pendingIndex === undefined) {
+      assert(this.used < PENDING_MAX, 'pending table is full');
       if (this.used === this.capacity) this.grow();
-      row = this.used++;
+      pendingIndex = this.used++;
     }
-    this.sinks[row] = sink;
-    this.link(row, sink);
-    this.tokens[row] = token;
-    this.shards[row] = shard;
-    this.states[row] = PendingState.held;
-    this.flags[row] = flags;
-    this.deadlines[row] = deadline;
-    this.sequences[row] = sequence;
-    this.sizes[row] = bytes;
-    this.targets[row] = 0;
-    this.sessionSequences[row] = 0;
-    this.sessions[row] = this.commands[row] = this.views[row] = null;
-    this.marks[row] = 0;
+    this.sinks[pendingIndex] = sink;
+    this.link(pendingIndex, sink);
+    this.tokens[pendingIndex] = token;
+    this.shards[pendingIndex] = shard;
+    this.states[pendingIndex] = PendingState.held;
+    this.flags[pendingIndex] = flags;
+    this.deadlines[pendingIndex] = deadline;
+    this.sequences[pendingIndex] = sequence;
+    this.sizes[pendingIndex] = bytes;
+    this.targets[pendingIndex] = 0;
+    this.sessionSequences[pendingIndex] = 0;
+    this.sessions[pendingIndex] = this.commands[pendingIndex] = this.views[pendingIndex] = null;
+    this.marks[pendingIndex] = 0;
     this.count++;
     this.bytes += bytes;
-    sink.unanswered.add(shard, isInLog(flags));
-    return row + (this.generations[row] as number) * ROWS_MAX;
+    sink.pending.add(shard, isInLog(flags));
+    return pendingIndex + (this.generations[pendingIndex] as number) * PENDING_MAX;
   }
 
   /** Whether the command is a write that returns data, and its sink has no room for the reply. */
-  lacksRoomForReply(row: number): boolean {
+  lacksRoomForReply(pendingIndex: number): boolean {
     return (
-      this.has(row, Mark.needsSession) && this.sinkOf(row).hasRoomForReply?.(this.tokenOf(row)) === false
+      this.has(pendingIndex, Mark.needsSession) &&
+      this.sinkOf(pendingIndex).hasRoomForReply?.(this.tokenOf(pendingIndex)) === false
     );
   }
 
   /** Applies `ResultSink.extendedDeadline`, and returns the command's deadline. */
-  extendDeadline(row: number): MonoMs {
-    const deadline = Math.max(this.deadlineOf(row), this.sinkOf(row).extendedDeadline ?? -Infinity);
-    this.setDeadline(row, deadline);
+  extendDeadline(pendingIndex: number): MonoMs {
+    const deadline = Math.max(
+      this.deadlineOf(pendingIndex),
+      this.sinkOf(pendingIndex).extendedDeadline ?? -Infinity,
+    );
+    this.setDeadline(pendingIndex, deadline);
     return deadline;
   }
 
   /** Returns the handle's row, or -1 if the command has already finished. */
-  rowOf(handle: number): number {
+  indexOf(handle: number): number {
     // Avoid `%`, which is a slow library call for numbers above 2^31.
-    const row = handle & (ROWS_MAX - 1);
-    return this.handleOf(row) === handle && this.states[row] !== PendingState.free ? row : -1;
+    const pendingIndex = handle & (PENDING_MAX - 1);
+    return this.handleOf(pendingIndex) === handle && this.states[pendingIndex] !== PendingState.free
+      ? pendingIndex
+      : -1;
   }
 
-  handleOf(row: number): number {
-    return row + (this.generations[row] as number) * ROWS_MAX;
+  handleOf(pendingIndex: number): number {
+    return pendingIndex + (this.generations[pendingIndex] as number) * PENDING_MAX;
   }
 
-  free(row: number): void {
-    assert(this.states[row] !== PendingState.free, 'row freed twice');
-    const sink = this.sinks[row] as ResultSink;
-    sink.unanswered.remove(this.shardOf(row), isInLog(this.flagsOf(row)));
+  free(pendingIndex: number): void {
+    assert(this.states[pendingIndex] !== PendingState.free, 'row freed twice');
+    const sink = this.sinks[pendingIndex] as ResultSink;
+    sink.pending.remove(this.shardOf(pendingIndex), isInLog(this.flagsOf(pendingIndex)));
     this.count--;
-    this.bytes -= this.sizes[row] as number;
-    this.unlink(row, sink);
-    this.sinks[row] = this.commands[row] = this.views[row] = null;
-    this.states[row] = PendingState.free;
-    this.renewHandle(row);
-    this.freeRows.push(row);
+    this.bytes -= this.sizes[pendingIndex] as number;
+    this.unlink(pendingIndex, sink);
+    this.sinks[pendingIndex] = this.commands[pendingIndex] = this.views[pendingIndex] = null;
+    this.states[pendingIndex] = PendingState.free;
+    this.renewHandle(pendingIndex);
+    this.freeIndexes.push(pendingIndex);
   }
 
   /** Gives the row a new handle, so that responses for the old handle are dropped. */
-  renewHandle(row: number): void {
-    this.generations[row] = ((this.generations[row] as number) + 1) >>> 0;
+  renewHandle(pendingIndex: number): void {
+    this.generations[pendingIndex] = ((this.generations[pendingIndex] as number) + 1) >>> 0;
   }
 
   /** Redirects the write's result to another sink. */
-  moveTo(row: number, sink: ResultSink): void {
-    const former = this.sinkOf(row);
-    former.unanswered.remove(this.shardOf(row), true);
-    this.unlink(row, former);
-    this.sinks[row] = sink;
-    this.link(row, sink);
-    sink.unanswered.add(this.shardOf(row), true);
+  moveTo(pendingIndex: number, sink: ResultSink): void {
+    const former = this.sinkOf(pendingIndex);
+    former.pending.remove(this.shardOf(pendingIndex), true);
+    this.unlink(pendingIndex, former);
+    this.sinks[pendingIndex] = sink;
+    this.link(pendingIndex, sink);
+    sink.pending.add(this.shardOf(pendingIndex), true);
   }
 
   /**
    * Marks a read as going through the log. Its connection's later commands must then wait for it as they would for a
    * write.
    */
-  setReadInLog(row: number): void {
-    const flags = this.flagsOf(row);
+  setReadInLog(pendingIndex: number): void {
+    const flags = this.flagsOf(pendingIndex);
     if (isInLog(flags)) return;
-    this.flags[row] = withFlag(flags, CommandFlag.readInLog);
-    const sink = this.sinks[row] as ResultSink;
-    sink.unanswered.remove(this.shardOf(row), false);
-    sink.unanswered.add(this.shardOf(row), true);
+    this.flags[pendingIndex] = withFlag(flags, CommandFlag.readInLog);
+    const sink = this.sinks[pendingIndex] as ResultSink;
+    sink.pending.remove(this.shardOf(pendingIndex), false);
+    sink.pending.add(this.shardOf(pendingIndex), true);
   }
 
-  setSent(row: number, target: NodeId): void {
-    this.states[row] = PendingState.sent;
-    this.targets[row] = target;
+  setSent(pendingIndex: number, target: NodeId): void {
+    this.states[pendingIndex] = PendingState.sent;
+    this.targets[pendingIndex] = target;
   }
 
-  setLocal(row: number, target: NodeId): void {
-    this.states[row] = PendingState.local;
-    this.targets[row] = target;
+  setLocal(pendingIndex: number, target: NodeId): void {
+    this.states[pendingIndex] = PendingState.local;
+    this.targets[pendingIndex] = target;
   }
 
-  flagsOf(row: number): number {
-    return this.flags[row] as number;
+  flagsOf(pendingIndex: number): number {
+    return this.flags[pendingIndex] as number;
   }
 
   /** From now on, only the leader may serve the read. */
-  setLinearizable(row: number): void {
-    this.flags[row] = Consistency.linearizable;
+  setLinearizable(pendingIndex: number): void {
+    this.flags[pendingIndex] = Consistency.linearizable;
   }
 
-  setHeld(row: number): void {
-    this.states[row] = PendingState.held;
+  setHeld(pendingIndex: number): void {
+    this.states[pendingIndex] = PendingState.held;
   }
 
-  setRerouted(row: number): void {
-    this.states[row] = PendingState.rerouted;
+  setRerouted(pendingIndex: number): void {
+    this.states[pendingIndex] = PendingState.rerouted;
   }
 
-  setRouting(row: number, view: ShardView, slot: Slot): void {
-    this.views[row] = view;
-    this.slots[row] = slot;
+  setRouting(pendingIndex: number, view: ShardView, slot: Slot): void {
+    this.views[pendingIndex] = view;
+    this.slots[pendingIndex] = slot;
   }
 
-  viewOf(row: number): ShardView | null {
-    return this.views[row] as ShardView | null;
+  viewOf(pendingIndex: number): ShardView | null {
+    return this.views[pendingIndex] as ShardView | null;
   }
 
-  slotOf(row: number): Slot {
-    return this.slots[row] as number;
+  slotOf(pendingIndex: number): Slot {
+    return this.slots[pendingIndex] as number;
   }
 
   /** Returns the write's sequence in the node's own session, or 0 if it has none. */
-  sessionSequenceOf(row: number): number {
-    return this.sessionSequences[row] as number;
+  sessionSequenceOf(pendingIndex: number): number {
+    return this.sessionSequences[pendingIndex] as number;
   }
 
-  sessionOf(row: number): WriteSession | null {
-    return this.sessions[row] as WriteSession | null;
+  sessionOf(pendingIndex: number): WriteSession | null {
+    return this.sessions[pendingIndex] as WriteSession | null;
   }
 
-  setSession(row: number, session: WriteSession | null, sequence: number): void {
-    this.sessions[row] = session;
-    this.sessionSequences[row] = sequence;
+  setSession(pendingIndex: number, session: WriteSession | null, sequence: number): void {
+    this.sessions[pendingIndex] = session;
+    this.sessionSequences[pendingIndex] = sequence;
   }
 
-  commandOf(row: number): Uint8Array | null {
-    return this.commands[row] as Uint8Array | null;
+  commandOf(pendingIndex: number): Uint8Array | null {
+    return this.commands[pendingIndex] as Uint8Array | null;
   }
 
-  setCommand(row: number, command: Uint8Array): void {
-    this.commands[row] = command;
+  setCommand(pendingIndex: number, command: Uint8Array): void {
+    this.commands[pendingIndex] = command;
   }
 
   /** Whether the row has any of these marks. */
-  has(row: number, marks: number): boolean {
-    return ((this.marks[row] as number) & marks) !== 0;
+  has(pendingIndex: number, marks: number): boolean {
+    return ((this.marks[pendingIndex] as number) & marks) !== 0;
   }
 
-  mark(row: number, marks: number): void {
-    this.marks[row] = (this.marks[row] as number) | marks;
+  mark(pendingIndex: number, marks: number): void {
+    this.marks[pendingIndex] = (this.marks[pendingIndex] as number) | marks;
   }
 
-  unmark(row: number, marks: number): void {
-    this.marks[row] = (this.marks[row] as number) & ~marks;
+  unmark(pendingIndex: number, marks: number): void {
+    this.marks[pendingIndex] = (this.marks[pendingIndex] as number) & ~marks;
   }
 
   /** Whether the same sink has no earlier pending command. */
-  isOldestOfSink(row: number): boolean {
-    return (this.nextOfSink[row] as number) < 0;
+  isOldestOfSink(pendingIndex: number): boolean {
+    return (this.nextOfSink[pendingIndex] as number) < 0;
   }
 
   /** Returns the row of the same sink's previous command, or -1 if there is none. */
-  olderOfSink(row: number): number {
-    return this.nextOfSink[row] as number;
+  olderOfSink(pendingIndex: number): number {
+    return this.nextOfSink[pendingIndex] as number;
   }
 
   /** All commands are in rows below this one. */
-  get rows(): number {
+  get indexEnd(): number {
     return this.used;
   }
 
-  sinkOf(row: number): ResultSink {
-    return this.sinks[row] as ResultSink;
+  sinkOf(pendingIndex: number): ResultSink {
+    return this.sinks[pendingIndex] as ResultSink;
   }
 
-  tokenOf(row: number): number {
-    return this.tokens[row] as number;
+  tokenOf(pendingIndex: number): number {
+    return this.tokens[pendingIndex] as number;
   }
 
-  shardOf(row: number): GroupId {
-    return this.shards[row] as number;
+  shardOf(pendingIndex: number): GroupId {
+    return this.shards[pendingIndex] as number;
   }
 
-  stateOf(row: number): number {
-    return this.states[row] as number;
+  stateOf(pendingIndex: number): number {
+    return this.states[pendingIndex] as number;
   }
 
-  isWrite(row: number): boolean {
-    return hasFlag(this.flagsOf(row), CommandFlag.write);
+  isWrite(pendingIndex: number): boolean {
+    return hasFlag(this.flagsOf(pendingIndex), CommandFlag.write);
   }
 
-  deadlineOf(row: number): MonoMs {
-    return this.deadlines[row] as number;
+  deadlineOf(pendingIndex: number): MonoMs {
+    return this.deadlines[pendingIndex] as number;
   }
 
-  setDeadline(row: number, deadline: MonoMs): void {
-    this.deadlines[row] = deadline;
+  setDeadline(pendingIndex: number, deadline: MonoMs): void {
+    this.deadlines[pendingIndex] = deadline;
   }
 
-  sequenceOf(row: number): number {
-    return this.sequences[row] as number;
+  sequenceOf(pendingIndex: number): number {
+    return this.sequences[pendingIndex] as number;
   }
 
-  targetOf(row: number): NodeId {
-    return this.targets[row] as number;
+  targetOf(pendingIndex: number): NodeId {
+    return this.targets[pendingIndex] as number;
   }
 
-  private link(row: number, sink: ResultSink): void {
-    const { unanswered } = sink;
-    const next = unanswered.firstRow;
-    this.nextOfSink[row] = next;
-    this.previousOfSink[row] = -1;
-    if (next >= 0) this.previousOfSink[next] = row;
-    unanswered.firstRow = row;
+  private link(pendingIndex: number, sink: ResultSink): void {
+    const { pending } = sink;
+    const next = pending.firstIndex;
+    this.nextOfSink[pendingIndex] = next;
+    this.previousOfSink[pendingIndex] = -1;
+    if (next >= 0) this.previousOfSink[next] = pendingIndex;
+    pending.firstIndex = pendingIndex;
   }
 
-  private unlink(row: number, sink: ResultSink): void {
-    const next = this.nextOfSink[row] as number;
-    const previous = this.previousOfSink[row] as number;
+  private unlink(pendingIndex: number, sink: ResultSink): void {
+    const next = this.nextOfSink[pendingIndex] as number;
+    const previous = this.previousOfSink[pendingIndex] as number;
     if (next >= 0) this.previousOfSink[next] = previous;
     if (previous >= 0) this.nextOfSink[previous] = next;
-    else sink.unanswered.firstRow = next;
+    else sink.pending.firstIndex = next;
   }
 
   private grow(): void {
@@ -443,7 +449,7 @@ export class PendingTable {
 /** Paused front ends resume when usage drops to this fraction of the limit. */
 const RESUME_RATIO = 0.8;
 
-export interface CommandAnswersDeps {
+export interface CommandRepliesDeps {
   readonly table: PendingTable;
   readonly spans: CommandSpans | null;
   readonly timers: Timers;
@@ -452,7 +458,7 @@ export interface CommandAnswersDeps {
   /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
   readonly pendingBytesMax: number;
   /** Frees the command's row, and removes the command from its route and from the node's session. */
-  readonly release: (row: number) => void;
+  readonly release: (pendingIndex: number) => void;
 }
 
 interface Failure {
@@ -467,14 +473,14 @@ interface Failure {
  * A response is never delivered from inside `submit`. A command in doubt (an earlier attempt may have run) never gets a
  * definite failure.
  */
-export class CommandAnswers {
+export class CommandReplies {
   private readonly scratch = new ByteWriter(256);
   /** The failures to deliver at the end of the turn. */
   private failures: Failure[] = [];
   private readonly roomListeners: (() => void)[] = [];
   private hadRoom = true;
 
-  constructor(private readonly deps: CommandAnswersDeps) {}
+  constructor(private readonly deps: CommandRepliesDeps) {}
 
   get hasRoom(): boolean {
     const { table, pendingBytesMax } = this.deps;
@@ -495,12 +501,12 @@ export class CommandAnswers {
     for (const listener of this.roomListeners) listener();
   }
 
-  answer(row: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+  reply(pendingIndex: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     const { table, release } = this.deps;
-    const sink = table.sinkOf(row);
-    const token = table.tokenOf(row);
-    this.deps.spans?.onAnswer(table.handleOf(row), bytes, start);
-    release(row);
+    const sink = table.sinkOf(pendingIndex);
+    const token = table.tokenOf(pendingIndex);
+    this.deps.spans?.onReply(table.handleOf(pendingIndex), bytes, start);
+    release(pendingIndex);
     sink.onResult(token, bytes, start, end, pop);
     this.announceRoom();
   }
@@ -508,31 +514,31 @@ export class CommandAnswers {
   /** Does nothing if the command has already finished. `leaderNode` is the shard's leader, if known. */
   fail(handle: number, reason: ErrorReason, message: string, leaderNode: NodeId = 0): void {
     const { table } = this.deps;
-    const row = table.rowOf(handle);
-    if (row < 0) return;
-    const isUnknown = table.has(row, Mark.inDoubt) && ERROR_REASONS[reason].definite;
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex < 0) return;
+    const isUnknown = table.has(pendingIndex, Mark.inDoubt) && ERROR_REASONS[reason].definite;
     this.scratch.reset();
     putFailed(this.scratch, isUnknown ? 'OUTCOME_UNKNOWN' : reason, message, leaderNode);
-    this.answer(row, this.scratch.buffer, 0, this.scratch.length);
+    this.reply(pendingIndex, this.scratch.buffer, 0, this.scratch.length);
   }
 
   /** Fails a command that couldn't be sent in time. */
-  failUnsent(row: number): void {
+  failUnsent(pendingIndex: number): void {
     const { table } = this.deps;
-    const handle = table.handleOf(row);
-    if (table.has(row, Mark.waitsForClient))
+    const handle = table.handleOf(pendingIndex);
+    if (table.has(pendingIndex, Mark.waitsForClient))
       this.fail(handle, 'OVERLOADED', 'the client has too many unread replies; read them, then retry');
-    else if (table.has(row, Mark.waitsForRoom))
+    else if (table.has(pendingIndex, Mark.waitsForRoom))
       this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
-    else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(row)} has no leader`);
+    else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(pendingIndex)} has no leader`);
   }
 
   /** Responds that a pop's outcome is unknown, and transfers the pop to `newSink`. */
-  abandon(row: number, newSink: ResultSink): void {
+  abandon(pendingIndex: number, newSink: ResultSink): void {
     const { table, spans } = this.deps;
-    const sink = table.sinkOf(row);
-    spans?.end(table.handleOf(row), 'OUTCOME_UNKNOWN');
-    table.moveTo(row, newSink);
+    const sink = table.sinkOf(pendingIndex);
+    spans?.end(table.handleOf(pendingIndex), 'OUTCOME_UNKNOWN');
+    table.moveTo(pendingIndex, newSink);
     this.scratch.reset();
     putFailed(
       this.scratch,
@@ -540,7 +546,7 @@ export class CommandAnswers {
       'timed out waiting for a reply; any popped elements will be put back',
       0,
     );
-    sink.onResult(table.tokenOf(row), this.scratch.buffer, 0, this.scratch.length);
+    sink.onResult(table.tokenOf(pendingIndex), this.scratch.buffer, 0, this.scratch.length);
   }
 
   /** Like `fail`, but safe to call from inside `submit`. */
@@ -555,7 +561,7 @@ export class CommandAnswers {
   }
 
   /** Rejects a command because the table is full. That happens only under a flood of commands with many parts. */
-  refuseSoon(sink: ResultSink, token: number): void {
+  rejectSoon(sink: ResultSink, token: number): void {
     this.deps.overloaded().inc();
     this.deps.timers.soon(() => {
       this.scratch.reset();
@@ -571,14 +577,14 @@ export class CommandAnswers {
  */
 export interface ResultSink {
   /** Counts the sink's pending commands. The gateway maintains it. */
-  readonly unanswered: PendingCounts;
+  readonly pending: PendingCounts;
   /**
    * If set, the sink receives a `Pop` whenever a plain pop took something, and uses it to report whether the reply was
    * sent to the client. If not set, the gateway treats the reply as sent immediately.
    */
-  readonly settlesPops?: true;
+  readonly acknowledgesPops?: true;
   /**
-   * Which requests may be divided if a hand-over spreads their keys over multiple shards:
+   * Which requests may be divided if a slot migration spreads their keys over multiple shards:
    * - `commands`: commands such as MSET.
    * - `transactions`: those commands, and also transactions. A transaction with watched keys is aborted instead.
    * - `atomic`: every request, by running it as a cross-shard transaction.
@@ -604,9 +610,9 @@ export interface ResultSink {
 /** The elements that a plain pop took. One of the two methods must be called, and later calls do nothing. */
 export interface Pop {
   /** The reply has been written to the client's socket. */
-  settle(): void;
+  acknowledge(): void;
   /** The reply will never be written. */
-  putBack(): void;
+  requeue(): void;
 }
 
 /** Whether the result guarantees that the cluster didn't apply the command. */
@@ -615,8 +621,8 @@ export function isDefiniteFailure(bytes: Uint8Array, start: number): boolean {
 }
 
 const BUCKETS = 32;
-/** See `PendingCounts.lane`. */
-export const LANE_COUNT = 65_536;
+/** See `PendingCounts.queueId`. */
+export const CONNECTION_QUEUE_COUNT = 65_536;
 
 /**
  * Counts one connection's (or stream's) pending commands per shard. The counts determine what its next command on a
@@ -630,7 +636,7 @@ export class PendingCounts {
   reads = 0;
   ordered = 0;
   /** The newest command's row, or -1 if there is none. The gateway's table maintains it. */
-  firstRow = -1;
+  firstIndex = -1;
   /**
    * Keeps new commands from overtaking those that are being rerouted. The rerouter holds a new command unless its shard
    * was already open when the rerouting began (`ShardView.openedAt` < `heldFrom`).
@@ -640,7 +646,7 @@ export class PendingCounts {
    * A number that is sent with the connection's commands. While a command waits for a lock, the leader keeps later
    * commands with the same lane behind it. Connections may share a lane. It is 0 until the first command is sent.
    */
-  lane = 0;
+  queueId = 0;
   /**
    * 32 pairs of counters: one for reads, and one for ordered commands. Allocated with the first command, so that idle
    * connections are cheap.
@@ -768,7 +774,7 @@ export class CommandSpans {
   }
 
   /** Ends the command's span, given the result that starts at `bytes[start]`. */
-  onAnswer(token: number, bytes: Uint8Array, start: number): void {
+  onReply(token: number, bytes: Uint8Array, start: number): void {
     if (this.commands.size === 0) return;
     this.end(token, bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null);
   }

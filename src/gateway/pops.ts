@@ -5,13 +5,13 @@
  */
 import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../base/index.js';
 import {
-  appendPutBack,
+  appendRequeue,
   beginCommand,
   hasElements,
   isLockedResult,
   keyOfUndo,
   Op,
-  readPutBackResult,
+  readRequeueResult,
   Tag,
   undoOf,
 } from '../kv/index.js';
@@ -32,8 +32,8 @@ import {
  */
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
-/** The approximate size limit of a `putBack` command that contains several pops. */
-export const PUT_BACK_BYTES = 1024 * 1024;
+/** The approximate size limit of a `requeue` command that contains several pops. */
+export const REQUEUE_BYTES = 1024 * 1024;
 
 export interface PopsDeps {
   readonly table: PendingTable;
@@ -41,7 +41,7 @@ export interface PopsDeps {
   readonly now: () => MonoMs;
   readonly map: () => ShardMap;
   readonly submit: SubmitOwnWrite;
-  readonly putBack: Counter;
+  readonly requeue: Counter;
   readonly isStopped: () => boolean;
 }
 
@@ -69,13 +69,13 @@ class TakenPop implements Pop {
     readonly result: Uint8Array | null,
   ) {}
 
-  settle(): void {
+  acknowledge(): void {
     if (!this.isOver && this.result === null) this.session.onPopEnded(this.sequence);
     this.isOver = true;
   }
 
-  putBack(): void {
-    if (!this.isOver) this.pops.putBack(this);
+  requeue(): void {
+    if (!this.isOver) this.pops.requeue(this);
     this.isOver = true;
   }
 }
@@ -83,50 +83,50 @@ class TakenPop implements Pop {
 export class Pops {
   /** The sink for pops whose callers have stopped waiting. It puts back any elements that those pops took. */
   readonly abandoned: ResultSink = {
-    unanswered: new PendingCounts(),
-    settlesPops: true,
-    onResult: (_token, _bytes, _start, _end, pop) => pop?.putBack(),
+    pending: new PendingCounts(),
+    acknowledgesPops: true,
+    onResult: (_token, _bytes, _start, _end, pop) => pop?.requeue(),
   };
-  private readonly queues = new Map<GroupId, PutBackQueue>();
+  private readonly queues = new Map<GroupId, RequeueBacklog>();
   private readonly slab = new Slab();
 
   constructor(private readonly deps: PopsDeps) {}
 
   /** Whether any elements are being put back, or may have to be. */
   get isBusy(): boolean {
-    return this.abandoned.unanswered.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
+    return this.abandoned.pending.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
   }
 
   /**
    * Handles the result of the pop in this row of the pending table. Returns the `Pop` that its sink has to settle, if
    * any.
    */
-  onResult(row: number, bytes: Uint8Array, start: number, end: number): Pop | undefined {
+  onResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): Pop | undefined {
     const { table } = this.deps;
-    const isUnsettled = bytes[start] === Tag.unsettled;
-    const sink = table.sinkOf(row);
-    if (!isUnsettled && !(sink.settlesPops && hasElements(bytes, start))) return undefined;
-    const session = table.sessionOf(row) as NodeSession;
-    if (isUnsettled) session.onPopBegun();
+    const isUnacknowledged = bytes[start] === Tag.unacknowledged;
+    const sink = table.sinkOf(pendingIndex);
+    if (!isUnacknowledged && !(sink.acknowledgesPops && hasElements(bytes, start))) return undefined;
+    const session = table.sessionOf(pendingIndex) as NodeSession;
+    if (isUnacknowledged) session.onPopBegun();
     const pop = new TakenPop(
       this,
       session,
-      table.sessionSequenceOf(row),
-      table.sequenceOf(row),
+      table.sessionSequenceOf(pendingIndex),
+      table.sequenceOf(pendingIndex),
       sink,
-      table.commandOf(row) as Uint8Array,
-      isUnsettled ? null : this.slab.copy(bytes, start, end),
+      table.commandOf(pendingIndex) as Uint8Array,
+      isUnacknowledged ? null : this.slab.copy(bytes, start, end),
     );
-    if (sink.settlesPops) return pop;
-    pop.settle();
+    if (sink.acknowledgesPops) return pop;
+    pop.acknowledge();
     return undefined;
   }
 
-  putBack(pop: TakenPop): void {
+  requeue(pop: TakenPop): void {
     const { shard } = pop.session;
     let queue = this.queues.get(shard);
     if (queue === undefined)
-      this.queues.set(shard, (queue = new PutBackQueue(shard, this.abandoned, this.deps)));
+      this.queues.set(shard, (queue = new RequeueBacklog(shard, this.abandoned, this.deps)));
     queue.add(pop);
   }
 }
@@ -136,8 +136,8 @@ export class Pops {
  * it. If the shard has recorded a pop as unsettled, the command goes to that shard. Otherwise, it goes to the shard
  * that now owns the pop's key.
  */
-class PutBackQueue implements ResultSink {
-  readonly unanswered = new PendingCounts();
+class RequeueBacklog implements ResultSink {
+  readonly pending = new PendingCounts();
   private waiting: TakenPop[] = [];
   private waitingSinceMs: MonoMs = 0;
   private sent: TakenPop[] = [];
@@ -174,20 +174,20 @@ class PutBackQueue implements ResultSink {
 
   private send(): void {
     const { waiting, shard, deps } = this;
-    const mayGetMore = ({ unanswered }: ResultSink): boolean => unanswered.orderedOf(shard) > 0;
+    const mayGetMore = ({ pending }: ResultSink): boolean => pending.orderedOf(shard) > 0;
     const mustWait = mayGetMore(this.abandoned) || waiting.some(({ sink }) => mayGetMore(sink));
     if (mustWait && deps.now() - this.waitingSinceMs < ORDER_WAIT_MS_MAX) return this.schedule(RETRY_MS);
     // The last pop is undone first, which restores a list's order.
     waiting.sort((a, b) => a.order - b.order);
     const w = new ByteWriter(256);
-    beginCommand(w, Op.putBack);
+    beginCommand(w, Op.requeue);
     for (let pop = waiting.at(-1); pop !== undefined; pop = waiting.at(-1)) {
-      if (this.sent.length > 0 && w.length + (pop.result?.length ?? 0) > PUT_BACK_BYTES) break;
+      if (this.sent.length > 0 && w.length + (pop.result?.length ?? 0) > REQUEUE_BYTES) break;
       const undo = pop.result === null ? EMPTY_BYTES : undoOf(pop.command, pop.result);
       const to = pop.result === null ? shard : ownerOfUndo(deps.map(), undo);
       if (this.sent.length > 0 && to !== this.sentTo) break;
       this.sentTo = to;
-      appendPutBack(w, pop.session.number, pop.sequence, undo);
+      appendRequeue(w, pop.session.number, pop.sequence, undo);
       this.sent.push(pop);
       waiting.pop();
     }
@@ -197,9 +197,9 @@ class PutBackQueue implements ResultSink {
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
     const { sent, deps } = this;
     this.sent = [];
-    const counts = readPutBackResult(bytes, start, end, sent.length);
-    if (counts !== null) deps.putBack.inc(counts.undoneCount);
-    // A `putBack` command with an unknown outcome isn't retried. Its outcome is unknown only if the session has
+    const counts = readRequeueResult(bytes, start, end, sent.length);
+    if (counts !== null) deps.requeue.inc(counts.undoneCount);
+    // A `requeue` command with an unknown outcome isn't retried. Its outcome is unknown only if the session has
     // expired. In that case, the shard itself undoes the pops that it has recorded.
     const doneCount =
       counts?.doneCount ??

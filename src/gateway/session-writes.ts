@@ -25,11 +25,11 @@ import {
 } from '../base/index.js';
 import { appendWithoutSession, COMMAND_HEADER_BYTES, hasSession, KvError, Op, Tag } from '../kv/index.js';
 import type { NodeSession, NodeSessions } from './forwarding/sessions.js';
-import { isSessionRefusal } from './forwarding/shard-forwarder.js';
+import { isSessionRejection } from './forwarding/shard-forwarder.js';
 import {
   Mark,
   PendingState,
-  type CommandAnswers,
+  type CommandReplies,
   type CommandSpans,
   type PendingTable,
   type ResultSink,
@@ -42,14 +42,20 @@ const RESOLVE = Uint8Array.of(Op.resolve, 0, 0, 0);
 
 /** The part of `CommandRouter` that this module needs. */
 interface WriteRouter {
-  sendAgain(row: number, suggested: NodeId | null, command: Uint8Array, start: number, end: number): void;
-  resolveLater(row: number, suggested: NodeId): void;
-  onMayHaveRun(row: number): void;
+  sendAgain(
+    pendingIndex: number,
+    suggested: NodeId | null,
+    command: Uint8Array,
+    start: number,
+    end: number,
+  ): void;
+  resolveLater(pendingIndex: number, suggested: NodeId): void;
+  onMayHaveRun(pendingIndex: number): void;
 }
 
 export interface SessionWritesDeps {
   readonly table: PendingTable;
-  readonly answers: CommandAnswers;
+  readonly replies: CommandReplies;
   readonly spans: CommandSpans | null;
   readonly sessions: NodeSessions;
   readonly router: () => WriteRouter;
@@ -68,43 +74,45 @@ export class SessionWrites {
   constructor(private readonly deps: SessionWritesDeps) {}
 
   /** Whether the write must wait for earlier writes to finish because the session is full. */
-  mustWait(row: number): boolean {
+  mustWait(pendingIndex: number): boolean {
     const { table, sessions } = this.deps;
-    return table.has(row, Mark.needsSession) && sessions.of(table.shardOf(row)).isFull;
+    return table.has(pendingIndex, Mark.needsSession) && sessions.of(table.shardOf(pendingIndex)).isFull;
   }
 
   /**
    * Adds the command to the node's session and encodes it into `wrapped`. Returns false if the command should be sent
    * unchanged.
    */
-  wrap(row: number, isLocal: boolean, bytes: Uint8Array, start: number, end: number): boolean {
+  wrap(pendingIndex: number, isLocal: boolean, bytes: Uint8Array, start: number, end: number): boolean {
     const { table, sessions } = this.deps;
-    const isNeeded = table.has(row, Mark.needsSession);
-    if (!isNeeded && (isLocal || !table.isWrite(row) || !mayGetSession(bytes, start, end))) return false;
-    const session = sessions.of(table.shardOf(row));
-    if (!isNeeded && (session.isFull || session.isRefused)) return false;
-    table.setSession(row, session, session.begin());
-    table.unmark(row, Mark.waitsForRoom);
+    const isNeeded = table.has(pendingIndex, Mark.needsSession);
+    if (!isNeeded && (isLocal || !table.isWrite(pendingIndex) || !mayGetSession(bytes, start, end)))
+      return false;
+    const session = sessions.of(table.shardOf(pendingIndex));
+    if (!isNeeded && (session.isFull || session.isRejected)) return false;
+    table.setSession(pendingIndex, session, session.begin());
+    table.unmark(pendingIndex, Mark.waitsForRoom);
     // The forwarder keeps a command's bytes until the deadline. So a copy is needed only if the command isn't
     // forwarded, or is tracked past its deadline.
-    const mustKeep = isLocal || table.has(row, Mark.pop | Mark.awaitsOutcome);
-    if (mustKeep && table.commandOf(row) === null) table.setCommand(row, this.slab.copy(bytes, start, end));
-    this.wrapInSession(row, bytes, start, end);
+    const mustKeep = isLocal || table.has(pendingIndex, Mark.pop | Mark.awaitsOutcome);
+    if (mustKeep && table.commandOf(pendingIndex) === null)
+      table.setCommand(pendingIndex, this.slab.copy(bytes, start, end));
+    this.wrapInSession(pendingIndex, bytes, start, end);
     return true;
   }
 
   /** Encodes the `resolve` command for a write in doubt into `wrapped`. */
-  wrapResolve(row: number): void {
-    this.wrapInSession(row, RESOLVE, 0, RESOLVE.length);
+  wrapResolve(pendingIndex: number): void {
+    this.wrapInSession(pendingIndex, RESOLVE, 0, RESOLVE.length);
   }
 
-  private wrapInSession(row: number, bytes: Uint8Array, start: number, end: number): void {
+  private wrapInSession(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
     if (this.wrapped.buffer.length > WRAPPED_BYTES_KEPT_MAX) this.wrapped = new ByteWriter(256);
     this.wrapped.reset();
-    (table.sessionOf(row) as NodeSession).append(
+    (table.sessionOf(pendingIndex) as NodeSession).append(
       this.wrapped,
-      table.sessionSequenceOf(row),
+      table.sessionSequenceOf(pendingIndex),
       bytes,
       start,
       end,
@@ -112,84 +120,84 @@ export class SessionWrites {
   }
 
   /** Call this when an attempt fails. If the write is in the node's session, this keeps a copy in case it is resent. */
-  keep(row: number, sent: Uint8Array, start: number, end: number): void {
+  keep(pendingIndex: number, sent: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
-    if (table.sessionOf(row) === null || table.commandOf(row) !== null) return;
+    if (table.sessionOf(pendingIndex) === null || table.commandOf(pendingIndex) !== null) return;
     const plain = new ByteWriter(end - start);
     appendWithoutSession(plain, sent, start, end);
-    table.setCommand(row, plain.view());
+    table.setCommand(pendingIndex, plain.view());
   }
 
   /** Removes the write from its session. */
-  leaveSession(row: number): void {
+  leaveSession(pendingIndex: number): void {
     const { table } = this.deps;
-    const session = table.sessionOf(row);
+    const session = table.sessionOf(pendingIndex);
     if (session === null) return;
-    session.end(table.sessionSequenceOf(row));
-    table.setSession(row, null, 0);
+    session.end(table.sessionSequenceOf(pendingIndex));
+    table.setSession(pendingIndex, null, 0);
   }
 
   /**
    * Handles the result of a write in the node's session. Returns false if the result should be delivered to the caller.
    */
-  onResult(row: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const { table, sessions, answers, router } = this.deps;
-    const session = table.sessionOf(row) as NodeSession;
+  onResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const { table, sessions, replies, router } = this.deps;
+    const session = table.sessionOf(pendingIndex) as NodeSession;
     if (bytes[start] === Tag.failed)
-      return reasonFromNumber(bytes[start + 1] as number) === 'OUTCOME_UNKNOWN' && this.onLost(row);
-    if (!isSessionRefusal(bytes, start)) {
+      return reasonFromNumber(bytes[start + 1] as number) === 'OUTCOME_UNKNOWN' && this.onLost(pendingIndex);
+    if (!isSessionRejection(bytes, start)) {
       session.onReply(end - start);
       return false;
     }
     const error = bytes[start + 1];
     if (error === KvError.notApplied) {
       session.onReply(end - start);
-      table.unmark(row, Mark.inDoubt);
+      table.unmark(pendingIndex, Mark.inDoubt);
     } else if (error === KvError.sessionExpired) {
       sessions.onExpired(session, end - start > 2 ? new ByteReader(bytes, start + 2, end).u64() : null);
     } else {
-      if (error === KvError.sessionsFull) session.onRefused();
+      if (error === KvError.sessionsFull) session.onRejected();
       // A lookup needs no room for a reply, so this error is the write's own stored reply.
-      else table.unmark(row, Mark.inDoubt);
-      table.mark(row, Mark.waitsForRoom);
+      else table.unmark(pendingIndex, Mark.inDoubt);
+      table.mark(pendingIndex, Mark.waitsForRoom);
     }
-    if (table.has(row, Mark.inDoubt)) {
-      if (error === KvError.sessionExpired || !this.onResolveRefused(row))
-        answers.fail(
-          table.handleOf(row),
+    if (table.has(pendingIndex, Mark.inDoubt)) {
+      if (error === KvError.sessionExpired || !this.onResolveRejected(pendingIndex))
+        replies.fail(
+          table.handleOf(pendingIndex),
           'OUTCOME_UNKNOWN',
           error === KvError.sessionExpired
             ? "the reply was lost, and the node's session has expired"
             : 'the reply was lost, and the shard is too busy to look up the outcome',
         );
-    } else if (this.mayRepeat(row)) {
-      const command = table.commandOf(row) as Uint8Array;
-      this.leaveSession(row);
+    } else if (this.mayRepeat(pendingIndex)) {
+      const command = table.commandOf(pendingIndex) as Uint8Array;
+      this.leaveSession(pendingIndex);
       // If the shard had no room for the session or the reply, wait briefly before resending.
-      router().sendAgain(row, error === KvError.notApplied ? null : 0, command, 0, command.length);
-    } else answers.failUnsent(row);
+      router().sendAgain(pendingIndex, error === KvError.notApplied ? null : 0, command, 0, command.length);
+    } else replies.failUnsent(pendingIndex);
     return true;
   }
 
   /** Whether a command that definitely wasn't applied may be resent. */
-  mayRepeat(row: number): boolean {
+  mayRepeat(pendingIndex: number): boolean {
     const { table, isStopped, now } = this.deps;
-    return !isStopped() && !table.has(row, Mark.late) && now() < table.deadlineOf(row);
+    return !isStopped() && !table.has(pendingIndex, Mark.late) && now() < table.deadlineOf(pendingIndex);
   }
 
   /** The response to the last attempt is lost. Returns false if the outcome can't be determined. */
-  onLost(row: number, suggested: NodeId = 0): boolean {
+  onLost(pendingIndex: number, suggested: NodeId = 0): boolean {
     const { table, spans, router, isStopped, now } = this.deps;
-    if (table.sessionOf(row) === null || isStopped()) return false;
-    if (now() >= table.deadlineOf(row) && !this.extendDeadline(row)) return false;
-    if (!table.has(row, Mark.inDoubt)) this.deps.repeated.inc();
-    table.mark(row, Mark.inDoubt);
+    if (table.sessionOf(pendingIndex) === null || isStopped()) return false;
+    if (now() >= table.deadlineOf(pendingIndex) && !this.extendDeadline(pendingIndex)) return false;
+    if (!table.has(pendingIndex, Mark.inDoubt)) this.deps.repeated.inc();
+    table.mark(pendingIndex, Mark.inDoubt);
     // A late response to that attempt must not be mistaken for a response to the next one.
-    const former = table.handleOf(row);
+    const former = table.handleOf(pendingIndex);
     spans?.onAttemptFailed(former, 'OUTCOME_UNKNOWN');
-    table.renewHandle(row);
-    spans?.rename(former, table.handleOf(row));
-    router().resolveLater(row, suggested);
+    table.renewHandle(pendingIndex);
+    spans?.rename(former, table.handleOf(pendingIndex));
+    router().resolveLater(pendingIndex, suggested);
     return true;
   }
 
@@ -197,25 +205,25 @@ export class SessionWrites {
    * Called when the shard rejected `resolve` because of overload or another lasting condition. Returns false if the
    * lookup won't be retried.
    */
-  onResolveRefused(row: number): boolean {
-    return this.extendDeadline(row) && this.onLost(row);
+  onResolveRejected(pendingIndex: number): boolean {
+    return this.extendDeadline(pendingIndex) && this.onLost(pendingIndex);
   }
 
   /** The write's deadline has passed. Returns false if the write should fail. */
-  onOverdue(row: number): boolean {
+  onOverdue(pendingIndex: number): boolean {
     const { table } = this.deps;
-    if (table.sessionOf(row) === null) return false;
-    const isLost = table.has(row, Mark.late) && table.stateOf(row) === PendingState.sent;
-    return this.extendDeadline(row) && (!isLost || this.onLost(row));
+    if (table.sessionOf(pendingIndex) === null) return false;
+    const isLost = table.has(pendingIndex, Mark.late) && table.stateOf(pendingIndex) === PendingState.sent;
+    return this.extendDeadline(pendingIndex) && (!isLost || this.onLost(pendingIndex));
   }
 
   /** The write's caller is gone. Returns false if the write should be dropped. */
-  onForgotten(row: number): boolean {
+  onForgotten(pendingIndex: number): boolean {
     const { table, spans, abandoned } = this.deps;
-    if (table.sessionOf(row) === null || !table.has(row, Mark.pop)) return false;
-    table.mark(row, Mark.late);
-    spans?.end(table.handleOf(row), 'CANCELLED');
-    table.moveTo(row, abandoned);
+    if (table.sessionOf(pendingIndex) === null || !table.has(pendingIndex, Mark.pop)) return false;
+    table.mark(pendingIndex, Mark.late);
+    spans?.end(table.handleOf(pendingIndex), 'CANCELLED');
+    table.moveTo(pendingIndex, abandoned);
     return true;
   }
 
@@ -224,22 +232,22 @@ export class SessionWrites {
    * OUTCOME_UNKNOWN now, but the lookup continues so that any elements that the pop removed can be put back. Returns
    * false for all other writes.
    */
-  private extendDeadline(row: number): boolean {
-    const { table, answers, router, abandoned, now } = this.deps;
-    if (!table.has(row, Mark.pop | Mark.awaitsOutcome)) return false;
-    table.setDeadline(row, now() + LATE_ATTEMPT_MS);
-    if (table.has(row, Mark.late)) return true;
-    table.mark(row, Mark.late);
-    router().onMayHaveRun(row);
-    if (!table.has(row, Mark.awaitsOutcome)) answers.abandon(row, abandoned);
+  private extendDeadline(pendingIndex: number): boolean {
+    const { table, replies, router, abandoned, now } = this.deps;
+    if (!table.has(pendingIndex, Mark.pop | Mark.awaitsOutcome)) return false;
+    table.setDeadline(pendingIndex, now() + LATE_ATTEMPT_MS);
+    if (table.has(pendingIndex, Mark.late)) return true;
+    table.mark(pendingIndex, Mark.late);
+    router().onMayHaveRun(pendingIndex);
+    if (!table.has(pendingIndex, Mark.awaitsOutcome)) replies.abandon(pendingIndex, abandoned);
     return true;
   }
 }
 
 /**
  * Whether the node's session can be added to the write. False if the command is malformed or already has a session.
- * Also false for `settle` (see pops.ts), which is safe to retry without one.
+ * Also false for `acknowledge` (see pops.ts), which is safe to retry without one.
  */
 export function mayGetSession(bytes: Uint8Array, start: number, end: number): boolean {
-  return end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start) && bytes[start] !== Op.settle;
+  return end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start) && bytes[start] !== Op.acknowledge;
 }

@@ -1,7 +1,7 @@
 /**
  * Popped elements are put back if they can't be delivered to the client (pops.ts). Such a pop is stranded if its key
  * has meanwhile moved to another shard. For the shards that this node leads, this module sends stranded pops to their
- * keys' new owners (docs/decisions/0113-feeds-and-pops-across-hand-overs.md).
+ * keys' new owners (docs/decisions/0113-feeds-and-pops-across-slot-migrations.md).
  *
  * Invariant: the old shard keeps a record of the pop until the new owner has committed the pop's elements, so they
  * arrive at least once. Deleting that record is called settling the pop.
@@ -9,19 +9,19 @@
 import { ByteWriter, type GroupId } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import {
-  appendPutBack,
+  appendRequeue,
   beginCommand,
-  encodeSettle,
+  encodeAcknowledge,
   isStranded,
   Op,
-  readPutBackResult,
+  readRequeueResult,
   Tag,
   withStranded,
 } from '../kv/index.js';
 import type { ShardMap } from '../topology/index.js';
 import type { SubmitOwnWrite } from './forwarding/sessions.js';
 import { PendingCounts } from './pending-commands.js';
-import { ownerOfUndo, PUT_BACK_BYTES } from './pops.js';
+import { ownerOfUndo, REQUEUE_BYTES } from './pops.js';
 
 type Leader = Pick<Replica, 'group' | 'serves' | 'machine'>;
 type OnResult = (bytes: Uint8Array, start: number, end: number) => void;
@@ -48,14 +48,14 @@ export class StrandedPops {
 
   /** Sends stranded pops to their new owners, and retries commands that failed. */
   poll(): void {
-    for (const shard of this.arrived.keys()) this.settle(shard, null);
+    for (const shard of this.arrived.keys()) this.acknowledge(shard, null);
     for (const replica of this.deps.replicas()) this.sendNext(replica);
   }
 
   private sendNext(replica: Leader): void {
     const { group: shard, machine } = replica;
     if (!replica.serves || this.busy.has(shard) || this.arrived.has(shard)) return;
-    for (const [session, { undos, strandedCount }] of machine.unsettledPops ?? []) {
+    for (const [session, { undos, strandedCount }] of machine.unacknowledgedPops ?? []) {
       if (strandedCount > 0) return this.send(replica, session, undos);
     }
   }
@@ -65,19 +65,19 @@ export class StrandedPops {
     const sequences: number[] = [];
     let owner: GroupId = 0;
     const w = new ByteWriter(256);
-    beginCommand(w, Op.putBack);
+    beginCommand(w, Op.requeue);
     for (const [sequence, undo] of undos) {
       if (!isStranded(undo)) continue;
       if (sequences.length === 0) owner = ownerOfUndo(map, undo);
-      else if (w.length + undo.length > PUT_BACK_BYTES || ownerOfUndo(map, undo) !== owner) break;
-      appendPutBack(w, session, sequence, withStranded(undo, false));
+      else if (w.length + undo.length > REQUEUE_BYTES || ownerOfUndo(map, undo) !== owner) break;
+      appendRequeue(w, session, sequence, withStranded(undo, false));
       sequences.push(sequence);
     }
     this.submit(replica.group, owner, w, (bytes, start, end) => {
-      const doneCount = readPutBackResult(bytes, start, end, sequences.length)?.doneCount ?? 0;
+      const doneCount = readRequeueResult(bytes, start, end, sequences.length)?.doneCount ?? 0;
       if (doneCount === 0) return;
       this.arrived.set(replica.group, { session, sequences: sequences.slice(0, doneCount) });
-      this.settle(replica.group, replica);
+      this.acknowledge(replica.group, replica);
     });
   }
 
@@ -85,11 +85,11 @@ export class StrandedPops {
    * Settles the pops that have reached their new owner. If `replica` is given, it is then checked for more stranded
    * pops.
    */
-  private settle(shard: GroupId, replica: Leader | null): void {
+  private acknowledge(shard: GroupId, replica: Leader | null): void {
     if (this.busy.has(shard)) return;
     const { session, sequences } = this.arrived.get(shard) as Arrived;
     const w = new ByteWriter(256);
-    encodeSettle(w, session, 0, sequences);
+    encodeAcknowledge(w, session, 0, sequences);
     this.submit(shard, shard, w, (bytes, start) => {
       if (bytes[start] !== Tag.int && this.deps.map().shard(shard) !== null) return;
       this.arrived.delete(shard);
@@ -100,7 +100,7 @@ export class StrandedPops {
   private submit(shard: GroupId, to: GroupId, command: ByteWriter, onResult: OnResult): void {
     this.busy.add(shard);
     this.deps.submit(to, command, {
-      unanswered: new PendingCounts(),
+      pending: new PendingCounts(),
       onResult: (_token, bytes, start, end) => {
         this.busy.delete(shard);
         onResult(bytes, start, end);

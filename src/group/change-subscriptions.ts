@@ -7,12 +7,12 @@
  * applied. While a snapshot is being installed, no reader sees the old state.
  */
 import type { ByteWriter, Counter, LogIndex, Term } from '../base/index.js';
-import type { ChangeFeed, FeedAnswer, FeedPosition, Item } from '../kv/index.js';
+import type { ChangeFeed, FeedResult, FeedPosition, Item } from '../kv/index.js';
 import type { SnapshotSource } from '../ports/index.js';
 import type { Machine } from './machine.js';
 
 export type FeedReply =
-  | FeedAnswer
+  | FeedResult
   /**
    * A snapshot is being installed, an entry is partly applied, or the replica has stopped. The reader can retry later
    * or use another replica.
@@ -99,7 +99,7 @@ export class ChangeSubscriptions {
   private leastVersion = Infinity;
   private leastIndex: LogIndex = Infinity;
   /** A reader found the feed unavailable because an entry was partly applied. */
-  private hasRefusedForPause = false;
+  private hasRejectedForPause = false;
 
   constructor(
     private readonly replica: FeedReplica,
@@ -113,7 +113,7 @@ export class ChangeSubscriptions {
   get kept(): { readonly count: number; readonly isAll: boolean } | null {
     const { feed } = this;
     if (feed === undefined) return null;
-    return { count: feed.eventCount, isAll: feed.oldest.version === 0 && feed.handOvers.length === 0 };
+    return { count: feed.eventCount, isAll: feed.oldest.version === 0 && feed.slotMigrations.length === 0 };
   }
 
   get readerCount(): number {
@@ -146,14 +146,14 @@ export class ChangeSubscriptions {
   /** Notifies waiting readers after entries were applied in this turn. */
   afterSlice(): void {
     const { feed } = this;
-    if (this.hasRefusedForPause) return this.onAvailability();
+    if (this.hasRejectedForPause) return this.onAvailability();
     if (feed === undefined || (feed.version <= this.leastVersion && feed.index < this.leastIndex)) return;
     this.call((reader) => feed.version > reader.pastVersion || feed.index >= reader.fromIndex);
   }
 
   /** Notifies all waiting readers that the feed has become available or unavailable. */
   onAvailability(): void {
-    this.hasRefusedForPause = false;
+    this.hasRejectedForPause = false;
     this.call(() => true);
   }
 
@@ -182,15 +182,15 @@ export class ChangeSubscriptions {
   read(reader: Reader, from: FeedPosition, bytesMax: number, out: ByteWriter): FeedReply {
     const feed = this.readable;
     const isOpen = this.readers.has(reader);
-    const answer: FeedReply =
+    const reply: FeedReply =
       feed === null || !isOpen ? { kind: 'unavailable' } : feed.read(from, bytesMax, out);
-    const { kind } = answer;
+    const { kind } = reply;
     if (kind === 'too_old' || kind === 'other_history') this.resyncs(kind).inc();
     reader.pastVersion = kind === 'end' ? from.version : Infinity;
     reader.fromIndex = kind === 'ahead' ? from.index : Infinity;
     reader.waits = isOpen && (kind === 'end' || kind === 'ahead' || kind === 'unavailable');
     if (reader.waits) this.keepWaiting(reader);
-    return answer;
+    return reply;
   }
 
   itemOf(hash: number, version: number, into: Item): boolean {
@@ -221,7 +221,7 @@ export class ChangeSubscriptions {
 
   private get readable(): ChangeFeed | null {
     const isPaused = this.replica.machine.isPaused === true;
-    this.hasRefusedForPause ||= isPaused;
+    this.hasRejectedForPause ||= isPaused;
     return this.replica.servesAnyReads && !isPaused ? (this.feed ?? null) : null;
   }
 }

@@ -98,7 +98,7 @@ export interface CommandSink {
   /** `bytes[start, end)` is the command's result, or an error that reports an unknown outcome. */
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
   /** The command definitely didn't run. `command[start, end)` contains the command, so that it can be resubmitted. */
-  onRefused(
+  onRejected(
     token: number,
     reason: ErrorReason,
     leaderNode: NodeId,
@@ -107,14 +107,14 @@ export interface CommandSink {
     end: number,
   ): void;
   /**
-   * If set, a STALE_MAP result (the command went to the wrong shard) is delivered to `onRefused`, so that the sink can
+   * If set, a STALE_MAP result (the command went to the wrong shard) is delivered to `onRejected`, so that the sink can
    * reroute the command.
    */
   readonly reroutes?: true;
 }
 
-/** Whether the result at `start` must be delivered to the sink's `onRefused` instead of `onResult`. */
-export function isRefusalFor(sink: CommandSink, result: Uint8Array, start: number): boolean {
+/** Whether the result at `start` must be delivered to the sink's `onRejected` instead of `onResult`. */
+export function isRejectionFor(sink: CommandSink, result: Uint8Array, start: number): boolean {
   return (
     result[start] === Tag.failed &&
     result[start + 1] === ERROR_REASONS.STALE_MAP.number &&
@@ -123,13 +123,13 @@ export function isRefusalFor(sink: CommandSink, result: Uint8Array, start: numbe
 }
 
 /** A sink that discards the outcome. */
-export const NO_ANSWER: CommandSink = { onResult: () => undefined, onRefused: () => undefined };
+export const NO_REPLY: CommandSink = { onResult: () => undefined, onRejected: () => undefined };
 
 /**
  * Fails the command that made the state machine throw. `INTERNAL` is never retried, so the command can't hit the same
  * bug on another replica.
  */
-export function answerInternalError(sink: CommandSink, token: number): void {
+export function replyWithInternalError(sink: CommandSink, token: number): void {
   const result = new ByteWriter(64);
   putFailed(result, 'INTERNAL', 'the command hit a bug in the server', 0);
   sink.onResult(token, result.buffer, 0, result.length);

@@ -142,7 +142,7 @@ export class EntryApplier implements EntryResults {
       } else {
         const entry = this.queue[this.head] as Entry;
         const batch = proposals.peek(entry.index, entry.term);
-        if (batch !== null && !this.answerReadsBefore(entry, batch.readBarrier, untilMonoMs)) break;
+        if (batch !== null && !this.replyToReadsBefore(entry, batch.readBarrier, untilMonoMs)) break;
         waitsForDisk = entry.kind === EntryKind.configuration && !membership.isDurable(entry);
         if (waitsForDisk) break;
         this.head++;
@@ -190,9 +190,9 @@ export class EntryApplier implements EntryResults {
    * Serves the reads that the entry must not overtake. Returns false if some remain, either because time ran out or
    * because they are waiting for a read index. The replica is woken when the read index arrives.
    */
-  private answerReadsBefore(entry: Entry, readBarrier: number, untilMonoMs: MonoMs): boolean {
+  private replyToReadsBefore(entry: Entry, readBarrier: number, untilMonoMs: MonoMs): boolean {
     const { reads } = this.deps;
-    while (reads.hasUnanswered(readBarrier)) {
+    while (reads.hasPending(readBarrier)) {
       if (reads.run(untilMonoMs)) continue;
       if (reads.canRun || this.host.clock.monoMs() >= untilMonoMs || !reads.runBefore(entry, readBarrier))
         return false;
@@ -282,7 +282,7 @@ export class EntryApplier implements EntryResults {
 
   /** Delivers the result of the command at `position` in the entry that is being applied. */
   onResult(position: number, bytes: Uint8Array, start: number, end: number): void {
-    this.deps.proposals.answer(position, bytes, start, end);
+    this.deps.proposals.reply(position, bytes, start, end);
   }
 }
 

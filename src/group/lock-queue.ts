@@ -19,7 +19,7 @@
  */
 import { copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
-  driverOf,
+  coordinatorOf,
   Footprint,
   isLockedResult,
   KvError,
@@ -52,7 +52,7 @@ const STUCK_AFTER_MS = 500;
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
 
-const NO_LANE = 0;
+const NO_QUEUE = 0;
 const NO_LOCKS: LockSet = { locks: [], isWholeShard: false, isRead: true };
 const WHOLE_SHARD: LockSet = { locks: [], isWholeShard: true, isRead: false };
 const LOCKED = Uint8Array.of(Tag.error, KvError.locked);
@@ -79,7 +79,7 @@ class QueuedCommand implements CommandSink {
     readonly sink: CommandSink,
     readonly token: number,
     readonly flags: number,
-    readonly lane: number,
+    readonly queueId: number,
     public needs: LockSet,
     public isUncertain: boolean,
     readonly sinceMs: MonoMs,
@@ -107,11 +107,11 @@ class QueuedCommand implements CommandSink {
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
-    if (!this.queue.onAnswered(this, isLockedResult(bytes, start)))
+    if (!this.queue.onReplied(this, isLockedResult(bytes, start)))
       this.sink.onResult(token, bytes, start, end);
   }
 
-  onRefused(
+  onRejected(
     token: number,
     reason: ErrorReason,
     leader: NodeId,
@@ -119,8 +119,8 @@ class QueuedCommand implements CommandSink {
     start: number,
     end: number,
   ): void {
-    this.queue.onAnswered(this, false);
-    this.sink.onRefused(token, reason, leader, bytes, start, end);
+    this.queue.onReplied(this, false);
+    this.sink.onRejected(token, reason, leader, bytes, start, end);
   }
 }
 
@@ -195,18 +195,18 @@ export class LockQueue {
     sink: CommandSink,
     token: number,
     flags: number,
-    givenLane: number,
+    givenQueueId: number,
   ): boolean {
     const { replica } = this;
     const op = bytes[start] as number;
     if (replica.raft.role !== 'leader' || replica.machine.transactions === undefined) return false;
     // Requests of cross-shard transactions get no lane, so that they never wait behind other commands that happen to
     // have the same lane number.
-    const lane = isTransactionOp(op) ? NO_LANE : givenLane;
+    const queueId = isTransactionOp(op) ? NO_QUEUE : givenQueueId;
     const needs = footprint.read(replica.machine as KeyHasher, bytes, start, end);
     const isUncertain = needs.isUncertain && (op === Op.prepare || this.mayHaveLocks);
     const isBlocked = this.isLocked(needs, isUncertain);
-    if (!isBlocked && !isUncertain && op !== Op.prepare && !this.backlogs.has(lane)) return false;
+    if (!isBlocked && !isUncertain && op !== Op.prepare && !this.backlogs.has(queueId)) return false;
 
     const queued = new QueuedCommand(
       this,
@@ -214,7 +214,7 @@ export class LockQueue {
       sink,
       token,
       flags,
-      lane,
+      queueId,
       needs.locks.length > 0 || needs.isWholeShard ? needs.copy() : NO_LOCKS,
       needs.isUncertain,
       this.host.clock.monoMs(),
@@ -235,11 +235,11 @@ export class LockQueue {
   /** Sends the command or queues it. Returns false if the command itself conflicts with a lock. */
   private admit(queued: QueuedCommand): boolean {
     const { backlogs } = this;
-    const { lane, needs } = queued;
-    const backlog = backlogs.get(lane);
+    const { queueId, needs } = queued;
+    const backlog = backlogs.get(queueId);
     if (backlog !== undefined) {
       this.waiting.push(queued);
-      backlogs.set(lane, backlog + 1);
+      backlogs.set(queueId, backlog + 1);
       if (backlog === BACKLOG_MAX && queued.isUncertain) this.want(WHOLE_SHARD);
       return true;
     }
@@ -251,7 +251,7 @@ export class LockQueue {
     }
     if (isBlocked && queued.mayWait) {
       this.waiting.push(queued);
-      if (lane !== NO_LANE) backlogs.set(lane, 1);
+      if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);
       this.want(needs);
     } else {
       this.rejected.push(queued);
@@ -265,12 +265,12 @@ export class LockQueue {
   }
 
   private send(queued: QueuedCommand): void {
-    const { command, token, lane, isPrepare } = queued;
+    const { command, token, queueId, isPrepare } = queued;
     if (!isPrepare && !(queued.isUncertain && this.mayHaveLocks))
       return this.pass(command, queued.sink, token, queued.flags);
     this.inFlight.add(queued);
     if (isPrepare) this.claimed.add(queued.claim);
-    else if (lane !== NO_LANE) this.backlogs.set(lane, 0);
+    else if (queueId !== NO_QUEUE) this.backlogs.set(queueId, 0);
     // The read queue keeps reads in order only if they have the same sink (the object that receives the result). This
     // command's sink is now its `QueuedCommand` instead of its connection. The command therefore goes through the log,
     // with flags that keep it after earlier reads and after writes that are waiting for memory.
@@ -278,7 +278,7 @@ export class LockQueue {
   }
 
   /** Returns true if the command was requeued because it hit a lock on a key that it didn't declare. */
-  onAnswered(queued: QueuedCommand, hasMetLock: boolean): boolean {
+  onReplied(queued: QueuedCommand, hasMetLock: boolean): boolean {
     if (!this.inFlight.delete(queued)) return false;
     if (queued.isPrepare) this.claimed.remove(queued.claim);
     this.checkedAt = null;
@@ -322,7 +322,7 @@ export class LockQueue {
   /** Called after entries are applied. Sends the commands that are no longer blocked. */
   poll(): void {
     if (this.rejected.length > 0)
-      for (const queued of this.rejected.splice(0)) answer(queued, queued.isSuspect ? SEND_AGAIN : LOCKED);
+      for (const queued of this.rejected.splice(0)) reply(queued, queued.isSuspect ? SEND_AGAIN : LOCKED);
     if (this.waiting.length === 0 && this.backlogs.size === 0) return;
     if (this.isSettled && this.checkedAt !== this.transactions.releaseCount) this.check(-Infinity);
   }
@@ -332,14 +332,14 @@ export class LockQueue {
     this.stuck.clear();
     if (this.waiting.length === 0) return;
     const stuckBeforeMs = this.replica.logTimeMs() - STUCK_AFTER_MS;
-    const drivers = new Set<number>();
+    const coordinators = new Set<number>();
     for (const part of this.transactions.prepared.values()) {
       if (part.timeMs >= stuckBeforeMs) continue;
       this.stuck.add(part);
-      drivers.add(part.id.driver);
+      coordinators.add(part.id.coordinator);
     }
     for (const queued of this.waiting) {
-      if (queued.isPrepare && drivers.has(driverOf(queued.command)))
+      if (queued.isPrepare && coordinators.has(coordinatorOf(queued.command)))
         queued.isSuspect ||= this.stuck.blocks(queued.needs);
     }
     this.check(nowMs - LOCK_WAIT_MS_MAX);
@@ -351,28 +351,28 @@ export class LockQueue {
     this.waiting = [];
     this.wanted.clear();
     backlogs.clear();
-    for (const { lane } of this.inFlight) if (lane !== NO_LANE) backlogs.set(lane, 0);
+    for (const { queueId } of this.inFlight) if (queueId !== NO_QUEUE) backlogs.set(queueId, 0);
     const overdue: QueuedCommand[] = [];
     for (const queued of waiting) {
-      const isOverdue = queued.sinceMs < overdueBeforeMs && !backlogs.has(queued.lane);
+      const isOverdue = queued.sinceMs < overdueBeforeMs && !backlogs.has(queued.queueId);
       if (isOverdue && this.isLocked(queued.needs, queued.isUncertain)) overdue.push(queued);
       else this.admit(queued);
     }
     // Do this last, because a reply may cause its connection to submit the next command.
     this.host.metrics.lockTimeouts.inc(overdue.length);
-    for (const queued of overdue) answer(queued, LOCKED);
+    for (const queued of overdue) reply(queued, LOCKED);
   }
 
   /**
    * Rejects the queued commands when this replica loses leadership. In-flight commands get their results from the log.
    */
-  refuse(reason: ErrorReason): void {
-    const refused = [...this.rejected, ...this.waiting];
+  reject(reason: ErrorReason): void {
+    const rejected = [...this.rejected, ...this.waiting];
     this.rejected = [];
     this.waiting = [];
     for (const each of [this.inFlight, this.backlogs, this.claimed, this.wanted]) each.clear();
-    for (const { sink, token, command } of refused)
-      sink.onRefused(token, reason, this.replica.leaderNode, command, 0, command.length);
+    for (const { sink, token, command } of rejected)
+      sink.onRejected(token, reason, this.replica.leaderNode, command, 0, command.length);
   }
 }
 
@@ -380,6 +380,6 @@ function isTransactionOp(op: number): boolean {
   return (op >= Op.prepare && op <= Op.forget) || op === Op.readPart || op === Op.validate;
 }
 
-function answer({ sink, token }: QueuedCommand, result: Uint8Array): void {
+function reply({ sink, token }: QueuedCommand, result: Uint8Array): void {
   sink.onResult(token, result, 0, result.length);
 }

@@ -125,7 +125,7 @@ export interface Machine extends StateMachine {
    * Pop commands whose replies may not have reached the client, by session. If a reply is lost, the pop may have to be
    * undone so that its elements aren't lost too. Absent for the meta group.
    */
-  readonly unsettledPops?: ReadonlyMap<number, SessionPops>;
+  readonly unacknowledgedPops?: ReadonlyMap<number, SessionPops>;
   /** The shard's part of each cross-shard transaction. Absent for the meta group. */
   readonly transactions?: ShardTransactions;
   /** Hashes a key for transaction locks. Absent for the meta group. */
@@ -147,8 +147,8 @@ export interface MachineMemory extends ValueLengths {
    * Removes and returns the links recorded during reads, for use in an `addLinks` command. Null if there are none.
    */
   takeReadLinks(): readonly LinkedKeys[] | null;
-  /** Whether the leader has to propose `dropStrays`, which deletes keys in slots that the shard doesn't own. */
-  readonly isDroppingStrays: boolean;
+  /** Whether the leader has to propose `dropOrphans`, which deletes keys in slots that the shard doesn't own. */
+  readonly isDroppingOrphans: boolean;
   /** Whether any placement points to this shard. A placement keeps all keys of a prefix or database in one shard. */
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` used by keys that have a placement and are never evicted. */

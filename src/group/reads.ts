@@ -18,8 +18,8 @@ import {
 import { isLockedResult, type ReadStatus } from '../kv/index.js';
 import type { Entry, ReadOutcome } from '../raft/index.js';
 import {
-  answerInternalError,
-  isRefusalFor,
+  replyWithInternalError,
+  isRejectionFor,
   consistencyOf,
   maxStalenessMsOf,
   ReadIndexSource,
@@ -100,7 +100,7 @@ export class ReadBatch {
   /** For time reads, the log time that they are waiting for. */
   awaitedMs = 0;
   /** The number of reads answered so far. A batch with large results takes several turns. */
-  answered = 0;
+  replied = 0;
   /** Whether the next read is long-running and has paused. The batch then stays at the head of the queue. */
   isPaused = false;
   /**
@@ -132,7 +132,7 @@ export class ReadBatch {
 
   /** Whether the batch has an unanswered read for this sink. A sink is the object that receives a read's result. */
   hasSink(sink: CommandSink): boolean {
-    return this.sinks.indexOf(sink, this.answered) >= 0;
+    return this.sinks.indexOf(sink, this.replied) >= 0;
   }
 
   startOf(position: number): number {
@@ -143,15 +143,15 @@ export class ReadBatch {
    * Handles an exception in the read at `position`. That read fails, and the rest can be retried on another replica.
    */
   fail(position: number, cause: unknown): MachineFailure {
-    this.answered = position + 1;
-    answerInternalError(this.sinks[position] as CommandSink, this.tokens[position] as number);
-    this.refuse('UNAVAILABLE', 0);
+    this.replied = position + 1;
+    replyWithInternalError(this.sinks[position] as CommandSink, this.tokens[position] as number);
+    this.reject('UNAVAILABLE', 0);
     return new MachineFailure(cause, null);
   }
 
-  refuse(reason: ErrorReason, leaderNode: NodeId): void {
-    for (let i = this.answered; i < this.count; i++) {
-      (this.sinks[i] as CommandSink).onRefused(
+  reject(reason: ErrorReason, leaderNode: NodeId): void {
+    for (let i = this.replied; i < this.count; i++) {
+      (this.sinks[i] as CommandSink).onRejected(
         this.tokens[i] as number,
         reason,
         leaderNode,
@@ -246,7 +246,7 @@ export class ReadQueue {
   }
 
   /** Puts a batch that couldn't finish in this turn back at the head of the queue. */
-  putBack(batch: ReadBatch): void {
+  requeue(batch: ReadBatch): void {
     this.confirmed.unshift(batch);
   }
 
@@ -321,23 +321,23 @@ export class ReadQueue {
   }
 
   /** Rejects all reads that don't have a read index yet. */
-  refuseUnconfirmed(reason: ErrorReason, leaderNode: NodeId): void {
+  rejectUnconfirmed(reason: ErrorReason, leaderNode: NodeId): void {
     const batches = [...this.requested.values()];
     this.requested.clear();
     for (let batch = this.takeOpen(); batch !== null; batch = this.takeOpen()) batches.push(batch);
-    for (const batch of batches) batch.refuse(reason, leaderNode);
+    for (const batch of batches) batch.reject(reason, leaderNode);
   }
 
   /** Rejects the reads in open batches that only a leader can serve. */
-  refuseOpenForLeader(reason: ErrorReason, leaderNode: NodeId): void {
-    this.takeOpenFrom(ReadIndexSource.quorum)?.refuse(reason, leaderNode);
-    this.takeOpenFrom(ReadIndexSource.lease)?.refuse(reason, leaderNode);
+  rejectOpenForLeader(reason: ErrorReason, leaderNode: NodeId): void {
+    this.takeOpenFrom(ReadIndexSource.quorum)?.reject(reason, leaderNode);
+    this.takeOpenFrom(ReadIndexSource.lease)?.reject(reason, leaderNode);
   }
 
-  refuseConfirmed(reason: ErrorReason, leaderNode: NodeId): void {
+  rejectConfirmed(reason: ErrorReason, leaderNode: NodeId): void {
     const batches = this.confirmed;
     this.confirmed = [];
-    for (const batch of batches) batch.refuse(reason, leaderNode);
+    for (const batch of batches) batch.reject(reason, leaderNode);
   }
 }
 
@@ -448,9 +448,9 @@ export class ReadIndex {
       const result = raft.readIndex(batch.id, batch.source !== ReadIndexSource.quorum);
       if (result.kind === 'accepted') this.reads.addRequested(batch);
       else if (result.reason === 'overloaded') {
-        this.host.metrics.overloaded('reads').inc(batch.count - batch.answered);
-        batch.refuse('OVERLOADED', this.nodeOf(result.leader));
-      } else batch.refuse(refusalOf(batch), this.nodeOf(result.leader));
+        this.host.metrics.overloaded('reads').inc(batch.count - batch.replied);
+        batch.reject('OVERLOADED', this.nodeOf(result.leader));
+      } else batch.reject(rejectionOf(batch), this.nodeOf(result.leader));
     }
   }
 
@@ -498,7 +498,7 @@ export class ReadIndex {
     const batch = this.reads.takeRequested(outcome.context);
     if (batch === null) return;
     if (outcome.kind === 'aborted') {
-      batch.refuse(refusalOf(batch), this.nodeOf(outcome.leader));
+      batch.reject(rejectionOf(batch), this.nodeOf(outcome.leader));
       return;
     }
     batch.index = outcome.index;
@@ -515,7 +515,7 @@ export class ReadIndex {
     for (;;) {
       const batch = this.reads.takeStuck(requestedBeforeMs, this.replica.appliedIndex);
       if (batch === null) return;
-      batch.refuse(refusalOf(batch), this.nodeOf(this.replica.raft.leader));
+      batch.reject(rejectionOf(batch), this.nodeOf(this.replica.raft.leader));
     }
   }
 
@@ -544,7 +544,7 @@ function isLearned({ source }: ReadBatch): boolean {
 }
 
 /** Returns the error for a batch that couldn't get a read index. */
-function refusalOf({ source }: ReadBatch): ErrorReason {
+function rejectionOf({ source }: ReadBatch): ErrorReason {
   const isStale = source === ReadIndexSource.leaderForStale || source === ReadIndexSource.learnedNotApplied;
   return isStale ? 'TOO_STALE' : 'NOT_LEADER';
 }
@@ -696,8 +696,8 @@ export class ReadExecutor {
     let timeReads: ReadBatch | null = null;
     let prefetchedTo = 0;
     let clockMs: MonoMs = -Infinity;
-    while (batch.answered < batch.count && !isTimeOver && !isLeaseLost) {
-      const i = batch.answered++;
+    while (batch.replied < batch.count && !isTimeOver && !isLeaseLost) {
+      const i = batch.replied++;
       const start = batch.startOf(i);
       const end = batch.ends[i] as number;
       const sink = batch.sinks[i] as CommandSink;
@@ -715,28 +715,28 @@ export class ReadExecutor {
         status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
       } catch (error) {
         if (host.isExiting === true) throw error;
-        timeReads?.refuse('UNAVAILABLE', 0);
+        timeReads?.reject('UNAVAILABLE', 0);
         throw batch.fail(i, error);
       }
       // One read can take milliseconds (a large value or a scan page), so check the clock after each read. After short
       // reads, check it less often, because reading the clock would add 10% to their cost.
       const isTimed = usesLease || status !== 'done' || machine.wasReadShort !== true;
-      if (isTimed || batch.answered % SHORT_READS_PER_CLOCK === 0) clockMs = host.clock.monoMs();
+      if (isTimed || batch.replied % SHORT_READS_PER_CLOCK === 0) clockMs = host.clock.monoMs();
       // After a long-running read, stop so that entries can be applied.
       isTimeOver = clockMs >= untilMonoMs || wasPaused || status === 'paused';
       batch.isPaused = status === 'paused';
       if (batch.isPaused && !wasPaused && clockMs - batch.requestedAtMs > LONG_READ_WAIT_MS_MAX) {
         batch.isPaused = false;
         machine.cancelRead?.();
-        sink.onRefused(token, 'OVERLOADED', 0, batch.commands.buffer, start, end);
+        sink.onRejected(token, 'OVERLOADED', 0, batch.commands.buffer, start, end);
       } else if (batch.isPaused) {
-        batch.answered = i;
+        batch.replied = i;
       } else if (usesLease && !readIndex.isLeaseValid(batch, clockMs)) {
         isLeaseLost = true;
-        batch.answered = i;
+        batch.replied = i;
       } else if (status === 'done' && (leads || !isLockedResult(out.buffer, 0))) {
-        if (!isRefusalFor(sink, out.buffer, 0)) sink.onResult(token, out.buffer, 0, out.length);
-        else sink.onRefused(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
+        if (!isRejectionFor(sink, out.buffer, 0)) sink.onResult(token, out.buffer, 0, out.length);
+        else sink.onRejected(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
       } else if (leads) {
         timeReads ??= new ReadBatch(batch.id);
         timeReads.isTimeRead = true;
@@ -744,7 +744,7 @@ export class ReadExecutor {
         timeReads.requestedAtMs = clockMs;
         timeReads.add(batch.commands.buffer, start, end, sink, token);
       } else {
-        sink.onRefused(token, 'NOT_LEADER', replica.leaderNode, batch.commands.buffer, start, end);
+        sink.onRejected(token, 'NOT_LEADER', replica.leaderNode, batch.commands.buffer, start, end);
       }
     }
     if (!batch.isPaused && out.buffer.length > OUT_BYTES_KEPT_MAX) out.buffer = new Uint8Array(1024);
@@ -758,8 +758,8 @@ export class ReadExecutor {
       replica.markDirty();
       return true;
     }
-    if (batch.answered === batch.count) return true;
-    this.reads.putBack(batch);
+    if (batch.replied === batch.count) return true;
+    this.reads.requeue(batch);
     return false;
   }
 
@@ -794,7 +794,7 @@ export class ReadExecutor {
   }
 
   /** Whether a batch up to this id (`ReadQueue.barrier`) has unanswered reads. */
-  hasUnanswered(barrier: number): boolean {
+  hasPending(barrier: number): boolean {
     if (barrier === 0) return false;
     return this.reads.hasAnyUpTo(barrier) || this.writes.hasTimeReadUpTo(barrier);
   }
@@ -809,7 +809,7 @@ export class ReadExecutor {
     if (batch === null) return false;
     batch.stampMs = entryStampMs(entry.data);
     batch.index = this.replica.appliedIndex;
-    this.reads.putBack(batch);
+    this.reads.requeue(batch);
     return true;
   }
 }

@@ -240,12 +240,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.raft.leader === 0 || this.stopped ? 0 : this.host.nodeOf(this.group, this.raft.leader);
   }
 
-  private get refusesClients(): boolean {
+  private get rejectsClients(): boolean {
     return this.stopped || this.halt !== null;
   }
 
   get serves(): boolean {
-    return this.raft.leaderReady && !this.isInstalling && !this.refusesClients;
+    return this.raft.leaderReady && !this.isInstalling && !this.rejectsClients;
   }
 
   /**
@@ -255,12 +255,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   get accepts(): boolean {
     // `wasLeader` confirms that the log clock, which timestamps commands, has been initialized for this term.
     const leads = this.wasLeader && this.raft.role === 'leader';
-    return leads && !this.isInstalling && !this.refusesClients && this.writes.acceptsMore;
+    return leads && !this.isInstalling && !this.rejectsClients && this.writes.acceptsMore;
   }
 
   /** Whether the replica accepts reads that don't require the leader. */
   get servesAnyReads(): boolean {
-    return this.suspect === null && !this.isInstalling && !this.refusesClients;
+    return this.suspect === null && !this.isInstalling && !this.rejectsClients;
   }
 
   /**
@@ -273,7 +273,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /** Whether the replica is the leader and has rejected a write in the last minute because memory is full. */
   get isOutOfMemory(): boolean {
-    return this.serves && this.host.clock.monoMs() - this.admission.refusedAtMs < OUT_OF_MEMORY_MS;
+    return this.serves && this.host.clock.monoMs() - this.admission.rejectedAtMs < OUT_OF_MEMORY_MS;
   }
 
   /** The last time that a write didn't fit in this shard's memory budget. */
@@ -291,7 +291,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /** Whether there are commands to propose or reject in the next turn. */
   get hasClientWork(): boolean {
-    return this.refusesClients ? this.writes.hasAny : this.writes.isDue;
+    return this.rejectsClients ? this.writes.hasAny : this.writes.isDue;
   }
 
   /** Whether there are reads whose read index hasn't been requested yet. */
@@ -336,7 +336,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /**
    * Submits a command that goes through the log: a write, or a read that must see its connection's earlier writes. Of
-   * the `flags` (commands.ts), only `afterReads` and `alone` are used. `lane` identifies the connection, or is 0 for
+   * the `flags` (commands.ts), only `afterReads` and `alone` are used. `queueId` identifies the connection, or is 0 for
    * none. Commands with the same lane stay in order if one of them has to wait for a lock.
    */
   submitWrite(
@@ -346,12 +346,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     sink: CommandSink,
     token: number,
     flags = 0,
-    lane = 0,
+    queueId = 0,
   ): void {
     const { locks } = this;
     const isQueued =
       locks.isNeededFor(command[start] as number) &&
-      locks.take(command, start, end, sink, token, withFlag(flags, CommandFlag.write), lane);
+      locks.take(command, start, end, sink, token, withFlag(flags, CommandFlag.write), queueId);
     if (!isQueued) this.addWrite(command, start, end, sink, token, flags);
   }
 
@@ -382,12 +382,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     token: number,
     flags = 0,
     isWitnessed = false,
-    lane = 0,
+    queueId = 0,
   ): void {
     const { locks } = this;
     if (
       locks.isNeededFor(command[start] as number) &&
-      locks.take(command, start, end, sink, token, flags, lane)
+      locks.take(command, start, end, sink, token, flags, queueId)
     )
       return;
     this.addRead(command, start, end, sink, token, flags, isWitnessed);
@@ -415,7 +415,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Proposes a membership change if this replica is the leader. See `Raft.proposeChange`. */
   changeMembers(change: MembershipChange): ChangeResult {
     if (this.stopped || this.isInstalling)
-      return { kind: 'refused', reason: 'not_leader', problem: 'the replica is not running' };
+      return { kind: 'rejected', reason: 'not_leader', problem: 'the replica is not running' };
     const result = this.raft.proposeChange(change);
     this.markDirty();
     return result;
@@ -472,8 +472,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Proposes the submitted commands and returns their size in bytes. Called only while no log write is in flight. */
   propose(): number {
     if (!this.hasClientWork) return 0;
-    if (this.refusesClients) {
-      this.refuseUnproposed('UNAVAILABLE');
+    if (this.rejectsClients) {
+      this.rejectUnproposed('UNAVAILABLE');
       return 0;
     }
     return this.writes.propose();
@@ -482,8 +482,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Requests a read index for the reads that were submitted since the last turn. */
   requestReadIndexes(): void {
     if (!this.hasOpenReads) return;
-    if (this.refusesClients) this.reads.refuseUnconfirmed('UNAVAILABLE', 0);
-    else if (this.isInstalling) this.reads.refuseUnconfirmed('NOT_LEADER', this.leaderNode);
+    if (this.rejectsClients) this.reads.rejectUnconfirmed('UNAVAILABLE', 0);
+    else if (this.isInstalling) this.reads.rejectUnconfirmed('NOT_LEADER', this.leaderNode);
     else this.readIndex.requestAll();
   }
 
@@ -547,7 +547,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (unknown !== null) {
       // This build doesn't understand the entry, so the node exits without applying any later entry.
       this.stopped = true;
-      host.fatal('refused', `group ${group}, entry ${this.appliedIndex + 1}: ${unknown.message}`, unknown);
+      host.fatal('rejected', `group ${group}, entry ${this.appliedIndex + 1}: ${unknown.message}`, unknown);
       return;
     }
     if (group === META_GROUP) throw cause;
@@ -654,15 +654,15 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private endLeadership(): void {
     const { clock, metrics } = this.host;
     metrics.leaderTenure.observe((clock.monoMs() - this.leadsSinceMs) / 1000);
-    this.refuseUnproposed('NOT_LEADER');
+    this.rejectUnproposed('NOT_LEADER');
     this.checkpoints.streams.clear();
   }
 
   /** Rejects the leader-only commands that haven't been appended to the log. */
-  private refuseUnproposed(reason: ErrorReason): void {
-    this.writes.refuse(reason);
-    this.reads.refuseOpenForLeader(reason, this.leaderNode);
-    this.locks.refuse(reason);
+  private rejectUnproposed(reason: ErrorReason): void {
+    this.writes.reject(reason);
+    this.reads.rejectOpenForLeader(reason, this.leaderNode);
+    this.locks.reject(reason);
   }
 
   // ---- snapshots -----------------------------------------------------------------------------------------------
@@ -682,8 +682,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     assert(snapshot !== null, 'snapshot expected');
     this.isInstalling = true;
     // No reads can be served, because the old state is discarded now and the new state is loaded incrementally.
-    this.reads.refuseUnconfirmed('NOT_LEADER', this.leaderNode);
-    this.reads.refuseConfirmed('NOT_LEADER', this.leaderNode);
+    this.reads.rejectUnconfirmed('NOT_LEADER', this.leaderNode);
+    this.reads.rejectConfirmed('NOT_LEADER', this.leaderNode);
     this.machine.cancelRead?.();
     host.largeRequestSlot.release(this.machine);
     this.checkpoints.loadReceived(snapshot, (pointer) => {
@@ -694,7 +694,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.applier.reset(index);
       this.halt = null;
       this.feed.place(index, term);
-      this.proposals.answerUpTo(index);
+      this.proposals.replyUpTo(index);
       this.snapshotsInstalled++;
       this.logger.info('snapshot installed', { group: this.group, index });
       host.observer?.onSnapshot(host.nodeId, this.group, this.id, index, term, this.machine.stateHash());
@@ -737,10 +737,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /** Stops the replica when the node shuts down or the replica is removed. Every pending command gets a reply. */
   stop(): void {
-    this.refuseUnproposed('UNAVAILABLE');
-    this.reads.refuseUnconfirmed('UNAVAILABLE', 0);
-    this.reads.refuseConfirmed('UNAVAILABLE', 0);
-    this.proposals.answerAll('the node is shutting down');
+    this.rejectUnproposed('UNAVAILABLE');
+    this.reads.rejectUnconfirmed('UNAVAILABLE', 0);
+    this.reads.rejectConfirmed('UNAVAILABLE', 0);
+    this.proposals.replyToAll('the node is shutting down');
     this.checkpoints.stop();
     this.stopped = true;
     this.applier.stop();

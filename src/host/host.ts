@@ -166,7 +166,7 @@ export class Host implements ReplicaHost {
       nearestPeer: this.nearestPeer,
       onHeader: (from, header) => this.onHeader(from, header),
       mapVersion: options.mapVersion,
-      refusalToLead: () => this.refusalToLead,
+      rejectionToLead: () => this.rejectionToLead,
       onUnknownReplica: options.onUnknownReplica,
     });
     this.persistQueue = new PersistQueue((replica, message) => this.send(replica.group, message));
@@ -318,7 +318,7 @@ export class Host implements ReplicaHost {
   }
 
   /** The reason why this node can't accept leadership right now, or null if it can. */
-  private get refusalToLead(): string | null {
+  private get rejectionToLead(): string | null {
     if (this.diskStall.isStalled) return 'disk_stalled'; // it couldn't even persist its own vote
     if (this.clockWatch.isWrong) return 'clock_skew';
     return this.isLowOnDisk ? 'disk_low' : null; // it would reject all writes

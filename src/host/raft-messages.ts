@@ -50,7 +50,7 @@ export interface MessageInboxDeps {
   readonly onHeader: (from: NodeId, header: RaftFrameHeader) => void;
   readonly mapVersion: () => number;
   /** Returns the reason why this node can't accept leadership right now, or null if it can. */
-  readonly refusalToLead: () => string | null;
+  readonly rejectionToLead: () => string | null;
   readonly onUnknownReplica: (group: GroupId, message: Message, from: NodeId) => void;
 }
 
@@ -149,7 +149,7 @@ export class MessageInbox implements RaftFrameVisitor {
     const replica = this.deps.replicas.get(group);
     if (replica === undefined || message.to !== replica.id) this.onUnknownReplica(inbound);
     else {
-      const problem = this.refusalOf(replica, from, header, message) ?? replica.step(message);
+      const problem = this.rejectionOf(replica, from, header, message) ?? replica.step(message);
       if (problem !== 'taken') this.deps.droppedMessages.note(from, problem, group, message);
       else {
         this.deps.nearestPeer.onReceived(from, group, message);
@@ -170,15 +170,15 @@ export class MessageInbox implements RaftFrameVisitor {
   }
 
   /** Returns the reason for withholding this message from the replica, or null to deliver it. */
-  private refusalOf(
+  private rejectionOf(
     { membership, halt }: Replica,
     from: NodeId,
     header: RaftFrameHeader,
     message: Message,
   ): string | null {
     if (message.type === 'timeout_now' && halt !== null) return 'halted';
-    const refusalToLead = message.type === 'timeout_now' ? this.deps.refusalToLead() : null;
-    if (refusalToLead !== null) return refusalToLead;
+    const rejectionToLead = message.type === 'timeout_now' ? this.deps.rejectionToLead() : null;
+    if (rejectionToLead !== null) return rejectionToLead;
     const home = membership.homeOf(message.from);
     if (home === 0) membership.noteHome(message.from, from);
     else if (home !== from) return 'wrong_node';

@@ -52,7 +52,7 @@ export class SnapshotTransfers {
           return;
         }
       }
-      this.refuse(from, frame.transfer, 'unknown transfer');
+      this.reject(from, frame.transfer, 'unknown transfer');
       return;
     }
     if (frame.kind === 'done') {
@@ -98,13 +98,13 @@ export class SnapshotTransfers {
   private onOffer(from: NodeId, offer: SnapshotOffer): void {
     const replica = this.replicas.get(offer.group);
     if (replica === undefined || replica.id !== offer.to) {
-      this.refuse(from, offer.transfer, `replica ${offer.to} of group ${offer.group} is not on this node`);
+      this.reject(from, offer.transfer, `replica ${offer.to} of group ${offer.group} is not on this node`);
       return;
     }
     const { appliedIndex } = replica;
     const { term } = replica.raft;
     if (offer.term < term || offer.snapshot.index <= appliedIndex) {
-      this.refuse(
+      this.reject(
         from,
         offer.transfer,
         `not needed: the replica is already at index ${appliedIndex}, term ${term}`,
@@ -118,17 +118,17 @@ export class SnapshotTransfers {
     }
     if (!this.hasRoomFor(offer.bytes)) {
       // The file would fill the disk and crash the node, and would do so again after every restart.
-      this.refuse(from, offer.transfer, `not enough disk space for ${offer.bytes} bytes plus the reserve`);
+      this.reject(from, offer.transfer, `not enough disk space for ${offer.bytes} bytes plus the reserve`);
       return;
     }
     const earlier = this.receivers.get(offer.group);
     if (earlier?.isVerifying === true) {
-      this.refuse(from, offer.transfer, BUSY_REASONS.verifying);
+      this.reject(from, offer.transfer, BUSY_REASONS.verifying);
       return;
     }
     earlier?.suspend();
     if (this.receivers.size >= RECEIVERS_MAX) {
-      this.refuse(from, offer.transfer, BUSY_REASONS.tooMany);
+      this.reject(from, offer.transfer, BUSY_REASONS.tooMany);
       return;
     }
     const receiver = new SnapshotReceiver(this.host, replica, from, offer, this.logger, () => {
@@ -158,7 +158,7 @@ export class SnapshotTransfers {
     return false;
   }
 
-  private refuse(to: NodeId, transfer: number, reason: string): void {
+  private reject(to: NodeId, transfer: number, reason: string): void {
     this.logger.debug('snapshot rejected', { to, transfer, reason });
     this.host.sendBulk(to, encodeBulkFrame(this.w, { kind: 'done', transfer, ok: false, reason }));
   }

@@ -8,7 +8,7 @@ import type { ChangeFeed, FeedLimits } from './feed/feed.js';
 import type { Item } from './table/item.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseStats } from './state/databases.js';
-import type { SessionPops } from './state/unsettled-pops.js';
+import type { SessionPops } from './state/unacknowledged-pops.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import type { ShardLimits } from './state/shard-state.js';
 import type { ScriptRunner } from './scripts/script-runner.js';
@@ -164,8 +164,8 @@ export interface Kv extends StateMachine, ValueLengths {
    * Removes and returns the links that reads have recorded, for an `addLinks` command. Returns null if there are none.
    */
   takeReadLinks(): readonly LinkedKeys[] | null;
-  /** Whether the leader has to propose `dropStrays`, to remove keys that the shard still stores but doesn't own. */
-  readonly isDroppingStrays: boolean;
+  /** Whether the leader has to propose `dropOrphans`, to remove keys that the shard still stores but doesn't own. */
+  readonly isDroppingOrphans: boolean;
   /** Whether a placement points to this shard. A placement keeps all keys of a prefix or database in one shard. */
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` used by keys that have a placement and are never evicted. */
@@ -177,14 +177,14 @@ export interface Kv extends StateMachine, ValueLengths {
   /** The hash of the key `bytes[start, end)`. */
   hash(bytes: Uint8Array, start: number, end: number): number;
   /** Popped elements that may not have reached their clients, and so may have to be redelivered. Keyed by session. */
-  readonly unsettledPops: ReadonlyMap<number, SessionPops>;
-  /** Whether an unsettled pop's key now belongs to another shard. */
+  readonly unacknowledgedPops: ReadonlyMap<number, SessionPops>;
+  /** Whether an unacknowledged pop's key now belongs to another shard. */
   readonly hasForeignPops: boolean;
   /**
-   * Returns the elements of all unsettled pops to their keys, and yields every few milliseconds. It bypasses the log,
+   * Returns the elements of all unacknowledged pops to their keys, and yields every few milliseconds. It bypasses the log,
    * so it is only for a shard that was rebuilt from a backup. No key may be locked.
    */
-  undoUnsettledPops(): Generator<unknown, void>;
+  undoUnacknowledgedPops(): Generator<unknown, void>;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict. Null if there is no budget, or if neither the policy nor any rule allows eviction. */
@@ -226,7 +226,7 @@ export interface Kv extends StateMachine, ValueLengths {
   /**
    * Finds the item that a feed event wrote, given the event's key hash and version. Returns false if a later change has
    * replaced the item. Fills `into`, which is valid until the state changes. The event must be newer than the last
-   * hand-over of keys between shards. Otherwise, this could find an item from another shard that happens to have the
+   * slot migration between shards. Otherwise, this could find an item from another shard that happens to have the
    * same hash and version.
    */
   itemOf(hash: number, version: number, into: Item): boolean;

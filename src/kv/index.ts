@@ -41,21 +41,21 @@ export {
   commandNamed,
   COMMANDS,
   DATA_COMMAND_LIST,
-  findRow,
+  findCommandIndex,
   isRedisName,
   readCall,
 } from './commands/registry.js';
 export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';
 export * from './encoding/arguments.js';
 export * from './encoding/command-encoding.js';
-export * from './encoding/hand-over-encoding.js';
+export * from './encoding/slot-migration-encoding.js';
 export * from './encoding/result.js';
 export type * from './scripts/lua/host.js';
 export { SCRIPT_KEPT_MS } from './state/script-table.js';
 export { chargeOf, ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from './eviction/budget.js';
 export type { EvictionPolicy, Evictor } from './eviction/evictor.js';
 export { encodePopRanges, readPopRanges } from './commands/pop-ranges.js';
-export { isStranded, keyOfUndo, withStranded } from './state/unsettled-pops.js';
+export { isStranded, keyOfUndo, withStranded } from './state/unacknowledged-pops.js';
 export { CHANGES_FILTERS_MAX } from './requests/changes-command.js';
 export {
   ChangesStatus,
@@ -65,14 +65,14 @@ export {
   type Change,
   type Changes,
   type ChangesFilter,
-  type WatchedHandOver,
+  type WatchedSlotMigration,
 } from './feed/changes-encoding.js';
 export { EVENT_CLASSES, EventKind, EventName, FeedEvents } from './feed/feed-events.js';
 export {
   FEED_START,
   NO_FEED,
   type ChangeFeed,
-  type FeedAnswer,
+  type FeedResult,
   type FeedLimits,
   type FeedPosition,
 } from './feed/feed.js';
@@ -82,11 +82,11 @@ export type { RuleOptions } from './rules/rule-encoding.js';
 export type { Rule } from './rules/rule.js';
 export type { ShardRules } from './rules/shard-rules.js';
 export {
-  appendPutBack,
-  readPutBackResult,
+  appendRequeue,
+  readRequeueResult,
   completesWrites,
   encodeRedeliver,
-  encodeSettle,
+  encodeAcknowledge,
   hasElements,
   Taking,
   takingOf,
@@ -98,7 +98,7 @@ export {
   SESSION_SHARE_BYTES,
   SESSION_WINDOW,
 } from './sessions.js';
-export type { SessionPops } from './state/unsettled-pops.js';
+export type { SessionPops } from './state/unacknowledged-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { databaseOfCursor, firstCursorOf, type DatabaseStats } from './state/databases.js';
 export { SnapshotReader } from './state/snapshot.js';

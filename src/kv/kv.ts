@@ -45,7 +45,7 @@ import type { DatabaseStats, Databases } from './state/databases.js';
 import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
-import type { SessionPops } from './state/unsettled-pops.js';
+import type { SessionPops } from './state/unacknowledged-pops.js';
 import type { ItemRef } from './table/table.js';
 import { hasForeignPops, undoAllPops } from './requests/pops.js';
 import { RequestRunner } from './requests/request-runner.js';
@@ -201,7 +201,7 @@ class ShardKv implements Kv, LocalState {
     }
     const count = isReadable ? readU32(data, ENTRY_HEADER_BYTES - 4) : 0;
     // The commands of a malformed entry don't run, but their callers still get results.
-    if (!isReadable && results !== null) answerMalformed(data, results);
+    if (!isReadable && results !== null) replyMalformed(data, results);
     this.entry = {
       data,
       results,
@@ -383,8 +383,8 @@ class ShardKv implements Kv, LocalState {
   dueForReap(nowMs: number, countMax: number): readonly ItemRef[] {
     const { state } = this;
     const { databases } = state;
-    if (!state.handOver.isActive && !state.transactions.hasLocks) return databases.due(nowMs, countMax);
-    // Expired keys aren't reaped while they belong to another shard, are sealed for a hand-over, or are locked.
+    if (!state.slotMigration.isActive && !state.transactions.hasLocks) return databases.due(nowMs, countMax);
+    // Expired keys aren't reaped while they belong to another shard, are sealed for a slot migration, or are locked.
     const item = new Item();
     const mayReap = (database: number): boolean =>
       item.expiryMs !== 0 && item.expiryMs <= nowMs && state.mayChange(database, item);
@@ -439,8 +439,8 @@ class ShardKv implements Kv, LocalState {
     return list.length === 0 ? null : list;
   }
 
-  get isDroppingStrays(): boolean {
-    return this.state.handOver.isDropping;
+  get isDroppingOrphans(): boolean {
+    return this.state.slotMigration.isDropping;
   }
 
   get hasPlacedKeys(): boolean {
@@ -461,7 +461,7 @@ class ShardKv implements Kv, LocalState {
     return Math.min(sum, state.charge);
   }
 
-  get unsettledPops(): ReadonlyMap<number, SessionPops> {
+  get unacknowledgedPops(): ReadonlyMap<number, SessionPops> {
     return this.state.sessions.pops.bySession;
   }
 
@@ -469,11 +469,11 @@ class ShardKv implements Kv, LocalState {
     return hasForeignPops(this.state);
   }
 
-  *undoUnsettledPops(): Generator<unknown, void> {
+  *undoUnacknowledgedPops(): Generator<unknown, void> {
     const { state, applyOut } = this;
     const { context } = this.writes;
     this.assertBetweenEntries();
-    state.handOver.isSealed = false;
+    state.slotMigration.isSealed = false;
     context.beginRequest(applyOut, state.timestampMs);
     context.isWrite = true;
     state.work.beginSlice();
@@ -574,14 +574,14 @@ class ShardKv implements Kv, LocalState {
   figures(): KvStats {
     const { count: sessions, duplicates: sessionDuplicates } = this.state.sessions;
     const { itemCount, coldItemCount: coldItems, coldBytes } = this.state.databases;
-    const items = itemCount - this.state.handOver.strays.keyCount;
+    const items = itemCount - this.state.slotMigration.orphans.keyCount;
     return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates };
   }
 
   databaseStats(): readonly DatabaseStats[] {
-    const { databases, handOver } = this.state;
+    const { databases, slotMigration } = this.state;
     return databases.figures().flatMap((each) => {
-      const items = each.items - handOver.strays.keysIn(each.database);
+      const items = each.items - slotMigration.orphans.keysIn(each.database);
       return items > 0 ? [{ ...each, items, expiringItems: Math.min(items, each.expiringItems) }] : [];
     });
   }
@@ -599,14 +599,15 @@ class ShardKv implements Kv, LocalState {
   itemOf(hash: number, version: number, into: Item): boolean {
     const { state } = this;
     return (
-      state.databases.findVersion(hash, version, into, (database) => !state.isStray(database, into)) >= 0
+      state.databases.findVersion(hash, version, into, (database) => !state.isOrphaned(database, into)) >= 0
     );
   }
 
   sweep(cursor: number, into: Item, visit: () => void): number {
     const { state } = this;
-    const visitOwn = (): void => (state.isStray(state.databases.sweptDatabase, into) ? undefined : visit());
-    return state.databases.sweep(cursor, into, state.handOver.mayHaveStrays ? visitOwn : visit);
+    const visitOwn = (): void =>
+      state.isOrphaned(state.databases.sweptDatabase, into) ? undefined : visit();
+    return state.databases.sweep(cursor, into, state.slotMigration.mayHaveOrphans ? visitOwn : visit);
   }
 
   setSampler(sampler: KeySampler | null): void {
@@ -725,7 +726,7 @@ class ShardKv implements Kv, LocalState {
  * Reports the error `malformed` for each command that the entry claims to contain, but for no more commands than could
  * fit in the entry.
  */
-function answerMalformed(data: Uint8Array, results: EntryResults): void {
+function replyMalformed(data: Uint8Array, results: EntryResults): void {
   if (data.length < ENTRY_HEADER_BYTES) return;
   const countMax = Math.floor((data.length - ENTRY_HEADER_BYTES) / LENGTH_BYTES);
   const count = Math.min(readU32(data, ENTRY_HEADER_BYTES - 4), countMax);

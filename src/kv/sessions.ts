@@ -29,7 +29,7 @@ import {
 } from '../base/index.js';
 import { putValue, SessionFieldsSlot, type SessionGrant } from './encoding/command-encoding.js';
 import { KvError, putError, Tag } from './encoding/result.js';
-import { UnsettledPops } from './state/unsettled-pops.js';
+import { UnacknowledgedPops } from './state/unacknowledged-pops.js';
 import { Digest } from './table/hashing.js';
 
 /** Maximum number of sessions per shard, including expired sessions that haven't been dropped yet. */
@@ -58,7 +58,7 @@ export const SESSION_LIFETIME_MS_MAX = 3_600_000;
 /** A session's start time (`grantedMs`) may be at most this far ahead of the log's time. */
 const SESSION_AHEAD_MS_MAX = 60_000;
 /** The number of the special session that records which sessions are rejected after a recovery. */
-const REFUSAL = 0;
+const REJECTION = 0;
 /** Expired sessions are dropped when log time passes a multiple of this. */
 const SWEEP_MS = 5_000;
 /**
@@ -70,7 +70,7 @@ const SPARE_PLACES = 8192;
 
 export class Sessions {
   /** Pops whose replies may not have reached their clients yet. */
-  readonly pops = new UnsettledPops();
+  readonly pops = new UnacknowledgedPops();
   /** Bytes of all long replies. */
   longBytes = 0;
   /** The sum of all sessions' digests, as two 32-bit lanes (see `Digest`). */
@@ -81,7 +81,7 @@ export class Sessions {
   private readonly byNumber = new Map<number, Session>();
   private kept = 0;
   /** Sessions granted up to this time can't be opened. */
-  private refusedUpToMs = 0;
+  private rejectedUpToMs = 0;
   private readonly digest = new Digest();
   private readonly fields = new SessionFieldsSlot();
   /** The current command's session. */
@@ -93,7 +93,7 @@ export class Sessions {
 
   constructor(private readonly longBytesMax = LONG_REPLY_BYTES_MAX) {}
 
-  /** Sum of the digests of all sessions and unsettled pops, in two lanes. */
+  /** Sum of the digests of all sessions and unacknowledged pops, in two lanes. */
   get sumA(): number {
     return (this.sessionsA + this.pops.sumA) | 0;
   }
@@ -133,20 +133,20 @@ export class Sessions {
     this.isNodeSession = isNodeSession;
     this.timestampMs = timestampMs;
     this.current = null;
-    const refusal = this.open(timestampMs);
+    const rejection = this.open(timestampMs);
     const session = this.current as Session | null;
-    if (refusal !== null || session === null) {
-      putError(out, refusal ?? KvError.malformed);
+    if (rejection !== null || session === null) {
+      putError(out, rejection ?? KvError.malformed);
       // Append a timestamp for the node to use for its next session, since the node's clock may be far from log time.
-      if (isNodeSession && refusal === KvError.sessionExpired)
-        out.u64(Math.max(timestampMs, this.refusedUpToMs + 1));
+      if (isNodeSession && rejection === KvError.sessionExpired)
+        out.u64(Math.max(timestampMs, this.rejectedUpToMs + 1));
       return false;
     }
-    if (fields.lowestUnanswered > session.lowest) {
-      this.raiseLowest(session, fields.lowestUnanswered);
+    if (fields.lowestPending > session.lowest) {
+      this.raiseLowest(session, fields.lowestPending);
     }
     if (fields.sequence < session.lowest) {
-      putError(out, KvError.sequenceAnswered);
+      putError(out, KvError.sequenceAcknowledged);
       return false;
     }
     const place = session.find(fields.sequence);
@@ -182,15 +182,15 @@ export class Sessions {
     else this.addReply(session, sequence, NOT_KEPT, 0, NOT_KEPT.length, 0);
   }
 
-  /** Records that the most recently admitted write is an unsettled pop: its reply may not have reached the client. */
-  addUnsettled(undo: Uint8Array, index: LogIndex): void {
+  /** Records that the most recently admitted write is an unacknowledged pop: its reply may not have reached the client. */
+  addUnacknowledged(undo: Uint8Array, index: LogIndex): void {
     this.pops.add(this.fields.session, this.fields.sequence, undo, index);
   }
 
   /** Drops the session's replies below this sequence, as its next write would. */
-  release(number: number, lowestUnanswered: number): void {
+  release(number: number, lowestPending: number): void {
     const session = this.byNumber.get(number);
-    if (session !== undefined && number !== REFUSAL) this.raiseLowest(session, lowestUnanswered);
+    if (session !== undefined && number !== REJECTION) this.raiseLowest(session, lowestPending);
   }
 
   /** Marks a write as undone. A node that requests its reply gets `notApplied`. */
@@ -222,17 +222,17 @@ export class Sessions {
   }
 
   /** Drops all sessions, and rejects any session granted up to this time. */
-  refuseUpTo(grantedMs: number): void {
+  rejectUpTo(grantedMs: number): void {
     this.byNumber.clear();
     this.lastFound = undefined;
     this.kept = this.longBytes = this.sessionsA = this.sessionsB = 0;
-    this.restore(REFUSAL, grantedMs, SESSION_LIFETIME_MS_MAX, 0);
+    this.restore(REJECTION, grantedMs, SESSION_LIFETIME_MS_MAX, 0);
   }
 
   /** Adds a session from a snapshot. Returns null if the number is already in use or there are too many sessions. */
   restore(session: number, grantedMs: number, lifetimeMs: number, lowest: number): Session | null {
     if (this.byNumber.has(session) || this.byNumber.size >= NODES_FACTOR * SESSIONS_MAX) return null;
-    if (session === REFUSAL) this.refusedUpToMs = grantedMs;
+    if (session === REJECTION) this.rejectedUpToMs = grantedMs;
     const opened = this.add(session, grantedMs, lifetimeMs);
     this.raiseLowest(opened, lowest);
     return opened;
@@ -261,8 +261,8 @@ export class Sessions {
    * Sets `current` to the session named in `fields`, creating it if necessary. Returns an error if that isn't possible.
    */
   private open(timestampMs: number): KvError | null {
-    const { session, grantedMs, lifetimeMs, sequence, lowestUnanswered, endMs } = this.fields;
-    if (session === 0 || sequence === 0 || lowestUnanswered > sequence) return KvError.malformed;
+    const { session, grantedMs, lifetimeMs, sequence, lowestPending, endMs } = this.fields;
+    if (session === 0 || sequence === 0 || lowestPending > sequence) return KvError.malformed;
     if (endMs <= timestampMs) return KvError.sessionExpired;
     if (this.lastFound?.session !== session) this.lastFound = this.byNumber.get(session);
     const known = this.lastFound;
@@ -275,7 +275,7 @@ export class Sessions {
     if (lifetimeMs > SESSION_LIFETIME_MS_MAX || grantedMs > timestampMs + SESSION_AHEAD_MS_MAX) {
       return KvError.sessionExpired;
     }
-    if (grantedMs <= this.refusedUpToMs) return KvError.sessionExpired;
+    if (grantedMs <= this.rejectedUpToMs) return KvError.sessionExpired;
     if (this.byNumber.size >= this.limitOf(SESSIONS_MAX)) return KvError.sessionsFull;
     this.current = this.add(session, grantedMs, lifetimeMs);
     return null;
@@ -609,13 +609,13 @@ class Session implements SessionGrant {
 // with the short replies, followed by chunks of
 //
 //   u8 21 (kept) | (u8 0 (long reply) | u64 session | u64 sequence | u64 keptAtMs | value reply
-//                  or u8 1 (unsettled pop) | u64 session | u64 sequence | u64 heardAt | value undo)…
+//                  or u8 1 (unacknowledged pop) | u64 session | u64 sequence | u64 heardAt | value undo)…
 //
 // All sessions are copied when the snapshot starts, because they keep changing.
 
 export const CHUNK_SESSIONS = 3;
 export const CHUNK_KEPT = 21;
-const Kept = { longReply: 0, unsettledPop: 1 } as const;
+const Kept = { longReply: 0, unacknowledgedPop: 1 } as const;
 /** A chunk ends after the session or record that makes it this long. */
 const CHUNK_BYTES = 64 * 1024;
 
@@ -650,7 +650,7 @@ export function encodeSessions(sessions: Sessions): Uint8Array[] {
     }
   }
   for (const [session, { heardAt, undos }] of sessions.pops.bySession)
-    for (const [sequence, undo] of undos) putKept(Kept.unsettledPop, session, sequence, heardAt, undo);
+    for (const [sequence, undo] of undos) putKept(Kept.unacknowledgedPop, session, sequence, heardAt, undo);
   endChunk(1);
   return chunks;
 }
@@ -694,6 +694,6 @@ export function readKept(reader: ByteReader, into: Sessions): boolean {
   const sequence = reader.u64();
   const at = reader.u64();
   const bytes = reader.view(reader.u32());
-  if (kind === Kept.unsettledPop) return into.pops.add(session, sequence, copyBytes(bytes), at);
+  if (kind === Kept.unacknowledgedPop) return into.pops.add(session, sequence, copyBytes(bytes), at);
   return kind === Kept.longReply && into.restoreReply(session, sequence, bytes, at);
 }

@@ -10,7 +10,7 @@
  *                                              (the shards' memory shares; ignored if the map has changed since)
  *   raise:  u8 8 | u32 to                      (raises the cluster version, if every node supports it)
  *
- * The other commands are in node-commands.ts, plan-commands.ts, hand-overs.ts, recoveries.ts and events.ts. state.ts
+ * The other commands are in node-commands.ts, plan-commands.ts, slot-migrations.ts, recoveries.ts and events.ts. state.ts
  * describes the encoding of users and skipped requests.
  *
  * Result: u8 0 | u32 id | [encoded state]                 applied; id is the affected plan or node (0: none), and only
@@ -27,9 +27,14 @@ import {
   type WallMs,
 } from '../base/index.js';
 import { applyAdmit, applyForget, applyRegister } from './node-commands.js';
-import { raiseRefusal, readRaise, replicasRefusal } from './node-states.js';
-import { CommandKind, refused, type MetaOutcome } from './outcome.js';
-import { applyBeginHandOver, applyHandOverStep, applyPlace, applyRetire } from './hand-overs.js';
+import { raiseRejection, readRaise, replicasRejection } from './node-states.js';
+import { CommandKind, rejected, type MetaOutcome } from './outcome.js';
+import {
+  applyBeginSlotMigration,
+  applySlotMigrationStep,
+  applyPlace,
+  applyRetire,
+} from './slot-migrations.js';
 import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
 import {
   applyRecovered,
@@ -138,8 +143,8 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
     }
     case CommandKind.raise: {
       const to = readRaise(r);
-      const refusal = raiseRefusal(state, to);
-      if (refusal !== null) return refused(state, 'UNSUPPORTED_VERSION', refusal);
+      const rejection = raiseRejection(state, to);
+      if (rejection !== null) return rejected(state, 'UNSUPPORTED_VERSION', rejection);
       if (to === state.clusterVersion) return { state, nodeId: 0 };
       return { state: { ...state, clusterVersion: to, mapVersion: state.mapVersion + 1 }, nodeId: 0 };
     }
@@ -150,8 +155,8 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
     case CommandKind.set: {
       const settings = withSetting(state.settings, r);
       if (settings === state.settings) return { state, nodeId: 0 };
-      const refusal = replicasRefusal(state, settings);
-      if (refusal !== null) return refused(state, 'REFUSED', refusal);
+      const rejection = replicasRejection(state, settings);
+      if (rejection !== null) return rejected(state, 'REJECTED', rejection);
       return { state: { ...state, settings, mapVersion: state.mapVersion + 1 }, nodeId: 0 };
     }
     case CommandKind.shares: {
@@ -185,10 +190,10 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
       return skipRequest(state, r.u64(), decodeSkipped(r));
     case CommandKind.place:
       return applyPlace(state, r);
-    case CommandKind.beginHandOver:
-      return applyBeginHandOver(state, r, nowMs);
-    case CommandKind.handOverStep:
-      return applyHandOverStep(state, r, nowMs);
+    case CommandKind.beginSlotMigration:
+      return applyBeginSlotMigration(state, r, nowMs);
+    case CommandKind.slotMigrationStep:
+      return applySlotMigrationStep(state, r, nowMs);
     case CommandKind.retire:
       return applyRetire(state, r, nowMs);
     default:
@@ -198,7 +203,7 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
 
 function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutcome {
   if (version !== (state.users?.version ?? 0))
-    return refused(state, 'STALE_MAP', 'the users were changed concurrently');
+    return rejected(state, 'STALE_MAP', 'the users were changed concurrently');
   const mapVersion = state.mapVersion + 1;
   return { state: { ...state, mapVersion, users: { version: mapVersion, table } }, nodeId: 0 };
 }
@@ -210,9 +215,13 @@ function skipRequest(state: MetaState, seen: MapVersion, request: SkippedRequest
   // date. A node that has restarted since then may have applied the request that is to be skipped, and a new member
   // wasn't queried at all.
   if (seen !== mapVersion)
-    return refused(state, 'REFUSED', 'the cluster changed while the replicas were being checked; try again');
+    return rejected(
+      state,
+      'REJECTED',
+      'the cluster changed while the replicas were being checked; try again',
+    );
   if (skipped.length >= SKIPPED_REQUESTS_MAX)
-    return refused(state, 'REFUSED', `a cluster can skip at most ${SKIPPED_REQUESTS_MAX} requests`);
+    return rejected(state, 'REJECTED', `a cluster can skip at most ${SKIPPED_REQUESTS_MAX} requests`);
   return { state: { ...state, skipped: [...skipped, request], mapVersion: mapVersion + 1 }, nodeId: 0 };
 }
 
@@ -220,9 +229,9 @@ function report(state: MetaState, group: GroupId, members: GroupMembers): MetaOu
   const known = membersOf(state, group);
   if (known === null || members.configurationVersion <= known.configurationVersion)
     return { state, nodeId: 0 };
-  const problem = refusalOfReport(state, known, members);
+  const problem = rejectionOfReport(state, known, members);
   if (problem !== null)
-    return refused(state, 'REFUSED', `group ${group}'s leader can't have this configuration: ${problem}`);
+    return rejected(state, 'REJECTED', `group ${group}'s leader can't have this configuration: ${problem}`);
   const next = inFormerOrder(known, members);
   const mapVersion = state.mapVersion + 1;
   if (group === META_GROUP) return { state: { ...state, mapVersion, metaGroup: next }, nodeId: 0 };
@@ -264,7 +273,7 @@ const VERSIONS_MISSED_MAX = 1_000;
 const RECOVERIES_MISSED_MAX = 100;
 
 /** Why a report with a higher version is impossible, or null if it is possible. */
-export function refusalOfReport(
+export function rejectionOfReport(
   { nextNodeId }: MetaState,
   known: GroupMembers,
   { configurationVersion, highestId, replicas }: GroupMembers,

@@ -21,7 +21,7 @@ import {
 import type { ClusterEventKind } from '../ports/index.js';
 import { HOLD_PREFIX } from './holds.js';
 import { CommandKind } from './outcome.js';
-import { describeSlots } from './hand-overs.js';
+import { describeSlots } from './slot-migrations.js';
 import { isRetired, placementsOf } from './ownership.js';
 import { isMoveFinished, type Move, type Plan, type ReplicaPlacement } from './plans.js';
 import { historyOf } from './recoveries.js';
@@ -303,29 +303,29 @@ function addPlanEvents(before: MetaState, after: MetaState, add: AddEvent): void
     const name = `plan ${plan.id} (${plan.kind})`;
     if (former === undefined) {
       const why = plan.note === '' ? '' : `: ${plan.note}`;
-      const moves = plan.handOver === undefined ? ` with ${count(plan.moves.length, 'move')}` : '';
-      add('plan_started', `${name} started${moves}${why}`, plan.node, plan.handOver?.source);
+      const moves = plan.slotMigration === undefined ? ` with ${count(plan.moves.length, 'move')}` : '';
+      add('plan_started', `${name} started${moves}${why}`, plan.node, plan.slotMigration?.source);
       continue;
     }
     addMoveEvents(former, plan, add);
-    addHandOverEvents(former, plan, add);
+    addSlotMigrationEvents(former, plan, add);
     if (former.state !== plan.state) add('plan_state', `${name} is ${plan.state}`, plan.node);
   }
 }
 
-function addHandOverEvents(former: Plan, { id, kind, state, handOver }: Plan, add: AddEvent): void {
-  if (handOver === undefined) return;
-  const { source, target, slots, placements, isCommitted, note } = handOver;
-  if (isCommitted && former.handOver?.isCommitted === false) {
+function addSlotMigrationEvents(former: Plan, { id, kind, state, slotMigration }: Plan, add: AddEvent): void {
+  if (slotMigration === undefined) return;
+  const { source, target, slots, placements, isCommitted, note } = slotMigration;
+  if (isCommitted && former.slotMigration?.isCommitted === false) {
     const what =
       placements === null
         ? `${describeSlots(slots)} moved from shard ${source} to shard ${target}`
         : "a placement's keys moved to their shards";
-    add('hand_over', `${what} (plan ${id})`, 0, target);
+    add('slot_migration', `${what} (plan ${id})`, 0, target);
   }
   if (state === 'aborting' && former.state !== 'aborting')
     add(
-      'hand_over_aborted',
+      'slot_migration_aborted',
       `plan ${id} (${kind}) moved no keys${note === '' ? '' : `: ${note}`}`,
       0,
       source,

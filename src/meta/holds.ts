@@ -1,11 +1,11 @@
 /**
- * A hold blocks hand-overs, which are transfers of keys between shards. A restore from a backup takes a hold while it
+ * A hold blocks slot migrations, which are transfers of keys between shards. A restore from a backup takes a hold while it
  * runs (docs/decisions/0115-changing-shards.md). Each hold is stored as an entry among the settings:
  *
  *   hold:PURPOSE:ID = expiration time in Unix milliseconds
  *
  * A hold is in effect for as long as its entry exists, even past its expiration time. That time only tells the meta
- * group's leader when to remove the entry. So if a restore still finds its entry, no hand-over has started since the
+ * group's leader when to remove the entry. So if a restore still finds its entry, no slot migration has started since the
  * hold was taken.
  */
 import type { WallMs } from '../base/index.js';
@@ -15,10 +15,10 @@ export const HOLD_PREFIX = 'hold:';
 
 /**
  * This hold is set when the meta group is recovered after losing its majority (recoveries.ts). It never expires, and is
- * removed once the shards have confirmed that the map includes all their hand-overs.
+ * removed once the shards have confirmed that the map includes all their slot migrations.
  *
  * Each shard has an epoch: the map version since which it has owned its current keys. Epochs are compared to detect
- * missing hand-overs, so while this hold exists, a shard may get a new epoch only when a hand-over commits.
+ * missing slot migrations, so while this hold exists, a shard may get a new epoch only when a slot migration commits.
  */
 export const RECOVERY_HOLD = `${HOLD_PREFIX}recovery`;
 export const UNCONFIRMED = 'the meta group was recovered, and some shards have not confirmed their slots yet';

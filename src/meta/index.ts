@@ -10,7 +10,7 @@ export {
   encodeConfirmOwnership,
   encodeMetaRecovered,
   historyOf,
-  lacksHandOversOf,
+  lacksSlotMigrationsOf,
   openRecovery,
   recoveryFrom,
   REPLICA_ID_GAP,
@@ -34,7 +34,7 @@ export {
   encodeForget,
   encodeRegister,
   knowsStart,
-  refusalToForget,
+  rejectionToForget,
   type NodeStart,
 } from './node-commands.js';
 export * from './node-states.js';
@@ -54,8 +54,8 @@ export {
   isAbortable,
   isMoveFinished,
   isPlanFinished,
-  type HandOver,
-  type HandOverPhase,
+  type SlotMigration,
+  type SlotMigrationPhase,
   type Move,
   type MovePhase,
   type NewMove,
@@ -63,26 +63,26 @@ export {
   type PlanKind,
   type PlanState,
   type ReplicaPlacement,
-  type WantedHandOver,
+  type WantedSlotMigration,
 } from './plans.js';
 export { isSkipped, USER_TABLE_BYTES_MAX, type SkippedRequest, type StoredUsers } from './state.js';
-export { joinRefusal, upgradeTarget } from './node-states.js';
+export { joinRejection, upgradeTarget } from './node-states.js';
 export { SETTING_VALUE_MAX } from './settings-and-shares.js';
 export * from './ownership.js';
 export {
   describeSlots,
-  encodeBeginHandOver,
-  encodeHandOverStep,
+  encodeBeginSlotMigration,
+  encodeSlotMigrationStep,
   encodePlace,
   encodeRetire,
-  handOverProblem,
+  slotMigrationProblem,
   movesKeys,
   SHARDS_MAX,
-  whyHandOversWait,
-  type HandOverKind,
-  type HandOverProblem,
-  type HandOverStep,
-  type NewHandOver,
-} from './hand-overs.js';
+  whySlotMigrationsWait,
+  type SlotMigrationKind,
+  type SlotMigrationProblem,
+  type SlotMigrationStep,
+  type NewSlotMigration,
+} from './slot-migrations.js';
 export { LEADERS_BY_LOAD_ENTRY } from './settings-and-shares.js';
 export { REPLACED_NODES_ENTRY, replacementsOf } from './replaced-nodes.js';

@@ -21,7 +21,7 @@ import { decodeMetaState, EMPTY_META, encodeMetaState, type MetaState } from './
 /** The first result byte for a command that couldn't be decoded. */
 const MALFORMED = 6;
 /** The first result byte for a rejected command. */
-const REFUSED = 7;
+const REJECTED = 7;
 
 export class MetaMachine implements StateMachine {
   private current: MetaState = EMPTY_META;
@@ -59,8 +59,8 @@ export class MetaMachine implements StateMachine {
     try {
       if (command[0] === CommandKind.recordEvents) return this.recordEvents(command);
       const outcome = applyMetaCommand(this.current, command, this.stampMs);
-      if (outcome.refusal !== undefined) {
-        this.refuse(outcome.code ?? 'INTERNAL', outcome.refusal);
+      if (outcome.rejection !== undefined) {
+        this.reject(outcome.code ?? 'INTERNAL', outcome.rejection);
         return;
       }
       this.change(outcome.state);
@@ -90,8 +90,8 @@ export class MetaMachine implements StateMachine {
   }
 
   /** Writes the same bytes as a shard's `failed` result, so that callers can decode both the same way. */
-  private refuse(code: ErrorReason, message: string): void {
-    this.result.u8(REFUSED);
+  private reject(code: ErrorReason, message: string): void {
+    this.result.u8(REJECTED);
     this.result.u8(ERROR_REASONS[code].number);
     this.result.string16(message);
     this.result.u32(0);

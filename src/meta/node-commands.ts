@@ -29,14 +29,14 @@ import {
   type MetaState,
   type NodeProfile,
 } from './state.js';
-import { CommandKind, refused, type MetaOutcome } from './outcome.js';
-import { isAsReported, joinRefusal, noSuchNode, SETTING_ADMISSION, withNodeState } from './node-states.js';
+import { CommandKind, rejected, type MetaOutcome } from './outcome.js';
+import { isAsReported, joinRejection, noSuchNode, SETTING_ADMISSION, withNodeState } from './node-states.js';
 import { abort, groupOn } from './plan-commands.js';
 import { isMoveFinished, isPlanFinished } from './plans.js';
 import { withReplacements } from './replaced-nodes.js';
 
 /**
- * The first node's instance id is part of the shards' hash seed (node/replicas/replica-loader.ts), so this node is
+ * The first node's instance id is part of the shards' hash seed (replicas/replica-loader.ts), so this node is
  * never forgotten.
  */
 const FIRST_NODE: NodeId = 1;
@@ -77,8 +77,8 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
   const instanceId = r.string16();
   const [addresses, versions, profile] = [decodeAddresses(r), decodeVersions(r), decodeProfile(r)];
   const known = state.nodes.find((node) => node.instanceId === instanceId);
-  const refusal = joinRefusal(state, known?.id ?? null, addresses.grpc, versions);
-  if (refusal !== null) return refused(state, 'UNSUPPORTED_VERSION', refusal);
+  const rejection = joinRejection(state, known?.id ?? null, addresses.grpc, versions);
+  if (rejection !== null) return rejected(state, 'UNSUPPORTED_VERSION', rejection);
   if (known === undefined) {
     const admission = state.settings.find(({ name }) => name === SETTING_ADMISSION)?.value;
     const id = state.nextNodeId;
@@ -93,10 +93,10 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
     const joined = withProfile({ ...state, nodes, nextNodeId: id + 1 }, { ...profile, node: id });
     return { state: withReplacements(joined, id, true), nodeId: id };
   }
-  if (known.state === 'removed') return refusedAsRemoved(state, known.id);
+  if (known.state === 'removed') return rejectedAsRemoved(state, known.id);
   const before = state.profiles.find(({ node }) => node === known.id);
   if (before !== undefined && isOlder(profile, before))
-    return refused(
+    return rejected(
       state,
       'OLD_DATA_DIRECTORY',
       `this data directory is an old or duplicate copy of node ${known.id}'s: this is its boot number ${profile.bootNumber}, ` +
@@ -108,9 +108,9 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
   return { state: withReplacements(restarted, known.id, false), nodeId: known.id };
 }
 
-function refusedAsRemoved(state: MetaState, node: NodeId): MetaOutcome {
+function rejectedAsRemoved(state: MetaState, node: NodeId): MetaOutcome {
   const next = 'start it with an empty data directory to join as a new node';
-  return refused(state, 'NODE_REMOVED', `node ${node} was removed from the cluster; ${next}`);
+  return rejected(state, 'NODE_REMOVED', `node ${node} was removed from the cluster; ${next}`);
 }
 
 function isOlder(start: StartProfile, known: NodeProfile): boolean {
@@ -133,9 +133,9 @@ function withProfile(state: MetaState, profile: NodeProfile): MetaState {
 export function applyAdmit(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
   const id = r.u32();
   const node = state.nodes.find((known) => known.id === id);
-  if (node === undefined) return refused(state, 'INVALID_ARGUMENT', noSuchNode(state, id));
+  if (node === undefined) return rejected(state, 'INVALID_ARGUMENT', noSuchNode(state, id));
   if (node.state === 'removed')
-    return refused(state, 'REFUSED', `node ${id} was removed and can't come back under the same id`);
+    return rejected(state, 'REJECTED', `node ${id} was removed and can't come back under the same id`);
   let after = state;
   for (const plan of state.plans) {
     const isLeaving = plan.kind === 'drain' || plan.kind === 'remove';
@@ -155,7 +155,7 @@ export function encodeForget({ node, bootNumber, nonce }: NodeProfile): Uint8Arr
 }
 
 /** Why the node can't be forgotten, or null if it can. */
-export function refusalToForget(state: MetaState, id: NodeId): string | null {
+export function rejectionToForget(state: MetaState, id: NodeId): string | null {
   const node = state.nodes.find((known) => known.id === id);
   if (node === undefined) return noSuchNode(state, id);
   // A removed node is remembered so that it is rejected if it returns. A draining node leaves through a plan instead.
@@ -177,11 +177,11 @@ export function refusalToForget(state: MetaState, id: NodeId): string | null {
 
 export function applyForget(state: MetaState, r: ByteReader): MetaOutcome {
   const [id, bootNumber, nonce] = [r.u32(), r.u64(), r.string16()];
-  const refusal = refusalToForget(state, id);
-  if (refusal !== null) return refused(state, 'REFUSED', refusal);
+  const rejection = rejectionToForget(state, id);
+  if (rejection !== null) return rejected(state, 'REJECTED', rejection);
   const last = state.profiles.find((profile) => profile.node === id);
   if (last?.bootNumber !== bootNumber || last.nonce !== nonce)
-    return refused(state, 'REFUSED', `node ${id} has restarted`);
+    return rejected(state, 'REJECTED', `node ${id} has restarted`);
   const nodes = state.nodes.filter((node) => node.id !== id);
   const profiles = state.profiles.filter(({ node }) => node !== id);
   return { state: { ...state, nodes, profiles, mapVersion: state.mapVersion + 1 }, nodeId: id };

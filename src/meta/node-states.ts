@@ -59,7 +59,7 @@ export function withNodeState(state: MetaState, node: NodeId, to: MetaNode['stat
  * Why the node can't leave, or null if it can. Enough nodes must remain for each shard's replicas. A node that is down
  * still counts, because the log doesn't record which nodes are down.
  */
-export function refusalToLeave(state: MetaState, id: NodeId): string | null {
+export function rejectionToLeave(state: MetaState, id: NodeId): string | null {
   const node = state.nodes.find((known) => known.id === id);
   if (node === undefined) return noSuchNode(state, id);
   if (node.state === 'removed') return `node ${id} was already removed`;
@@ -76,7 +76,7 @@ export function refusalToLeave(state: MetaState, id: NodeId): string | null {
 }
 
 /** Why the number of replicas can't change to the value in these settings, or null if it can. */
-export function replicasRefusal(state: MetaState, settings: MetaState['settings']): string | null {
+export function replicasRejection(state: MetaState, settings: MetaState['settings']): string | null {
   if (replicasIn(settings) === replicasIn(state.settings)) return null;
   const wanted = wantedReplicas({ ...state, settings });
   const nodes = machinesOf(state, (node) => node.state === 'up').size;
@@ -126,7 +126,7 @@ export function readRaise(r: ByteReader): number {
 }
 
 /** Why a node whose build supports these versions can't join, or null if it can. */
-export function joinRefusal(
+export function joinRejection(
   state: MetaState,
   nodeId: number | null,
   address: string,
@@ -143,7 +143,7 @@ export function joinRefusal(
 }
 
 /** Why the version can't be raised yet. Null if it can be, or already has been. */
-export function raiseRefusal(state: MetaState, to: number): string | null {
+export function raiseRejection(state: MetaState, to: number): string | null {
   const { clusterVersion } = state;
   if (state.clusterId === '') return 'the cluster is still being created';
   if (to === clusterVersion) return null;

@@ -21,8 +21,8 @@ export const CommandKind = {
   recordEvents: 24,
   skipRequest: 25,
   place: 26,
-  beginHandOver: 27,
-  handOverStep: 28,
+  beginSlotMigration: 27,
+  slotMigrationStep: 28,
   retire: 29,
   adoptShards: 34,
   confirmOwnership: 35,
@@ -35,10 +35,10 @@ export interface MetaOutcome {
   /** The plan that the command affected, if any. */
   readonly planId?: number;
   /** Why the command was rejected, as a message and a code. Both are absent if it succeeded. */
-  readonly refusal?: string;
+  readonly rejection?: string;
   readonly code?: ErrorReason;
 }
 
-export function refused(state: MetaState, code: ErrorReason, refusal: string): MetaOutcome {
-  return { state, nodeId: 0, code, refusal };
+export function rejected(state: MetaState, code: ErrorReason, rejection: string): MetaOutcome {
+  return { state, nodeId: 0, code, rejection };
 }

@@ -1,4 +1,4 @@
-/** Which keys each shard owns, according to the meta group (docs/decisions/0110-hand-over.md). */
+/** Which keys each shard owns, according to the meta group (docs/decisions/0110-slot-migration.md). */
 import {
   containsSlots,
   hasSlots,
@@ -10,14 +10,16 @@ import {
   type Ownership,
   type SlotRange,
 } from '../base/index.js';
-import { isPlanFinished, type HandOver, type Plan } from './plans.js';
+import { isPlanFinished, type SlotMigration, type Plan } from './plans.js';
 import type { MetaShard, MetaState } from './state.js';
 
-export type HandOverPlan = Plan & { readonly handOver: HandOver };
+export type SlotMigrationPlan = Plan & { readonly slotMigration: SlotMigration };
 
-/** The unfinished hand-over (a transfer of keys between shards), if any. There is at most one. */
-export function openHandOver({ plans }: Pick<MetaState, 'plans'>): HandOverPlan | undefined {
-  return plans.find((plan): plan is HandOverPlan => plan.handOver !== undefined && !isPlanFinished(plan));
+/** The unfinished slot migration (a transfer of keys between shards), if any. There is at most one. */
+export function openSlotMigration({ plans }: Pick<MetaState, 'plans'>): SlotMigrationPlan | undefined {
+  return plans.find(
+    (plan): plan is SlotMigrationPlan => plan.slotMigration !== undefined && !isPlanFinished(plan),
+  );
 }
 
 export function placementsOf({ placements = NO_PLACEMENTS }: Pick<MetaState, 'placements'>): KeyPlacements {
@@ -52,22 +54,22 @@ export function isRetired(state: MetaState, group: GroupId): boolean {
  * Whether the shard gives up or receives keys. A placement is a rule that keeps all keys of a prefix or database in one
  * shard, so changing one involves every shard that has slots.
  */
-export function takesPart({ source, target, placements }: HandOver, shard: MetaShard): boolean {
+export function takesPart({ source, target, placements }: SlotMigration, shard: MetaShard): boolean {
   return placements === null ? shard.id === source || shard.id === target : hasSlots(shard);
 }
 
 /** The ownership (epoch, slots and placements) that the shard must apply to match this state. */
 export function ownershipOf(state: MetaState, shard: MetaShard): Ownership {
   const { epoch = 0, firstSlot, lastSlot } = shard;
-  const handOver = openHandOver(state)?.handOver;
-  const isInAttempt = handOver?.phase === 'copying' && takesPart(handOver, shard);
-  const next = isInAttempt ? keysAfter(state, handOver, shard) : null;
+  const slotMigration = openSlotMigration(state)?.slotMigration;
+  const isInAttempt = slotMigration?.phase === 'copying' && takesPart(slotMigration, shard);
+  const next = isInAttempt ? keysAfter(state, slotMigration, shard) : null;
   return { epoch, firstSlot, lastSlot, placements: placementsOf(state), next };
 }
 
-/** What the shard will own after a pending hand-over commits. */
-export function keysAfter(state: MetaState, handOver: HandOver, shard: MetaShard): OwnedKeys {
-  const { source, target, slots, placements } = handOver;
+/** What the shard will own after a pending slot migration commits. */
+export function keysAfter(state: MetaState, slotMigration: SlotMigration, shard: MetaShard): OwnedKeys {
+  const { source, target, slots, placements } = slotMigration;
   const { firstSlot, lastSlot } =
     shard.id === source ? slotsWithout(shard, slots) : shard.id === target ? slotsWith(shard, slots) : shard;
   return { firstSlot, lastSlot, placements: placements ?? placementsOf(state) };

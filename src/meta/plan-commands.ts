@@ -17,10 +17,10 @@
  */
 import type { ByteReader } from '../base/index.js';
 import { ByteWriter, META_GROUP, type GroupId, type NodeId, type WallMs } from '../base/index.js';
-import { abortHandOver, HAND_OVER_KINDS } from './hand-overs.js';
+import { abortSlotMigration, SLOT_MIGRATION_KINDS } from './slot-migrations.js';
 import { isOwnershipUnconfirmed, UNCONFIRMED } from './holds.js';
-import { CommandKind, refused, type MetaOutcome } from './outcome.js';
-import { refusalToLeave, withNodeState } from './node-states.js';
+import { CommandKind, rejected, type MetaOutcome } from './outcome.js';
+import { rejectionToLeave, withNodeState } from './node-states.js';
 import {
   decodeNewMoves,
   encodeNewMoves,
@@ -129,10 +129,10 @@ export function applyBeginPlan(state: MetaState, r: ByteReader, nowMs: WallMs): 
   const node = r.u32();
   const note = r.string16();
   const moves = decodeNewMoves(r);
-  if (HAND_OVER_KINDS.some((each) => each === kind)) throw new RangeError(`a ${kind} has no moves`);
+  if (SLOT_MIGRATION_KINDS.some((each) => each === kind)) throw new RangeError(`a ${kind} has no moves`);
   if (kind === 'recover') {
     const prepared = prepareRecovery(state, moves, nowMs);
-    if ('answer' in prepared) return prepared.answer;
+    if ('reply' in prepared) return prepared.reply;
     const { ready, move } = prepared;
     return begin(
       ready,
@@ -142,7 +142,7 @@ export function applyBeginPlan(state: MetaState, r: ByteReader, nowMs: WallMs): 
   }
   for (const move of moves) {
     const problem = problemOf(state, move);
-    if (problem !== null) return refused(state, 'REFUSED', problem);
+    if (problem !== null) return rejected(state, 'REJECTED', problem);
   }
   const begun = moves.map((move): Move => ({ ...move, phase: 'planned', sinceMs: nowMs, note: '' }));
   if (id !== 0) return extend(state, id, begun);
@@ -151,8 +151,8 @@ export function applyBeginPlan(state: MetaState, r: ByteReader, nowMs: WallMs): 
     (plan) => plan.kind === kind && plan.node === node && !isPlanFinished(plan),
   );
   if (running !== undefined) return { state, nodeId: 0, planId: running.id };
-  const problem = refusalToLeave(state, node);
-  if (problem !== null) return refused(state, 'REFUSED', problem);
+  const problem = rejectionToLeave(state, node);
+  if (problem !== null) return rejected(state, 'REJECTED', problem);
   const draining = withNodeState(state, node, 'draining');
   return begin(draining, { kind, node, note, moves: begun }, nowMs);
 }
@@ -169,9 +169,13 @@ function begin(
 
 function extend(state: MetaState, id: number, moves: readonly Move[]): MetaOutcome {
   const plan = state.plans.find((known) => known.id === id);
-  if (plan === undefined) return refused(state, 'INVALID_ARGUMENT', noSuchPlan(state, id));
-  if (plan.state !== 'running' || plan.handOver !== undefined || plan.moves.length + moves.length > MOVES_MAX)
-    return refused(state, 'REFUSED', `plan ${id} is ${plan.state}, so no moves can be added to it`);
+  if (plan === undefined) return rejected(state, 'INVALID_ARGUMENT', noSuchPlan(state, id));
+  if (
+    plan.state !== 'running' ||
+    plan.slotMigration !== undefined ||
+    plan.moves.length + moves.length > MOVES_MAX
+  )
+    return rejected(state, 'REJECTED', `plan ${id} is ${plan.state}, so no moves can be added to it`);
   return { state: withPlan(state, { ...plan, moves: [...plan.moves, ...moves] }), nodeId: 0, planId: id };
 }
 
@@ -213,16 +217,17 @@ export function applyAdvance(state: MetaState, r: ByteReader, nowMs: WallMs): Me
   const plan = state.plans.find((known) => known.id === id);
   const move = plan?.moves[index];
   if (plan === undefined || move === undefined)
-    return refused(state, 'REFUSED', `plan ${id} has no move ${index}`);
+    return rejected(state, 'REJECTED', `plan ${id} has no move ${index}`);
   if (
     move.phase !== from ||
     !mayFollow(from, to) ||
     (replicas.length > 0 && replicas.length !== move.add.length)
   )
-    return refused(state, 'REFUSED', `move ${index} of plan ${id} can't go from ${move.phase} to ${to}`);
+    return rejected(state, 'REJECTED', `move ${index} of plan ${id} can't go from ${move.phase} to ${to}`);
   const isForward = to === 'adding' || to === 'switching';
-  if (plan.state === 'aborting' && isForward) return refused(state, 'REFUSED', `plan ${id} is being aborted`);
-  if (plan.state === 'paused' && isForward) return refused(state, 'REFUSED', `plan ${id} is paused`);
+  if (plan.state === 'aborting' && isForward)
+    return rejected(state, 'REJECTED', `plan ${id} is being aborted`);
+  if (plan.state === 'paused' && isForward) return rejected(state, 'REJECTED', `plan ${id} is paused`);
   const add = move.add.map((placement, i) => ({ ...placement, replica: replicas[i] ?? placement.replica }));
   const next: Move = { ...move, add, phase: to, sinceMs: nowMs, note };
   const moves = plan.moves.map((known, i) => (i === index ? next : known));
@@ -244,29 +249,33 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
   const id = r.u32();
   const steer = nameOf(PLAN_ACTIONS, r.u8());
   const plan = state.plans.find((known) => known.id === id);
-  if (plan === undefined) return refused(state, 'INVALID_ARGUMENT', noSuchPlan(state, id));
+  if (plan === undefined) return rejected(state, 'INVALID_ARGUMENT', noSuchPlan(state, id));
   if (isPlanFinished(plan)) {
     if (steer === 'end') return { state, nodeId: 0, planId: id };
-    return refused(state, 'REFUSED', `plan ${id} is already ${plan.state}`);
+    return rejected(state, 'REJECTED', `plan ${id} is already ${plan.state}`);
   }
   switch (steer) {
     case 'pause':
     case 'resume':
-      if (plan.state === 'aborting') return refused(state, 'REFUSED', `plan ${id} is being aborted`);
+      if (plan.state === 'aborting') return rejected(state, 'REJECTED', `plan ${id} is being aborted`);
       return {
         state: withPlan(state, { ...plan, state: steer === 'pause' ? 'paused' : 'running' }),
         nodeId: 0,
         planId: id,
       };
     case 'abort':
-      if (plan.handOver?.isCommitted === true)
-        return refused(
+      if (plan.slotMigration?.isCommitted === true)
+        return rejected(
           state,
-          'REFUSED',
+          'REJECTED',
           `plan ${id} has already handed over its keys and is only cleaning up`,
         );
-      if (plan.handOver !== undefined && isOwnershipUnconfirmed(state))
-        return refused(state, 'REFUSED', `plan ${id} may have already handed over its keys: ${UNCONFIRMED}`);
+      if (plan.slotMigration !== undefined && isOwnershipUnconfirmed(state))
+        return rejected(
+          state,
+          'REJECTED',
+          `plan ${id} may have already handed over its keys: ${UNCONFIRMED}`,
+        );
       return { state: abort(state, plan, nowMs), nodeId: 0, planId: id };
     case 'end':
       return end(state, plan, nowMs);
@@ -278,8 +287,8 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
  * rest finish as planned.
  */
 export function abort(state: MetaState, plan: Plan, nowMs: WallMs): MetaState {
-  const { handOver } = plan;
-  if (handOver !== undefined) return abortHandOver(state, { ...plan, handOver }, '', nowMs);
+  const { slotMigration } = plan;
+  if (slotMigration !== undefined) return abortSlotMigration(state, { ...plan, slotMigration }, '', nowMs);
   const moves = plan.moves.map((move): Move => {
     if (!isAbortable(move)) return move;
     return { ...move, phase: move.phase === 'planned' ? 'aborted' : 'aborting', sinceMs: nowMs };
@@ -293,13 +302,13 @@ export function abort(state: MetaState, plan: Plan, nowMs: WallMs): MetaState {
 function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
   const open = plan.moves.find((move) => !isMoveFinished(move));
   if (open !== undefined)
-    return refused(
+    return rejected(
       state,
-      'REFUSED',
+      'REJECTED',
       `plan ${plan.id} isn't finished: a move of shard ${open.group} is ${open.phase}`,
     );
-  if (plan.handOver !== undefined && plan.handOver.phase !== 'over')
-    return refused(state, 'REFUSED', `plan ${plan.id} isn't finished: it is ${plan.handOver.phase}`);
+  if (plan.slotMigration !== undefined && plan.slotMigration.phase !== 'over')
+    return rejected(state, 'REJECTED', `plan ${plan.id} isn't finished: it is ${plan.slotMigration.phase}`);
   // A drain is done when the node has no replicas left, regardless of what happened to individual moves.
   const isAboutNode = plan.kind === 'drain' || plan.kind === 'remove';
   const isFailed = !isAboutNode && plan.moves.some(({ phase }) => phase === 'aborted');
@@ -308,11 +317,11 @@ function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
   if (plan.kind === 'remove' && !isAborted) {
     const group = groupOn(state, plan.node);
     if (group !== null)
-      return refused(state, 'REFUSED', `node ${plan.node} still has a replica of group ${group}`);
+      return rejected(state, 'REJECTED', `node ${plan.node} still has a replica of group ${group}`);
     after = withNodeState(state, plan.node, 'removed');
   }
-  // Nodes receive plans along with the shard map, so raise the map's version to tell them that the hand-over is over.
-  if (plan.handOver !== undefined) after = { ...state, mapVersion: state.mapVersion + 1 };
+  // Nodes receive plans along with the shard map, so raise the map's version to tell them that the slot migration is over.
+  if (plan.slotMigration !== undefined) after = { ...state, mapVersion: state.mapVersion + 1 };
   const ended: Plan = { ...plan, state: isAborted ? 'aborted' : 'done', endedMs: nowMs };
   return { state: forgetOldest(withPlan(after, ended)), nodeId: 0, planId: plan.id };
 }

@@ -3,7 +3,7 @@
  * changes one group's members in several phases. Each phase is committed in the meta group before it is executed.
  *
  *   plan: u32 id | u8 kind | u8 state | u32 node | u64 begun ms | u64 ended ms | string16 note | u32 count | move…
- *         | u8 has hand-over
+ *         | u8 has slot migration
  *         | [wanted | u8 phase | u64 since ms | u64 epoch | u32 attempts | u8 is committed | string16 note]
  *   wanted: u32 source | u32 target | slots | u32 count | u32 node… | u8 flags | u8 has placements | [placements]
  *   move: u32 group | u8 phase | u8 stays learner | u64 since ms | string16 note | replicas to add | replicas to drop
@@ -111,18 +111,18 @@ export interface Plan {
   readonly note: string;
   readonly moves: readonly Move[];
   /** Set if the plan changes which shard owns some keys. Such a plan has no moves. */
-  readonly handOver?: HandOver;
+  readonly slotMigration?: SlotMigration;
 }
 
-/** See docs/decisions/0110-hand-over.md. */
-export const HAND_OVER_PHASES = ['waiting', 'creating', 'copying', 'cleaning', 'over'] as const;
-export type HandOverPhase = (typeof HAND_OVER_PHASES)[number];
+/** See docs/decisions/0110-slot-migration.md. */
+export const SLOT_MIGRATION_PHASES = ['waiting', 'creating', 'copying', 'cleaning', 'over'] as const;
+export type SlotMigrationPhase = (typeof SLOT_MIGRATION_PHASES)[number];
 
 /**
  * A request to move keys between shards. Either slots move from `source` to `target`, or the cluster gets new
  * `placements`, which are rules that keep a prefix or database in one shard.
  */
-export interface WantedHandOver {
+export interface WantedSlotMigration {
   readonly source: GroupId;
   /** For a split, 0 until the new shard is created. */
   readonly target: GroupId;
@@ -130,15 +130,15 @@ export interface WantedHandOver {
   /** For a split, the new shard's nodes, with the preferred leader first. */
   readonly nodes: readonly NodeId[];
   readonly placements: KeyPlacements | null;
-  /** Allows the hand-over to separate keys that a transaction or another atomic request has used together. */
+  /** Allows the slot migration to separate keys that a transaction or another atomic request has used together. */
   readonly isForced: boolean;
   /** True for a split that the balancer started. The balancer may merge the shards again later. */
   readonly isAutomatic?: boolean;
 }
 
-export interface HandOver extends WantedHandOver {
-  readonly phase: HandOverPhase;
-  /** The log time at which the hand-over entered this phase. */
+export interface SlotMigration extends WantedSlotMigration {
+  readonly phase: SlotMigrationPhase;
+  /** The log time at which the slot migration entered this phase. */
   readonly sinceMs: WallMs;
   /**
    * The shard map's version when an attempt to copy the keys last started, committed or was aborted. The source and
@@ -194,16 +194,16 @@ export function encodePlan(w: ByteWriter, plan: Plan): void {
     encodePlacements(w, move.add);
     encodePlacements(w, move.drop);
   }
-  const { handOver } = plan;
-  w.u8(handOver === undefined ? 0 : 1);
-  if (handOver === undefined) return;
-  encodeWantedHandOver(w, handOver);
-  w.u8(HAND_OVER_PHASES.indexOf(handOver.phase));
-  w.u64(handOver.sinceMs);
-  w.u64(handOver.epoch);
-  w.u32(handOver.attempts);
-  w.u8(handOver.isCommitted ? 1 : 0);
-  w.string16(handOver.note);
+  const { slotMigration } = plan;
+  w.u8(slotMigration === undefined ? 0 : 1);
+  if (slotMigration === undefined) return;
+  encodeWantedSlotMigration(w, slotMigration);
+  w.u8(SLOT_MIGRATION_PHASES.indexOf(slotMigration.phase));
+  w.u64(slotMigration.sinceMs);
+  w.u64(slotMigration.epoch);
+  w.u32(slotMigration.attempts);
+  w.u8(slotMigration.isCommitted ? 1 : 0);
+  w.string16(slotMigration.note);
 }
 
 export function decodePlan(r: ByteReader): Plan {
@@ -230,22 +230,22 @@ export function decodePlan(r: ByteReader): Plan {
   });
   const plan = { id, kind, state, node, begunMs, endedMs, note, moves };
   if (r.u8() === 0) return plan;
-  const handOver = {
-    ...decodeWantedHandOver(r),
-    phase: nameOf(HAND_OVER_PHASES, r.u8()),
+  const slotMigration = {
+    ...decodeWantedSlotMigration(r),
+    phase: nameOf(SLOT_MIGRATION_PHASES, r.u8()),
     sinceMs: r.u64(),
     epoch: r.u64(),
     attempts: r.u32(),
     isCommitted: r.u8() === 1,
     note: r.string16(),
   };
-  return { ...plan, handOver };
+  return { ...plan, slotMigration };
 }
 
 const FORCED = 1;
 const AUTOMATIC = 2;
 
-export function encodeWantedHandOver(w: ByteWriter, wanted: WantedHandOver): void {
+export function encodeWantedSlotMigration(w: ByteWriter, wanted: WantedSlotMigration): void {
   w.u32(wanted.source);
   w.u32(wanted.target);
   putSlots(w, wanted.slots);
@@ -256,7 +256,7 @@ export function encodeWantedHandOver(w: ByteWriter, wanted: WantedHandOver): voi
   if (wanted.placements !== null) putPlacements(w, wanted.placements);
 }
 
-export function decodeWantedHandOver(r: ByteReader): WantedHandOver {
+export function decodeWantedSlotMigration(r: ByteReader): WantedSlotMigration {
   const [source, target, slots] = [r.u32(), r.u32(), readSlots(r)];
   const nodes = listOf(r, PLACEMENTS_MAX, () => r.u32());
   const flags = r.u8();

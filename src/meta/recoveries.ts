@@ -8,12 +8,12 @@
  *     The meta group itself was recovered from one replica. The operands are its new members and that node's
  *     newest cluster state.
  *   - adoptShards: cluster state
- *     Restores hand-overs (transfers of keys between shards) that the meta group lost in its own recovery. The operand
- *     is an older cluster state that still has those hand-overs.
+ *     Restores slot migrations (transfers of keys between shards) that the meta group lost in its own recovery. The operand
+ *     is an older cluster state that still has those slot migrations.
  *   - confirmOwnership: u64 highest epoch
- *     The coordinator has compared every shard that owns slots with the shard map, and none has applied a hand-over
+ *     The coordinator has compared every shard that owns slots with the shard map, and none has applied a slot migration
  *     that the map is missing. The operand identifies that map by its highest epoch. An epoch is the version of a
- *     shard's set of keys, and hand-overs raise it.
+ *     shard's set of keys, and slot migrations raise it.
  *
  * Each recovery of the meta group starts a new history of the cluster state. The history's number is in the upper part
  * of the meta group's configuration version. If the meta group was recovered on two nodes independently, the higher
@@ -28,9 +28,9 @@ import {
   type WallMs,
   type MapVersion,
 } from '../base/index.js';
-import { withNextEpoch, withoutShard } from './hand-overs.js';
+import { withNextEpoch, withoutShard } from './slot-migrations.js';
 import { HOLD_PREFIX, isOwnershipUnconfirmed, RECOVERY_HOLD } from './holds.js';
-import { CommandKind, refused, type MetaOutcome } from './outcome.js';
+import { CommandKind, rejected, type MetaOutcome } from './outcome.js';
 import { nextShardIdOf, placementsOf, shardWithId } from './ownership.js';
 import { isMoveFinished, isPlanFinished, type Move, type NewMove, type Plan } from './plans.js';
 import {
@@ -99,10 +99,10 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
   return { state: after, nodeId: 0 };
 }
 
-// ---- hand-overs missing from the recovered state (docs/decisions/0115-changing-shards.md) -------------------------
+// ---- slot migrations missing from the recovered state (docs/decisions/0115-changing-shards.md) -------------------------
 
 /**
- * A hold blocks hand-overs (holds.ts). This function adds the recovery hold, which lasts until `confirmOwnership`. It
+ * A hold blocks slot migrations (holds.ts). This function adds the recovery hold, which lasts until `confirmOwnership`. It
  * removes all other holds, so the running restores that took them fail.
  */
 function withRecoveryHold(settings: MetaState['settings']): MetaState['settings'] {
@@ -118,8 +118,8 @@ function highestEpochOf({ shards }: MetaState): MapVersion {
   return shards.reduce((highest, { epoch = 0 }) => Math.max(highest, epoch), 0);
 }
 
-/** Whether `recovered` came from a replica that missed a hand-over step that `older` has. */
-export function lacksHandOversOf(recovered: MetaState, older: MetaState): boolean {
+/** Whether `recovered` came from a replica that missed a slot migration step that `older` has. */
+export function lacksSlotMigrationsOf(recovered: MetaState, older: MetaState): boolean {
   if (!isOwnershipUnconfirmed(recovered) || older.clusterId !== recovered.clusterId) return false;
   return older.mapVersion < recovered.mapVersion && highestEpochOf(older) > highestEpochOf(recovered);
 }
@@ -132,12 +132,12 @@ export function encodeAdoptShards(older: MetaState): Uint8Array {
 }
 
 /**
- * Takes everything that hand-overs change from the older map. For each shard's members, it uses whichever map has the
+ * Takes everything that slot migrations change from the older map. For each shard's members, it uses whichever map has the
  * higher configuration version.
  */
 export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
   const older = decodeMetaState(r.bytes(r.remaining));
-  if (!lacksHandOversOf(state, older)) return { state, nodeId: 0 };
+  if (!lacksSlotMigrationsOf(state, older)) return { state, nodeId: 0 };
   const retired = state.shards.filter(({ id }) => shardWithId(older, id) === undefined);
   const { plans } = retired.reduce((rest, { id }) => withoutShard(rest, id, nowMs), state);
   const shards = older.shards.map((shard) => {
@@ -146,9 +146,9 @@ export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs)
       own !== undefined && own.configurationVersion >= shard.configurationVersion ? own : shard;
     return { ...shard, configurationVersion, highestId, replicas };
   });
-  const moves = plans.filter(({ handOver }) => handOver === undefined);
-  const handOvers = older.plans.filter(
-    ({ id, handOver }) => handOver !== undefined && !moves.some((plan) => plan.id === id),
+  const moves = plans.filter(({ slotMigration }) => slotMigration === undefined);
+  const slotMigrations = older.plans.filter(
+    ({ id, slotMigration }) => slotMigration !== undefined && !moves.some((plan) => plan.id === id),
   );
   const after: MetaState = {
     ...state,
@@ -160,7 +160,7 @@ export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs)
     routingChanges: older.routingChanges ?? 0,
     placementChanges: older.placementChanges ?? 0,
     nextShardId: Math.max(nextShardIdOf(state), nextShardIdOf(older)),
-    plans: [...moves, ...handOvers].sort((a, b) => a.id - b.id),
+    plans: [...moves, ...slotMigrations].sort((a, b) => a.id - b.id),
     nextPlanId: Math.max(state.nextPlanId, older.nextPlanId),
   };
   return { state: after, nodeId: 0 };
@@ -176,11 +176,11 @@ export function encodeConfirmOwnership(seen: MetaState): Uint8Array {
 
 /**
  * Removes the recovery hold, and gives every shard an epoch in the new history. A shard accepts only its highest epoch,
- * so this cancels any hand-over attempts that the map doesn't include. It also invalidates older maps.
+ * so this cancels any slot migration attempts that the map doesn't include. It also invalidates older maps.
  */
 export function applyConfirmOwnership(state: MetaState, r: ByteReader): MetaOutcome {
   if (r.u64() !== highestEpochOf(state) || !isOwnershipUnconfirmed(state))
-    return refused(state, 'REFUSED', 'the shards have changed since they were queried');
+    return rejected(state, 'REJECTED', 'the shards have changed since they were queried');
   const mapVersion = state.mapVersion + 1;
   const settings = state.settings.filter(({ name }) => name !== RECOVERY_HOLD);
   return {
@@ -217,20 +217,20 @@ export function prepareRecovery(
   state: MetaState,
   moves: readonly NewMove[],
   nowMs: WallMs,
-): { readonly ready: MetaState; readonly move: NewMove } | { readonly answer: MetaOutcome } {
-  const refuse = (problem: string) => ({ answer: refused(state, 'REFUSED', problem) });
+): { readonly ready: MetaState; readonly move: NewMove } | { readonly reply: MetaOutcome } {
+  const reject = (problem: string) => ({ reply: rejected(state, 'REJECTED', problem) });
   const [move] = moves;
   const node = move?.add[0]?.node ?? 0;
   const members = move === undefined || move.group === META_GROUP ? null : membersOf(state, move.group);
   if (move === undefined || members === null || moves.length > 1)
-    return refuse('a recovery must specify exactly one existing shard');
+    return reject('a recovery must specify exactly one existing shard');
   if (!members.replicas.some((replica) => replica.node === node))
-    return refuse(`node ${node} has no replica of shard ${move.group}`);
+    return reject(`node ${node} has no replica of shard ${move.group}`);
   const running = openRecovery(state, move.group);
   if (running !== null) {
     const from = running.moves[0]?.add[0]?.node ?? 0;
-    if (from === node) return { answer: { state, nodeId: 0, planId: running.id } };
-    return refuse(
+    if (from === node) return { reply: { state, nodeId: 0, planId: running.id } };
+    return reject(
       `shard ${move.group} is already being recovered from node ${from}; to cancel that, run quorate plan abort ${running.id}`,
     );
   }

@@ -16,23 +16,19 @@ import {
 } from '../base/index.js';
 import { createCacheServer, createRespServer, ScriptStore, type CacheServer } from '../api/index.js';
 import {
-  ClusterBus,
   createGatewayMetrics,
   ForwardServer,
   Gateway,
-  Interests,
-  KeyChanges,
-  KeyChangeStreams,
   Relays,
   SessionGrants,
-  TicketBus,
-  Tickets,
+  WaiterBus,
+  Waiters,
   WaitQueues,
 } from '../gateway/index.js';
+import { ClusterBus, Interests, KeyChanges, KeyChangeStreams } from '../bus/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import { Host } from '../host/index.js';
-import type { CompiledScripts, ScriptRunner } from '../kv/index.js';
-import { type ColdTierDeps, type createKv } from '../kv/index.js';
+import type { ColdTierDeps, CompiledScripts, createKv, ScriptRunner } from '../kv/index.js';
 import {
   groupOn,
   knowsStart,
@@ -47,48 +43,62 @@ import type { ByteStream, Instance } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';
 import { clusterSettingsOf, memoryPlan, type NodeSettings } from '../settings/index.js';
 import type { CheckpointStore, LogStore, RecoveredGroup } from '../storage/index.js';
-import { UserAdministration } from './access/user-administration.js';
-import { Administration } from './administration/administration.js';
-import { Coordination } from './administration/coordination.js';
-import { askSlotUsage, ratioOf } from './administration/hand-over-calls.js';
-import { PlacementChanges } from './administration/placement-changes.js';
-import { SelfDrain, SelfRemoval } from './administration/self-removal.js';
-import { BackupService } from './backup/backup-service.js';
-import { HoldService } from './backup/hold-service.js';
-import { RestoreService } from './backup/restore-service.js';
-import type { NodeAccess } from './access/node-access.js';
-import type { AddressProblems } from './cluster/addresses.js';
-import { ClusterLoss } from './replicas/cluster-loss.js';
-import { ClusterView, MemberLiveness } from './cluster/cluster-view.js';
-import { Directory } from './cluster/directory.js';
-import { Gossip, LeaderHintCache } from './cluster/gossip.js';
-import { logLostHistory, MetaClient } from './cluster/meta-client.js';
-import { LoadHistory, LogStatistics } from './monitor/load-history.js';
-import { NodeCalls } from './cluster/node-calls.js';
-import { PeerRegistry } from './cluster/peer-registry.js';
-import { giveUpMembership, NodeRegistration } from './cluster/registration.js';
-import { SeedNodes } from './cluster/seed-nodes.js';
-import { createServedGroups, type ServedGroups } from './cluster/served-groups.js';
+import {
+  Administration,
+  askSlotUsage,
+  BackupService,
+  Coordination,
+  HoldService,
+  PlacementChanges,
+  ratioOf,
+  RestoreService,
+  SelfDrain,
+  SelfRemoval,
+  UserAdministration,
+  type NodeAccess,
+} from '../admin/index.js';
+import {
+  ClusterView,
+  createServedGroups,
+  Directory,
+  giveUpMembership,
+  Gossip,
+  LeaderHintCache,
+  logLostHistory,
+  MemberLiveness,
+  MetaClient,
+  NodeCalls,
+  NodeRegistration,
+  PeerRegistry,
+  SeedNodes,
+  type AddressProblems,
+  type NodeService,
+  type ServedGroups,
+} from '../membership/index.js';
+import {
+  ClusterLoss,
+  FirstElections,
+  HaltedReplicas,
+  Lifecycle,
+  Memory,
+  MetaBootstrap,
+  PowerLoss,
+  PrefixRules,
+  ReadOnlySwitch,
+  ReplicaChecks,
+  ReplicaLoader,
+  ShardCheckpoints,
+  ShardOwnership,
+  ShardVerifier,
+  ShardVersions,
+} from '../replicas/index.js';
+import { DebugService, EventQueue, LoadHistory, LogStatistics, Monitor } from '../monitor/index.js';
 import { CatchUp, Readiness } from './readiness.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { memoryLimits, RedisOperations } from './listeners/info.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
-import { DebugService } from './monitor/debug-service.js';
-import { EventQueue } from './monitor/event-log.js';
-import { Monitor } from './monitor/monitor.js';
-import type { NodePorts, NodeService } from './api.js';
-import { FirstElections, MetaBootstrap } from './replicas/new-cluster.js';
-import { HaltedReplicas } from './replicas/halted-replicas.js';
-import { Lifecycle } from './replicas/lifecycle.js';
-import { Memory } from './replicas/memory.js';
-import { PowerLoss } from './replicas/power-loss.js';
-import { PrefixRules, ReadOnlySwitch, ShardVersions } from './replicas/shard-settings.js';
-import { ReplicaChecks } from './replicas/replica-checks.js';
-import { ReplicaLoader } from './replicas/replica-loader.js';
-import { ShardCheckpoints } from './replicas/shard-checkpoints.js';
-import { ShardOwnership } from './replicas/shard-ownership.js';
-import { ShardVerifier } from './replicas/shard-verify.js';
+import type { NodePorts } from './api.js';
 
 /**
  * A leader that has been silent for this long may have changed keys without notifying this node. Links normally carry a
@@ -130,7 +140,7 @@ export interface ClusterNodeOptions {
   readonly storedHints: Uint8Array | null;
   readonly storeHints: (bytes: Uint8Array) => void;
   /** Why client writes are rejected, or null if they are accepted. */
-  readonly writeRefusal: () => ErrorReason | null;
+  readonly writeRejection: () => ErrorReason | null;
   readonly addressProblems: AddressProblems;
   /** Whether a file of this size fits on the disk without using the reserved space. */
   readonly hasRoomFor: (bytes: number) => boolean;
@@ -138,7 +148,7 @@ export interface ClusterNodeOptions {
    * Called when the meta group rejects this process's registration as a member. `wasMember` means that the cluster
    * accepted this process earlier, so the node was removed while it was running.
    */
-  readonly onRefused: (refusal: QuorateError, wasMember: boolean) => void;
+  readonly onRejected: (rejection: QuorateError, wasMember: boolean) => void;
   /** See `CreateNodeOptions`. */
   readonly onClusterLost: (why: string) => void;
   readonly isLeaving: boolean;
@@ -193,7 +203,7 @@ export class ClusterNode {
   private isForgotten = false;
 
   constructor(readonly options: ClusterNodeOptions) {
-    const { ports, settings, access, store, checkpointStore, writeRefusal } = options;
+    const { ports, settings, access, store, checkpointStore, writeRejection } = options;
     const { clusterId, nodeId, bootNumber, self } = options;
     const { clock, timers, entropy, metrics, peers, controlClient, tracer } = ports;
     const logger = ports.logger.child({ component: 'cluster' });
@@ -225,7 +235,7 @@ export class ClusterNode {
       entropy,
       logger,
       onHints: () => this.onHints(),
-      onLostHandOvers: (older) => this.coordination.propose(encodeAdoptShards(older), () => undefined),
+      onLostSlotMigrations: (older) => this.coordination.propose(encodeAdoptShards(older), () => undefined),
     });
     const directory = (this.directory = new Directory({ nodeId, host, view, timers }));
     const blocked = () => this.halted.blockedShards();
@@ -262,7 +272,7 @@ export class ClusterNode {
       logger,
       join: settings.join,
       giveUpMembership: () => this.rejoinAsNewNode(),
-      onRefused: options.onRefused,
+      onRejected: options.onRejected,
     });
 
     // ---- replicas
@@ -350,7 +360,7 @@ export class ClusterNode {
       hasRoomFor: options.hasRoomFor,
     });
     this.holds = new HoldService({ meta, clock, state: () => this.coordination.state() });
-    this.restores = new RestoreService({ host, view, meta, clock, timers, metrics, writeRefusal });
+    this.restores = new RestoreService({ host, view, meta, clock, timers, metrics, writeRejection });
 
     // ---- routing commands to shard leaders
     const isRestoring = (): boolean => this.restores.closesCluster;
@@ -373,14 +383,14 @@ export class ClusterNode {
       timers,
       relays,
       sessions,
-      writeRefusal,
+      writeRejection,
       isRestoring,
       hints: view.hints,
       map: () => view.map,
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       metrics: gatewayMetrics,
       firstBatch: entropy.u32(),
-      driverId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
+      coordinatorId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
       inflightBytesMax: Math.min(
         settings.limits.inflightBytesMax,
         memoryPlan(settings.memory.max).inflightBytesMax,
@@ -392,7 +402,7 @@ export class ClusterNode {
       relays,
       tracer,
       leaderOf,
-      writeRefusal,
+      writeRejection,
       isRestoring,
       metrics: gatewayMetrics,
       mapVersion: () => view.version,
@@ -432,12 +442,12 @@ export class ClusterNode {
     const changes = new KeyChanges({ bus, interests, directory, timers, isHeard });
     const streams = new KeyChangeStreams({ bus, interests, changes, timers, replicas: () => host.all() });
     directory.onChange(() => streams.update());
-    const ticketBus = new TicketBus(bus, nodeId, timers);
+    const waiterBus = new WaiterBus(bus, nodeId, timers);
     const waitQueues = new WaitQueues({
       nodeId,
       clock,
       timers,
-      bus: ticketBus,
+      bus: waiterBus,
       replica: (shard) => host.replica(shard),
     });
     /** Dependencies shared by the Redis and gRPC servers. */
@@ -459,7 +469,7 @@ export class ClusterNode {
       interests,
       entropy,
       input: ports.input,
-      tickets: new Tickets({ bus: ticketBus, directory, bootNumber }),
+      waiters: new Waiters({ bus: waiterBus, directory, bootNumber }),
       scripts: new ScriptStore({ compiled: options.compiledScripts, bus, timers }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       scriptsEnabled: () => clusterSettingsOf(view.state).scriptsEnabled,
@@ -510,7 +520,7 @@ export class ClusterNode {
       clock,
       timers,
       metrics,
-      writeRefusal,
+      writeRejection,
       isStopping,
     });
     this.debug = new DebugService({
@@ -536,8 +546,8 @@ export class ClusterNode {
       gateway,
       events,
       shardUsage: () => this.monitor.shards.usage(),
-      whyCopyDoesNotFit: (...copy) => memory.handOver.whyDoesNotFit(...copy),
-      copyMemory: memory.handOver,
+      whyCopyDoesNotFit: (...copy) => memory.slotMigration.whyDoesNotFit(...copy),
+      copyMemory: memory.slotMigration,
       succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
     }));
     const administration = (this.administration = new Administration({
@@ -551,7 +561,7 @@ export class ClusterNode {
       leaderOf,
       bytesOf: (group) => memory.chargeOf(group),
       slotUsage,
-      whyCopyDoesNotFit: (...copy) => memory.handOver.whyDoesNotFit(...copy),
+      whyCopyDoesNotFit: (...copy) => memory.slotMigration.whyDoesNotFit(...copy),
       unserved: () => this.readiness.unserved(),
     }));
 
@@ -576,7 +586,7 @@ export class ClusterNode {
       access,
       new LeaderBalance({
         host,
-        // While keys are copied between shards (a hand-over), those shards have no preferred leader, because a leader
+        // While keys are copied between shards (a slot migration), those shards have no preferred leader, because a leader
         // change would restart the copy.
         preferredLeader: (group) =>
           host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
@@ -765,7 +775,7 @@ export class ClusterNode {
     ports.observer?.onMap(nodeId, this.view.map);
     if (!knowsVersion(versions, state.clusterVersion)) {
       const error = new UnknownVersionError(`cluster ${clusterId}`, state.clusterVersion, versions);
-      ports.fatal('refused', error.message, error);
+      ports.fatal('rejected', error.message, error);
       return;
     }
     ports.peers.setVersions(versions, state.clusterVersion);
@@ -798,7 +808,7 @@ export class ClusterNode {
     const { nodeId, store, ports } = this.options;
     const message = `the cluster has forgotten node ${nodeId}, which held no data; restart it to join as a new node`;
     this.isForgotten = giveUpMembership(this.host, store, this.view.state, () =>
-      ports.fatal('refused', message),
+      ports.fatal('rejected', message),
     );
     return this.isForgotten;
   }

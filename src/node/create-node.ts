@@ -36,41 +36,42 @@ import {
   type LogStore,
   type RecoveredGroup,
 } from '../storage/index.js';
-import { CallLogins } from './access/call-logins.js';
-import { NodeAccess } from './access/node-access.js';
-import { atClientsPort, withCallLog } from './administration/call-filters.js';
+import { atClientsPort, CallLogins, NodeAccess, withCallLog } from '../admin/index.js';
 import {
   AddressProblems,
   advertisedAddress,
   advertisedResp,
   checkAdvertisedAddress,
-} from './cluster/addresses.js';
-import { answerControlCall } from './administration/control-service.js';
-import { PortReservation } from './listeners/stream-listeners.js';
-import type { Node, NodePorts, CreateNodeOptions, NodeStatus } from './api.js';
-import { httpPages } from './listeners/http.js';
-import { ClusterNode } from './cluster-node.js';
-import { DataDirectory } from './start/data-directory.js';
-import {
-  identityOf,
-  refusalToBootstrap,
-  type Identity,
   decodeNumber,
-  resetIdentity,
-  storedRefusalOf,
   encodeMembership,
   encodeNumber,
-  encodeRefusal,
+  encodeRejection,
   encodeText,
+  identityOf,
+  rejectionToBootstrap,
+  resetIdentity,
+  storedRejectionOf,
   VALUE_BOOT,
   VALUE_HINTS,
   VALUE_INSTANCE,
   VALUE_MEMBER,
-  VALUE_REFUSAL,
+  VALUE_REJECTION,
+  type Identity,
   type Membership,
-} from './cluster/node-identity.js';
-import { openColdTier, type NodeColdTier } from './replicas/replica-loader.js';
-import { createFirstReplicas, createLostReplicas } from './replicas/recovery.js';
+  type NodeStatus,
+} from '../membership/index.js';
+import { handleControlCall } from './listeners/control-service.js';
+import { PortReservation } from './listeners/stream-listeners.js';
+import type { Node, NodePorts, CreateNodeOptions } from './api.js';
+import { httpPages } from './listeners/http.js';
+import { ClusterNode } from './cluster-node.js';
+import { DataDirectory } from './start/data-directory.js';
+import {
+  createFirstReplicas,
+  createLostReplicas,
+  openColdTier,
+  type NodeColdTier,
+} from '../replicas/index.js';
 import { SecretKeeper } from './start/cluster-secret.js';
 import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from './status.js';
 import { ownClusterOf, UninitializedNode } from './start/bootstrap.js';
@@ -170,7 +171,7 @@ class QuorateNode implements Node {
         }
         if (isDiskFull(error)) return this.directory.giveUpBallast(() => done(error));
         if (error !== null || store === null) return done(error ?? new Error('the log store failed to open'));
-        if (this.rejoins && storedRefusalOf(store)?.code === 'NODE_REMOVED')
+        if (this.rejoins && storedRejectionOf(store)?.code === 'NODE_REMOVED')
           return this.startOver(store, done);
         this.checkpoints = openCheckpoints({
           directory: settings.data,
@@ -229,7 +230,7 @@ class QuorateNode implements Node {
   }
 
   private stopParts(): void {
-    this.answerEarlyCalls();
+    this.replyToEarlyCalls();
     this.uninitializedNode?.end();
     this.reservation.release();
     this.directory.stop();
@@ -281,8 +282,8 @@ class QuorateNode implements Node {
 
   /** Loads the node's identity and the cluster's users. No client may connect before this is done. */
   private loadIdentity(store: LogStore, done: (error: Error | null) => void): void {
-    const refusal = storedRefusalOf(store);
-    if (refusal !== null) return done(refusal);
+    const rejection = storedRejectionOf(store);
+    if (rejection !== null) return done(rejection);
     let identity: Identity;
     try {
       identity = identityOf(store);
@@ -315,7 +316,7 @@ class QuorateNode implements Node {
     });
     const handlers: RpcHandlers = {
       logIn: (caller, authorization, give) => logins.handlersFor(caller, authorization, give),
-      answerHello: control,
+      replyToHello: control,
       needsLogin: (caller) => logins.needsLogin(caller),
       ready: () => this.isReady(),
       alive: () => (this.clusterNode?.readiness.whyDead() ?? '') === '',
@@ -433,10 +434,10 @@ class QuorateNode implements Node {
   private startWaiting(done: (error: Error | null) => void): void {
     const { ports, settings } = this;
     assert(this.self !== null && this.store !== null, "the node's identity is loaded");
-    const refusal = refusalToBootstrap(this.store);
-    if (refusal !== null) {
+    const rejection = rejectionToBootstrap(this.store);
+    if (rejection !== null) {
       if (settings.single && settings.join.length === 0)
-        return done(new QuorateError('REFUSED', `this node can't create a cluster: ${refusal}`));
+        return done(new QuorateError('REJECTED', `this node can't create a cluster: ${rejection}`));
       ports.logger.error(
         "part of the log is corrupt or missing; looking for this node's cluster at the --join addresses",
         {
@@ -448,7 +449,7 @@ class QuorateNode implements Node {
       self: this.self,
       join: settings.join,
       ownCluster: ownClusterOf(settings),
-      refusalToBootstrap: refusal ?? this.access.refusalToBootstrap()?.message ?? null,
+      rejectionToBootstrap: rejection ?? this.access.rejectionToBootstrap()?.message ?? null,
       firstUsers: this.access.firstUsers,
       clock: ports.clock,
       timers: ports.timers,
@@ -459,10 +460,10 @@ class QuorateNode implements Node {
       authenticator: ports.authenticator,
       becomeMember: (membership, isBootstrapNode, then) =>
         this.secret.onNewMember(membership, isBootstrapNode, () => this.become(membership, then)),
-      refused: (code, message) => this.onRefused(new QuorateError(code, message), false),
+      rejected: (code, message) => this.onRejected(new QuorateError(code, message), false),
     });
     this.uninitializedNode.start();
-    this.answerEarlyCalls();
+    this.replyToEarlyCalls();
     if (!settings.single)
       for (const problem of this.secret.problems()) ports.logger.warn('no usable join token', { problem });
     done(null);
@@ -486,8 +487,8 @@ class QuorateNode implements Node {
     const groups = [...store.recovered.groups, ...createFirstReplicas(nodeId, state, store)];
     store.putNodeValue(VALUE_MEMBER, encodeMembership({ clusterId, nodeId, state }));
     const start = (): void => {
-      const refusal = this.access.join(state);
-      if (refusal !== null) return this.ports.fatal('refused', refusal.message, refusal);
+      const rejection = this.access.join(state);
+      if (rejection !== null) return this.ports.fatal('rejected', rejection.message, rejection);
       this.reservation.release();
       this.startMember({ clusterId, nodeId, state }, groups, true, (error) => {
         if (error !== null)
@@ -558,16 +559,16 @@ class QuorateNode implements Node {
         store.putNodeValue(VALUE_HINTS, bytes);
         clusterNode.host.wake();
       },
-      writeRefusal: this.directory.writeRefusal,
+      writeRejection: this.directory.writeRejection,
       hasRoomFor: this.directory.hasRoomFor,
       addressProblems: this.addressProblems,
-      onRefused: (refusal, wasMember) => this.onRefused(refusal, wasMember),
+      onRejected: (rejection, wasMember) => this.onRejected(rejection, wasMember),
       isLeaving: this.options.isLeaving ?? false,
-      onClusterLost: this.options.onClusterLost ?? ((why) => ports.fatal('refused', why)),
+      onClusterLost: this.options.onClusterLost ?? ((why) => ports.fatal('rejected', why)),
     });
     this.clusterNode = clusterNode;
     this.secret.agree(clusterNode);
-    this.answerEarlyCalls();
+    this.replyToEarlyCalls();
     clusterNode.start((error) => {
       if (error === null && isNewMember) clusterNode.firstElections.onCreated();
       done(error);
@@ -578,20 +579,20 @@ class QuorateNode implements Node {
    * Called when the meta group rejects this node. A permanent rejection is stored first (node-identity.ts explains
    * why).
    */
-  private onRefused(refusal: QuorateError, wasMember: boolean): void {
+  private onRejected(rejection: QuorateError, wasMember: boolean): void {
     const { store, clusterNode, ports } = this;
     if (store === null || this.stopped) return;
     const end = (): void => {
-      if (wasMember && refusal.code === 'NODE_REMOVED')
-        this.stop(() => ports.fatal('removed', refusal.message));
-      else ports.fatal('refused', refusal.message, refusal);
+      if (wasMember && rejection.code === 'NODE_REMOVED')
+        this.stop(() => ports.fatal('removed', rejection.message));
+      else ports.fatal('rejected', rejection.message, rejection);
     };
-    if (refusal.code === 'UNSUPPORTED_VERSION') {
+    if (rejection.code === 'UNSUPPORTED_VERSION') {
       end();
       return;
     }
-    store.putNodeValue(VALUE_REFUSAL, encodeRefusal(refusal));
-    if (this.rejoins && refusal.code === 'NODE_REMOVED')
+    store.putNodeValue(VALUE_REJECTION, encodeRejection(rejection));
+    if (this.rejoins && rejection.code === 'NODE_REMOVED')
       ports.logger.warn(
         'this node was removed; rejoinIfRemoved is on, so it joins as a new node at its next start',
       );
@@ -616,8 +617,8 @@ class QuorateNode implements Node {
 
   // ---- control calls -------------------------------------------------------------------------------------------
 
-  private answerEarlyCalls(): void {
-    for (const answer of this.earlyCalls.splice(0)) answer();
+  private replyToEarlyCalls(): void {
+    for (const reply of this.earlyCalls.splice(0)) reply();
   }
 
   private readonly control: ControlHandler = (method, request, reply) => {
@@ -628,7 +629,7 @@ class QuorateNode implements Node {
     }
     const { self, clusterNode, uninitializedNode } = this;
     const status = () => statusResponse(clusterNode, this.status());
-    answerControlCall({ self, clusterNode, uninitializedNode, status }, method, request, reply);
+    handleControlCall({ self, clusterNode, uninitializedNode, status }, method, request, reply);
   };
 }
 

@@ -19,13 +19,13 @@ import { encodeLeaving } from '../codec/index.js';
 import { ShutdownTransfers } from '../coordinator/index.js';
 import type { Host } from '../host/index.js';
 import type { Clock, ControlClient, Logger, PeerNetwork, Timers } from '../ports/index.js';
-import { describeRisks, findStopRisks, type StopRisks } from './administration/stop-check.js';
-import type { ClusterView } from './cluster/cluster-view.js';
+import { describeRisks, findStopRisks, type StopRisks } from '../admin/index.js';
+import type { ClusterView } from '../membership/index.js';
 import type { Listeners } from './listeners/stream-listeners.js';
 
 const POLL_MS = 5;
 /** Leadership transfers that haven't finished by this time are abandoned. */
-const HAND_OVER_MS_MAX = 5000;
+const SLOT_MIGRATION_MS_MAX = 5000;
 /** A connection that always has a command in flight is closed after this time. */
 const BUSY_MS_MAX = 1000;
 /** Shutdown doesn't wait longer than this for checkpoints, because the log already has all the data. */
@@ -53,7 +53,7 @@ export interface GracefulShutdownDeps {
   readonly resp: RespServer;
   readonly cache: CacheServer;
   readonly forwardServer: ForwardServer;
-  readonly gateway: Pick<Gateway, 'hasUnsettledPops'>;
+  readonly gateway: Pick<Gateway, 'hasUnacknowledgedPops'>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly peers: PeerNetwork;
@@ -186,7 +186,7 @@ export class GracefulShutdown {
     const { listeners, resp, cache, forwardServer } = this.deps;
     const sinceMs = nowMs - this.stepBegunMs;
     if (this.step === 'leaderships') {
-      if (!leadsNothing && sinceMs < HAND_OVER_MS_MAX) return;
+      if (!leadsNothing && sinceMs < SLOT_MIGRATION_MS_MAX) return;
       this.enter('quorum', nowMs);
     }
     if (this.step === 'quorum') {
@@ -199,7 +199,7 @@ export class GracefulShutdown {
       if (resp.connectionCount + cache.streamCount === 0) this.enter('peers', nowMs);
       else if (sinceMs >= BUSY_MS_MAX && this.closing === null) this.closeClients(() => undefined);
     } else if (this.step === 'peers') {
-      if (forwardServer.hasUnanswered || (this.deps.gateway.hasUnsettledPops && sinceMs < POPS_MS_MAX))
+      if (forwardServer.hasPending || (this.deps.gateway.hasUnacknowledgedPops && sinceMs < POPS_MS_MAX))
         return;
       this.enter('checkpoints', nowMs);
       this.writeCheckpoints();

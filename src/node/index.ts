@@ -1,9 +1,8 @@
 /**
- * Level 10 (see docs/architecture.md): one node. `createNode` builds it from settings and ports (interfaces for the
+ * Level 11 (see docs/architecture.md): one node. `createNode` builds it from settings and ports (interfaces for the
  * clock, timers, disk and network). The entry points in roots/ and the simulator call that function.
  */
-export type { CreateNode, Node, NodePorts, CreateNodeOptions, NodeStatus, ReplicaStatus } from './api.js';
+export type { CreateNode, Node, NodePorts, CreateNodeOptions } from './api.js';
 export { createNode } from './create-node.js';
 export { recoverMeta, type MetaRecovery } from './start/recover-meta.js';
-export { advertisedAddress } from './cluster/addresses.js';
 export { OTHER_PROCESSES_START } from './readiness.js';

@@ -24,16 +24,20 @@ import { hasEnded, MetaMachine, replacementsOf, type MetaNode, type MetaState } 
 import type { Clock, ControlClient } from '../ports/index.js';
 import { isVoter } from '../raft/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
+import {
+  askStatuses,
+  nameGroups,
+  servingGroups,
+  type ClusterView,
+  type MemberLiveness,
+  type ServedGroups,
+} from '../membership/index.js';
 import type { NodePorts } from './api.js';
-import type { ClusterView, MemberLiveness } from './cluster/cluster-view.js';
-import { askStatuses } from './cluster/node-calls.js';
-import { servingGroups, type ServedGroups } from './cluster/served-groups.js';
 
 /**
  * After startup, peer links come up one by one. No shard is assumed to have lost its quorum until this time has passed.
  */
 const STARTUP_GRACE_MS = 10_000;
-const NAMES_MAX = 16;
 /** A log write that takes this long fails the liveness check. This is far longer than on any working disk. */
 const LOG_WRITE_MS_MAX = 120_000;
 
@@ -137,14 +141,6 @@ export class Readiness {
 
 function describeMissing(groups: readonly GroupId[]): string {
   return `no leader for ${nameGroups(groups).join(', ')}`;
-}
-
-/** Names only a limited number of groups, because health checks run often. */
-export function nameGroups(groups: readonly GroupId[]): string[] {
-  const names = groups
-    .slice(0, NAMES_MAX)
-    .map((group) => (group === META_GROUP ? 'the meta group' : `shard ${group}`));
-  return groups.length > NAMES_MAX ? [...names, `${groups.length - NAMES_MAX} more`] : names;
 }
 
 export interface CatchUpDeps {

@@ -3,7 +3,7 @@ import { META_GROUP } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { ControlMethods } from '../ports/index.js';
 import type { NodeSettings } from '../settings/index.js';
-import type { NodeStatus, ReplicaStatus } from './api.js';
+import type { NodeStatus, ReplicaStatus } from '../membership/index.js';
 import type { ClusterNode } from './cluster-node.js';
 
 const WAITING_STATUS: NodeStatus = {

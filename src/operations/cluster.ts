@@ -26,7 +26,7 @@ const PROBE_MS = 2_000;
 /** How much longer to wait if no node responded in time. On a busy machine, a TLS handshake and a login can be slow. */
 const SLOW_PROBE_MS = 8_000;
 
-const LOST_ANSWERS: ReadonlySet<ErrorReason> = new Set(['DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN']);
+const LOST_REPLIES: ReadonlySet<ErrorReason> = new Set(['DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN']);
 
 const NOTHING_CHANGED = 'nothing was changed; check that node, or try other nodes with --endpoint A,B';
 
@@ -69,7 +69,7 @@ export interface AdminPorts {
 interface Probed {
   readonly address: string;
   readonly status: StatusResponse | null;
-  readonly isRefused: boolean;
+  readonly isRejected: boolean;
   readonly isLate: boolean;
 }
 
@@ -135,9 +135,9 @@ export class AdminClient {
     const ask = async (): Promise<ControlMethods[M]['response']> => {
       const address = await this.chosenAddress();
       try {
-        const answer = await callControl(this.ports.control, address, method, request, deadlineMs);
-        this.checkCluster(address, answer);
-        return answer;
+        const reply = await callControl(this.ports.control, address, method, request, deadlineMs);
+        this.checkCluster(address, reply);
+        return reply;
       } catch (error) {
         this.address = null;
         this.addresses = [...this.addresses.filter((other) => other !== address), address];
@@ -148,14 +148,14 @@ export class AdminClient {
     try {
       return await ask();
     } catch (error) {
-      if (!QuorateError.is(error) || !LOST_ANSWERS.has(error.code)) throw error;
+      if (!QuorateError.is(error) || !LOST_REPLIES.has(error.code)) throw error;
       throw new QuorateError(error.code, error.message, { next: NOTHING_CHANGED });
     }
   }
 
   /** Throws if the response names a different cluster than earlier ones did. Addresses can be reused. */
-  private checkCluster(address: string, answer: object): void {
-    const { clusterId = '' } = answer as { clusterId?: string };
+  private checkCluster(address: string, reply: object): void {
+    const { clusterId = '' } = reply as { clusterId?: string };
     if (clusterId === '') return;
     if (this.clusterId === '') this.clusterId = clusterId;
     if (this.clusterId === clusterId) return;
@@ -176,16 +176,16 @@ export class AdminClient {
     if (others.length === 0) return first;
     const probeAll = (deadlineMs: number): Promise<Probed[]> =>
       Promise.all(this.addresses.map((address) => this.probe(address, deadlineMs)));
-    let answers = await probeAll(PROBE_MS);
+    let replies = await probeAll(PROBE_MS);
     const isSlow =
-      answers.some(({ isLate }) => isLate) &&
-      answers.every(({ status, isRefused }) => status === null && !isRefused);
+      replies.some(({ isLate }) => isLate) &&
+      replies.every(({ status, isRejected }) => status === null && !isRejected);
     if (isSlow && this.timeoutMs > PROBE_MS)
-      answers = await probeAll(Math.min(SLOW_PROBE_MS, this.timeoutMs - PROBE_MS));
-    const answering = answers.filter(({ status }) => status !== null);
+      replies = await probeAll(Math.min(SLOW_PROBE_MS, this.timeoutMs - PROBE_MS));
+    const replying = replies.filter(({ status }) => status !== null);
     // Default endpoints may belong to different clusters; the first that answers is used.
     const isNamed = this.endpoints !== undefined;
-    const members = (isNamed ? answering : answering.slice(0, 1)).filter(
+    const members = (isNamed ? replying : replying.slice(0, 1)).filter(
       ({ status }) => status?.clusterId !== '',
     );
     const other = members.find(({ status }) => status?.clusterId !== members[0]?.status?.clusterId);
@@ -196,7 +196,7 @@ export class AdminClient {
       });
     }
     // A node that denies access is running, and the actual call will report what is missing.
-    const found = members[0] ?? answering[0] ?? answers.find(({ isRefused }) => isRefused);
+    const found = members[0] ?? replying[0] ?? replies.find(({ isRejected }) => isRejected);
     if (found !== undefined) return found.address;
     throw new QuorateError('UNAVAILABLE', `no response from ${this.addresses.join(', ')}`);
   }
@@ -207,10 +207,10 @@ export class AdminClient {
       ? {
           address,
           status: null,
-          isRefused: isAccessError(status),
+          isRejected: isAccessError(status),
           isLate: status.code === 'DEADLINE_EXCEEDED',
         }
-      : { address, status, isRefused: false, isLate: false };
+      : { address, status, isRejected: false, isLate: false };
   }
 }
 
@@ -324,11 +324,11 @@ export class Interrupt {
 }
 
 /**
- * Waits for `answer`. If interrupted first, rejects with `interrupted()`, which explains what continues in the cluster.
+ * Waits for `reply`. If interrupted first, rejects with `interrupted()`, which explains what continues in the cluster.
  */
 export async function unlessInterrupted<T>(
   ports: Pick<AdminPorts, 'onInterrupt'>,
-  answer: Promise<T>,
+  reply: Promise<T>,
   interrupted: () => QuorateError,
 ): Promise<T> {
   const interrupt = new Interrupt(ports);
@@ -336,7 +336,7 @@ export async function unlessInterrupted<T>(
     throw interrupted();
   });
   try {
-    return await Promise.race([answer, rejection]);
+    return await Promise.race([reply, rejection]);
   } finally {
     interrupt.dispose();
   }

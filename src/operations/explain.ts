@@ -152,11 +152,11 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
  */
 async function explainLock(admin: AdminClient, key: Uint8Array, error: unknown): Promise<never> {
   if (!QuorateError.is(error) || !LOCK_FAILURES.includes(error.code)) throw error;
-  const answer = await orFailure(admin.call('transactions', { forwarded: false }));
-  const stuck = QuorateError.is(answer) ? [] : answer.stuck;
+  const reply = await orFailure(admin.call('transactions', { forwarded: false }));
+  const stuck = QuorateError.is(reply) ? [] : reply.stuck;
   const part = stuck.find(({ keys }) => keys.some((name) => Buffer.from(name).equals(key)));
   if (part === undefined) throw error;
-  const message = `the key is locked in shard ${part.shard} by a transaction that is waiting for shard ${part.home}`;
+  const message = `the key is locked in shard ${part.shard} by a transaction that is waiting for shard ${part.primary}`;
   throw new QuorateError('UNAVAILABLE', message, {
     next: 'run `quorate doctor` to see how to release the lock',
   });
@@ -189,8 +189,8 @@ class OptionalCalls {
 
   async tier(nodes: readonly Node[], { key, shard, leader }: Place): Promise<Explanation['tier']> {
     const node = nodes.find(({ grpc }) => grpc === leader);
-    const [answer] = node === undefined ? [] : await this.traceAt(node, key, shard);
-    return answer === undefined ? null : answer.isCold ? 'disk' : 'memory';
+    const [reply] = node === undefined ? [] : await this.traceAt(node, key, shard);
+    return reply === undefined ? null : reply.isCold ? 'disk' : 'memory';
   }
 
   /** Explains why a key is gone, based on the removal and the nodes' records of recent deletes. */
@@ -204,13 +204,13 @@ class OptionalCalls {
     if (!hasSender && cause !== 'no_trace') return gone;
     if (hasSender && this.isDenied('trace', 'who deleted it')) return gone;
     const asked = nodes.filter(({ grpc }) => hasSender || grpc === leader);
-    const answers = (await mapConcurrently(asked, (node) => this.traceAt(node, key, shard))).flat();
-    const ofLeader = answers.find(({ address }) => address === leader);
+    const replies = (await mapConcurrently(asked, (node) => this.traceAt(node, key, shard))).flat();
+    const ofLeader = replies.find(({ address }) => address === leader);
     const keptChanges = ofLeader?.keptChanges ?? null;
     if (!hasExisted && ofLeader?.hasAllChanges === true)
       return { ...gone, cause: 'never_seen', version: null, keptChanges };
-    if (!hasSender || answers.length === 0) return { ...gone, keptChanges };
-    const requests = answers.flatMap(({ node, deletions }) =>
+    if (!hasSender || replies.length === 0) return { ...gone, keptChanges };
+    const requests = replies.flatMap(({ node, deletions }) =>
       deletions.flatMap(({ isForAllKeys, ...request }) =>
         isForAllKeys === (cause === 'cleared') ? [{ ...request, node }] : [],
       ),
@@ -223,8 +223,8 @@ class OptionalCalls {
   private async traceAt({ id: node, grpc: address }: Node, key: Uint8Array, shard: number) {
     if (this.lacks.trace !== null) return [];
     const call = this.admin.at(address).call('traceKey', { key, shard });
-    const answer = await this.orNote(call, `couldn't read node ${node}'s recent deletes`);
-    return answer === null ? [] : [{ ...answer, node, address }];
+    const reply = await this.orNote(call, `couldn't read node ${node}'s recent deletes`);
+    return reply === null ? [] : [{ ...reply, node, address }];
   }
 
   private isDenied(call: 'rules' | 'trace', what: string): boolean {
@@ -234,9 +234,9 @@ class OptionalCalls {
   }
 
   private async orNote<T>(call: Promise<T>, what: string): Promise<T | null> {
-    const answer = await orFailure(call);
-    if (!QuorateError.is(answer)) return answer;
-    this.notes.add(`${what}: ${answer.message}`);
+    const reply = await orFailure(call);
+    if (!QuorateError.is(reply)) return reply;
+    this.notes.add(`${what}: ${reply.message}`);
     return null;
   }
 }

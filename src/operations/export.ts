@@ -6,9 +6,9 @@ import { BulkClient } from '../client/index.js';
 import { withCache, type AdminClient } from './cluster.js';
 import { ExportWriter } from './copies/json-lines.js';
 import { copiedUpToOf, readOnlyOf } from './copies/read-only.js';
-import { Tally } from './copies/tally.js';
+import { CopyCounts } from './copies/copy-counts.js';
 import { ALL_SLOTS, DATABASES } from './copies/target.js';
-import { untilPopsSettle } from './copies/unsettled-pops.js';
+import { untilPopsAreAcknowledged } from './copies/unacknowledged-pops.js';
 import { reporting, type OnProgress, type Status } from './progress.js';
 
 export interface ExportOptions {
@@ -24,13 +24,13 @@ export function exportKeys(
   onProgress: OnProgress,
 ): Promise<{ keys: number; bytes: number }> {
   return withCache(admin, async (cache) => {
-    await refuseIfUnfinished(admin);
-    const tally = new Tally();
-    const chunks = exportChunks(new BulkClient(cache), admin.ports.sleep, options, tally);
-    const status = (): Status => ({ kind: 'exported', keys: tally.keys, bytes: tally.bytes });
+    await rejectIfUnfinished(admin);
+    const counts = new CopyCounts();
+    const chunks = exportChunks(new BulkClient(cache), admin.ports.sleep, options, counts);
+    const status = (): Status => ({ kind: 'exported', keys: counts.keys, bytes: counts.bytes });
     if (await reporting(admin.ports, onProgress, status, (signal) => options.write(chunks, signal)))
-      return { keys: tally.keys, bytes: tally.bytes };
-    throw new QuorateError('REFUSED', 'interrupted: the export is not complete', {
+      return { keys: counts.keys, bytes: counts.bytes };
+    throw new QuorateError('REJECTED', 'interrupted: the export is not complete', {
       next: 'run the command again',
     });
   });
@@ -40,13 +40,13 @@ export function exportKeys(
  * Rejects if an import or a standby's initial copy is unfinished, because the cluster then has only some of its keys.
  * The check is skipped for users who can't read settings.
  */
-async function refuseIfUnfinished(admin: AdminClient): Promise<void> {
+async function rejectIfUnfinished(admin: AdminClient): Promise<void> {
   const setting = await readOnlyOf(admin).catch((error: unknown) => {
     if (QuorateError.is(error) && error.code === 'PERMISSION_DENIED') return null;
     throw error;
   });
   if (setting === null || setting.writer === 0 || (await copiedUpToOf(admin)) !== 0) return;
-  throw new QuorateError('REFUSED', `the cluster has only some of its keys: ${setting.reason}`, {
+  throw new QuorateError('REJECTED', `the cluster has only some of its keys: ${setting.reason}`, {
     next: 'wait for the copy to finish, or accept it as is with `quorate promote --force`',
   });
 }
@@ -59,15 +59,15 @@ async function* exportChunks(
   bulk: BulkClient,
   sleep: (ms: number) => Promise<void>,
   { prefix = '', database }: ExportOptions,
-  tally: Tally,
+  counts: CopyCounts,
 ): AsyncGenerator<Buffer> {
   const writer = new ExportWriter();
   const head = [writer.head(bulk.clusterId, bulk.wallMs)];
   for (const each of database === undefined ? DATABASES : [database]) {
-    await untilPopsSettle({ bulk, sleep }, each, Buffer.from(prefix));
+    await untilPopsAreAcknowledged({ bulk, sleep }, each, Buffer.from(prefix));
     for await (const keys of bulk.keysOf(ALL_SLOTS, each, Buffer.from(prefix))) {
       for await (const states of bulk.readInShard(each, keys)) {
-        for (const state of states) tally.add(state);
+        for (const state of states) counts.add(state);
         yield* head.splice(0);
         yield writer.lines(states);
       }

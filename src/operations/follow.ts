@@ -31,7 +31,7 @@ import {
   setCopyNote,
 } from './copies/read-only.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
-import { Tally, type CopySummary } from './copies/tally.js';
+import { CopyCounts, type CopySummary } from './copies/copy-counts.js';
 import type { DatabaseChoice } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 
@@ -51,7 +51,7 @@ const FINAL: ReadonlySet<ErrorReason> = new Set([
   'INVALID_ARGUMENT',
   'UNAUTHENTICATED',
   'PERMISSION_DENIED',
-  'REFUSED',
+  'REJECTED',
   'WRONG_CLUSTER',
   'UNSUPPORTED_VERSION',
 ]);
@@ -85,10 +85,10 @@ export async function followRedis(
     { ...options.source, follows: true, timeoutMs: admin.timeoutMs },
     { sleep: admin.ports.sleep, note },
   );
-  const tally = new Tally(options.onSkipped, note);
+  const counts = new CopyCounts(options.onSkipped, note);
   await source.verify();
   return withBulk(admin, (bulk) =>
-    follow({ admin, bulk, source, tally, onProgress }, { ...options, ...claimOptions }),
+    follow({ admin, bulk, source, counts, onProgress }, { ...options, ...claimOptions }),
   );
 }
 
@@ -111,7 +111,7 @@ export function followCluster(
       const source = new ClusterSource({ bulk: from, sleep: admin.ports.sleep, note });
       const advice =
         'check that you selected the destination cluster and not the source; --replace deletes the keys in the destination';
-      const deps = { admin, bulk, source, tally: new Tally(undefined, note), onProgress };
+      const deps = { admin, bulk, source, counts: new CopyCounts(undefined, note), onProgress };
       return await follow(deps, { ...options, ...claimOptionsOf(options), advice });
     } finally {
       await client.close();
@@ -120,13 +120,13 @@ export function followCluster(
 }
 
 async function follow(
-  deps: Pick<FollowingDeps, 'admin' | 'source' | 'tally'> & {
+  deps: Pick<FollowingDeps, 'admin' | 'source' | 'counts'> & {
     readonly bulk: BulkClient;
     readonly onProgress: OnProgress;
   },
   { choice, mode, advice, stateFileOf }: FollowOptions & Omit<ClaimOptions, 'reason'>,
 ): Promise<FollowResult> {
-  const { admin, bulk, source, tally, onProgress } = deps;
+  const { admin, bulk, source, counts, onProgress } = deps;
   const note = notesTo(onProgress);
   const stateFile = new StateFile(mode === 'merge' ? null : stateFileOf(bulk.clusterId), note, choice);
   const reason = `${FOLLOWING}${source.name} until it is promoted`;
@@ -152,7 +152,7 @@ async function follow(
       source: source.name,
       promoted,
       copiedUpTo: isoTimeOf(following.completeAtMs),
-      ...tally.summary(),
+      ...counts.summary(),
     },
     staysReadOnly: !promoted && claim.token !== 0,
   };
@@ -166,7 +166,7 @@ export interface FollowingDeps {
   readonly admin: AdminClient;
   readonly source: Source;
   readonly claim: Claim;
-  readonly tally: Tally;
+  readonly counts: CopyCounts;
   note(line: string): void;
   readonly stateFile: StateFile;
   /** The current time on the clock that the source's timestamps use. */
@@ -216,15 +216,15 @@ class Following {
   }
 
   status(): Status {
-    const { keys, bytes, deleted } = this.deps.tally;
+    const { keys, bytes, deleted } = this.deps.counts;
     const kind =
       this.completeAtMs === 0 ? 'copying' : this.mirror?.isScanning === true ? 'copying again' : 'following';
     return { kind, keys, bytes, deleted, lagMs: Math.max(0, this.deps.wallMs() - this.completeAtMs) };
   }
 
   private async attempt(signal: AbortSignal): Promise<void> {
-    const { admin, source, claim, tally } = this.deps;
-    const mirror = new Mirror(source, await claim.renew(tally), admin.ports.sleep);
+    const { admin, source, claim, counts } = this.deps;
+    const mirror = new Mirror(source, await claim.renew(counts), admin.ports.sleep);
     this.mirror = mirror;
     if (claim.token !== 0) this.storePosition(claim.token, this.position);
     await runMirror(source, mirror, this.position, signal, (ended) => this.report(mirror, ended));
@@ -235,7 +235,7 @@ class Following {
    * copies everything again, and rediscovers them.
    */
   private storePosition(token: number, position: unknown): void {
-    this.deps.stateFile.store(token, this.deps.tally.isComplete ? position : null);
+    this.deps.stateFile.store(token, this.deps.counts.isComplete ? position : null);
   }
 
   /**
@@ -244,7 +244,7 @@ class Following {
    * started, regardless of any clock skew between the two machines.
    */
   private async report(mirror: Mirror, ended: AbortSignal): Promise<void> {
-    const { admin, claim, note, source, tally } = this.deps;
+    const { admin, claim, note, source, counts } = this.deps;
     const { ports } = admin;
     const { token } = claim;
     let dueMs = 0;
@@ -254,7 +254,7 @@ class Following {
       const isFirst = applied !== null && this.completeAtMs === 0;
       const isCaughtUp: boolean =
         request !== null && applied !== null && applied.completeAtMs > request.seenAtMs;
-      if (isFirst || isCaughtUp) await claim.checkWritten(tally);
+      if (isFirst || isCaughtUp) await claim.checkWritten(counts);
       this.completeAtMs = applied?.completeAtMs ?? this.completeAtMs;
       if (token !== 0 && (isFirst || isCaughtUp || ports.monoMs() >= dueMs)) {
         dueMs = ports.monoMs() + REPORT_MS;
@@ -281,9 +281,9 @@ class Following {
         }
       }
       if (isFirst) {
-        const state = tally.isComplete
+        const state = counts.isComplete
           ? 'the copy is complete'
-          : `the copy is incomplete: ${tally.problemsText()}`;
+          : `the copy is incomplete: ${counts.problemsText()}`;
         note(`${state}; following ${source.name} until ${token === 0 ? 'Ctrl-C' : '`quorate promote`'}`);
       }
     }
@@ -294,10 +294,10 @@ class Following {
    * the opposite order, the cluster could briefly show an incomplete copy as complete.
    */
   private async reportToCluster(completeAtMs: number | null): Promise<void> {
-    const { admin, claim, tally } = this.deps;
+    const { admin, claim, counts } = this.deps;
     await claim.verify();
     if (completeAtMs === null) return;
-    const problems = tally.problemsText();
+    const problems = counts.problemsText();
     if (problems !== this.reportedProblems) {
       this.reportedProblems = undefined;
       await setCopyNote(admin, 'problems', problems);
@@ -419,7 +419,7 @@ async function untilCaughtUp(admin: AdminClient, onProgress: OnProgress): Promis
   while ((await copyNoteOf(admin, 'check')) !== `${CHECK.done} ${id}`) {
     if (ports.monoMs() > endMs) {
       throw new QuorateError(
-        'REFUSED',
+        'REJECTED',
         `the follower has not caught up: ${copyText(await copyStateOf(admin))}`,
         {
           next: 'nothing was changed. Check that the follower is running and can reach its source, or raise --timeout (with --method scan, it copies all keys again). To promote without waiting, run `quorate promote --force`',

@@ -11,13 +11,13 @@ import { Claim, claimOptionsOf, Promoted, withBulk, type CopyOptions } from './c
 import { entriesOf, reportTo, type Report } from './copies/file-entries.js';
 import { Mirror, runMirror } from './copies/mirror.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
-import { Tally, type CopySummary, type SourceEntry } from './copies/tally.js';
+import { CopyCounts, type CopySummary, type SourceEntry } from './copies/copy-counts.js';
 import { Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 
 export type { CopyOptions } from './copies/claim.js';
 export type { Method, RedisServer } from './copies/redis/redis-source.js';
-export type { CopySummary } from './copies/tally.js';
+export type { CopySummary } from './copies/copy-counts.js';
 export { DATABASES } from './copies/target.js';
 
 /**
@@ -72,7 +72,7 @@ export function importKeys(
   const { ports } = admin;
   const claimOptions = claimOptionsOf(options);
   const input = inputOf(admin, options.source, onProgress);
-  const tally = new Tally(options.onSkipped);
+  const counts = new CopyCounts(options.onSkipped);
   return withBulk(admin, async (bulk) => {
     const claim = new Claim(admin, bulk, {
       ...claimOptions,
@@ -85,14 +85,14 @@ export function importKeys(
     const beganMs = ports.monoMs();
     const status = (): Status => ({
       kind: 'imported',
-      keys: tally.keys,
-      bytes: tally.bytes,
+      keys: counts.keys,
+      bytes: counts.bytes,
       elapsedMs: ports.monoMs() - beganMs,
     });
     try {
       const copy = async (signal: AbortSignal): Promise<void> => {
-        await input.copyTo(await claim.renew(tally), signal);
-        await claim.checkWritten(tally);
+        await input.copyTo(await claim.renew(counts), signal);
+        await claim.checkWritten(counts);
       };
       if (!(await reporting(ports, onProgress, status, copy)))
         throw new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the import is not complete');
@@ -103,7 +103,7 @@ export function importKeys(
     await claim.release().catch((error: unknown) => {
       if (!(error instanceof Promoted)) throw error;
     });
-    return { source: input.name, durationMs: Math.round(ports.monoMs() - beganMs), ...tally.summary() };
+    return { source: input.name, durationMs: Math.round(ports.monoMs() - beganMs), ...counts.summary() };
   });
 }
 
@@ -115,23 +115,23 @@ export async function estimateImport(
 ): Promise<ImportEstimate> {
   const { ports } = admin;
   const { source } = options;
-  const tally = new Tally(options.onSkipped);
-  const target = dryRunTarget(tally, claimOptionsOf(options).choice);
+  const counts = new CopyCounts(options.onSkipped);
+  const target = dryRunTarget(counts, claimOptionsOf(options).choice);
   // With SCAN, the server doesn't have to create a snapshot.
   const input = inputOf(admin, 'address' in source ? { ...source, method: 'scan' } : source, onProgress);
   const beganMs = ports.monoMs();
-  const status = (): Status => ({ kind: 'read', keys: tally.keys, bytes: tally.bytes });
+  const status = (): Status => ({ kind: 'read', keys: counts.keys, bytes: counts.bytes });
   if (!(await reporting(ports, onProgress, status, (signal) => input.copyTo(target, signal))))
     throw interrupted();
   const readMs = ports.monoMs() - beganMs;
-  const writeMs = 1000 * (tally.keys / ASSUMED_RATE.keys + tally.bytes / ASSUMED_RATE.bytes);
+  const writeMs = 1000 * (counts.keys / ASSUMED_RATE.keys + counts.bytes / ASSUMED_RATE.bytes);
   return {
     source: input.name,
     dryRun: true,
-    memoryBytes: tally.bytes + tally.keys * ITEM_CHARGE_BYTES,
+    memoryBytes: counts.bytes + counts.keys * ITEM_CHARGE_BYTES,
     readMs: Math.round(readMs),
     estimatedMs: Math.ceil(readMs + writeMs),
-    ...tally.summary(),
+    ...counts.summary(),
   };
 }
 
@@ -162,7 +162,7 @@ function inputOf(
       await from.fetch?.();
       if (from.isRereadable) await checkEntries(read(() => undefined));
     },
-    copyTo: (target, signal) => copyEntries(read(reportTo(note, target.tally)), target, signal),
+    copyTo: (target, signal) => copyEntries(read(reportTo(note, target.counts)), target, signal),
   };
 }
 
@@ -200,12 +200,12 @@ async function copyEntries(
 }
 
 function interrupted(): QuorateError {
-  return new QuorateError('REFUSED', 'interrupted', { next: 'nothing was changed' });
+  return new QuorateError('REJECTED', 'interrupted', { next: 'nothing was changed' });
 }
 
 const TOO_LARGE = new QuorateError('TOO_LARGE', 'the value is too large');
 
-function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Target {
+function dryRunTarget(counts: CopyCounts, choice: DatabaseChoice | null): Target {
   const isTooLarge = ({ value }: KeyState): boolean => (value?.length ?? 0) > COPIED_VALUE_BYTES_MAX;
   const store: KeyStore = {
     placements: NO_PLACEMENTS,
@@ -218,5 +218,5 @@ function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Target {
     write: (states) =>
       Promise.resolve(states.filter(isTooLarge).map((state) => ({ state, error: TOO_LARGE }))),
   };
-  return new Target(store, tally, { writer: 0, choice, isEmpty: true, sample: null });
+  return new Target(store, counts, { writer: 0, choice, isEmpty: true, sample: null });
 }

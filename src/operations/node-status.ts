@@ -16,7 +16,7 @@ export function diskFailuresOf(status: StatusResponse): number {
   return typeof diskFailures === 'number' ? diskFailures : 0;
 }
 
-/** One message for each address at which the expected node can't be reached (node/cluster/addresses.ts). */
+/** One message for each address at which the expected node can't be reached (membership/addresses.ts). */
 export function addressProblemsOf(status: StatusResponse): readonly string[] {
   const { addressProblems } = parseStatus(status);
   return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];
@@ -71,8 +71,8 @@ export function membersKnownTo(status: StatusResponse): Member[] {
   return nodes.filter(({ state }) => state !== 'removed');
 }
 
-export type NodeAnswer<T> =
-  | { readonly node: NodeId; readonly answer: T }
+export type NodeReply<T> =
+  | { readonly node: NodeId; readonly reply: T }
   | { readonly node: NodeId; readonly problem: string };
 
 /** All members, or only the one that the user specified. */
@@ -93,11 +93,11 @@ export async function membersFor(admin: AdminClient, node?: NodeId): Promise<Mem
 export function askEach<T>(
   members: readonly Member[],
   ask: (member: Member) => Promise<T>,
-): Promise<NodeAnswer<T>[]> {
+): Promise<NodeReply<T>[]> {
   return Promise.all(
     members.map(async (member) => {
       try {
-        return { node: member.id, answer: await ask(member) };
+        return { node: member.id, reply: await ask(member) };
       } catch (error) {
         if (!QuorateError.is(error) || error.code === 'INVALID_ARGUMENT' || isAccessError(error)) throw error;
         return { node: member.id, problem: error.message };

@@ -2,7 +2,7 @@
  * Pure functions that describe plans for both the command line and the web console: their names, their progress and
  * what needs confirmation.
  */
-import type { AdminRequest, HandOverInfo, MoveInfo, PlanInfo } from '../ports/index.js';
+import type { AdminRequest, SlotMigrationInfo, MoveInfo, PlanInfo } from '../ports/index.js';
 
 /** The warning that an administrator must confirm before the plan starts. Undefined if the request isn't dangerous. */
 export function dangerOf(request: AdminRequest): string | undefined {
@@ -44,26 +44,26 @@ export function planName({ id, kind, node }: PlanInfo): string {
  * 0 while it waits for its first move.
  */
 export function sentShare(plan: PlanInfo): number {
-  const { moves, handOver } = plan;
-  if (handOver !== undefined) return copiedShare(handOver);
+  const { moves, slotMigration } = plan;
+  if (slotMigration !== undefined) return copiedShare(slotMigration);
   if (moves.length === 0) return isOver(plan) ? 1 : 0;
   return moves.reduce((total, move) => total + sentPart(move), 0) / moves.length;
 }
 
 /**
- * The progress of a hand-over, which transfers keys between shards. `totalBytes` is an estimate, so the fraction stays
- * below 1 until the hand-over is committed.
+ * The progress of a slot migration, which transfers keys between shards. `totalBytes` is an estimate, so the fraction stays
+ * below 1 until the slot migration is committed.
  */
-function copiedShare({ isCommitted, sentBytes, totalBytes }: HandOverInfo): number {
+function copiedShare({ isCommitted, sentBytes, totalBytes }: SlotMigrationInfo): number {
   if (isCommitted) return 1;
   return totalBytes === 0 ? 0 : Math.min(0.99, sentBytes / totalBytes);
 }
 
-/** A hand-over that has made no progress for this long is reported as stuck. */
+/** A slot migration that has made no progress for this long is reported as stuck. */
 export const STUCK_MS = 300_000;
 
 /** `slots 8192-16383 from shard 1 to shard 2` */
-export function handOverText({ source, target, firstSlot, lastSlot }: HandOverInfo): string {
+export function slotMigrationText({ source, target, firstSlot, lastSlot }: SlotMigrationInfo): string {
   if (source === 0 || firstSlot > lastSlot) return 'the keys of a placement';
   const slots = firstSlot === lastSlot ? `slot ${firstSlot}` : `slots ${firstSlot}-${lastSlot}`;
   return `${slots} from shard ${source} to ${target === 0 ? 'a new shard' : `shard ${target}`}`;

@@ -15,7 +15,7 @@ import {
   type CutChoice,
 } from './backups/cuts.js';
 import type { BackupKey } from './backups/encryption.js';
-import { HandOverHold } from './backups/hold.js';
+import { SlotMigrationHold } from './backups/hold.js';
 import {
   cutIdOf,
   filesOf,
@@ -122,7 +122,7 @@ interface Job {
 }
 
 /** Runs the checks that don't need the backup, so that a large backup isn't uploaded for nothing. */
-export async function refuseEarly(admin: AdminClient, options: RestoreOptions): Promise<void> {
+export async function rejectEarly(admin: AdminClient, options: RestoreOptions): Promise<void> {
   checkRestoreOptions(options);
   const calls = await ClusterCalls.connect(admin);
   await requireReady(calls, unfinishedRestore(calls, options), options);
@@ -205,7 +205,7 @@ function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): 
   // restore's backup.
   const isSame = options.at !== undefined || (options.backup ?? former.backup) === former.backup;
   if (isSame && optionWords(options) === former.options) return former;
-  throw new QuorateError('REFUSED', describeRestore(former), { next: resumeAdvice(former) });
+  throw new QuorateError('REJECTED', describeRestore(former), { next: resumeAdvice(former) });
 }
 
 async function requireReady(
@@ -226,32 +226,32 @@ function requireObviousChoice(
   note: (line: string) => void,
 ): void {
   const subject = `the ${at === undefined ? 'newest backup,' : 'restore point for that time, with ID'} ${cutIdOf(newest)}`;
-  const refuse = (why: string, others: readonly Manifest[]): never => {
+  const reject = (why: string, others: readonly Manifest[]): never => {
     const choices = [...others, newest].map(
       (each) => `--backup ${cutIdOf(each)} (${count(keysOf(each), 'key')} from cluster ${each.clusterId})`,
     );
-    throw new QuorateError('REFUSED', `${subject}, ${why}: nothing was restored`, {
+    throw new QuorateError('REJECTED', `${subject}, ${why}: nothing was restored`, {
       next: `choose one: ${choices.join(', or ')}; \`quorate backup list\` shows all backups`,
     });
   };
   if (at === undefined && keysOf(newest) === 0 && newest.cut > 0)
-    throw new QuorateError('REFUSED', `the newest cut, ${cutIdOf(newest)}, is empty: nothing was restored`, {
+    throw new QuorateError('REJECTED', `the newest cut, ${cutIdOf(newest)}, is empty: nothing was restored`, {
       next: `choose an earlier time with --at TIME, or this cut with --backup ${cutIdOf(newest)}; \`quorate backup list\` shows the restorable periods`,
     });
   const filled = manifests.findLast((each) => keysOf(each) > 0);
   if (at === undefined && keysOf(newest) === 0 && filled !== undefined)
-    refuse(`is empty, but ${filled.id} is not`, [filled]);
+    reject(`is empty, but ${filled.id} is not`, [filled]);
   const ofOthers = manifests.filter(({ clusterId }) => clusterId !== newest.clusterId);
   const others = [...new Map(ofOthers.map((each) => [each.clusterId, each])).values()];
   if (others.length === 0) return;
   const why = `is from cluster ${newest.clusterId}, and there are also backups from other clusters`;
-  if (into === undefined || newest.clusterId !== cluster.clusterId) refuse(why, others);
+  if (into === undefined || newest.clusterId !== cluster.clusterId) reject(why, others);
   note(`${subject}, ${why}; use --backup ID to restore one of those instead`);
 }
 
 function requireWritable({ cluster }: ClusterCalls): void {
   if (cluster.readOnly === '') return;
-  throw new QuorateError('REFUSED', `the cluster is read-only: ${cluster.readOnly}`, {
+  throw new QuorateError('REJECTED', `the cluster is read-only: ${cluster.readOnly}`, {
     next: 'make it writable with `quorate config reset readOnly`',
   });
 }
@@ -259,7 +259,7 @@ function requireWritable({ cluster }: ClusterCalls): void {
 function requireEmpty({ cluster }: ClusterCalls, keys: number): void {
   if (keys === 0) return;
   throw new QuorateError(
-    'REFUSED',
+    'REJECTED',
     `cluster ${cluster.clusterId} already has ${count(keys, 'key')}: nothing was restored`,
     {
       next: 'restore into a new cluster, or into this one with --prefix PREFIX --into PREFIX',
@@ -293,13 +293,13 @@ async function dryRun(job: Job): Promise<RestoreResult> {
 }
 
 async function restore(job: Job): Promise<RestoreResult> {
-  // The restore puts hand-overs (transfers of keys between shards) on hold. Adding a placement is itself a hand-over,
+  // The restore puts slot migrations (transfers of keys between shards) on hold. Adding a placement is itself a slot migration,
   // so placements must be restored first.
   if (job.former === null) await restorePlacements(job);
-  return HandOverHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold));
+  return SlotMigrationHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold));
 }
 
-async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult> {
+async function restoreHeld(job: Job, hold: SlotMigrationHold): Promise<RestoreResult> {
   const { calls, manifest, options, nowMs } = job;
   const record = await begin(job);
   const pace = new Pace(calls.admin.ports, hold.onProgress, options.rate);
@@ -450,7 +450,7 @@ async function checkCount(
 function requireMatch({ manifest, options: { prefix } }: Job, { keys, expiredKeys }: KeySelection): void {
   if (prefix === undefined || keys + expiredKeys > 0) return;
   throw new QuorateError(
-    'REFUSED',
+    'REJECTED',
     `backup ${cutIdOf(manifest)} has no keys that start with "${prefix}": nothing was restored`,
     {
       next: 'check the prefix, or choose an earlier time with --at TIME or --backup ID; `quorate backup list` shows the options',
@@ -493,7 +493,7 @@ export async function abortRestore(
   if (former === null) return { aborted: null, effect: null };
   if (former.isFinishing)
     throw new QuorateError(
-      'REFUSED',
+      'REJECTED',
       'the restore has already written all keys, so it can only be finished',
       {
         next: resumeAdvice(former),
@@ -508,7 +508,7 @@ export async function abortRestore(
   await admin.ports.confirm?.(what);
   const record = await RestoreRecord.take(calls, former, { ...former, shardsDone: 0, persistentKeys: 0 });
   if (former.closesCluster) {
-    await HandOverHold.during(
+    await SlotMigrationHold.during(
       calls,
       () => undefined,
       async (hold) => {

@@ -80,7 +80,7 @@ async function collectOfNodes(admin: AdminClient, members: readonly Member[], bu
       bundle.missing.push({ name: directory, problem: report.problem });
       continue;
     }
-    const { facts, metricsPage, logLines } = report.answer;
+    const { facts, metricsPage, logLines } = report.reply;
     bundle.files.set(`${directory}node.json`, `${facts}\n`);
     bundle.files.set(`${directory}metrics.txt`, metricsPage);
     bundle.files.set(`${directory}log.jsonl`, logLines.map((line) => `${line}\n`).join(''));

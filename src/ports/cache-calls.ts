@@ -67,14 +67,14 @@ export interface MessageStreamHandler {
 export interface CacheHandler {
   /**
    * Handles one unary call. `deadlineMs` is the time until the gRPC deadline, or Infinity if there is none.
-   * `traceParent` is the call's `traceparent` metadata. Returns a function to call if the client cancels. `answer` is
+   * `traceParent` is the call's `traceparent` metadata. Returns a function to call if the client cancels. `reply` is
    * called exactly once unless the call is canceled first.
    */
   unary(
     method: CacheUnaryMethod,
     request: Uint8Array,
     deadlineMs: number,
-    answer: (failure: CacheFailure | null, response: Uint8Array | null) => void,
+    reply: (failure: CacheFailure | null, response: Uint8Array | null) => void,
     traceParent?: string,
   ): () => void;
   pipeline(stream: MessageStream): MessageStreamHandler;

@@ -62,7 +62,7 @@ export const BACKUP_METHODS: readonly ControlMethod[] = [
   'backupKeep',
   'backupDone',
   'archiveProgress',
-  'holdHandOvers',
+  'holdSlotMigrations',
   'restoreState',
   'restoreShard',
 ];
@@ -118,7 +118,7 @@ export interface CallHandlers {
    * Why the client isn't logged in, or null if it is. The listener can use this failure to reject a call without
    * reading its request.
    */
-  readonly refusal: CacheFailure | null;
+  readonly rejection: CacheFailure | null;
   readonly control: ControlHandler;
   /** Rejects every call with `NOT_INITIALIZED` until the node is a member of a cluster. */
   readonly cache: CacheHandler;
@@ -132,7 +132,7 @@ export interface RpcHandlers {
    * Handles `hello` without a login. Other nodes send `hello` to this listener, and a login would count them as
    * clients.
    */
-  readonly answerHello?: ControlHandler;
+  readonly replyToHello?: ControlHandler;
   /** Whether the connection needs to log in and hasn't done so. Such a connection is closed after a timeout. */
   readonly needsLogin: (caller: Caller) => boolean;
   /**

@@ -14,6 +14,7 @@ export * from './disk.js';
 export * from './listeners.js';
 export * from './logger.js';
 export type * from './diagnostics.js';
+export type * from './node-ports.js';
 export * from './peer-network.js';
 export * from './state-machine.js';
 export * from './observer.js';

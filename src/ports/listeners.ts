@@ -125,10 +125,10 @@ export interface HttpResponse {
 }
 
 export interface HttpListeners {
-  /** `answer` may be called asynchronously. */
+  /** `reply` may be called asynchronously. */
   listen(
     address: string,
-    handle: (request: HttpRequest, answer: (response: HttpResponse) => void) => void,
+    handle: (request: HttpRequest, reply: (response: HttpResponse) => void) => void,
     done: (error: Error | null, bound: string, close: CloseListener) => void,
   ): void;
   /** Reads one of the web console's files. `done` receives null if this installation doesn't include it. */

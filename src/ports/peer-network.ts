@@ -40,7 +40,7 @@ export interface PeerHandlers {
   onLinkUp(node: NodeId, channel: PeerChannel): void;
   onLinkDown(node: NodeId, channel: PeerChannel): void;
   /**
-   * A connection to the node's address was refused, which means that its process has exited. This is called once, and
+   * A connection to the node's address was rejected, which means that its process has exited. This is called once, and
    * not again until a connection has succeeded. A firewall can also trigger it for a live node.
    */
   onEnded?(node: NodeId): void;
@@ -48,7 +48,7 @@ export interface PeerHandlers {
    * This node dialed node `by`, and one of the two rejected the other during the handshake. See codec/peer/handshake.ts
    * for the values of `reason`.
    */
-  onRefused?(by: NodeId, reason: string): void;
+  onRejected?(by: NodeId, reason: string): void;
   /** A different node from this cluster responded at the expected node's address. */
   onOtherNode?(found: PeerIdentity, address: string): void;
   /** The queue has space again after `send` returned false. */
@@ -137,5 +137,5 @@ export interface NodeAuthenticator {
   /** Describes recent authentication failures with servers that this one dialed, in one sentence each. */
   problems(): string[];
   /** Like `problems`, but only for servers that may be members of this node's cluster. */
-  refusalsByMembers(): string[];
+  rejectionsByMembers(): string[];
 }

@@ -54,15 +54,15 @@ function describeBody(message: Message): string {
     case 'vote':
       return `${message.pre ? ' pre' : ''}${message.transfer ? ' transfer' : ''} last=${message.lastIndex}@${message.lastTerm}`;
     case 'vote_response':
-      return `${message.pre ? ' pre' : ''} ${message.granted ? 'granted' : 'refused'}`;
+      return `${message.pre ? ' pre' : ''} ${message.granted ? 'granted' : 'rejected'}`;
     case 'read_round':
       return ` round=${message.round}`;
     case 'read_round_response':
       return ` round=${message.round}${message.promised ? ' promised' : ''}`;
     case 'read_request':
       return ` context=${message.context}`;
-    case 'read_answer':
-      return ` context=${message.context} ${message.ok ? `index=${message.index}` : 'refused'}`;
+    case 'read_reply':
+      return ` context=${message.context} ${message.ok ? `index=${message.index}` : 'rejected'}`;
     case 'snapshot': {
       const { index, term, configuration } = message.snapshot;
       return ` ${index}@${term} ${describeConfiguration(configuration)}`;

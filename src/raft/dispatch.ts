@@ -14,7 +14,7 @@ import {
 } from './election.js';
 import { wakeOnMessage } from './quiescence.js';
 import {
-  handleReadAnswer,
+  handleReadReply,
   handleReadRequest,
   handleReadRound,
   handleReadRoundResponse,
@@ -37,11 +37,11 @@ function ignore(): void {
 }
 
 /** Handlers for messages from a leader. A candidate becomes a follower before it processes such a message. */
-const FROM_LEADER: Pick<Handlers, 'append' | 'heartbeat' | 'read_round' | 'read_answer' | 'snapshot'> = {
+const FROM_LEADER: Pick<Handlers, 'append' | 'heartbeat' | 'read_round' | 'read_reply' | 'snapshot'> = {
   append: handleAppend,
   heartbeat: handleHeartbeat,
   read_round: handleReadRound,
-  read_answer: handleReadAnswer,
+  read_reply: handleReadReply,
   snapshot: handleSnapshot,
 };
 
@@ -185,7 +185,7 @@ function rejectStaleTerm(state: RaftState, message: Message): void {
     case 'vote_response':
     case 'read_round_response':
     case 'read_request':
-    case 'read_answer':
+    case 'read_reply':
     case 'timeout_now':
     case 'removed':
     case 'suspect':
@@ -201,7 +201,7 @@ function isFromLeader(message: Message): boolean {
     case 'append':
     case 'heartbeat':
     case 'read_round':
-    case 'read_answer':
+    case 'read_reply':
     case 'snapshot':
     case 'timeout_now':
       return true;
@@ -287,7 +287,7 @@ function findContradiction(state: RaftState, message: Message): string | null {
       return isCount(message.round) ? null : 'numbers out of range';
     case 'read_request':
       return isCount(message.context) ? null : 'numbers out of range';
-    case 'read_answer':
+    case 'read_reply':
       return isCount(message.context) && isCount(message.index) ? null : 'numbers out of range';
     case 'snapshot': {
       const { index, term: of, configuration } = message.snapshot;

@@ -108,7 +108,7 @@ export function isOffer(state: RaftState, follower: Progress): boolean {
  * Handles an offer to quiesce, and returns whether this follower is now quiesced. Checking the last index and term is
  * enough to know that its log equals the leader's.
  */
-export function answerOffer(state: RaftState, message: MessageOf<'heartbeat'>): boolean {
+export function replyToOffer(state: RaftState, message: MessageOf<'heartbeat'>): boolean {
   const { log, quiescence } = state;
   quiescence.quiesced =
     message.quiesce &&
@@ -185,7 +185,7 @@ function isWakingFollower(state: RaftState, message: Message): boolean {
     case 'removed':
     case 'suspect':
     case 'read_request':
-    case 'read_answer':
+    case 'read_reply':
       return false;
   }
 }

@@ -16,7 +16,7 @@ const ACCEPTED: ReadResult = { kind: 'accepted' };
  * A round may be sent to just one voter, if that voter and the leader form a quorum. A voter that has missed more than
  * this many rounds isn't chosen for that.
  */
-const UNANSWERED_ROUNDS_MAX = 3;
+const PENDING_ROUNDS_MAX = 3;
 
 /** Returns the term in which this replica would acknowledge a read round right now, or 0 if it wouldn't. */
 export function witnessTerm(state: RaftState): Term {
@@ -71,13 +71,13 @@ export function handleReadRequest(state: RaftState, message: MessageOf<'read_req
   if (follower === null) return;
   follower.recentlyActive = true;
   if (state.reads.waiting < state.options.pendingReadsMax) state.reads.addRemote({ from, context });
-  else answerRemote(state, { from, context }, 0, false);
+  else replyToRemote(state, { from, context }, 0, false);
 }
 
-function answerRemote(state: RaftState, read: RemoteRead, index: LogIndex, ok: boolean): void {
+function replyToRemote(state: RaftState, read: RemoteRead, index: LogIndex, ok: boolean): void {
   const { from: to, context } = read;
   state.outbox.messages.push({
-    type: 'read_answer',
+    type: 'read_reply',
     from: state.id,
     to,
     term: state.term,
@@ -88,7 +88,7 @@ function answerRemote(state: RaftState, read: RemoteRead, index: LogIndex, ok: b
   });
 }
 
-export function handleReadAnswer(state: RaftState, message: MessageOf<'read_answer'>): void {
+export function handleReadReply(state: RaftState, message: MessageOf<'read_reply'>): void {
   noteLeaderMessage(state, message.from);
   const context = state.requests.take(message.context);
   if (context === null) return;
@@ -133,7 +133,7 @@ function soleRecipient({ id, configuration, followers, reads }: RaftState): Repl
   if (reads.nearestNode === 0 || reads.isRetryDue) return 0;
   for (const follower of followers) {
     if (homeOf(configuration, follower.id) !== reads.nearestNode) continue;
-    const isResponsive = reads.lastRound - follower.roundAnswered <= UNANSWERED_ROUNDS_MAX;
+    const isResponsive = reads.lastRound - follower.roundConfirmed <= PENDING_ROUNDS_MAX;
     if (isResponsive && isQuorumOfTwo(configuration, id, follower.id)) return follower.id;
   }
   return 0;
@@ -142,8 +142,8 @@ function soleRecipient({ id, configuration, followers, reads }: RaftState): Repl
 function confirmRounds(state: RaftState): void {
   const { configuration, reads, lease } = state;
   reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox.reads);
-  for (const { read, index } of reads.answers) answerRemote(state, read, index, true);
-  reads.answers.length = 0;
+  for (const { read, index } of reads.replies) replyToRemote(state, read, index, true);
+  reads.replies.length = 0;
   lease?.confirm(quorumNumber(configuration, state.promisedOf));
 }
 
@@ -170,7 +170,7 @@ export function handleReadRoundResponse(state: RaftState, message: MessageOf<'re
   if (follower === null || message.round > state.reads.lastRound) return;
   follower.recentlyActive = true;
   if (message.promised && message.round > follower.roundPromised) follower.roundPromised = message.round;
-  if (message.round <= follower.roundAnswered) return;
-  follower.roundAnswered = message.round;
+  if (message.round <= follower.roundConfirmed) return;
+  follower.roundConfirmed = message.round;
   confirmRounds(state);
 }

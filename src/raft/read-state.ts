@@ -19,7 +19,7 @@ interface Round {
 }
 
 /** A confirmed remote read whose response hasn't been sent yet. */
-export interface RemoteAnswer {
+export interface RemoteReply {
   readonly read: RemoteRead;
   readonly index: LogIndex;
 }
@@ -59,7 +59,7 @@ export class ReadRounds {
   private rounds: Round[] = [];
   private lastNumber = 0;
   /** Confirmed reads from followers, added by `confirmUpTo`. The caller sends the responses and clears the list. */
-  readonly answers: RemoteAnswer[] = [];
+  readonly replies: RemoteReply[] = [];
   /** Set when reads are still waiting at the next heartbeat, because their round's messages may have been lost. */
   private retryDue = false;
   /** The number of waiting reads, whether or not they are in a round. */
@@ -138,7 +138,7 @@ export class ReadRounds {
       const round = this.rounds[count] as Round;
       if (round.number > number) break;
       for (const context of round.contexts) outcomes.push({ kind: 'confirmed', context, index: round.index });
-      for (const read of round.remotes) this.answers.push({ read, index: round.index });
+      for (const read of round.remotes) this.replies.push({ read, index: round.index });
       this.waiting -= round.contexts.length + round.remotes.length;
     }
     if (count > 0) this.rounds.splice(0, count);

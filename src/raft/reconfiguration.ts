@@ -12,7 +12,7 @@ import { wake } from './quiescence.js';
 import { becomeFollower } from './election.js';
 import {
   EntryKind,
-  type ChangeRefusal,
+  type ChangeRejection,
   type ChangeResult,
   type Configuration,
   type Entry,
@@ -20,43 +20,43 @@ import {
 } from './types.js';
 
 export function proposeChange(state: RaftState, change: MembershipChange): ChangeResult {
-  const refusal = refusalOf(state, change);
-  if (refusal !== null) return refusal;
+  const rejection = rejectionOf(state, change);
+  if (rejection !== null) return rejection;
   // An idle group stops its ticks and heartbeats. Wake it even if the change is rejected below, because a lagging
   // learner, for example, can catch up only while the group is awake.
   wake(state, false);
   const planned = planChange(state.configuration, change);
-  if (!planned.ok) return refused('invalid', planned.problem);
+  if (!planned.ok) return rejected('invalid', planned.problem);
   for (const id of change.promote ?? []) {
     const problem = lagProblem(state, id);
-    if (problem !== null) return refused('learner_behind', problem);
+    if (problem !== null) return rejected('learner_behind', problem);
   }
   return appendConfiguration(state, planned.configuration);
 }
 
-function refusalOf(state: RaftState, change: MembershipChange): ChangeResult | null {
+function rejectionOf(state: RaftState, change: MembershipChange): ChangeResult | null {
   const { configuration, log } = state;
-  if (state.role !== 'leader') return refused('not_leader', `replica ${state.id} is not the leader`);
+  if (state.role !== 'leader') return rejected('not_leader', `replica ${state.id} is not the leader`);
   if (state.transferTarget !== 0)
-    return refused('transferring', `leadership is being transferred to replica ${state.transferTarget}`);
+    return rejected('transferring', `leadership is being transferred to replica ${state.transferTarget}`);
   if (!state.leaderReady)
-    return refused('not_ready', 'the leader has not yet committed an entry in its term');
+    return rejected('not_ready', 'the leader has not yet committed an entry in its term');
   if (isJoint(configuration) || log.applied < state.changeIndex)
-    return refused('change_in_progress', `configuration ${configuration.version} is already being changed`);
+    return rejected('change_in_progress', `configuration ${configuration.version} is already being changed`);
   if (change.expectedVersion !== configuration.version) {
     const { expectedVersion } = change;
-    return refused(
+    return rejected(
       'version_mismatch',
       `the change expects configuration version ${expectedVersion}, but the current version is ${configuration.version}`,
     );
   }
   if (log.uncommittedBytes > state.options.uncommittedBytesMax)
-    return refused('overloaded', `${log.uncommittedBytes} bytes are waiting to be committed`);
+    return rejected('overloaded', `${log.uncommittedBytes} bytes are waiting to be committed`);
   return null;
 }
 
-function refused(reason: ChangeRefusal, problem: string): ChangeResult {
-  return { kind: 'refused', reason, problem };
+function rejected(reason: ChangeRejection, problem: string): ChangeResult {
+  return { kind: 'rejected', reason, problem };
 }
 
 /** Checks that a learner has caught up. A lagging voter could stall commits (Raft thesis, section 4.2.1). */

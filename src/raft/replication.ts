@@ -7,7 +7,7 @@ import { assert, type LogIndex, type ReplicaId } from '../base/index.js';
 import { quorumNumber } from './configuration.js';
 import { noteLeaderMessage, maybeOrderCampaign } from './election.js';
 import { areLarge, ENTRY_OVERHEAD_BYTES, totalBytes } from './log.js';
-import { answerOffer, isOffer, wake } from './quiescence.js';
+import { replyToOffer, isOffer, wake } from './quiescence.js';
 import type { MessageOf, Progress, RaftState } from './state.js';
 import { EntryKind, type Entry, type ProposeResult } from './types.js';
 
@@ -333,7 +333,7 @@ export function handleHeartbeat(state: RaftState, message: MessageOf<'heartbeat'
     to,
     term,
     configurationVersion,
-    quiesced: answerOffer(state, message),
+    quiesced: replyToOffer(state, message),
   });
 }
 

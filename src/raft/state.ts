@@ -240,7 +240,7 @@ export class RaftState {
     id === this.id ? this.log.persisted : (this.follower(id)?.match ?? 0);
 
   readonly roundOf = (id: ReplicaId): number =>
-    id === this.id ? Infinity : (this.follower(id)?.roundAnswered ?? 0);
+    id === this.id ? Infinity : (this.follower(id)?.roundConfirmed ?? 0);
 
   readonly promisedOf = (id: ReplicaId): number =>
     id === this.id ? Infinity : (this.follower(id)?.roundPromised ?? 0);
@@ -368,7 +368,7 @@ export class Progress {
   /** The configuration version in the peer's last message. Never decreases. */
   configurationVersion = 0;
   /** The newest read round that the peer acknowledged. A round confirms leadership for reads (read-index.ts). */
-  roundAnswered = 0;
+  roundConfirmed = 0;
   /** The newest read round that the peer acknowledged with a promise to honor the leader's lease (`Lease`). */
   roundPromised = 0;
   /** The id of the pending fetch for entries that are no longer in memory, or 0. */

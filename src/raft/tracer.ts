@@ -161,7 +161,7 @@ function traceMessage(message: Message): TracedMessage | null {
     case 'read_round':
     case 'read_round_response':
     case 'read_request':
-    case 'read_answer':
+    case 'read_reply':
     case 'timeout_now':
     case 'removed':
     case 'suspect':

@@ -73,7 +73,7 @@ export interface MembershipChange {
   readonly supersedes?: Pick<Configuration, 'version' | 'highestId'>;
 }
 
-export type ChangeRefusal =
+export type ChangeRejection =
   | 'not_leader'
   | 'transferring'
   | 'overloaded'
@@ -89,7 +89,7 @@ export type ChangeRefusal =
 export type ChangeResult =
   | { readonly kind: 'appended'; readonly index: LogIndex; readonly term: Term }
   /** Nothing was appended. `problem` explains why, in text for an administrator. */
-  | { readonly kind: 'refused'; readonly reason: ChangeRefusal; readonly problem: string };
+  | { readonly kind: 'rejected'; readonly reason: ChangeRejection; readonly problem: string };
 
 /** Consecutive log entries with the same term, from `index` to the start of the next run. */
 export interface TermRun {
@@ -184,7 +184,7 @@ export type Message =
   | (Envelope & { readonly type: 'read_request'; readonly context: number })
   /** If `ok` is false, the request was rejected because too many reads are waiting, and `index` is 0. */
   | (Envelope & {
-      readonly type: 'read_answer';
+      readonly type: 'read_reply';
       readonly context: number;
       readonly index: LogIndex;
       readonly ok: boolean;

@@ -65,7 +65,7 @@ export interface EmbeddedNode extends NodeUrls {
   readonly client: CacheClient;
   /**
    * Resolves once the node has stopped and its files and ports are closed. The value is null after `stop`, and
-   * otherwise the fatal error, whose `details.reason` is `disk`, `port_in_use`, `refused`, `removed` or `internal`. It
+   * otherwise the fatal error, whose `details.reason` is `disk`, `port_in_use`, `rejected`, `removed` or `internal`. It
    * never rejects.
    */
   readonly ended: Promise<QuorateError | null>;
@@ -83,7 +83,7 @@ export interface EmbeddedNode extends NodeUrls {
  * `QuorateError`:
  *
  * - INVALID_ARGUMENT: invalid options or settings
- * - REFUSED: the data directory is in use or unusable
+ * - REJECTED: the data directory is in use or unusable
  * - UNAVAILABLE: an address is in use, the disk is failing, or the cluster isn't ready by the deadline
  * - any error of the SDK's `connect`
  */

@@ -303,7 +303,7 @@ export async function recoverMetaIn(directory: string, isDry: boolean): Promise<
   });
   if (!read.ok) {
     const next = "run this with the node's environment; QUORATE_CONFIG selects its settings file";
-    throw new QuorateError('REFUSED', read.problems.join('; '), { next });
+    throw new QuorateError('REJECTED', read.problems.join('; '), { next });
   }
   const { settings } = read.loaded;
   const metrics = new MetricsRegistry();
@@ -335,7 +335,7 @@ export async function recoverMetaIn(directory: string, isDry: boolean): Promise<
       else if (QuorateError.is(error)) reject(error);
       else {
         const message = error === null ? 'no result' : describeStartFailure(error, directory);
-        reject(new QuorateError('REFUSED', message, { next: 'if the node is running, stop it first' }));
+        reject(new QuorateError('REJECTED', message, { next: 'if the node is running, stop it first' }));
       }
     });
   });

@@ -71,8 +71,8 @@ export type LoadResult =
   | { readonly ok: true; readonly loaded: LoadedSettings }
   | {
       readonly ok: false;
-      /** `refused` means that this version can't use the data directory. */
-      readonly reason: 'usage' | 'refused';
+      /** `rejected` means that this version can't use the data directory. */
+      readonly reason: 'usage' | 'rejected';
       readonly problems: readonly string[];
     };
 
@@ -139,7 +139,7 @@ class Collector {
 export function loadSettings(sources: SettingsSources): LoadResult {
   const collector = new Collector(sources);
   const stored = readStored(sources.stored, collector);
-  if (collector.problems.length > 0) return { ok: false, reason: 'refused', problems: collector.problems };
+  if (collector.problems.length > 0) return { ok: false, reason: 'rejected', problems: collector.problems };
   for (const [name, value] of stored) collector.put(name, value, 'stored', sources.stored?.name ?? 'stored');
   readFile(sources.file, collector);
   readEnvironment(sources.environment, collector);

@@ -80,7 +80,7 @@ export interface LogStore {
    * Records that this node refused to create a replica because of `mayHaveLost`. Afterward, only higher replica ids are
    * accepted for the group.
    */
-  refuseLostReplica(group: GroupId, replica: ReplicaId): void;
+  rejectLostReplica(group: GroupId, replica: ReplicaId): void;
   /**
    * Appends entries, overwriting the log from the first entry's index onward. Their data must not be modified later.
    */

@@ -42,12 +42,12 @@ export function checkFormat(
   files.readAll(formatPath(directory), (error, bytes) => {
     if (error) return done(error, false);
     if (bytes === null) return done(null, false);
-    const refusal = refusalOf(decodeUtf8(bytes), directory, known);
-    done(refusal, refusal === null);
+    const rejection = rejectionOf(decodeUtf8(bytes), directory, known);
+    done(rejection, rejection === null);
   });
 }
 
-function refusalOf(text: string, directory: string, known: VersionRange): Error | null {
+function rejectionOf(text: string, directory: string, known: VersionRange): Error | null {
   const format = FIRST_LINE.exec(text);
   if (!format) return unknownFormat(directory);
   const found = Number(format[1]);

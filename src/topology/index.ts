@@ -11,6 +11,7 @@ export {
   type RelocationReason,
 } from './placement.js';
 export { Reachability, type ReachabilityReport } from './reachability.js';
+export type { ClusterDirectory } from './cluster-directory.js';
 export { LeaderHints } from './leader-hints.js';
 export { buildRing, firstOnRing, type Ring, type RingNode } from './ring.js';
 export {

@@ -71,7 +71,7 @@ export class ShardMap {
     readonly placementChanges = 0,
   ) {
     for (const node of nodes) {
-      refuseIf(this.nodesById.has(node.id), `node ${node.id} is listed twice`);
+      rejectIf(this.nodesById.has(node.id), `node ${node.id} is listed twice`);
       this.nodesById.set(node.id, node);
     }
     this.shards = allShards.filter(hasSlots).sort((a, b) => a.firstSlot - b.firstSlot);
@@ -100,17 +100,17 @@ export class ShardMap {
 
   private addShard(index: number, shard: ShardEntry): void {
     const { id, firstSlot, lastSlot } = shard;
-    refuseIf(this.shardsById.has(id), `shard ${id} is listed twice`);
-    refuseIf(!isSlotRange(shard), `shard ${id} has slots ${firstSlot} to ${lastSlot}`);
+    rejectIf(this.shardsById.has(id), `shard ${id} is listed twice`);
+    rejectIf(!isSlotRange(shard), `shard ${id} has slots ${firstSlot} to ${lastSlot}`);
     if (hasSlots(shard)) {
       // Shards are added in slot order, so any overlap includes the first slot.
-      refuseIf(this.bySlot[firstSlot] !== NO_SHARD, `slot ${firstSlot} belongs to two shards`);
+      rejectIf(this.bySlot[firstSlot] !== NO_SHARD, `slot ${firstSlot} belongs to two shards`);
       this.bySlot.fill(index, firstSlot, lastSlot + 1);
     }
     const replicaIds = new Set<ReplicaId>();
     for (const replica of shard.replicas) {
-      refuseIf(replicaIds.has(replica.id), `shard ${id} lists replica ${replica.id} twice`);
-      refuseIf(
+      rejectIf(replicaIds.has(replica.id), `shard ${id} lists replica ${replica.id} twice`);
+      rejectIf(
         !this.nodesById.has(replica.node),
         `shard ${id} has a replica on unknown node ${replica.node}`,
       );
@@ -140,6 +140,6 @@ export function slotRanges(shardCount: number): SlotRange[] {
   return ranges;
 }
 
-function refuseIf(condition: boolean, what: string): void {
+function rejectIf(condition: boolean, what: string): void {
   if (condition) throw new RangeError(`shard map: ${what}`);
 }

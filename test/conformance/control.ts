@@ -29,7 +29,7 @@ const addresses = { grpc: 'a:1', peer: 'a:2', resp: 'a:3', respMoved: 'a:5', htt
 const profile = { weight: 250, labels: ['zone=a', 'host=h1'], bootNumber: 2 ** 40, nonce: 'n' };
 const instance = { instanceId: 'i-1', addresses, versions: { min: 1, max: 3 }, profile };
 const hello: HelloRequest = { from: instance, clusterId: 'alpha' };
-const helloAnswer: HelloResponse = {
+const helloReply: HelloResponse = {
   self: instance,
   clusterId: 'beta',
   waiting: [instance, { ...instance, instanceId: 'i-2' }],
@@ -76,8 +76,8 @@ export function controlSuite(name: string, createWorld: () => ControlWorld): voi
     }
 
     /** A handler that implements one method. It is loosely typed, because each test calls only one method. */
-    function answering(answer: (method: string, request: unknown) => unknown): ControlHandler {
-      return (method, request, reply) => reply(null, answer(method, request) as never);
+    function replying(response: (method: string, request: unknown) => unknown): ControlHandler {
+      return (method, request, reply) => reply(null, response(method, request) as never);
     }
 
     afterEach(async () => {
@@ -91,21 +91,21 @@ export function controlSuite(name: string, createWorld: () => ControlWorld): voi
     it('carries a request and its answer whole', async () => {
       const seen: unknown[] = [];
       const address = await serve(
-        answering((method, request) => {
+        replying((method, request) => {
           seen.push([method, request]);
-          return helloAnswer;
+          return helloReply;
         }),
       );
       const { failure, response } = await call(address, 'hello', hello);
       expect(failure).toBe(null);
       expect(seen).toEqual([['hello', hello]]);
-      expect(response).toEqual(helloAnswer);
+      expect(response).toEqual(helloReply);
     });
 
     it('carries a plan request, and the plan', async () => {
       const seen: unknown[] = [];
       const address = await serve(
-        answering((method, request) => {
+        replying((method, request) => {
           seen.push([method, request]);
           return planned;
         }),
@@ -119,7 +119,7 @@ export function controlSuite(name: string, createWorld: () => ControlWorld): voi
 
     it('copies bytes', async () => {
       const state = Uint8Array.of(1, 2, 250);
-      const address = await serve(answering(() => ({ clusterId: 'alpha', nodeId: 3, state })));
+      const address = await serve(replying(() => ({ clusterId: 'alpha', nodeId: 3, state })));
       const { response } = await call(address, 'join', { from: instance });
       state.fill(0);
       const joined = response as JoinResponse;
@@ -143,7 +143,7 @@ export function controlSuite(name: string, createWorld: () => ControlWorld): voi
     });
 
     it('fails with UNAVAILABLE if nothing is listening', async () => {
-      const address = await serve(answering(() => helloAnswer));
+      const address = await serve(replying(() => helloReply));
       let closed = false;
       close?.(() => (closed = true));
       close = null;

@@ -124,7 +124,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
     });
 
     it.each(PEER_CHANNELS)(
-      'opens the %s link on the first send, which is refused, and then carries frames',
+      'opens the %s link on the first send, which is rejected, and then carries frames',
       async (channel) => {
         world = createWorld();
         const a = await node(1);
@@ -155,7 +155,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(a.numbers('forward')).toEqual([2]);
     });
 
-    it('refuses a send to a node whose address is not known', async () => {
+    it('rejects a send to a node whose address is not known', async () => {
       world = createWorld();
       const a = await node(1);
       expect(a.network.send(2, 'raft', numbered(1))).toBe(false);

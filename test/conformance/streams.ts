@@ -161,11 +161,11 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
 
     it('ends after what was written has arrived', async () => {
       const { client, server } = await pair();
-      const answer = pattern(300_000);
-      server.open.write(answer.slice());
+      const reply = pattern(300_000);
+      server.open.write(reply.slice());
       server.open.end();
       await world.until('both closed', () => client.closes === 1 && server.closes === 1);
-      expect(Buffer.compare(client.all, answer)).toBe(0);
+      expect(Buffer.compare(client.all, reply)).toBe(0);
     });
 
     it('notifies each side of the close once, and delivers nothing afterward', async () => {
@@ -194,7 +194,7 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       closers.pop();
       await world.until('closed', () => closed);
       const lost = connect(address);
-      await world.until('refused', () => lost.closes === 1);
+      await world.until('rejected', () => lost.closes === 1);
       expect(client.closes).toBe(0);
     });
 

@@ -58,7 +58,7 @@ type Comparison = keyof typeof COMPARISONS;
 /**
  * The valid values in the second column of the table of rejected commands, and the error that Quorate returns for each.
  */
-const REFUSALS = {
+const REJECTIONS = {
   'with several shards': {
     error: /^-CROSSSLOT a transaction cannot both use all keys/,
     needsScript: false,
@@ -75,7 +75,7 @@ const REFUSALS = {
     needsShards: true,
   },
 } as const;
-type Refusal = keyof typeof REFUSALS;
+type Rejection = keyof typeof REJECTIONS;
 
 /** After these differences the servers may have different data. */
 const ENDING: readonly Comparison[] = [
@@ -101,7 +101,7 @@ const KEY_OF_OTHER_SHARD =
 
 export class AllowedDifferences {
   private readonly comparisons = new Map<string, Comparison>();
-  private readonly refusals = new Map<string, Refusal>();
+  private readonly rejections = new Map<string, Rejection>();
 
   /** `shards` is the number of shards in Quorate. */
   constructor(
@@ -113,7 +113,7 @@ export class AllowedDifferences {
       for (const [, words = ''] of names.matchAll(/`(.+?)`/g)) {
         const name = words.toLowerCase().replace(' ', '|');
         if (isKeyOf(COMPARISONS, rule)) this.comparisons.set(name, rule);
-        else if (isKeyOf(REFUSALS, rule)) this.refusals.set(name, rule);
+        else if (isKeyOf(REJECTIONS, rule)) this.rejections.set(name, rule);
         else
           throw new Error(
             `docs/reference/redis-compatibility.md has an unknown rule for ${names}: "${rule}"`,
@@ -145,7 +145,7 @@ export class AllowedDifferences {
     }
     if (KEY_OF_OTHER_SHARD.test(quorate) && this.shards > 1 && mayUseUndeclaredKeys(command))
       return Verdict.ends;
-    if (this.mayRefuse(name, subcommand, quorate, isInScript)) return Verdict.ends;
+    if (this.mayReject(name, subcommand, quorate, isInScript)) return Verdict.ends;
     if (
       name === 'exec' &&
       /^\*\d/.test(redis) &&
@@ -168,13 +168,13 @@ export class AllowedDifferences {
     const [name = '', subcommand = ''] = command
       .slice(3 + Number(command[2]))
       .map((word) => word.toLowerCase());
-    return this.mayRefuse(name, subcommand, reply, true);
+    return this.mayReject(name, subcommand, reply, true);
   }
 
-  private mayRefuse(name: string, subcommand: string, reply: string, isInScript: boolean): boolean {
-    const refusal = this.refusals.get(`${name}|${subcommand}`) ?? this.refusals.get(name);
-    if (refusal === undefined) return false;
-    const { error, needsScript, needsShards } = REFUSALS[refusal];
+  private mayReject(name: string, subcommand: string, reply: string, isInScript: boolean): boolean {
+    const rejection = this.rejections.get(`${name}|${subcommand}`) ?? this.rejections.get(name);
+    if (rejection === undefined) return false;
+    const { error, needsScript, needsShards } = REJECTIONS[rejection];
     return error.test(reply) && (isInScript || !needsScript) && (this.shards > 1 || !needsShards);
   }
 

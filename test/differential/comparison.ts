@@ -26,7 +26,7 @@ const SHOWS_NOTHING = /^(-|[$*]-1|_|[*~%]0|\+QUEUED)/;
 
 export class Comparison {
   /** The commands that got a non-empty reply, as `name` and as `name|first argument`. */
-  readonly answered = new Set<string>();
+  readonly replied = new Set<string>();
   private subscribers: RawClient[] = [];
   /** The commands since MULTI; null outside a transaction. */
   private queued: Command[] | null = null;
@@ -109,7 +109,7 @@ export class Comparison {
       if (verdict === Verdict.different) return { command, redis: theirs, quorate: ours };
       const [name = '', first = ''] = command;
       if (!SHOWS_NOTHING.test(theirs))
-        this.answered.add(name.toLowerCase()).add(`${name}|${first.slice(0, 20)}`.toLowerCase());
+        this.replied.add(name.toLowerCase()).add(`${name}|${first.slice(0, 20)}`.toLowerCase());
       this.followTransaction(command, theirs);
     }
     return null;

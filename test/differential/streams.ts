@@ -93,7 +93,7 @@ function keyPositionsOf(words: Command): Set<number> {
   for (const word of words) kv.putValue(w, Buffer.from(word, 'latin1'));
   const args = kv.argumentsFrom(new kv.EncodedArguments().read(w.buffer, 0, w.length), 1);
   const positions = new Set<number>();
-  for (const spec of kv.COMMANDS[kv.findRow(args)]?.resolve(args).keys ?? [])
+  for (const spec of kv.COMMANDS[kv.findCommandIndex(args)]?.resolve(args).keys ?? [])
     for (let at = kv.firstKeyAt(spec, args); at <= kv.lastKeyAt(spec, args); at += spec.step)
       positions.add(at);
   return positions;

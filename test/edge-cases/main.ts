@@ -10,7 +10,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 
-import { filesOf, judge, numbersOfTest, numbersOfTitle, type FoundTest, type Verdict } from './judge.js';
+import { filesOf, check, numbersOfTest, numbersOfTitle, type FoundTest, type Verdict } from './check.js';
 import { shortFile, type RunRecord } from './reporter.js';
 import { readTable, withFiles } from './table.js';
 
@@ -207,9 +207,9 @@ async function main(): Promise<number> {
       filesOf(tests.filter((test) => numbersOfTest(test).includes(number)));
     writeFileSync(PAGE, withFiles(page, filesOfCase));
   }
-  const judged = judge(readTable(readFileSync(PAGE, 'utf8')), tests, { only: options.only, isRun });
-  const problems = [...errors, ...judged.problems];
-  const verdict = { ...judged, problems, ok: problems.length === 0 };
+  const checked = check(readTable(readFileSync(PAGE, 'utf8')), tests, { only: options.only, isRun });
+  const problems = [...errors, ...checked.problems];
+  const verdict = { ...checked, problems, ok: problems.length === 0 };
   print(verdict, { ...options, list: !isRun });
   return verdict.ok ? 0 : 1;
 }

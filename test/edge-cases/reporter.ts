@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import type { Reporter, SerializedError, TestCase, TestModule } from 'vitest/node';
 
 import { withSourcePositions } from '../support/runner/bundled-tests.js';
-import { numbersOfTest, type FoundTest, type TestState } from './judge.js';
+import { numbersOfTest, type FoundTest, type TestState } from './check.js';
 
 export interface RunRecord {
   readonly tests: readonly FoundTest[];

@@ -79,8 +79,8 @@ export class Bystander {
 
   /** Deletes what earlier inputs wrote, so that data doesn't count as growth and no seed depends on an earlier seed. */
   async emptyCluster(): Promise<void> {
-    await expectAnswer('FLUSHALL', this.resp.call('FLUSHALL'), 'OK');
-    await expectAnswer('SCRIPT FLUSH', this.resp.call('SCRIPT', 'FLUSH'), 'OK');
+    await expectReply('FLUSHALL', this.resp.call('FLUSHALL'), 'OK');
+    await expectReply('SCRIPT FLUSH', this.resp.call('SCRIPT', 'FLUSH'), 'OK');
     this.count = 0;
   }
 
@@ -88,9 +88,9 @@ export class Bystander {
     this.count++;
     // The tags are in different shards.
     for (const key of ['{a}', '{b}', '{c}', '{d}'].map((tag) => `bystander${tag}`)) {
-      await expectAnswer(`INCR ${key}`, this.resp.call('INCR', key), this.count);
+      await expectReply(`INCR ${key}`, this.resp.call('INCR', key), this.count);
       const read = this.grpc.call('Get', { key: Buffer.from(key) });
-      await expectAnswer(
+      await expectReply(
         `Get ${key}`,
         read.then(({ message, response }) => message || String(response['value'])),
         String(this.count),
@@ -101,7 +101,7 @@ export class Bystander {
         resolve(response.resume().statusCode),
       ).on('error', reject);
     });
-    await expectAnswer('/healthz', status, 200);
+    await expectReply('/healthz', status, 200);
   }
 
   close(): void {
@@ -110,8 +110,8 @@ export class Bystander {
   }
 }
 
-async function expectAnswer(request: string, answer: Promise<unknown>, expected: unknown): Promise<void> {
-  const got = await answer.catch(String);
+async function expectReply(request: string, reply: Promise<unknown>, expected: unknown): Promise<void> {
+  const got = await reply.catch(String);
   if (isDeepStrictEqual(got, expected)) return;
   throw new Finding(
     'effect on another connection',

@@ -22,7 +22,7 @@ export function inputsOf(source: InputSource, seed: number): Input[] {
 }
 
 export class Fuzzer {
-  readonly counts = { rounds: 0, inputs: 0, answered: 0 };
+  readonly counts = { rounds: 0, inputs: 0, replied: 0 };
 
   private constructor(
     private readonly cluster: FuzzedCluster,
@@ -50,7 +50,7 @@ export class Fuzzer {
       const begin = (): Promise<number> => sendInput(input, new Prng(seed).stream(`sending ${i}`));
       const sent = input.isAlone === true ? (lastAlone = lastAlone.then(begin)) : begin();
       if ((await inTime(sent, `input ${i} was neither answered nor closed`, limits)) > 0)
-        this.counts.answered++;
+        this.counts.replied++;
       this.counts.inputs++;
     };
     try {

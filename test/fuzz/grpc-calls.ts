@@ -67,9 +67,8 @@ export async function callsIn(connections: readonly Buffer[]): Promise<Call[][]>
 export function drawCalls(prng: Prng, methods: readonly Call[][], port: number): Input {
   const calls = Array.from({ length: prng.between(1, 6) }, () => prng.pick(prng.pick(methods)));
   const frames = calls.flatMap((call, i) => mutatedFrames(prng.stream(`call ${i}`), call, 2 * i + 1));
-  const isAnswered = awaitAnswers(calls);
-  if (prng.chance(0.7))
-    return { port, bytes: Buffer.concat([GREETING, ...frames]), isWhole: true, isAnswered };
+  const hasReply = awaitReplies(calls);
+  if (prng.chance(0.7)) return { port, bytes: Buffer.concat([GREETING, ...frames]), isWhole: true, hasReply };
   const odd = http2Frame(
     prng.below(11),
     prng.below(64),
@@ -79,7 +78,7 @@ export function drawCalls(prng: Prng, methods: readonly Call[][], port: number):
   const reset = http2Frame(FrameType.reset, 0, 1, Buffer.alloc(4));
   return {
     port,
-    isAnswered,
+    hasReply,
     bytes: Buffer.concat(
       mutateList(prng, [GREETING, ...frames], [odd, reset, prng.pick(frames)], mutateBytes),
     ),
@@ -121,7 +120,7 @@ function mutatedFrames(prng: Prng, call: Call, stream: number): Buffer[] {
 /**
  * Watch calls never finish. A key watch counts as answered after its first response, and other watches may stay silent.
  */
-function awaitAnswers(calls: readonly Call[]): (received: Buffer) => boolean {
+function awaitReplies(calls: readonly Call[]): (received: Buffer) => boolean {
   const streams = new Map(calls.map(({ path }, i) => [2 * i + 1, path]));
   for (const [stream, path] of streams)
     if (path.includes('/Watch') && path !== WATCH_PATH) streams.delete(stream);

@@ -20,7 +20,7 @@ export interface Input {
    */
   readonly isWhole?: boolean;
   /** Receives each part of the response, and returns true once the response is complete. */
-  readonly isAnswered?: (received: Buffer) => boolean;
+  readonly hasReply?: (received: Buffer) => boolean;
 }
 
 /** Generates inputs from a recording. The same random numbers produce the same mutations. */
@@ -31,7 +31,7 @@ export interface InputSource {
 
 /** Resolves with the number of bytes received once the connection closes. It never resolves if the node hangs. */
 export async function sendInput(
-  { port, bytes, logIn, isWhole = false, isAnswered }: Input,
+  { port, bytes, logIn, isWhole = false, hasReply }: Input,
   prng: Prng,
 ): Promise<number> {
   // A node delays logins from an address after a failed login, so inputs come from many addresses.
@@ -42,7 +42,7 @@ export async function sendInput(
   await logIn?.(socket);
   const handshakeBytes = socket.bytesRead;
   socket.resume().on('data', (received) => {
-    if (isAnswered?.(received) === true) socket.destroy();
+    if (hasReply?.(received) === true) socket.destroy();
   });
   for (let at = 0; at < bytes.length && socket.writable;) {
     const end = prng.chance(0.5) ? bytes.length : prng.between(at + 1, bytes.length);

@@ -65,7 +65,7 @@ async function run(cluster: FuzzedCluster): Promise<number> {
       await fuzzer.playRound(source, seed);
       isLast = rounds === undefined ? performance.now() >= endMs : counts.rounds >= rounds;
       if (isLast || performance.now() - reportedMs >= REPORT_EVERY_MS) {
-        say(`seed ${seed}: ${counts.inputs} inputs, ${counts.answered} answered`);
+        say(`seed ${seed}: ${counts.inputs} inputs, ${counts.replied} answered`);
         reportedMs = performance.now();
       }
       if (isLast || counts.rounds % GROWTH_EVERY_ROUNDS === 0)

@@ -38,6 +38,6 @@ it.each([
   servers[0].io.to('room').emit('hello', 'world');
   expect(await Promise.all(heard)).toEqual(['world', 'world', 'world']);
 
-  for (const { socket } of servers) socket.on('ask', (answer) => answer('yes'));
+  for (const { socket } of servers) socket.on('ask', (reply) => reply('yes'));
   expect(await servers[1].io.timeout(90_000).emitWithAck('ask')).toEqual(['yes', 'yes', 'yes']);
 });

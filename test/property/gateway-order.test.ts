@@ -53,7 +53,7 @@ class Shard {
     this.leader = this.prng.pick(NODES);
     this.term++;
     old.serves = false;
-    this.refuseAll(old);
+    this.rejectAll(old);
     this.tell();
   }
 
@@ -77,7 +77,7 @@ class Shard {
     for (const id of NODES) {
       const replica = this.w.node(id).replica(SHARD);
       if (id !== this.leader) {
-        this.refuseAll(replica);
+        this.rejectAll(replica);
         continue;
       }
       for (let left = this.prng.below(6); left > 0; left--) {
@@ -111,9 +111,9 @@ class Shard {
     replica.ok();
   }
 
-  private refuseAll(replica: FakeReplica): void {
+  private rejectAll(replica: FakeReplica): void {
     for (const command of this.readsOf(replica).splice(0)) replica.handed.push(command);
-    while (replica.handed.length > 0) replica.refuse('NOT_LEADER', this.prng.chance(0.5) ? this.leader : 0);
+    while (replica.handed.length > 0) replica.reject('NOT_LEADER', this.prng.chance(0.5) ? this.leader : 0);
   }
 
   private readsOf(replica: FakeReplica): Handed[] {
@@ -186,7 +186,7 @@ function runSchedule(seed: number, cuts: Cuts, steps = 400): Run {
     w.run(5);
     shard.work();
   }
-  const gatewaysAreEmpty = sinks.every((sink) => sink.unanswered.total === 0);
+  const gatewaysAreEmpty = sinks.every((sink) => sink.pending.total === 0);
   const passedOn = w.nodes.reduce((sum, node) => sum + node.passedOn, 0);
   return { sinks, writes, shard, gatewaysAreEmpty, passedOn };
 }
@@ -197,16 +197,16 @@ function check({ sinks, writes, shard, gatewaysAreEmpty }: Run): void {
   const ran = new Map<string, number>();
   for (const { key } of shard.effects) ran.set(key, (ran.get(key) ?? 0) + 1);
   for (const [i, sink] of sinks.entries()) {
-    const answers = new Map<string, string>();
+    const replies = new Map<string, string>();
     for (const line of sink.lines) {
       const [token, outcome] = line.split(': ') as [string, string];
-      if (answers.has(token)) throw new Error(`${i}.${token} was answered twice`);
-      answers.set(token, outcome);
+      if (replies.has(token)) throw new Error(`${i}.${token} was answered twice`);
+      replies.set(token, outcome);
     }
     const own = writes[i] as boolean[];
-    expect(answers.size, `answers of connection ${i}`).toBe(own.length);
+    expect(replies.size, `answers of connection ${i}`).toBe(own.length);
     for (const [token, isWrite] of own.entries()) {
-      const outcome = answers.get(String(token));
+      const outcome = replies.get(String(token));
       const times = ran.get(`${i}.${token}`) ?? 0;
       if (outcome === 'ok' && times < 1) throw new Error(`${i}.${token} is called done and never ran`);
       if (!isWrite) continue;
@@ -215,7 +215,7 @@ function check({ sinks, writes, shard, gatewaysAreEmpty }: Run): void {
         throw new Error(`write ${i}.${token} ran and is called ${String(outcome)}`);
       }
     }
-    checkOrder(i, shard.effects, answers);
+    checkOrder(i, shard.effects, replies);
   }
 }
 
@@ -226,7 +226,7 @@ function check({ sinks, writes, shard, gatewaysAreEmpty }: Run): void {
 function checkOrder(
   connection: number,
   effects: readonly Effect[],
-  answers: ReadonlyMap<string, string>,
+  replies: ReadonlyMap<string, string>,
 ): void {
   const last = new Map<string, number>();
   for (const [at, { key }] of effects.entries()) last.set(key, at);
@@ -235,13 +235,13 @@ function checkOrder(
     .filter(({ key, at, isWrite }) => {
       if (!key.startsWith(`${connection}.`)) return false;
       // Only a read's last execution counts, and only if the read succeeded.
-      return isWrite || (last.get(key) === at && answers.get(String(numberOf(key))) === 'ok');
+      return isWrite || (last.get(key) === at && replies.get(String(numberOf(key))) === 'ok');
     });
   let newestWrite = -1;
   let newest = -1;
   for (const { isWrite, number, key } of own) {
     const late = number < newestWrite || (isWrite && number < newest);
-    if (late && answers.get(String(number)) !== 'OUTCOME_UNKNOWN') {
+    if (late && replies.get(String(number)) !== 'OUTCOME_UNKNOWN') {
       throw new Error(`${key} took effect behind ${connection}.${Math.max(newestWrite, newest)}`);
     }
     newest = Math.max(newest, number);

@@ -106,12 +106,12 @@ function runPipelines(seed: number, voters: readonly number[]): void {
     t.confirmReads();
   }
   for (const { sink, expected } of connections) {
-    const answers = new Map(sink.lines.map((line) => [Number.parseInt(line, 10), line.split(': ')[1]]));
+    const replies = new Map(sink.lines.map((line) => [Number.parseInt(line, 10), line.split(': ')[1]]));
     expect(sink.lines).toHaveLength(expected.size);
     for (const [token, reply] of expected) {
-      if (answers.get(token) !== reply) {
+      if (replies.get(token) !== reply) {
         throw new Error(
-          `seed ${seed}: command ${token} got ${String(answers.get(token))}, expected ${reply}`,
+          `seed ${seed}: command ${token} got ${String(replies.get(token))}, expected ${reply}`,
         );
       }
     }

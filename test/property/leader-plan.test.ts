@@ -91,7 +91,7 @@ test('no other choice of leaders is more even, or equally even with two fewer ch
   fc.assert(
     fc.property(clusters(5, 7), (cluster) => {
       const stay = cluster.nodes.filter(({ role }) => role !== 'leaves').map(({ id }) => id);
-      const judge = (leaders: readonly NodeId[]): [number, number] => [
+      const check = (leaders: readonly NodeId[]): [number, number] => [
         stay.reduce((sum, node) => sum + countOf(leaders, node) ** 2, 0),
         leaders.filter((leader, i) => leader !== 0 && leader !== cluster.shards[i]?.nodes[0]).length,
       ];
@@ -99,7 +99,7 @@ test('no other choice of leaders is more even, or equally even with two fewer ch
       const choose = (leaders: readonly NodeId[]): void => {
         const shard = cluster.shards[leaders.length];
         if (shard === undefined) {
-          const [unevenness, changes] = judge(leaders);
+          const [unevenness, changes] = check(leaders);
           if (unevenness < best[0] || (unevenness === best[0] && changes < best[1]))
             best = [unevenness, changes];
           return;
@@ -108,7 +108,7 @@ test('no other choice of leaders is more even, or equally even with two fewer ch
         for (const id of candidates.length > 0 ? candidates : [0]) choose([...leaders, id]);
       };
       choose([]);
-      const [unevenness, changes] = judge(leadersAfter(cluster));
+      const [unevenness, changes] = check(leadersAfter(cluster));
       expect(unevenness).toBe(best[0]);
       expect(changes).toBeLessThanOrEqual(best[1] + 1);
     }),

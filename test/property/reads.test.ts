@@ -29,13 +29,13 @@ const WAYS = [
 type Way = (typeof WAYS)[number];
 
 interface Counts {
-  answered: Map<Way, number>;
+  replied: Map<Way, number>;
   acknowledged: number;
   underLease: number;
 }
 
 class Load {
-  readonly counts: Counts = { answered: new Map(), acknowledged: 0, underLease: 0 };
+  readonly counts: Counts = { replied: new Map(), acknowledged: 0, underLease: 0 };
   /** The highest acknowledged number over time, oldest first. */
   private readonly history: { atMs: number; number: number }[] = [{ atMs: -Infinity, number: 0 }];
   private tokens = 0;
@@ -78,7 +78,7 @@ class Load {
     sink.onLine = (line) => {
       const match = /^\d+: (?:nil|"(\d+)")$/.exec(line);
       if (match === null) return;
-      this.counts.answered.set(way, (this.counts.answered.get(way) ?? 0) + 1);
+      this.counts.replied.set(way, (this.counts.replied.get(way) ?? 0) + 1);
       const seen = Number(match[1] ?? 0);
       if (seen < least)
         throw new Error(`way ${way} at node ${node} showed ${seen}, ${least} was acknowledged`);
@@ -105,7 +105,7 @@ function play(
     const at = step % CYCLE_STEPS;
     if (at === 0) peers.latencyMs = () => 1;
     // A replica with a slow clock never wins an election, so leadership must be transferred to it.
-    if (at === 20) handOver(hosts, favoured ?? prng.between(1, 3));
+    if (at === 20) slotMigration(hosts, favoured ?? prng.between(1, 3));
     if (at === 80) disturb(hosts, prng);
     for (const node of [1, 2, 3]) {
       if (prng.chance(0.4)) load.write(node);
@@ -117,7 +117,7 @@ function play(
   return load.counts;
 }
 
-function handOver(hosts: TestHosts, to: number): void {
+function slotMigration(hosts: TestHosts, to: number): void {
   for (const node of hosts.nodes) node.replica(GROUP).raft.transferLeader(to);
 }
 
@@ -149,7 +149,7 @@ test('E7 E8 no read misses an acknowledged write, under leases and any clock dri
     const counts = play(seed, drawRates(new Prng(seed).stream('rates')), LEASE);
     expect(counts.acknowledged).toBeGreaterThan(100);
     underLease += counts.underLease;
-    for (const [way, count] of counts.answered) totals.set(way, (totals.get(way) ?? 0) + count);
+    for (const [way, count] of counts.replied) totals.set(way, (totals.get(way) ?? 0) + count);
   }
   for (const way of WAYS) expect(totals.get(way)).toBeGreaterThan(63 * seeds);
   expect(underLease).toBeGreaterThan(63 * seeds);

@@ -242,7 +242,7 @@ function sharesByWeight(
  * A node that has spare capacity after rounding may already hold the shard or share a domain with it. Then another
  * replica has to move.
  */
-const DETOURS_MAX = 2;
+const REROUTES_MAX = 2;
 
 const founded = fc.record({
   nodeCount: fc.oneof(
@@ -276,7 +276,7 @@ function expectFewMoves(nodeCount: number, shardCount: number, zones: number): v
   };
   const { relocations } = planRelocations([...nodes, newcomer], shards, 3, 'balance');
   expect(movesOf(relocations)).toBeLessThanOrEqual(
-    (1.3 * 3 * shardCount) / (nodeCount + 1) + (zones > 0 ? DETOURS_MAX : 0),
+    (1.3 * 3 * shardCount) / (nodeCount + 1) + (zones > 0 ? REROUTES_MAX : 0),
   );
 }
 
@@ -306,7 +306,7 @@ test('when a node leaves, only its replicas move, except for rounding', () => {
       // balance.
       if (zones > 3) return;
       expect(movesOf(planRelocations(nodes, cluster.shards, 3, 'balance').relocations)).toBeLessThanOrEqual(
-        its + DETOURS_MAX,
+        its + REROUTES_MAX,
       );
     }),
     { numRuns: seedsToPlay(100) },

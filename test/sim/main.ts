@@ -18,7 +18,7 @@ import {
   type ClientBug,
 } from './bugs/client-bugs.js';
 import { describeFault, FAULT_KINDS, isFaultKind, type FaultKind } from './faults/fault-plan.js';
-import { HAND_OVER_RUNS } from './hand-overs/runs.js';
+import { SLOT_MIGRATION_RUNS } from './slot-migrations/runs.js';
 import { nodeUnderTest } from './worlds/node-under-test.js';
 import { runSimulation, type RunOptions, type RunReport } from './random-runs/run.js';
 import { shrink } from './random-runs/shrink.js';
@@ -39,7 +39,7 @@ const HELP = `npm run sim -- [options]
   --minutes N       run for this long instead of --runs, and print progress every ten seconds
   --steps M         operations to acknowledge before a run's faults end (default ${STEPS_DEFAULT}, at least 200)
   --kinds LIST      inject only these fault kinds: ${FAULT_KINDS.join(' ')}
-  --hand-overs KIND runs with many hand-overs: ${Object.keys(HAND_OVER_RUNS).join(' ')}
+  --slot-migrations KIND runs with many slot migrations: ${Object.keys(SLOT_MIGRATION_RUNS).join(' ')}
   --transactions KIND  runs with many cross-shard transactions: ${Object.keys(TRANSACTION_RUNS).join(' ')}
   --faults LIST     inject only the planned faults with these numbers
   --shrink SECONDS  time limit for finding a failure's minimal set of faults (default ${SHRINK_SECONDS_DEFAULT}, 0 disables it)
@@ -56,7 +56,7 @@ interface Options {
   readonly minutes: number;
   readonly kinds: readonly FaultKind[] | null;
   readonly faults: ReadonlySet<number> | null;
-  readonly handOvers: keyof typeof HAND_OVER_RUNS | null;
+  readonly slotMigrations: keyof typeof SLOT_MIGRATION_RUNS | null;
   readonly transactions: keyof typeof TRANSACTION_RUNS | null;
   readonly shrinkSeconds: number;
   readonly breakRule: BreakRule | KvBug | ClientBug | null;
@@ -96,8 +96,8 @@ function main(): number {
 }
 
 /** A batch with selected fault kinds or planted bugs doesn't need full coverage. */
-function needsFullCoverage({ kinds, faults, breakRule, handOvers, transactions }: Options): boolean {
-  return (kinds ?? faults ?? breakRule ?? handOvers ?? transactions) === null;
+function needsFullCoverage({ kinds, faults, breakRule, slotMigrations, transactions }: Options): boolean {
+  return (kinds ?? faults ?? breakRule ?? slotMigrations ?? transactions) === null;
 }
 
 function playAll(options: Options, batch: Batch): void {
@@ -131,7 +131,7 @@ function playAll(options: Options, batch: Batch): void {
 function runOptions(options: Options, seed: number, faults: ReadonlySet<number> | null): RunOptions {
   const tested = {
     ...whatIsTested(options.breakRule),
-    ...(options.handOvers && HAND_OVER_RUNS[options.handOvers]),
+    ...(options.slotMigrations && SLOT_MIGRATION_RUNS[options.slotMigrations]),
     ...(options.transactions && TRANSACTION_RUNS[options.transactions]),
   };
   return {
@@ -190,7 +190,7 @@ function repeatLine(seed: number, options: Options, faults: ReadonlySet<number> 
   const { breakRule, kinds, steps } = options;
   const words = ['npm run sim --', `--seed ${seed}`, '--runs 1', `--steps ${steps}`];
   if (kinds !== null) words.push(`--kinds ${kinds.join(',')}`);
-  if (options.handOvers !== null) words.push(`--hand-overs ${options.handOvers}`);
+  if (options.slotMigrations !== null) words.push(`--slot-migrations ${options.slotMigrations}`);
   if (options.transactions !== null) words.push(`--transactions ${options.transactions}`);
   if (breakRule !== null) words.push(`--break ${breakRule}`);
   if (faults !== null) words.push(`--faults ${faults.size === 0 ? 'none' : [...faults].join(',')}`);
@@ -206,7 +206,7 @@ function parseOptions(): Options | null {
       minutes: { type: 'string' },
       kinds: { type: 'string' },
       faults: { type: 'string' },
-      'hand-overs': { type: 'string' },
+      'slot-migrations': { type: 'string' },
       transactions: { type: 'string' },
       shrink: { type: 'string' },
       break: { type: 'string' },
@@ -228,7 +228,7 @@ function parseOptions(): Options | null {
     minutes: values.minutes === undefined ? 0 : integer('--minutes', values.minutes, 1),
     kinds: values.kinds === undefined ? null : values.kinds.split(',').map(faultKind),
     faults: values.faults === undefined ? null : faultNumbers(values.faults),
-    handOvers: kindOfRun('--hand-overs', values['hand-overs'], HAND_OVER_RUNS),
+    slotMigrations: kindOfRun('--slot-migrations', values['slot-migrations'], SLOT_MIGRATION_RUNS),
     transactions: kindOfRun('--transactions', values.transactions, TRANSACTION_RUNS),
     shrinkSeconds: integer('--shrink', values.shrink ?? String(SHRINK_SECONDS_DEFAULT), 0),
     breakRule,

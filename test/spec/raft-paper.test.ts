@@ -47,8 +47,8 @@ describe('5.1 terms', () => {
   test('a request with a stale term is rejected with the current term', () => {
     const raft = makeFollower(IDS, makeEntries([4]));
     raft.step(makeMessage('append', { term: 3, entries: [makeEntry(1, 3)] }));
-    const [answer] = ofType(sent(raft), 'append_response');
-    expect(answer).toMatchObject({ term: 4, reject: true });
+    const [reply] = ofType(sent(raft), 'append_response');
+    expect(reply).toMatchObject({ term: 4, reject: true });
     expect(raft.termAt(1)).toBe(4);
   });
 });
@@ -96,10 +96,10 @@ describe('5.2 leader election', () => {
     raft.step(makeMessage('vote', { from: 2 }));
     raft.step(makeMessage('vote', { from: 3 }));
     raft.step(makeMessage('vote', { from: 2 }));
-    const answers = ofType(sent(raft), 'vote_response');
-    const grantedTo = answers.filter((message) => message.granted).map((message) => message.to);
+    const replies = ofType(sent(raft), 'vote_response');
+    const grantedTo = replies.filter((message) => message.granted).map((message) => message.to);
     expect([...new Set(grantedTo)]).toEqual([2]);
-    expect(answers.find((message) => message.to === 3)?.granted).toBe(false);
+    expect(replies.find((message) => message.to === 3)?.granted).toBe(false);
   });
 
   test('a candidate recognizes a leader of its own term', () => {

@@ -44,7 +44,7 @@ const FROM_LEADER = {
   append: 'follower: append_response',
   heartbeat: 'follower: heartbeat_response',
   read_round: 'follower: read_round_response',
-  read_answer: 'follower:',
+  read_reply: 'follower:',
   snapshot: 'follower: append_response',
 };
 
@@ -91,7 +91,7 @@ const SAME_TERM: Readonly<Record<Role, Readonly<Record<MessageType, string>>>> =
     append: 'leader:',
     heartbeat: 'leader:',
     read_round: 'leader:',
-    read_answer: 'leader:',
+    read_reply: 'leader:',
     snapshot: 'leader:',
     // An empty append was accepted. The reply to the probe is still outstanding.
     append_response: 'leader:',
@@ -121,7 +121,7 @@ const OLD_TERM: Readonly<Record<MessageType, string>> = {
   heartbeat_response: '',
   read_round_response: '',
   read_request: '',
-  read_answer: '',
+  read_reply: '',
   vote_response: '',
   timeout_now: '',
   removed: '',

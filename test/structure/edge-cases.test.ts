@@ -6,7 +6,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-import { judge, numbersOfTitle, type FoundTest } from '../edge-cases/judge.js';
+import { check, numbersOfTitle, type FoundTest } from '../edge-cases/check.js';
 import { shortFile } from '../edge-cases/reporter.js';
 import { readTable } from '../edge-cases/table.js';
 
@@ -21,7 +21,7 @@ const TITLES_ELSEWHERE: Readonly<Record<string, string>> = {
 /** A string or script heading that starts with edge case numbers: `'E67 …`, `# E18 E25: …`, `== E94 …`. */
 const TITLE = /(?:['"`]|^# |^== )((?:[A-Z]+\d+[:,]? )+)/gm;
 /** These files test the edge case tooling, and are full of strings that look like titles. */
-const ABOUT_PAGES: readonly string[] = ['structure/edge-cases', 'unit/edge-cases/judge'];
+const ABOUT_PAGES: readonly string[] = ['structure/edge-cases', 'unit/edge-cases/check'];
 
 function filesBelow(directory: string): string[] {
   return readdirSync(directory, { recursive: true, encoding: 'utf8' }).map((name) =>
@@ -56,14 +56,14 @@ function foundTests(): FoundTest[] {
 const page = (): string => readFileSync(path.join(root, 'docs', 'internals', 'edge-cases.md'), 'utf8');
 
 test('every edge case has tests in the files that its row lists, and every numbered test has a row', () => {
-  const verdict = judge(readTable(page()), foundTests(), { only: null, isRun: false });
+  const verdict = check(readTable(page()), foundTests(), { only: null, isRun: false });
   expect(verdict.problems).toEqual([]);
   expect(verdict.cases.length).toBeGreaterThan(100);
 });
 
 test('detects a missing row, and a row that lists a file without a test', () => {
   const verdictOf = (text: string): readonly string[] =>
-    judge(readTable(text), foundTests(), { only: null, isRun: false }).problems;
+    check(readTable(text), foundTests(), { only: null, isRun: false }).problems;
   expect(verdictOf(page().replace(/^\| E20 \|.*$/m, ''))).toContain('E20 has no row');
   const renamed = page().replace(/(^\| E20 \|.*)`unit\/raft\/election\/transfer`/m, '$1`unit/raft/nothing`');
   expect(verdictOf(renamed)).toContain('E20: unit/raft/nothing has no test for it');

@@ -31,7 +31,11 @@ test.each([
   ['field of the meta group', () => namesIn(metaInterfaces(), /^ {2}readonly (\w+)/gm)],
   [
     'entry of the meta group',
-    () => namesIn(sourceOf('src/meta') + sourceOf('src/node'), /_(?:ENTRY|PREFIX) = '(\w+:\w*)'/g),
+    () =>
+      namesIn(
+        sourceOf('src/meta') + sourceOf('src/admin') + sourceOf('src/node'),
+        /_(?:ENTRY|PREFIX) = '(\w+:\w*)'/g,
+      ),
   ],
 ])('every %s is accounted for in copies', (_kind, list) => {
   const rows = readFileSync(DECISION, 'utf8').match(/^\|.*/gm)?.join('\n') ?? '';

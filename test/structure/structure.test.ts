@@ -14,7 +14,7 @@ import { checkPurity } from './checks/purity.js';
 import { checkShape } from './checks/shape.js';
 import { checkShipped } from './checks/shipped.js';
 import type { StructureCheck } from './checks/tree.js';
-import { forgetSyntax, judge } from './checks/tree.js';
+import { forgetSyntax, runCheck } from './checks/tree.js';
 import { checkWords } from './checks/words.js';
 
 interface Rule {
@@ -151,18 +151,18 @@ describe.each(Object.entries(RULES))('%s', (rule, { check, about, breaking }) =>
   afterAll(() => rmSync(empty, { recursive: true }));
 
   it(`holds in the sources: ${about}`, async () => {
-    expect(await judge(check, '.')).toEqual([]);
+    expect(await runCheck(check, '.')).toEqual([]);
   });
 
   it.each(Object.entries(breaking))('detects the violation in %s', async (tree, expected) => {
-    const problems = await judge(check, path.join(BREAKING, rule, tree));
+    const problems = await runCheck(check, path.join(BREAKING, rule, tree));
     for (const words of expected)
       expect(problems.filter((problem) => problem.includes(words))).not.toEqual([]);
   });
 
   it('fails if there is nothing to check', async () => {
-    expect(await judge(check, empty)).toEqual(['no file was checked']);
-    expect(await judge(check, path.join(empty, 'nowhere'))).toEqual(['no file was checked']);
+    expect(await runCheck(check, empty)).toEqual(['no file was checked']);
+    expect(await runCheck(check, path.join(empty, 'nowhere'))).toEqual(['no file was checked']);
   });
 });
 

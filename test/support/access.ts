@@ -70,7 +70,7 @@ export function createAccess(
 /** Handlers for a gRPC listener that requires no login. */
 export function withoutLogins(control: ControlHandler, cache: CacheHandler, isReady: boolean): RpcHandlers {
   return {
-    logIn: (_caller, _authorization, done) => done({ refusal: null, control, cache }),
+    logIn: (_caller, _authorization, done) => done({ rejection: null, control, cache }),
     needsLogin: () => false,
     ready: () => isReady,
     alive: () => true,

@@ -2,7 +2,7 @@
 import { ALL_SLOTS, MetricsRegistry, type KeyPlacements, type Slot } from '../../src/base/index.js';
 import { createGatewayMetrics, type ResultSink, type ShardRange } from '../../src/gateway/index.js';
 import { isAcrossShards } from '../../src/gateway/transactions/batches.js';
-import { TransactionDriver, type Outcome } from '../../src/gateway/transactions/driver.js';
+import { TransactionCoordinator, type Outcome } from '../../src/gateway/transactions/coordinator.js';
 import { planOf } from '../../src/gateway/transactions/plans.js';
 import { isWriteOp } from '../../src/kv/index.js';
 import type { Clock, Timers } from '../../src/ports/index.js';
@@ -10,7 +10,7 @@ import { ShardMap, type ShardEntry } from '../../src/topology/index.js';
 
 export class DirectTransactions {
   private readonly tasks: (() => void)[] = [];
-  private readonly driver: TransactionDriver;
+  private readonly coordinator: TransactionCoordinator;
   private map: ShardMap | null = null;
 
   /** @param runStep Returns the result of a request in a shard. */
@@ -19,11 +19,11 @@ export class DirectTransactions {
     private readonly runStep: (shard: number, request: Uint8Array) => Uint8Array,
   ) {
     const { tasks } = this;
-    this.driver = new TransactionDriver({
+    this.coordinator = new TransactionCoordinator({
       clock: { monoMs: () => 0, wallMs: () => 1 } as Clock,
       timers: { after: (_ms: number, run: () => void) => void tasks.push(run) } as unknown as Timers,
       metrics: createGatewayMetrics(new MetricsRegistry()),
-      driverId: 1,
+      coordinatorId: 1,
       submit: (shard, request, _deadline, sink, token) => {
         const copy = request.slice();
         tasks.push(() => {
@@ -57,7 +57,7 @@ export class DirectTransactions {
       const outcomes: Outcome[] = [];
       const isRead = !isWriteOp(request[0] as number);
       const attempt = { plan, map, tags: new Map(), isRead, isOrdered, deadline: 0, flags: 0 };
-      this.driver.run(attempt, (outcome) => outcomes.push(outcome));
+      this.coordinator.run(attempt, (outcome) => outcomes.push(outcome));
       while (this.tasks.length > 0) this.tasks.shift()?.();
       const [outcome] = outcomes;
       if (outcome !== undefined && 'result' in outcome) return outcome.result;

@@ -96,10 +96,10 @@ export class CheckedLoad {
   private async ask(counter: Counter, dueMs: number, isRead: boolean): Promise<void> {
     counter.isOpen = true;
     try {
-      const answer = isRead
+      const reply = isRead
         ? Number((await this.client.get(counter.key, { as: 'string' })) ?? 0)
         : Number(await this.client.increment(counter.key));
-      this.check(counter, answer, isRead);
+      this.check(counter, reply, isRead);
       const nowMs = performance.now();
       this.latencies.add(nowMs - dueMs);
       this.operations++;
@@ -115,14 +115,14 @@ export class CheckedLoad {
     counter.isOpen = false;
   }
 
-  private check(counter: Counter, answer: number, isRead: boolean): void {
+  private check(counter: Counter, reply: number, isRead: boolean): void {
     const least = counter.highest + (isRead ? 0 : 1);
     const most = least + counter.unknown;
-    if (answer < least || answer > most)
+    if (reply < least || reply > most)
       this.violations.push(
-        `${counter.key}: ${isRead ? 'read' : 'INCR returned'} ${answer}, expected ${least} to ${most}`,
+        `${counter.key}: ${isRead ? 'read' : 'INCR returned'} ${reply}, expected ${least} to ${most}`,
       );
-    counter.unknown -= Math.min(counter.unknown, Math.max(0, answer - least));
-    counter.highest = Math.max(counter.highest, answer);
+    counter.unknown -= Math.min(counter.unknown, Math.max(0, reply - least));
+    counter.highest = Math.max(counter.highest, reply);
   }
 }

@@ -28,7 +28,7 @@ export async function measureLong(
   await sleep(2000);
   const electionsBefore = electionsOf(await cluster.metrics());
   // Encode the request before the PINGs start, so that this process doesn't delay them.
-  const answered = send(client, commands());
+  const replied = send(client, commands());
   const beganMs = performance.now();
   let isDone = false;
   const waits = pingers.map(async (pinger) => {
@@ -40,7 +40,7 @@ export async function measureLong(
     }
     return longestMs;
   });
-  const reply = (await answered).at(-1);
+  const reply = (await replied).at(-1);
   while ((await send(client, [['SET', '{s}after', 1]]))[0] !== 'OK') await sleep(100);
   const tookMs = performance.now() - beganMs;
   // Followers finish later than the leader.

@@ -18,7 +18,7 @@ export interface LoadResult {
   /** The text of the first error. */
   readonly errorText: string;
   /** Successful reads, including the warm-up. Used to prove that they were linearizable. */
-  readonly readsAnswered: number;
+  readonly readsCompleted: number;
   /** For paced runs: some requests couldn't be sent on time, because too many were in flight. */
   readonly isBehind: boolean;
 }
@@ -42,11 +42,11 @@ export class Meter {
   private inWindow = false;
   private errors = 0;
   private errorText = '';
-  private readsAnswered = 0;
+  private readsCompleted = 0;
   private startedMs = 0;
   private clientCpu = 0;
   private serverCpu = 0;
-  private result: Omit<LoadResult, 'readsAnswered' | 'isBehind' | 'p50Ms' | 'p99Ms'> | null = null;
+  private result: Omit<LoadResult, 'readsCompleted' | 'isBehind' | 'p50Ms' | 'p99Ms'> | null = null;
 
   constructor(private readonly timing: Timing) {}
 
@@ -71,7 +71,7 @@ export class Meter {
       if (this.errorText === '') this.errorText = error;
       return;
     }
-    if (isRead) this.readsAnswered++;
+    if (isRead) this.readsCompleted++;
     if (this.inWindow || (this.countsLateReplies && !this.isRunning)) this.latencies.add(latencyMs);
   }
 
@@ -104,10 +104,10 @@ export class Meter {
   }
 
   finish(): LoadResult {
-    const { errors, errorText, readsAnswered, isBehind, latencies } = this;
+    const { errors, errorText, readsCompleted, isBehind, latencies } = this;
     if (this.result === null) throw new Error('the window is still open');
     const quantiles = { p50Ms: latencies.quantileMs(0.5), p99Ms: latencies.quantileMs(0.99) };
-    return { ...this.result, ...quantiles, errors, errorText, readsAnswered, isBehind };
+    return { ...this.result, ...quantiles, errors, errorText, readsCompleted, isBehind };
   }
 }
 

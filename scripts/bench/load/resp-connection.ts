@@ -51,9 +51,9 @@ export class RespConnection {
   /** Chooses the key of each command that `send` sends; by default all keys of the node are equally likely. */
   nextKey = (): number => this.keys[this.random.below(this.keys.length)] as number;
   private readonly socket: Socket;
-  /** When each command was due, in order. Entries before `answered` are finished. */
+  /** When each command was due, in order. Entries before `replied` are finished. */
   private due: number[] = [];
-  private answered = 0;
+  private replied = 0;
   private readonly random: Random;
   /** The bytes before and after the key, for each kind of command. */
   private readonly frames: readonly (readonly Buffer[])[];
@@ -85,7 +85,7 @@ export class RespConnection {
   }
 
   get inFlight(): number {
-    return this.due.length - this.answered;
+    return this.due.length - this.replied;
   }
 
   /**
@@ -123,18 +123,18 @@ export class RespConnection {
   }
 
   private onReply(error: string | null): void {
-    const dueMs = this.due[this.answered++] as number;
+    const dueMs = this.due[this.replied++] as number;
     this.meter.onReply(performance.now() - dueMs, error, this.command === 'GET');
-    if (this.answered < this.due.length) {
+    if (this.replied < this.due.length) {
       // Drop finished entries periodically, so that the list doesn't keep growing.
-      if (this.answered >= 4096) {
-        this.due = this.due.slice(this.answered);
-        this.answered = 0;
+      if (this.replied >= 4096) {
+        this.due = this.due.slice(this.replied);
+        this.replied = 0;
       }
       return;
     }
     this.due.length = 0;
-    this.answered = 0;
+    this.replied = 0;
     this.onIdle();
   }
 }

@@ -6,9 +6,9 @@ import { parseReply, slotOwners } from './resp-values.js';
 export async function fetchSlotMap(address: string, caFile: string): Promise<ReturnType<typeof slotOwners>> {
   const endMs = performance.now() + 10_000;
   for (;;) {
-    const answer = await ask(address, caFile, ['CLUSTER', 'SLOTS']);
+    const reply = await ask(address, caFile, ['CLUSTER', 'SLOTS']);
     try {
-      return slotOwners(answer);
+      return slotOwners(reply);
     } catch (error) {
       if (performance.now() > endMs) throw error;
     }

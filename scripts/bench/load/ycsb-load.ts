@@ -32,7 +32,7 @@ const map = config.protocol === 'cluster' ? await fetchSlotMap(config.address, '
 class Connection {
   readonly socket: Socket;
   private missingBytes = 0;
-  private answer: (error: string | null) => void = () => undefined;
+  private reply: (error: string | null) => void = () => undefined;
 
   constructor(address: string) {
     this.socket = openSocket(address, '');
@@ -45,15 +45,15 @@ class Connection {
   send({ text, replyBytes }: Request): Promise<string | null> {
     this.missingBytes = replyBytes;
     this.socket.write(text, 'latin1');
-    return new Promise((resolve) => (this.answer = resolve));
+    return new Promise((resolve) => (this.reply = resolve));
   }
 
   private onData(chunk: Buffer): void {
     this.missingBytes -= chunk.length;
-    if (this.missingBytes === 0) return this.answer(null);
+    if (this.missingBytes === 0) return this.reply(null);
     const problem = dialect.problemIn(chunk);
     if (problem === null && this.missingBytes > 0) return;
-    if (problem !== null && /^-[A-Z]/.test(problem)) this.answer(problem.trim());
+    if (problem !== null && /^-[A-Z]/.test(problem)) this.reply(problem.trim());
     else fail(`a key is missing, or has another value: ${JSON.stringify(problem)}`);
   }
 }

@@ -298,7 +298,7 @@ function drivenFrom(result: LoadResult, notes: readonly string[], offeredPerSeco
   };
   const all = errors === 0 ? notes : [...notes, `${errors} errors, the first: ${result.errorText}`];
   const offered = offeredPerSecond > 0 ? { offeredPerSecond } : {};
-  return { sample: { ...figures, ...offered, notes: all }, reads: result.readsAnswered };
+  return { sample: { ...figures, ...offered, notes: all }, reads: result.readsCompleted };
 }
 
 function checkErrorRate(errors: number, of: number, text: string): void {

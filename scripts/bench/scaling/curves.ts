@@ -174,17 +174,17 @@ async function fill(
   const runConnection = (): Promise<void> =>
     new Promise((resolve, reject) => {
       const socket = openSocket(address, '');
-      let unanswered = 0;
+      let pending = 0;
       const send = (): void => {
-        unanswered = Math.min(keysPerBatch, to - next);
-        if (unanswered === 0) return void socket.end(resolve);
+        pending = Math.min(keysPerBatch, to - next);
+        if (pending === 0) return void socket.end(resolve);
         let batch = '';
-        for (let i = 0; i < unanswered; i++) batch += `*3\r\n${bulk('SET')}${bulk(keyName(next++))}${value}`;
+        for (let i = 0; i < pending; i++) batch += `*3\r\n${bulk('SET')}${bulk(keyName(next++))}${value}`;
         socket.write(batch, 'latin1');
       };
       const scanner = new ReplyScanner((error) => {
         if (error !== null) socket.destroy(new Error(`SET: ${error}`));
-        else if (--unanswered === 0) send();
+        else if (--pending === 0) send();
       });
       socket.on('data', (bytes) => scanner.feed(bytes));
       socket.on('error', reject);

@@ -170,7 +170,7 @@ function writeJson(
   const measured = rows.map((row) => ({
     ...row,
     samples: [...results.rounds(row.id)].map(([round, sample]) => ({ round, ...sample })),
-    refused: results.whyNot(row.id),
+    rejected: results.whyNot(row.id),
   }));
   const whole = { conditions, options, rows: measured, verdicts: checkTargets(figuresOf(results)) };
   writeFileSync(options.jsonFile, `${JSON.stringify(whole, null, 2)}\n`);

@@ -30,7 +30,7 @@ Exit codes: 0 no election occurred and no command failed; 1 otherwise; 2 usage e
 const MIB = 1024 * 1024;
 const KEYS = 32;
 
-interface Tally {
+interface Counts {
   readonly latenciesMs: number[];
   readonly errors: string[];
 }
@@ -86,8 +86,8 @@ async function measure(
   seconds: number,
 ): Promise<Omit<Figures, 'mib'>> {
   const addresses = loopbackAddresses(cluster.forwardPorts);
-  const large: Tally = { latenciesMs: [], errors: [] };
-  const small: Tally = { latenciesMs: [], errors: [] };
+  const large: Counts = { latenciesMs: [], errors: [] };
+  const small: Counts = { latenciesMs: [], errors: [] };
   const electionsBefore = electionsOf(await cluster.metrics());
   const cpuBefore = cpuSecondsOf(cluster.pids);
   const endMs = performance.now() + seconds * 1000;
@@ -111,7 +111,13 @@ async function measure(
 }
 
 /** Sends commands one at a time until `endMs`. Values of different sizes use different keys. */
-function runClient(address: string, seed: number, value: Buffer, endMs: number, tally: Tally): Promise<void> {
+function runClient(
+  address: string,
+  seed: number,
+  value: Buffer,
+  endMs: number,
+  counts: Counts,
+): Promise<void> {
   const random = new Random(seed);
   const socket = openSocket(address, '');
   let sent = 0;
@@ -130,8 +136,8 @@ function runClient(address: string, seed: number, value: Buffer, endMs: number, 
       socket.uncork();
     };
     const scanner = new ReplyScanner((error) => {
-      if (error === null) tally.latenciesMs.push(performance.now() - sentAtMs);
-      else tally.errors.push(error);
+      if (error === null) counts.latenciesMs.push(performance.now() - sentAtMs);
+      else counts.errors.push(error);
       next();
     });
     socket.on('data', (bytes) => scanner.feed(bytes));

@@ -218,7 +218,7 @@ async function measure(
   const verdict = (value: number, goal: number): string =>
     `goal: at most ${goal}, ${value <= goal ? 'met' : 'MISSED'}`;
   print(
-    `\nduration: ${seconds.toFixed(1)} s, attempts: ${plan?.handOver?.attempts}, sealed for ${plan?.handOver?.pausedMs} ms`,
+    `\nduration: ${seconds.toFixed(1)} s, attempts: ${plan?.slotMigration?.attempts}, sealed for ${plan?.slotMigration?.pausedMs} ms`,
   );
   print(`longest pause: ${pauseMs.toFixed(0)} ms (${verdict(pauseMs, PAUSE_MS_GOAL)})`);
   print(`p99: ${ratio.toFixed(2)} times its value before the split (${verdict(ratio, P99_RATIO_GOAL)})`);

@@ -113,7 +113,7 @@ async function measure(
     tiered,
     demotionSeconds,
     /** The fraction of reads that went to disk while the tier was enabled, including the warm-up. */
-    coldShare: (await sum('cold_hits_total')) / tiered.readsAnswered,
+    coldShare: (await sum('cold_hits_total')) / tiered.readsCompleted,
     promoted: Math.round((await sum('cold_promoted_total')) / NODES),
     keys: (await sum('cache_items')) / NODES,
     coldKeys: Math.round((await sum('cold_items')) / NODES),

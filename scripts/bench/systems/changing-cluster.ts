@@ -147,14 +147,14 @@ export class ChangingCluster {
     for (let tries = 0; tries < TRIES; tries++) {
       for (const node of this.nodes) {
         if (node.child.hasExited) continue;
-        const answer = await new Promise<ControlMethods[M]['response'] | null>((resolve, reject) =>
+        const reply = await new Promise<ControlMethods[M]['response'] | null>((resolve, reject) =>
           this.control.call(node.grpc, method, request, CALL_MS, (failure, response) => {
             problem = failure?.message ?? problem;
-            if (failure?.code === 'REFUSED') reject(new Error(problem));
+            if (failure?.code === 'REJECTED') reject(new Error(problem));
             else resolve(response);
           }),
         );
-        if (answer !== null) return answer;
+        if (reply !== null) return reply;
       }
       await sleep(RETRY_MS);
     }

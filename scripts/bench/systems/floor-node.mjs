@@ -188,7 +188,7 @@ function commit() {
   }
 }
 
-function answerReads() {
+function replyToReads() {
   for (let i = 0; i < confirmingReads.length; i += 2) {
     const value = table.get(confirmingReads[i + 1]);
     send(confirmingReads[i], value === undefined ? NIL : Buffer.from(value, 'latin1'));
@@ -212,7 +212,7 @@ function readFrames(peer, bytes) {
       lastAcknowledged = Math.max(lastAcknowledged, number);
       commit();
     } else if (type === CONFIRM) send(peer, header(CONFIRMED, number));
-    else answerReads();
+    else replyToReads();
     at = end;
   }
   return at;

@@ -207,10 +207,10 @@ async function metricsPage(port: number): Promise<string> {
 
 async function allRespond(ports: readonly number[], page: string): Promise<boolean> {
   try {
-    const answers = await Promise.all(
+    const replies = await Promise.all(
       ports.map((port) => fetch(`http://127.0.0.1:${port}${page}`, { signal: AbortSignal.timeout(2000) })),
     );
-    return answers.every((answer) => answer.status === 200);
+    return replies.every((reply) => reply.status === 200);
   } catch {
     return false; // not listening yet
   }

@@ -39,7 +39,7 @@ export function readSettings(request: SettingsRequest): LoadResult {
     const given = { flags, environment, file, resolvePath: (...paths: string[]) => path.resolve(...paths) };
     const directory = dataDirectoryOf(given);
     const stored = hasStoredSettings(given) ? readStored(directory) : null;
-    if (typeof stored === 'string') return { ok: false, reason: 'refused', problems: [stored] };
+    if (typeof stored === 'string') return { ok: false, reason: 'rejected', problems: [stored] };
     return loadSettings({ ...given, stored });
   } catch (error) {
     return { ok: false, reason: 'usage', problems: [error instanceof Error ? error.message : String(error)] };

@@ -16,7 +16,7 @@ import type {
   MessageStreamHandler,
 } from '../../ports/index.js';
 import { toBuffer } from '../tcp/buffers.js';
-import { readRequest, refuseEmptyRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
+import { readRequest, rejectEmptyRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
 
 /** The trailer that holds the encoded `Error`. gRPC requires the `-bin` suffix for binary values. */
 const ERROR_KEY = 'quorate-error-bin';
@@ -24,11 +24,11 @@ const ERROR_KEY = 'quorate-error-bin';
 const LINGER_MS = 5_000;
 
 /**
- * A slow call is answered shortly before the client's deadline. The margin is `ANSWER_RATIO` of the call's timeout, but
- * at most `ANSWER_MS_MAX`.
+ * A slow call is answered shortly before the client's deadline. The margin is `REPLY_RATIO` of the call's timeout, but
+ * at most `REPLY_MS_MAX`.
  */
-const ANSWER_RATIO = 0.1;
-const ANSWER_MS_MAX = 200;
+const REPLY_RATIO = 0.1;
+const REPLY_MS_MAX = 200;
 
 const UNARY: Readonly<Record<CacheUnaryMethod, true>> = {
   Get: true,
@@ -57,8 +57,8 @@ export function cacheMethods(logIn: LogIn): [string, Method][] {
   const entry = (name: string, serve: (call: ServerCall, cache: CacheHandler) => void): [string, Method] => [
     SERVICE + name,
     (call) =>
-      logIn(call, ({ refusal, cache }) => {
-        if (refusal !== null) fail(call, refusal);
+      logIn(call, ({ rejection, cache }) => {
+        if (rejection !== null) fail(call, rejection);
         else if (!call.isOver) serve(call, cache);
       }),
   ];
@@ -70,21 +70,21 @@ export function cacheMethods(logIn: LogIn): [string, Method][] {
 
 function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMethod): void {
   readRequest(call, call.connection.options.messageBytesMax, (request) => {
-    let isAnswered = false;
+    let hasReply = false;
     const cancel = cache.unary(
       method,
       request,
-      timeToAnswerMs(call),
+      timeToReplyMs(call),
       (failure, response) => {
-        isAnswered = true;
+        hasReply = true;
         if (failure !== null) fail(call, failure);
         else if (response === null) call.finish(status.INTERNAL, 'no response');
-        else call.answer(response);
+        else call.reply(response);
       },
       call.header('traceparent'),
     );
     return () => {
-      if (!isAnswered) cancel();
+      if (!hasReply) cancel();
     };
   });
 }
@@ -94,8 +94,8 @@ function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMet
  * arrive. Responding early matters because a client resets a call whose deadline passes. After too many resets, the
  * server closes the connection along with all its calls (docs/reference/grpc.md).
  */
-function timeToAnswerMs({ timeLeftMs }: ServerCall): number {
-  return timeLeftMs - Math.min(ANSWER_MS_MAX, timeLeftMs * ANSWER_RATIO);
+function timeToReplyMs({ timeLeftMs }: ServerCall): number {
+  return timeLeftMs - Math.min(REPLY_MS_MAX, timeLeftMs * REPLY_RATIO);
 }
 
 function fail(call: ServerCall, { code, message, details }: CacheFailure): void {
@@ -131,7 +131,7 @@ class StreamCall implements MessageStream, MessageStreamHandler {
   }
 
   onHalfClose(): void {
-    if (this.handler === null) refuseEmptyRequest(this.call);
+    if (this.handler === null) rejectEmptyRequest(this.call);
     else this.handler.onHalfClose();
   }
 

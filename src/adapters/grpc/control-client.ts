@@ -100,7 +100,7 @@ function callOver<M extends ControlMethod>(
     { deadline },
     (error, bytes = Buffer.alloc(0)) => {
       if (error) done(asFailure(error, address, isEncrypted), null);
-      else answerDecoded(() => rpc.response.decode(plainBytes(bytes)), done);
+      else handleDecoded(() => rpc.response.decode(plainBytes(bytes)), done);
     },
   );
 }
@@ -150,7 +150,7 @@ function closeOldest(channels: Map<string, Client>): void {
   }
 }
 
-function answerDecoded<T>(
+function handleDecoded<T>(
   decode: () => T,
   done: (failure: ControlFailure | null, response: T | null) => void,
 ): void {

@@ -37,7 +37,7 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
   const probeOf = (name: string) => must(probes[name === LIVENESS ? 1 : 0], 'a probe');
 
   const check = methodOf('Check', (call, name) => {
-    if (NAMES.includes(name)) call.answer(RESPONSE.encode(probeOf(name).current()));
+    if (NAMES.includes(name)) call.reply(RESPONSE.encode(probeOf(name).current()));
     else call.finish(status.NOT_FOUND, 'unknown service');
   });
   const watch = methodOf('Watch', (call, name) => {
@@ -48,7 +48,7 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
     return () => void watchers.delete(call);
   });
   const list = methodOf('List', (call) =>
-    call.answer(
+    call.reply(
       LIST_RESPONSE.encode({
         statuses: NAMES.map((name) => ({ key: name, value: probeOf(name).current() })),
       }),

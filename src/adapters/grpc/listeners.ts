@@ -89,14 +89,14 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
         const name = call.header(CLIENT_NAME_HEADER);
         if (isClientName(name)) caller.name ??= name;
         handlers.logIn(caller, call.header('authorization'), (given) => {
-          if (given.refusal === null) call.onLogin();
+          if (given.rejection === null) call.onLogin();
           then(given);
         });
       };
       const health = createHealthService(handlers);
       const methods = [
         ...cacheMethods(logIn),
-        ...controlMethods(logIn, handlers.answerHello),
+        ...controlMethods(logIn, handlers.replyToHello),
         ...health.methods,
         ...reflectionMethods(),
       ];
@@ -142,7 +142,7 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
         (call) => {
           call.onLogin();
           readRequest(call, CONTROL_MESSAGE_BYTES_MAX, (request) =>
-            answerControlCall(call, rpc, control, request),
+            handleControlCall(call, rpc, control, request),
           );
         },
       ]);
@@ -180,27 +180,27 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
  * checked. Their size limit is small, because anyone can send them. Restore requests are the exception: they carry keys
  * and users and may be large, so their login is checked first.
  */
-function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
+function controlMethods(logIn: LogIn, replyToHello?: ControlHandler): [string, Method][] {
   return CONTROL_RPCS.map((rpc) => {
     const small: Method = (call) =>
       readRequest(call, SMALL_INPUT_BYTES, (request) =>
-        rpc.method === 'hello' && answerHello !== undefined
-          ? answerControlCall(call, rpc, answerHello, request)
-          : logIn(call, ({ control }) => answerControlCall(call, rpc, control, request)),
+        rpc.method === 'hello' && replyToHello !== undefined
+          ? handleControlCall(call, rpc, replyToHello, request)
+          : logIn(call, ({ control }) => handleControlCall(call, rpc, control, request)),
       );
     const large: Method = (call) =>
-      logIn(call, ({ refusal, control }) => {
-        if (refusal !== null) failControlCall(call, refusal);
+      logIn(call, ({ rejection, control }) => {
+        if (rejection !== null) failControlCall(call, rejection);
         else if (!call.isOver)
           readRequest(call, call.connection.options.messageBytesMax, (request) =>
-            answerControlCall(call, rpc, control, request),
+            handleControlCall(call, rpc, control, request),
           );
       });
     return [rpc.path, rpc.method.startsWith('restore') ? large : small];
   });
 }
 
-function answerControlCall(
+function handleControlCall(
   call: ServerCall,
   { method, action, request, response }: ControlRpc,
   handler: ControlHandler,
@@ -219,7 +219,7 @@ function answerControlCall(
     parseTraceParent(call.header(TRACE_PARENT_KEY))?.traceId,
   );
   handler(method, whole as ControlMethods[typeof method]['request'], (failure, result) => {
-    if (failure === null && result) call.answer(response.encode(result));
+    if (failure === null && result) call.reply(response.encode(result));
     else failControlCall(call, failure ?? { code: 'INTERNAL', message: `${method}: no response` });
   });
 }
@@ -271,7 +271,7 @@ export function acceptGrpcConnections(
 ): GrpcConnections {
   const { metrics } = options;
   const open = new Map<string, Connection>();
-  const rejected = metrics.counter('connections_rejected_total', 'Connections refused', { reason: 'limit' });
+  const rejected = metrics.counter('connections_rejected_total', 'Connections rejected', { reason: 'limit' });
   const cutOff = (connection: Connection, reason: CutOffReason): void => {
     if (connection.socket.destroyed) return;
     countCutOff(metrics, reason);

@@ -139,13 +139,13 @@ export class MessageInput implements PartialInput {
     const { held, start } = this;
     if (this.end - start < PREFIX_BYTES) return null;
     const length = lengthAt(held, start);
-    if (length > this.receiver.messageBytesMax) return this.refuse('tooLarge');
+    if (length > this.receiver.messageBytesMax) return this.reject('tooLarge');
     const end = start + PREFIX_BYTES + length;
     if (end > this.end) return null;
     const bytes = held.subarray(start + PREFIX_BYTES, end);
     const message = held[start] === 0 ? bytes : this.inflate(bytes);
     if (message === null) return null;
-    if (typeof message === 'string') return this.refuse(message);
+    if (typeof message === 'string') return this.reject(message);
     this.start = end;
     return message;
   }
@@ -168,7 +168,7 @@ export class MessageInput implements PartialInput {
     return null;
   }
 
-  private refuse(why: 'tooLarge' | 'malformed'): null {
+  private reject(why: 'tooLarge' | 'malformed'): null {
     const { receiver } = this;
     if (why === 'malformed') receiver.finish(status.INTERNAL, "can't decompress a message");
     else
@@ -205,7 +205,7 @@ export class MessageInput implements PartialInput {
     this.stream.setPaused(this.isBlockedByNode);
   }
 
-  refuseInput(): void {
+  rejectInput(): void {
     this.receiver.finish(status.RESOURCE_EXHAUSTED, TOO_SLOW);
   }
 }

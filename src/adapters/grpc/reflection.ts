@@ -29,8 +29,8 @@ const FILES = [
  * events, and its `write` and `end` methods.
  */
 interface LibraryMethod {
-  readonly handle: (stream: EventEmitter & { write(answer: unknown): void; end(): void }) => void;
-  readonly serialize: (answer: unknown) => Buffer;
+  readonly handle: (stream: EventEmitter & { write(reply: unknown): void; end(): void }) => void;
+  readonly serialize: (reply: unknown) => Buffer;
   readonly deserialize: (request: Buffer) => unknown;
 }
 
@@ -46,8 +46,8 @@ export function reflectionMethods(): [string, Method][] {
 
 function serve(call: ServerCall, { handle, serialize, deserialize }: LibraryMethod): void {
   const stream = Object.assign(new EventEmitter(), {
-    write(answer: unknown) {
-      if (!call.write(serialize(answer))) call.pause();
+    write(reply: unknown) {
+      if (!call.write(serialize(reply))) call.pause();
     },
     end: () => call.finish(status.OK, ''),
   });

@@ -161,7 +161,7 @@ export class ServerCall implements MessageReceiver {
   }
 
   /** Sends the call's only message and finishes it. */
-  answer(message: Uint8Array): void {
+  reply(message: Uint8Array): void {
     this.write(message);
     this.finish(status.OK, '');
   }
@@ -267,7 +267,7 @@ class SingleRequest implements MessageStreamHandler {
   }
 
   onHalfClose(): void {
-    refuseEmptyRequest(this.call);
+    rejectEmptyRequest(this.call);
   }
 
   onDrain(): void {
@@ -279,6 +279,6 @@ class SingleRequest implements MessageStreamHandler {
   }
 }
 
-export function refuseEmptyRequest(call: ServerCall): void {
+export function rejectEmptyRequest(call: ServerCall): void {
   call.finish(status.INVALID_ARGUMENT, 'the call has no request');
 }

@@ -77,7 +77,7 @@ export class HttpExchange implements HttpRequest {
     // hundreds of bytes of memory.
     const body = new ByteWriter();
     const finish = (outcome: Parameters<typeof done>[0]): void => {
-      request.off('data', onData).off('end', onEnd).off('close', sender.refuseInput).resume();
+      request.off('data', onData).off('end', onEnd).off('close', sender.rejectInput).resume();
       input.release(sender);
       done(outcome);
     };
@@ -85,7 +85,7 @@ export class HttpExchange implements HttpRequest {
       receivedBytes: 0,
       isBlockedByNode: false,
       resumeInput: (): void => void request.resume(),
-      refuseInput: (): void => finish('OVERLOADED'),
+      rejectInput: (): void => finish('OVERLOADED'),
     };
     const onData = (chunk: Buffer): void => {
       body.bytes(chunk);
@@ -95,7 +95,7 @@ export class HttpExchange implements HttpRequest {
       else if (bytes > SMALL_INPUT_BYTES && !input.hold(sender, bytes)) request.pause();
     };
     const onEnd = (): void => finish(body.view());
-    request.on('data', onData).on('end', onEnd).on('close', sender.refuseInput);
+    request.on('data', onData).on('end', onEnd).on('close', sender.rejectInput);
   }
 
   readPiece(bytes: number, done: Parameters<HttpRequest['readPiece']>[1]): void {
@@ -125,7 +125,7 @@ export class HttpExchange implements HttpRequest {
     else response.once('close', () => void (response.writableEnded || listener()));
   }
 
-  answer({ status, contentType, body, headers }: HttpResponse): void {
+  reply({ status, contentType, body, headers }: HttpResponse): void {
     const { response, request } = this;
     if (response.headersSent || request.socket.destroyed) return;
     // Discard the rest of the body, because many clients don't read the response until they have sent everything.

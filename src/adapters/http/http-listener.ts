@@ -19,7 +19,7 @@ import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tc
 import { TLS_ONLY } from '../tls/tls-acceptor.js';
 import { HttpExchange, HttpOutput, UnsentResponses } from './http-exchange.js';
 
-type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
+type Handle = (request: HttpRequest, reply: (response: HttpResponse) => void) => void;
 
 /**
  * The time limit for receiving a request body, which is long enough for a large value. If the body is read in pieces,
@@ -110,7 +110,7 @@ function listen(
     response.once('close', () => {
       if (--client.openCount === 0) connections.endRequest(socket);
     });
-    const serve = (): void => handle(exchange, (answer) => exchange.answer(answer));
+    const serve = (): void => handle(exchange, (reply) => exchange.reply(reply));
     // Node.js gives a pipelined response its socket only once the previous response has been sent.
     if (response.socket !== null) serve();
     else response.once('socket', () => process.nextTick(serve));

@@ -39,7 +39,7 @@ import {
   type JoinToken,
   type KeyChoice,
   type KeyOffer,
-  type KeyRefusal,
+  type KeyRejection,
 } from '../../codec/index.js';
 import type { ClusterSecret, FetchedSecret } from '../../ports/index.js';
 
@@ -64,7 +64,7 @@ export interface OwnSide {
 }
 
 export type Outcome =
-  | Refusal
+  | Rejection
   | { readonly kind: 'accepted'; readonly hasKey: boolean }
   /**
    * When the secret is fetched, the dialer's outcome is `fetched` and the listener's is `given`. The connection isn't
@@ -83,7 +83,7 @@ export function* dialerHandshake(own: OwnSide, send: Send): Handshake {
   const other = decodeOffer(second);
   if (other === null) return NO_PROOF;
   const choice = chooseKey(own.offer, other);
-  if (choice.kind === 'refused') return refusalOf(choice.reason, own.offer, other);
+  if (choice.kind === 'rejected') return rejectionOf(choice.reason, own.offer, other);
 
   const key = keyOf(choice, own);
   const exchange = own.offer.isFetch ? new KeyExchange() : null;
@@ -117,7 +117,7 @@ export function* listenerHandshake(sideFor: (isFetch: boolean) => OwnSide, send:
   const second = encodeOffer(own.offer);
   send(second);
   const choice = chooseKey(other, own.offer);
-  if (choice.kind === 'refused') return refusalOf(choice.reason, own.offer, other);
+  if (choice.kind === 'rejected') return rejectionOf(choice.reason, own.offer, other);
 
   const third = yield (isFetch ? PUBLIC_KEY_BYTES : 0) + MAC_BYTES;
   const key = keyOf(choice, own);
@@ -132,7 +132,7 @@ export function* listenerHandshake(sideFor: (isFetch: boolean) => OwnSide, send:
   return isFetch ? { kind: 'given' } : { kind: 'accepted', hasKey: choice.kind !== 'none' };
 }
 
-function keyOf(choice: Exclude<KeyChoice, { kind: 'refused' }>, { secret, token }: OwnSide): Uint8Array {
+function keyOf(choice: Exclude<KeyChoice, { kind: 'rejected' }>, { secret, token }: OwnSide): Uint8Array {
   if (choice.kind === 'none') return new Uint8Array(SECRET_KEY_BYTES);
   if (choice.kind === 'token' && token !== null && equalBytes(token.id, choice.tokenId)) return token.key;
   const { key } = must(secret, 'the secret that was offered');
@@ -225,9 +225,9 @@ export class KeyExchange {
 
 // Explains why two servers don't accept each other, and what the operator can do.
 
-export interface Refusal {
-  readonly kind: 'refused';
-  readonly reason: KeyRefusal | 'wrong_proof' | 'no_proof';
+export interface Rejection {
+  readonly kind: 'rejected';
+  readonly reason: KeyRejection | 'wrong_proof' | 'no_proof';
   readonly text: string;
   /** The other side reports that it belongs to no cluster, or to a different one. */
   readonly isOutsideCluster?: boolean;
@@ -237,24 +237,24 @@ export const GIVE_TOKEN =
   'create one with `quorate join-token` (before `quorate init`, add --new-cluster and use the same token for all servers), ' +
   'and pass it with --join-token-file or QUORATE_JOIN_TOKEN';
 
-export const NO_PROOF: Refusal = {
-  kind: 'refused',
+export const NO_PROOF: Rejection = {
+  kind: 'rejected',
   reason: 'no_proof',
   text: "the other side didn't authenticate: it isn't a node, or it runs a build with an incompatible format",
 };
 
-export const WRONG_PROOF: Refusal = {
-  kind: 'refused',
+export const WRONG_PROOF: Rejection = {
+  kind: 'rejected',
   reason: 'wrong_proof',
   text: "authentication failed: a join token wasn't copied correctly, or the other side isn't a node in this cluster",
 };
 
-export function refusalOf(reason: KeyRefusal, own: KeyOffer, other: KeyOffer): Refusal {
+export function rejectionOf(reason: KeyRejection, own: KeyOffer, other: KeyOffer): Rejection {
   const isOutsideCluster = other.nodeId === 0 || reason === 'other_cluster';
-  return { kind: 'refused', reason, text: describe(reason, own, other), isOutsideCluster };
+  return { kind: 'rejected', reason, text: describe(reason, own, other), isOutsideCluster };
 }
 
-function describe(reason: KeyRefusal, own: KeyOffer, other: KeyOffer): string {
+function describe(reason: KeyRejection, own: KeyOffer, other: KeyOffer): string {
   const isOwnFault = own.stage !== 'agreed' && (reason !== 'no_token' || own.tokenId === null);
   const who = isOwnFault ? 'this server' : 'the other server';
   switch (reason) {

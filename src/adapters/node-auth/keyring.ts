@@ -33,7 +33,7 @@ import {
   tokenKeyOf,
   type Handshake,
   type OwnSide,
-  type Refusal,
+  type Rejection,
   type Send,
 } from './handshake.js';
 
@@ -69,7 +69,7 @@ export interface Dial {
 export abstract class Keyring implements NodeAuthenticator {
   /** A native private field, so that dumping this object never shows the secret. */
   #credentials: NodeCredentials = { address: '', nodeId: 0, secret: null };
-  private readonly refusedAt = new Map<string, Refusal & { readonly atMs: MonoMs }>();
+  private readonly rejectedAt = new Map<string, Rejection & { readonly atMs: MonoMs }>();
   private readonly warnedAtMs = new Map<string, MonoMs>();
 
   constructor(private readonly deps: KeyringDeps) {}
@@ -78,7 +78,7 @@ export abstract class Keyring implements NodeAuthenticator {
 
   setCredentials(credentials: NodeCredentials): void {
     this.#credentials = credentials;
-    this.refusedAt.clear();
+    this.rejectedAt.clear();
   }
 
   createToken(expiresMs: number): string | null {
@@ -90,16 +90,16 @@ export abstract class Keyring implements NodeAuthenticator {
 
   problems(): string[] {
     const own = this.tokenProblem();
-    return own === null ? this.refusals(true) : [`${own}; ${GIVE_TOKEN}`];
+    return own === null ? this.rejections(true) : [`${own}; ${GIVE_TOKEN}`];
   }
 
-  refusalsByMembers(): string[] {
-    return this.refusals(false);
+  rejectionsByMembers(): string[] {
+    return this.rejections(false);
   }
 
-  private refusals(includesOtherClusters: boolean): string[] {
+  private rejections(includesOtherClusters: boolean): string[] {
     const sinceMs = this.deps.clock.monoMs() - PROBLEM_MS;
-    return [...this.refusedAt]
+    return [...this.rejectedAt]
       .filter(
         ([, { atMs, isOutsideCluster }]) =>
           atMs > sinceMs && (includesOtherClusters || isOutsideCluster !== true),
@@ -110,12 +110,12 @@ export abstract class Keyring implements NodeAuthenticator {
   *dial({ address, isFetch, isCertified }: Dial, send: Send): Handshake {
     const side = this.side(address, isFetch, this.isOpen(isCertified));
     const outcome = yield* dialerHandshake(side, send);
-    this.refusedAt.delete(address);
+    this.rejectedAt.delete(address);
     // Don't report `other_cluster` if this dial was to fetch the cluster secret. Right after `quorate init`, some
     // members don't know about the new cluster yet.
-    if (outcome.kind !== 'refused' || (isFetch && outcome.reason === 'other_cluster')) return outcome;
-    if (this.refusedAt.size >= PROBLEMS_MAX) this.refusedAt.clear();
-    this.refusedAt.set(address, { ...outcome, atMs: this.deps.clock.monoMs() });
+    if (outcome.kind !== 'rejected' || (isFetch && outcome.reason === 'other_cluster')) return outcome;
+    if (this.rejectedAt.size >= PROBLEMS_MAX) this.rejectedAt.clear();
+    this.rejectedAt.set(address, { ...outcome, atMs: this.deps.clock.monoMs() });
     this.report('to', address, outcome);
     return outcome;
   }
@@ -125,7 +125,7 @@ export abstract class Keyring implements NodeAuthenticator {
       this.side(this.#credentials.address, isFetch, this.isOpen(isCertified));
     const outcome = yield* listenerHandshake(sideFor, send);
     const isEarly = this.#credentials.nodeId === 0;
-    if (outcome.kind !== 'refused' || (isEarly && outcome.reason === 'other_cluster')) return outcome;
+    if (outcome.kind !== 'rejected' || (isEarly && outcome.reason === 'other_cluster')) return outcome;
     this.report('from', from, outcome);
     return outcome;
   }
@@ -135,7 +135,7 @@ export abstract class Keyring implements NodeAuthenticator {
     return this.deps.token === null && (this.deps.isLocal || isCertified);
   }
 
-  protected report(direction: 'from' | 'to', address: string, { reason, text }: Refusal): void {
+  protected report(direction: 'from' | 'to', address: string, { reason, text }: Rejection): void {
     const { metrics, clock, logger } = this.deps;
     metrics
       .counter(

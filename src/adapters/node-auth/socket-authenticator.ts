@@ -52,7 +52,7 @@ export class SocketAuthenticator extends Keyring {
   prove(socket: Socket, address: string, done: (problem: string | null) => void): void {
     run(socket, this.dialOn(socket, address, false), (outcome) => {
       if (outcome?.kind !== 'accepted')
-        done(outcome?.kind === 'refused' ? outcome.text : "it didn't finish the node handshake");
+        done(outcome?.kind === 'rejected' ? outcome.text : "it didn't finish the node handshake");
       else done(null);
     });
   }
@@ -68,7 +68,7 @@ export class SocketAuthenticator extends Keyring {
   }
 
   /** Closes an incoming connection that doesn't start with an offer. */
-  refuseUnproven(socket: Socket): void {
+  rejectUnproven(socket: Socket): void {
     this.report('from', socket.remoteAddress ?? '', NO_PROOF);
     socket.destroy();
   }

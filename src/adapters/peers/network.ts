@@ -230,15 +230,15 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     this.connections.delete(connection);
   }
 
-  refused(link: PeerLink, reason: string, text: string): void {
-    this.counts.refused(reason);
+  rejected(link: PeerLink, reason: string, text: string): void {
+    this.counts.rejected(reason);
     this.warnLimited(`${link.node} ${reason}`, 'peer rejected the handshake', {
       peer: link.node,
       channel: link.channel,
       reason,
       text,
     });
-    this.handlers.onRefused?.(link.node, reason);
+    this.handlers.onRejected?.(link.node, reason);
   }
 
   tooLarge(link: PeerLink, bytes: number): void {
@@ -311,8 +311,8 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     const verdict = this.guard.checkHello(hello);
     connection.sendWelcome(this.guard.welcome(verdict));
     const { nodeId } = hello.identity;
-    if (verdict.kind === 'refused') {
-      this.counts.refused(verdict.reason);
+    if (verdict.kind === 'rejected') {
+      this.counts.rejected(verdict.reason);
       this.warnLimited(`in ${nodeId} ${verdict.reason}`, 'rejected a peer', {
         peer: nodeId,
         from: connection.remoteAddress,
@@ -443,9 +443,9 @@ class PeerCounters {
     this.registry.gaugeValue('peer_queue_bytes', 'Bytes waiting to be sent to peers.', queuedBytes);
   }
 
-  refused(reason: string): void {
+  rejected(reason: string): void {
     this.registry
-      .counter('peer_handshakes_refused_total', 'Peer handshakes rejected by either side.', { reason })
+      .counter('peer_handshakes_rejected_total', 'Peer handshakes rejected by either side.', { reason })
       .inc();
     const kind = FENCED_KINDS.get(reason);
     if (kind === undefined) return;
@@ -496,7 +496,7 @@ export interface LinkDeps {
   markDirty(connection: PeerConnection): void;
   track(connection: PeerConnection): void;
   untrack(connection: PeerConnection): void;
-  refused(link: PeerLink, reason: string, text: string): void;
+  rejected(link: PeerLink, reason: string, text: string): void;
   /** Called when an oversized frame is dropped. Sending it would make the other side close the connection. */
   tooLarge(link: PeerLink, bytes: number): void;
   malformed(from: string, text: string): void;
@@ -546,7 +546,7 @@ class PeerLink {
   /** The last connection attempt reached a different node, which has taken over the peer's address. */
   private foundOtherNode = false;
   /**
-   * Since when the node has been absent, which means that every connection attempt was refused or reached a different
+   * Since when the node has been absent, which means that every connection attempt was rejected or reached a different
    * node. Null if the node isn't absent.
    */
   private absentSinceMs: MonoMs | null = null;
@@ -648,10 +648,10 @@ class PeerLink {
     const { guard, handlers } = this.deps;
     const welcome = decodeWelcome(payload);
     const verdict = guard.checkWelcome(this.node, welcome);
-    if (verdict.kind === 'refused') {
+    if (verdict.kind === 'rejected') {
       this.foundOtherNode = verdict.reason === 'WRONG_NODE';
       if (guard.isOtherNode(this.node, welcome)) handlers.onOtherNode?.(welcome.identity, this.address);
-      this.deps.refused(this, verdict.reason, verdict.text);
+      this.deps.rejected(this, verdict.reason, verdict.text);
       connection.fail(null);
       return;
     }
@@ -689,7 +689,7 @@ class PeerLink {
     } else if (connection === this.out) {
       if (connection.tlsProblem !== '') this.deps.untrusted(this, this.address, connection.tlsProblem);
       if (this.up) this.breakLink();
-      else this.dialFailed(connection.wasRefused);
+      else this.dialFailed(connection.wasRejected);
     }
   }
 
@@ -733,18 +733,18 @@ class PeerLink {
     connection.sendHello(deps.guard.hello(this.channel, this.node));
   }
 
-  private dialFailed(wasRefused: boolean): void {
+  private dialFailed(wasRejected: boolean): void {
     const lostFrames = this.hasEarlyFrames;
     this.out = null;
     this.hasEarlyFrames = false;
     this.fullChannels.clear();
-    const isAbsent = wasRefused || this.foundOtherNode;
+    const isAbsent = wasRejected || this.foundOtherNode;
     this.foundOtherNode = false;
     this.absentSinceMs = isAbsent ? (this.absentSinceMs ?? this.deps.clock.monoMs()) : null;
     this.scheduleDial(this.backoffMs());
     if (lostFrames) this.reportDown();
     // If there is an incoming connection, the node is alive, whatever is wrong with its address.
-    if (!wasRefused || this.incoming !== null || this.channel !== 'raft' || this.hasReportedEnd) return;
+    if (!wasRejected || this.incoming !== null || this.channel !== 'raft' || this.hasReportedEnd) return;
     this.hasReportedEnd = true;
     this.deps.handlers.onEnded?.(this.node);
   }

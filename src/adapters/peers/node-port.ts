@@ -98,7 +98,7 @@ export class NodePort {
     peekFirstBytes(socket, OFFER_MAGIC.length, UNIDENTIFIED_MS, (bytes) => {
       if (bytes === null) socket.destroy();
       else if (equalBytes(bytes, OFFER_MAGIC)) authenticator.check(socket, accepted);
-      else authenticator.refuseUnproven(socket);
+      else authenticator.rejectUnproven(socket);
     });
   }
 

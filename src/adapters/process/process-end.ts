@@ -6,9 +6,9 @@ import { describeDenied } from '../disk/node-files.js';
 import { RELOAD_SIGNAL, STOP_SIGNALS } from '../platform/index.js';
 
 /** Error codes that mean this node can't use the data directory or be a member of the cluster. */
-const REFUSALS: ReadonlySet<string> = new Set([
+const REJECTIONS: ReadonlySet<string> = new Set([
   'LOCKED',
-  'REFUSED',
+  'REJECTED',
   'NEWER_FORMAT',
   'OLD_FORMAT',
   'UNKNOWN_FORMAT',
@@ -77,7 +77,7 @@ export function fatalReasonOf(error: unknown): FatalReason {
     const code = 'code' in cause && typeof cause.code === 'string' ? cause.code : '';
     // EACCES from `listen` means a privileged port (below 1024), not a file permission problem.
     if (PORT_PROBLEMS.has(code) || ('syscall' in cause && cause.syscall === 'listen')) return 'port_in_use';
-    if (REFUSALS.has(code)) return 'refused';
+    if (REJECTIONS.has(code)) return 'rejected';
     if (code === 'EIO' || DISK_PROBLEMS.has(code) || ('syscall' in cause && 'path' in cause)) return 'disk';
   }
   return 'internal';
@@ -88,7 +88,7 @@ export function describeStartFailure(error: Error, dataDirectory: string): strin
   if (hasCode(error, new Set(['LOCKED']))) {
     return `the data directory ${dataDirectory} is in use by another process`;
   }
-  const isDenied = fatalReasonOf(error) === 'refused' && hasCode(error, DENIED);
+  const isDenied = fatalReasonOf(error) === 'rejected' && hasCode(error, DENIED);
   return (isDenied ? describeDenied(dataDirectory) : null) ?? error.message;
 }
 
@@ -103,7 +103,7 @@ function hasCode(error: unknown, codes: ReadonlySet<string>): boolean {
 const NEXT: Readonly<Partial<Record<FatalReason, string>>> = {
   port_in_use: 'stop the process that is listening there, or give this node a different address',
   disk: 'check the disk and replace it if it is faulty, then restart the node; see docs/operations/troubleshooting.md#disk-failure',
-  refused:
+  rejected:
     'check which node this data directory belongs to; a new node needs an empty directory (--data DIR)',
   internal: 'restart the node (acknowledged writes are safe), and report this log line as a bug',
 };
@@ -112,7 +112,7 @@ function nextOf(reason: FatalReason, cause: unknown): string | undefined {
   if (reason === 'port_in_use') return NEXT[reason];
   for (const [code, next] of NEXT_BY_CODE) if (hasCode(cause, new Set([code]))) return next;
   if (!hasCode(cause, DAMAGED)) return NEXT[reason];
-  return reason === 'refused'
+  return reason === 'rejected'
     ? REPLACE_NODE
     : 'restart the node, which then rebuilds the corrupt data; check the disk if this happens again';
 }

@@ -30,7 +30,7 @@ const STEADY_MS = 60_000;
  * this long for those processes to exit.
  */
 const PREDECESSORS_MS = 36_000;
-const TAKEN_CODES: readonly (number | null)[] = [EXIT_CODES.port_in_use, EXIT_CODES.refused];
+const TAKEN_CODES: readonly (number | null)[] = [EXIT_CODES.port_in_use, EXIT_CODES.rejected];
 const TAKEN_RETRY_MS_MAX = 4_000;
 const HTTP_LISTENER = 0;
 

@@ -45,7 +45,7 @@ export class SocketAllowLists implements AllowLists {
     if ([ANY_PORT, localPort].some((port) => byPort.get(port)?.check(from, familyOf(from)))) return true;
     socket.destroy();
     this.deps.metrics
-      .counter('connections_rejected_total', 'Connections refused', { reason: 'allow_list' })
+      .counter('connections_rejected_total', 'Connections rejected', { reason: 'allow_list' })
       .inc();
     if (performance.now() - this.warnedMs >= WARN_EVERY_MS) {
       this.warnedMs = performance.now();
@@ -90,13 +90,13 @@ export class ClientSockets {
     this.perProtocolMax = Math.ceil(options.clientsMax * ONE_PROTOCOL_RATIO);
   }
 
-  /** Returns whether the socket is admitted. If not, it is closed after a best-effort write of `refusal`. */
-  admit(protocol: ClientProtocol, socket: Socket, refusal: Uint8Array | null): boolean {
+  /** Returns whether the socket is admitted. If not, it is closed after a best-effort write of `rejection`. */
+  admit(protocol: ClientProtocol, socket: Socket, rejection: Uint8Array | null): boolean {
     const { open } = this;
     if (open.resp + open.grpc >= this.options.clientsMax || open[protocol] >= this.perProtocolMax) {
-      if (refusal !== null) socket.write(refusal);
+      if (rejection !== null) socket.write(rejection);
       socket.destroy();
-      this.reportRefusal();
+      this.reportRejection();
       return false;
     }
     open[protocol]++;
@@ -104,9 +104,9 @@ export class ClientSockets {
     return true;
   }
 
-  private reportRefusal(): void {
+  private reportRejection(): void {
     const { metrics, clock, logger, openFilesMax } = this.options;
-    metrics.counter('connections_rejected_total', 'Connections refused', { reason: 'open_files' }).inc();
+    metrics.counter('connections_rejected_total', 'Connections rejected', { reason: 'open_files' }).inc();
     const nowMs = clock.monoMs();
     if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
     this.warnedAtMs = nowMs;

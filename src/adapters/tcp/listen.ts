@@ -87,12 +87,12 @@ export function peekFirstBytes(
 ): void {
   const finish = (bytes: Buffer | null): void => {
     clearTimeout(timer);
-    socket.off('readable', look);
+    socket.off('readable', poll);
     socket.off('close', stop);
     if (bytes !== null) socket.unshift(bytes);
     done(bytes);
   };
-  const look = (): void => {
+  const poll = (): void => {
     const bytes = socket.read(count) as Buffer | null;
     if (bytes === null) {
       if (socket.readableEnded) finish(null);
@@ -101,10 +101,10 @@ export function peekFirstBytes(
   const stop = (): void => clearTimeout(timer);
   const timer = setTimeout(() => finish(null), waitMs);
   timer.unref();
-  socket.on('readable', look);
+  socket.on('readable', poll);
   socket.once('close', stop);
   // Check now, because bytes that an earlier call put back with `unshift` don't trigger a `readable` event.
-  if (socket.readableLength > 0) look();
+  if (socket.readableLength > 0) poll();
 }
 
 /** The information about a client's connection that listeners pass to the node. */

@@ -186,7 +186,7 @@ export function watchCertificates(
   const pollers = all.map((certificates) =>
     createPoller(certificates, (isRetry) => load(certificates, isRetry)),
   );
-  const timer = setInterval(() => pollers.forEach((look) => void look()), everyMs);
+  const timer = setInterval(() => pollers.forEach((poll) => void poll()), everyMs);
   timer.unref();
   return {
     reload: () => all.forEach((certificates) => void load(certificates)),

@@ -48,11 +48,11 @@ export function readEncryptedPage(
     const request = get(
       url,
       { ...tlsFilesOf(certificates.loaded), headers, agent: false, timeout: timeoutMs },
-      (answer) => {
+      (reply) => {
         const parts: Buffer[] = [];
-        answer.on('data', (part: Buffer) => parts.push(part));
-        answer.on('end', () =>
-          resolve(answer.statusCode === 200 ? Buffer.concat(parts).toString('utf8') : null),
+        reply.on('data', (part: Buffer) => parts.push(part));
+        reply.on('end', () =>
+          resolve(reply.statusCode === 200 ? Buffer.concat(parts).toString('utf8') : null),
         );
       },
     );

@@ -43,8 +43,8 @@ export interface NodeTlsDeps {
 
 const GRPC_PROTOCOLS = ['h2'];
 const HTTP_PROTOCOLS = ['http/1.1'];
-const RESP_REFUSAL = '-ERR this port requires TLS: connect with rediss:// or redis-cli --tls\r\n';
-const HTTP_REFUSAL = `HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n${TLS_ONLY}`;
+const RESP_REJECTION = '-ERR this port requires TLS: connect with rediss:// or redis-cli --tls\r\n';
+const HTTP_REJECTION = `HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n${TLS_ONLY}`;
 
 /** All listeners' certificates, with each set of files loaded once. */
 export class NodeCertificates {
@@ -154,7 +154,7 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
   const protectWith = (
     tls: ListenerTls | null,
     listener: string,
-    more: Pick<TlsAcceptorOptions, 'protocols' | 'refusal' | 'hasHealthCheck' | 'isForNodes'>,
+    more: Pick<TlsAcceptorOptions, 'protocols' | 'rejection' | 'hasHealthCheck' | 'isForNodes'>,
   ): Protect | null => {
     if (tls === null) return null;
     const { isOptional, clientAuth } = tls;
@@ -173,7 +173,7 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
   const resp = new Map(
     settings.resp.map((listener) => [
       listener.address,
-      protectWith(tlsOfResp(settings, listener), 'resp', { refusal: RESP_REFUSAL }),
+      protectWith(tlsOfResp(settings, listener), 'resp', { rejection: RESP_REJECTION }),
     ]),
   );
   const atClientsPort = callTlsOf(grpc, all);
@@ -183,7 +183,7 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
     grpc: protectWith(grpc, 'grpc', { protocols: GRPC_PROTOCOLS }),
     http: protectWith(tlsOfListener(settings, 'http'), 'http', {
       protocols: HTTP_PROTOCOLS,
-      refusal: HTTP_REFUSAL,
+      rejection: HTTP_REJECTION,
       hasHealthCheck: true,
     }),
     peer: protectWith(peer, 'peer', { protocols: GRPC_PROTOCOLS, isForNodes: true }),

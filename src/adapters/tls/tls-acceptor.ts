@@ -47,7 +47,7 @@ export interface TlsAcceptorOptions {
   /** Only other nodes may connect. */
   readonly isForNodes?: boolean;
   /** The error sent to a plaintext client, in the listener's protocol. */
-  readonly refusal?: string;
+  readonly rejection?: string;
   /** Plaintext connections from this machine are allowed for health checks, which have no certificate. */
   readonly hasHealthCheck?: boolean;
   readonly metrics: MetricsRegistry;
@@ -82,12 +82,12 @@ export class TlsAcceptor {
         this.count('encrypted');
         serve(socket);
       } else {
-        this.refuse(socket, problem);
+        this.reject(socket, problem);
         socket.destroy();
       }
     });
     server.on('tlsClientError', (error, socket) => {
-      this.refuse(socket, error.message);
+      this.reject(socket, error.message);
       socket.destroy();
     });
     return (socket) =>
@@ -99,19 +99,19 @@ export class TlsAcceptor {
   }
 
   private acceptPlain(socket: Socket, serve: Serve): void {
-    const { isOptional, refusal, hasHealthCheck } = this.options;
+    const { isOptional, rejection, hasHealthCheck } = this.options;
     if (isOptional) {
       this.count('plain');
       serve(socket);
       return;
     }
     if (hasHealthCheck === true && isFromThisMachine(socket)) return serve(socket, true);
-    this.refuse(socket, "it doesn't use TLS");
-    if (refusal === undefined) socket.destroy();
+    this.reject(socket, "it doesn't use TLS");
+    if (rejection === undefined) socket.destroy();
     else {
       // Drain the input, because closing a socket with unread bytes would discard the error message.
       socket.resume();
-      socket.end(refusal);
+      socket.end(rejection);
       // `socket.setTimeout` would restart whenever the client sends more bytes.
       const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS).unref();
       socket.once('close', () => clearTimeout(timer));
@@ -142,9 +142,9 @@ export class TlsAcceptor {
       .inc();
   }
 
-  private refuse(socket: Socket, why: string): void {
+  private reject(socket: Socket, why: string): void {
     const { metrics, listener, logger } = this.options;
-    metrics.counter('tls_refused_total', 'Connections rejected by TLS listeners', { listener }).inc();
+    metrics.counter('tls_rejected_total', 'Connections rejected by TLS listeners', { listener }).inc();
     const nowMs = performance.now();
     if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
     this.warnedAtMs = nowMs;

@@ -32,26 +32,26 @@ import {
   KEY_TOO_LARGE,
   readFlagsOf,
   readOf,
-  clusterRefusal,
-  refusalOfHeader,
-  routingRefusal,
+  clusterRejection,
+  rejectionOfHeader,
+  routingRejection,
   ResultFlag,
   resultFlags,
-  type Refusal,
+  type Rejection,
 } from './operation.js';
 import { NO_SHARD } from './operation-outcome.js';
 import { admitResult, ResultOf } from './result-admission.js';
-import type { Answer } from './single-call.js';
+import type { Reply } from './single-call.js';
 import type { OperationGuard } from './operation-guard.js';
 
 export type BatchMethod = 'BatchGet' | 'BatchWrite';
 
 const SHARD_IN_BATCH = invalid('shard and resolve are supported only in Pipeline');
-const GET_IN_WRITE: Refusal = {
+const GET_IN_WRITE: Rejection = {
   reason: 'INVALID_ARGUMENT',
   message: 'BatchWrite does not accept get: use BatchGet',
 };
-const RESPONSE_TOO_LARGE: Refusal = {
+const RESPONSE_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
   message: 'the results do not fit in one message: request fewer keys at a time',
 };
@@ -64,19 +64,19 @@ interface Item {
   readonly kind: OperationKind;
   readonly flags: number;
   shard: number;
-  refusal: Refusal | null;
+  rejection: Rejection | null;
   audited: AuditEvent | null;
   /** The operation's result is `results[start, end)`. Both are -1 until it arrives. */
   start: number;
   end: number;
 }
 
-function newItem(id: number, kind: OperationKind, flags: number, refusal: Refusal | null): Item {
-  return { id, kind, flags, shard: NO_SHARD, refusal, audited: null, start: -1, end: -1 };
+function newItem(id: number, kind: OperationKind, flags: number, rejection: Rejection | null): Item {
+  return { id, kind, flags, shard: NO_SHARD, rejection, audited: null, start: -1, end: -1 };
 }
 
 export class BatchCall implements ResultSink {
-  readonly unanswered = new PendingCounts();
+  readonly pending = new PendingCounts();
   readonly divides = 'commands';
   private items: Item[] = [];
   /** The pending commands. Maps each command's token to the items that its result covers, in order. */
@@ -95,7 +95,7 @@ export class BatchCall implements ResultSink {
     private readonly deps: CallDeps,
     private readonly guard: OperationGuard,
     private readonly method: BatchMethod,
-    private readonly reply: Answer,
+    private readonly reply: Reply,
     /** Called once, when the call finishes. */
     private readonly onOver: (call: BatchCall) => void,
   ) {}
@@ -133,7 +133,7 @@ export class BatchCall implements ResultSink {
         key.length > KEY_BYTES_MAX ? KEY_TOO_LARGE : this.guard.admit(this, get, key, this.startedMs),
       );
       this.items.push(item);
-      if (item.refusal !== null) continue;
+      if (item.rejection !== null) continue;
       item.audited = this.guard.sample(this, get, key);
       item.shard = this.deps.gateway.shardOf(this.deps.gateway.placements.slotOf(0, key));
       if (withMeta) {
@@ -167,16 +167,16 @@ export class BatchCall implements ResultSink {
     const { scratch, gateway, limits, sessionFields } = this.deps;
     while (reader.next()) {
       scratch.reset();
-      const refusal =
+      const rejection =
         reader.kind === OperationKind.get
           ? GET_IN_WRITE
           : ((reader.shard !== 0 || reader.isResolve ? SHARD_IN_BATCH : null) ??
             encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
-            (reader.sequence === 0 ? null : routingRefusal(reader.header, this.deps.directory)) ??
+            (reader.sequence === 0 ? null : routingRejection(reader.header, this.deps.directory)) ??
             this.guard.admit(this, reader, bytes, this.startedMs));
-      const item = newItem(reader.id, reader.kind, resultFlags(reader), refusal);
+      const item = newItem(reader.id, reader.kind, resultFlags(reader), rejection);
       this.items.push(item);
-      if (refusal !== null) continue;
+      if (rejection !== null) continue;
       const slot = this.deps.gateway.placements.slotOf(0, bytes, reader.keyStart, reader.keyEnd);
       item.audited = this.guard.sample(this, reader, bytes);
       item.shard = gateway.shardOf(slot);
@@ -193,11 +193,11 @@ export class BatchCall implements ResultSink {
       null;
     this.deadline = deadlineOf(deps, header, this.startedMs, callMs);
     this.readFlags = readFlagsOf(header);
-    const refusal = clusterRefusal(header.clusterId, deps.directory) ?? refusalOfHeader(header, true);
-    if (refusal !== null) this.fail(refusal.reason, refusal.message);
+    const rejection = clusterRejection(header.clusterId, deps.directory) ?? rejectionOfHeader(header, true);
+    if (rejection !== null) this.fail(rejection.reason, rejection.message);
     else if (callMs <= 0) this.fail('DEADLINE_EXCEEDED', 'the call arrived after its deadline');
     else if (!deps.gateway.hasRoom) {
-      deps.metrics.refusedForRoom(count);
+      deps.metrics.rejectedForRoom(count);
       this.fail('OVERLOADED', 'the node has too many pending commands');
     } else if (count > BATCH_OPERATIONS_MAX) {
       this.fail('TOO_LARGE', `a batch can have at most ${BATCH_OPERATIONS_MAX} operations`);
@@ -236,7 +236,7 @@ export class BatchCall implements ResultSink {
     const room =
       this.deps.limits.grpcMessageBytesMax - MESSAGE_MARGIN_BYTES - this.items.length * RESULT_BYTES;
     if (this.method === 'BatchGet' && results.length + end - start > room) {
-      for (const item of items) item.refusal = RESPONSE_TOO_LARGE;
+      for (const item of items) item.rejection = RESPONSE_TOO_LARGE;
       return;
     }
     const at = results.length;
@@ -263,20 +263,20 @@ export class BatchCall implements ResultSink {
     const { outcome } = deps;
     const { output } = this.guard;
     const of = this.method === 'BatchGet' ? ResultOf.read : ResultOf.write;
-    const refusal = admitResult(deps.limits, output, output?.fillRatio ?? 0, of, results.length);
-    if (refusal !== null) for (const item of items) item.refusal ??= refusal;
+    const rejection = admitResult(deps.limits, output, output?.fillRatio ?? 0, of, results.length);
+    if (rejection !== null) for (const item of items) item.rejection ??= rejection;
     const response = new PipelineResponseWriter();
     response.begin();
     const durationMs = deps.clock.monoMs() - this.startedMs;
     for (const item of items) {
-      if (item.refusal !== null) outcome.refuse(item.refusal);
+      if (item.rejection !== null) outcome.reject(item.rejection);
       else outcome.read(item.kind, item.flags, results.buffer, item.start, item.end);
       this.guard.record(item.audited, outcome.failure);
       deps.encoder.writeOutcome(response, item.id, outcome, item.shard);
       if (outcome.failure !== null) {
         deps.logFailure(this.method, outcome.failure, outcome.message, this.correlationId);
       }
-      deps.metrics.answered(item.kind, outcome.failure, outcome.found, durationMs);
+      deps.metrics.replied(item.kind, outcome.failure, outcome.found, durationMs);
     }
     if (deps.slowLog.isSlow(durationMs)) {
       const name = this.method === 'BatchGet' ? 'batch_get' : 'batch_write';

@@ -2,7 +2,8 @@
 import type { Login } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs } from '../../base/index.js';
 import type { RequestHeader } from '../../codec/cache/index.js';
-import type { ClusterDirectory, CommandGateway } from '../../gateway/index.js';
+import type { CommandGateway } from '../../gateway/index.js';
+import type { ClusterDirectory } from '../../topology/index.js';
 import type { SessionFieldsSlot } from '../../kv/index.js';
 import type { Clock, Tracer } from '../../ports/index.js';
 import type { GrpcMetrics } from './metrics.js';

@@ -36,7 +36,7 @@ import {
   COMMANDS,
   encodeCall,
   EncodedArguments,
-  findRow,
+  findCommandIndex,
   KvError,
   kvErrorText,
   limitErrorOf,
@@ -63,8 +63,8 @@ import type { CacheUse } from '../front-end-metrics.js';
 import type { CallDeps } from './call-deps.js';
 import type { CallCounts } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
-import { COMMAND_ERRORS, KV_REFUSALS, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
-import { invalid, SESSION_ACROSS_SHARDS, type Refusal } from './operation.js';
+import { COMMAND_ERRORS, KV_REJECTIONS, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
+import { invalid, SESSION_ACROSS_SHARDS, type Rejection } from './operation.js';
 
 /** A command name is cut off at this length. No real name is that long, and error messages quote no more than this. */
 const NAME_LENGTH_MAX = 128;
@@ -105,7 +105,7 @@ export class CommandCall implements CallCounts {
    * Like `encodeCommand`, but for the operation that `op` has just read from a pipeline request. Check `isMisrouted`
    * afterward.
    */
-  encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Refusal | null {
+  encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Rejection | null {
     const isRouted = op.sequence !== 0 || op.keyEnd > op.keyStart;
     try {
       const call = CALL_OPERATION.decode(op.bytes.subarray(op.valueStart, op.valueEnd));
@@ -127,7 +127,7 @@ export class CommandCall implements CallCounts {
     headerFlags: number,
     nowMs: MonoMs,
     routedBy: Uint8Array | null = null,
-  ): Refusal | null {
+  ): Rejection | null {
     const { deps, guard, request } = this;
     const { valueBytesMax, commandBytesMax } = deps.limits;
     const bytes = call.args.reduce((sum, { length }) => sum + length, 0);
@@ -136,11 +136,11 @@ export class CommandCall implements CallCounts {
     if (bytes > commandBytesMax) return tooLarge(`ERR command is longer than ${commandBytesMax} bytes`);
 
     const args = argumentsOf(call, bytes);
-    const command = COMMANDS[findRow(args)]?.resolve(args);
+    const command = COMMANDS[findCommandIndex(args)]?.resolve(args);
     if (command === undefined) return invalid(fromByteText(unknownCommandText(args)));
     this.name = command.name;
-    const refusal = this.check(command, args) ?? guard.checkDatabase(request, call.database);
-    if (refusal !== null) return refusal;
+    const rejection = this.check(command, args) ?? guard.checkDatabase(request, call.database);
+    if (rejection !== null) return rejection;
 
     this.keyAt = command.firstKeyIn(args);
     if (this.keyAt !== 0) this.key = copyBytes(args.bytes, args.start(this.keyAt), args.end(this.keyAt));
@@ -165,7 +165,7 @@ export class CommandCall implements CallCounts {
     return null;
   }
 
-  private check(command: Command, args: Arguments): Refusal | null {
+  private check(command: Command, args: Arguments): Rejection | null {
     const { deps } = this;
     if (command.subcommands.length > 0 && args.count > 1)
       return invalid(fromByteText(unknownSubcommandText(command, args)));
@@ -174,9 +174,9 @@ export class CommandCall implements CallCounts {
     if (!command.fitsArity(args.count) || !command.hasWholeKeys(args.count))
       return invalid(wrongArityText(command.name));
     if (!isServed) return invalid(notCallableText(command));
-    const refusal =
+    const rejection =
       tooLarge(command.sizeErrorOf(args)) ?? this.guard.checkCommand(this.request, command, args);
-    if (refusal !== null) return refusal;
+    if (rejection !== null) return rejection;
     if (command.clusterVersion > Math.max(KNOWN_VERSIONS.min, deps.clusterVersion()))
       return { reason: 'UNSUPPORTED_VERSION', message: notServedYetText(command.name) };
     return tooLarge(limitErrorOf(command, args, deps.limits.valueBytesMax));
@@ -199,7 +199,7 @@ export class CommandCall implements CallCounts {
       // A client that reuses a sequence number gets the result of the first write with that number. That write may have
       // been a script, whose result can't be converted here.
       if (!(error instanceof UnexpectedResult) || !this.isWrite) throw error;
-      return outcome.refuse(SEQUENCE_REUSED);
+      return outcome.reject(SEQUENCE_REUSED);
     }
     outcome.succeed(this.isWrite && this.error === null, w.view());
   }
@@ -305,7 +305,7 @@ function argumentsOf({ command, args }: CallOperation, bytes: number): Arguments
 }
 
 /** Returns a `TOO_LARGE` rejection with this message, or null if the message is empty. */
-function tooLarge(message: string): Refusal | null {
+function tooLarge(message: string): Rejection | null {
   return message === '' ? null : { reason: 'TOO_LARGE', message };
 }
 
@@ -325,7 +325,7 @@ function notCallableText({ name, id, categories }: Command): string {
 function isReply(error: KvError): boolean {
   // `replyNotKept` means that the write ran, but its session didn't keep the reply. It counts as the command's own
   // reply. If it were reported as a failure, the SDK would retry the write until the deadline.
-  return error === KvError.replyNotKept || COMMAND_ERRORS.has(KV_REFUSALS[error]?.reason);
+  return error === KvError.replyNotKept || COMMAND_ERRORS.has(KV_REJECTIONS[error]?.reason);
 }
 
 /** Reads an error, starting after its tag. */

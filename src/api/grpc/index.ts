@@ -7,7 +7,7 @@ export { OperationGuard } from './operation-guard.js';
 export {
   callFailure,
   createCacheServer,
-  refuseCalls,
+  rejectCalls,
   rejectUninitialized,
   type CacheServer,
   type CacheServerDeps,

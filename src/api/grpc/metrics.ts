@@ -55,18 +55,18 @@ export class GrpcMetrics extends FrontEndMetrics {
   }
 
   /** Counts a call that was rejected because this node already had too many pending commands. */
-  refusedForRoom(operations: number): void {
+  rejectedForRoom(operations: number): void {
     this.registry.counter('overloaded_total', OVERLOADED_HELP, { reason: 'pending' }).inc(operations);
   }
 
   /** Counts a completed operation. `failure` is null if it succeeded. `found` applies only to reads. */
-  answered(kind: OperationKind, failure: ErrorReason | null, found: boolean, durationMs: number): void {
+  replied(kind: OperationKind, failure: ErrorReason | null, found: boolean, durationMs: number): void {
     const hits = found ? 1 : 0;
     this.count(kind, outcomeFor(failure), CACHE_USES[kind] ?? 'none', 1, hits, 1 - hits, failure, durationMs);
   }
 
   /** Counts a completed generic call. `failure` is also set for an error reply. */
-  answeredCall(
+  completedCall(
     { use, keyCount, hits, misses }: CallCounts,
     failure: ErrorReason | null,
     durationMs: number,

@@ -23,12 +23,12 @@ import {
 } from '../../kv/index.js';
 import { noPermissionText, noteDeletion, sampledKeysOf } from '../command-checks.js';
 import type { CallerOutput } from '../../ports/index.js';
-import { invalid, type KeyOperation, type Refusal } from './operation.js';
+import { invalid, type KeyOperation, type Rejection } from './operation.js';
 
 const KEY_BYTES_SHOWN_MAX = 256;
 const KEY_BYTES_LOGGED_MAX = 128;
 const NO_SUCH_DATABASE = invalid(`the database must be a number from 0 to ${DATABASE_COUNT - 1}`);
-const TOO_MUCH_WORK: Refusal = {
+const TOO_MUCH_WORK: Rejection = {
   reason: 'TOO_LARGE',
   message:
     "checking the request against the user's key patterns takes too much work: send fewer or shorter keys",
@@ -56,9 +56,9 @@ type KeyKind = keyof typeof PERMISSIONS;
 
 export class OperationGuard {
   /** Why the login is no longer valid, or null while it is. */
-  ended: Refusal | null = null;
+  ended: Rejection | null = null;
   /** One callback per open stream, which closes that stream. */
-  readonly streams = new Set<(refusal: Refusal) => void>();
+  readonly streams = new Set<(rejection: Rejection) => void>();
   private readonly budget = new MatchBudget();
 
   constructor(
@@ -91,23 +91,23 @@ export class OperationGuard {
    * Checks an operation whose key is in `bytes`, and charges it to the user's quota. Returns why it is rejected, or
    * null if it may run.
    */
-  admit(request: Correlated, op: KeyOperation, bytes: Uint8Array, nowMs: MonoMs): Refusal | null {
+  admit(request: Correlated, op: KeyOperation, bytes: Uint8Array, nowMs: MonoMs): Rejection | null {
     const { kind, keyStart, keyEnd } = op;
-    const refusal =
+    const rejection =
       this.ended !== null || !this.login.principal.isChecked
         ? this.ended
         : (this.check(request, op, bytes) ??
           this.charge(keyEnd - keyStart + op.valueEnd - op.valueStart, nowMs));
     const { command } = PERMISSIONS[kind as KeyKind];
-    if (refusal === null && command.isDeleting)
+    if (rejection === null && command.isDeleting)
       this.access.deletions.addKey(this.login, command.name, bytes, keyStart, keyEnd, nowMs);
-    return refusal;
+    return rejection;
   }
 
   /**
    * Checks the permissions for a generic call (a Redis command sent over gRPC or HTTP), as the Redis front end does.
    */
-  checkCommand(request: Correlated, command: Command, args: Arguments): Refusal | null {
+  checkCommand(request: Correlated, command: Command, args: Arguments): Rejection | null {
     const { isChecked, permissions } = this.login.principal;
     if (this.ended !== null || !isChecked) return this.ended;
     const verdict = command.check(permissions, args, this.budget);
@@ -144,16 +144,16 @@ export class OperationGuard {
     uses: number,
     prefix: Uint8Array,
     nowMs: MonoMs,
-  ): Refusal | null {
-    const refusal =
+  ): Rejection | null {
+    const rejection =
       this.ended ?? this.checkPrefix(request, command, uses, prefix) ?? this.charge(prefix.length, nowMs);
-    if (refusal === null && command.isDeleting)
+    if (rejection === null && command.isDeleting)
       this.access.deletions.addAllKeys(this.login, command.name, nowMs);
-    return refusal;
+    return rejection;
   }
 
   /** Checks the user's permission for a single-key operation. Returns null if the operation is allowed. */
-  check(request: Correlated, { kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Refusal | null {
+  check(request: Correlated, { kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Rejection | null {
     const { isChecked, permissions } = this.login.principal;
     const { command, uses } = PERMISSIONS[kind as KeyKind];
     if (!isChecked || permissions.allowsOnKey(command, uses, bytes, keyStart, keyEnd, this.budget))
@@ -163,18 +163,18 @@ export class OperationGuard {
   }
 
   /** Checks an action that has no keys. */
-  checkAction(request: Correlated, action: Action): Refusal | null {
+  checkAction(request: Correlated, action: Action): Rejection | null {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked || permissions.grantsFor(action).length > 0) return null;
     return this.deny(request, action, EMPTY_BYTES, 'this cluster');
   }
 
-  checkDatabase(request: Correlated, database: number): Refusal | null {
+  checkDatabase(request: Correlated, database: number): Rejection | null {
     if (database === 0) return null;
     return database < DATABASE_COUNT ? this.checkAction(request, commandNamed('select')) : NO_SUCH_DATABASE;
   }
 
-  checkPrefix(request: Correlated, action: Action, uses: number, prefix: Uint8Array): Refusal | null {
+  checkPrefix(request: Correlated, action: Action, uses: number, prefix: Uint8Array): Rejection | null {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked) return null;
     const grants = permissions.grantsFor(action);
@@ -188,11 +188,11 @@ export class OperationGuard {
   }
 
   /** Charges a request of this size to the user's quota. Returns null if the quota allows it. */
-  charge(bytes: number, nowMs: MonoMs): Refusal | null {
+  charge(bytes: number, nowMs: MonoMs): Rejection | null {
     const { principal } = this.login;
     const message = principal.isChecked ? principal.chargeRequest(bytes, nowMs) : '';
     if (message === '') return null;
-    this.access.refusals.quota.inc();
+    this.access.rejections.quota.inc();
     return { reason: 'QUOTA_EXCEEDED', message };
   }
 
@@ -238,7 +238,7 @@ export class OperationGuard {
     return isChecked && this.access.audit.samples(name, bytes, keyStart, keyEnd, isPrefix);
   }
 
-  private deny(request: Correlated, action: Action, key: Uint8Array, what: string): Refusal {
+  private deny(request: Correlated, action: Action, key: Uint8Array, what: string): Rejection {
     this.recordDenial(request, action, key);
     const message = `user ${this.login.principal.name} has no permission to run '${action.name}' on ${what}`;
     return { reason: 'PERMISSION_DENIED', message };
@@ -247,7 +247,7 @@ export class OperationGuard {
   private recordDenial(request: Correlated, action: Action, key: Uint8Array): void {
     const { access, login } = this;
     const { name: user, permissions } = login.principal;
-    access.refusals.permission.inc();
+    access.rejections.permission.inc();
     access.audit.record('access', this.eventOf(request, action, key), 'PERMISSION_DENIED');
     const isKeyDenial = permissions.allows(action);
     access.aclLog.add({

@@ -14,13 +14,13 @@ import {
   OperationKind,
   type PipelineResponseWriter,
 } from '../../codec/cache/index.js';
-import type { ClusterDirectory } from '../../gateway/index.js';
+import type { ClusterDirectory } from '../../topology/index.js';
 import { KvError, readErrorText, Tag } from '../../kv/index.js';
 import type { CacheFailure } from '../../ports/index.js';
-import { invalid, ResultFlag, type Refusal } from './operation.js';
+import { invalid, ResultFlag, type Rejection } from './operation.js';
 
 /** Maps the state machine's errors to the errors that clients receive. */
-export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
+export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   [KvError.notInteger]: { reason: 'NOT_A_NUMBER', message: 'the value is not a 64-bit integer' },
   [KvError.overflow]: { reason: 'OVERFLOW', message: 'the result would overflow a 64-bit integer' },
   [KvError.wrongType]: {
@@ -69,7 +69,7 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   [KvError.valueTooLong]: { reason: 'TOO_LARGE', message: 'the values are too long for this command' },
   [KvError.scriptMissing]: { reason: 'UNAVAILABLE', message: 'the shard no longer has the script' },
   [KvError.skipped]: {
-    reason: 'REFUSED',
+    reason: 'REJECTED',
     message: 'the request hit a bug in the server and was skipped by an operator',
   },
   [KvError.transactionTooLarge]: {
@@ -112,10 +112,9 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     message:
       'CROSSSLOT the keys are too many or too large for a cross-shard transaction; nothing was applied',
   },
-  [KvError.sequenceAnswered]: {
+  [KvError.sequenceAcknowledged]: {
     reason: 'OUTCOME_UNKNOWN',
-    message:
-      "the write's sequence is below the session's lowest_unanswered, so its result is no longer stored",
+    message: "the write's sequence is below the session's lowest_pending, so its result is no longer stored",
   },
   [KvError.replyNotKept]: {
     reason: 'OUTCOME_UNKNOWN',
@@ -132,7 +131,7 @@ export const COMMAND_ERRORS: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
   'INVALID_ARGUMENT',
 ]);
 
-export const SEQUENCE_REUSED: Refusal = {
+export const SEQUENCE_REUSED: Rejection = {
   reason: 'INVALID_ARGUMENT',
   message:
     'this sequence was already used for a different kind of write in this session: use a new sequence for each write',
@@ -185,16 +184,16 @@ export class OperationOutcome {
       this.suggestedLeader = reader.u32();
     } else if (tag === Tag.error) {
       const error = reader.u8() as KvError;
-      const refusal = error === KvError.other ? invalid(readErrorText(reader)) : KV_REFUSALS[error];
-      this.refuse(refusal ?? { reason: 'INTERNAL', message: 'the shard returned an unknown error' });
+      const rejection = error === KvError.other ? invalid(readErrorText(reader)) : KV_REJECTIONS[error];
+      this.reject(rejection ?? { reason: 'INTERNAL', message: 'the shard returned an unknown error' });
     } else {
       try {
-        this.readAnswer(kind, flags, tag, reader);
+        this.readReply(kind, flags, tag, reader);
       } catch (error) {
         // A client that reuses a sequence number gets the result of the first write with that number, which may have
         // been a different kind of write.
         if (!(error instanceof UnexpectedResult) || kind === OperationKind.get) throw error;
-        this.refuse(SEQUENCE_REUSED);
+        this.reject(SEQUENCE_REUSED);
         return;
       }
     }
@@ -203,7 +202,7 @@ export class OperationOutcome {
   }
 
   /** Sets the outcome of an operation that was not submitted, or whose result can't be sent. */
-  refuse({ reason, message }: Refusal): void {
+  reject({ reason, message }: Rejection): void {
     this.clear();
     this.failure = reason;
     this.message = message;
@@ -230,7 +229,7 @@ export class OperationOutcome {
     this.ttlMs = 0;
   }
 
-  private readAnswer(kind: OperationKind, flags: number, tag: number, reader: ByteReader): void {
+  private readReply(kind: OperationKind, flags: number, tag: number, reader: ByteReader): void {
     const isNested = (flags & ResultFlag.nested) !== 0;
     switch (kind) {
       case OperationKind.get:

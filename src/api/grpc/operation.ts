@@ -27,7 +27,8 @@ import {
   putWord,
   type SessionFieldsSlot,
 } from '../../kv/index.js';
-import { SESSION_LIFETIME_MS, type ClusterDirectory } from '../../gateway/index.js';
+import { SESSION_LIFETIME_MS } from '../../gateway/index.js';
+import { type ClusterDirectory } from '../../topology/index.js';
 
 /** One operation. Its key and value are positions in the caller's bytes. `PipelineRequestReader` implements this. */
 export interface OperationFields {
@@ -55,12 +56,12 @@ export function readOf(key: Uint8Array): KeyOperation {
 }
 
 /** Why an operation is rejected. */
-export interface Refusal {
+export interface Rejection {
   readonly reason: ErrorReason;
   readonly message: string;
 }
 
-export function invalid(message: string): Refusal {
+export function invalid(message: string): Rejection {
   return { reason: 'INVALID_ARGUMENT', message };
 }
 
@@ -90,11 +91,11 @@ const NO_KIND = invalid("the operation's kind is missing or not supported by thi
 const ONLY_ON_STREAM = invalid(
   'transaction, scan, clear and call are supported only in Pipeline, and cannot be nested in a transaction',
 );
-export const KEY_TOO_LARGE: Refusal = {
+export const KEY_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
   message: `a key can be at most ${KEY_BYTES_MAX} bytes long`,
 };
-const VALUE_TOO_LARGE: Refusal = {
+const VALUE_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
   message: 'the value is larger than limits.valueBytesMax allows',
 };
@@ -104,11 +105,9 @@ const NO_EXPIRY = invalid('touch needs an expiry; use persist to remove the TTL'
 const BAD_CONDITION = invalid('unknown set condition');
 const NO_GRANT = invalid('session, session_granted_ms and session_lifetime_ms must be given together');
 const NOT_GRANTED = invalid('session_lifetime_ms is too long: copy it from the OpenSession response');
-const NO_SEQUENCE = invalid(
-  'a write in a session needs a sequence, and lowest_unanswered must not exceed it',
-);
+const NO_SEQUENCE = invalid('a write in a session needs a sequence, and lowest_pending must not exceed it');
 const NO_SESSION = invalid('the operation has a sequence, but the header has no session');
-const BAD_SEQUENCE = invalid('lowest_unanswered must not exceed the sequence');
+const BAD_SEQUENCE = invalid('lowest_pending must not exceed the sequence');
 const SEQUENCE_IN_HEADER = invalid(
   'in a batch or a Pipeline, set the sequence in each operation instead of the header',
 );
@@ -123,14 +122,14 @@ const BAD_CONSISTENCY = invalid('unknown consistency level');
  *
  * @param hasSequences True if each operation has its own sequence.
  */
-export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): Refusal | null {
-  const { session, sequence, lowestUnanswered, sessionGrantedMs, sessionLifetimeMs } = header;
+export function rejectionOfHeader(header: RequestHeader, hasSequences: boolean): Rejection | null {
+  const { session, sequence, lowestPending, sessionGrantedMs, sessionLifetimeMs } = header;
   const isInSession = session !== 0;
   if (isInSession !== (sessionGrantedMs !== 0) || isInSession !== (sessionLifetimeMs !== 0)) return NO_GRANT;
   if (sessionLifetimeMs > SESSION_LIFETIME_MS) return NOT_GRANTED;
   if (hasSequences) {
-    if (sequence !== 0 || lowestUnanswered !== 0) return SEQUENCE_IN_HEADER;
-  } else if (isInSession !== (sequence !== 0) || lowestUnanswered > sequence) return NO_SEQUENCE;
+    if (sequence !== 0 || lowestPending !== 0) return SEQUENCE_IN_HEADER;
+  } else if (isInSession !== (sequence !== 0) || lowestPending > sequence) return NO_SEQUENCE;
   switch (header.consistency) {
     case Consistency.linearizable:
     case Consistency.lease:
@@ -147,12 +146,12 @@ export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): R
  * Rejects a cross-shard write that uses a session. A session relies on one shard applying the whole write, and then
  * recognizing any retry of it.
  */
-export const SESSION_ACROSS_SHARDS: Refusal = {
+export const SESSION_ACROSS_SHARDS: Rejection = {
   reason: 'SEVERAL_SHARDS',
   message: 'the keys are in several shards: send this write without a session',
 };
 
-const SESSION_OF_OTHER_ROUTING: Refusal = {
+const SESSION_OF_OTHER_ROUTING: Rejection = {
   reason: 'SESSION_EXPIRED',
   message:
     'keys have moved to another shard since the session was opened, or session_routing_version is missing from the header: open a new session',
@@ -163,12 +162,12 @@ const SESSION_OF_OTHER_ROUTING: Refusal = {
  * that applied a write can recognize a retry, so all attempts must go to the same shard. The check is needed only if
  * the client left the choice of shard to this node.
  */
-export function routingRefusal(header: RequestHeader, directory: ClusterDirectory): Refusal | null {
+export function routingRejection(header: RequestHeader, directory: ClusterDirectory): Rejection | null {
   return header.sessionRoutingVersion === directory.map().routingVersion ? null : SESSION_OF_OTHER_ROUTING;
 }
 
 /** Rejects a request that is meant for a different cluster. */
-export function clusterRefusal(wanted: string, directory: ClusterDirectory): Refusal | null {
+export function clusterRejection(wanted: string, directory: ClusterDirectory): Rejection | null {
   if (wanted === '') return null;
   const own = directory.clusterId();
   if (own === wanted) return null;
@@ -179,7 +178,7 @@ export function clusterRefusal(wanted: string, directory: ClusterDirectory): Ref
   };
 }
 
-/** Returns the gateway flags for the request's reads. The header must have passed `refusalOfHeader`. */
+/** Returns the gateway flags for the request's reads. The header must have passed `rejectionOfHeader`. */
 export function readFlagsOf({ consistency, maxStalenessMs }: RequestHeader): number {
   const isStale = consistency === Consistency.stale;
   return readFlags(consistency as Consistency, isStale ? maxStalenessMs || STALENESS_MS_DEFAULT : 0);
@@ -205,7 +204,7 @@ export function encodeOperation(
    * part of a transaction, and its result has no version.
    */
   form: 'plain' | 'inSession' | 'nested',
-): Refusal | null {
+): Rejection | null {
   const { keyStart, keyEnd } = op;
   const flags = form === 'inSession' ? HeaderFlag.session : 0;
   const versioned = form === 'nested' ? 0 : flags | HeaderFlag.withVersion;
@@ -218,8 +217,8 @@ export function encodeOperation(
     case OperationKind.set:
     case OperationKind.compareAndSet: {
       const isSet = op.kind === OperationKind.set;
-      const refusal = refuseWrite(op, valueBytesMax);
-      if (refusal !== null) return refusal;
+      const rejection = rejectWrite(op, valueBytesMax);
+      if (rejection !== null) return rejection;
       const condition = isSet ? CONDITIONS[op.condition] : '';
       if (condition === undefined) return BAD_CONDITION;
       beginKeyCall(w, isSet ? SET : COMPARE_AND_SET, isSet ? versioned : flags, op, keySource);
@@ -271,25 +270,25 @@ export function encodeWithSession(
   reader: PipelineRequestReader,
   valueBytesMax: number,
   sessionFields: SessionFieldsSlot,
-  encodeOwn: ((headerFlags: number) => Refusal | null) | null = null,
-): Refusal | null {
-  const { header, bytes, sequence, lowestUnanswered } = reader;
+  encodeOwn: ((headerFlags: number) => Rejection | null) | null = null,
+): Rejection | null {
+  const { header, bytes, sequence, lowestPending } = reader;
   const inSession = sequence !== 0 && !isReadKind(reader.kind);
   if (inSession && header.session === 0) return NO_SESSION;
-  if (lowestUnanswered > sequence) return BAD_SEQUENCE;
-  const refusal =
+  if (lowestPending > sequence) return BAD_SEQUENCE;
+  const rejection =
     encodeOwn === null
       ? encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession ? 'inSession' : 'plain')
       : encodeOwn(inSession ? HeaderFlag.session : 0);
   // A `call` operation (command-call.ts) may have no session fields to fill in. Either its command is a read, or there
   // is no command to submit and `scratch` is empty.
-  if (refusal !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
-    return refusal;
+  if (rejection !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
+    return rejection;
   sessionFields.session = header.session;
   sessionFields.grantedMs = header.sessionGrantedMs;
   sessionFields.lifetimeMs = header.sessionLifetimeMs;
   sessionFields.sequence = sequence;
-  sessionFields.lowestUnanswered = lowestUnanswered;
+  sessionFields.lowestPending = lowestPending;
   putSessionFields(scratch, 0, sessionFields);
   return null;
 }
@@ -310,7 +309,7 @@ function isExpiry(op: OperationFields): boolean {
   return op.expiryKind === CacheExpiryKind.none || (op.expiryMs >= 1 && op.expiryMs <= EXPIRY_MS_MAX);
 }
 
-function refuseWrite(op: OperationFields, valueBytesMax: number): Refusal | null {
+function rejectWrite(op: OperationFields, valueBytesMax: number): Rejection | null {
   if (op.valueEnd - op.valueStart > valueBytesMax) return VALUE_TOO_LARGE;
   if (!isExpiry(op)) return BAD_EXPIRY;
   if (op.keepTtl && op.expiryKind !== CacheExpiryKind.none) return TWO_EXPIRIES;

@@ -27,7 +27,14 @@ import {
   type SessionMessage,
 } from '../../codec/cache/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
-import { beginCommand, encodeSettle, hasSession, HeaderFlag, Op, putSessionFields } from '../../kv/index.js';
+import {
+  beginCommand,
+  encodeAcknowledge,
+  hasSession,
+  HeaderFlag,
+  Op,
+  putSessionFields,
+} from '../../kv/index.js';
 import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import {
   PENDING_COMMANDS_MAX,
@@ -45,23 +52,26 @@ import {
   encodeWithSession,
   invalid,
   readFlagsOf,
-  clusterRefusal,
-  refusalOfHeader,
-  routingRefusal,
+  clusterRejection,
+  rejectionOfHeader,
+  routingRejection,
   resultFlags,
-  type Refusal,
+  type Rejection,
 } from './operation.js';
 import { admitResult, hasRoomForWrite, ResultOf, resultOfCommand } from './result-admission.js';
 import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
-const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
-const OLD_MAP: Refusal = {
+const STOPPING: Rejection = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
+const OLD_MAP: Rejection = {
   reason: 'STALE_MAP',
   message: 'keys have moved to another shard: fetch the new shard map',
 };
-const UNKNOWN_SHARD: Refusal = { reason: 'STALE_MAP', message: "the shard is not in this node's shard map" };
-const RETIRED_SHARD: Refusal = {
+const UNKNOWN_SHARD: Rejection = {
+  reason: 'STALE_MAP',
+  message: "the shard is not in this node's shard map",
+};
+const RETIRED_SHARD: Rejection = {
   reason: 'SESSION_EXPIRED',
   message: 'the shard was merged into another shard, and its sessions no longer exist',
 };
@@ -98,7 +108,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
    * The counts of this stream's pending operations. The gateway maintains them, and uses them to keep the stream's
    * operations in order.
    */
-  readonly unanswered = new PendingCounts();
+  readonly pending = new PendingCounts();
   readonly divides = 'atomic';
   isTurnScheduled = false;
 
@@ -138,7 +148,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
 
   // The deadline from the header of the message that is being read.
   private deadline: MonoMs = 0;
-  private refusal: Refusal | null = null;
+  private rejection: Rejection | null = null;
   private readFlags = 0;
 
   // The current operation's span, and its correlation ID once a log line has needed it.
@@ -297,10 +307,11 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private beginMessage(message: Uint8Array): void {
     const { header } = this.reader.reset(message);
     this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
-    this.refusal = clusterRefusal(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, true);
+    this.rejection =
+      clusterRejection(header.clusterId, this.deps.directory) ?? rejectionOfHeader(header, true);
     this.readFlags = readFlagsOf(header);
-    if (header.releaseBelow !== 0 && this.refusal === null) this.release(header);
-    if (!header.wantSession || this.refusal?.reason === 'WRONG_CLUSTER') return;
+    if (header.releaseBelow !== 0 && this.rejection === null) this.release(header);
+    if (!header.wantSession || this.rejection?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
     this.deps.turns.schedule(this);
   }
@@ -310,8 +321,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (!this.shardsWithKeptResults.delete(releaseShard)) return;
     const { gateway, scratch } = this.deps;
     scratch.reset();
-    encodeSettle(scratch, session, releaseBelow, []);
-    const sink = { unanswered: new PendingCounts(), onResult: () => undefined };
+    encodeAcknowledge(scratch, session, releaseBelow, []);
+    const sink = { pending: new PendingCounts(), onResult: () => undefined };
     gateway.submitToShard(releaseShard, scratch.buffer, 0, scratch.length, this.deadline, sink, 0);
   }
 
@@ -330,14 +341,14 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       (isShardKind(reader.kind)
         ? new ShardOperation(reader.kind, deps, this.guard, this, this.hasSameRoute)
         : null);
-    const refusal =
-      this.refusal ??
+    const rejection =
+      this.rejection ??
       (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard)) ??
-      this.shardRefusal(ofShard);
-    if (refusal !== null) {
-      span?.endWithReply(refusal.reason);
-      outcome.refuse(refusal);
-      return this.answer(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs);
+      this.shardRejection(ofShard);
+    if (rejection !== null) {
+      span?.endWithReply(rejection.reason);
+      outcome.reject(rejection);
+      return this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs);
     }
     if (call?.isMisrouted === true) {
       span?.endWithReply(null);
@@ -386,7 +397,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private submitAtomic(token: number, span: Span | null | undefined): void {
     const { gateway, scratch } = this.deps;
     const sink: ResultSink = {
-      unanswered: new PendingCounts(),
+      pending: new PendingCounts(),
       hasRoomForReply: () => this.hasRoomForReply(),
       onResult: (_token, bytes, start, end) => {
         this.atomicSinks.delete(sink);
@@ -409,7 +420,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   /** Returns why the encoded operation can't be sent to a shard, or null if it can. */
-  private shardRefusal(operation: ShardOperation | CommandCall | null): Refusal | null {
+  private shardRejection(operation: ShardOperation | CommandCall | null): Rejection | null {
     const { shard, isResolve, sequence, header } = this.reader;
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
@@ -417,7 +428,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     // generic call that the client routed by the wrong key (`isMisrouted`). Such a call is never encoded or submitted,
     // so its resolve request gets the same response as the original call did.
     if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
-    if (shard === 0) return isInSession ? routingRefusal(header, directory) : null;
+    if (shard === 0) return isInSession ? routingRejection(header, directory) : null;
     const map = directory.map();
     if (map.shard(shard) === null)
       return isResolve && header.mapVersion <= map.version ? RETIRED_SHARD : UNKNOWN_SHARD;
@@ -452,7 +463,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     return span;
   }
 
-  private encodeOfKey(): Refusal | null {
+  private encodeOfKey(): Rejection | null {
     const { reader } = this;
     const { scratch, limits, sessionFields } = this.deps;
     return (
@@ -461,7 +472,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     );
   }
 
-  private encodeOfShard(operation: ShardOperation | CommandCall): Refusal | null {
+  private encodeOfShard(operation: ShardOperation | CommandCall): Rejection | null {
     const { reader } = this;
     const { scratch, limits, sessionFields } = this.deps;
     return encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields, (headerFlags) =>
@@ -494,7 +505,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
         this.guard.record(event, deps.outcome.failure ?? call?.error ?? null);
     const key = this.slowKeys.size === 0 ? null : (this.slowKeys.get(token) ?? null);
     if (key !== null) this.slowKeys.delete(token);
-    this.answer(
+    this.reply(
       operations.idOf(token),
       token,
       kind,
@@ -511,7 +522,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   /** Adds the current outcome (`deps.outcome`) to the response. */
-  private answer(
+  private reply(
     id: number,
     token: number,
     kind: OperationKind,
@@ -527,8 +538,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush();
     if (valueBytes > 0) {
       const of = (this.operations.flagsOf(token) >> RESULT_OF_SHIFT) as ResultOf;
-      const refusal = admitResult(deps.limits, this.guard.output, this.fillRatio, of, valueBytes);
-      if (refusal !== null) outcome.refuse(refusal);
+      const rejection = admitResult(deps.limits, this.guard.output, this.fillRatio, of, valueBytes);
+      if (rejection !== null) outcome.reject(rejection);
       else if (of === ResultOf.sessionWrite) this.shardsWithKeptResults.add(shard);
     }
     if (isShardKind(kind) && outcome.bytes !== null)
@@ -543,8 +554,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       );
     }
     const durationMs = deps.clock.monoMs() - startedMs;
-    if (call === null) deps.metrics.answered(kind, outcome.failure, outcome.found, durationMs);
-    else deps.metrics.answeredCall(call, outcome.failure ?? call.error, durationMs);
+    if (call === null) deps.metrics.replied(kind, outcome.failure, outcome.found, durationMs);
+    else deps.metrics.completedCall(call, outcome.failure ?? call.error, durationMs);
     if (deps.slowLog.isSlow(durationMs))
       deps.slowLog.onSlowOperation(call?.name ?? OPERATION_NAMES[kind], key, durationMs, this.guard.login);
     if (responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();

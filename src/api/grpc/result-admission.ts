@@ -9,7 +9,7 @@
 import { hasSession, isWriteOp } from '../../kv/index.js';
 import type { CallerOutput } from '../../ports/index.js';
 import { MESSAGE_MARGIN_BYTES, type GrpcLimits } from './call-deps.js';
-import type { Refusal } from './operation.js';
+import type { Rejection } from './operation.js';
 
 /** What a result belongs to. A `sessionWrite` is in the client's own session, so the shard keeps its result. */
 export const ResultOf = { read: 0, write: 1, sessionWrite: 2 } as const;
@@ -25,15 +25,15 @@ const EMPTY_RATIO = 1 / 32;
  */
 const SESSION_WRITES_RATIO = 4;
 
-const TOO_MUCH_UNREAD: Refusal = {
+const TOO_MUCH_UNREAD: Rejection = {
   reason: 'OVERLOADED',
   message: 'the client has too many unread results: read them, then retry this operation',
 };
-const RESULT_TOO_LARGE: Refusal = {
+const RESULT_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
   message: 'the value does not fit in a message (limits.grpcMessageBytesMax and limits.outputBytesMax)',
 };
-const RESULT_KEPT: Refusal = {
+const RESULT_KEPT: Rejection = {
   reason: 'OUTCOME_UNKNOWN',
   message:
     'the client has too many unread results: read them, then retry this write with the same sequence to get its result',
@@ -59,7 +59,7 @@ export function admitResult(
   fillRatio: number,
   of: ResultOf,
   valueBytes: number,
-): Refusal | null {
+): Rejection | null {
   // An error would take about as much space as a short value.
   const isShort = valueBytes <= MESSAGE_MARGIN_BYTES;
   if (of === ResultOf.read) {

@@ -1,12 +1,8 @@
 /** A node's gRPC front end. It creates a handler for each call and stream, and holds their shared state. */
 import { assert, ByteWriter, copyBytes, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
 import { MalformedMessage, type SessionMessage, UNARY_RESPONSES } from '../../codec/cache/index.js';
-import {
-  SCRATCH_BYTES_KEPT_MAX,
-  type ClusterDirectory,
-  type CommandGateway,
-  type SessionGrants,
-} from '../../gateway/index.js';
+import { SCRATCH_BYTES_KEPT_MAX, type CommandGateway, type SessionGrants } from '../../gateway/index.js';
+import { type ClusterDirectory } from '../../topology/index.js';
 import { SessionFieldsSlot } from '../../kv/index.js';
 import type {
   CacheFailure,
@@ -25,10 +21,10 @@ import type { GrpcLimits, SlowOperationLog } from './call-deps.js';
 import { GrpcMetrics } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
 import { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
-import type { Refusal } from './operation.js';
+import type { Rejection } from './operation.js';
 import { Pipeline, type PipelineDeps } from './pipeline.js';
 import { ShardMapCalls } from './shard-map-calls.js';
-import { SingleCall, type Answer } from './single-call.js';
+import { SingleCall, type Reply } from './single-call.js';
 import { Watches, type WatchesDeps } from './watches.js';
 
 export interface CacheServerDeps {
@@ -125,10 +121,10 @@ class Server implements CacheServer, PipelineDeps {
 
   handlerFor(guard: OperationGuard): CacheHandler {
     return {
-      unary: (method, request, deadlineMs, answer, traceParent = '') =>
+      unary: (method, request, deadlineMs, reply, traceParent = '') =>
         request.length <= SMALL_CALL_BYTES_MAX
-          ? this.unary(guard, method, request, deadlineMs, answer, traceParent)
-          : this.largeUnary(guard, method, request, deadlineMs, answer, traceParent),
+          ? this.unary(guard, method, request, deadlineMs, reply, traceParent)
+          : this.largeUnary(guard, method, request, deadlineMs, reply, traceParent),
       pipeline: (stream) => this.pipeline(guard, stream),
       watch: (stream) => this.watches.open(stream, guard),
       watchShardMap: (request, stream) => this.watchShardMap(guard, request, stream),
@@ -140,14 +136,14 @@ class Server implements CacheServer, PipelineDeps {
     method: CacheUnaryMethod,
     request: Uint8Array,
     deadlineMs: number,
-    answer: Answer,
+    reply: Reply,
     traceParent: string,
   ): () => void {
     const cancel = this.largeCalls.add(request, (bytes, waitedMs) =>
-      this.unary(guard, method, bytes, deadlineMs - waitedMs, answer, traceParent),
+      this.unary(guard, method, bytes, deadlineMs - waitedMs, reply, traceParent),
     );
     if (cancel === null)
-      answer(
+      reply(
         this.encoder.callFailure('OVERLOADED', 'the node has too many large requests queued; retry later'),
         null,
       );
@@ -159,27 +155,27 @@ class Server implements CacheServer, PipelineDeps {
     method: CacheUnaryMethod,
     request: Uint8Array,
     deadlineMs: number,
-    answer: Answer,
+    reply: Reply,
     traceParent: string,
   ): () => void {
     this.metrics.bytesIn.inc(request.length);
     if (this.onAllClosed !== null) {
-      answer(this.encoder.callFailure('UNAVAILABLE', 'the node is shutting down'), null);
+      reply(this.encoder.callFailure('UNAVAILABLE', 'the node is shutting down'), null);
       return ignore;
     }
     if (method === 'GetShardMap') {
-      answer(null, this.maps.current());
+      reply(null, this.maps.current());
       return ignore;
     }
     if (method === 'OpenSession') {
-      answer(null, UNARY_RESPONSES.OpenSession.encode(this.grantSession()));
+      reply(null, UNARY_RESPONSES.OpenSession.encode(this.grantSession()));
       return ignore;
     }
     const onOver = (ended: SingleCall | BatchCall): void => void this.calls.delete(ended);
     const call =
       method === 'BatchGet' || method === 'BatchWrite'
-        ? new BatchCall(this, guard, method, answer, onOver)
-        : new SingleCall(this, guard, method, answer, onOver);
+        ? new BatchCall(this, guard, method, reply, onOver)
+        : new SingleCall(this, guard, method, reply, onOver);
     call.traceParent = traceParent;
     this.calls.add(call);
     guard.beginChecks();
@@ -189,7 +185,7 @@ class Server implements CacheServer, PipelineDeps {
       this.calls.delete(call);
       if (!(error instanceof MalformedMessage)) throw error;
       this.logFailure(method, 'INVALID_ARGUMENT', error.message, call.correlationId);
-      answer(this.encoder.callFailure('INVALID_ARGUMENT', `malformed request: ${error.message}`), null);
+      reply(this.encoder.callFailure('INVALID_ARGUMENT', `malformed request: ${error.message}`), null);
       return ignore;
     }
     this.shrinkScratch();
@@ -211,7 +207,7 @@ class Server implements CacheServer, PipelineDeps {
     request: Uint8Array,
     stream: MessageStream,
   ): MessageStreamHandler {
-    const end = ({ reason, message }: Refusal): void => stream.end(callFailure(reason, message));
+    const end = ({ reason, message }: Rejection): void => stream.end(callFailure(reason, message));
     if (guard.ended !== null) {
       end(guard.ended);
       return CLOSED_STREAM;
@@ -298,7 +294,7 @@ const CLOSED_STREAM: MessageStreamHandler = {
 /** Returns the handler for a node that hasn't joined a cluster yet. It fails every call. */
 export function rejectUninitialized(): CacheHandler {
   const message = 'this node is not a member of a cluster yet: run `quorate init`, or start it with --join';
-  return refuseCalls(callFailure('NOT_INITIALIZED', message));
+  return rejectCalls(callFailure('NOT_INITIALIZED', message));
 }
 
 /** Builds the failure of a whole call, without any shard or leader information. */
@@ -306,19 +302,19 @@ export function callFailure(reason: ErrorReason, message: string): CacheFailure 
   return new OutcomeEncoder(null).callFailure(reason, message);
 }
 
-export function refuseCalls(failure: CacheFailure): CacheHandler {
-  const refuse = (stream: MessageStream): MessageStreamHandler => {
+export function rejectCalls(failure: CacheFailure): CacheHandler {
+  const reject = (stream: MessageStream): MessageStreamHandler => {
     stream.end(failure);
     return CLOSED_STREAM;
   };
   return {
-    unary: (_method, _request, _deadlineMs, answer) => {
-      answer(failure, null);
+    unary: (_method, _request, _deadlineMs, reply) => {
+      reply(failure, null);
       return ignore;
     },
-    pipeline: refuse,
-    watch: refuse,
-    watchShardMap: (_request, stream) => refuse(stream),
+    pipeline: reject,
+    watch: reject,
+    watchShardMap: (_request, stream) => reject(stream),
   };
 }
 

@@ -6,7 +6,7 @@
  */
 import { encodeMapMessage, MalformedMessage, UNARY_REQUESTS } from '../../codec/cache/index.js';
 import type { CacheFailure, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
-import type { ClusterDirectory } from '../../gateway/index.js';
+import type { ClusterDirectory } from '../../topology/index.js';
 import { MAP_CHANGE_DELAY_MS, MAP_RETRY_MS } from './call-deps.js';
 import type { OutcomeEncoder } from './operation-outcome.js';
 
@@ -65,9 +65,9 @@ export class ShardMapCalls {
 
   watch(request: Uint8Array, stream: MessageStream): MessageStreamHandler {
     const watcher = new Watcher(stream, this, (gone) => this.watchers.delete(gone));
-    const refusal = refusalOf(request);
+    const rejection = rejectionOf(request);
     if (this.isStopped) stream.end(this.deps.encoder.callFailure('UNAVAILABLE', 'the node is shutting down'));
-    else if (refusal !== null) stream.end(this.deps.encoder.callFailure('INVALID_ARGUMENT', refusal));
+    else if (rejection !== null) stream.end(this.deps.encoder.callFailure('INVALID_ARGUMENT', rejection));
     else {
       this.watchers.add(watcher);
       watcher.sendNewest();
@@ -106,7 +106,7 @@ export class ShardMapCalls {
   }
 }
 
-function refusalOf(request: Uint8Array): string | null {
+function rejectionOf(request: Uint8Array): string | null {
   try {
     UNARY_REQUESTS.GetShardMap.decode(request);
     return null;

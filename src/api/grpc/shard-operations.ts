@@ -58,7 +58,7 @@ import { ACROSS_SHARDS } from '../command-checks.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
 import {
-  KV_REFUSALS,
+  KV_REJECTIONS,
   NO_SHARD,
   OperationOutcome,
   SEQUENCE_REUSED,
@@ -73,7 +73,7 @@ import {
   ResultFlag,
   resultFlags,
   SESSION_ACROSS_SHARDS,
-  type Refusal,
+  type Rejection,
 } from './operation.js';
 
 const SCAN = commandNamed('scan');
@@ -93,15 +93,15 @@ const VERSIONS_ACROSS_SHARDS = invalid(
   'a cross-shard transaction cannot contain compare_and_set or compare_and_delete: use its comparisons instead',
 );
 const NO_STAGING_KEY = invalid('every piece except the last needs a staging_key');
-const TOO_MANY_STEPS: Refusal = {
+const TOO_MANY_STEPS: Rejection = {
   reason: 'TOO_LARGE',
   message: `a transaction can have at most ${TRANSACTION_COMMANDS_MAX} operations and ${TRANSACTION_COMMANDS_MAX} comparisons`,
 };
-const TRANSACTION_TOO_LARGE: Refusal = {
+const TRANSACTION_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
   message: 'the transaction is larger than limits.commandBytesMax allows',
 };
-const PREFIX_TOO_LARGE: Refusal = {
+const PREFIX_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
   message: `a scan's prefix must be shorter than ${PATTERN_BYTES_MAX} bytes; each of *?[]\\ counts twice`,
 };
@@ -135,7 +135,7 @@ export class ShardOperation {
   private withExpiryTimes = false;
   /** True if each step reads a byte range from a value of any type. */
   private isRangeRead = false;
-  /** True for a scan that lists unsettled pops instead of keys. */
+  /** True for a scan that lists unacknowledged pops instead of keys. */
   private listsPops = false;
 
   constructor(
@@ -150,7 +150,7 @@ export class ShardOperation {
   /**
    * Appends the command for the reader's current operation. Returns why it is rejected, or null if it may be submitted.
    */
-  encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Refusal | null {
+  encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Rejection | null {
     const body = op.bytes.subarray(op.valueStart, op.valueEnd);
     // An operation without keys identifies its shard with a dummy key.
     this.slot = slotOfKey(op.bytes, op.keyStart, op.keyEnd);
@@ -182,14 +182,14 @@ export class ShardOperation {
       else if (!isTransaction && tag === Tag.ok) outcome.succeed(true, null);
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
       else if (isTransaction && tag === Tag.array) outcome.succeed(true, this.resultsOf(reader));
-      else outcome.refuse(SEQUENCE_REUSED);
+      else outcome.reject(SEQUENCE_REUSED);
     } catch (error) {
       if (!(error instanceof UnexpectedResult)) throw error;
-      outcome.refuse(SEQUENCE_REUSED);
+      outcome.reject(SEQUENCE_REUSED);
     }
   }
 
-  private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Refusal | null {
+  private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Rejection | null {
     const { prefix, cursor, count, database, firstSlot, endSlot, endCursor, listsPops } =
       SCAN_OPERATION.decode(body);
     this.listsPops = listsPops;
@@ -197,8 +197,8 @@ export class ShardOperation {
     const endHash = endCursor || END_OF_HASHES;
     if (firstSlot > lastSlot || lastSlot >= SLOT_COUNT || cursor >= endHash) return EMPTY_SCAN;
     this.slot = firstSlot;
-    const refusal = this.guard.checkDatabase(this.request, database);
-    if (refusal !== null) return refusal;
+    const rejection = this.guard.checkDatabase(this.request, database);
+    if (rejection !== null) return rejection;
     if (prefix.length >= PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const escaped = [...prefix].flatMap((byte) =>
       GLOB_CHARACTERS.includes(byte) ? [BACKSLASH, byte] : [byte],
@@ -224,7 +224,7 @@ export class ShardOperation {
     op: PipelineRequestReader,
     headerFlags: number,
     nowMs: MonoMs,
-  ): Refusal | null {
+  ): Rejection | null {
     const allKeys = new Uint8Array(0);
     this.isOnAllKeys = true;
     const map = this.deps.directory.map();
@@ -243,7 +243,7 @@ export class ShardOperation {
     routedBy: Uint8Array,
     headerFlags: number,
     nowMs: MonoMs,
-  ): Refusal | null {
+  ): Rejection | null {
     const { guard, deps } = this;
     const fields = TRANSACTION_COMPARISONS.decode(body);
     const { comparisons, database, writer, isRead, withExpiryTimes, clusterId } = fields;
@@ -279,8 +279,8 @@ export class ShardOperation {
     for (const { key, version } of comparisons) {
       if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
       this.keys.push(key);
-      const refusal = guard.admit(this.request, readOf(key), key, nowMs);
-      if (refusal !== null) return refusal;
+      const rejection = guard.admit(this.request, readOf(key), key, nowMs);
+      if (rejection !== null) return rejection;
       putWatchedKey(w, database, version, key);
     }
     const commandsAt = beginNestedCommands(w);
@@ -300,10 +300,10 @@ export class ShardOperation {
       const pieceKind =
         kind === OperationKind.set ? (pieceKinds[this.steps.length] ?? PieceKind.none) : PieceKind.none;
       const valueBytesMax = pieceKind === PieceKind.none ? deps.limits.valueBytesMax : Infinity;
-      const refusal =
+      const rejection =
         encodeOperation(command, step, body, body, valueBytesMax, 'nested') ??
         guard.admit(this.request, step, body, nowMs);
-      if (refusal !== null) return refusal;
+      if (rejection !== null) return rejection;
       if (kind === OperationKind.get && this.isRangeRead) {
         const dumped = { bytes: body, count: 2, start: () => keyStart, end: () => keyEnd };
         const denied = guard.checkCommand(this.request, DUMP, dumped);
@@ -361,15 +361,15 @@ export class ShardOperation {
   }
 
   /** Renaming a key reads it and deletes it. */
-  private checkRenamed(key: Uint8Array, nowMs: MonoMs): Refusal | null {
+  private checkRenamed(key: Uint8Array, nowMs: MonoMs): Rejection | null {
     const { guard, request } = this;
     if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
     this.keys.push(key);
     const deletion = { ...readOf(key), kind: OperationKind.delete };
-    const refusal =
+    const rejection =
       guard.admit(request, readOf(key), key, nowMs) ?? guard.admit(request, deletion, key, nowMs);
-    if (refusal === null) this.audit(guard.sample(request, deletion, key));
-    return refusal;
+    if (rejection === null) this.audit(guard.sample(request, deletion, key));
+    return rejection;
   }
 
   /** Converts the transaction's result array, starting after its tag, to a `TransactionResult`. */
@@ -379,7 +379,7 @@ export class ShardOperation {
     const results = new PipelineResponseWriter();
     results.begin();
     // Hide the versions if the transaction ran across shards. It then ran on a scratch copy of the keys, so the
-    // versions in its results aren't the keys' real versions. Check the keys' shards again, because a hand-over may
+    // versions in its results aren't the keys' real versions. Check the keys' shards again, because a slot migration may
     // have separated the keys since the transaction was submitted.
     const hidesVersions =
       this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
@@ -394,7 +394,7 @@ export class ShardOperation {
         skipResult(reader);
         if (result.u8() === Tag.int)
           outcome.ttlMs = Math.min(Math.max(0, Number(result.i64())), Number.MAX_SAFE_INTEGER);
-        else if (outcome.failure === null) outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
+        else if (outcome.failure === null) outcome.reject(KV_REJECTIONS[KvError.tooLarge]);
       }
       if (hidesVersions) outcome.version = 0;
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);

@@ -33,17 +33,17 @@ import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
 import {
   encodeOperation,
   readFlagsOf,
-  clusterRefusal,
-  refusalOfHeader,
-  routingRefusal,
+  clusterRejection,
+  rejectionOfHeader,
+  routingRejection,
   resultFlags,
   type OperationFields,
-  type Refusal,
+  type Rejection,
 } from './operation.js';
 import { admitResult, hasRoomForWrite, ResultOf, resultOfCommand } from './result-admission.js';
 import type { OperationGuard } from './operation-guard.js';
 
-export type Answer = (failure: CacheFailure | null, response: Uint8Array | null) => void;
+export type Reply = (failure: CacheFailure | null, response: Uint8Array | null) => void;
 
 /** Methods with one operation. */
 export type SingleMethod = Exclude<
@@ -163,7 +163,7 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Ar
 }
 
 export class SingleCall implements ResultSink {
-  readonly unanswered = new PendingCounts();
+  readonly pending = new PendingCounts();
   readonly divides = 'atomic';
   private startedMs: MonoMs = 0;
   private shard = NO_SHARD;
@@ -183,7 +183,7 @@ export class SingleCall implements ResultSink {
     private readonly deps: CallDeps,
     private readonly guard: OperationGuard,
     private readonly method: SingleMethod,
-    private readonly reply: Answer,
+    private readonly reply: Reply,
     /** Called once, when the call finishes. */
     private readonly onOver: (call: SingleCall) => void,
   ) {}
@@ -214,25 +214,25 @@ export class SingleCall implements ResultSink {
       deps.tracer?.beginRequest('grpc', this.method, this.traceParent, this.guard.login.client.address) ??
       null;
     if (command === undefined) this.span?.setKey(key);
-    const headerRefusal =
-      clusterRefusal(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, false);
-    if (headerRefusal !== null) return this.fail(headerRefusal.reason, headerRefusal.message);
+    const headerRejection =
+      clusterRejection(header.clusterId, this.deps.directory) ?? rejectionOfHeader(header, false);
+    if (headerRejection !== null) return this.fail(headerRejection.reason, headerRejection.message);
     if (callMs <= 0) return this.fail('DEADLINE_EXCEEDED', 'the call arrived after its deadline');
     if (!deps.gateway.hasRoom) {
-      deps.metrics.refusedForRoom(1);
+      deps.metrics.rejectedForRoom(1);
       return this.fail('OVERLOADED', 'the node has too many pending commands');
     }
     const { scratch } = deps;
     scratch.reset();
-    const refusal =
+    const rejection =
       command === undefined ? this.encodeOperation(request) : this.encodeCommand(header, command);
-    if (refusal !== null) return this.fail(refusal.reason, refusal.message);
+    if (rejection !== null) return this.fail(rejection.reason, rejection.message);
     if (hasSession(scratch.buffer, 0)) {
-      const ended = routingRefusal(header, deps.directory);
+      const ended = routingRejection(header, deps.directory);
       if (ended !== null) return this.fail(ended.reason, ended.message);
-      const { session, sequence, lowestUnanswered } = header;
+      const { session, sequence, lowestPending } = header;
       const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];
-      putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestUnanswered });
+      putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestPending });
     }
     this.resultOf = resultOfCommand(scratch.buffer);
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
@@ -261,24 +261,24 @@ export class SingleCall implements ResultSink {
     );
   }
 
-  private encodeOperation({ header, key, value, fields }: SingleRequest): Refusal | null {
+  private encodeOperation({ header, key, value, fields }: SingleRequest): Rejection | null {
     const { scratch, limits } = this.deps;
     const form = header.session !== 0 && fields.kind !== OperationKind.get ? 'inSession' : 'plain';
-    const refusal =
+    const rejection =
       encodeOperation(scratch, fields, key, value, limits.valueBytesMax, form) ??
       this.guard.admit(this, fields, key, this.startedMs);
-    if (refusal === null) this.audited = this.guard.sample(this, fields, key);
-    return refusal;
+    if (rejection === null) this.audited = this.guard.sample(this, fields, key);
+    return rejection;
   }
 
-  private encodeCommand({ session }: RequestHeader, command: CallOperation): Refusal | null {
+  private encodeCommand({ session }: RequestHeader, command: CallOperation): Rejection | null {
     const call = (this.call = new CommandCall(this.deps, this.guard, this));
     const flags = session === 0 ? 0 : HeaderFlag.session;
-    const refusal = call.encodeCommand(this.deps.scratch, command, flags, this.startedMs);
+    const rejection = call.encodeCommand(this.deps.scratch, command, flags, this.startedMs);
     this.key = call.key;
     this.span?.setKey(call.key);
     this.audited = call.audited[0] ?? null;
-    return refusal;
+    return rejection;
   }
 
   hasRoomForReply(): boolean {
@@ -297,8 +297,8 @@ export class SingleCall implements ResultSink {
     if (outcome.failure !== null) return this.fail(outcome.failure, outcome.message, outcome.suggestedLeader);
     const { output } = this.guard;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
-    const refusal = admitResult(deps.limits, output, output?.fillRatio ?? 0, this.resultOf, valueBytes);
-    if (refusal !== null) return this.fail(refusal.reason, refusal.message);
+    const rejection = admitResult(deps.limits, output, output?.fillRatio ?? 0, this.resultOf, valueBytes);
+    if (rejection !== null) return this.fail(rejection.reason, rejection.message);
     this.count(null, outcome.found);
     const response = writeResponse(this.method, outcome);
     deps.metrics.bytesOut.inc(response.length);
@@ -329,8 +329,8 @@ export class SingleCall implements ResultSink {
     const { clock, metrics, slowLog } = this.deps;
     const durationMs = clock.monoMs() - this.startedMs;
     const { call } = this;
-    if (call === null) metrics.answered(this.kind, failure, found, durationMs);
-    else metrics.answeredCall(call, failure ?? call.error, durationMs);
+    if (call === null) metrics.replied(this.kind, failure, found, durationMs);
+    else metrics.completedCall(call, failure ?? call.error, durationMs);
     if (slowLog.isSlow(durationMs))
       slowLog.onSlowOperation(
         call?.name ?? OPERATION_NAMES[this.kind],

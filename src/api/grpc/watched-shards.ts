@@ -1,24 +1,24 @@
 /**
  * Tracks the shards of one `Watch` call, and follows its keys as they move between shards
- * (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). It decides which shards to read and what to send to the
+ * (docs/decisions/0113-feeds-and-pops-across-slot-migrations.md). It decides which shards to read and what to send to the
  * client.
  *
- * A hand-over is a transfer of keys between shards. A read of a shard's change feed stops just before a hand-over of
- * watched keys. The watch waits until it has read every shard up to that shard's next such hand-over, if there is one.
- * It then moves past the earliest of these hand-overs, in all shards that took part in it at once. That way, a key's
+ * A slot migration is a transfer of keys between shards. A read of a shard's change feed stops just before a slot migration of
+ * watched keys. The watch waits until it has read every shard up to that shard's next such slot migration, if there is one.
+ * It then moves past the earliest of these slot migrations, in all shards that took part in it at once. That way, a key's
  * events from its old shard come before the events from its new shard.
  *
  * Terms:
- * - A hand-over's `attempt` is a map version that identifies it. Later hand-overs have higher attempts.
- * - The watch's `epoch` is the map version up to which it has followed hand-overs.
+ * - A slot migration's `attempt` is a map version that identifies it. Later slot migrations have higher attempts.
+ * - The watch's `epoch` is the map version up to which it has followed slot migrations.
  * - A shard's `epoch` is the map version at which its current key ownership took effect.
  * - The map's routing version is the latest map version that moved any key to another shard or slot.
  * - A probe is a number that the client sends to check that it is up to date. Once a shard's earlier changes have all
  *   been sent, the shard *returns* the probe: the same number is sent back to the client.
  *
  * Invariants:
- * - Each shard's position is after the hand-overs whose attempt is below the watch's `epoch`, and before all other
- *   hand-overs.
+ * - Each shard's position is after the slot migrations whose attempt is below the watch's `epoch`, and before all other
+ *   slot migrations.
  * - The watch's `epoch` is at most the map's routing version.
  * - If the client may have missed events for a shard's keys, it gets `resync` before the next event from that shard.
  */
@@ -40,19 +40,19 @@ import {
   type Changes,
   type ChangesFilter,
   type FeedPosition,
-  type WatchedHandOver,
+  type WatchedSlotMigration,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 
 export class WatchedShard {
   /**
    * A `member` is read normally. A `candidate` is being queried to see whether it gains watched keys in the next
-   * hand-over. A shard is `lost` if its unread events, which may include hand-overs, are no longer available. It then
+   * slot migration. A shard is `lost` if its unread events, which may include slot migrations, are no longer available. It then
    * waits until the other shards have caught up with the map.
    */
   state: 'member' | 'candidate' | 'lost' = 'member';
-  /** The hand-over at which reading has stopped. */
-  handOver: WatchedHandOver | null = null;
+  /** The slot migration at which reading has stopped. */
+  slotMigration: WatchedSlotMigration | null = null;
   /** The shard's epoch at the last read that reached the end of its feed. */
   epochAtEnd: MapVersion = 0;
   /** True if the client has missed changes before the next position. */
@@ -102,7 +102,7 @@ const ALL_KEYS = { firstSlot: 0, lastSlot: SLOT_COUNT - 1, placements: NO_PLACEM
 export class WatchedShards {
   readonly byId = new Map<GroupId, WatchedShard>();
   private epoch: MapVersion;
-  /** The attempt of the latest hand-over for which candidates were queried. */
+  /** The attempt of the latest slot migration for which candidates were queried. */
   private askedAttempt: MapVersion = -1;
   private lastProbe = 0;
   /** The highest probe that all shards have returned. */
@@ -125,19 +125,19 @@ export class WatchedShards {
       from.length === 0 ? map.routingVersion : Math.max(...from.map(({ position }) => position.epoch));
     for (const { shard, position } of from) this.add(shard, position);
     if (this.isBehindMap) return;
-    // A hand-over may have moved watched keys to a shard for which the client has no saved position. The client may
+    // A slot migration may have moved watched keys to a shard for which the client has no saved position. The client may
     // then have missed changes in that shard.
     const hasGap = from.length > 0 && this.epoch > 0;
     this.matchMap(map, fromOldest && !hasGap ? 'oldest' : 'newest', hasGap);
   }
 
-  /** Whether the map has hand-overs that the watch hasn't followed yet. */
+  /** Whether the map has slot migrations that the watch hasn't followed yet. */
   get isBehindMap(): boolean {
     return this.epoch < this.deps.map().routingVersion;
   }
 
   isReadable(shard: WatchedShard): boolean {
-    return this.byId.get(shard.id) === shard && shard.state !== 'lost' && shard.handOver === null;
+    return this.byId.get(shard.id) === shard && shard.state !== 'lost' && shard.slotMigration === null;
   }
 
   /** The epoch with which to read the shard. */
@@ -178,7 +178,7 @@ export class WatchedShards {
    * Handles the result of reading a shard for which `isReadable` is true. The read was submitted after `probe` arrived.
    */
   onResult(shard: WatchedShard, result: Changes, probe: number): void {
-    const { status, position, handOver, changes } = result;
+    const { status, position, slotMigration, changes } = result;
     const map = this.deps.map();
     if (status === ChangesStatus.gone) return this.onGone(shard, map);
     if (typeof shard.position === 'string' && !this.acceptsStart(shard, result, map)) return;
@@ -189,7 +189,7 @@ export class WatchedShards {
     const hasMoved = typeof shard.position === 'string' || shard.position.index !== position.index;
     const isUpdate = !shard.isAnnounced || hasMoved || resync || changes.length > 0 || returned !== 0;
     shard.position = position;
-    shard.handOver = handOver;
+    shard.slotMigration = slotMigration;
     shard.hasGap = false;
     if (isUpdate)
       this.addMessage(shard, {
@@ -222,14 +222,18 @@ export class WatchedShards {
    * positions, so the caller can use the result. Returns false if this method has already handled the result, because
    * the shard is a candidate, is lost or must be read again.
    */
-  private acceptsStart(shard: WatchedShard, { epoch, handOver, position }: Changes, map: ShardMap): boolean {
+  private acceptsStart(
+    shard: WatchedShard,
+    { epoch, slotMigration, position }: Changes,
+    map: ShardMap,
+  ): boolean {
     // Read again later if the shard is behind the map. Do the same if the shard has a gap and is ahead of the map,
-    // because only the map can show whether there was a hand-over during the gap.
+    // because only the map can show whether there was a slot migration during the gap.
     if (epoch < (map.shard(shard.id)?.epoch ?? 0) || (shard.hasGap && epoch > map.version)) {
       this.deps.readLater(shard);
     } else if (shard.state === 'candidate') {
-      if (handOver?.attempt === this.askedAttempt && handOver.shareBefore === 0)
-        Object.assign(shard, { state: 'member', position, handOver });
+      if (slotMigration?.attempt === this.askedAttempt && slotMigration.shareBefore === 0)
+        Object.assign(shard, { state: 'member', position, slotMigration });
       else this.byId.delete(shard.id);
     } else if (shard.hasGap && this.isBehindMap && !this.isSettled(shard, map)) {
       shard.state = 'lost';
@@ -237,17 +241,17 @@ export class WatchedShards {
     return false;
   }
 
-  /** Whether, according to the map, no hand-over of watched keys lies ahead of the shard's position. */
-  private isSettled({ id, epochAtEnd, handOver }: WatchedShard, map: ShardMap): boolean {
+  /** Whether, according to the map, no slot migration of watched keys lies ahead of the shard's position. */
+  private isSettled({ id, epochAtEnd, slotMigration }: WatchedShard, map: ShardMap): boolean {
     const entry = map.shard(id);
-    return entry !== null && handOver === null && (entry.epoch ?? 0) <= Math.max(this.epoch, epochAtEnd);
+    return entry !== null && slotMigration === null && (entry.epoch ?? 0) <= Math.max(this.epoch, epochAtEnd);
   }
 
   /**
-   * Moves past the next hand-over if all shards are ready for it. Call this after results arrive and after the map
+   * Moves past the next slot migration if all shards are ready for it. Call this after results arrive and after the map
    * changes.
    */
-  followHandOvers(): void {
+  followSlotMigrations(): void {
     if (!this.isBehindMap) return;
     const map = this.deps.map();
     const members: WatchedShard[] = [];
@@ -258,22 +262,22 @@ export class WatchedShards {
       } else if (shard.state === 'candidate') this.byId.delete(shard.id);
       else shard.state = 'lost';
     }
-    if (members.some((shard) => shard.handOver === null && !this.isSettled(shard, map))) return;
-    const attempt = Math.min(...members.map(({ handOver }) => handOver?.attempt ?? Infinity));
+    if (members.some((shard) => shard.slotMigration === null && !this.isSettled(shard, map))) return;
+    const attempt = Math.min(...members.map(({ slotMigration }) => slotMigration?.attempt ?? Infinity));
     if (attempt < map.routingVersion) {
-      if (!this.passHandOver(attempt, members, map)) return;
+      if (!this.passSlotMigration(attempt, members, map)) return;
     } else this.epoch = map.routingVersion;
-    if (this.isBehindMap) this.followHandOvers();
+    if (this.isBehindMap) this.followSlotMigrations();
     else this.matchMap(map, 'newest', true);
   }
 
   /**
-   * Moves past the hand-over `attempt` in all shards that took part in it. Returns false if it can't do so yet, because
+   * Moves past the slot migration `attempt` in all shards that took part in it. Returns false if it can't do so yet, because
    * candidates are still being queried.
    */
-  private passHandOver(attempt: MapVersion, members: readonly WatchedShard[], map: ShardMap): boolean {
+  private passSlotMigration(attempt: MapVersion, members: readonly WatchedShard[], map: ShardMap): boolean {
     const participants = members.flatMap((shard) =>
-      shard.handOver?.attempt === attempt ? [{ shard, ...shard.handOver }] : [],
+      shard.slotMigration?.attempt === attempt ? [{ shard, ...shard.slotMigration }] : [],
     );
     const leavingShare = sum(participants.map(({ shareBefore, shareAfter }) => shareBefore - shareAfter));
     if (leavingShare > 0 && this.asksCandidates(attempt, map)) return false;
@@ -281,15 +285,17 @@ export class WatchedShards {
 
     // If the shards being read (`members`) don't own all watched keys, a key may be arriving from a shard whose events
     // were never read.
-    const share = sum(members.map(({ id, handOver }) => handOver?.shareBefore ?? this.shareOf(id, map)));
+    const share = sum(
+      members.map(({ id, slotMigration }) => slotMigration?.shareBefore ?? this.shareOf(id, map)),
+    );
     const isComplete = share === watchedShare(this.filter, ALL_KEYS);
     const epoch = Math.min(map.routingVersion, ...participants.map((each) => each.epoch));
     this.epoch = Math.max(this.epoch, epoch);
     for (const { shard, shareBefore, shareAfter, position } of participants) {
       shard.position = position;
-      shard.handOver = null;
+      shard.slotMigration = null;
       const resync = !isComplete && shareAfter >= shareBefore;
-      this.addMessage(shard, { handedOver: true, resync });
+      this.addMessage(shard, { migrated: true, resync });
       if (shareAfter === 0) this.remove(shard);
       else this.deps.readSoon(shard.id);
     }
@@ -297,7 +303,7 @@ export class WatchedShards {
   }
 
   /**
-   * Looks for the hand-over's target shards among the shards that aren't watched yet. Returns true while any of these
+   * Looks for the slot migration's target shards among the shards that aren't watched yet. Returns true while any of these
    * candidates has yet to respond.
    */
   private asksCandidates(attempt: MapVersion, map: ShardMap): boolean {
@@ -350,7 +356,7 @@ export class WatchedShards {
       events: [],
       resync: false,
       probe: 0,
-      handedOver: false,
+      migrated: false,
       ended: false,
       ...fields,
     });

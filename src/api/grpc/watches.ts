@@ -18,12 +18,8 @@ import {
   WATCH_RESPONSE,
   type WatchRequest,
 } from '../../codec/cache/index.js';
-import {
-  PendingCounts,
-  type KeyChangeListener,
-  type KeyChanges,
-  type ResultSink,
-} from '../../gateway/index.js';
+import { PendingCounts, type ResultSink } from '../../gateway/index.js';
+import { type KeyChangeListener, type KeyChanges } from '../../bus/index.js';
 import {
   CHANGES_FILTERS_MAX,
   commandNamed,
@@ -37,7 +33,7 @@ import {
 import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
-import { invalid, readOf, clusterRefusal, type Refusal } from './operation.js';
+import { invalid, readOf, clusterRejection, type Rejection } from './operation.js';
 import { WatchedShards, type WatchedShard } from './watched-shards.js';
 
 const WATCHES_MAX = 4096;
@@ -51,8 +47,8 @@ const READ_ALL_MS = 5000;
 /** Only this many bytes of a prefix are used to decide which watches to wake. */
 const HASHED_BYTES_MAX = 64;
 
-const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
-const TOO_MANY: Refusal = {
+const STOPPING: Rejection = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
+const TOO_MANY: Rejection = {
   reason: 'OVERLOADED',
   message: `the node has reached its limit of ${WATCHES_MAX} watches`,
 };
@@ -211,12 +207,12 @@ const RESPONSE_BYTES_FLUSH = 64 * 1024;
 
 /** Used only for the audit trail. A watch requires permission to `get` its keys. */
 const WATCH = { name: 'watch', categories: [] };
-const MAP_TOO_OLD: Refusal = {
+const MAP_TOO_OLD: Rejection = {
   reason: 'UNAVAILABLE',
   message: 'the watch position is from a newer shard map than this node has; retry shortly',
 };
 const NO_FILTER = invalid('a watch needs a prefix or a key; use an empty prefix to watch all keys');
-const FILTER_TOO_LARGE: Refusal = {
+const FILTER_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
   message: `a watch can have at most ${CHANGES_FILTERS_MAX} prefixes and keys, totaling at most ${FILTER_BYTES_MAX} bytes`,
 };
@@ -238,7 +234,7 @@ interface WatchCallOwner {
  * - Nothing is read while the client has unread responses.
  */
 class WatchCall implements MessageStreamHandler, ResultSink {
-  readonly unanswered = new PendingCounts();
+  readonly pending = new PendingCounts();
   /** The watched prefixes and keys, or null until the first message arrives. */
   filter: ChangesFilter | null = null;
 
@@ -284,7 +280,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
   }
 
   /** Ends the call with this status. */
-  readonly end = ({ reason, message }: Refusal): void => {
+  readonly end = ({ reason, message }: Rejection): void => {
     if (this.isOver) return;
     this.onClose();
     this.stream.end(this.deps.encoder.callFailure(reason, message));
@@ -302,11 +298,11 @@ class WatchCall implements MessageStreamHandler, ResultSink {
       if (!(error instanceof MalformedMessage)) throw error;
       return this.end(invalid(`malformed request: ${error.message}`));
     }
-    const refusal =
+    const rejection =
       this.filter === null
-        ? (clusterRefusal(request.clusterId, this.deps.directory) ?? this.start(request))
+        ? (clusterRejection(request.clusterId, this.deps.directory) ?? this.start(request))
         : null;
-    if (refusal !== null) return this.end(refusal);
+    if (rejection !== null) return this.end(rejection);
     if (request.probe !== 0) this.shards?.probe(request.probe, request.probeShards);
   }
 
@@ -336,7 +332,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     allDatabases,
     from,
     fromOldest,
-  }: WatchRequest): Refusal | null {
+  }: WatchRequest): Rejection | null {
     const { gateway, directory } = this.deps;
     const all = [...prefixes, ...keys];
     if (all.length === 0) return NO_FILTER;
@@ -349,8 +345,8 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     // Make copies, because views would keep the whole request in memory.
     const copies = (list: readonly Uint8Array[]): Uint8Array[] => list.map((bytes) => copyBytes(bytes));
     const filter = { prefixes: copies(prefixes), keys: copies(keys), withValues, allDatabases };
-    const refusal = this.refusalOf(filter);
-    if (refusal !== null) return refusal;
+    const rejection = this.rejectionOf(filter);
+    if (rejection !== null) return rejection;
     for (const prefix of prefixes) this.guard.record(this.guard.samplePrefix(this, WATCH, prefix), null);
     for (const key of keys) this.guard.record(this.guard.sampleKey(this, WATCH, key), null);
 
@@ -365,15 +361,15 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     return null;
   }
 
-  private refusalOf({ prefixes, keys, allDatabases }: ChangesFilter): Refusal | null {
+  private rejectionOf({ prefixes, keys, allDatabases }: ChangesFilter): Rejection | null {
     this.guard.beginChecks();
-    let refusal =
+    let rejection =
       this.guard.ended ??
       (allDatabases === true ? this.guard.checkAction(this, commandNamed('select')) : null);
     for (const prefix of prefixes)
-      refusal ??= this.guard.checkPrefix(this, commandNamed('get'), KeyUse.read, prefix);
-    for (const key of keys) refusal ??= this.guard.check(this, readOf(key), key);
-    return refusal;
+      rejection ??= this.guard.checkPrefix(this, commandNamed('get'), KeyUse.read, prefix);
+    for (const key of keys) rejection ??= this.guard.check(this, readOf(key), key);
+    return rejection;
   }
 
   // Reads.
@@ -383,7 +379,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     this.isTurnScheduled = true;
     this.timers.soon(() => {
       this.isTurnScheduled = false;
-      this.shards?.followHandOvers();
+      this.shards?.followSlotMigrations();
       this.flush();
       this.readDue();
     });
@@ -392,8 +388,8 @@ class WatchCall implements MessageStreamHandler, ResultSink {
   private readDue(): void {
     const { filter, shards, deps } = this;
     if (shards === null || this.isFull || filter === null || this.due.size === 0) return;
-    const refusal = this.refusalOf(filter);
-    if (refusal !== null) return this.end(refusal);
+    const rejection = this.rejectionOf(filter);
+    if (rejection !== null) return this.end(rejection);
     const nowMs = deps.clock.monoMs();
     const mayRead = deps.gateway.hasRoom && this.guard.charge(0, nowMs) === null;
     const command = new ByteWriter(256);

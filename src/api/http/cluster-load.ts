@@ -95,7 +95,7 @@ export const loadSchema = () => {
   });
 };
 
-type Answer = NodeLoadResponse | QuorateError;
+type Reply = NodeLoadResponse | QuorateError;
 export type Load = ReturnType<typeof loadOf>;
 
 export class ClusterLoad {
@@ -125,10 +125,10 @@ export class ClusterLoad {
     const { samples, merge } = SPANS[span];
     const samplesMax = Math.ceil(CLUSTER_SAMPLES_MAX / Math.max(1, members.length));
     const request = { samples: Math.min(samples, samplesMax), merge, withMetricsPage: false };
-    const answers = await mapConcurrently(members, (node) =>
+    const replies = await mapConcurrently(members, (node) =>
       orFailure(callControl(deps.timers, deps.controlAt(node), 'nodeLoad', request)),
     );
-    return loadOf(members, answers, Math.round(deps.clock.wallMs()), merge * LOAD_SAMPLE_MS);
+    return loadOf(members, replies, Math.round(deps.clock.wallMs()), merge * LOAD_SAMPLE_MS);
   }
 }
 
@@ -136,29 +136,27 @@ export class ClusterLoad {
  * Combines the nodes' samples into the cluster's load. Samples are matched by their age, so that the nodes' clocks
  * don't matter.
  */
-function loadOf(members: readonly NodeId[], answers: readonly Answer[], nowMs: number, stepMs: number) {
-  const all = answers.map((answer, i) => ({ id: members[i] as NodeId, answer }));
-  const answered = all.flatMap(({ id, answer }) => (QuorateError.is(answer) ? [] : [{ id, ...answer }]));
-  const count = answered.reduce((max, { samples }) => Math.max(max, samples.length), 0);
+function loadOf(members: readonly NodeId[], replies: readonly Reply[], nowMs: number, stepMs: number) {
+  const all = replies.map((reply, i) => ({ id: members[i] as NodeId, reply }));
+  const replied = all.flatMap(({ id, reply }) => (QuorateError.is(reply) ? [] : [{ id, ...reply }]));
+  const count = replied.reduce((max, { samples }) => Math.max(max, samples.length), 0);
   return {
     samples: Array.from({ length: count }, (_, i) => ({
       atMs: nowMs - (count - 1 - i) * stepMs,
-      ...ratesOf(answered.flatMap(({ samples }) => samples.at(i - count) ?? [])),
-      nodes: (members.length > PER_NODE_MAX ? [] : answered).flatMap(({ id, samples }) => {
+      ...ratesOf(replied.flatMap(({ samples }) => samples.at(i - count) ?? [])),
+      nodes: (members.length > PER_NODE_MAX ? [] : replied).flatMap(({ id, samples }) => {
         const sample = samples.at(i - count);
         if (sample === undefined) return [];
         const { requestsPerSecond, hitRatio, p99Ms, memoryBytes } = ratesOf([sample]);
         return { id, requestsPerSecond, hitRatio, p99Ms, memoryBytes };
       }),
     })),
-    nodes: answered.map(({ samples, shards: _shards, metricsPage: _page, ...node }) => ({
+    nodes: replied.map(({ samples, shards: _shards, metricsPage: _page, ...node }) => ({
       ...node,
       ...ratesOf(samples.slice(-1)),
     })),
-    silent: all.flatMap(({ id, answer }) =>
-      QuorateError.is(answer) ? [{ id, message: answer.message }] : [],
-    ),
-    shards: answered.flatMap(({ shards }) => shards),
+    silent: all.flatMap(({ id, reply }) => (QuorateError.is(reply) ? [{ id, message: reply.message }] : [])),
+    shards: replied.flatMap(({ shards }) => shards),
   };
 }
 

@@ -11,7 +11,7 @@ import { exportKeys, type ExportOptions } from '../../operations/export.js';
 import { promote } from '../../operations/follow.js';
 import { estimateImport, importKeys, type CopyOptions } from '../../operations/import.js';
 import { BACKUP_RATE, describeProgress, RATE_MIN, type OnProgress } from '../../operations/progress.js';
-import { abortRestore, refuseEarly, restoreBackup, type RestoreOptions } from '../../operations/restore.js';
+import { abortRestore, rejectEarly, restoreBackup, type RestoreOptions } from '../../operations/restore.js';
 import { collectSupportBundle } from '../../operations/support-bundle.js';
 import { bytesText } from '../../operations/text.js';
 import type { JobAdapters, ScratchFile } from './deps.js';
@@ -67,7 +67,7 @@ export const DATA_JOBS = {
       ...query,
       rate: rateOf(bytesPerSecond),
     };
-    await refuseEarly(admin, options);
+    await rejectEarly(admin, options);
     return Upload.during(job, adapters.openScratchFile, async (upload) => {
       await upload.receive();
       const target = new Target(await UploadedArchive.open(adapters, upload), adapters);
@@ -200,7 +200,7 @@ class Upload {
     work: (upload: Upload) => Promise<T>,
   ): Promise<T> {
     if (openFile === null) {
-      throw new QuorateError('REFUSED', 'this node has no disk to store the upload on (--storage memory)', {
+      throw new QuorateError('REJECTED', 'this node has no disk to store the upload on (--storage memory)', {
         next: 'use `quorate restore` or `quorate import`',
       });
     }

@@ -49,7 +49,7 @@ export class JobRunner {
     const { name, movesData } = kind;
     for (const action of kind.permissions) demand(session, action);
     if (deps.loadJobAdapters === undefined)
-      throw new QuorateError('REFUSED', 'an embedded node cannot run this job: use the CLI');
+      throw new QuorateError('REJECTED', 'an embedded node cannot run this job: use the CLI');
     requireMember(deps);
     const sinceMs = deps.clock.monoMs();
     const { principal, client } = session.login;
@@ -83,7 +83,7 @@ export class JobRunner {
     if (other !== undefined) {
       const seconds = Math.round((nowMs - other.sinceMs) / 1000);
       throw new QuorateError(
-        'REFUSED',
+        'REJECTED',
         `this node runs one upload or download at a time per user, and user ${user} started a job (${other.name}) ${seconds} s ago`,
         { next: 'wait for that job to finish, or send the request to another node' },
       );
@@ -96,7 +96,7 @@ export class JobRunner {
 export const STALL_MS_MAX = 60_000;
 const ABANDONED_SLEEP_MS = 10;
 const PIECE_BYTES = 64 * 1024;
-const ABANDONED: ControlFailure = { code: 'REFUSED', message: 'the client disconnected or is too slow' };
+const ABANDONED: ControlFailure = { code: 'REJECTED', message: 'the client disconnected or is too slow' };
 
 export interface DownloadedFile {
   readonly contentType: string;
@@ -174,9 +174,9 @@ export class HttpJob {
     const { deps, session } = this.caller;
     const node = address === this.endpoint ? deps.nodeId() : deps.memberAt(address);
     if (node === 0)
-      return refusing({ code: 'UNAVAILABLE', message: `${address} is not a node of this cluster` });
+      return rejecting({ code: 'UNAVAILABLE', message: `${address} is not a node of this cluster` });
     if (isRelease) return deps.controlAt(node);
-    return this.isAbandoned ? refusing(ABANDONED) : session.control(node === deps.nodeId() ? 0 : node);
+    return this.isAbandoned ? rejecting(ABANDONED) : session.control(node === deps.nodeId() ? 0 : node);
   }
 
   /** The request body, which can be read only once. */
@@ -263,7 +263,7 @@ export function requireMember(deps: HttpApiDeps): void {
     throw new QuorateError('NOT_INITIALIZED', 'this node is not a member of a cluster yet');
 }
 
-function refusing(failure: ControlFailure): ControlHandler {
+function rejecting(failure: ControlFailure): ControlHandler {
   return (_method, _request, reply) => reply(failure, null);
 }
 

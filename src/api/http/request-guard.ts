@@ -13,7 +13,7 @@ const PROXY_HEADERS = ['forwarded', 'x-forwarded-for', 'x-forwarded-host', 'x-re
 const FIXED_HOST = /^(localhost|\d+\.\d+\.\d+\.\d+|\[[0-9a-f:.]+\])$/;
 
 /** Enforces the `httpApi` setting. */
-export function clientRefusal(request: HttpRequest, { mode, lacksCertificates }: ApiExposure): string {
+export function clientRejection(request: HttpRequest, { mode, lacksCertificates }: ApiExposure): string {
   if (mode === 'on') return '';
   if (mode === 'off') return 'the console and the HTTP API are disabled on this node (--http-api off)';
   const host = splitAddress(request.caller.address).host.replace(/^::ffff:/, '');
@@ -29,23 +29,23 @@ export function clientRefusal(request: HttpRequest, { mode, lacksCertificates }:
  * `Origin` headers, and other clients send neither. Over plain HTTP, a browser sends only `Origin`. That header must
  * then match `Host`, or be listed in `httpHosts` if a reverse proxy rewrites `Host`.
  */
-export function originRefusal(request: HttpRequest, { origins }: ApiExposure): string {
-  const refusal = 'cross-origin requests to this API are not allowed';
+export function originRejection(request: HttpRequest, { origins }: ApiExposure): string {
+  const rejection = 'cross-origin requests to this API are not allowed';
   const site = request.header('sec-fetch-site');
-  if (site !== '') return site === 'same-origin' || site === 'none' ? '' : refusal;
+  if (site !== '') return site === 'same-origin' || site === 'none' ? '' : rejection;
   const origin = request
     .header('origin')
     .toLowerCase()
     .replace(/^https?:\/\//, '');
   if (origin === '' || origin === request.header('host').toLowerCase() || origins.includes(origin)) return '';
-  return `${refusal}; if "${origin}" is a reverse proxy for this node, add it to --http-hosts`;
+  return `${rejection}; if "${origin}" is a reverse proxy for this node, add it to --http-hosts`;
 }
 
 /**
  * Protects against DNS rebinding. In that attack, a web page's host name is changed to resolve to this node, so the
  * page's requests count as same-origin. Such a page has no password, so only logins without a password are at risk.
  */
-export function hostRefusal(request: HttpRequest, { proof }: Login, exposure: ApiExposure): string {
+export function hostRejection(request: HttpRequest, { proof }: Login, exposure: ApiExposure): string {
   if (proof.kind !== 'none' && proof.kind !== 'recovery') return '';
   if (isOwnHost(request, exposure)) return '';
   return `requests to the host name "${hostOf(request)}" need a password or a token; use the node's IP address, or add the name to --http-hosts`;

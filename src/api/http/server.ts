@@ -12,7 +12,7 @@ import type { HttpListeners, HttpRequest, HttpResponse, Logger, Span } from '../
 import { fromBase64, fromPercentEncoding } from './bytes-text.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 import { openApiDocument } from './openapi.js';
-import { clientRefusal, hostRefusal, originRefusal } from './request-guard.js';
+import { clientRejection, hostRejection, originRejection } from './request-guard.js';
 import { invalidArgument, readJson, readLargeJson, readQuery } from './request-values.js';
 import { failureResponse, jsonResponse } from './responses.js';
 import { object, type Route } from './route.js';
@@ -55,15 +55,15 @@ export class HttpApi {
     return (this.builtRoutes = [...keys, ...clusterRoutes(this.deps, admin), ...admin, ...dataRoutes()]);
   }
 
-  serve(request: HttpRequest, answer: (response: HttpResponse) => void): void {
+  serve(request: HttpRequest, reply: (response: HttpResponse) => void): void {
     const correlationId = this.deps.correlationIdOf(request.header('traceparent'));
     request.setResponseHeader('quorate-correlation-id', correlationId);
     this.respond(request, correlationId).then(
-      (response) => void (response !== null && answer(response)),
+      (response) => void (response !== null && reply(response)),
       (error: unknown) => {
-        if (QuorateError.is(error)) return answer(failureResponse(error));
+        if (QuorateError.is(error)) return reply(failureResponse(error));
         this.deps.logger.error('an HTTP API request failed', { correlationId, error: String(error) });
-        answer(
+        reply(
           failureResponse({
             code: 'INTERNAL',
             message: `the request failed; for details, search the node's log for ${correlationId}`,
@@ -76,13 +76,13 @@ export class HttpApi {
   private async respond(request: HttpRequest, correlationId: string): Promise<HttpResponse | null> {
     const { deps } = this;
     const { path } = request;
-    refuseFor(clientRefusal(request, deps.exposure));
+    rejectFor(clientRejection(request, deps.exposure));
     const method = request.method === 'HEAD' ? 'GET' : request.method;
     if (method === 'GET' && path === '/v1/openapi.json')
       return (this.document ??= jsonResponse(openApiDocument(this.routes)));
     const page = method === 'GET' ? await this.console.page(path) : null;
     if (page !== null) return page;
-    refuseFor(originRefusal(request, deps.exposure));
+    rejectFor(originRejection(request, deps.exposure));
 
     const atPath = this.routes.filter((route) =>
       route.path.endsWith(KEY) ? path.startsWith(route.path.slice(0, -KEY.length)) : path === route.path,
@@ -98,7 +98,7 @@ export class HttpApi {
     }
 
     const session = await this.logIn(request, correlationId);
-    refuseFor(hostRefusal(request, session.login, deps.exposure));
+    rejectFor(hostRejection(request, session.login, deps.exposure));
     const begun = this.begin(route, request, correlationId);
     try {
       const response = await this.run(route, request, session, begun.span);
@@ -187,7 +187,7 @@ function isStream({ responses }: Route): boolean {
   return typeof body === 'string' && body !== 'bytes';
 }
 
-function refuseFor(reason: string): void {
+function rejectFor(reason: string): void {
   if (reason !== '') throw new QuorateError('PERMISSION_DENIED', reason);
 }
 

@@ -3,7 +3,7 @@
  * loop has three kinds of steps:
  *
  *   look   a linearizable read that checks whether any key is ready
- *   park   leave a ticket (a place in line) with each key's shard leader, which wakes the client when a key is ready
+ *   park   leave a waiter (a place in line) with each key's shard leader, which wakes the client when a key is ready
  *   try    run the command itself, which never blocks inside a shard
  *
  *   start --> look --nothing--> parked --woken--> try --something--> reply
@@ -29,16 +29,16 @@ import {
 } from '../../base/index.js';
 import {
   AWAITS_OUTCOME,
-  Ticket,
-  TICKET_RENEWAL_MS,
-  type ClusterDirectory,
+  Waiter,
+  WAITER_RENEWAL_MS,
   type CommandGateway,
   type PendingCounts,
   type Pop,
   type ResultSink,
-  type TicketHolder,
-  type Tickets,
+  type WaiterHolder,
+  type Waiters,
 } from '../../gateway/index.js';
+import { type ClusterDirectory } from '../../topology/index.js';
 import {
   beginReadiness,
   CALL_HEAD_BYTES,
@@ -70,11 +70,11 @@ import type { ClientPause } from './cluster-clients.js';
 import { BLOCKED_KEYS_MAX } from './limits.js';
 
 /** A command gets at least this long to find out whether it has to block, however short its timeout is. */
-const FIRST_ANSWER_MS = 1000;
-/** While a ticket isn't parked, for example during an outage, the client polls with a look at this interval. */
+const FIRST_REPLY_MS = 1000;
+/** While a waiter isn't parked, for example during an outage, the client polls with a look at this interval. */
 const POLL_MS = 250;
 /** The limit on polling by all of a node's blocked clients. The interval is stretched to stay within it. */
-const LOOKS_PER_SECOND_MAX = 2000;
+const CHECKS_PER_SECOND_MAX = 2000;
 /** If a shard takes longer than this to respond to a look, the other shards' keys are handled without it. */
 const SLOW_SHARD_MS = 500;
 /** A blocked command's memory overhead per key, in addition to its arguments. */
@@ -93,7 +93,7 @@ const EVICTED = 'TRYAGAIN newer blocked commands needed the memory of this comma
 /** The dependencies that all connections' blocking commands share. */
 export interface BlockingDeps {
   readonly gateway: CommandGateway;
-  readonly tickets: Tickets;
+  readonly waiters: Waiters;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly pause: ClientPause;
@@ -139,9 +139,9 @@ interface Part {
   readonly slot: Slot;
   /** The keys' argument indexes. */
   readonly keys: number[];
-  readonly ticket: Ticket;
+  readonly waiter: Waiter;
   /** The encoded read that checks the keys. */
-  look: Uint8Array;
+  check: Uint8Array;
   /** True if a look has shown that these keys were empty, even if other shards didn't respond. */
   hasSeenNothing: boolean;
 }
@@ -153,7 +153,7 @@ interface Round {
    * gateway may still report that it rejected such a request, and that result is ignored.
    */
   readonly firstToken: number;
-  readonly kind: 'look' | 'try';
+  readonly kind: 'check' | 'try';
   /** True for a try of the whole command rather than of some of its keys. */
   readonly isWhole: boolean;
   readonly startMs: MonoMs;
@@ -193,8 +193,8 @@ function isInOneShard(gateway: CommandGateway, database: number, command: Comman
 }
 
 /** One blocking command, from its start to its reply. */
-export class BlockedCommand implements ResultSink, TicketHolder {
-  readonly settlesPops = true;
+export class BlockedCommand implements ResultSink, WaiterHolder {
+  readonly acknowledgesPops = true;
   /** True once the command has found nothing, or got no response, at least once. */
   isBlocked = false;
   /** True if the first try took an element, so more elements may be available. */
@@ -237,7 +237,7 @@ export class BlockedCommand implements ResultSink, TicketHolder {
     private readonly deps: BlockingDeps,
     private readonly owner: BlockedCommandOwner,
     /** The gateway's counts of pending requests. A connection's blocked commands reuse this object, one after another. */
-    readonly unanswered: PendingCounts,
+    readonly pending: PendingCounts,
     private readonly command: Command,
     args: Arguments,
     private readonly wait: Wait,
@@ -266,7 +266,7 @@ export class BlockedCommand implements ResultSink, TicketHolder {
     if (this.isKept) deps.input.keep(this, bytes);
     if (!this.plan()) return;
     if (this.parts.length === 1 && (isBusy || !command.isWrite) && !this.needsIds) this.try(null);
-    else this.look();
+    else this.check();
   }
 
   get mayBlock(): boolean {
@@ -325,9 +325,9 @@ export class BlockedCommand implements ResultSink, TicketHolder {
   }
 
   private leave(): void {
-    const { tickets, blocked } = this.deps;
+    const { waiters, blocked } = this.deps;
     this.cancelTimer?.();
-    for (const { ticket } of this.parts) tickets.leave(ticket);
+    for (const { waiter } of this.parts) waiters.leave(waiter);
     if (blocked.commands.delete(this) && this.endMs !== Infinity) blocked.timedCount--;
   }
 
@@ -338,24 +338,24 @@ export class BlockedCommand implements ResultSink, TicketHolder {
    * transaction and the listener doesn't allow one, ends the command with an error and returns false.
    */
   private plan(): boolean {
-    const { gateway, tickets } = this.deps;
+    const { gateway, waiters } = this.deps;
     const { args, command, database, wait } = this;
     if (this.isPlanCurrent) return true;
     const byShard = new Map<GroupId, Part>();
-    const rank = this.parts[0]?.ticket.rank ?? 0;
+    const rank = this.parts[0]?.waiter.rank ?? 0;
     for (let at = wait.firstAt; at < wait.endAt; at++) {
       const slot = slotAt(gateway, database, args, at);
       const shard = gateway.shardOf(slot);
       let part = byShard.get(shard);
       if (part === undefined) {
-        const ticket = new Ticket(this, shard, database, wait.count);
-        ticket.rank = rank;
-        part = { slot, keys: [], ticket, look: EMPTY_BYTES, hasSeenNothing: false };
+        const waiter = new Waiter(this, shard, database, wait.count);
+        waiter.rank = rank;
+        part = { slot, keys: [], waiter, check: EMPTY_BYTES, hasSeenNothing: false };
         byShard.set(shard, part);
       }
       part.keys.push(at);
     }
-    for (const { ticket } of this.parts) tickets.leave(ticket);
+    for (const { waiter } of this.parts) waiters.leave(waiter);
     this.parts = [...byShard.values()];
     // Without a shard map, every request fails, so the keys must be grouped again later.
     this.routingVersion = byShard.has(-1) ? -1 : this.deps.blocked.routingVersion;
@@ -378,7 +378,7 @@ export class BlockedCommand implements ResultSink, TicketHolder {
   private get isPlanCurrent(): boolean {
     const { gateway, blocked } = this.deps;
     if (this.routingVersion === blocked.routingVersion) return true;
-    const isInPlace = ({ keys, slot, ticket: { shard } }: Part): boolean =>
+    const isInPlace = ({ keys, slot, waiter: { shard } }: Part): boolean =>
       gateway.shardOf(slot) === shard &&
       keys.every((at) => gateway.shardOf(slotAt(gateway, this.database, this.args, at)) === shard);
     if (this.routingVersion < 0 || !this.parts.every(isInPlace)) return false;
@@ -408,8 +408,8 @@ export class BlockedCommand implements ResultSink, TicketHolder {
     );
   }
 
-  private lookOf(part: Part): Uint8Array {
-    if (part.look.length > 0) return part.look;
+  private readinessCheckOf(part: Part): Uint8Array {
+    if (part.check.length > 0) return part.check;
     const { condition, groupAt } = this.wait;
     const w = new ByteWriter(64);
     beginReadiness(w);
@@ -419,12 +419,12 @@ export class BlockedCommand implements ResultSink, TicketHolder {
       putWord(w, condition);
       putValue(w, groupAt === undefined ? (this.idOf(at) ?? EMPTY_BYTES) : this.argument(groupAt));
     }
-    return (part.look = w.view());
+    return (part.check = w.view());
   }
 
   // Waiting.
 
-  /** Called when nothing was found or a request failed. Parks any idle tickets, and waits. */
+  /** Called when nothing was found or a request failed. Parks any idle waiters, and waits. */
   private block(hasFailed: boolean): void {
     const { blocked, clock } = this.deps;
     if (!this.mayBlock) return this.finish(TIMED_OUT);
@@ -440,32 +440,32 @@ export class BlockedCommand implements ResultSink, TicketHolder {
   }
 
   /**
-   * Parks the tickets. With `renews`, tickets that are already parked are renewed. Returns false if the command has
+   * Parks the waiters. With `renews`, waiters that are already parked are renewed. Returns false if the command has
    * ended.
    */
   private park(renews: boolean): boolean {
     if (!this.plan()) return false;
     for (const part of this.parts) {
       if (!this.hasSeenNothing && !part.hasSeenNothing) continue;
-      if (renews || part.ticket.state === 'idle')
-        this.deps.tickets.park(part.ticket, this.lookOf(part).subarray(CALL_HEAD_BYTES));
+      if (renews || part.waiter.state === 'idle')
+        this.deps.waiters.park(part.waiter, this.readinessCheckOf(part).subarray(CALL_HEAD_BYTES));
     }
     return true;
   }
 
   private get isParked(): boolean {
-    return this.parts.every(({ ticket }) => ticket.isParked);
+    return this.parts.every(({ waiter }) => waiter.isParked);
   }
 
   private get timeoutAtMs(): MonoMs {
-    return this.hasSeenNothing ? this.endMs : Math.max(this.endMs, this.startMs + FIRST_ANSWER_MS);
+    return this.hasSeenNothing ? this.endMs : Math.max(this.endMs, this.startMs + FIRST_REPLY_MS);
   }
 
-  /** A single timer covers whichever comes first: the timeout, the next look or the ticket renewal. */
+  /** A single timer covers whichever comes first: the timeout, the next look or the waiter renewal. */
   private setTimer(isRenewal = false): void {
     const { clock, timers, blocked } = this.deps;
-    const pollMs = Math.max(POLL_MS, (1000 * blocked.commands.size) / LOOKS_PER_SECOND_MAX);
-    const delayMs = Math.min(isRenewal ? TICKET_RENEWAL_MS : pollMs, this.timeoutAtMs - clock.monoMs());
+    const pollMs = Math.max(POLL_MS, (1000 * blocked.commands.size) / CHECKS_PER_SECOND_MAX);
+    const delayMs = Math.min(isRenewal ? WAITER_RENEWAL_MS : pollMs, this.timeoutAtMs - clock.monoMs());
     this.cancelTimer?.();
     this.cancelTimer = timers.after(Math.max(0, Math.ceil(delayMs)), () => this.onTimer(isRenewal));
   }
@@ -476,25 +476,25 @@ export class BlockedCommand implements ResultSink, TicketHolder {
     if (nowMs >= this.timeoutAtMs) return this.endWith(this.ending ?? TIMED_OUT);
     if (round !== null) {
       if (!this.mayBlock || this.ending !== undefined) return;
-      const isSlow = round.kind === 'look' && nowMs - round.startMs >= SLOW_SHARD_MS;
+      const isSlow = round.kind === 'check' && nowMs - round.startMs >= SLOW_SHARD_MS;
       // A command that gets no response counts as blocked.
-      if (isSlow && this.isPlanCurrent) this.onLooked(round);
+      if (isSlow && this.isPlanCurrent) this.onChecked(round);
       else this.block(true);
     } else if (!this.isParked) {
-      if (this.park(true)) this.look();
+      if (this.park(true)) this.check();
     } else if (!isRenewal || this.park(true)) this.setTimer(true);
   }
 
-  onWoken(ticket: Ticket, keyIndex: number, hasFailed: boolean): void {
-    // Ignore the wake-up during a try. If the try finds nothing, the ticket is parked again and will be woken again.
+  onWoken(waiter: Waiter, keyIndex: number, hasFailed: boolean): void {
+    // Ignore the wake-up during a try. If the try finds nothing, the waiter is parked again and will be woken again.
     if (this.round?.kind === 'try') return;
-    const keyAt = this.parts.find((part) => part.ticket === ticket)?.keys[keyIndex];
+    const keyAt = this.parts.find((part) => part.waiter === waiter)?.keys[keyIndex];
     this.deps.gateway.forget(this);
-    if (hasFailed || keyAt === undefined) this.look();
+    if (hasFailed || keyAt === undefined) this.check();
     else this.try([keyAt]);
   }
 
-  onTicketLost(hasNewLeader: boolean): void {
+  onWaiterLost(hasNewLeader: boolean): void {
     if (this.isOver || this.round?.kind === 'try') return;
     // Keys have moved since the look in flight was sent, so its parts are outdated.
     if (this.round !== null && !this.isPlanCurrent) return;
@@ -502,7 +502,7 @@ export class BlockedCommand implements ResultSink, TicketHolder {
   }
 
   /**
-   * Handles a new shard map. The keys may have moved, or a shard that rejected a ticket during a hand-over may now
+   * Handles a new shard map. The keys may have moved, or a shard that rejected a waiter during a slot migration may now
    * accept it.
    */
   onMap(): void {
@@ -513,16 +513,16 @@ export class BlockedCommand implements ResultSink, TicketHolder {
   private followKeys(): void {
     this.round = null;
     this.deps.gateway.forget(this);
-    this.look(this.hasSeenNothing);
+    this.check(this.hasSeenNothing);
   }
 
   // Looks and tries.
 
-  private look(isFollowingKeys = false): void {
+  private check(isFollowingKeys = false): void {
     if (!this.plan()) return;
     this.isFollowingKeys = isFollowingKeys;
-    const round = this.beginRound('look', this.parts.length, false);
-    this.parts.forEach((part, index) => this.submit(round, part.slot, this.lookOf(part), index));
+    const round = this.beginRound('check', this.parts.length, false);
+    this.parts.forEach((part, index) => this.submit(round, part.slot, this.readinessCheckOf(part), index));
     this.setTimer();
   }
 
@@ -558,7 +558,7 @@ export class BlockedCommand implements ResultSink, TicketHolder {
 
   private submit({ startMs, firstToken }: Round, slot: Slot, bytes: Uint8Array, index: number): void {
     const { gateway, limits } = this.deps;
-    const wantedMs = Math.max(this.endMs, startMs + FIRST_ANSWER_MS);
+    const wantedMs = Math.max(this.endMs, startMs + FIRST_REPLY_MS);
     const deadline = Math.min(wantedMs, startMs + limits.requestTimeoutMs);
     const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME : 0;
     const token = firstToken + index;
@@ -569,12 +569,12 @@ export class BlockedCommand implements ResultSink, TicketHolder {
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     const { round } = this;
-    if (round === null || token < round.firstToken) return pop?.putBack();
+    if (round === null || token < round.firstToken) return pop?.requeue();
     if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards)
       return this.ending === undefined ? this.followKeys() : this.finish(this.ending);
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
     const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
-    const mayContinue = isError && round.kind === 'look' && this.mayBlock && isTransient(bytes, start);
+    const mayContinue = isError && round.kind === 'check' && this.mayBlock && isTransient(bytes, start);
     if (isError && !mayContinue) return this.onError(bytes.subarray(start, end));
     if (isOnlyTry && !isEmpty(bytes, start)) {
       this.hasServedAtOnce = !this.hasSeenNothing;
@@ -585,7 +585,7 @@ export class BlockedCommand implements ResultSink, TicketHolder {
     round.results[token - round.firstToken] = copyBytes(bytes, start, end);
     if (--round.missing > 0) return;
     this.round = null;
-    if (round.kind === 'look') this.onLooked(round);
+    if (round.kind === 'check') this.onChecked(round);
     else this.onTried(round);
   }
 
@@ -604,13 +604,13 @@ export class BlockedCommand implements ResultSink, TicketHolder {
   }
 
   /** Handles the results of a look. Some shards may have failed or not responded yet. */
-  private onLooked({ results, missing }: Round): void {
+  private onChecked({ results, missing }: Round): void {
     const ready: number[] = [];
-    const answered: Part[] = [];
+    const replied: Part[] = [];
     for (const [index, part] of this.parts.entries()) {
       const result = results[index];
       if (result?.[0] !== Tag.array) continue;
-      answered.push(part);
+      replied.push(part);
       const r = new ByteReader(result, HEAD_BYTES, result.length);
       for (const keyAt of part.keys) {
         const start = r.position;
@@ -618,12 +618,12 @@ export class BlockedCommand implements ResultSink, TicketHolder {
         skipResult(r);
         if (tag === Tag.bytes) {
           (this.resolvedIds ??= new Map()).set(keyAt, result.subarray(start + HEAD_BYTES, r.position));
-          part.look = EMPTY_BYTES;
+          part.check = EMPTY_BYTES;
         } else if (tag === Tag.int) {
-          // If the ticket is parked, don't try yet. The leader wakes it after the clients that have waited longer.
+          // If the waiter is parked, don't try yet. The leader wakes it after the clients that have waited longer.
           if (
             new ByteReader(result, start + 1, r.position).u64() > 0 &&
-            !part.ticket.isParked &&
+            !part.waiter.isParked &&
             !this.isFollowingKeys
           )
             ready.push(keyAt);
@@ -632,9 +632,9 @@ export class BlockedCommand implements ResultSink, TicketHolder {
       }
     }
     if (ready.length === 0) {
-      for (const part of answered) part.hasSeenNothing = true;
-      this.hasSeenNothing ||= answered.length === this.parts.length;
-      return this.block(answered.length === 0);
+      for (const part of replied) part.hasSeenNothing = true;
+      this.hasSeenNothing ||= replied.length === this.parts.length;
+      return this.block(replied.length === 0);
     }
     if (missing > 0) this.deps.gateway.forget(this);
     ready.sort((a, b) => a - b);
@@ -656,7 +656,7 @@ export class BlockedCommand implements ResultSink, TicketHolder {
     // Another client took the elements first. If the other keys aren't known to be empty, look again, because replying
     // nil would be wrong if one of them has elements.
     if (this.hasSeenNothing || this.ending !== undefined) this.block(false);
-    else this.look();
+    else this.check();
   }
 }
 

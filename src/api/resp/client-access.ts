@@ -11,7 +11,7 @@ import {
   type Credentials,
   type Denial,
   type Login,
-  type LoginRefusal,
+  type LoginRejection,
   type Permissions,
   type Principal,
 } from '../../access/index.js';
@@ -49,7 +49,7 @@ export class ClientAccess implements Client, ConnectionLogin {
   readonly audit: CommandAudit;
   private login: Login | null = null;
   /** The error for commands that are sent without a login. */
-  private refusal = NOT_LOGGED_IN;
+  private rejection = NOT_LOGGED_IN;
   /** The permissions that were in effect when commands were queued and subscriptions were made. */
   private permissionsText = '';
   /**
@@ -94,7 +94,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     this.audit.close();
   }
 
-  /** Whether the command needs `refusalOf` and `admit`. */
+  /** Whether the command needs `rejectionOf` and `admit`. */
   isNeededFor(command: Command): boolean {
     return (
       this.login === null ||
@@ -105,15 +105,15 @@ export class ClientAccess implements Client, ConnectionLogin {
   }
 
   /** Returns the error if the user may not run the command, and otherwise ''. */
-  refusalOf(command: Command, args: Arguments): string {
-    if (this.login === null) return command.needsLogin ? this.refusal : '';
+  rejectionOf(command: Command, args: Arguments): string {
+    if (this.login === null) return command.needsLogin ? this.rejection : '';
     const { name: user, permissions } = this.login.principal;
     const verdict = command.check(permissions, args);
     if (verdict === Verdict.allowed) return '';
     if (verdict === Verdict.tooMuchWork) return ACL_TOO_MUCH_WORK;
     const details = verdict > 0 ? [detailOf(args, verdict)] : [];
-    const { refusals, audit, correlationIds } = this.deps.access;
-    refusals.permission.inc();
+    const { rejections, audit, correlationIds } = this.deps.access;
+    rejections.permission.inc();
     audit.record(
       'access',
       { user, client: this, action: command.name, details, correlationId: correlationIds.of() },
@@ -133,7 +133,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     const mayOverdraw = this.owner.client.transaction.queuedCount > 0;
     const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs, mayOverdraw);
     if (problem === '') this.audit.begin(login, command, args);
-    else this.deps.access.refusals.quota.inc();
+    else this.deps.access.rejections.quota.inc();
     return problem && `TRYAGAIN ${problem}; nothing was applied`;
   }
 
@@ -187,10 +187,10 @@ export class ClientAccess implements Client, ConnectionLogin {
     );
   }
 
-  private take(outcome: Login | LoginRefusal): void {
+  private take(outcome: Login | LoginRejection): void {
     const { client } = this.owner;
     if ('code' in outcome) {
-      this.refusal = outcome.code === 'QUOTA_EXCEEDED' ? `TRYAGAIN ${outcome.message}` : NOT_LOGGED_IN;
+      this.rejection = outcome.code === 'QUOTA_EXCEEDED' ? `TRYAGAIN ${outcome.message}` : NOT_LOGGED_IN;
     } else {
       this.login = outcome;
       client.user = outcome.principal;

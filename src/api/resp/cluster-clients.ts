@@ -3,10 +3,10 @@
  * shared address (docs/decisions/0081-one-server-behind-a-shared-address.md).
  *
  *   clientsRequest   u32 request | u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
- *   clientsAnswer    u32 request | u8 status | u32 clients that matched | their lines, for a list
+ *   clientsReply    u32 request | u8 status | u32 clients that matched | their lines, for a list
  */
 import { ByteReader, ByteWriter, encodeUtf8, type MonoMs, type NodeId } from '../../base/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../gateway/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../bus/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import type { ClientConnection } from './client-state.js';
 import { describeClient, matcherOf, type ClientFilter } from './commands/client-list.js';
@@ -25,9 +25,9 @@ export const ClientsAction = {
   unblockWithError: 6,
 } as const;
 /** If nodes return different statuses, the highest number wins. */
-export const ClientsStatus = { ok: 0, unanswered: 1, overloaded: 2, tooLarge: 3 } as const;
+export const ClientsStatus = { ok: 0, pending: 1, overloaded: 2, tooLarge: 3 } as const;
 
-const ANSWER_MS_MAX = 2_000;
+const REPLY_MS_MAX = 2_000;
 /** The memory limit for the lines that all unfinished CLIENT LIST commands have collected. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 /** The cost of testing one filter on a connection, in units of work (pubsub/sliced-work.ts). */
@@ -72,7 +72,7 @@ interface OpenRequest {
   cancelTimeout: CancelTimer | null;
 }
 
-type Answer = (status: number, count?: number, lines?: Uint8Array) => void;
+type Reply = (status: number, count?: number, lines?: Uint8Array) => void;
 
 export class ClusterClients implements BusListener {
   private readonly requests = new Map<number, OpenRequest>();
@@ -82,7 +82,7 @@ export class ClusterClients implements BusListener {
 
   constructor(private readonly deps: ClusterClientsDeps) {
     this.jobs = new JobQueue(deps.timers);
-    deps.bus.listen([BusTopic.clientsRequest, BusTopic.clientsAnswer], this);
+    deps.bus.listen([BusTopic.clientsRequest, BusTopic.clientsReply], this);
   }
 
   /**
@@ -106,19 +106,19 @@ export class ClusterClients implements BusListener {
     };
     this.requests.set(number, open);
     if (others.length > 0) {
-      open.cancelTimeout = timers.after(ANSWER_MS_MAX, () => {
-        for (const node of others) this.take(number, node, ClientsStatus.unanswered);
+      open.cancelTimeout = timers.after(REPLY_MS_MAX, () => {
+        for (const node of others) this.take(number, node, ClientsStatus.pending);
       });
       const message = encodeRequest(number, request);
       for (const node of others) bus.send(node, BusTopic.clientsRequest, message);
     }
-    this.runHere(request, callerId, (...answer) => this.take(number, nodeId, ...answer));
+    this.runHere(request, callerId, (...reply) => this.take(number, nodeId, ...reply));
   }
 
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     const r = new ByteReader(bytes, start, end);
     const number = r.u32();
-    if (topic === BusTopic.clientsAnswer)
+    if (topic === BusTopic.clientsReply)
       return this.take(number, from, r.u8(), r.u32(), r.bytes(r.remaining));
     this.runHere(readRequest(r), -1, (status, count = 0, lines) => {
       const w = new ByteWriter(16 + (lines?.length ?? 0));
@@ -126,35 +126,35 @@ export class ClusterClients implements BusListener {
       w.u8(status);
       w.u32(count);
       if (lines !== undefined) w.bytes(lines);
-      this.deps.bus.send(from, BusTopic.clientsAnswer, w.buffer, 0, w.length);
+      this.deps.bus.send(from, BusTopic.clientsReply, w.buffer, 0, w.length);
     });
   }
 
   onLinkDown(node: NodeId): void {
-    for (const number of [...this.requests.keys()]) this.take(number, node, ClientsStatus.unanswered);
+    for (const number of [...this.requests.keys()]) this.take(number, node, ClientsStatus.pending);
   }
 
-  private runHere(request: ClientsRequest, callerId: number, answer: Answer): void {
+  private runHere(request: ClientsRequest, callerId: number, reply: Reply): void {
     const { action, filters = [], durationMs = 0 } = request;
     const { pause } = this.deps;
     if (action === ClientsAction.list || action === ClientsAction.kill) {
-      if (this.jobs.isFull) return answer(ClientsStatus.overloaded);
+      if (this.jobs.isFull) return reply(ClientsStatus.overloaded);
       const bytes = filters.reduce((sum, { value }) => sum + value.length, 0);
-      return void this.jobs.add(this.visit(action === ClientsAction.kill, filters, callerId, answer), bytes);
+      return void this.jobs.add(this.visit(action === ClientsAction.kill, filters, callerId, reply), bytes);
     }
     if (action === ClientsAction.unblock || action === ClientsAction.unblockWithError) {
       const blocking = this.deps.client(Number(filters[0]?.value))?.blocking;
-      return answer(
+      return reply(
         ClientsStatus.ok,
         blocking?.unblock(action === ClientsAction.unblockWithError) === true ? 1 : 0,
       );
     }
     if (action === ClientsAction.unpause) pause.end();
     else pause.begin(durationMs, action === ClientsAction.pauseAll);
-    answer(ClientsStatus.ok);
+    reply(ClientsStatus.ok);
   }
 
-  private *visit(kills: boolean, filters: readonly ClientFilter[], callerId: number, answer: Answer): Job {
+  private *visit(kills: boolean, filters: readonly ClientFilter[], callerId: number, reply: Reply): Job {
     const nowMs = this.deps.clock.monoMs();
     const matches = matcherOf(filters, nowMs);
     const lines = new ByteWriter(256);
@@ -170,11 +170,11 @@ export class ClusterClients implements BusListener {
           lines.utf8(
             `${describeClient(connection, isCaller ? 'client|list' : connection.lastCommand, nowMs)}\n`,
           );
-        if (lines.length > LISTING_BYTES_MAX) return answer(ClientsStatus.tooLarge);
+        if (lines.length > LISTING_BYTES_MAX) return reply(ClientsStatus.tooLarge);
       }
       if (this.jobs.budget.charge(FILTER_UNITS * (1 + filters.length) + (isMatch ? MATCH_UNITS : 0))) yield;
     }
-    answer(ClientsStatus.ok, count, lines.view());
+    reply(ClientsStatus.ok, count, lines.view());
   }
 
   private take(number: number, node: NodeId, status: number, count = 0, lines?: Uint8Array): void {

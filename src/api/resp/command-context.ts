@@ -26,7 +26,8 @@ import {
   type Script,
 } from '../../kv/index.js';
 import type { Clock, Entropy } from '../../ports/index.js';
-import type { ClusterDirectory, CommandGateway } from '../../gateway/index.js';
+import type { CommandGateway } from '../../gateway/index.js';
+import type { ClusterDirectory } from '../../topology/index.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { KeySplitter } from './multi-shard/scatter-gather.js';
 import type { QueryingCommand } from './multi-shard/multi-shard-command.js';
@@ -141,14 +142,14 @@ export interface CommandContext {
   /** Stops all push messages to this client. */
   forgetMessages(): void;
   /** Whether any of this connection's earlier writes are still pending. */
-  hasUnansweredWrites(): boolean;
+  hasPendingWrites(): boolean;
   /**
    * Defers the reply, which will come from something other than a shard. `start` is called once all of this
-   * connection's earlier writes have finished. If there are none (see `hasUnansweredWrites`), it is called immediately.
-   * `start` must call `answer` with a result (kv/encoding/result.ts), or with empty bytes for no reply. Replies to
+   * connection's earlier writes have finished. If there are none (see `hasPendingWrites`), it is called immediately.
+   * `start` must call `reply` with a result (kv/encoding/result.ts), or with empty bytes for no reply. Replies to
    * later commands wait until then.
    */
-  replyLater(start: (answer: (result: Uint8Array) => void) => void): void;
+  replyLater(start: (reply: (result: Uint8Array) => void) => void): void;
   /** Like `replyLater`, but doesn't wait for writes. Call the returned function once to write the reply. */
   replyOnceDone(): (write: (w: ByteWriter) => Outcome) => void;
   /** Stops reading commands, and closes the connection once all replies have been sent. */

@@ -7,7 +7,7 @@ import {
   type Login,
 } from '../../access/index.js';
 import { decodeUtf8, type CorrelationIds, type MonoMs } from '../../base/index.js';
-import type { ClusterDirectory } from '../../gateway/index.js';
+import type { ClusterDirectory } from '../../topology/index.js';
 import type { Command } from '../../kv/index.js';
 import { commandNamed, isWord, textOf, type Arguments, type ScriptObserver } from '../../kv/index.js';
 import { detailOf, sampledKeysOf } from '../command-checks.js';
@@ -60,21 +60,21 @@ export class CommandObserver implements ReplyListener {
     if (remembered.size < REMEMBERED_MAX) remembered.set(sequence, shortArguments(this.deps.args));
   }
 
-  onLongCommand(row: number, sequence: number, durationMs: number): void {
+  onLongCommand(commandIndex: number, sequence: number, durationMs: number): void {
     const { server, args } = this.deps;
-    const spec = server.commands[row] as CommandSpec;
+    const spec = server.commands[commandIndex] as CommandSpec;
     if (!server.statistics.onLongCommand(spec, durationMs)) return;
     const last = sequence === this.lastSequence ? args.lastCommand : null;
     this.list(spec, durationMs, this.remembered?.get(sequence) ?? (last && shortArguments(last)));
   }
 
   /**
-   * Called when the current command replied synchronously, but was slow. `row` is its index in the command table, or -1
+   * Called when the current command replied synchronously, but was slow. `commandIndex` is its index in the command table, or -1
    * for an unknown command.
    */
-  onLongCurrentCommand(row: number, durationMs: number): void {
+  onLongCurrentCommand(commandIndex: number, durationMs: number): void {
     const { server, args } = this.deps;
-    const spec = server.commands[row];
+    const spec = server.commands[commandIndex];
     if (spec !== undefined && server.statistics.onLongCommand(spec, durationMs))
       this.list(spec, durationMs, shortArguments(args));
   }

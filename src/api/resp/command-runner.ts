@@ -20,7 +20,7 @@ import type { Command, Script } from '../../kv/index.js';
 import {
   ArgumentError,
   beginCall,
-  findRow,
+  findCommandIndex,
   isWord,
   limitErrorOf,
   Outcome,
@@ -40,7 +40,7 @@ import type { CommandSpec } from './command-context.js';
 import { DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
 import { ClientState } from './client-state.js';
-import { dispatch, encodePart, refusalOf, scriptRefusalOf } from './dispatch.js';
+import { dispatch, encodePart, rejectionOf, scriptRejectionOf } from './dispatch.js';
 import type { ListenerRouting } from './listener-routing.js';
 import type { QueryingCommand } from './multi-shard/multi-shard-command.js';
 import type { PagedMget } from './multi-shard/paged-mget.js';
@@ -54,7 +54,7 @@ import type { MonitoringClient } from './monitor-feed.js';
 import { WatchedKeys } from './transactions/client-transaction.js';
 
 /** The row (index in the command table) that stands for an unknown command. */
-const UNKNOWN_ROW = -1;
+const UNKNOWN_COMMAND = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
 const NIL_RESULT = Uint8Array.of(Tag.nil);
 
@@ -101,8 +101,8 @@ export class CommandRunner
 {
   readonly client = new ClientState();
   /** This connection's pending commands. The gateway maintains the counts. */
-  readonly unanswered = new PendingCounts();
-  readonly settlesPops = true;
+  readonly pending = new PendingCounts();
+  readonly acknowledgesPops = true;
   readonly login: ClientAccess;
   replies: ReplyQueue;
   nowMs: MonoMs = 0;
@@ -123,7 +123,7 @@ export class CommandRunner
    */
   private waitsToBlock = false;
   /** True if the last command was put back because it has to wait for earlier reads. */
-  private isPutBack = false;
+  private isRequeued = false;
   /**
    * True if the last command was put back because it has to query other nodes before it runs (`NodeCommand.prepare`).
    */
@@ -145,7 +145,7 @@ export class CommandRunner
   private readonly spans: RequestSpans | null;
 
   // These fields describe the current command.
-  private row = UNKNOWN_ROW;
+  private commandIndex = UNKNOWN_COMMAND;
   private deadline: MonoMs = 0;
   /** The current read's consistency (see `readFlags`). */
   private flags = readFlags(Consistency.linearizable);
@@ -195,7 +195,7 @@ export class CommandRunner
   }
 
   get lastCommand(): string {
-    return this.server.commands[this.row]?.name ?? 'NULL';
+    return this.server.commands[this.commandIndex]?.name ?? 'NULL';
   }
 
   /** Whether the commands in progress have to advance before another command may run. */
@@ -210,7 +210,7 @@ export class CommandRunner
       replies.isBlocked ||
       replies.hasReadsToResend ||
       replies.expectsTooMuch ||
-      (this.isPutBack && this.mustWait) ||
+      (this.isRequeued && this.mustWait) ||
       (this.isPaused && this.server.pause.isActive)
     );
   }
@@ -231,32 +231,32 @@ export class CommandRunner
   run(): void {
     const { args, server, client, replies } = this;
     const wasPrepared = this.isPrepared;
-    if (client.wantedReplies !== 'on' && !this.isPutBack && !this.isPaused && !wasPrepared) client.endSkip();
-    this.isPutBack = this.waitsToBlock = this.isPaused = this.isPrepared = this.wasPassedOn = false;
-    this.row = findRow(args);
-    const spec = server.commands[this.row];
+    if (client.wantedReplies !== 'on' && !this.isRequeued && !this.isPaused && !wasPrepared) client.endSkip();
+    this.isRequeued = this.waitsToBlock = this.isPaused = this.isPrepared = this.wasPassedOn = false;
+    this.commandIndex = findCommandIndex(args);
+    const spec = server.commands[this.commandIndex];
     const node = spec?.node;
     if (
       server.pause.isActive &&
       server.pause.holds(node?.runsCommands ? client.transaction.mayWrite : spec?.isWrite === true)
     ) {
-      args.putBack();
+      args.requeue();
       this.isPaused = true;
       return;
     }
-    if (spec === undefined) return isHttp(args) ? this.quit() : this.refuse(unknownCommandText(args));
+    if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownCommandText(args));
     const command = spec.command.resolve(args);
-    const refusal = refusalOf(spec, command, args, client);
-    if (refusal !== '') return this.refuse(refusal);
+    const rejection = rejectionOf(spec, command, args, client);
+    if (rejection !== '') return this.reject(rejection);
     const isChecked = this.login.isNeededFor(command);
     const denial =
       command.sizeErrorOf(args, client.tracking?.options.isBroadcast === false) ||
-      (isChecked ? this.login.refusalOf(command, args) : '');
+      (isChecked ? this.login.rejectionOf(command, args) : '');
     if (denial !== '') return this.deny(spec, denial);
-    const disabled = scriptRefusalOf(spec, args, server);
-    if (disabled !== '') return this.refuse(disabled);
+    const disabled = scriptRejectionOf(spec, args, server);
+    if (disabled !== '') return this.reject(disabled);
     if (command.clusterVersion > KNOWN_VERSIONS.min && command.clusterVersion > server.clusterVersion())
-      return this.refuse(notServedYetText(command.name));
+      return this.reject(notServedYetText(command.name));
     this.flags = readFlags(Consistency.linearizable);
     if (this.routing.mode === 'moved') {
       const anyReplica = client.readOnly && command.flags.includes('readonly');
@@ -264,15 +264,15 @@ export class CommandRunner
       // client has received the invalidation for that key.
       if (anyReplica && client.tracking === null) this.flags = readFlags(Consistency.follower);
       const redirect = this.routing.redirectOf(command, args, client.database, anyReplica);
-      if (redirect !== '') return this.refuse(redirect);
+      if (redirect !== '') return this.reject(redirect);
     }
     if (node?.prepare !== undefined && !wasPrepared && !this.prepare(node)) return;
     const isQueued = client.transaction.isOpen && !node?.runsInTransaction;
     const wait = command.waitOf === undefined || isQueued ? null : this.waitOf(command);
     if (wait !== null) this.waitsToBlock = replies.count > 0;
     if (this.waitsToBlock || (!isQueued && this.mustWait && spec.access === ShardAccess.once)) {
-      args.putBack();
-      this.isPutBack = true;
+      args.requeue();
+      this.isRequeued = true;
       return;
     }
     const excess = isChecked ? this.login.admit(command, args, this.nowMs) : '';
@@ -295,12 +295,12 @@ export class CommandRunner
   }
 
   /** Replies to a command that the parser skipped because it is too large. */
-  refuseOversized(): void {
+  rejectOversized(): void {
     const { args, server, client } = this;
     client.endSkip();
-    this.row = findRow(args);
-    const spec = server.commands[this.row];
-    if (spec === undefined) this.refuse(args.excess);
+    this.commandIndex = findCommandIndex(args);
+    const spec = server.commands[this.commandIndex];
+    if (spec === undefined) this.reject(args.excess);
     else this.deny(spec, args.excess);
   }
 
@@ -312,16 +312,16 @@ export class CommandRunner
       if (!this.isClosed) this.source.onReply();
     };
     if (node.prepare?.(this.server, this.args, done)) return true;
-    this.args.putBack();
+    this.args.requeue();
     this.isPreparing = true;
     return false;
   }
 
   /** Rejects the command. If it is part of a transaction, the whole transaction will fail. */
-  private refuse(text: string): void {
+  private reject(text: string): void {
     const { transaction } = this.client;
-    this.server.statistics.commands.onRejected(this.row);
-    if (this.server.commands[this.row]?.name === 'exec') {
+    this.server.statistics.commands.onRejected(this.commandIndex);
+    if (this.server.commands[this.commandIndex]?.name === 'exec') {
       transaction.end();
       return this.replyError(`EXECABORT Transaction discarded because of: ${text.replace('ERR ', '')}`);
     }
@@ -336,26 +336,26 @@ export class CommandRunner
   private deny({ name, node }: CommandSpec, text: string): void {
     const { transaction, user } = this.client;
     // If the client hasn't logged in, the dependent commands will be rejected anyway.
-    if (user === null) return this.refuse(text);
+    if (user === null) return this.reject(text);
     if (name === 'multi') transaction.open();
     if (name === 'discard') transaction.end();
     if (name === 'watch')
       (transaction.watched ??= new WatchedKeys(this.server.directory.map().routingVersion)).break();
-    this.refuse(text);
+    this.reject(text);
     if (node?.selectsDatabase && !transaction.isOpen) this.quit();
   }
 
   /** Queues the command for EXEC. */
   private queue({ access }: CommandSpec, command: Command): void {
-    const { server, client, args, row } = this;
+    const { server, client, args, commandIndex } = this;
     const { transaction } = client;
     // A command that is too large fails the whole transaction, because later commands may delete the data's only copy.
-    const refusal =
+    const rejection =
       (command.id !== 0 &&
         command.hasWholeKeys(args.count) &&
         limitErrorOf(command, args, server.valueBytesMax)) ||
-      transaction.add(row, args, server.limits.commandBytesMax);
-    if (refusal !== '') return this.refuse(refusal);
+      transaction.add(commandIndex, args, server.limits.commandBytesMax);
+    if (rejection !== '') return this.reject(rejection);
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
     this.login.audit.onQueued();
@@ -393,9 +393,9 @@ export class CommandRunner
     const { replies, deadline, flags } = this;
     const { gateway, clock } = this.server;
     const span = this.spans?.current;
-    const { refusal, reply, parts, partCount, isBlocking } = builder;
-    if (refusal !== '') {
-      replies.answerError(sequence, refusal, clock.monoMs());
+    const { rejection, reply, parts, partCount, isBlocking } = builder;
+    if (rejection !== '') {
+      replies.replyWithError(sequence, rejection, clock.monoMs());
       return this.source.onReply();
     }
     if (partCount > 1) this.server.metrics.crossShardTransactions.inc();
@@ -423,8 +423,8 @@ export class CommandRunner
   }
 
   /** Replies with an error to input that isn't a valid command. */
-  refuseInput(text: string): void {
-    this.row = UNKNOWN_ROW;
+  rejectInput(text: string): void {
+    this.commandIndex = UNKNOWN_COMMAND;
     this.replyErrorBytes(text);
   }
 
@@ -488,7 +488,7 @@ export class CommandRunner
   }
 
   denialOf(command: Command, args: Arguments): string {
-    return this.login.isNeededFor(command) ? this.login.refusalOf(command, args) : '';
+    return this.login.isNeededFor(command) ? this.login.rejectionOf(command, args) : '';
   }
 
   onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void {
@@ -513,7 +513,7 @@ export class CommandRunner
     const sequence = this.addCommand(keys, scratch.length);
     this.replies.keepCommand(sequence, slot, scratch);
     const { tracking } = this.client;
-    const spec = this.server.commands[this.row];
+    const spec = this.server.commands[this.commandIndex];
     if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.name, this.args);
     this.submitScratch(slot, sequence);
   }
@@ -533,8 +533,14 @@ export class CommandRunner
   }
 
   private addCommand(keys: number, bytes: number): number {
-    const sequence = this.replies.addCommand(this.row, this.client.replyForm, keys, bytes, this.nowMs);
-    this.spans?.begin(sequence, this.server.commands[this.row]?.command, this.args);
+    const sequence = this.replies.addCommand(
+      this.commandIndex,
+      this.client.replyForm,
+      keys,
+      bytes,
+      this.nowMs,
+    );
+    this.spans?.begin(sequence, this.server.commands[this.commandIndex]?.command, this.args);
     this.observer.onSent(sequence, this.nowMs);
     return sequence;
   }
@@ -606,7 +612,7 @@ export class CommandRunner
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
-    if (this.isClosed) return pop?.putBack();
+    if (this.isClosed) return pop?.requeue();
     const nowMs = this.server.clock.monoMs();
     if (bytes[start] !== Tag.failed) this.progressMs = nowMs;
     if (pop === undefined) this.replies.onResult(token, bytes, start, end, nowMs);
@@ -636,26 +642,26 @@ export class CommandRunner
     this.source.onReply();
   }
 
-  hasUnansweredWrites(): boolean {
-    return this.replies.hasUnansweredWrite();
+  hasPendingWrites(): boolean {
+    return this.replies.hasPendingWrite();
   }
 
-  replyLater(start: (answer: (result: Uint8Array) => void) => void): void {
-    const mustWait = this.replies.hasUnansweredWrite();
+  replyLater(start: (reply: (result: Uint8Array) => void) => void): void {
+    const mustWait = this.replies.hasPendingWrite();
     const sequence = this.addCommand(0, this.args.argumentBytes);
-    const answer = (result: Uint8Array): void => {
+    const reply = (result: Uint8Array): void => {
       if (this.isClosed) return;
       if (result.length > 0) return this.onResult(sequence, result, 0, result.length);
       this.replies.endWithoutReply(sequence);
       this.source.onReply();
     };
-    if (mustWait) this.deferred.push({ sequence, start: () => start(answer) });
-    else start(answer);
+    if (mustWait) this.deferred.push({ sequence, start: () => start(reply) });
+    else start(reply);
   }
 
   private startDeferred(): void {
     for (let next = this.deferred[0]; next !== undefined; next = this.deferred[0]) {
-      if (this.replies.hasUnansweredWrite(next.sequence)) return;
+      if (this.replies.hasPendingWrite(next.sequence)) return;
       this.deferred.shift();
       next.start();
     }
@@ -671,8 +677,8 @@ export class CommandRunner
     this.replies.end(outcome);
     const { metrics, clock, encoder, settings } = this.server;
     const durationMs = clock.monoMs() - this.nowMs;
-    metrics.answered(this.row, outcome, 0, durationMs, encoder);
-    if (durationMs >= settings.longMs) this.observer.onLongCurrentCommand(this.row, durationMs);
+    metrics.replied(this.commandIndex, outcome, 0, durationMs, encoder);
+    if (durationMs >= settings.longMs) this.observer.onLongCurrentCommand(this.commandIndex, durationMs);
     this.source.onReply();
   }
 
@@ -682,7 +688,7 @@ export class CommandRunner
     return (write) => {
       this.awaitsNode = false;
       if (this.isClosed) return;
-      this.replies.answer(sequence, write, this.server.clock.monoMs());
+      this.replies.reply(sequence, write, this.server.clock.monoMs());
       this.source.onReply();
     };
   }

@@ -161,14 +161,13 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase !== 'open') return this.discard(bytes.length);
     this.deps.metrics.bytesIn.inc(bytes.length);
     this.receivedBytes += bytes.length;
-    const { replies, unanswered } = this.runner;
+    const { replies, pending } = this.runner;
     const wasIdle = replies.count === 0 && replies.output.length === 0;
     this.parser.push(bytes);
     // One more chunk may arrive after reading was paused. It is queued after the unread input.
     if (this.flow.isReading) this.readCommands();
     // If reading has stopped, the rest of the pipeline isn't known yet.
-    if (wasIdle && this.flow.isReading)
-      this.mayHoldReplies = unanswered.reads === 0 || unanswered.ordered === 0;
+    if (wasIdle && this.flow.isReading) this.mayHoldReplies = pending.reads === 0 || pending.ordered === 0;
     else this.releaseReplies();
   }
 
@@ -275,9 +274,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       const parsed = this.parser.next();
       if (parsed === Parsed.more) return this.waitForMore();
       if (this.holdsInput) this.onCommandReceived();
-      if (parsed === Parsed.error) return this.refuse('protocol', this.parser.error);
+      if (parsed === Parsed.error) return this.reject('protocol', this.parser.error);
       this.deps.turns.addWork(this.parser.argumentBytes);
-      if (parsed === Parsed.oversized) this.runner.refuseOversized();
+      if (parsed === Parsed.oversized) this.runner.rejectOversized();
       else this.runner.run();
       // Don't time a command that was only passed on to a shard. Reading the clock would be a large part of the cost of
       // a GET or SET.
@@ -304,9 +303,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     return this.flow.mayResume(replies.inFlight, replies.commandBytes, replies.keptBytes);
   }
 
-  private refuse(reason: 'protocol' | 'slow_input', text: string): void {
+  private reject(reason: 'protocol' | 'slow_input', text: string): void {
     this.deps.metrics.cutOff(reason);
-    this.runner.refuseInput(text);
+    this.runner.rejectInput(text);
     this.quit();
   }
 
@@ -321,7 +320,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     const bytes = this.parser.heldBytes;
     const isLarge = bytes > SMALL_INPUT_BYTES;
     if ((isLarge || this.parser.isSkipping) && this.client.user === null)
-      return this.refuse('protocol', NEEDS_LOGIN);
+      return this.reject('protocol', NEEDS_LOGIN);
     this.holdsCommand = isLarge;
     const heldBytes = (isLarge ? bytes : 0) + this.client.transaction.heldBytes;
     if (heldBytes > 0) {
@@ -357,13 +356,13 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.deps.turns.schedule(this);
   }
 
-  refuseInput(): void {
+  rejectInput(): void {
     const { holdsCommand } = this;
     this.releaseInput();
     this.client.transaction.failAsTooSlow();
     if (this.phase !== 'open' || !holdsCommand) return;
     this.parser.release();
-    this.refuse('slow_input', TOO_SLOW);
+    this.reject('slow_input', TOO_SLOW);
   }
 
   // Output.
@@ -392,8 +391,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
    * though its shards respond at different times.
    */
   private holdsReplies(): boolean {
-    const { replies, unanswered } = this.runner;
-    if (!this.mayHoldReplies || unanswered.total === 0 || !this.flow.isReading) return false;
+    const { replies, pending } = this.runner;
+    if (!this.mayHoldReplies || pending.total === 0 || !this.flow.isReading) return false;
     if (replies.output.length === 0 || replies.output.length > HELD_BYTES_MAX) return false;
     this.deps.onHolding(this);
     return true;
@@ -403,17 +402,17 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   releaseReplies(): void {
     this.mayHoldReplies = false;
     if (this.runner.replies.output.length > 0) this.deps.turns.schedule(this);
-    this.settlePops();
+    this.acknowledgePops();
   }
 
   /**
    * Marks pops such as LPOP as delivered once the stream has passed their replies to the operating system. There is no
    * event for that, so this method is called repeatedly.
    */
-  private settlePops(): void {
+  private acknowledgePops(): void {
     const { pops, output } = this.runner.replies;
     if (pops === null || !pops.hasUpTo(output.takenBytes)) return;
-    pops.settleUpTo(output.takenBytes - this.stream.bufferedBytes());
+    pops.acknowledgeUpTo(output.takenBytes - this.stream.bufferedBytes());
     if (pops.hasUpTo(output.takenBytes)) this.deps.onHolding(this);
   }
 
@@ -427,7 +426,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     }
     while (output.length > 0 && !this.flow.isFull) if (!this.write(output.take())) return;
     this.runner.replies.onSent(this.flow.unsentBytes(0));
-    this.settlePops();
+    this.acknowledgePops();
     this.checkOutput();
   }
 

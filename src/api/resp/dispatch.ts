@@ -50,18 +50,23 @@ const SCRIPTS_DISABLED =
  * Returns an error text if the command may not run now, and otherwise ''. `command` is `spec.command` or one of its
  * subcommands.
  */
-export function refusalOf(spec: CommandSpec, command: Command, args: Arguments, client: ClientState): string {
+export function rejectionOf(
+  spec: CommandSpec,
+  command: Command,
+  args: Arguments,
+  client: ClientState,
+): string {
   if (client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands) return IS_MONITOR;
   if (!command.fitsArity(args.count)) return wrongArityText(command.name);
   if (client.transaction.isOpen && (spec.flags.includes('no_multi') || isLogin(spec, args)))
     return NOT_IN_TRANSACTION;
   if (command.subcommands.length > 0 && args.count > 1) return unknownSubcommandText(command, args);
   if (command !== spec.command && !spec.subcommands.includes(command)) return notServedText(command.name);
-  return client.subscriptions === null ? '' : subscriberRefusalOf(spec, client);
+  return client.subscriptions === null ? '' : subscriberRejectionOf(spec, client);
 }
 
 /** Returns an error if the command loads or runs a script while `scripts.enabled` is false, and otherwise ''. */
-export function scriptRefusalOf(
+export function scriptRejectionOf(
   spec: CommandSpec,
   args: Arguments,
   server: { scriptsEnabled(): boolean },
@@ -74,7 +79,7 @@ export function scriptRefusalOf(
  * A RESP2 subscriber can't distinguish replies from messages, so it may only run commands whose replies look like
  * messages.
  */
-function subscriberRefusalOf({ name, node }: CommandSpec, client: ClientState): string {
+function subscriberRejectionOf({ name, node }: CommandSpec, client: ClientState): string {
   if (node?.runsWhenSubscribed === true || !client.isSubscriber) return '';
   return (
     `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET ` +

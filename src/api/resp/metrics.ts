@@ -15,11 +15,11 @@ export class RespMetrics extends FrontEndMetrics {
 
   constructor(
     registry: MetricsRegistry,
-    private readonly rows: readonly CommandSpec[],
+    private readonly commands: readonly CommandSpec[],
     connections: () => number,
   ) {
-    // The base class's rows are one higher than the indexes of `rows`, so that its row 0 can count unknown commands.
-    super(registry, PROTOCOL, (row) => rows[row - 1]?.name ?? 'unknown');
+    // The base class's rows are one higher than the indexes of `commands`, so that its row 0 can count unknown commands.
+    super(registry, PROTOCOL, (commandIndex) => commands[commandIndex - 1]?.name ?? 'unknown');
     this.crossShardTransactions = registry.counter(
       'cross_shard_transactions_total',
       'MULTI transactions that were not atomic because they spanned multiple shards on a listener with transactions=fast',
@@ -35,15 +35,30 @@ export class RespMetrics extends FrontEndMetrics {
     );
   }
 
-  /** Counts a completed command. `row` is -1 for an unknown command, and `encoder` describes its result. */
-  answered(row: number, outcome: Outcome, keys: number, durationMs: number, encoder: ResultEncoder): void {
-    const use = this.rows[row]?.cache ?? 'none';
-    this.count(row + 1, outcome, use, keys, encoder.values, encoder.nulls, encoder.reason, durationMs);
+  /** Counts a completed command. `commandIndex` is -1 for an unknown command, and `encoder` describes its result. */
+  replied(
+    commandIndex: number,
+    outcome: Outcome,
+    keys: number,
+    durationMs: number,
+    encoder: ResultEncoder,
+  ): void {
+    const use = this.commands[commandIndex]?.cache ?? 'none';
+    this.count(
+      commandIndex + 1,
+      outcome,
+      use,
+      keys,
+      encoder.values,
+      encoder.nulls,
+      encoder.reason,
+      durationMs,
+    );
   }
 
   /** Returns the totals for the command in this row, or null if it has never completed. */
-  totalsOfCommand(row: number): OperationTotals | null {
-    return this.totalsOf(row + 1);
+  totalsOfCommand(commandIndex: number): OperationTotals | null {
+    return this.totalsOf(commandIndex + 1);
   }
 
   rejected(reason: 'limit' | 'stopping'): void {

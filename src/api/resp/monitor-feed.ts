@@ -8,13 +8,7 @@
 import { decodeUtf8, encodeUtf8, type NodeId } from '../../base/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import { TokenBucket } from '../../access/index.js';
-import {
-  BusTopic,
-  Interest,
-  type BusListener,
-  type Interests,
-  type MessageBus,
-} from '../../gateway/index.js';
+import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from '../../bus/index.js';
 import type { Scope } from './listener-routing.js';
 
 const MICROSECOND_DIGITS = 6;

@@ -183,7 +183,7 @@ export class RespParser implements Arguments, WordSink {
   }
 
   /** Makes `next` return the last command again. */
-  putBack(): void {
+  requeue(): void {
     this.position = this.searched = this.base;
     this.count = 0;
   }

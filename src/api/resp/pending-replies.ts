@@ -55,9 +55,9 @@ export class PendingReplies {
   /** The total size of the commands whose replies are unsent. */
   commandBytes = 0;
   /** The number of commands that are waiting for a result. */
-  unansweredCount = 0;
+  pendingCount = 0;
   /** The number of values that those commands read. */
-  unansweredValues = 0;
+  pendingValues = 0;
   /** The number of reads that have to be resent. */
   postponedCount = 0;
   /** The total size of the postponed reads' dropped results. */
@@ -84,7 +84,7 @@ export class PendingReplies {
   }
 
   /** Adds a command, and returns its sequence. */
-  push(row: number, form: ReplyForm, keys: number, bytes: number, startMs: number): number {
+  push(commandIndex: number, form: ReplyForm, keys: number, bytes: number, startMs: number): number {
     if (this.count === this.slots.capacity) {
       this.resize(Math.max(CAPACITY_INITIAL, this.slots.capacity * 2));
     }
@@ -93,14 +93,14 @@ export class PendingReplies {
     const slot = sequence & (slots.capacity - 1);
     slots.state[slot] = WAITING;
     slots.form[slot] = form;
-    slots.row[slot] = row;
+    slots.commandIndex[slot] = commandIndex;
     slots.keys[slot] = keys;
     slots.bytes[slot] = bytes;
     slots.startMs[slot] = startMs;
     slots.values[slot] = 0;
     slots.commandBytes[slot] = 0;
     slots.resent[slot] = 0;
-    this.unansweredCount++;
+    this.pendingCount++;
     this.commandBytes += bytes;
     this.endsWithPush = false;
     this.tail = (sequence + 1) & SEQUENCE_MASK;
@@ -110,7 +110,7 @@ export class PendingReplies {
   /** Records that the command reads `keys` values. */
   expectValues(sequence: number, keys: number): void {
     this.slots.values[this.waitingSlot(sequence)] = keys;
-    this.unansweredValues += keys;
+    this.pendingValues += keys;
   }
 
   /** Keeps the read `bytes[start, end)`, so that it can be resent to the shard of `keySlot`. */
@@ -153,7 +153,7 @@ export class PendingReplies {
    */
   postpone(sequence: number, bytes: number): void {
     const slot = this.waitingSlot(sequence);
-    this.countAnswered(slot);
+    this.countCompleted(slot);
     this.setPostponed(slot, bytes);
     if (this.isBehindPostponed(sequence)) return;
     const end = this.firstPostponed === NONE ? this.tail : this.firstPostponed;
@@ -175,10 +175,10 @@ export class PendingReplies {
   }
 
   /** The first postponed read's row in the command table, or -1 if no read is postponed. */
-  get postponedRow(): number {
+  get postponedCommandIndex(): number {
     return this.firstPostponed === NONE
       ? NONE
-      : (this.slots.row[this.firstPostponed & (this.slots.capacity - 1)] as number);
+      : (this.slots.commandIndex[this.firstPostponed & (this.slots.capacity - 1)] as number);
   }
 
   /** Resends the first postponed read. */
@@ -188,8 +188,8 @@ export class PendingReplies {
     assert(sequence !== NONE && slots.state[slot] === POSTPONED, 'no read is postponed');
     slots.state[slot] = WAITING;
     slots.resent[slot] = 1;
-    this.unansweredCount++;
-    this.unansweredValues += slots.values[slot] as number;
+    this.pendingCount++;
+    this.pendingValues += slots.values[slot] as number;
     this.postponedCount--;
     this.droppedBytes -= slots.earlyEnd[slot] as number;
     this.firstPostponed = this.postponedCount === 0 ? NONE : this.postponedBehind(this.firstPostponed);
@@ -198,8 +198,8 @@ export class PendingReplies {
     resender.resend(sequence, slots.keySlot[slot] as number, resendBuffer.bytes, start, end);
   }
 
-  rowOf(sequence: number): number {
-    return this.slots.row[this.waitingSlot(sequence)] as number;
+  commandIndexOf(sequence: number): number {
+    return this.slots.commandIndex[this.waitingSlot(sequence)] as number;
   }
 
   versionOf(sequence: number): RespVersion {
@@ -230,7 +230,7 @@ export class PendingReplies {
 
   /** Call this after writing the first command's reply to the output. */
   completeFirst(): void {
-    this.countAnswered(this.waitingSlot(this.head));
+    this.countCompleted(this.waitingSlot(this.head));
     this.dropFirst();
   }
 
@@ -245,7 +245,7 @@ export class PendingReplies {
     const slot = this.waitingSlot(sequence);
     const bytes = this.early.length - (this.slots.earlyStart[slot] as number);
     this.slots.earlyEnd[slot] = this.early.length;
-    this.countAnswered(slot);
+    this.countCompleted(slot);
     this.slots.state[slot] = EARLY;
     this.earlyBytes += bytes;
   }
@@ -304,14 +304,14 @@ export class PendingReplies {
     return (sequence - this.head) & SEQUENCE_MASK;
   }
 
-  private countAnswered(slot: number): void {
-    this.unansweredCount--;
-    this.unansweredValues -= this.slots.values[slot] as number;
+  private countCompleted(slot: number): void {
+    this.pendingCount--;
+    this.pendingValues -= this.slots.values[slot] as number;
   }
 
-  private setPostponed(slot: number, answerBytes: number): void {
+  private setPostponed(slot: number, replyBytes: number): void {
     this.slots.state[slot] = POSTPONED;
-    this.slots.earlyEnd[slot] = Math.min(answerBytes, 2 ** 32 - 1);
+    this.slots.earlyEnd[slot] = Math.min(replyBytes, 2 ** 32 - 1);
     this.postponedCount++;
     this.droppedBytes += this.slots.earlyEnd[slot];
   }
@@ -384,7 +384,7 @@ export class PendingReplies {
 class Slots {
   readonly state: Uint8Array;
   readonly form: Uint8Array;
-  readonly row: Uint16Array;
+  readonly commandIndex: Uint16Array;
   readonly keys: Uint32Array;
   readonly bytes: Uint32Array;
   readonly startMs: Float64Array;
@@ -403,7 +403,7 @@ class Slots {
   constructor(readonly capacity: number) {
     this.state = new Uint8Array(capacity);
     this.form = new Uint8Array(capacity);
-    this.row = new Uint16Array(capacity);
+    this.commandIndex = new Uint16Array(capacity);
     this.keys = new Uint32Array(capacity);
     this.bytes = new Uint32Array(capacity);
     this.startMs = new Float64Array(capacity);
@@ -419,7 +419,7 @@ class Slots {
   copy(to: number, from: Slots, at: number): void {
     this.state[to] = from.state[at] as number;
     this.form[to] = from.form[at] as number;
-    this.row[to] = from.row[at] as number;
+    this.commandIndex[to] = from.commandIndex[at] as number;
     this.keys[to] = from.keys[at] as number;
     this.bytes[to] = from.bytes[at] as number;
     this.startMs[to] = from.startMs[at] as number;

@@ -81,7 +81,7 @@ export interface ReplyQueueDeps {
 
 export interface ReplyListener {
   /** Called when a command took at least `settings.longMs`. */
-  onLongCommand(row: number, sequence: number, durationMs: number): void;
+  onLongCommand(commandIndex: number, sequence: number, durationMs: number): void;
   /** Called when a reply has been written at `start`. `sequence` is null for the current command. */
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void;
 }
@@ -109,7 +109,7 @@ export class ReplyQueue {
   /** Whether the client has turned off that reply. */
   private isReplyMuted = false;
   /** All writes before this sequence have their results. */
-  private writesAnsweredTo = 0;
+  private writesCompletedTo = 0;
   /** See `exemptBytes`. */
   private exemptBytesMax = 0;
   /** The MGET that is being read page by page. */
@@ -152,7 +152,7 @@ export class ReplyQueue {
 
   /** Whether a write may be waiting for its result, or for its reply to be sent. */
   get mayOweWriteReplies(): boolean {
-    return this.exemptBytesMax > 0 || this.hasUnansweredWrite();
+    return this.exemptBytesMax > 0 || this.hasPendingWrite();
   }
 
   /** Call this when bytes have been sent. `streamBytes` is how many of them the stream still buffers. */
@@ -167,12 +167,12 @@ export class ReplyQueue {
 
   /** Whether the values that are being read probably exceed the buffer limit. */
   get expectsTooMuch(): boolean {
-    return this.budget.isExceededBy(this.pending.unansweredValues);
+    return this.budget.isExceededBy(this.pending.pendingValues);
   }
 
   /** Whether some reads may have to be resent, in which case no write may be sent until they finish. */
   get mustReadBeforeWrite(): boolean {
-    return this.budget.mayBeExceededBy(this.pending.unansweredValues);
+    return this.budget.mayBeExceededBy(this.pending.pendingValues);
   }
 
   /** Whether any reads have to be resent. Later commands have to wait. */
@@ -239,21 +239,21 @@ export class ReplyQueue {
   // Commands for shards.
 
   /** Adds a command that is about to be submitted. Returns its sequence, which is the token of its result. */
-  addCommand(row: number, form: ReplyForm, keys: number, bytes: number, nowMs: MonoMs): number {
-    const sequence = this.pending.push(row, form, keys, bytes, nowMs);
-    if (this.spec(row).returnsValues) this.pending.expectValues(sequence, keys);
+  addCommand(commandIndex: number, form: ReplyForm, keys: number, bytes: number, nowMs: MonoMs): number {
+    const sequence = this.pending.push(commandIndex, form, keys, bytes, nowMs);
+    if (this.spec(commandIndex).returnsValues) this.pending.expectValues(sequence, keys);
     return sequence;
   }
 
   /** Whether any write is still waiting for its result. With `sequence`, only the writes before that command count. */
-  hasUnansweredWrite(sequence = this.pending.next): boolean {
+  hasPendingWrite(sequence = this.pending.next): boolean {
     const { pending, deps } = this;
     for (;;) {
-      const next = pending.nextWaiting(this.writesAnsweredTo, sequence);
-      this.writesAnsweredTo = next;
+      const next = pending.nextWaiting(this.writesCompletedTo, sequence);
+      this.writesCompletedTo = next;
       if (next === sequence) return false;
-      if (deps.commands[pending.rowOf(next)]?.access === ShardAccess.once) return true;
-      this.writesAnsweredTo = next + 1;
+      if (deps.commands[pending.commandIndexOf(next)]?.access === ShardAccess.once) return true;
+      this.writesCompletedTo = next + 1;
     }
   }
 
@@ -276,7 +276,7 @@ export class ReplyQueue {
   /** If the encoded command in `w` is a resendable read, keeps it together with its `slot`. */
   keepCommand(sequence: number, slot: Slot, w: ByteWriter): void {
     const { pending } = this;
-    if (this.deps.commands[pending.rowOf(sequence)]?.access === ShardAccess.resendable) {
+    if (this.deps.commands[pending.commandIndexOf(sequence)]?.access === ShardAccess.resendable) {
       return pending.retainCommand(sequence, slot, w.buffer, 0, w.length);
     }
     pending.markNotResendable(sequence);
@@ -285,7 +285,7 @@ export class ReplyQueue {
 
   /** Starts a command that is sent in `parts` parts. `addPart` returns each part's token. */
   beginScatterGather(sequence: number, join: Join, parts: number, partOfKey: Int32Array | null): void {
-    const isWrite = this.spec(this.pending.rowOf(sequence)).isWrite;
+    const isWrite = this.spec(this.pending.commandIndexOf(sequence)).isWrite;
     this.parts.beginParts(new ScatterGather(sequence, join, isWrite, parts, partOfKey));
     if (partOfKey === null) this.pending.markNotResendable(sequence);
   }
@@ -324,19 +324,19 @@ export class ReplyQueue {
   onResult(token: number, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs): void {
     if (token >= FIRST_PART_TOKEN) return this.onPart(token, new ByteReader(bytes, start, end), nowMs);
     const { pending, deps, budget } = this;
-    const spec = this.spec(pending.rowOf(token));
+    const spec = this.spec(pending.commandIndexOf(token));
     const size = end - start;
     if (spec.returnsValues) budget.onRead(size, pending.keysOf(token));
-    const isRefused = bytes[start] === Tag.error && bytes[start + 1] === KvError.tooLarge;
-    const needsPages = spec.canBePaged && (isRefused || size > budget.replyBytesMax);
+    const isRejected = bytes[start] === Tag.error && bytes[start + 1] === KvError.tooLarge;
+    const needsPages = spec.canBePaged && (isRejected || size > budget.replyBytesMax);
     const failure = bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null;
     if (this.isWorthResending(token, failure) || this.mustPostpone(token, size, needsPages)) {
-      return pending.postpone(token, isRefused ? UNKNOWN_BYTES : size);
+      return pending.postpone(token, isRejected ? UNKNOWN_BYTES : size);
     }
     const isRepeatable = pending.canResend(token);
     const bytesMax = spec.isWrite ? Infinity : isRepeatable ? budget.replyBytesMax : this.roomForRead;
     if (size > bytesMax && size > SHORT_RESULT_BYTES_MAX)
-      return this.answerError(token, isRepeatable ? budget.tooLargeText : TOO_MUCH_UNREAD, nowMs);
+      return this.replyWithError(token, isRepeatable ? budget.tooLargeText : TOO_MUCH_UNREAD, nowMs);
     const w = this.beginReply(token);
     const outcome = deps.encoder.encode(w, bytes, start, end, pending.versionOf(token), spec.name);
     if (!isRepeatable) this.exemptBytesMax += w.length - this.replyStart;
@@ -352,7 +352,7 @@ export class ReplyQueue {
     nowMs: MonoMs,
     pop: Pop,
   ): void {
-    if (this.pending.isMuted(sequence)) pop.settle();
+    if (this.pending.isMuted(sequence)) pop.acknowledge();
     else (this.pops ?? this.createPops()).add(sequence, pop);
     this.onResult(sequence, bytes, start, end, nowMs);
   }
@@ -391,7 +391,7 @@ export class ReplyQueue {
     ) {
       return pending.postpone(sequence, command.resultBytes);
     }
-    const { name } = this.spec(pending.rowOf(sequence));
+    const { name } = this.spec(pending.commandIndexOf(sequence));
     const w = this.beginReply(sequence);
     const { encoder, metrics } = this.deps;
     const outcome = command.encode(w, pending.versionOf(sequence), name, encoder);
@@ -411,11 +411,11 @@ export class ReplyQueue {
   }
 
   /** Replies to a command that was added with `addCommand`, but needed no shard. */
-  answer(sequence: number, write: (w: ByteWriter) => Outcome, nowMs: MonoMs): void {
+  reply(sequence: number, write: (w: ByteWriter) => Outcome, nowMs: MonoMs): void {
     this.endReply(sequence, write(this.beginReply(sequence)), nowMs);
   }
 
-  answerError(sequence: number, text: string, nowMs: MonoMs): void {
+  replyWithError(sequence: number, text: string, nowMs: MonoMs): void {
     writeError(this.beginReply(sequence), text);
     this.endReply(sequence, Outcome.error, nowMs);
   }
@@ -430,11 +430,11 @@ export class ReplyQueue {
 
   private endReply(sequence: number, outcome: Outcome, nowMs: MonoMs): void {
     const { pending, deps } = this;
-    const row = pending.rowOf(sequence);
+    const commandIndex = pending.commandIndexOf(sequence);
     const durationMs = nowMs - pending.startOf(sequence);
     const keys = pending.keysOf(sequence);
-    deps.metrics.answered(row, outcome, keys, durationMs, deps.encoder);
-    if (durationMs >= deps.settings.longMs) this.listener.onLongCommand(row, sequence, durationMs);
+    deps.metrics.replied(commandIndex, outcome, keys, durationMs, deps.encoder);
+    if (durationMs >= deps.settings.longMs) this.listener.onLongCommand(commandIndex, sequence, durationMs);
     const isFirst = pending.isFirst(sequence);
     const w = isFirst ? this.output.writer : pending.early;
     this.listener.onReply(sequence, w.buffer, this.replyStart);
@@ -482,13 +482,13 @@ export class ReplyQueue {
     if (this.pagedMget !== null) return resender.sendMgetPage(this.pagedMget);
     // First wait for the results that are still in flight. Those of later reads are dropped on arrival, and those reads
     // are resent too. Otherwise a later command's reply could show an older state than the resent read's reply.
-    if (pending.unansweredCount > 0) return;
+    if (pending.pendingCount > 0) return;
     let room = budget.keptBytesMax;
     while (pending.postponedCount > 0) {
-      const isFirst = pending.unansweredCount === 0;
+      const isFirst = pending.pendingCount === 0;
       const bytes = pending.postponedBytes;
-      if (this.spec(pending.postponedRow).canBePaged) {
-        if (isFirst) this.beginPages(resender, this.spec(pending.postponedRow).command, bytes);
+      if (this.spec(pending.postponedCommandIndex).canBePaged) {
+        if (isFirst) this.beginPages(resender, this.spec(pending.postponedCommandIndex).command, bytes);
         return;
       }
       room -= bytes;
@@ -540,8 +540,8 @@ export class ReplyQueue {
     return this.pagedMget !== null && this.pagedMget.isStuck(nowMs, timeoutMs);
   }
 
-  private spec(row: number): CommandSpec {
-    return this.deps.commands[row] as CommandSpec;
+  private spec(commandIndex: number): CommandSpec {
+    return this.deps.commands[commandIndex] as CommandSpec;
   }
 }
 

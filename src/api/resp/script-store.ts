@@ -22,14 +22,9 @@ import {
   type Slot,
   type Term,
 } from '../../base/index.js';
-import {
-  BusTopic,
-  PendingCounts,
-  type BusListener,
-  type ClusterDirectory,
-  type CommandGateway,
-  type MessageBus,
-} from '../../gateway/index.js';
+import { PendingCounts, type CommandGateway } from '../../gateway/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../bus/index.js';
+import { type ClusterDirectory } from '../../topology/index.js';
 import {
   encodeStoreScript,
   SCRIPT_BYTES_MAX,
@@ -46,7 +41,7 @@ const SCRIPTS_BYTES_MAX = 16 * 1024 * 1024;
 /** How much script text is sent to a node that connects. */
 const SHARED_BYTES_MAX = 1024 * 1024;
 /** How long to wait for other nodes to respond. */
-const ANSWER_MS = 300;
+const REPLY_MS = 300;
 const DIGEST_LENGTH = 40;
 const TIME_STRING = /['"]time['"]/i;
 
@@ -143,7 +138,7 @@ export class ScriptStore implements BusListener {
     if (under !== undefined) return void under.callbacks.push(done);
     const { bus, timers } = this.deps;
     const asked = new Set(bus.linked());
-    const cancel = timers.after(ANSWER_MS, () => this.endSearch(name));
+    const cancel = timers.after(REPLY_MS, () => this.endSearch(name));
     this.searches.set(name, { asked, callbacks: [done], cancel });
     for (const node of asked) bus.send(node, BusTopic.scriptWanted, encodeUtf8(name));
   }
@@ -275,24 +270,24 @@ const NONE: ScriptOptions = { error: '', isDeclared: false, writesNothing: false
 function readScriptOptions(text: string): ScriptOptions {
   if (!text.startsWith('#!')) return NONE;
   const lineEnd = text.indexOf('\n');
-  if (lineEnd < 0) return refuse('ERR Invalid script shebang');
+  if (lineEnd < 0) return reject('ERR Invalid script shebang');
   const [engine = '', ...options] = text
     .slice(0, lineEnd)
     .split(' ')
     .filter((word) => word !== '');
-  if (engine !== '#!lua') return refuse(`ERR Unexpected engine in script shebang: ${engine}`);
+  if (engine !== '#!lua') return reject(`ERR Unexpected engine in script shebang: ${engine}`);
   let writesNothing = false;
   for (const option of options) {
-    if (!option.startsWith('flags=')) return refuse(`ERR Unknown lua shebang option: ${option}`);
+    if (!option.startsWith('flags=')) return reject(`ERR Unknown lua shebang option: ${option}`);
     for (const flag of option.slice('flags='.length).split(',')) {
-      if (!FLAGS.includes(flag)) return refuse(`ERR Unexpected flag in script shebang: ${flag}`);
+      if (!FLAGS.includes(flag)) return reject(`ERR Unexpected flag in script shebang: ${flag}`);
       writesNothing ||= flag === 'no-writes';
     }
   }
   return { error: '', isDeclared: true, writesNothing };
 }
 
-function refuse(error: string): ScriptOptions {
+function reject(error: string): ScriptOptions {
   return { ...NONE, error };
 }
 
@@ -375,7 +370,7 @@ export class ShardScripts {
     };
     const command = new ByteWriter(64);
     encodeStoreScript(command, script, !isRenewal);
-    const sink = { unanswered: new PendingCounts(), onResult };
+    const sink = { pending: new PendingCounts(), onResult };
     gateway.submit(slot, command.buffer, 0, command.length, sentMs + DEADLINE_MS, sink, 0);
   }
 }

@@ -10,15 +10,9 @@ import {
 } from '../../base/index.js';
 import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers, Tracer } from '../../ports/index.js';
 import { RESP_ROUTINGS, type RespRouting } from '../../settings/index.js';
-import {
-  SCRATCH_BYTES_KEPT_MAX,
-  type ClusterDirectory,
-  type CommandGateway,
-  type Interests,
-  type KeyChanges,
-  type MessageBus,
-  type Tickets,
-} from '../../gateway/index.js';
+import { SCRATCH_BYTES_KEPT_MAX, type CommandGateway, type Waiters } from '../../gateway/index.js';
+import type { Interests, KeyChanges, MessageBus } from '../../bus/index.js';
+import { type ClusterDirectory } from '../../topology/index.js';
 import { OUTPUT_SOFT_MS, StreamTurns } from '../stream-flow-control.js';
 import { BlockedClients } from './blocking.js';
 import { clientTypeOf } from './commands/client-list.js';
@@ -74,7 +68,7 @@ export interface RespServerDeps {
   /** Reports key changes from the whole cluster. */
   readonly changes: KeyChanges;
   /** Wakes blocked clients. */
-  readonly tickets: Tickets;
+  readonly waiters: Waiters;
   /** The `notify.keyspaceEvents` setting. */
   readonly keyspaceEvents: () => string;
   /** The `scripts.enabled` setting. */
@@ -131,7 +125,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly tickets: Tickets;
+  readonly waiters: Waiters;
   readonly blocked: BlockedClients;
   readonly requestClock = new RequestClock();
   readonly entropy: Entropy;
@@ -178,7 +172,7 @@ class Server implements RespServer, ConnectionDeps {
     this.directory = directory;
     this.clock = deps.clock;
     this.timers = timers;
-    this.tickets = deps.tickets;
+    this.waiters = deps.waiters;
     this.blocked = new BlockedClients(directory);
     this.entropy = deps.entropy;
     this.input = deps.input;
@@ -356,8 +350,8 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   private traffic(): TrafficTotals {
-    const { answeredCount, bytesIn, bytesOut } = this.metrics;
-    const commands = answeredCount - this.statistics.commands.rejectedCount;
+    const { completedCount, bytesIn, bytesOut } = this.metrics;
+    const commands = completedCount - this.statistics.commands.rejectedCount;
     return { commands, bytesIn: bytesIn.value, bytesOut: bytesOut.value };
   }
 

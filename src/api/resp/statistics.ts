@@ -25,13 +25,13 @@ export class ServerStatistics {
   private baseline: Totals | null = null;
 
   constructor(
-    rows: readonly CountedCommand[],
+    commands: readonly CountedCommand[],
     counters: CommandCounters,
     private readonly settings: RuntimeSettings,
     private readonly clock: Clock,
     private readonly sinceStart: { readonly traffic: () => TrafficTotals; readonly all: () => Totals },
   ) {
-    this.commands = new CommandStatistics(rows, counters);
+    this.commands = new CommandStatistics(commands, counters);
     this.slowLog = new SlowLog(() => settings.slowLogEntriesMax);
   }
 
@@ -128,7 +128,7 @@ export interface CountedCommand {
 /** The command counters, by table row. */
 export interface CommandCounters {
   /** Returns null if no command of this row has completed. */
-  totalsOfCommand(row: number): OperationTotals | null;
+  totalsOfCommand(commandIndex: number): OperationTotals | null;
 }
 
 export interface CommandStats {
@@ -156,16 +156,16 @@ class CommandStatistics {
   rejectedCount = 0;
 
   constructor(
-    private readonly rows: readonly CountedCommand[],
+    private readonly commands: readonly CountedCommand[],
     private readonly metrics: CommandCounters,
   ) {
-    this.rejections = new Float64Array(rows.length);
+    this.rejections = new Float64Array(commands.length);
   }
 
-  /** Counts a command that was rejected before it ran. `row` is -1 for an unknown command. */
-  onRejected(row: number): void {
+  /** Counts a command that was rejected before it ran. `commandIndex` is -1 for an unknown command. */
+  onRejected(commandIndex: number): void {
     this.rejectedCount++;
-    if (row >= 0) this.rejections[row] = (this.rejections[row] as number) + 1;
+    if (commandIndex >= 0) this.rejections[commandIndex] = (this.rejections[commandIndex] as number) + 1;
   }
 
   /** Every command that was sent at least once since the last reset. */
@@ -180,11 +180,11 @@ class CommandStatistics {
   }
 
   private totals(): CommandStats[] {
-    return this.rows.flatMap(({ name }, row) => {
-      const totals = this.metrics.totalsOfCommand(row);
+    return this.commands.flatMap(({ name }, commandIndex) => {
+      const totals = this.metrics.totalsOfCommand(commandIndex);
       if (totals === null) return [];
       const { durations, failures } = totals;
-      const rejected = this.rejections[row] as number;
+      const rejected = this.rejections[commandIndex] as number;
       const counts = durations.counts.slice();
       // Assume that all rejections are in the fastest bucket.
       counts[0] = Math.max(0, (counts[0] as number) - rejected);

@@ -44,18 +44,18 @@ export class UnwrittenPops {
     return this.ends.includes(bytes);
   }
 
-  settleUpTo(bytes: number): void {
+  acknowledgeUpTo(bytes: number): void {
     const { inOutput, ends } = this;
     let count = 0;
-    while (count < ends.length && (ends[count] as number) <= bytes) (inOutput[count++] as Pop).settle();
+    while (count < ends.length && (ends[count] as number) <= bytes) (inOutput[count++] as Pop).acknowledge();
     inOutput.splice(0, count);
     ends.splice(0, count);
   }
 
   /** Call this when the connection closes. `givenBytes` is how much output was passed to its stream. */
   close(givenBytes: number): void {
-    this.settleUpTo(givenBytes);
-    for (const pop of [...this.inOutput, ...this.early.values()]) pop.putBack();
+    this.acknowledgeUpTo(givenBytes);
+    for (const pop of [...this.inOutput, ...this.early.values()]) pop.requeue();
     this.inOutput.length = this.ends.length = 0;
     this.early.clear();
   }

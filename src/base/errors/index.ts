@@ -89,7 +89,7 @@ export const ERROR_REASONS = {
     resp: 'CLUSTERDOWN',
   },
   /** An admin request isn't allowed in the cluster's current state. The message explains why. */
-  REFUSED: { number: 32, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
+  REJECTED: { number: 32, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
   /** The node was permanently removed from its cluster. */
   NODE_REMOVED: {
     number: 33,

@@ -147,7 +147,7 @@ function write(
   const files = { cert: path.join(dir, `${name}.crt`), key: path.join(dir, `${name}.key`) };
   const existing = [files.cert, files.key].find((file) => existsSync(file));
   if (existing !== undefined && !overwrite) {
-    throw new QuorateError('REFUSED', `${existing} already exists`, {
+    throw new QuorateError('REJECTED', `${existing} already exists`, {
       next: 'pass --overwrite to replace it, or use a different --dir',
     });
   }

@@ -72,7 +72,7 @@ async function play(run: CommandRun, flags: ChaosFlags, isRunning: boolean): Pro
     print: (line) => (run.options.json === true ? undefined : run.deps.print(line)),
   });
   if (outcome.kind === 'interrupted') return INTERRUPTED;
-  if (outcome.kind === 'judged') {
+  if (outcome.kind === 'checked') {
     run.printData(outcome.result);
     return outcome.result.passed ? EXIT.done : EXIT.failed;
   }
@@ -88,7 +88,7 @@ async function endpointsIfMarked(run: CommandRun): Promise<string[]> {
   const { settings } = await run.call('config', { action: 'get', name: MARK, value: '' });
   if (settings[0]?.value !== 'on') {
     throw new QuorateError(
-      'REFUSED',
+      'REJECTED',
       `cluster ${clusterId} doesn't allow chaos tests, so nothing was changed`,
       {
         next: `if its clients can tolerate extra load and faults, an administrator can run \`quorate config set ${MARK} on\``,

@@ -30,7 +30,7 @@ export function define(context: Command, { deps }: CommandSetup): void {
   const findFile = async (): Promise<string> => {
     const file = await deps.findContextsFile();
     if (file !== null) return file;
-    throw new QuorateError('REFUSED', "can't store contexts because this user has no home directory", {
+    throw new QuorateError('REJECTED', "can't store contexts because this user has no home directory", {
       next: 'set the environment variable QUORATE_CONTEXTS to a file path',
     });
   };

@@ -114,7 +114,7 @@ async function traceClient(
         problems.set(of.node, problem);
         // The first response contains only leftovers from an earlier trace of this address.
         if ('problem' in of || round === 0) continue;
-        const { commands, skipped } = of.answer;
+        const { commands, skipped } = of.reply;
         for (const command of commands.slice(0, Math.max(0, left))) {
           const traced = { ...command, node: of.node, key: Buffer.from(command.key).toString() };
           deps.print(run.options.json === true ? jsonLineOf(traced).trimEnd() : describeTraced(traced));
@@ -177,14 +177,14 @@ async function changeLevels(
   const members = await membersFor(run, options.node);
   const nodes = await askEach(members, ({ id }) => run.call('logLevel', { node: id, levels, forMs }));
   run.print(
-    { nodes: nodes.map((of) => ('answer' in of ? { node: of.node, ...of.answer } : of)) },
+    { nodes: nodes.map((of) => ('reply' in of ? { node: of.node, ...of.reply } : of)) },
     nodes.map((of) =>
-      'answer' in of
-        ? `node ${of.node}: ${describeLevels(of.answer.levels)}`
+      'reply' in of
+        ? `node ${of.node}: ${describeLevels(of.reply.levels)}`
         : `! node ${of.node}: ${of.problem}`,
     ),
   );
-  return nodes.every((of) => 'answer' in of) ? EXIT.done : EXIT.failed;
+  return nodes.every((of) => 'reply' in of) ? EXIT.done : EXIT.failed;
 }
 
 function describeLevels(levels: readonly ComponentLevel[]): string {
@@ -232,16 +232,16 @@ async function writeBundle(run: CommandRun, { out }: { readonly out?: string }):
  * starts. Never overwrites a file, and removes the new file if `contentOf` fails.
  */
 async function writeNewFile(file: string, contentOf: () => Promise<Uint8Array>): Promise<number> {
-  const refuse = (error: NodeJS.ErrnoException): never => {
+  const reject = (error: NodeJS.ErrnoException): never => {
     const why = error.code === 'EEXIST' ? 'it already exists' : error.message;
-    throw new QuorateError('REFUSED', `${file} can't be written: ${why}`, {
+    throw new QuorateError('REJECTED', `${file} can't be written: ${why}`, {
       next: 'choose a different file with --out',
     });
   };
-  const handle = await open(file, 'wx', 0o600).catch(refuse);
+  const handle = await open(file, 'wx', 0o600).catch(reject);
   try {
     const content = await contentOf();
-    await handle.writeFile(content).catch(refuse);
+    await handle.writeFile(content).catch(reject);
     return content.length;
   } catch (error) {
     await rm(file, { force: true });

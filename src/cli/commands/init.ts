@@ -13,16 +13,16 @@ import { clusterIdAtEndpoints } from '../runtime/membership-probe.js';
 import { showProgress } from '../runtime/progress.js';
 
 /** Time allowed for creating the shards and responding, once there are enough nodes. */
-const ANSWER_MS = 30_000;
+const REPLY_MS = 30_000;
 const WAIT_MS = 30_000;
 /**
  * How long to wait for the first response if `--wait` isn't given. Long enough for a server that has just started, and
  * short enough to report a wrong address quickly.
  */
-const FIRST_ANSWER_MS = 5_000;
+const FIRST_REPLY_MS = 5_000;
 const RETRY_MS = 250;
 /** A call that has been pending for longer than this has reached a node, because a refused connection fails sooner. */
-const REFUSED_MS = 2_000;
+const REJECTED_MS = 2_000;
 /**
  * With `--if-needed`, how long the node that receives an `init` request may wait for the other nodes to start. The time
  * is short, so that the node doesn't keep waiting long after this command has exited.
@@ -63,7 +63,7 @@ export function define(init: Command, { cluster }: CommandSetup): void {
           'quorate init --nodes 3 --if-needed --wait 10m --endpoint n1:7600,n2:7600,n3:7600',
           'quorate init --shards 8 --replicas 5',
         ],
-        timeoutMs: ANSWER_MS,
+        timeoutMs: REPLY_MS,
         timeoutHelp: 'how long to wait for the response once there are enough nodes',
         waits: 'own',
       },
@@ -161,7 +161,7 @@ function requireNoRecord(file: string | undefined): void {
   const clusterId = file === undefined ? '' : readRecord(file);
   if (clusterId === '') return;
   throw new QuorateError(
-    'REFUSED',
+    'REJECTED',
     `all servers are empty, but ${file} records that cluster ${clusterId} was created before`,
     {
       next: `start the servers that have its data; if all of its data is lost, delete ${file} to create a new cluster`,
@@ -193,7 +193,7 @@ class ClusterCreation {
   }
 
   private async ask(): Promise<InitResponse> {
-    const { shards, replicas, nodes, allowFewer, wait = FIRST_ANSWER_MS } = this.options;
+    const { shards, replicas, nodes, allowFewer, wait = FIRST_REPLY_MS } = this.options;
     const { deps, timeoutMs } = this.command;
     for (;;) {
       const waitMs = this.leftMs(this.waitMs);
@@ -221,9 +221,9 @@ class ClusterCreation {
   }
 
   private progress(): string {
-    const { wait = FIRST_ANSWER_MS, replicas, nodes = replicas } = this.options;
-    const isRefused = this.command.deps.tty.monoMs() - this.askedAtMs < REFUSED_MS;
-    if (this.unreachable !== '' && isRefused)
+    const { wait = FIRST_REPLY_MS, replicas, nodes = replicas } = this.options;
+    const isRejected = this.command.deps.tty.monoMs() - this.askedAtMs < REJECTED_MS;
+    if (this.unreachable !== '' && isRejected)
       return `${this.unreachable}; waiting up to ${durationText(this.leftMs(wait))} for it to start`;
     const leftMs = this.leftMs(this.waitMs);
     const waiting = `, waiting up to ${durationText(leftMs)} for ${count(nodes, 'node')} to start`;

@@ -154,11 +154,11 @@ export function defineClients(clients: Command, { cluster }: CommandSetup): void
 }
 
 async function showClients(run: CommandRun, { limit }: { readonly limit: number }): Promise<void> {
-  const answer = await run.call('clients', { limit, forwarded: false });
-  const { clients, total, silentNodes } = answer;
+  const reply = await run.call('clients', { limit, forwarded: false });
+  const { clients, total, silentNodes } = reply;
   const more =
     total > clients.length ? `, of which ${clients.length} are shown; raise --limit to see more` : '';
-  run.print(answer, [
+  run.print(reply, [
     ...alignColumns([CLIENTS_HEADER, ...clients.map(clientRow)]),
     `${count(total, 'client')}${more}`,
     ...silentNodeLines(silentNodes),

@@ -119,17 +119,17 @@ function leave(
 }
 
 async function canStop(run: CommandRun, node: number): Promise<number> {
-  const answer = await run.call('canStop', { node });
-  const { reasons, waitingFor } = answer;
+  const reply = await run.call('canStop', { node });
+  const { reasons, waitingFor } = reply;
   const awaited = `${waitingFor.length === 1 ? 'node' : 'nodes'} ${waitingFor.join(', ')}`;
-  run.print(answer, [
-    answer.canStop
+  run.print(reply, [
+    reply.canStop
       ? `node ${node} can stop: every shard keeps its quorum`
       : `node ${node} can't stop without an outage`,
     ...reasons.map((reason) => `! ${reason}`),
     ...(waitingFor.length === 0 ? [] : [`next: wait for ${awaited} to be up and ready`]),
   ]);
-  return answer.canStop ? EXIT.done : EXIT.failed;
+  return reply.canStop ? EXIT.done : EXIT.failed;
 }
 
 /** Finds the node without querying the coordinator, so that this also works when there is no coordinator. */

@@ -122,7 +122,7 @@ async function change(run: CommandRun, request: PlaceRequest): Promise<PlaceResp
   if (begun.plan === undefined) return begun;
   const ended = await followPlanWithId(run, begun.plan, 'place');
   if (ended.state !== 'done')
-    throw new QuorateError('REFUSED', outcomeLine(ended), {
+    throw new QuorateError('REJECTED', outcomeLine(ended), {
       next: 'fix the cause, and run the command again',
     });
   // Repeating the request changes nothing, but it returns only once every reachable node has seen the change.
@@ -150,7 +150,7 @@ function outcomeOf(
   const placement = placements.find((each) => areSameKeys(each, keys));
   if (placement === undefined)
     throw new QuorateError(
-      'REFUSED',
+      'REJECTED',
       `the placement of ${describePlaced(keys)} was removed by a concurrent request`,
     );
   const line = `${describePlaced(keys)} ${isChanged ? 'is now' : 'was already'} placed in shard ${placement.shard}`;

@@ -73,10 +73,10 @@ function describePlans(plans: readonly PlanInfo[]): string[] {
 }
 
 function doneText(plan: PlanInfo): string {
-  const { moves, handOver } = plan;
-  if (handOver === undefined)
+  const { moves, slotMigration } = plan;
+  if (slotMigration === undefined)
     return `${moves.filter(({ phase }) => phase === 'done').length} of ${count(moves.length, 'move')}`;
-  return `${Math.floor(100 * sentShare(plan))}%${isOver(plan) ? '' : ` (${handOver.phase})`}`;
+  return `${Math.floor(100 * sentShare(plan))}%${isOver(plan) ? '' : ` (${slotMigration.phase})`}`;
 }
 
 /** `quorate rebalance`: requests a plan that spreads replicas and leaders evenly. */

@@ -21,10 +21,10 @@ import type { ClusterCommands, CommandSetup } from '../runtime/command-setup.js'
 import { EXIT, OTHER_EXITS_HELP } from '../runtime/exit-codes.js';
 import { requestPlan } from '../runtime/plans.js';
 import { ShardProgress } from '../runtime/progress.js';
-import { defineHandOvers } from './hand-overs.js';
+import { defineSlotMigrations } from './slot-migrations.js';
 
 /** The node waits up to `--timeout` for the replicas. The CLI waits this much longer for the node's response. */
-const ANSWER_MS = 2_000;
+const REPLY_MS = 2_000;
 
 const EACH_SHARD = { timeoutMs: 60_000, timeoutHelp: 'how long to wait for each shard' };
 
@@ -62,7 +62,7 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
       watches: true,
     })
     .argument('<SHARD>', "the shard's id", shardNumber);
-  defineHandOvers(shard, cluster);
+  defineSlotMigrations(shard, cluster);
   cluster
     .define(
       shard.command('migrate').description('move a replica from one node to another without downtime'),
@@ -78,8 +78,8 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
     .define(
       shard.command('transfer').description("transfer a shard's leadership to another replica"),
       async (run, group: number, { to = 0 }: { to?: number }) => {
-        const answer = await run.call('transfer', { group, node: to, forwarded: false });
-        run.print(answer, [`node ${answer.leader} now leads shard ${group} (took ${answer.tookMs} ms)`]);
+        const reply = await run.call('transfer', { group, node: to, forwarded: false });
+        run.print(reply, [`node ${reply.leader} now leads shard ${group} (took ${reply.tookMs} ms)`]);
       },
       { examples: ['quorate shard transfer 5 --to 2'] },
     )
@@ -198,29 +198,29 @@ function defineVerify(verify: Command, cluster: ClusterCommands): void {
     .define(
       verify,
       async (run, which: number | 'all') => {
-        const answers: VerifyResponse[] = [];
+        const replies: VerifyResponse[] = [];
         const shards = await shardsOf(run, which);
         const progress = new ShardProgress(run, shards.length);
         for (const group of shards) {
           const asked = verifyOne(run, group, which === 'all');
-          const answer = await progress.next(
+          const reply = await progress.next(
             unlessInterrupted(run.deps.tty, asked, () => verifyInterrupted(group)),
           );
-          if (typeof answer === 'string') run.printNote(answer);
+          if (typeof reply === 'string') run.printNote(reply);
           else {
-            answers.push(answer);
-            run.printLines(describeVerified(answer));
+            replies.push(reply);
+            run.printLines(describeVerified(reply));
           }
         }
-        const isAsked = answers.length === shards.length;
-        const isGood = isAsked && answers.every(isEqual);
+        const isAsked = replies.length === shards.length;
+        const isGood = isAsked && replies.every(isEqual);
         run.printData({
           equal: isGood,
-          complete: isAsked && answers.every(({ replicas }) => replicas.every(hasAnswered)),
-          shards: answers.map(({ group, ...rest }) => ({ id: group, ...rest })),
+          complete: isAsked && replies.every(({ replicas }) => replicas.every(hasReplied)),
+          shards: replies.map(({ group, ...rest }) => ({ id: group, ...rest })),
         });
         if (isGood) return EXIT.done;
-        return isAsked && !answers.some(isUnequal) ? EXIT.unreachable : EXIT.failed;
+        return isAsked && !replies.some(isUnequal) ? EXIT.unreachable : EXIT.failed;
       },
       {
         ...EACH_SHARD,
@@ -243,7 +243,7 @@ async function verifyOne(
 ): Promise<VerifyResponse | string> {
   const { timeoutMs } = run;
   try {
-    return await run.call('verify', { group, timeoutMs }, timeoutMs + ANSWER_MS);
+    return await run.call('verify', { group, timeoutMs }, timeoutMs + REPLY_MS);
   } catch (error) {
     if (!isOneOfAll || !QuorateError.is(error)) throw error;
     return `shard ${group}: not verified: ${error.message} (${error.code})`;
@@ -263,19 +263,19 @@ function isEqual({ replicas }: VerifyResponse): boolean {
 
 /** Whether any replica that responded differs from the others or is corrupt. */
 function isUnequal({ replicas }: VerifyResponse): boolean {
-  return replicas.some((replica) => hasAnswered(replica) && replica.verdict !== 'equal');
+  return replicas.some((replica) => hasReplied(replica) && replica.verdict !== 'equal');
 }
 
-function hasAnswered({ verdict }: ReplicaVerdict): boolean {
+function hasReplied({ verdict }: ReplicaVerdict): boolean {
   return verdict !== 'unreachable';
 }
 
 /** `equal at index 77` or `NOT equal at index 77`, plus the replicas that didn't respond. */
-function summaryOf(answer: VerifyResponse): string {
-  const { index, differsFrom, replicas } = answer;
-  const silent = replicas.filter((replica) => !hasAnswered(replica));
+function summaryOf(reply: VerifyResponse): string {
+  const { index, differsFrom, replicas } = reply;
+  const silent = replicas.filter((replica) => !hasReplied(replica));
   const since = differsFrom === 0 ? '' : `, different since index ${differsFrom}`;
-  const compared = `${isUnequal(answer) ? 'NOT equal' : 'equal'} at index ${index}${since}`;
+  const compared = `${isUnequal(reply) ? 'NOT equal' : 'equal'} at index ${index}${since}`;
   if (silent.length === 0) return compared;
   const number = silent.length === 1 ? 'one replica' : `${silent.length} replicas`;
   const names = silent.map(({ replica, node }) => `replica ${replica} on node ${node}`).join(', ');
@@ -283,8 +283,8 @@ function summaryOf(answer: VerifyResponse): string {
   return `${number} did not respond (${names}); ${others}`;
 }
 
-function describeVerified(answer: VerifyResponse): string[] {
-  const { group, replicas } = answer;
+function describeVerified(reply: VerifyResponse): string[] {
+  const { group, replicas } = reply;
   const rows = replicas.map((row) => [
     String(row.replica),
     String(row.node),
@@ -295,7 +295,7 @@ function describeVerified(answer: VerifyResponse): string[] {
     row.detail,
   ]);
   const header = ['replica', 'node', 'role', 'verdict', 'hash', 'items', ''];
-  return [`shard ${group}: ${summaryOf(answer)}`, ...indent(alignColumns([header, ...rows]))];
+  return [`shard ${group}: ${summaryOf(reply)}`, ...indent(alignColumns([header, ...rows]))];
 }
 
 const CHECKPOINT_HELP = `
@@ -305,9 +305,9 @@ second-newest checkpoint can be deleted. Outcomes:
   written      a new checkpoint is on disk
   current      the latest checkpoint was already up to date
   empty        the replica has never applied anything, so there is nothing to write
-  refused      the replica can't write a checkpoint; the last column shows why
+  rejected      the replica can't write a checkpoint; the last column shows why
   unreachable  the replica didn't respond in time; it may still be writing`;
-const CHECKPOINT_EXITS = `Exit codes: 0 success; 1 at least one replica refused or was unreachable;
+const CHECKPOINT_EXITS = `Exit codes: 0 success; 1 at least one replica rejected or was unreachable;
 ${OTHER_EXITS_HELP}`;
 
 /** `quorate shard checkpoint`: makes every replica of a shard write its state to disk now. */
@@ -318,22 +318,22 @@ function defineCheckpoint(checkpoint: Command, cluster: ClusterCommands): void {
       checkpoint,
       async (run, which: number | 'all') => {
         const { timeoutMs } = run;
-        const answers: CheckpointResponse[] = [];
+        const replies: CheckpointResponse[] = [];
         const shards = await shardsOf(run, which);
         const progress = new ShardProgress(run, shards.length);
         for (const group of shards) {
-          const answer = await progress.next(
-            run.call('checkpoint', { group, timeoutMs }, timeoutMs + ANSWER_MS, () =>
+          const reply = await progress.next(
+            run.call('checkpoint', { group, timeoutMs }, timeoutMs + REPLY_MS, () =>
               checkpointInterrupted(group),
             ),
           );
-          answers.push(answer);
-          run.printLines(describeCheckpoints(answer));
+          replies.push(reply);
+          run.printLines(describeCheckpoints(reply));
         }
-        const isDone = answers.every(({ replicas }) => replicas.every(isGood));
+        const isDone = replies.every(({ replicas }) => replicas.every(isGood));
         run.printData({
           done: isDone,
-          shards: answers.map(({ group, ...rest }) => ({ id: group, ...rest })),
+          shards: replies.map(({ group, ...rest }) => ({ id: group, ...rest })),
         });
         return isDone ? EXIT.done : EXIT.failed;
       },
@@ -355,7 +355,7 @@ function checkpointInterrupted(group: number): QuorateError {
 }
 
 function isGood({ outcome }: CheckpointRow): boolean {
-  return outcome !== 'refused' && outcome !== 'unreachable';
+  return outcome !== 'rejected' && outcome !== 'unreachable';
 }
 
 function describeCheckpoints({ group, replicas }: CheckpointResponse): string[] {

@@ -49,23 +49,23 @@ const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
 ]);
 
 async function showStatus(run: CommandRun): Promise<number> {
-  let answer: ClusterResponse;
+  let reply: ClusterResponse;
   try {
-    answer = await run.call('cluster', { forwarded: false });
+    reply = await run.call('cluster', { forwarded: false });
   } catch (error) {
     if (!QuorateError.is(error) || !NO_COORDINATOR.has(error.code)) throw error;
     return showWithoutCoordinator(run, error);
   }
-  const outage = outageOfCluster(answer);
-  const problems = problemsOf(answer);
-  const storage = isInMemory(answer.clusterId) ? 'memory' : 'disk';
-  run.print({ ...answer, storage, plans: answer.plans.map(planData), problems }, [
+  const outage = outageOfCluster(reply);
+  const problems = problemsOf(reply);
+  const storage = isInMemory(reply.clusterId) ? 'memory' : 'disk';
+  run.print({ ...reply, storage, plans: reply.plans.map(planData), problems }, [
     ...(outage === null ? [] : describeOutage(outage)),
-    summary(answer),
+    summary(reply),
     ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
-    ...describeReadOnly(answer, Date.now()),
+    ...describeReadOnly(reply, Date.now()),
     ...problems.map((problem) => `! ${problem}`),
-    ...describeCluster(answer, run.deps.tty.width),
+    ...describeCluster(reply, run.deps.tty.width),
   ]);
   return EXIT.done;
 }
@@ -80,7 +80,7 @@ async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Pro
     membersKnownTo(status).map(async ({ id, grpc }) => ({
       id,
       address: grpc,
-      isAlive: id === status.nodeId || (await answers(run, id, grpc)),
+      isAlive: id === status.nodeId || (await replies(run, id, grpc)),
     })),
   );
   const down = nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id);
@@ -100,7 +100,7 @@ async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Pro
   return EXIT.failed;
 }
 
-async function answers(run: CommandRun, id: number, address: string): Promise<boolean> {
+async function replies(run: CommandRun, id: number, address: string): Promise<boolean> {
   const status = await orFailure(run.at(address).call('status', {}, PROBE_MS));
   return QuorateError.is(status) ? isAccessError(status) : status.nodeId === id;
 }

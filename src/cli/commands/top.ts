@@ -69,9 +69,9 @@ async function beginLoads(run: CommandRun): Promise<(frame: CommandRun) => Promi
   let before = await readPages(run, await run.call('cluster', { forwarded: false }));
   await run.deps.tty.sleep(EVERY_MS);
   return async (frame) => {
-    const answer = await frame.call('cluster', { forwarded: false });
-    const now = await readPages(frame, answer);
-    show(frame, answer, before, now);
+    const reply = await frame.call('cluster', { forwarded: false });
+    const now = await readPages(frame, reply);
+    show(frame, reply, before, now);
     before = now;
   };
 }
@@ -89,14 +89,14 @@ async function readPages({ deps }: CommandRun, { nodes }: ClusterResponse): Prom
   return pages;
 }
 
-function show(run: CommandRun, answer: ClusterResponse, before: Pages, now: Pages): void {
+function show(run: CommandRun, reply: ClusterResponse, before: Pages, now: Pages): void {
   const loads = [...now].map(([id, page]) => loadOf(id, before.get(id) ?? page, page));
   loads.sort((a, b) => a.id - b.id);
-  const ids = answer.nodes.filter(({ state }) => state !== 'removed').map(({ id }) => id);
-  const plans = answer.plans.filter((plan) => !isOver(plan));
-  const problems = problemsOf(answer);
+  const ids = reply.nodes.filter(({ state }) => state !== 'removed').map(({ id }) => id);
+  const plans = reply.plans.filter((plan) => !isOver(plan));
+  const problems = problemsOf(reply);
   const rate = loads.reduce((sum, load) => sum + load.operationsPerSecond, 0);
-  run.print({ clusterId: answer.clusterId, nodes: loads, plans: plans.map(planData), problems }, [
+  run.print({ clusterId: reply.clusterId, nodes: loads, plans: plans.map(planData), problems }, [
     `${rate} ops/s, ${count(ids.length, 'node')}, ${count(plans.length, 'plan')} running`,
     ...problems.map((problem) => `! ${problem}`),
     ...describeLoads(ids, loads),
@@ -192,17 +192,17 @@ const SEARCH_CALLS_MAX = 200;
 async function showTopKeys(run: CommandRun, limit: number, waitsForSearch: boolean): Promise<void> {
   const ask = (): Promise<TopKeysResponse> =>
     run.call('topKeys', { limit, withBigKeys: true, forwarded: false });
-  let answer = await ask();
-  for (let calls = 1; waitsForSearch && isSearching(answer) && calls < SEARCH_CALLS_MAX; calls++) {
-    run.printNote(searchText(answer));
-    answer = await ask();
+  let reply = await ask();
+  for (let calls = 1; waitsForSearch && isSearching(reply) && calls < SEARCH_CALLS_MAX; calls++) {
+    run.printNote(searchText(reply));
+    reply = await ask();
   }
   const named = ({ key, ...row }: HotKey | BigKey): object => ({ ...fieldOf('key', key), ...row });
-  run.print({ ...answer, hot: answer.hot.map(named), big: answer.big.map(named) }, [
-    ...describeHot(answer),
+  run.print({ ...reply, hot: reply.hot.map(named), big: reply.big.map(named) }, [
+    ...describeHot(reply),
     '',
-    ...describeBig(answer),
-    ...silentNodeLines(answer.silentNodes),
+    ...describeBig(reply),
+    ...silentNodeLines(reply.silentNodes),
   ]);
 }
 
@@ -230,9 +230,9 @@ function describeHot({ isSampling, windowMs, reads, writes, hot }: TopKeysRespon
   ];
 }
 
-function describeBig(answer: TopKeysResponse): string[] {
-  const { big, totalKeys } = answer;
-  const title = isSearching(answer) ? searchText(answer) : `big keys, out of ${count(totalKeys, 'key')}`;
+function describeBig(reply: TopKeysResponse): string[] {
+  const { big, totalKeys } = reply;
+  const title = isSearching(reply) ? searchText(reply) : `big keys, out of ${count(totalKeys, 'key')}`;
   const ttlText = (expiresMs: number): string =>
     expiresMs === 0 ? '-' : durationText(Math.max(0, expiresMs - Date.now()));
   const rows = big.map((row) => [

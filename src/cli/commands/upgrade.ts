@@ -39,9 +39,9 @@ export function define(upgrade: Command, { cluster }: CommandSetup): void {
 }
 
 async function showUpgrade(run: CommandRun): Promise<void> {
-  const answer = await run.call('upgrade', { action: 'status' });
-  const behind = await findShardsBehind(run, answer);
-  run.print({ ...asJson(answer), ...behind }, [...describeUpgrade(answer), ...describeShardsBehind(behind)]);
+  const reply = await run.call('upgrade', { action: 'status' });
+  const behind = await findShardsBehind(run, reply);
+  run.print({ ...asJson(reply), ...behind }, [...describeUpgrade(reply), ...describeShardsBehind(behind)]);
 }
 
 async function finishUpgrade(run: CommandRun): Promise<void> {

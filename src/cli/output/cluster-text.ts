@@ -9,7 +9,7 @@ import {
   secretProblemsOf,
 } from '../../operations/node-status.js';
 import {
-  handOverText,
+  slotMigrationText,
   isMoveFinished,
   isOver,
   planName,
@@ -19,7 +19,7 @@ import {
 import { bytesText, count, durationText, keysText, rangesText, shardName } from '../../operations/text.js';
 import type {
   ClusterResponse,
-  HandOverInfo,
+  SlotMigrationInfo,
   MoveInfo,
   NodeInfo,
   PlanInfo,
@@ -60,7 +60,7 @@ export function describeShards({ shards, plans }: Pick<ClusterResponse, 'shards'
     ]);
   const empty = shards.filter((shard) => !hasSlots(shard)).map(({ id }) => id);
   const filling = plans.find((plan) => !isOver(plan) && plan.kind === 'split' && plan.state !== 'aborting');
-  const target = empty.find((id) => id === filling?.handOver?.target);
+  const target = empty.find((id) => id === filling?.slotMigration?.target);
   const unused = empty.filter((id) => id !== target);
   const [noun, verb] = unused.length === 1 ? ['shard', 'has'] : ['shards', 'have'];
   return [
@@ -80,8 +80,8 @@ export function planData({ moves, ...plan }: PlanInfo): unknown {
 }
 
 export function describePlan(plan: PlanInfo): string[] {
-  const { moves, note, handOver } = plan;
-  if (handOver !== undefined) return describeHandOver(plan, handOver);
+  const { moves, note, slotMigration } = plan;
+  if (slotMigration !== undefined) return describeSlotMigration(plan, slotMigration);
   const bytes = moves.reduce((sum, move) => sum + move.totalBytes, 0);
   const size = bytes === 0 ? '' : `, ${bytesText(bytes)}`;
   // Only a preview (id 0) shows a time estimate here. For a running plan, the progress line shows it.
@@ -95,41 +95,45 @@ export function describePlan(plan: PlanInfo): string[] {
   ];
 }
 
-/** A one-line description of a hand-over (a transfer of keys between shards) that hasn't started. */
-export function previewLine(kind: string, handOver: HandOverInfo): string {
-  const { nodes, totalKeys: keys, totalBytes: bytes } = handOver;
+/** A one-line description of a slot migration (a transfer of keys between shards) that hasn't started. */
+export function previewLine(kind: string, slotMigration: SlotMigrationInfo): string {
+  const { nodes, totalKeys: keys, totalBytes: bytes } = slotMigration;
   const where = nodes.length === 0 ? '' : ` on node${nodes.length === 1 ? '' : 's'} ${nodes.join(', ')}`;
-  return `${kind}: would move ${handOverText(handOver)}${where}: about ${keysText({ keys, bytes })}`;
+  return `${kind}: would move ${slotMigrationText(slotMigration)}${where}: about ${keysText({ keys, bytes })}`;
 }
 
-function describeHandOver(plan: PlanInfo, handOver: HandOverInfo): string[] {
-  if (plan.id === 0) return [previewLine(plan.kind, handOver)];
-  const { phase, nodes, attempts, note, sentKeys, pausedMs } = handOver;
+function describeSlotMigration(plan: PlanInfo, slotMigration: SlotMigrationInfo): string[] {
+  if (plan.id === 0) return [previewLine(plan.kind, slotMigration)];
+  const { phase, nodes, attempts, note, sentKeys, pausedMs } = slotMigration;
   const rows = [
     ['reason', plan.note],
     ['nodes', nodes.join(', ')],
     ['phase', isOver(plan) ? '' : phase],
-    ['copied', sentKeys === 0 ? '' : copiedText(handOver)],
+    ['copied', sentKeys === 0 ? '' : copiedText(slotMigration)],
     ['attempts', attempts > 1 ? String(attempts) : ''],
     ['paused for', pausedMs === 0 ? '' : `${pausedMs} ms`],
     ['note', note],
   ].filter(([, value]) => value !== '');
-  return [`${planName(plan)}: ${plan.state}, ${handOverText(handOver)}`, ...indent(alignColumns(rows))];
+  return [
+    `${planName(plan)}: ${plan.state}, ${slotMigrationText(slotMigration)}`,
+    ...indent(alignColumns(rows)),
+  ];
 }
 
-function copiedText({ sentKeys, sentBytes, totalBytes, isCommitted }: HandOverInfo): string {
+function copiedText({ sentKeys, sentBytes, totalBytes, isCommitted }: SlotMigrationInfo): string {
   const total = isCommitted || totalBytes <= sentBytes ? '' : ` of about ${bytesText(totalBytes)}`;
   return `${count(sentKeys, 'key')}, ${bytesText(sentBytes)}${total}`;
 }
 
 /** The final line printed by a command that waited for a plan to finish. */
 export function outcomeLine(plan: PlanInfo): string {
-  const { handOver } = plan;
+  const { slotMigration } = plan;
   const line = `${planName(plan)}: ${plan.state}`;
-  if (handOver === undefined) return line;
-  if (!handOver.isCommitted) return `${line}, no keys were moved${handOver.note && `: ${handOver.note}`}`;
-  const pause = handOver.pausedMs === 0 ? '' : `, with a pause of ${handOver.pausedMs} ms`;
-  return `${line}, moved ${handOverText(handOver)}${pause}`;
+  if (slotMigration === undefined) return line;
+  if (!slotMigration.isCommitted)
+    return `${line}, no keys were moved${slotMigration.note && `: ${slotMigration.note}`}`;
+  const pause = slotMigration.pausedMs === 0 ? '' : `, with a pause of ${slotMigration.pausedMs} ms`;
+  return `${line}, moved ${slotMigrationText(slotMigration)}${pause}`;
 }
 
 function rowOf(move: MoveInfo): string[] {
@@ -163,7 +167,7 @@ export function progressLine(
   plan: PlanInfo,
   { columns = 0, leftMs: estimatedMs = 0 }: ProgressLineOptions = {},
 ): string {
-  const { moves, handOver } = plan;
+  const { moves, slotMigration } = plan;
   const sum = (of: (move: MoveInfo) => number): number => moves.reduce((total, move) => total + of(move), 0);
   const sent = sentShare(plan);
   const filled = Math.floor(sent * BAR_COLUMNS);
@@ -173,7 +177,7 @@ export function progressLine(
   // A move has its own estimate once it has started. Until all have started, use the caller's estimate.
   const isAllBegun = moves.every(({ phase }) => phase !== 'planned');
   const leftMs =
-    isAllBegun && handOver === undefined ? Math.max(0, ...open.map((move) => move.leftMs)) : estimatedMs;
+    isAllBegun && slotMigration === undefined ? Math.max(0, ...open.map((move) => move.leftMs)) : estimatedMs;
   // A move that has sent everything still reports its last rate, so ignore that rate.
   const rate = sum(({ phase, bytesPerSecond }) => (SENT_PHASES.has(phase) ? 0 : bytesPerSecond));
   const behind = open.reduce((total, move) => total + move.entriesBehind, 0);
@@ -182,9 +186,9 @@ export function progressLine(
     ...(plan.state === 'running' ? [] : [plan.state]),
     ...(leftMs === 0 ? [] : [`${durationText(leftMs)} left`]),
     ...(rate === 0 ? [] : [`${bytesText(rate)}/s`]),
-    handOver === undefined
+    slotMigration === undefined
       ? `${done} of ${count(moves.length, 'move')}${phasesOf(open)}`
-      : stepText(handOver),
+      : stepText(slotMigration),
     ...(sum((move) => move.totalBytes) === 0
       ? []
       : [`${bytesText(sum((move) => move.sentBytes))} of ${bytesText(sum((move) => move.totalBytes))}`]),
@@ -193,11 +197,11 @@ export function progressLine(
 }
 
 /** `copying, 1200 keys, 3.0 MiB of about 8.0 MiB` */
-function stepText(handOver: HandOverInfo): string {
-  const { phase, attempts, sentKeys, note } = handOver;
+function stepText(slotMigration: SlotMigrationInfo): string {
+  const { phase, attempts, sentKeys, note } = slotMigration;
   return [
     attempts > 1 ? `${phase} (attempt ${attempts})` : phase,
-    ...(sentKeys === 0 ? [] : [copiedText(handOver)]),
+    ...(sentKeys === 0 ? [] : [copiedText(slotMigration)]),
     ...(note === '' ? [] : [note]),
   ].join(', ');
 }

@@ -104,7 +104,7 @@ export interface ChaosRequest {
 }
 
 export type ChaosOutcome =
-  | { readonly kind: 'judged'; readonly result: { readonly passed: boolean } }
+  | { readonly kind: 'checked'; readonly result: { readonly passed: boolean } }
   | { readonly kind: 'usage' | 'failed'; readonly problem: string }
   | { readonly kind: 'interrupted' };
 

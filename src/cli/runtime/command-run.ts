@@ -120,14 +120,14 @@ export class CommandRun extends AdminClient {
 
   /**
    * Asks for confirmation before an action that is hard to undo, unless `--yes` was given. The lines from `preview` are
-   * shown first. Throws `REFUSED` if the answer is no, or if the session isn't interactive.
+   * shown first. Throws `REJECTED` if the answer is no, or if the session isn't interactive.
    */
   async confirm(what: string, preview?: () => Promise<readonly string[]>): Promise<void> {
     if (this.options.yes === true) return;
     const { ask } = this.deps.tty;
     if (ask === null) {
       throw new QuorateError(
-        'REFUSED',
+        'REJECTED',
         `${what}: nothing was changed, because there is no terminal to ask for confirmation`,
         {
           next: 'run the command again with --yes',
@@ -135,9 +135,9 @@ export class CommandRun extends AdminClient {
       );
     }
     if (preview !== undefined) (await preview()).forEach((line) => this.printNote(line));
-    const answer = await ask(`${what}. Continue? [y/N] `);
-    if (/^\s*y(es)?\s*$/i.test(answer)) return;
-    throw new QuorateError('REFUSED', 'not confirmed, so nothing was changed', {
+    const reply = await ask(`${what}. Continue? [y/N] `);
+    if (/^\s*y(es)?\s*$/i.test(reply)) return;
+    throw new QuorateError('REJECTED', 'not confirmed, so nothing was changed', {
       next: 'answer y, or pass --yes',
     });
   }

@@ -7,15 +7,15 @@ import { EXIT } from './exit-codes.js';
 
 const EXIT_BY_CODE: Partial<Record<ErrorReason, number>> = {
   INVALID_ARGUMENT: EXIT.usage,
-  REFUSED: EXIT.refused,
-  READ_ONLY: EXIT.refused,
-  ALREADY_INITIALIZED: EXIT.refused,
-  UNAUTHENTICATED: EXIT.refused,
-  PERMISSION_DENIED: EXIT.refused,
-  WRONG_CLUSTER: EXIT.refused,
-  NODE_REMOVED: EXIT.refused,
-  OLD_DATA_DIRECTORY: EXIT.refused,
-  UNSUPPORTED_VERSION: EXIT.refused,
+  REJECTED: EXIT.rejected,
+  READ_ONLY: EXIT.rejected,
+  ALREADY_INITIALIZED: EXIT.rejected,
+  UNAUTHENTICATED: EXIT.rejected,
+  PERMISSION_DENIED: EXIT.rejected,
+  WRONG_CLUSTER: EXIT.rejected,
+  NODE_REMOVED: EXIT.rejected,
+  OLD_DATA_DIRECTORY: EXIT.rejected,
+  UNSUPPORTED_VERSION: EXIT.rejected,
   DEADLINE_EXCEEDED: EXIT.unknown,
   OUTCOME_UNKNOWN: EXIT.unknown,
   UNAVAILABLE: EXIT.unreachable,
@@ -26,7 +26,7 @@ const MAY_HAVE_APPLIED =
 
 const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   INVALID_ARGUMENT: 'check the names with `quorate status`, and the usage with --help',
-  REFUSED: 'nothing was changed; `quorate status` shows the state of the cluster',
+  REJECTED: 'nothing was changed; `quorate status` shows the state of the cluster',
   ALREADY_INITIALIZED: '`quorate status` shows the cluster',
   NOT_INITIALIZED: 'run `quorate init` to create a cluster from the waiting nodes',
   UNSUPPORTED_VERSION: '`quorate upgrade status` shows which versions the nodes support',

@@ -75,7 +75,7 @@ function select(cluster: ClusterResponse, { hosts, undrains }: NodeSelection): S
   if (unknown.length > 0) {
     const known = [...new Set(members.map(hostOf))].join(', ');
     throw new QuorateError(
-      'REFUSED',
+      'REJECTED',
       `no node advertises ${unknown.join(', ')}; the nodes' hosts are ${known}`,
       {
         next: 'nothing was changed; fix the hosts in --all-except, or wait until each has a node in the cluster',
@@ -87,7 +87,7 @@ function select(cluster: ClusterResponse, { hosts, undrains }: NodeSelection): S
   const left = new Set(serving.map(({ labels, addresses }) => machineOf(labels, addresses.peer))).size;
   if (left < cluster.replicas) {
     const what = `only ${count(left, 'node')} would remain in service, but each shard needs ${count(cluster.replicas, 'replica')}`;
-    throw new QuorateError('REFUSED', what, {
+    throw new QuorateError('REJECTED', what, {
       next: 'nothing was changed; keep more nodes, or lower the replicas setting first',
     });
   }
@@ -115,7 +115,7 @@ class NodePlans {
       ({ id, state }) => this.plans.has(id) && (state === 'aborting' || state === 'aborted'),
     );
     if (aborted !== undefined)
-      throw new QuorateError('REFUSED', `${planName(aborted)} was aborted`, { next: SEE_PLANS });
+      throw new QuorateError('REJECTED', `${planName(aborted)} was aborted`, { next: SEE_PLANS });
     // A node that is no longer listed is done, because the cluster drops a node only once it has no replicas.
     const pending = cluster.nodes.filter(
       (node) => this.nodes.some(({ id }) => id === node.id) && !this.isDone(cluster, node),
@@ -139,7 +139,7 @@ class NodePlans {
     if (!QuorateError.is(response)) return response.plan;
     // A rejection may be temporary: the coordinator may have just started a plan of its own, or just dropped the node
     // from the member list.
-    const isRejected = response.code === 'REFUSED' || response.code === 'INVALID_ARGUMENT';
+    const isRejected = response.code === 'REJECTED' || response.code === 'INVALID_ARGUMENT';
     const rejections = (this.rejections.get(node) ?? 0) + 1;
     if (!isRejected || rejections > REJECTIONS_MAX) throw response;
     this.rejections.set(node, rejections);

@@ -30,13 +30,13 @@ export async function requestPlan(
   const ask = (isDry: boolean): Promise<ManageResponse> =>
     run.call('manage', { ...request, dryRun: isDry, forwarded: false });
   if (danger !== undefined && !dryRun) {
-    await run.confirm(danger, async () => describeAnswer(await ask(true), nothingToMove));
+    await run.confirm(danger, async () => describeReply(await ask(true), nothingToMove));
   }
-  const answer = await ask(dryRun);
-  const { plan, problems, losses } = answer;
+  const reply = await ask(dryRun);
+  const { plan, problems, losses } = reply;
   if (plan === null || dryRun || !(run.options.wait ?? follows)) {
     const data = { plan: plan === null ? null : planData(plan), problems, losses };
-    run.print(data, describeAnswer(answer, nothingToMove));
+    run.print(data, describeReply(reply, nothingToMove));
     return EXIT.done;
   }
   problems.forEach((problem) => run.printNote(notPossible(problem)));
@@ -54,7 +54,7 @@ export async function waitForPlan(
   return ended.state === 'done' ? EXIT.done : EXIT.failed;
 }
 
-function describeAnswer(
+function describeReply(
   { plan, problems, losses = [] }: ManageResponse,
   nothingToMove: string,
 ): readonly string[] {
@@ -86,7 +86,7 @@ export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanI
   const beganMs = tty.monoMs();
   const timeoutMs = run.options.timeout ?? Infinity;
   const progress = new PlanProgress(run);
-  let answeredMs = beganMs;
+  let repliedMs = beganMs;
   let pollMs = FIRST_POLL_MS;
   let latest = plan;
   const interrupt = new Interrupt(tty);
@@ -100,9 +100,9 @@ export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanI
       pollMs = Math.min(POLL_MS_MAX, pollMs * 2);
       const found = await findPlan(run, plan.id);
       if (found !== null) {
-        answeredMs = tty.monoMs();
+        repliedMs = tty.monoMs();
         latest = found;
-      } else if (tty.monoMs() - answeredMs > SILENCE_MS_MAX)
+      } else if (tty.monoMs() - repliedMs > SILENCE_MS_MAX)
         throw stoppedWaiting(plan, 'the coordinator is not responding');
     }
     return latest;
@@ -187,9 +187,9 @@ class PlanProgress {
       tty.showProgress(line.slice(0, tty.columns - 1));
       return;
     }
-    const { moves, handOver } = plan;
-    const phases = handOver
-      ? `${handOver.phase} ${handOver.attempts}`
+    const { moves, slotMigration } = plan;
+    const phases = slotMigration
+      ? `${slotMigration.phase} ${slotMigration.attempts}`
       : moves.map(({ phase }) => phase).join();
     if (phases === this.phases && nowMs - this.shownMs < LINE_MS) return;
     this.phases = phases;

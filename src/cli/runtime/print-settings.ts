@@ -13,7 +13,7 @@ export async function printSettings(
   const read = await deps.readSettings(request);
   if (!read.ok) {
     const next = 'fix the problems above; `quorate server --help` lists the settings';
-    const code = read.reason === 'usage' ? 'INVALID_ARGUMENT' : 'REFUSED';
+    const code = read.reason === 'usage' ? 'INVALID_ARGUMENT' : 'REJECTED';
     throw new QuorateError(code, read.problems.join('\n  '), { next });
   }
   read.loaded.warnings.forEach((warning) => deps.printError(`quorate: ${warning}`));

@@ -40,30 +40,30 @@ export function progressPrinter({ tty, printError }: CliDeps, isJson = false): O
 }
 
 /**
- * Waits for `answer` and returns it. On a terminal, `line` is redrawn until then, and is cleared afterward. Without a
+ * Waits for `reply` and returns it. On a terminal, `line` is redrawn until then, and is cleared afterward. Without a
  * terminal, the line is printed once, except with `--json`.
  */
 export async function showProgress<T>(
   run: CommandRun,
-  answer: Promise<T>,
+  reply: Promise<T>,
   beganMs: number,
   line: () => string,
 ): Promise<T> {
   const { tty } = run.deps;
-  const isSettled = answer.then(
+  const isSettled = reply.then(
     () => true,
     () => true,
   );
   const settlesWithin = (ms: number): Promise<boolean> =>
     Promise.race([isSettled, tty.sleep(ms).then(() => false)]);
   const quietMs = beganMs + QUIET_MS - tty.monoMs();
-  if (quietMs > 0 && (await settlesWithin(quietMs))) return answer;
+  if (quietMs > 0 && (await settlesWithin(quietMs))) return reply;
   if (tty.columns > 0) {
     do tty.showProgress(line().slice(0, tty.columns - 1));
     while (!(await settlesWithin(REDRAW_MS)));
     tty.showProgress('');
   } else if (run.options.json !== true) run.printNote(line());
-  return answer;
+  return reply;
 }
 
 /** Shows the progress of a command that handles one shard at a time. */
@@ -79,7 +79,7 @@ export class ShardProgress {
   }
 
   /** Waits for the next shard's response and returns it. */
-  async next<T>(answer: Promise<T>): Promise<T> {
+  async next<T>(reply: Promise<T>): Promise<T> {
     const { tty } = this.run.deps;
     const eachMs = this.done === 0 ? 0 : (tty.monoMs() - this.beganMs) / this.done;
     const endMs = this.beganMs + eachMs * this.total;
@@ -89,7 +89,7 @@ export class ShardProgress {
       const leftMs = endMs - tty.monoMs();
       return `shard ${this.done + 1} of ${this.total}${leftMs > 0 ? `, ${durationText(leftMs)} left` : ''}`;
     };
-    const result = await showProgress(this.run, answer, this.beganMs, line);
+    const result = await showProgress(this.run, reply, this.beganMs, line);
     this.done++;
     return result;
   }

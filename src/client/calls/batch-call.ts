@@ -46,10 +46,10 @@ export interface BatchCallDeps<T> {
   readonly timers: Timers;
   readonly routes: RouteTable;
   /**
-   * Passes an item to the dispatcher, or throws. `hasAnswered` is true if the item's shard has responded to an earlier
+   * Passes an item to the dispatcher, or throws. `hasReplied` is true if the item's shard has responded to an earlier
    * item.
    */
-  submit(call: Call<T>, timeoutMs: number, hasAnswered: boolean): void;
+  submit(call: Call<T>, timeoutMs: number, hasReplied: boolean): void;
   onProgress(progress: { done: number; failed: number; total: number }): void;
   /** Called when no items are left to submit. */
   onDrained(): void;
@@ -60,7 +60,7 @@ export interface BatchCallDeps<T> {
 interface ShardWindow {
   readonly shard: GroupId;
   openCount: number;
-  hasAnswered: boolean;
+  hasReplied: boolean;
 }
 
 export class BatchCall<T> {
@@ -79,9 +79,9 @@ export class BatchCall<T> {
   ) {
     this.waiting = new KeyList(items.keys, deps.routes);
     for (const shard of this.waiting.shards)
-      this.windows.set(shard, { shard, openCount: 0, hasAnswered: false });
+      this.windows.set(shard, { shard, openCount: 0, hasReplied: false });
     this.results = new Array<ItemResult<T>>(items.keys.length);
-    this.beganAt = batch.answeredAt;
+    this.beganAt = batch.repliedAt;
   }
 
   /** The number of items not yet passed to the dispatcher. */
@@ -158,8 +158,8 @@ export class BatchCall<T> {
   }
 
   private remainingMs(): number {
-    const { isForAll, answeredAt, timeoutMs } = this.batch;
-    return (isForAll ? this.beganAt : answeredAt) + timeoutMs - this.deps.clock.monoMs();
+    const { isForAll, repliedAt, timeoutMs } = this.batch;
+    return (isForAll ? this.beganAt : repliedAt) + timeoutMs - this.deps.clock.monoMs();
   }
 
   private submit(item: number): void {
@@ -167,7 +167,7 @@ export class BatchCall<T> {
     const call = this.items.callOf(item);
     const end = (result: ItemResult<T>): void => {
       window.openCount--;
-      window.hasAnswered ||= result.ok;
+      window.hasReplied ||= result.ok;
       this.settle(item, result);
       this.scheduleFill();
     };
@@ -176,7 +176,7 @@ export class BatchCall<T> {
     call.settleWith((value) => end({ ok: true, value }), fail);
     window.openCount++;
     try {
-      this.deps.submit(call, this.remainingMs(), window.hasAnswered);
+      this.deps.submit(call, this.remainingMs(), window.hasReplied);
     } catch (error) {
       fail(error);
     }

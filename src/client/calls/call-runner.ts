@@ -54,12 +54,12 @@ export class CallRunner {
     try {
       return this.start(name, options, make());
     } catch (error) {
-      return this.refuse(name, error);
+      return this.reject(name, error);
     }
   }
 
   /**
-   * Like `run`, for a call that is already built. The most frequently used client methods call `start` and `refuse`
+   * Like `run`, for a call that is already built. The most frequently used client methods call `start` and `reject`
    * directly, which saves the `make` closure.
    */
   start<T>(name: string, options: CallOptions | undefined, call: Call<T>): Promise<T> {
@@ -80,7 +80,7 @@ export class CallRunner {
   }
 
   /** Rejects a call whose arguments are invalid. Traces and listeners see it like any other call. */
-  refuse(name: string, error: unknown): Promise<never> {
+  reject(name: string, error: unknown): Promise<never> {
     return this.observe(name, this.deps.tracer?.begin(name) ?? null, Promise.reject(error));
   }
 
@@ -99,14 +99,14 @@ export class CallRunner {
       const items = make();
       if (items.keys.length === 0) return resolve([]);
       items.callOf(0); // validates the options
-      const batch = { timeoutMs, isForAll: options?.deadline !== undefined, answeredAt: clock.monoMs() };
+      const batch = { timeoutMs, isForAll: options?.deadline !== undefined, repliedAt: clock.monoMs() };
       const batchCall: BatchCall<T> = new BatchCall(items, batch, {
         ...{ clock, timers, routes: dispatcher.routes, resolve, reject },
-        submit: (call, remainingMs, hasAnswered) => {
+        submit: (call, remainingMs, hasReplied) => {
           if (signal?.aborted === true) throw signal.reason;
           // If this item's shard has responded to an earlier item of the batch, send the item even if the shard's
           // circuit breaker is open. Instead of failing fast, the item then has until its deadline to get a response.
-          if (hasAnswered) breakers?.admit(call);
+          if (hasReplied) breakers?.admit(call);
           else if (!this.admit(call)) return;
           for (const earlier of this.batchCalls) {
             if (earlier === batchCall) break;
@@ -152,9 +152,9 @@ export class CallRunner {
 
   /** Returns false if a circuit breaker rejects the call. */
   private admit(call: Call<unknown>): boolean {
-    const refusal = this.deps.breakers?.admit(call) ?? null;
-    if (refusal !== null) this.failSoon(call, refusal);
-    return refusal === null;
+    const rejection = this.deps.breakers?.admit(call) ?? null;
+    if (rejection !== null) this.failSoon(call, rejection);
+    return rejection === null;
   }
 
   /**

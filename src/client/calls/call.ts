@@ -7,13 +7,13 @@ import {
   type OperationKind,
 } from '../../codec/cache/index.js';
 import type { AbortSignals, AbortSource } from './waits.js';
-import { NO_KEYS, type ClientOperation, type OperationAnswer } from '../connections/operation.js';
+import { NO_KEYS, type ClientOperation, type OperationReply } from '../connections/operation.js';
 
 /** Converts a response to the caller's result. If it throws, the call rejects. */
-export type AnswerReader<T> = (answer: OperationAnswer) => T;
+export type ReplyReader<T> = (reply: OperationReply) => T;
 
 export interface CallWatcher {
-  onAnswer(call: Call<unknown>): void;
+  onReply(call: Call<unknown>): void;
   /** The call's deadline passed without a response. */
   onLate(call: Call<unknown>): void;
 }
@@ -47,14 +47,14 @@ export class Call<T> implements ClientOperation {
   constructor(
     readonly kind: OperationKind,
     readonly key: Uint8Array,
-    public read: AnswerReader<T>,
+    public read: ReplyReader<T>,
   ) {}
 
   /** Transforms this call's result. It modifies the call and returns it. */
   map<Mapped>(change: (result: T) => Mapped): Call<Mapped> {
     const { read } = this;
     const mapped = this as unknown as Call<Mapped>;
-    mapped.read = (answer) => change(read(answer));
+    mapped.read = (reply) => change(read(reply));
     return mapped;
   }
 
@@ -84,13 +84,13 @@ export class Call<T> implements ClientOperation {
     });
   }
 
-  onAnswer(answer: OperationAnswer): void {
+  onReply(reply: OperationReply): void {
     this.isSettled = true;
     this.stopListening?.();
-    this.watcher?.onAnswer(this);
+    this.watcher?.onReply(this);
     let result: T;
     try {
-      result = this.read(answer);
+      result = this.read(reply);
     } catch (error) {
       this.reject?.(error);
       return;

@@ -43,7 +43,7 @@ export class ShardBreakers implements CallWatcher {
   private readonly open = new Map<GroupId, QuorateError>();
   private readonly probing = new Set<GroupId>();
   /** The shards that have responded to a call since their last probe started. */
-  private readonly answering = new Set<GroupId>();
+  private readonly replying = new Set<GroupId>();
   private probedAt: MonoMs = -Infinity;
   private lastCall: Call<unknown> | null = null;
   private cancelCheck: CancelTimer | null = null;
@@ -55,8 +55,8 @@ export class ShardBreakers implements CallWatcher {
     if (this.open.size > 0) {
       // A stale read needs only a reachable node, not a leader.
       const mayPass = call.consistency === Consistency.stale && this.deps.dispatcher.isConnected;
-      const refusal = this.open.get(this.shardOf(call.key));
-      if (refusal !== undefined) return mayPass ? null : refusal;
+      const rejection = this.open.get(this.shardOf(call.key));
+      if (rejection !== undefined) return mayPass ? null : rejection;
     }
     call.watcher = this;
     this.lastCall = call;
@@ -64,8 +64,8 @@ export class ShardBreakers implements CallWatcher {
     return null;
   }
 
-  onAnswer({ key, consistency }: Call<unknown>): void {
-    if (this.probing.size > 0 && consistency !== Consistency.stale) this.answering.add(this.shardOf(key));
+  onReply({ key, consistency }: Call<unknown>): void {
+    if (this.probing.size > 0 && consistency !== Consistency.stale) this.replying.add(this.shardOf(key));
   }
 
   onLate(call: Call<unknown>): void {
@@ -114,15 +114,15 @@ export class ShardBreakers implements CallWatcher {
   private probe(shard: GroupId, key: Uint8Array, failures: number): void {
     const { dispatcher, deadlineMs } = this.deps;
     const call = new Call(OperationKind.get, key, () => undefined);
-    this.answering.delete(shard);
+    this.replying.delete(shard);
     call.isProbe = call.ttlOnly = true;
     call.consistency = Consistency.follower;
     call.settleWith(
-      () => this.onAnswered(shard),
+      () => this.onReplied(shard),
       (error) => {
         // After a split or merge, the key may no longer belong to this shard.
-        if (!isUnavailable(error) || this.answering.has(shard) || this.shardOf(key) !== shard)
-          return this.onAnswered(shard);
+        if (!isUnavailable(error) || this.replying.has(shard) || this.shardOf(key) !== shard)
+          return this.onReplied(shard);
         if (failures + 1 === FAILURES_TO_OPEN) this.onAway(shard, error);
         this.probe(shard, key, failures + 1);
       },
@@ -146,7 +146,7 @@ export class ShardBreakers implements CallWatcher {
     this.deps.events.emit('unavailable', { shard, error });
   }
 
-  private onAnswered(shard: GroupId): void {
+  private onReplied(shard: GroupId): void {
     this.probing.delete(shard);
     if (this.open.delete(shard)) this.deps.events.emit('available', { shard });
   }

@@ -87,14 +87,14 @@ export class CollectionKey<T> {
   write<Result>(command: CollectionCommand<Result>): Promise<Result> {
     const { method, options, result, otherKey } = command;
     const keys = [this.key];
-    const answer = this.runner.run(method, options, () => {
+    const reply = this.runner.run(method, options, () => {
       const call = this.callOf(command, CALL_OPTIONS).map((reply) => resultOfWrite(reply, result));
       if (otherKey !== undefined) keys.push(encodeKey(otherKey));
       call.otherKeys = keys.slice(1).filter((key) => !equalBytes(key, this.key));
       this.onWrite(keys, false);
       return call;
     });
-    return answer.finally(() => this.onWrite(keys, true));
+    return reply.finally(() => this.onWrite(keys, true));
   }
 
   /** Runs HSCAN, SSCAN or ZSCAN to completion. `itemsIn` converts the elements of one page. */

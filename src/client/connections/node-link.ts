@@ -19,7 +19,7 @@ const REOPEN_MS_MAX = 1000;
  * The server gets an earlier deadline than the client's own, so that its response arrives in time. This is the largest
  * difference between the two.
  */
-const ANSWER_MS = 50;
+const REPLY_MS = 50;
 /** The largest deadline that fits into the request header. */
 const DEADLINE_MS_MAX = 0xffffffff;
 /**
@@ -201,7 +201,7 @@ export class NodeLink {
 
   /**
    * Adds an operation to the message that `flush` sends. `leftMs` is the time until its deadline. `sequence` and
-   * `lowestUnanswered` apply only to a write in a session (see `RequestHeader` in cache.proto). See
+   * `lowestPending` apply only to a write in a session (see `RequestHeader` in cache.proto). See
    * `PipelineRequestWriter.inShard` for `shard` and `isResolve`.
    */
   add(
@@ -211,7 +211,7 @@ export class NodeLink {
     mapVersion: number,
     session: SessionMessage | null = null,
     sequence = 0,
-    lowestUnanswered = 0,
+    lowestPending = 0,
     shard = 0,
     isResolve = false,
   ): void {
@@ -228,7 +228,7 @@ export class NodeLink {
       this.setSession(session);
       this.writer.begin(this.header);
     }
-    if (session !== null) this.writer.inSession(sequence, lowestUnanswered);
+    if (session !== null) this.writer.inSession(sequence, lowestPending);
     this.writer.inShard(shard, isResolve);
     writeOperation(this.writer, id, operation);
     this.batchCount++;
@@ -280,13 +280,13 @@ export class NodeLink {
 }
 
 function serverMs(leftMs: number): number {
-  return Math.floor(leftMs - Math.min(ANSWER_MS, leftMs / 10));
+  return Math.floor(leftMs - Math.min(REPLY_MS, leftMs / 10));
 }
 
 /** The send window's limits. */
 const COUNT_MAX = 8192;
 const BYTES_MAX = 4 * 1024 * 1024;
-const ANSWER_BYTES_MAX = 8 * 1024 * 1024;
+const REPLY_BYTES_MAX = 8 * 1024 * 1024;
 /** The fraction of these limits that a new stream gets, and the smallest fraction that a slow stream gets. */
 const PART_FIRST = 1 / 4;
 const PART_MIN = 1 / 64;
@@ -362,7 +362,7 @@ export class SendWindow {
     const most = Math.max(
       this.count / COUNT_MAX,
       this.bytes / BYTES_MAX,
-      (this.readCount * this.valueBytesMean) / ANSWER_BYTES_MAX,
+      (this.readCount * this.valueBytesMean) / REPLY_BYTES_MAX,
     );
     return most / this.part;
   }

@@ -22,8 +22,8 @@ import {
   type PipelineRequestWriter,
 } from '../../codec/cache/index.js';
 
-/** The response to an operation. It is a view of the response message, and is valid only during `onAnswer`. */
-export interface OperationAnswer {
+/** The response to an operation. It is a view of the response message, and is valid only during `onReply`. */
+export interface OperationReply {
   readonly found: boolean;
   readonly applied: boolean;
   /** The value is `bytes[valueStart, valueEnd)`. */
@@ -83,7 +83,7 @@ export interface ClientOperation {
    */
   readonly barrier?: number;
   /** Exactly one of these two callbacks is called, once, and never from inside `submit` or `cancel`. */
-  onAnswer(answer: OperationAnswer): void;
+  onReply(reply: OperationReply): void;
   onFailure(error: QuorateError): void;
 }
 
@@ -213,30 +213,30 @@ export function errorInDoubt(error: QuorateError, doubt: QuorateError): QuorateE
  * Returns the error for a rejected write that can't be retried because a later operation superseded it (see
  * key-index.ts). Sessions are internal, so a session error becomes UNAVAILABLE.
  */
-export function supersededError(refusal: QuorateError): QuorateError {
-  if (!['SESSION_EXPIRED', 'SESSIONS_FULL', 'NOT_APPLIED'].includes(refusal.code)) return refusal;
+export function supersededError(rejection: QuorateError): QuorateError {
+  if (!['SESSION_EXPIRED', 'SESSIONS_FULL', 'NOT_APPLIED'].includes(rejection.code)) return rejection;
   return new QuorateError(
     'UNAVAILABLE',
     'the write was not applied: its first attempt was rejected, and a later operation on its key completed before the retry',
-    refusal.details,
-    { cause: refusal },
+    rejection.details,
+    { cause: rejection },
   );
 }
 
 /**
- * The error for an operation whose deadline passed while it was waiting to be sent. `refusal` is why the last attempt
+ * The error for an operation whose deadline passed while it was waiting to be sent. `rejection` is why the last attempt
  * failed, if there was one. `unreachable` is why no node can be reached, or empty if one can.
  */
-export function notSentInTime(refusal: QuorateError | null, unreachable = ''): QuorateError {
-  if (refusal === null) {
+export function notSentInTime(rejection: QuorateError | null, unreachable = ''): QuorateError {
+  if (rejection === null) {
     return deadlinePassed('before the operation could be sent', unreachable);
   }
-  if (refusal.code === 'OUTCOME_UNKNOWN' || refusal.code === 'UNAUTHENTICATED') return refusal;
+  if (rejection.code === 'OUTCOME_UNKNOWN' || rejection.code === 'UNAUTHENTICATED') return rejection;
   return new QuorateError(
     'DEADLINE_EXCEEDED',
-    `the deadline passed while retrying after ${refusal.code}: ${refusal.message}`,
-    { ...refusal.details, lastReason: refusal.code },
-    { cause: refusal },
+    `the deadline passed while retrying after ${rejection.code}: ${rejection.message}`,
+    { ...rejection.details, lastReason: rejection.code },
+    { cause: rejection },
   );
 }
 
@@ -249,7 +249,7 @@ export function deadlinePassed(when: string, unreachable: string): QuorateError 
 }
 
 /** The error for an operation whose deadline passed after it was sent. */
-export function notAnsweredInTime(operation: ClientOperation, address: string): QuorateError {
+export function noReplyInTime(operation: ClientOperation, address: string): QuorateError {
   if (isRead(operation)) {
     return new QuorateError('DEADLINE_EXCEEDED', `${address} did not respond before the deadline`, {
       address,

@@ -148,7 +148,7 @@ export class RouteTable {
    * instead, or 0. A rejection has no Raft term, so it could be outdated. So if the table already has a leader for the
    * shard, only a rejection from that leader can change it.
    */
-  noteRefusal(shard: GroupId, address: string, leader: NodeId): void {
+  noteRejection(shard: GroupId, address: string, leader: NodeId): void {
     const known = this.leaders.get(shard);
     if (known === undefined) {
       if (leader !== 0) this.leaders.set(shard, { node: leader, term: 0 });
@@ -188,7 +188,7 @@ export interface MapWatchOwner {
   /** A map arrived. Returns the reason to stop using this node, or an empty string. */
   onMap(map: MapMessage): string;
   /** A node rejected the login, and no other node has sent a map. The client keeps trying. */
-  onLoginRefused(why: string): void;
+  onLoginRejected(why: string): void;
   /** All addresses were tried, and none sent a map. The client keeps trying. */
   onUnreachable(why: string): void;
 }
@@ -207,7 +207,7 @@ export class MapWatch {
   private isClosed = false;
   private preferred = '';
   /** Why a node rejected the login since the last map arrived, or empty if none did. */
-  private loginRefusal = '';
+  private loginRejection = '';
   /** The address that the stream is connected to. */
   address = '';
   /** The most recent failure, for error messages. */
@@ -280,7 +280,7 @@ export class MapWatch {
       onDrain: () => undefined,
       onEnd: (failure) => {
         if (!isCurrent()) return;
-        if (failure.code === 'UNAUTHENTICATED') this.loginRefusal ||= failure.message;
+        if (failure.code === 'UNAUTHENTICATED') this.loginRejection ||= failure.message;
         this.fail(`${this.address}: ${failure.message}`);
       },
     });
@@ -304,7 +304,7 @@ export class MapWatch {
     this.clusterId = map.clusterId;
     this.version = Math.max(this.version, map.version);
     this.failures = 0;
-    this.loginRefusal = '';
+    this.loginRejection = '';
     this.cancelTimer?.();
     this.cancelTimer = null;
   }
@@ -322,7 +322,7 @@ export class MapWatch {
     else {
       const waitMs = backoffMs(this.ports.entropy, rounds, RETRY_MS_MIN, RETRY_MS_MAX);
       this.cancelTimer = this.ports.timers.after(waitMs, again);
-      if (this.loginRefusal !== '') this.owner.onLoginRefused(this.loginRefusal);
+      if (this.loginRejection !== '') this.owner.onLoginRejected(this.loginRejection);
       this.owner.onUnreachable(why);
     }
   }

@@ -100,7 +100,8 @@ export async function runWhileHeld<T>(held: Lock, work: (lock: Lock) => T | Prom
     throw error;
   }
   let cause: unknown =
-    held.signal.reason ?? new QuorateError('REFUSED', 'the lock is lost: its key was deleted or has expired');
+    held.signal.reason ??
+    new QuorateError('REJECTED', 'the lock is lost: its key was deleted or has expired');
   try {
     // Only a successful release proves that we held the key the whole time.
     if (!held.isHeld) held.release().catch(() => false);
@@ -233,7 +234,7 @@ export class Lease {
   /** Ends the lease, and deletes the key or replaces its value. Returns false if the key was no longer ours. */
   async end(given: CallOptions, replacement?: { value: Uint8Array; ttlMs: number }): Promise<boolean> {
     const { key, deps } = this;
-    this.abort(new QuorateError('REFUSED', 'the lock was released'));
+    this.abort(new QuorateError('REJECTED', 'the lock was released'));
     const options = sharedDeadline(deps, given);
     if (this.version !== 0) await beforeDeadline(deps, options, 'a renewal of the lock', this.renewal);
     while (this.version !== 0 && this.clusterId === deps.dispatcher.routes.clusterId) {
@@ -297,7 +298,7 @@ export class Lease {
   /** A recovered shard may have lost the key, so this checks it without waiting for the next renewal. */
   private onResync(shard: number | undefined): void {
     if (shard === undefined)
-      this.abort(new QuorateError('REFUSED', 'the lock is lost: the cluster was replaced'));
+      this.abort(new QuorateError('REJECTED', 'the lock is lost: the cluster was replaced'));
     else if (shard === this.deps.dispatcher.routes.shardOfKey(this.key))
       this.renewal = this.renewal.then(() => (this.signal.aborted ? undefined : this.renew()));
   }
@@ -308,7 +309,7 @@ export class Lease {
       const leftMs = Math.max(1, Math.ceil(this.heldUntil - clock.monoMs()));
       await this.writeAndRead({ deadline: Math.min(leftMs, DEADLINE_MS_MAX) });
       if (this.version === 0)
-        this.abort(new QuorateError('REFUSED', 'the lock is lost: its key was deleted or has expired'));
+        this.abort(new QuorateError('REJECTED', 'the lock is lost: its key was deleted or has expired'));
     } catch {
       if (this.signal.aborted) return;
       this.stops.push(waits.after(RETRY_MS, () => void (this.renewal = this.renew())));

@@ -125,7 +125,7 @@ export class ClientSessions {
   }
 
   /** A shard reported that the session has expired. */
-  onRefused(session: ClientSession, now: MonoMs): void {
+  onRejected(session: ClientSession, now: MonoMs): void {
     if (this.newest !== session) return;
     // If the session is old, it has probably really expired, and the next session will work. If it is new, the shard's
     // clock must be far off, so the next session would be rejected too.

@@ -22,11 +22,11 @@ const Superseded = { no: 0, onFirstKey: 1, onOtherKey: 2 } as const;
 
 /** Accesses operations by their row in the table. */
 export interface IndexedOperations {
-  keyOf(row: number): Uint8Array;
-  otherKeysOf(row: number): readonly Uint8Array[];
-  isWrite(row: number): boolean;
+  keyOf(pendingIndex: number): Uint8Array;
+  otherKeysOf(pendingIndex: number): readonly Uint8Array[];
+  isWrite(pendingIndex: number): boolean;
   /** The operation's number. Operations are numbered in call order. */
-  numberOf(row: number): number;
+  numberOf(pendingIndex: number): number;
 }
 
 export class KeyIndex {
@@ -61,57 +61,57 @@ export class KeyIndex {
   }
 
   /** Adds an operation that was called after all operations already in the index. */
-  add(row: number): void {
-    this.superseded[row] = Superseded.no;
-    this.append(row, UNHASHED);
+  add(pendingIndex: number): void {
+    this.superseded[pendingIndex] = Superseded.no;
+    this.append(pendingIndex, UNHASHED);
   }
 
-  private append(row: number, bucket: number): void {
+  private append(pendingIndex: number, bucket: number): void {
     const last = this.lastOfBucket[bucket] as number;
-    this.buckets[row] = bucket;
-    this.before[row] = last;
-    this.after[row] = NONE;
-    if (last !== NONE) this.after[last] = row;
-    this.lastOfBucket[bucket] = row;
+    this.buckets[pendingIndex] = bucket;
+    this.before[pendingIndex] = last;
+    this.after[pendingIndex] = NONE;
+    if (last !== NONE) this.after[last] = pendingIndex;
+    this.lastOfBucket[bucket] = pendingIndex;
   }
 
   /** Moves the unhashed operations to their buckets, in call order. */
   private hashNewKeys(): void {
-    let row = this.lastOfBucket[UNHASHED] as number;
-    if (row === NONE) return;
+    let pendingIndex = this.lastOfBucket[UNHASHED] as number;
+    if (pendingIndex === NONE) return;
     this.lastOfBucket[UNHASHED] = NONE;
-    while (this.before[row] !== NONE) row = this.before[row] as number;
-    while (row !== NONE) {
-      const next = this.after[row] as number;
-      this.append(row, bucketOf(this.operations.keyOf(row)));
-      for (const key of this.operations.otherKeysOf(row)) {
+    while (this.before[pendingIndex] !== NONE) pendingIndex = this.before[pendingIndex] as number;
+    while (pendingIndex !== NONE) {
+      const next = this.after[pendingIndex] as number;
+      this.append(pendingIndex, bucketOf(this.operations.keyOf(pendingIndex)));
+      for (const key of this.operations.otherKeysOf(pendingIndex)) {
         const rows = this.byOtherKey.get(bucketOf(key)) ?? new Set<number>();
-        this.byOtherKey.set(bucketOf(key), rows.add(row));
+        this.byOtherKey.set(bucketOf(key), rows.add(pendingIndex));
       }
-      row = next;
+      pendingIndex = next;
     }
   }
 
-  remove(row: number): void {
-    const before = this.before[row] as number;
-    const after = this.after[row] as number;
+  remove(pendingIndex: number): void {
+    const before = this.before[pendingIndex] as number;
+    const after = this.after[pendingIndex] as number;
     if (before !== NONE) this.after[before] = after;
     if (after !== NONE) this.before[after] = before;
-    else this.lastOfBucket[this.buckets[row] as number] = before;
+    else this.lastOfBucket[this.buckets[pendingIndex] as number] = before;
     if (this.byOtherKey.size === 0) return;
-    for (const key of this.operations.otherKeysOf(row)) {
+    for (const key of this.operations.otherKeysOf(pendingIndex)) {
       const rows = this.byOtherKey.get(bucketOf(key));
-      if (rows?.delete(row) === true && rows.size === 0) this.byOtherKey.delete(bucketOf(key));
+      if (rows?.delete(pendingIndex) === true && rows.size === 0) this.byOtherKey.delete(bucketOf(key));
     }
   }
 
   /** The operation completed or may have taken effect, so earlier writes to any of its keys are superseded. */
-  markEarlier(row: number): void {
+  markEarlier(pendingIndex: number): void {
     const { operations } = this;
     this.hashNewKeys();
-    const number = operations.numberOf(row);
-    this.markOnKey(operations.keyOf(row), number, this.before[row] as number);
-    for (const key of operations.otherKeysOf(row)) {
+    const number = operations.numberOf(pendingIndex);
+    this.markOnKey(operations.keyOf(pendingIndex), number, this.before[pendingIndex] as number);
+    for (const key of operations.otherKeysOf(pendingIndex)) {
       this.markOnKey(key, number, this.lastOfBucket[bucketOf(key)] as number);
     }
   }
@@ -121,23 +121,23 @@ export class KeyIndex {
    */
   private markOnKey(key: Uint8Array, number: number, last: number): void {
     const { operations, superseded, byOtherKey } = this;
-    for (let row = last; row !== NONE; row = this.before[row] as number) {
-      if (operations.numberOf(row) >= number || !operations.isWrite(row)) continue;
-      if (!equalBytes(operations.keyOf(row), key)) continue;
-      if (superseded[row] === Superseded.onFirstKey) break; // all earlier writes are already marked
-      superseded[row] = Superseded.onFirstKey;
+    for (let pendingIndex = last; pendingIndex !== NONE; pendingIndex = this.before[pendingIndex] as number) {
+      if (operations.numberOf(pendingIndex) >= number || !operations.isWrite(pendingIndex)) continue;
+      if (!equalBytes(operations.keyOf(pendingIndex), key)) continue;
+      if (superseded[pendingIndex] === Superseded.onFirstKey) break; // all earlier writes are already marked
+      superseded[pendingIndex] = Superseded.onFirstKey;
     }
     if (byOtherKey.size === 0) return;
-    for (const row of byOtherKey.get(bucketOf(key)) ?? []) {
-      if (operations.numberOf(row) >= number) return;
-      if (this.isSuperseded(row)) continue;
-      if (operations.otherKeysOf(row).some((other) => equalBytes(other, key)))
-        superseded[row] = Superseded.onOtherKey;
+    for (const pendingIndex of byOtherKey.get(bucketOf(key)) ?? []) {
+      if (operations.numberOf(pendingIndex) >= number) return;
+      if (this.isSuperseded(pendingIndex)) continue;
+      if (operations.otherKeysOf(pendingIndex).some((other) => equalBytes(other, key)))
+        superseded[pendingIndex] = Superseded.onOtherKey;
     }
   }
 
-  isSuperseded(row: number): boolean {
-    return this.superseded[row] !== Superseded.no;
+  isSuperseded(pendingIndex: number): boolean {
+    return this.superseded[pendingIndex] !== Superseded.no;
   }
 }
 

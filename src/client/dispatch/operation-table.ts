@@ -10,20 +10,20 @@ import { isRead, NO_KEYS, type ClientOperation } from '../connections/operation.
 import type { ClientSession } from './client-session.js';
 import { KeyIndex, type IndexedOperations } from './key-index.js';
 
-const ROWS_MIN = 8192;
+const CAPACITY_MIN = 8192;
 /** A table with more rows than this shrinks when its last operation is removed. */
-const ROWS_KEPT_MAX = 1 << 18;
+const CAPACITY_KEPT_MAX = 1 << 18;
 
-export const NO_ROW = -1;
+export const NO_INDEX = -1;
 
 /**
- * Which list an operation is in. `fresh` operations were never sent, `refused` ones await a retry, and `sent` ones are
+ * Which list an operation is in. `fresh` operations were never sent, `rejected` ones await a retry, and `sent` ones are
  * in flight.
  */
-export const Place = { free: 0, fresh: 1, refused: 2, sent: 3 } as const;
+export const Place = { free: 0, fresh: 1, rejected: 2, sent: 3 } as const;
 export type Place = (typeof Place)[keyof typeof Place];
 
-/** Rows in call order. `first` and `last` are `NO_ROW` when the list is empty. */
+/** Rows in call order. `first` and `last` are `NO_INDEX` when the list is empty. */
 export interface OperationList {
   readonly place: Place;
   first: number;
@@ -32,7 +32,7 @@ export interface OperationList {
 }
 
 export function createList(place: Place): OperationList {
-  return { place, first: NO_ROW, last: NO_ROW, count: 0 };
+  return { place, first: NO_INDEX, last: NO_INDEX, count: 0 };
 }
 
 /**
@@ -45,35 +45,35 @@ export interface OperationBatch {
   /** The caller passed a deadline, which applies to the whole call. */
   readonly isForAll: boolean;
   /** When the batch last received a response, or when the call was made if it has received none. */
-  answeredAt: MonoMs;
+  repliedAt: MonoMs;
 }
 
 export class OperationTable {
-  private capacity = ROWS_MIN;
-  private operations = new Array<ClientOperation | null>(ROWS_MIN).fill(null);
+  private capacity = CAPACITY_MIN;
+  private operations = new Array<ClientOperation | null>(CAPACITY_MIN).fill(null);
   /** Why the last attempt failed. Null for an operation that was never sent. */
-  private refusals = new Array<QuorateError | null>(ROWS_MIN).fill(null);
+  private rejections = new Array<QuorateError | null>(CAPACITY_MIN).fill(null);
   /** The session that a write was sent in, and its sequence number. Null and 0 without a session. */
-  private sessions = new Array<ClientSession | null>(ROWS_MIN).fill(null);
-  private sequences = new Float64Array(ROWS_MIN);
-  private places = new Uint8Array(ROWS_MIN);
-  private queues = new Int32Array(ROWS_MIN);
-  private next = new Int32Array(ROWS_MIN);
-  private previous = new Int32Array(ROWS_MIN);
-  private numbers = new Float64Array(ROWS_MIN);
-  private deadlines = new Float64Array(ROWS_MIN);
+  private sessions = new Array<ClientSession | null>(CAPACITY_MIN).fill(null);
+  private sequences = new Float64Array(CAPACITY_MIN);
+  private places = new Uint8Array(CAPACITY_MIN);
+  private queues = new Int32Array(CAPACITY_MIN);
+  private next = new Int32Array(CAPACITY_MIN);
+  private previous = new Int32Array(CAPACITY_MIN);
+  private numbers = new Float64Array(CAPACITY_MIN);
+  private deadlines = new Float64Array(CAPACITY_MIN);
   /** The batch call that the operation belongs to, or null for a single call. */
-  private batches = new Array<OperationBatch | null>(ROWS_MIN).fill(null);
-  private ids = new Uint32Array(ROWS_MIN);
+  private batches = new Array<OperationBatch | null>(CAPACITY_MIN).fill(null);
+  private ids = new Uint32Array(CAPACITY_MIN);
   /** Maps the low bits of an operation's ID to its row. */
-  private rowOfId = new Int32Array(ROWS_MIN).fill(NO_ROW);
+  private indexOfId = new Int32Array(CAPACITY_MIN).fill(NO_INDEX);
   private lastId = 0;
-  private keys = this.createIndex(ROWS_MIN);
+  private keys = this.createIndex(CAPACITY_MIN);
   /**
    * A stack of free rows, starting at index `count`. Reusing the most recently freed row keeps the active rows in few
    * cache lines.
    */
-  private freeRows = allRows(ROWS_MIN);
+  private freeIndexes = allIndexes(CAPACITY_MIN);
   private lastNumber = 0;
   count = 0;
   bytes = 0;
@@ -90,101 +90,103 @@ export class OperationTable {
     batch: OperationBatch | null = null,
   ): number {
     if (this.count * 2 >= this.capacity) this.grow();
-    const row = this.freeRows[this.count] as number;
-    this.operations[row] = operation;
-    this.queues[row] = queue;
-    this.numbers[row] = operation.barrier || ++this.lastNumber;
-    this.deadlines[row] = deadline;
-    this.batches[row] = batch;
-    this.giveId(row);
-    this.keys.add(row);
+    const pendingIndex = this.freeIndexes[this.count] as number;
+    this.operations[pendingIndex] = operation;
+    this.queues[pendingIndex] = queue;
+    this.numbers[pendingIndex] = operation.barrier || ++this.lastNumber;
+    this.deadlines[pendingIndex] = deadline;
+    this.batches[pendingIndex] = batch;
+    this.giveId(pendingIndex);
+    this.keys.add(pendingIndex);
     this.count++;
     this.bytes += bytes;
     if (batch !== null) {
       this.batchedCount++;
       this.batchedBytes += bytes;
     }
-    return row;
+    return pendingIndex;
   }
 
   /** Frees a row that isn't in any list, and returns its operation. */
-  release(row: number, bytes: number): ClientOperation {
-    const operation = this.operation(row);
-    if (this.places[row] !== Place.free) assert(false, `operation ${row} is still in a list`);
-    this.keys.remove(row);
-    this.operations[row] = null;
-    this.refusals[row] = null;
-    this.setSession(row, null, 0);
-    this.rowOfId[this.lowBitsOf(row)] = NO_ROW;
-    if (this.batches[row] !== null) {
-      this.batches[row] = null;
+  release(pendingIndex: number, bytes: number): ClientOperation {
+    const operation = this.operation(pendingIndex);
+    if (this.places[pendingIndex] !== Place.free)
+      assert(false, `operation ${pendingIndex} is still in a list`);
+    this.keys.remove(pendingIndex);
+    this.operations[pendingIndex] = null;
+    this.rejections[pendingIndex] = null;
+    this.setSession(pendingIndex, null, 0);
+    this.indexOfId[this.lowBitsOf(pendingIndex)] = NO_INDEX;
+    if (this.batches[pendingIndex] !== null) {
+      this.batches[pendingIndex] = null;
       this.batchedCount--;
       this.batchedBytes -= bytes;
     }
-    this.freeRows[--this.count] = row;
+    this.freeIndexes[--this.count] = pendingIndex;
     this.bytes -= bytes;
-    if (this.count === 0 && this.capacity > ROWS_KEPT_MAX) this.startSmall();
+    if (this.count === 0 && this.capacity > CAPACITY_KEPT_MAX) this.startSmall();
     return operation;
   }
 
-  idOf(row: number): number {
-    return this.ids[row] as number;
+  idOf(pendingIndex: number): number {
+    return this.ids[pendingIndex] as number;
   }
 
-  /** Returns the row with this ID, or `NO_ROW` if the operation has completed or was retried with another ID. */
-  rowOf(id: number): number {
-    const row = this.rowOfId[id & (this.capacity - 1)] as number;
-    return row !== NO_ROW && this.ids[row] === id ? row : NO_ROW;
+  /** Returns the row with this ID, or `NO_INDEX` if the operation has completed or was retried with another ID. */
+  indexOf(id: number): number {
+    const pendingIndex = this.indexOfId[id & (this.capacity - 1)] as number;
+    return pendingIndex !== NO_INDEX && this.ids[pendingIndex] === id ? pendingIndex : NO_INDEX;
   }
 
   /** Gives the operation a new ID, so that results of its earlier attempts are dropped. */
-  renew(row: number): void {
-    this.rowOfId[this.lowBitsOf(row)] = NO_ROW;
-    this.giveId(row);
+  renew(pendingIndex: number): void {
+    this.indexOfId[this.lowBitsOf(pendingIndex)] = NO_INDEX;
+    this.giveId(pendingIndex);
   }
 
-  private lowBitsOf(row: number): number {
-    return (this.ids[row] as number) & (this.capacity - 1);
+  private lowBitsOf(pendingIndex: number): number {
+    return (this.ids[pendingIndex] as number) & (this.capacity - 1);
   }
 
   /**
-   * Gives the row the next ID whose entry in `rowOfId` is free. The search is short, because at most half of the
+   * Gives the row the next ID whose entry in `indexOfId` is free. The search is short, because at most half of the
    * entries are in use.
    */
-  private giveId(row: number): void {
+  private giveId(pendingIndex: number): void {
     do this.lastId = (this.lastId + 1) >>> 0;
-    while (this.rowOfId[this.lastId & (this.capacity - 1)] !== NO_ROW);
-    this.ids[row] = this.lastId;
-    this.rowOfId[this.lastId & (this.capacity - 1)] = row;
+    while (this.indexOfId[this.lastId & (this.capacity - 1)] !== NO_INDEX);
+    this.ids[pendingIndex] = this.lastId;
+    this.indexOfId[this.lastId & (this.capacity - 1)] = pendingIndex;
   }
 
-  operation(row: number): ClientOperation {
-    const operation = this.operations[row];
-    if (operation === null || operation === undefined) assert(false, `row ${row} holds no operation`);
+  operation(pendingIndex: number): ClientOperation {
+    const operation = this.operations[pendingIndex];
+    if (operation === null || operation === undefined)
+      assert(false, `row ${pendingIndex} holds no operation`);
     return operation;
   }
 
   /** Whether the row still holds this operation, which means that the operation is pending. */
-  holds(row: number, operation: ClientOperation): boolean {
-    return this.operations[row] === operation;
+  holds(pendingIndex: number, operation: ClientOperation): boolean {
+    return this.operations[pendingIndex] === operation;
   }
 
-  placeOf(row: number): Place {
-    return this.places[row] as Place;
+  placeOf(pendingIndex: number): Place {
+    return this.places[pendingIndex] as Place;
   }
 
   /** The index of the operation's shard queue. */
-  queueOf(row: number): number {
-    return this.queues[row] as number;
+  queueOf(pendingIndex: number): number {
+    return this.queues[pendingIndex] as number;
   }
 
-  setQueue(row: number, queue: number): void {
-    this.queues[row] = queue;
+  setQueue(pendingIndex: number, queue: number): void {
+    this.queues[pendingIndex] = queue;
   }
 
   /** Operations are numbered in call order. */
-  numberOf(row: number): number {
-    return this.numbers[row] as number;
+  numberOf(pendingIndex: number): number {
+    return this.numbers[pendingIndex] as number;
   }
 
   /** Reserves the next position in the call order. */
@@ -192,98 +194,100 @@ export class OperationTable {
     return ++this.lastNumber;
   }
 
-  deadlineOf(row: number): MonoMs {
-    return this.deadlines[row] as number;
+  deadlineOf(pendingIndex: number): MonoMs {
+    return this.deadlines[pendingIndex] as number;
   }
 
   /**
    * Returns false if the operation's deadline has passed. For a batch without an explicit deadline, it first moves the
    * deadline to `timeoutMs` after the batch's last response.
    */
-  renewDeadline(row: number, now: MonoMs): boolean {
-    const batch = this.batchOf(row);
-    if (batch !== null && !batch.isForAll) this.deadlines[row] = batch.answeredAt + batch.timeoutMs;
-    return this.deadlineOf(row) > now;
+  renewDeadline(pendingIndex: number, now: MonoMs): boolean {
+    const batch = this.batchOf(pendingIndex);
+    if (batch !== null && !batch.isForAll) this.deadlines[pendingIndex] = batch.repliedAt + batch.timeoutMs;
+    return this.deadlineOf(pendingIndex) > now;
   }
 
-  batchOf(row: number): OperationBatch | null {
-    return this.batches[row] ?? null;
+  batchOf(pendingIndex: number): OperationBatch | null {
+    return this.batches[pendingIndex] ?? null;
   }
 
   /**
    * Marks earlier writes to the operation's key as superseded. Call it once the operation has completed or may have
    * taken effect.
    */
-  markEarlierOnKey(row: number): void {
-    this.keys.markEarlier(row);
+  markEarlierOnKey(pendingIndex: number): void {
+    this.keys.markEarlier(pendingIndex);
   }
 
   /** Whether a later operation on the same key has completed or may have taken effect. */
-  isSuperseded(row: number): boolean {
-    return this.keys.isSuperseded(row);
+  isSuperseded(pendingIndex: number): boolean {
+    return this.keys.isSuperseded(pendingIndex);
   }
 
-  refusalOf(row: number): QuorateError | null {
-    return this.refusals[row] ?? null;
+  rejectionOf(pendingIndex: number): QuorateError | null {
+    return this.rejections[pendingIndex] ?? null;
   }
 
   /**
    * Records why an attempt failed. Once an unknown outcome is recorded, only NOT_APPLIED can replace it. That error is
    * the shard's confirmation that no attempt was applied.
    */
-  setRefusal(row: number, refusal: QuorateError): void {
-    if (!this.isInDoubt(row) || refusal.code === 'NOT_APPLIED') this.refusals[row] = refusal;
+  setRejection(pendingIndex: number, rejection: QuorateError): void {
+    if (!this.isInDoubt(pendingIndex) || rejection.code === 'NOT_APPLIED')
+      this.rejections[pendingIndex] = rejection;
   }
 
-  sessionOf(row: number): ClientSession | null {
-    return this.sessions[row] ?? null;
+  sessionOf(pendingIndex: number): ClientSession | null {
+    return this.sessions[pendingIndex] ?? null;
   }
 
-  sequenceOf(row: number): number {
-    return this.sequences[row] as number;
+  sequenceOf(pendingIndex: number): number {
+    return this.sequences[pendingIndex] as number;
   }
 
-  setSession(row: number, session: ClientSession | null, sequence: number): void {
-    this.sessions[row] = session;
-    this.sequences[row] = sequence;
+  setSession(pendingIndex: number, session: ClientSession | null, sequence: number): void {
+    this.sessions[pendingIndex] = session;
+    this.sequences[pendingIndex] = sequence;
   }
 
   /** Whether an attempt may have taken effect. A later rejection doesn't rule that out. */
-  isInDoubt(row: number): boolean {
-    return this.refusals[row]?.code === 'OUTCOME_UNKNOWN';
+  isInDoubt(pendingIndex: number): boolean {
+    return this.rejections[pendingIndex]?.code === 'OUTCOME_UNKNOWN';
   }
 
-  /** The next row in the same list, or `NO_ROW`. */
-  after(row: number): number {
-    return this.next[row] as number;
+  /** The next row in the same list, or `NO_INDEX`. */
+  after(pendingIndex: number): number {
+    return this.next[pendingIndex] as number;
   }
 
   /** Inserts the row in call order. It searches from the end, because the row is almost always last. */
-  insert(list: OperationList, row: number): void {
-    const number = this.numbers[row] as number;
+  insert(list: OperationList, pendingIndex: number): void {
+    const number = this.numbers[pendingIndex] as number;
     let before = list.last;
-    while (before !== NO_ROW && (this.numbers[before] as number) > number)
+    while (before !== NO_INDEX && (this.numbers[before] as number) > number)
       before = this.previous[before] as number;
-    const behind = before === NO_ROW ? list.first : (this.next[before] as number);
-    this.previous[row] = before;
-    this.next[row] = behind;
-    if (before === NO_ROW) list.first = row;
-    else this.next[before] = row;
-    if (behind === NO_ROW) list.last = row;
-    else this.previous[behind] = row;
-    this.places[row] = list.place;
+    const behind = before === NO_INDEX ? list.first : (this.next[before] as number);
+    this.previous[pendingIndex] = before;
+    this.next[pendingIndex] = behind;
+    if (before === NO_INDEX) list.first = pendingIndex;
+    else this.next[before] = pendingIndex;
+    if (behind === NO_INDEX) list.last = pendingIndex;
+    else this.previous[behind] = pendingIndex;
+    this.places[pendingIndex] = list.place;
     list.count++;
   }
 
-  remove(list: OperationList, row: number): void {
-    if (this.places[row] !== list.place) assert(false, `operation ${row} is in another list`);
-    const before = this.previous[row] as number;
-    const behind = this.next[row] as number;
-    if (before === NO_ROW) list.first = behind;
+  remove(list: OperationList, pendingIndex: number): void {
+    if (this.places[pendingIndex] !== list.place)
+      assert(false, `operation ${pendingIndex} is in another list`);
+    const before = this.previous[pendingIndex] as number;
+    const behind = this.next[pendingIndex] as number;
+    if (before === NO_INDEX) list.first = behind;
     else this.next[before] = behind;
-    if (behind === NO_ROW) list.last = before;
+    if (behind === NO_INDEX) list.last = before;
     else this.previous[behind] = before;
-    this.places[row] = Place.free;
+    this.places[pendingIndex] = Place.free;
     list.count--;
   }
 
@@ -291,15 +295,16 @@ export class OperationTable {
    * Calls `visit` for every operation whose deadline has passed. `visit` may release the row or extend the deadline.
    * Returns the earliest remaining deadline, or Infinity.
    */
-  visitDue(now: MonoMs, visit: (row: number) => void): MonoMs {
+  visitDue(now: MonoMs, visit: (pendingIndex: number) => void): MonoMs {
     let earliest = Infinity;
-    for (let row = 0; row < this.capacity; row++) {
-      if (this.operations[row] === null) continue;
-      if ((this.deadlines[row] as number) <= now) {
-        visit(row);
-        if (this.operations[row] === null || (this.deadlines[row] as number) <= now) continue;
+    for (let pendingIndex = 0; pendingIndex < this.capacity; pendingIndex++) {
+      if (this.operations[pendingIndex] === null) continue;
+      if ((this.deadlines[pendingIndex] as number) <= now) {
+        visit(pendingIndex);
+        if (this.operations[pendingIndex] === null || (this.deadlines[pendingIndex] as number) <= now)
+          continue;
       }
-      earliest = Math.min(earliest, this.deadlines[row] as number);
+      earliest = Math.min(earliest, this.deadlines[pendingIndex] as number);
     }
     return earliest;
   }
@@ -318,51 +323,53 @@ export class OperationTable {
     this.keys.grow(to);
     // The IDs can't collide in the larger table, because IDs that differ in their low bits still differ when one more
     // bit is used.
-    this.rowOfId = new Int32Array(to).fill(NO_ROW);
-    for (let row = 0; row < from; row++) {
-      if (this.operations[row] !== null) this.rowOfId[(this.ids[row] as number) & (to - 1)] = row;
+    this.indexOfId = new Int32Array(to).fill(NO_INDEX);
+    for (let pendingIndex = 0; pendingIndex < from; pendingIndex++) {
+      if (this.operations[pendingIndex] !== null)
+        this.indexOfId[(this.ids[pendingIndex] as number) & (to - 1)] = pendingIndex;
     }
-    for (let row = from; row < to; row++) {
+    for (let pendingIndex = from; pendingIndex < to; pendingIndex++) {
       this.batches.push(null);
       this.operations.push(null);
-      this.refusals.push(null);
+      this.rejections.push(null);
       this.sessions.push(null);
     }
-    this.freeRows = grown(this.freeRows, allRows(to));
+    this.freeIndexes = grown(this.freeIndexes, allIndexes(to));
     this.capacity = to;
   }
 
   private startSmall(): void {
-    this.capacity = ROWS_MIN;
-    for (const list of [this.operations, this.refusals, this.sessions, this.batches]) list.length = ROWS_MIN;
-    this.sequences = new Float64Array(ROWS_MIN);
-    this.places = new Uint8Array(ROWS_MIN);
-    this.queues = new Int32Array(ROWS_MIN);
-    this.next = new Int32Array(ROWS_MIN);
-    this.previous = new Int32Array(ROWS_MIN);
-    this.numbers = new Float64Array(ROWS_MIN);
-    this.deadlines = new Float64Array(ROWS_MIN);
-    this.ids = new Uint32Array(ROWS_MIN);
-    this.rowOfId = new Int32Array(ROWS_MIN).fill(NO_ROW);
-    this.keys = this.createIndex(ROWS_MIN);
-    this.freeRows = allRows(ROWS_MIN);
+    this.capacity = CAPACITY_MIN;
+    for (const list of [this.operations, this.rejections, this.sessions, this.batches])
+      list.length = CAPACITY_MIN;
+    this.sequences = new Float64Array(CAPACITY_MIN);
+    this.places = new Uint8Array(CAPACITY_MIN);
+    this.queues = new Int32Array(CAPACITY_MIN);
+    this.next = new Int32Array(CAPACITY_MIN);
+    this.previous = new Int32Array(CAPACITY_MIN);
+    this.numbers = new Float64Array(CAPACITY_MIN);
+    this.deadlines = new Float64Array(CAPACITY_MIN);
+    this.ids = new Uint32Array(CAPACITY_MIN);
+    this.indexOfId = new Int32Array(CAPACITY_MIN).fill(NO_INDEX);
+    this.keys = this.createIndex(CAPACITY_MIN);
+    this.freeIndexes = allIndexes(CAPACITY_MIN);
   }
 
   private createIndex(capacity: number): KeyIndex {
     const operations: IndexedOperations = {
-      keyOf: (row) => this.operation(row).key,
-      otherKeysOf: (row) => this.operation(row).otherKeys ?? NO_KEYS,
-      isWrite: (row) => !isRead(this.operation(row)),
-      numberOf: (row) => this.numberOf(row),
+      keyOf: (pendingIndex) => this.operation(pendingIndex).key,
+      otherKeysOf: (pendingIndex) => this.operation(pendingIndex).otherKeys ?? NO_KEYS,
+      isWrite: (pendingIndex) => !isRead(this.operation(pendingIndex)),
+      numberOf: (pendingIndex) => this.numberOf(pendingIndex),
     };
     return new KeyIndex(operations, capacity);
   }
 }
 
-function allRows(count: number): Int32Array {
-  const rows = new Int32Array(count);
-  for (let row = 0; row < count; row++) rows[row] = row;
-  return rows;
+function allIndexes(count: number): Int32Array {
+  const indexes = new Int32Array(count);
+  for (let pendingIndex = 0; pendingIndex < count; pendingIndex++) indexes[pendingIndex] = pendingIndex;
+  return indexes;
 }
 
 function grown<A extends Uint8Array | Uint32Array | Int32Array | Float64Array>(from: A, to: A): A {

@@ -21,7 +21,7 @@ import {
   errorOf,
   isRead,
   lostWithStream,
-  notAnsweredInTime,
+  noReplyInTime,
   notSentInTime,
   operationBytes,
   type ClientOperation,
@@ -31,7 +31,7 @@ import {
   checkFitsMessage,
   checkRoomForBatch,
   checkRoomForCall,
-  NO_ROW,
+  NO_INDEX,
   Place,
   type OperationBatch,
   type PendingLimits,
@@ -97,8 +97,8 @@ export class RequestDispatcher {
   private isTurnScheduled = false;
   private readonly runTurn = (): void => this.turn();
   /** Set while no node accepts the login. Calls then fail immediately. */
-  private loginRefusal: QuorateError | null = null;
-  private onReady: ((refusal: QuorateError | null) => void) | null = null;
+  private loginRejection: QuorateError | null = null;
+  private onReady: ((rejection: QuorateError | null) => void) | null = null;
   private isClosed = false;
 
   constructor(
@@ -116,7 +116,7 @@ export class RequestDispatcher {
     this.watch = new MapWatch(ports, {
       addresses: () => this.addresses(),
       onMap: (map) => this.onMap(map),
-      onLoginRefused: (why) => this.onLoginRefused(why),
+      onLoginRejected: (why) => this.onLoginRejected(why),
       onUnreachable: (why) => this.onUnreachable(why),
     });
     this.deadlineTimer = new SingleTimer(clock, timers, () => this.failOverdue());
@@ -125,7 +125,7 @@ export class RequestDispatcher {
   }
 
   /** Starts connecting. `onReady` is called once, when the shard map arrives or the login is rejected. */
-  start(onReady: (refusal: QuorateError | null) => void): void {
+  start(onReady: (rejection: QuorateError | null) => void): void {
     this.onReady = onReady;
     this.watch.start();
   }
@@ -151,7 +151,7 @@ export class RequestDispatcher {
    */
   admitBatch(): void {
     if (this.isClosed) throw clientIsClosed();
-    if (this.loginRefusal !== null) throw this.loginRefusal;
+    if (this.loginRejection !== null) throw this.loginRejection;
     checkRoomForBatch(this.queues.table, this.options);
   }
 
@@ -164,16 +164,16 @@ export class RequestDispatcher {
    */
   submit(operation: ClientOperation, timeoutMs: number, batch: OperationBatch | null = null): number {
     if (this.isClosed) throw clientIsClosed();
-    if (this.loginRefusal !== null) throw this.loginRefusal;
+    if (this.loginRejection !== null) throw this.loginRejection;
     const bytes = operationBytes(operation);
     checkFitsMessage(bytes);
     if (batch === null) checkRoomForCall(this.queues.table, this.options, bytes);
     const now = this.ports.clock.monoMs();
-    const row = this.queues.add(operation, now + timeoutMs, batch);
+    const pendingIndex = this.queues.add(operation, now + timeoutMs, batch);
     this.deadlineTimer.fireBy(now + timeoutMs);
     this.streamTimer.fireBy(now + CHECK_STREAMS_MS);
     this.scheduleTurn();
-    return row;
+    return pendingIndex;
   }
 
   /**
@@ -214,9 +214,9 @@ export class RequestDispatcher {
     for (const timer of [this.deadlineTimer, this.sendTimer, this.streamTimer]) timer.cancel();
     // Callbacks are never invoked synchronously from a call.
     this.ports.timers.soon(() => {
-      this.queues.table.visitDue(Infinity, (row) => {
-        const mayHaveArrived = this.mayHaveArrived(row);
-        const operation = this.abandon(row);
+      this.queues.table.visitDue(Infinity, (pendingIndex) => {
+        const mayHaveArrived = this.mayHaveArrived(pendingIndex);
+        const operation = this.abandon(pendingIndex);
         const isUnknown = mayHaveArrived && !isRead(operation);
         operation.onFailure(
           isUnknown ? lostWithStream('the cluster', 'the client was closed') : clientIsClosed(),
@@ -226,18 +226,18 @@ export class RequestDispatcher {
     });
   }
 
-  private mayHaveArrived(row: number): boolean {
+  private mayHaveArrived(pendingIndex: number): boolean {
     const { table } = this.queues;
-    return table.placeOf(row) === Place.sent || table.isInDoubt(row);
+    return table.placeOf(pendingIndex) === Place.sent || table.isInDoubt(pendingIndex);
   }
 
   /** Removes an operation that received no response. */
-  private abandon(row: number): ClientOperation {
+  private abandon(pendingIndex: number): ClientOperation {
     const { queues } = this;
-    if (queues.table.placeOf(row) === Place.sent) {
-      queues.queueOf(row).stream?.settle(queues.table.operation(row));
+    if (queues.table.placeOf(pendingIndex) === Place.sent) {
+      queues.queueOf(pendingIndex).stream?.settle(queues.table.operation(pendingIndex));
     }
-    return queues.release(row);
+    return queues.release(pendingIndex);
   }
 
   // Sending
@@ -284,18 +284,22 @@ export class RequestDispatcher {
     }
     if (!queues.begin(queue, link)) return;
     while (!link.isFull) {
-      const row = queues.next(queue);
-      if (row === NO_ROW || (!link.hasRoom && queues.table.operation(row).isProbe !== true)) return;
-      const failure = queues.failureBeforeSending(row, now);
-      if (failure !== null) queues.release(row).onFailure(failure);
-      else if (this.hasSession(row, now)) this.sendTo(link, row, now);
+      const pendingIndex = queues.next(queue);
+      if (
+        pendingIndex === NO_INDEX ||
+        (!link.hasRoom && queues.table.operation(pendingIndex).isProbe !== true)
+      )
+        return;
+      const failure = queues.failureBeforeSending(pendingIndex, now);
+      if (failure !== null) queues.release(pendingIndex).onFailure(failure);
+      else if (this.hasSession(pendingIndex, now)) this.sendTo(link, pendingIndex, now);
       else return;
     }
   }
 
   /** Whether the write can be sent now. If not, it waits for a session, or for capacity in its session. */
-  private hasSession(row: number, now: MonoMs): boolean {
-    const entered = this.queues.enterSession(row, now);
+  private hasSession(pendingIndex: number, now: MonoMs): boolean {
+    const entered = this.queues.enterSession(pendingIndex, now);
     if (entered === 'wait') {
       this.askForSession(now);
       this.sendTimer.fireBy(this.queues.sessions.waitEndsAt);
@@ -304,23 +308,23 @@ export class RequestDispatcher {
     return entered === 'done';
   }
 
-  private sendTo(link: NodeLink, row: number, now: MonoMs): void {
+  private sendTo(link: NodeLink, pendingIndex: number, now: MonoMs): void {
     const { queues } = this;
     const { table } = queues;
-    const { shard, leaderQueue } = queues.queueOf(row);
-    queues.onSent(row, now);
+    const { shard, leaderQueue } = queues.queueOf(pendingIndex);
+    queues.onSent(pendingIndex, now);
     link.add(
-      table.idOf(row),
-      table.operation(row),
-      table.deadlineOf(row) - now,
+      table.idOf(pendingIndex),
+      table.operation(pendingIndex),
+      table.deadlineOf(pendingIndex) - now,
       this.routes.version,
-      table.sessionOf(row)?.grant ?? null,
-      table.sequenceOf(row),
-      queues.lowestUnansweredOf(row),
+      table.sessionOf(pendingIndex)?.grant ?? null,
+      table.sequenceOf(pendingIndex),
+      queues.lowestPendingOf(pendingIndex),
       // A read that any replica can serve needn't stay in order with other operations. So it is sent with shard 0,
       // which lets the node forward it to whichever shard owns the key.
       leaderQueue === null && shard !== NO_SHARD ? shard : 0,
-      queues.isResolve(row),
+      queues.isResolve(pendingIndex),
     );
   }
 
@@ -349,8 +353,8 @@ export class RequestDispatcher {
         queues.wakeAll();
       }
       while (reader.nextResult()) {
-        const row = queues.sentOn(link, reader.id);
-        if (row !== NO_ROW) this.onResult(row, link);
+        const pendingIndex = queues.sentOn(link, reader.id);
+        if (pendingIndex !== NO_INDEX) this.onResult(pendingIndex, link);
       }
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
@@ -361,33 +365,33 @@ export class RequestDispatcher {
     this.scheduleTurn();
   }
 
-  private onResult(row: number, link: NodeLink): void {
+  private onResult(pendingIndex: number, link: NodeLink): void {
     const { reader, queues } = this;
-    link.settle(queues.table.operation(row));
+    link.settle(queues.table.operation(pendingIndex));
     if (reader.errorReason !== 0) {
-      const failure = this.onRefusal(row, link);
-      if (failure !== null) this.releaseAnswered(row, link).onFailure(failure);
+      const failure = this.onRejection(pendingIndex, link);
+      if (failure !== null) this.releaseCompleted(pendingIndex, link).onFailure(failure);
       return;
     }
-    const queue = queues.queueOf(row);
-    const session = queues.table.sessionOf(row);
+    const queue = queues.queueOf(pendingIndex);
+    const session = queues.table.sessionOf(pendingIndex);
     const valueBytes = reader.valueEnd - reader.valueStart;
     queue.failures = 0;
-    const operation = this.releaseAnswered(row, link);
+    const operation = this.releaseCompleted(pendingIndex, link);
     if (isRead(operation)) link.noteValue(valueBytes);
     else if (session?.onValue(queue.index, valueBytes) === true)
       link.release(session.grant, queue.shard, queues.sessions.nextSequence());
-    operation.onAnswer(reader);
+    operation.onReply(reader);
   }
 
-  private releaseAnswered(row: number, link: NodeLink): ClientOperation {
-    const batch = this.queues.table.batchOf(row);
-    if (batch !== null) batch.answeredAt = link.waitingSince;
-    return this.queues.release(row);
+  private releaseCompleted(pendingIndex: number, link: NodeLink): ClientOperation {
+    const batch = this.queues.table.batchOf(pendingIndex);
+    if (batch !== null) batch.repliedAt = link.waitingSince;
+    return this.queues.release(pendingIndex);
   }
 
   /** A server rejected the operation. Returns null if it will be retried, and otherwise the error for its caller. */
-  private onRefusal(row: number, link: NodeLink): QuorateError | null {
+  private onRejection(pendingIndex: number, link: NodeLink): QuorateError | null {
     const { reader, queues } = this;
     const { leaderNode, retryAfterMs } = reader.error;
     let reason = reasonFromNumber(reader.errorReason);
@@ -397,31 +401,31 @@ export class RequestDispatcher {
       link.isSuspect = true;
       reason = 'UNAVAILABLE';
     }
-    const error = errorOf(queues.table.operation(row), reader.error);
-    const queue = queues.queueOf(row);
+    const error = errorOf(queues.table.operation(pendingIndex), reader.error);
+    const queue = queues.queueOf(pendingIndex);
     const isMoving = reason === 'STALE_MAP';
     if (ERROR_REASONS[reason].retry === 'redirect' && !isMoving) {
-      this.routes.noteRefusal(queue.shard, link.address, leaderNode);
+      this.routes.noteRejection(queue.shard, link.address, leaderNode);
     }
     const now = this.ports.clock.monoMs();
-    const failure = queues.onRefused(row, reason, error, now);
+    const failure = queues.onRejected(pendingIndex, reason, error, now);
     // An operation that is rerouted to the shard's leader doesn't delay this queue.
     const needsNoPause = reason === 'NOT_APPLIED' || reason === 'SEVERAL_SHARDS';
-    if (failure !== null || queues.queueOf(row) !== queue || needsNoPause) return failure;
+    if (failure !== null || queues.queueOf(pendingIndex) !== queue || needsNoPause) return failure;
     if (isMoving) this.pauseForMove(queue, now);
     else this.pause(queue, leaderNode !== 0, retryAfterMs, now);
     return null;
   }
 
   private pauseForMove(queue: ShardQueue<NodeLink>, now: MonoMs): void {
-    const failures = this.queues.countRefusal(queue);
+    const failures = this.queues.countRejection(queue);
     if (failures === 0) return;
     queue.pausedUntil =
       now + backoffMs(this.ports.entropy, failures, MOVING_PAUSE_MS_MIN, MOVING_PAUSE_MS_MAX);
   }
 
   private pause(queue: ShardQueue<NodeLink>, knowsLeader: boolean, retryAfterMs: number, now: MonoMs): void {
-    const failures = this.queues.countRefusal(queue);
+    const failures = this.queues.countRejection(queue);
     if (failures > 0) {
       // The first redirect is followed immediately.
       const isFollowed = knowsLeader && failures === 1;
@@ -441,10 +445,10 @@ export class RequestDispatcher {
   /** Retries the operations that were in flight on the queue's stream where that is safe, and fails the others. */
   private loseSent(queue: ShardQueue<NodeLink>, link: NodeLink, why: string): void {
     const { queues } = this;
-    for (let row = queue.sent.first; row !== NO_ROW; row = queue.sent.first) {
-      link.settle(queues.table.operation(row));
-      if (queues.onLost(row, link.address, why)) continue;
-      queues.release(row).onFailure(lostWithStream(link.address, why));
+    for (let pendingIndex = queue.sent.first; pendingIndex !== NO_INDEX; pendingIndex = queue.sent.first) {
+      link.settle(queues.table.operation(pendingIndex));
+      if (queues.onLost(pendingIndex, link.address, why)) continue;
+      queues.release(pendingIndex).onFailure(lostWithStream(link.address, why));
     }
   }
 
@@ -471,14 +475,14 @@ export class RequestDispatcher {
     const { queues } = this;
     const { table } = queues;
     const now = this.ports.clock.monoMs();
-    const next = table.visitDue(now, (row) => {
-      if (table.renewDeadline(row, now)) return;
-      const wasSent = table.placeOf(row) === Place.sent;
-      const refusal = table.refusalOf(row) ?? this.loginRefusal;
-      const address = queues.queueOf(row).stream?.address ?? '';
-      const operation = this.abandon(row);
+    const next = table.visitDue(now, (pendingIndex) => {
+      if (table.renewDeadline(pendingIndex, now)) return;
+      const wasSent = table.placeOf(pendingIndex) === Place.sent;
+      const rejection = table.rejectionOf(pendingIndex) ?? this.loginRejection;
+      const address = queues.queueOf(pendingIndex).stream?.address ?? '';
+      const operation = this.abandon(pendingIndex);
       operation.onFailure(
-        wasSent ? notAnsweredInTime(operation, address) : notSentInTime(refusal, this.whyUnreachable),
+        wasSent ? noReplyInTime(operation, address) : notSentInTime(rejection, this.whyUnreachable),
       );
     });
     this.deadlineTimer.fireBy(Math.max(next, now + SWEEP_MS_MIN));
@@ -498,9 +502,9 @@ export class RequestDispatcher {
     return nodes.length > 0 ? [...new Set([...nodes, ...this.options.endpoints])] : this.options.endpoints;
   }
 
-  private onLoginRefused(why: string): void {
-    this.loginRefusal = new QuorateError('UNAUTHENTICATED', why);
-    this.onReady?.(this.loginRefusal);
+  private onLoginRejected(why: string): void {
+    this.loginRejection = new QuorateError('UNAUTHENTICATED', why);
+    this.onReady?.(this.loginRejection);
     this.onReady = null;
   }
 
@@ -529,7 +533,7 @@ export class RequestDispatcher {
     if (change === 'slots') this.queues.onSlotsMoved();
     if (isOther) this.leaveCluster(previousClusterId);
     if (change !== 'none') this.wakeAll();
-    this.loginRefusal = null;
+    this.loginRejection = null;
     const wasConnected = this.isConnected;
     this.isConnected = true;
     this.hasReportedUnreachable = false;
@@ -554,7 +558,9 @@ export class RequestDispatcher {
     const { queues, links } = this;
     for (const link of links) this.onLinkLost(link, 'the cluster was replaced');
     links.close();
-    const failed = queues.onClusterReplaced().map(([row, error]) => [queues.release(row), error] as const);
+    const failed = queues
+      .onClusterReplaced()
+      .map(([pendingIndex, error]) => [queues.release(pendingIndex), error] as const);
     this.onClusterReplaced?.(previousClusterId);
     for (const [operation, error] of failed) operation.onFailure(error);
   }

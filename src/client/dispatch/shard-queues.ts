@@ -15,7 +15,7 @@
  *   clear finishes, no matter how often the clear restarts. The clear also waits for all earlier operations to finish.
  *   Without that wait, an earlier write could be rejected while its key is moving, and the clear would supersede it.
  *
- * When keys move to another shard (docs/decisions/0112-clients-and-hand-overs.md):
+ * When keys move to another shard (docs/decisions/0112-clients-and-slot-migrations.md):
  * - Every operation names its queue's shard, and runs there or not at all.
  * - A queue that is losing keys stops sending new operations. It waits until it has nothing in flight, and until its
  *   shard has reported the outcome of every in-doubt write (see below). Its operations then move to their new queues.
@@ -65,7 +65,7 @@ import { NO_SHARD } from '../connections/routing.js';
 import { ClientSessions } from './client-session.js';
 import {
   createList,
-  NO_ROW,
+  NO_INDEX,
   OperationTable,
   Place,
   type OperationBatch,
@@ -98,7 +98,7 @@ export interface ShardQueue<Stream> {
    */
   readonly fresh: OperationList;
   /** Operations that are waiting for a retry. */
-  readonly refused: OperationList;
+  readonly rejected: OperationList;
   readonly sent: OperationList;
   /** The number of writes in `sent`. */
   sentWrites: number;
@@ -110,12 +110,12 @@ export interface ShardQueue<Stream> {
   lastClear: number;
   /** The stream that carries the operations in `sent`, or the last stream used if `sent` is empty. */
   stream: Stream | null;
-  /** No operation in `refused` is retried before this time. */
+  /** No operation in `rejected` is retried before this time. */
   pausedUntil: MonoMs;
   /** The number of consecutive attempts that were rejected. */
   failures: number;
   /** A rejection has already been counted for the current attempt. */
-  isRefusalCounted: boolean;
+  isRejectionCounted: boolean;
   /** The queue is retrying rejected operations, and sends nothing from `fresh` until they finish. */
   isRepeating: boolean;
   /** The queue is in the `ready` list. */
@@ -127,7 +127,7 @@ export interface ShardQueue<Stream> {
   isLosingKeys: boolean;
   /** Until this time, the shard might not yet accept the keys that it has gained. */
   trialsUntil: MonoMs;
-  /** The trial in flight, or `NO_ROW`. */
+  /** The trial in flight, or `NO_INDEX`. */
   trial: number;
 }
 
@@ -142,7 +142,7 @@ function createShardQueue<Stream>(
     leaderQueue,
     replicaQueue: null,
     fresh: createList(Place.fresh),
-    refused: createList(Place.refused),
+    rejected: createList(Place.rejected),
     sent: createList(Place.sent),
     sentWrites: 0,
     lastDone: 0,
@@ -150,18 +150,18 @@ function createShardQueue<Stream>(
     stream: null,
     pausedUntil: 0,
     failures: 0,
-    isRefusalCounted: false,
+    isRejectionCounted: false,
     isRepeating: false,
     isReady: false,
     isLosingKeys: leaderQueue?.isLosingKeys ?? false,
     trialsUntil: 0,
-    trial: NO_ROW,
+    trial: NO_INDEX,
   };
 }
 
 /** Whether the queue has something to send. */
-function hasWaiting<Stream>({ fresh, refused }: ShardQueue<Stream>): boolean {
-  return fresh.count > 0 || refused.count > 0;
+function hasWaiting<Stream>({ fresh, rejected }: ShardQueue<Stream>): boolean {
+  return fresh.count > 0 || rejected.count > 0;
 }
 
 export class ShardQueues<Stream> {
@@ -194,17 +194,17 @@ export class ShardQueues<Stream> {
     return this.queues[Symbol.iterator]();
   }
 
-  queueOf(row: number): ShardQueue<Stream> {
-    return this.queues[this.table.queueOf(row)] as ShardQueue<Stream>;
+  queueOf(pendingIndex: number): ShardQueue<Stream> {
+    return this.queues[this.table.queueOf(pendingIndex)] as ShardQueue<Stream>;
   }
 
   /** Adds a newly called operation, and returns its row in the table. */
   add(operation: ClientOperation, deadline: MonoMs, batch: OperationBatch | null): number {
     const queue = this.queueFor(operation, isReplicaRead(operation));
-    const row = this.table.add(operation, queue.index, deadline, operationBytes(operation), batch);
-    this.table.insert(queue.fresh, row);
+    const pendingIndex = this.table.add(operation, queue.index, deadline, operationBytes(operation), batch);
+    this.table.insert(queue.fresh, pendingIndex);
     this.markReady(queue);
-    return row;
+    return pendingIndex;
   }
 
   /** `isForAnyReplica` selects the shard's queue for reads that any replica can serve. */
@@ -277,8 +277,8 @@ export class ShardQueues<Stream> {
    */
   sendableAt(queue: ShardQueue<Stream>, now: MonoMs): MonoMs {
     if (this.isMapNew || !hasWaiting(queue)) return Infinity;
-    if (queue.isLosingKeys && this.firstInDoubt(queue) === NO_ROW) return Infinity;
-    if (queue.refused.count === 0) return 0;
+    if (queue.isLosingKeys && this.firstInDoubt(queue) === NO_INDEX) return Infinity;
+    if (queue.rejected.count === 0) return 0;
     if (queue.sent.count > 0) return Infinity;
     return now < queue.pausedUntil ? queue.pausedUntil : 0;
   }
@@ -287,33 +287,34 @@ export class ShardQueues<Stream> {
   begin(queue: ShardQueue<Stream>, stream: Stream): boolean {
     if (queue.sent.count > 0) {
       if (stream !== queue.stream || queue.isRepeating) return false;
-    } else queue.isRepeating = queue.refused.count > 0;
+    } else queue.isRepeating = queue.rejected.count > 0;
     queue.stream = stream;
-    queue.isRefusalCounted = false;
+    queue.isRejectionCounted = false;
     return true;
   }
 
-  /** The operation to send next, or `NO_ROW`. */
+  /** The operation to send next, or `NO_INDEX`. */
   next(queue: ShardQueue<Stream>): number {
     if (queue.isLosingKeys) return this.firstInDoubt(queue);
-    const row = this.nextInOrder(queue);
-    if (row === NO_ROW || (this.isRemapDue && this.mayUseMovingKeys(row))) return NO_ROW;
-    return this.table.numberOf(row) === this.sendableUpTo && this.queues.some(this.isBeforeBarrier)
-      ? NO_ROW
-      : row;
+    const pendingIndex = this.nextInOrder(queue);
+    if (pendingIndex === NO_INDEX || (this.isRemapDue && this.mayUseMovingKeys(pendingIndex)))
+      return NO_INDEX;
+    return this.table.numberOf(pendingIndex) === this.sendableUpTo && this.queues.some(this.isBeforeBarrier)
+      ? NO_INDEX
+      : pendingIndex;
   }
 
   /** Whether the queue has an ordered operation that was called before the first barrier. */
-  private readonly isBeforeBarrier = ({ leaderQueue, sent, refused, fresh }: ShardQueue<Stream>): boolean =>
+  private readonly isBeforeBarrier = ({ leaderQueue, sent, rejected, fresh }: ShardQueue<Stream>): boolean =>
     leaderQueue === null &&
-    [sent, refused, fresh].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
+    [sent, rejected, fresh].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
 
   /**
    * Whether the operation may use keys that are moving to another shard. Earlier operations on those keys may still be
    * in the old shard's queue.
    */
-  private mayUseMovingKeys(row: number): boolean {
-    const operation = this.table.operation(row);
+  private mayUseMovingKeys(pendingIndex: number): boolean {
+    const operation = this.table.operation(pendingIndex);
     if (operation.kind === OperationKind.clear || operation.kind === OperationKind.scan) return true;
     return (
       operation.otherKeys?.some((key) => this.queueFor({ ...operation, key }, false).isLosingKeys) === true
@@ -321,48 +322,52 @@ export class ShardQueues<Stream> {
   }
 
   private nextInOrder(queue: ShardQueue<Stream>): number {
-    if (queue.trial !== NO_ROW) return NO_ROW;
+    if (queue.trial !== NO_INDEX) return NO_INDEX;
     if (queue.isRepeating) {
-      if (queue.refused.count > 0 || queue.sent.count > 0) return queue.refused.first;
+      if (queue.rejected.count > 0 || queue.sent.count > 0) return queue.rejected.first;
       queue.isRepeating = false;
     }
-    const row = queue.fresh.first;
+    const pendingIndex = queue.fresh.first;
     const isHeld =
-      row !== NO_ROW && queue.leaderQueue === null && this.table.numberOf(row) > this.sendableUpTo;
-    return isHeld ? NO_ROW : row;
+      pendingIndex !== NO_INDEX &&
+      queue.leaderQueue === null &&
+      this.table.numberOf(pendingIndex) > this.sendableUpTo;
+    return isHeld ? NO_INDEX : pendingIndex;
   }
 
   /**
    * Whether the write that `next` returned is sent only to ask its shard for the outcome of the earlier attempts,
    * rather than to run it.
    */
-  isResolve(row: number): boolean {
-    return this.queueOf(row).isLosingKeys;
+  isResolve(pendingIndex: number): boolean {
+    return this.queueOf(pendingIndex).isLosingKeys;
   }
 
-  private firstInDoubt({ refused }: ShardQueue<Stream>): number {
-    let row = refused.first;
-    while (row !== NO_ROW && !this.table.isInDoubt(row)) row = this.table.after(row);
-    return row;
+  private firstInDoubt({ rejected }: ShardQueue<Stream>): number {
+    let pendingIndex = rejected.first;
+    while (pendingIndex !== NO_INDEX && !this.table.isInDoubt(pendingIndex))
+      pendingIndex = this.table.after(pendingIndex);
+    return pendingIndex;
   }
 
   /**
    * Returns null if the operation can be sent. Otherwise returns the error, and the caller must release the operation.
    */
-  failureBeforeSending(row: number, now: MonoMs): QuorateError | null {
+  failureBeforeSending(pendingIndex: number, now: MonoMs): QuorateError | null {
     const { table } = this;
-    const refusal = table.refusalOf(row);
-    if (refusal !== null && !this.isResolve(row) && this.isSuperseded(row)) return supersededError(refusal);
-    return table.renewDeadline(row, now) ? null : notSentInTime(refusal);
+    const rejection = table.rejectionOf(pendingIndex);
+    if (rejection !== null && !this.isResolve(pendingIndex) && this.isSuperseded(pendingIndex))
+      return supersededError(rejection);
+    return table.renewDeadline(pendingIndex, now) ? null : notSentInTime(rejection);
   }
 
-  private isSuperseded(row: number): boolean {
+  private isSuperseded(pendingIndex: number): boolean {
     const { table } = this;
-    const operation = table.operation(row);
-    if (isRead(operation) || table.refusalOf(row)?.code === 'SEVERAL_SHARDS') return false;
-    const { lastDone, lastClear } = this.queueOf(row);
+    const operation = table.operation(pendingIndex);
+    if (isRead(operation) || table.rejectionOf(pendingIndex)?.code === 'SEVERAL_SHARDS') return false;
+    const { lastDone, lastClear } = this.queueOf(pendingIndex);
     const later = operation.kind === OperationKind.clear ? lastDone : lastClear;
-    return later > table.numberOf(row) || table.isSuperseded(row);
+    return later > table.numberOf(pendingIndex) || table.isSuperseded(pendingIndex);
   }
 
   /**
@@ -371,117 +376,126 @@ export class ShardQueues<Stream> {
    * - 'wait' if it must wait for a session, at most until `sessions.waitEndsAt`.
    * - 'full' if the session has too many pending writes on the shard. The queue becomes ready when one completes.
    */
-  enterSession(row: number, now: MonoMs): 'done' | 'wait' | 'full' {
+  enterSession(pendingIndex: number, now: MonoMs): 'done' | 'wait' | 'full' {
     const { table } = this;
-    if (isRead(table.operation(row)) || table.sequenceOf(row) !== 0) return 'done';
+    if (isRead(table.operation(pendingIndex)) || table.sequenceOf(pendingIndex) !== 0) return 'done';
     // If the last attempt was rejected because of its session, send the write without one.
-    const refusal = table.refusalOf(row)?.code;
-    if (refusal === 'SESSION_EXPIRED' || refusal === 'SEVERAL_SHARDS') return 'done';
-    if ((table.operation(row).otherKeys?.length ?? 0) > 0 && this.hasKeysOfOtherShards(row)) return 'done';
+    const rejection = table.rejectionOf(pendingIndex)?.code;
+    if (rejection === 'SESSION_EXPIRED' || rejection === 'SEVERAL_SHARDS') return 'done';
+    if ((table.operation(pendingIndex).otherKeys?.length ?? 0) > 0 && this.hasKeysOfOtherShards(pendingIndex))
+      return 'done';
     const session = this.sessions.current(now);
     if (session === 'wait') return 'wait';
-    if (session === null || session.isShardFull(table.queueOf(row), now)) return 'done';
-    const window = session.windowOf(table.queueOf(row));
+    if (session === null || session.isShardFull(table.queueOf(pendingIndex), now)) return 'done';
+    const window = session.windowOf(table.queueOf(pendingIndex));
     if (window.isFull) return 'full';
     const sequence = this.sessions.nextSequence();
     window.add(sequence);
-    table.setSession(row, session, sequence);
+    table.setSession(pendingIndex, session, sequence);
     return 'done';
   }
 
-  private hasKeysOfOtherShards(row: number): boolean {
-    const { otherKeys = [], database = 0 } = this.table.operation(row);
+  private hasKeysOfOtherShards(pendingIndex: number): boolean {
+    const { otherKeys = [], database = 0 } = this.table.operation(pendingIndex);
     return otherKeys.some(
-      (key) => this.queueOfSlot[this.placements.slotOf(database, key)] !== this.table.queueOf(row),
+      (key) => this.queueOfSlot[this.placements.slotOf(database, key)] !== this.table.queueOf(pendingIndex),
     );
   }
 
   /** The lowest sequence number in the write's session that is still pending on its shard, or 0 without a session. */
-  lowestUnansweredOf(row: number): number {
+  lowestPendingOf(pendingIndex: number): number {
     const { table } = this;
-    const session = table.sessionOf(row);
-    return session === null ? 0 : session.windowOf(table.queueOf(row)).lowest(table.sequenceOf(row));
+    const session = table.sessionOf(pendingIndex);
+    return session === null
+      ? 0
+      : session.windowOf(table.queueOf(pendingIndex)).lowest(table.sequenceOf(pendingIndex));
   }
 
   /** Records that the operation that `next` returned was written to the queue's stream. */
-  onSent(row: number, now: MonoMs = 0): void {
+  onSent(pendingIndex: number, now: MonoMs = 0): void {
     const { table } = this;
-    const queue = this.queueOf(row);
-    table.remove(listOf(queue, table.placeOf(row)), row);
-    table.insert(queue.sent, row);
-    if (!isRead(table.operation(row))) queue.sentWrites++;
-    if (now < queue.trialsUntil && !queue.isLosingKeys && this.mayBeRefused(row, queue)) queue.trial = row;
+    const queue = this.queueOf(pendingIndex);
+    table.remove(listOf(queue, table.placeOf(pendingIndex)), pendingIndex);
+    table.insert(queue.sent, pendingIndex);
+    if (!isRead(table.operation(pendingIndex))) queue.sentWrites++;
+    if (now < queue.trialsUntil && !queue.isLosingKeys && this.mayBeRejected(pendingIndex, queue))
+      queue.trial = pendingIndex;
   }
 
-  private mayBeRefused(row: number, queue: ShardQueue<Stream>): boolean {
-    if (this.table.refusalOf(row)?.code === 'STALE_MAP') return true;
-    const { key, database = 0 } = this.table.operation(row);
+  private mayBeRejected(pendingIndex: number, queue: ShardQueue<Stream>): boolean {
+    if (this.table.rejectionOf(pendingIndex)?.code === 'STALE_MAP') return true;
+    const { key, database = 0 } = this.table.operation(pendingIndex);
     return this.formerShardOfSlot[this.formerPlacements.slotOf(database, key)] !== queue.shard;
   }
 
   // Responses
 
-  /** Returns the row that a result from this stream belongs to, or `NO_ROW` if no operation is waiting for it. */
+  /** Returns the row that a result from this stream belongs to, or `NO_INDEX` if no operation is waiting for it. */
   sentOn(stream: Stream, id: number): number {
-    const row = this.table.rowOf(id);
-    if (row === NO_ROW || this.table.placeOf(row) !== Place.sent) return NO_ROW;
-    return this.queueOf(row).stream === stream ? row : NO_ROW;
+    const pendingIndex = this.table.indexOf(id);
+    if (pendingIndex === NO_INDEX || this.table.placeOf(pendingIndex) !== Place.sent) return NO_INDEX;
+    return this.queueOf(pendingIndex).stream === stream ? pendingIndex : NO_INDEX;
   }
 
   /** Removes an operation that has completed, failed or been canceled. */
-  release(row: number): ClientOperation {
+  release(pendingIndex: number): ClientOperation {
     const { table } = this;
-    const queue = this.queueOf(row);
-    const operation = table.operation(row);
-    const place = table.placeOf(row);
+    const queue = this.queueOf(pendingIndex);
+    const operation = table.operation(pendingIndex);
+    const place = table.placeOf(pendingIndex);
     if (place === Place.sent) {
       // A follower's response implies nothing about the order of operations at the leader.
-      if (queue.leaderQueue === null) this.markSuperseded(row, queue);
-      if (row === queue.trial) queue.trialsUntil = 0;
-      this.removeSent(row, queue, operation);
+      if (queue.leaderQueue === null) this.markSuperseded(pendingIndex, queue);
+      if (pendingIndex === queue.trial) queue.trialsUntil = 0;
+      this.removeSent(pendingIndex, queue, operation);
       if (queue.sent.count === 0 && hasWaiting(queue)) this.markReady(queue);
-    } else table.remove(listOf(queue, place), row);
+    } else table.remove(listOf(queue, place), pendingIndex);
     if (queue.isLosingKeys) this.markReady(queue);
     if (this.barriers.length > 0 && !this.isBeforeBarrier(queue)) this.wakeAll();
-    this.leaveSession(row, queue);
-    return table.release(row, operationBytes(operation));
+    this.leaveSession(pendingIndex, queue);
+    return table.release(pendingIndex, operationBytes(operation));
   }
 
   /**
    * A server rejected the operation. Returns null if it will be retried, and otherwise the error to release it with.
    */
-  onRefused(row: number, reason: ErrorReason, error: QuorateError, now: MonoMs): QuorateError | null {
+  onRejected(
+    pendingIndex: number,
+    reason: ErrorReason,
+    error: QuorateError,
+    now: MonoMs,
+  ): QuorateError | null {
     const { table } = this;
-    const queue = this.queueOf(row);
-    const session = table.sessionOf(row);
-    const doubt = this.doubtOf(row);
+    const queue = this.queueOf(pendingIndex);
+    const session = table.sessionOf(pendingIndex);
+    const doubt = this.doubtOf(pendingIndex);
     if (reason === 'STALE_MAP' && queue.leaderQueue === null) queue.trialsUntil = now + TRIALS_MS;
     if (reason === 'SEVERAL_SHARDS' && session !== null && doubt === null) {
-      this.leaveSession(row, queue);
-      table.setRefusal(row, error);
-      // Requeue the write in `fresh`. A retry from `refused` would block the whole queue until the write completes.
-      this.moveBack(row, queue, queue, queue.fresh);
+      this.leaveSession(pendingIndex, queue);
+      table.setRejection(pendingIndex, error);
+      // Requeue the write in `fresh`. A retry from `rejected` would block the whole queue until the write completes.
+      this.moveBack(pendingIndex, queue, queue, queue.fresh);
       return null;
     }
     // The shard would repeat this response for the same sequence number, so the next attempt needs a new one.
-    if (reason === 'NOT_APPLIED') this.leaveSession(row, queue);
+    if (reason === 'NOT_APPLIED') this.leaveSession(pendingIndex, queue);
     else if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
-      this.sessions.onRefused(session, now);
-      this.leaveSession(row, queue);
+      this.sessions.onRejected(session, now);
+      this.leaveSession(pendingIndex, queue);
     } else if (session !== null && reason === 'SESSIONS_FULL') {
       session.onShardFull(queue.index, now);
       // An earlier attempt may still be applied, so the write can't be retried without its session. Fail it, because
       // waiting for capacity would block all of the shard's later operations.
       if (doubt !== null) return doubt;
-      this.leaveSession(row, queue);
-    } else if (!mayRepeat(table.operation(row), reason, session !== null)) {
+      this.leaveSession(pendingIndex, queue);
+    } else if (!mayRepeat(table.operation(pendingIndex), reason, session !== null)) {
       return doubt === null ? error : errorInDoubt(error, doubt);
     }
-    table.setRefusal(row, error);
-    if (table.isInDoubt(row)) this.markSuperseded(row, queue);
+    table.setRejection(pendingIndex, error);
+    if (table.isInDoubt(pendingIndex)) this.markSuperseded(pendingIndex, queue);
     // The replica's state was too old for the read, so send it to the leader.
     const next = reason === 'TOO_STALE' ? (queue.leaderQueue ?? queue) : queue;
-    this.moveBack(row, queue, next);
+    this.moveBack(pendingIndex, queue, next);
     return null;
   }
 
@@ -489,9 +503,9 @@ export class ShardQueues<Stream> {
    * Counts at most one rejection per attempt. Returns the number of consecutive rejected attempts, or 0 if this
    * attempt's rejection was already counted.
    */
-  countRefusal(queue: ShardQueue<Stream>): number {
-    if (queue.isRefusalCounted) return 0;
-    queue.isRefusalCounted = true;
+  countRejection(queue: ShardQueue<Stream>): number {
+    if (queue.isRejectionCounted) return 0;
+    queue.isRejectionCounted = true;
     return ++queue.failures;
   }
 
@@ -499,15 +513,15 @@ export class ShardQueues<Stream> {
    * The operation's stream to `address` broke or was abandoned. Returns false if the operation must not be retried, in
    * which case the caller releases it.
    */
-  onLost(row: number, address: string, why: string): boolean {
+  onLost(pendingIndex: number, address: string, why: string): boolean {
     const { table } = this;
-    const queue = this.queueOf(row);
-    if (!isRead(table.operation(row))) {
-      if (table.sessionOf(row) === null) return false;
-      table.setRefusal(row, lostWithStream(address, why));
-      this.markSuperseded(row, queue);
+    const queue = this.queueOf(pendingIndex);
+    if (!isRead(table.operation(pendingIndex))) {
+      if (table.sessionOf(pendingIndex) === null) return false;
+      table.setRejection(pendingIndex, lostWithStream(address, why));
+      this.markSuperseded(pendingIndex, queue);
     }
-    this.moveBack(row, queue, queue);
+    this.moveBack(pendingIndex, queue, queue);
     return true;
   }
 
@@ -515,57 +529,67 @@ export class ShardQueues<Stream> {
   mayRepeatSent(queue: ShardQueue<Stream>): boolean {
     if (queue.sentWrites === 0) return true;
     const { table } = this;
-    for (let row = queue.sent.first; row !== NO_ROW; row = table.after(row)) {
-      if (!isRead(table.operation(row)) && table.sessionOf(row) === null) return false;
+    for (
+      let pendingIndex = queue.sent.first;
+      pendingIndex !== NO_INDEX;
+      pendingIndex = table.after(pendingIndex)
+    ) {
+      if (!isRead(table.operation(pendingIndex)) && table.sessionOf(pendingIndex) === null) return false;
     }
     return true;
   }
 
-  private doubtOf(row: number): QuorateError | null {
-    return this.table.isInDoubt(row) ? this.table.refusalOf(row) : null;
+  private doubtOf(pendingIndex: number): QuorateError | null {
+    return this.table.isInDoubt(pendingIndex) ? this.table.rejectionOf(pendingIndex) : null;
   }
 
   /** The operation may have taken effect, so earlier pending operations on the same key are superseded. */
-  private markSuperseded(row: number, queue: ShardQueue<Stream>): void {
+  private markSuperseded(pendingIndex: number, queue: ShardQueue<Stream>): void {
     const { table } = this;
-    const { sent, refused } = queue;
-    const number = table.numberOf(row);
+    const { sent, rejected } = queue;
+    const number = table.numberOf(pendingIndex);
     queue.lastDone = Math.max(queue.lastDone, number);
-    if (table.operation(row).kind === OperationKind.clear)
+    if (table.operation(pendingIndex).kind === OperationKind.clear)
       queue.lastClear = Math.max(queue.lastClear, number);
-    if (hasEarlier(table, sent, number) || hasEarlier(table, refused, number)) table.markEarlierOnKey(row);
+    if (hasEarlier(table, sent, number) || hasEarlier(table, rejected, number))
+      table.markEarlierOnKey(pendingIndex);
   }
 
   /**
    * Moves a sent operation back to a list of waiting operations. It gets a new ID, so that late results of this attempt
    * are dropped.
    */
-  private moveBack(row: number, from: ShardQueue<Stream>, to: ShardQueue<Stream>, list = to.refused): void {
+  private moveBack(
+    pendingIndex: number,
+    from: ShardQueue<Stream>,
+    to: ShardQueue<Stream>,
+    list = to.rejected,
+  ): void {
     const { table } = this;
-    this.removeSent(row, from, table.operation(row));
-    table.renew(row);
-    table.setQueue(row, to.index);
-    table.insert(list, row);
+    this.removeSent(pendingIndex, from, table.operation(pendingIndex));
+    table.renew(pendingIndex);
+    table.setQueue(pendingIndex, to.index);
+    table.insert(list, pendingIndex);
     this.markReady(to);
     if (from !== to && from.sent.count === 0 && hasWaiting(from)) this.markReady(from);
   }
 
-  private removeSent(row: number, queue: ShardQueue<Stream>, operation: ClientOperation): void {
-    this.table.remove(queue.sent, row);
+  private removeSent(pendingIndex: number, queue: ShardQueue<Stream>, operation: ClientOperation): void {
+    this.table.remove(queue.sent, pendingIndex);
     if (!isRead(operation)) queue.sentWrites--;
-    if (row !== queue.trial) return;
-    queue.trial = NO_ROW;
+    if (pendingIndex !== queue.trial) return;
+    queue.trial = NO_INDEX;
     this.markReady(queue);
   }
 
-  private leaveSession(row: number, queue: ShardQueue<Stream>): void {
+  private leaveSession(pendingIndex: number, queue: ShardQueue<Stream>): void {
     const { table } = this;
-    const session = table.sessionOf(row);
+    const session = table.sessionOf(pendingIndex);
     if (session === null) return;
     const window = session.windowOf(queue.index);
     const wasFull = window.isFull;
-    window.complete(table.sequenceOf(row));
-    table.setSession(row, null, 0);
+    window.complete(table.sequenceOf(pendingIndex));
+    table.setSession(pendingIndex, null, 0);
     if (wasFull && hasWaiting(queue)) this.markReady(queue);
   }
 
@@ -576,15 +600,16 @@ export class ShardQueues<Stream> {
    * must not be sent to the new cluster, with their errors. The caller must release them. They include the in-doubt
    * writes, because the new cluster may have been restored from a backup that already contains those writes.
    */
-  onClusterReplaced(): (readonly [row: number, error: QuorateError])[] {
+  onClusterReplaced(): (readonly [pendingIndex: number, error: QuorateError])[] {
     const { table } = this;
     const failed: [number, QuorateError][] = [];
     this.sessions.forget();
-    table.visitDue(Infinity, (row) => {
+    table.visitDue(Infinity, (pendingIndex) => {
       const error =
-        this.doubtOf(row) ?? (dependsOnCluster(table.operation(row)) ? clusterWasReplaced() : null);
-      if (error === null) this.leaveSession(row, this.queueOf(row));
-      else failed.push([row, error]);
+        this.doubtOf(pendingIndex) ??
+        (dependsOnCluster(table.operation(pendingIndex)) ? clusterWasReplaced() : null);
+      if (error === null) this.leaveSession(pendingIndex, this.queueOf(pendingIndex));
+      else failed.push([pendingIndex, error]);
     });
     return failed;
   }
@@ -605,7 +630,7 @@ export class ShardQueues<Stream> {
     if (!this.isRemapDue) return;
     if (this.isMapNew) this.findLosingQueues(shardOf, placements);
     const losing = this.queues.filter(({ isLosingKeys }) => isLosingKeys);
-    if (losing.some((queue) => queue.sent.count > 0 || this.firstInDoubt(queue) !== NO_ROW)) return;
+    if (losing.some((queue) => queue.sent.count > 0 || this.firstInDoubt(queue) !== NO_INDEX)) return;
     this.isRemapDue = false;
     const owners = this.assignSlots(shardOf, placements, now);
     for (const queue of losing) {
@@ -613,7 +638,7 @@ export class ShardQueues<Stream> {
       queue.pausedUntil = queue.failures = 0;
     }
     for (const queue of losing) {
-      this.moveWaiting(queue, queue.refused);
+      this.moveWaiting(queue, queue.rejected);
       this.moveWaiting(queue, queue.fresh);
     }
     for (const queue of losing) {
@@ -668,24 +693,24 @@ export class ShardQueues<Stream> {
 
   private moveWaiting(queue: ShardQueue<Stream>, list: OperationList): void {
     const { table } = this;
-    for (let row = list.first; row !== NO_ROW;) {
-      const after = table.after(row);
-      const target = this.queueFor(table.operation(row), queue.leaderQueue !== null);
+    for (let pendingIndex = list.first; pendingIndex !== NO_INDEX;) {
+      const after = table.after(pendingIndex);
+      const target = this.queueFor(table.operation(pendingIndex), queue.leaderQueue !== null);
       if (target !== queue) {
-        this.leaveSession(row, queue);
-        table.remove(list, row);
-        table.setQueue(row, target.index);
-        table.insert(listOf(target, list.place), row);
+        this.leaveSession(pendingIndex, queue);
+        table.remove(list, pendingIndex);
+        table.setQueue(pendingIndex, target.index);
+        table.insert(listOf(target, list.place), pendingIndex);
       }
-      row = after;
+      pendingIndex = after;
     }
   }
 }
 
 function listOf<Stream>(queue: ShardQueue<Stream>, place: Place): OperationList {
-  return place === Place.fresh ? queue.fresh : queue.refused;
+  return place === Place.fresh ? queue.fresh : queue.rejected;
 }
 
 function hasEarlier(table: OperationTable, { first }: OperationList, number: number): boolean {
-  return first !== NO_ROW && table.numberOf(first) < number;
+  return first !== NO_INDEX && table.numberOf(first) < number;
 }

@@ -6,7 +6,7 @@
  */
 import { ALL_SLOTS, EMPTY_BYTES, QuorateError, type SlotRange } from '../../base/index.js';
 import { BatchError } from '../calls/batch-call.js';
-import type { AnswerReader } from '../calls/call.js';
+import type { ReplyReader } from '../calls/call.js';
 import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
@@ -56,8 +56,8 @@ export async function inAllShards<T>(
 ): Promise<T[]> {
   for (;;) {
     const { changeCount } = routes;
-    const answers = await Promise.all(routes.shards.map(ask));
-    if (routes.changeCount === changeCount) return answers;
+    const replies = await Promise.all(routes.shards.map(ask));
+    if (routes.changeCount === changeCount) return replies;
   }
 }
 
@@ -105,7 +105,7 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
  */
 export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?: CallOptions): Promise<void> {
   const call = sharedDeadlineIfGiven(deps, options);
-  const isNoLock: AnswerReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
+  const isNoLock: ReplyReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
     found && !isLockValue(bytes.subarray(valueStart, valueEnd));
   for await (const keys of pagesOf(deps, encodeKey(prefix, 'prefix'), call)) {
     const mayDelete = await deps.runner

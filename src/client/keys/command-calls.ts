@@ -77,18 +77,18 @@ export class CommandCalls {
     const name = command.toLowerCase();
     this.onWrite(args, false);
     try {
-      let answer = await send(this.keyPositions.get(name) ?? 1);
-      if (typeof answer === 'number') {
-        if (answer > 0) this.keyPositions.set(name, answer);
-        answer = await send(answer);
+      let reply = await send(this.keyPositions.get(name) ?? 1);
+      if (typeof reply === 'number') {
+        if (reply > 0) this.keyPositions.set(name, reply);
+        reply = await send(reply);
       }
-      if (typeof answer === 'number')
+      if (typeof reply === 'number')
         throw new QuorateError(
           'UNAVAILABLE',
           `${command} was not run, because the nodes disagree about which arguments are keys`,
         );
-      if (answer.type === 'error') throw errorOfReply(answer.text);
-      return resultOfWrite(answer, (reply) => valueOf(reply, asBytes));
+      if (reply.type === 'error') throw errorOfReply(reply.text);
+      return resultOfWrite(reply, (reply) => valueOf(reply, asBytes));
     } finally {
       this.onWrite(args, true);
     }

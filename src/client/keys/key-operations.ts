@@ -4,7 +4,7 @@ import { CacheSetCondition } from '../../codec/cache/index.js';
 import { checkOptions, invalidArgument, listOf, type Duration } from '../arguments.js';
 import { BatchError, type ItemResult } from '../calls/batch-call.js';
 import type { CallRunner } from '../calls/call-runner.js';
-import type { AnswerReader, Call } from '../calls/call.js';
+import type { ReplyReader, Call } from '../calls/call.js';
 import { runForEachKey } from '../calls/each-key.js';
 import type { ClientDeps } from '../client-deps.js';
 import {
@@ -61,7 +61,7 @@ export class KeyOperations implements KeyClient {
       checkOptions(options, READ_OPTIONS);
       return this.runner.start('get', options, liveCall(this.deps, key, options, this.readerOf<T>(options)));
     } catch (error) {
-      return this.runner.refuse('get', error);
+      return this.runner.reject('get', error);
     }
   }
 
@@ -236,7 +236,7 @@ export class KeyOperations implements KeyClient {
     key: Key,
     value: Value,
     options: SetOptions | undefined,
-    read: AnswerReader<T>,
+    read: ReplyReader<T>,
   ): Promise<T> {
     try {
       checkOptions(options, WRITE_OPTIONS);
@@ -246,7 +246,7 @@ export class KeyOperations implements KeyClient {
         setCall(key, this.encode(value, options), options, read, condition),
       );
     } catch (error) {
-      return this.runner.refuse(name, error);
+      return this.runner.reject(name, error);
     }
   }
 

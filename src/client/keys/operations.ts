@@ -24,7 +24,7 @@ import {
   type ScanPage,
 } from '../../codec/cache/index.js';
 import { invalidArgument, parseDuration, type Duration } from '../arguments.js';
-import { Call, type AnswerReader } from '../calls/call.js';
+import { Call, type ReplyReader } from '../calls/call.js';
 import {
   readConsistency,
   readMaxStaleness,
@@ -40,7 +40,7 @@ export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;
 const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
-export function readCall<T>(key: Key, options: ReadOptions | undefined, read: AnswerReader<T>): Call<T> {
+export function readCall<T>(key: Key, options: ReadOptions | undefined, read: ReplyReader<T>): Call<T> {
   const call = new Call(OperationKind.get, encodeKey(key), read);
   call.consistency = readConsistency(options?.consistency);
   call.maxStalenessMs = readMaxStaleness(options?.maxStaleness, call.consistency);
@@ -50,11 +50,11 @@ export function readCall<T>(key: Key, options: ReadOptions | undefined, read: An
 export function readWithMetaCall<T>(
   key: Key,
   options: ReadOptions | undefined,
-  readValue: AnswerReader<T | null>,
+  readValue: ReplyReader<T | null>,
 ): Call<ValueWithMeta<T> | null> {
-  const call = readCall(key, options, (answer) => {
-    const { found, version, ttlMs } = answer;
-    return found ? { value: readValue(answer) as T, version, ttlMs: ttlMs === 0 ? null : ttlMs } : null;
+  const call = readCall(key, options, (reply) => {
+    const { found, version, ttlMs } = reply;
+    return found ? { value: readValue(reply) as T, version, ttlMs: ttlMs === 0 ? null : ttlMs } : null;
   });
   call.withMeta = true;
   return call;
@@ -82,7 +82,7 @@ export function setCall<T>(
   key: Key,
   value: string | Uint8Array,
   expiry: ExpiryOptions | undefined,
-  read: AnswerReader<T>,
+  read: ReplyReader<T>,
   condition: CacheSetCondition = CacheSetCondition.none,
 ): Call<T> {
   const call = new Call(OperationKind.set, encodeKey(key), read);
@@ -123,7 +123,7 @@ export function readDelta(delta: unknown): number | bigint {
 
 export function incrementCall(key: Key, given: unknown): Call<number | bigint> {
   const delta = readDelta(given);
-  const call = new Call(OperationKind.increment, encodeKey(key), (answer) => answer.number);
+  const call = new Call(OperationKind.increment, encodeKey(key), (reply) => reply.number);
   call.delta = delta;
   return call;
 }
@@ -136,7 +136,7 @@ export function touchCall(key: Key, ttl: unknown): Call<boolean> {
 }
 
 export function persistCall(key: Key): Call<boolean> {
-  return new Call(OperationKind.persist, encodeKey(key), (answer) => answer.applied);
+  return new Call(OperationKind.persist, encodeKey(key), (reply) => reply.applied);
 }
 
 function setExpiry(call: Call<unknown>, options: ExpiryOptions | undefined): void {
@@ -175,14 +175,14 @@ export function readVersion(given: unknown): number {
   );
 }
 
-const readFound: AnswerReader<boolean> = (answer) => answer.found;
-export const readWritten: AnswerReader<Written> = ({ version }) => ({ version });
-export const readApplied: AnswerReader<Applied> = ({ applied, version }) => ({ applied, version });
+const readFound: ReplyReader<boolean> = (reply) => reply.found;
+export const readWritten: ReplyReader<Written> = ({ version }) => ({ version });
+export const readApplied: ReplyReader<Applied> = ({ applied, version }) => ({ applied, version });
 
-export const readBytes: AnswerReader<Uint8Array | null> = ({ found, bytes, valueStart, valueEnd }) =>
+export const readBytes: ReplyReader<Uint8Array | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? copyBytes(bytes, valueStart, valueEnd) : null;
 /** For a tag's marker. A marker that another client has overwritten with other bytes just matches no value. */
-export const readString: AnswerReader<string | null> = ({ found, bytes, valueStart, valueEnd }) =>
+export const readString: ReplyReader<string | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? lossyTextOf(bytes.subarray(valueStart, valueEnd)) : null;
 
 // Operations on several keys in a shard

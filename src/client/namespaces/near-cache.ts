@@ -10,8 +10,8 @@
  * the key or its tag markers (the keys that are changed to invalidate a tag). Without probe responses, the copies
  * simply become too old, so the cache doesn't have to detect a lost stream or a stalled node.
  *
- * When keys move to or from a shard (a hand-over), the shard's copies are removed. New copies don't rely on probes
- * until the client's shard map includes that hand-over.
+ * When keys move to or from a shard (a slot migration), the shard's copies are removed. New copies don't rely on probes
+ * until the client's shard map includes that slot migration.
  */
 import {
   encodeUtf8,
@@ -106,7 +106,7 @@ export class NearCache implements WatchStreamOwner {
   private readonly shards = new Map<GroupId, WatchedShard>();
   private runs = 0;
   /**
-   * The highest shard map version seen in the watch's messages. The watch has reported all hand-overs up to that
+   * The highest shard map version seen in the watch's messages. The watch has reported all slot migrations up to that
    * version.
    */
   private epoch: MapVersion = 0;
@@ -218,11 +218,11 @@ export class NearCache implements WatchStreamOwner {
   }
 
   onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void {
-    const { shard: id, events, resync, handedOver, ended } = changes;
+    const { shard: id, events, resync, migrated, ended } = changes;
     this.epoch = Math.max(this.epoch, changes.position.epoch);
     const shard = this.shardOf(id);
     const { prefix } = this.options;
-    let isInDoubt = resync || handedOver || ended;
+    let isInDoubt = resync || migrated || ended;
     for (const { type, key: bytes, position } of events) {
       if (type === EventType.cleared) isInDoubt = true;
       const key = lossyTextOf(bytes);
@@ -247,7 +247,7 @@ export class NearCache implements WatchStreamOwner {
   }
 
   private addSource(copy: Copy, shard: WatchedShard): void {
-    // If the watch has reported a hand-over that the client's map doesn't include yet, the key may have left this
+    // If the watch has reported a slot migration that the client's map doesn't include yet, the key may have left this
     // shard. In that case, don't rely on the shard's probe responses.
     copy.dependOn(shard, this.deps.dispatcher.routes.version >= this.epoch ? shard.run : 0);
   }

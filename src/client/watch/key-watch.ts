@@ -273,9 +273,9 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     }
   }
 
-  onChanges({ shard, events, position, resync, handedOver, ended }: ShardChangesMessage): void {
+  onChanges({ shard, events, position, resync, migrated, ended }: ShardChangesMessage): void {
     if (this.end !== null) return;
-    const hasMoved = handedOver || ended;
+    const hasMoved = migrated || ended;
     const isUnknownStart = this.resumed !== null && !this.resumed.has(shard) && !hasMoved;
     this.resumed?.add(shard);
     if (resync) this.forgetLeases(shard);

@@ -58,11 +58,11 @@ export class WatchStream {
   private address = '';
   private turn: number;
   /**
-   * The number of streams lost since the last response. `refusals` counts those that failed with one of
+   * The number of streams lost since the last response. `rejections` counts those that failed with one of
    * `FINAL_REASONS`.
    */
   private failures = 0;
-  private refusals = 0;
+  private rejections = 0;
   /** The shards that haven't reported since the last regular probe. */
   private silent = new Set<GroupId>();
   /**
@@ -132,7 +132,7 @@ export class WatchStream {
   }
 
   /**
-   * Closes the stream. The owner gets no more calls, with one exception. A hand-over (a transfer of keys between
+   * Closes the stream. The owner gets no more calls, with one exception. A slot migration (a transfer of keys between
    * shards) is reported with one message per shard. If the owner calls `close` while handling one of those messages, it
    * still gets the rest of them.
    */
@@ -162,11 +162,11 @@ export class WatchStream {
       if (!(error instanceof MalformedMessage)) throw error;
       return this.onLost({ code: 'UNAVAILABLE', message: `malformed response: ${error.message}` });
     }
-    this.failures = this.refusals = 0;
-    let isInHandOver = false;
+    this.failures = this.rejections = 0;
+    let isInSlotMigration = false;
     for (const changes of response.shards) {
-      if (stream !== this.stream && !(isInHandOver && changes.handedOver)) return;
-      isInHandOver = changes.handedOver;
+      if (stream !== this.stream && !(isInSlotMigration && changes.migrated)) return;
+      isInSlotMigration = changes.migrated;
       this.silent.delete(changes.shard);
       if (changes.ended) this.positions.delete(changes.shard);
       else this.positions.set(changes.shard, changes.position);
@@ -185,7 +185,7 @@ export class WatchStream {
     this.lastFailure = `${this.address}: ${message}`;
     if (dispatcher.wrongCluster !== null) return this.owner.onFailure(dispatcher.wrongCluster);
     const nodeCount = dispatcher.addresses().length;
-    if (FINAL_REASONS.includes(code) && ++this.refusals > nodeCount)
+    if (FINAL_REASONS.includes(code) && ++this.rejections > nodeCount)
       return this.owner.onFailure(new QuorateError(code, message));
     const rounds = Math.floor(++this.failures / nodeCount);
     const waitMs = rounds === 0 ? 0 : backoffMs(entropy, rounds, REOPEN_MS_MIN, REOPEN_MS_MAX);

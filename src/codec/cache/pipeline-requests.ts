@@ -51,7 +51,7 @@ export class PipelineRequestWriter {
   /** The position at which the current operation must end. */
   private operationEnd = 0;
   private sequence = 0;
-  private lowestUnanswered = 0;
+  private lowestPending = 0;
   private shard = 0;
   private isResolve = false;
 
@@ -71,15 +71,15 @@ export class PipelineRequestWriter {
     w.reset();
     this.operations = 0;
     this.sequence = 0;
-    this.lowestUnanswered = 0;
+    this.lowestPending = 0;
     this.inShard(0, false);
     writeMessage(w, PipelineRequestTag.header >>> 3, REQUEST_HEADER, header, false);
   }
 
   /** Makes the next operation part of the header's session, with this sequence number. */
-  inSession(sequence: number, lowestUnanswered: number): void {
+  inSession(sequence: number, lowestPending: number): void {
     this.sequence = sequence;
-    this.lowestUnanswered = lowestUnanswered;
+    this.lowestPending = lowestPending;
   }
 
   /**
@@ -203,7 +203,7 @@ export class PipelineRequestWriter {
       varintBytes(kindBytes) +
       kindBytes +
       integerFieldBytes(this.sequence) +
-      integerFieldBytes(this.lowestUnanswered) +
+      integerFieldBytes(this.lowestPending) +
       (this.shard === 0 ? 0 : LONG_TAG_BYTES + varintBytes(this.shard)) +
       (this.isResolve ? LONG_TAG_BYTES + 1 : 0);
     w.reserve(1 + varintBytes(bytes) + bytes);
@@ -219,13 +219,13 @@ export class PipelineRequestWriter {
 
   private close(kindEnd: number): void {
     let at = putIntegerField(this.w.buffer, kindEnd, OperationTag.sequence, this.sequence);
-    at = putIntegerField(this.w.buffer, at, OperationTag.lowestUnanswered, this.lowestUnanswered);
+    at = putIntegerField(this.w.buffer, at, OperationTag.lowestPending, this.lowestPending);
     if (this.shard !== 0)
       at = putVarint(this.w.buffer, putVarint(this.w.buffer, at, OperationTag.shard), this.shard);
     if (this.isResolve) at = putVarint(this.w.buffer, putVarint(this.w.buffer, at, OperationTag.resolve), 1);
     this.inShard(0, false);
     this.sequence = 0;
-    this.lowestUnanswered = 0;
+    this.lowestPending = 0;
     if (at !== this.operationEnd) assert(false, `operation ends at ${at}, not ${this.operationEnd}`);
     this.w.length = at;
     this.operations++;
@@ -266,7 +266,7 @@ export class PipelineRequestReader implements ExpirySlots {
   /** A number if it is a safe integer, otherwise a bigint. */
   delta: number | bigint = 0;
   sequence = 0;
-  lowestUnanswered = 0;
+  lowestPending = 0;
   shard = 0;
   isResolve = false;
 
@@ -312,7 +312,7 @@ export class PipelineRequestReader implements ExpirySlots {
     this.keyStart = 0;
     this.keyEnd = 0;
     this.sequence = 0;
-    this.lowestUnanswered = 0;
+    this.lowestPending = 0;
     this.shard = 0;
     this.isResolve = false;
     this.clearKind(OperationKind.none);
@@ -325,7 +325,7 @@ export class PipelineRequestReader implements ExpirySlots {
         this.keyStart = r.position;
         this.keyEnd = r.position += count;
       } else if (tag === OperationTag.sequence) this.sequence = r.uint64();
-      else if (tag === OperationTag.lowestUnanswered) this.lowestUnanswered = r.uint64();
+      else if (tag === OperationTag.lowestPending) this.lowestPending = r.uint64();
       else if (tag === OperationTag.shard) this.shard = r.uint32();
       else if (tag === OperationTag.resolve) this.isResolve = r.bool();
       else {

@@ -47,7 +47,7 @@ export interface KeyOffer {
   readonly challenge: Uint8Array;
 }
 
-export type KeyRefusal =
+export type KeyRejection =
   | 'no_token'
   | 'unknown_token'
   | 'expired_token'
@@ -58,7 +58,7 @@ export type KeyRefusal =
 export type KeyChoice =
   | { readonly kind: 'secret' | 'none' }
   | { readonly kind: 'token'; readonly tokenId: Uint8Array }
-  | { readonly kind: 'refused'; readonly reason: KeyRefusal };
+  | { readonly kind: 'rejected'; readonly reason: KeyRejection };
 
 export function encodeOffer(offer: KeyOffer): Uint8Array {
   const { isOpen, isFetch, stage, tokenId } = offer;
@@ -105,20 +105,20 @@ export function chooseKey(dialer: KeyOffer, listener: KeyOffer): KeyChoice {
   const areOpen = dialer.isOpen && listener.isOpen;
   const isOneCluster =
     dialer.stage !== null && listener.stage !== null && equalBytes(dialer.cluster, listener.cluster);
-  if (!areOpen && !equalBytes(dialer.address, listener.address)) return refused('other_address');
-  if (dialer.isFetch && !isOneCluster) return refused('other_cluster');
+  if (!areOpen && !equalBytes(dialer.address, listener.address)) return rejected('other_address');
+  if (dialer.isFetch && !isOneCluster) return rejected('other_cluster');
   if (isOneCluster && equalBytes(dialer.secretId, listener.secretId)) return { kind: 'secret' };
   const areAgreed = dialer.stage === 'agreed' && listener.stage === 'agreed';
-  if (areAgreed && isOneCluster) return refused('other_secret');
+  if (areAgreed && isOneCluster) return rejected('other_secret');
   const tokenIds = [dialer.tokenId, listener.tokenId].filter((id) => id !== null);
   const shared = tokenIds.filter((id) => knowsToken(dialer, id) && knowsToken(listener, id));
   const tokenId = shared.find((id) => expiresMsOf(id) > Math.max(dialer.wallMs, listener.wallMs));
   if (tokenId !== undefined) return { kind: 'token', tokenId };
   if (areOpen) return { kind: 'none' };
-  if (areAgreed) return refused('other_cluster');
-  if (shared.length > 0) return refused('expired_token');
+  if (areAgreed) return rejected('other_cluster');
+  if (shared.length > 0) return rejected('expired_token');
   const lacksToken = [dialer, listener].some((side) => side.stage !== 'agreed' && side.tokenId === null);
-  return refused(lacksToken ? 'no_token' : 'unknown_token');
+  return rejected(lacksToken ? 'no_token' : 'unknown_token');
 }
 
 function knowsToken({ tokenId, stage, secretId }: KeyOffer, id: Uint8Array): boolean {
@@ -128,8 +128,8 @@ function knowsToken({ tokenId, stage, secretId }: KeyOffer, id: Uint8Array): boo
   );
 }
 
-function refused(reason: KeyRefusal): KeyChoice {
-  return { kind: 'refused', reason };
+function rejected(reason: KeyRejection): KeyChoice {
+  return { kind: 'rejected', reason };
 }
 
 // ---- join token -------------------------------------------------------------------------------------------------

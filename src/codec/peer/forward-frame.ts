@@ -14,7 +14,7 @@
  * before the command. Reads use these two fields to identify the forwarding node's own replica, called the witness. The
  * leader can count the witness toward the quorum that confirms its leadership (docs/decisions/0101-fewer-rounds.md).
  *
- * `lane` is a number that identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
+ * `queueId` is a number that identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
  *
  * The other frame kinds are described below, next to their encoders.
  *
@@ -92,7 +92,7 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
     context: string,
     witness: ReplicaId,
     witnessTerm: Term,
-    lane: number,
+    queueId: number,
   ): void;
   /** Called before a frame's responses. */
   onResponses(mapVersion: MapVersion, count: number): void;
@@ -164,14 +164,14 @@ export class ForwardRequestWriter extends BatchWriter {
     context = '',
     witness: ReplicaId = 0,
     witnessTerm: Term = 0,
-    lane = 0,
+    queueId = 0,
   ): void {
     this.addItem();
     putId(this.w, id);
     putId(this.w, shard);
     assert(hops >= 0 && hops <= 255, 'hops out of range');
     this.w.u8(hops);
-    this.w.u16(lane);
+    this.w.u16(queueId);
     this.w.u32(Math.min(0xffffffff, Math.max(0, Math.floor(remainingMs))));
     this.w.u32(end - start + (context === '' ? 0 : HAS_CONTEXT) + (witnessTerm === 0 ? 0 : HAS_WITNESS));
     if (context !== '') this.w.string16(context);
@@ -311,7 +311,7 @@ function readRequests(reader: ByteReader, visitor: ForwardVisitor): void {
     const id = reader.u32();
     const shard = reader.u32();
     const hops = reader.u8();
-    const lane = reader.u16();
+    const queueId = reader.u16();
     const remainingMs = reader.u32();
     const flaggedLength = reader.u32();
     const hasContext = flaggedLength >= HAS_CONTEXT;
@@ -332,7 +332,7 @@ function readRequests(reader: ByteReader, visitor: ForwardVisitor): void {
       context,
       witness,
       witnessTerm,
-      lane,
+      queueId,
     );
   }
 }
@@ -510,10 +510,10 @@ export interface MemoryRow {
   /** The part of `charge` used by keys that a placement rule protects from eviction, such as job queues. */
   readonly queueBytes: number;
   /**
-   * `strayBytes` estimates how much of `charge` comes from keys that the shard stores but doesn't own. `evictableBytes`
+   * `orphanedBytes` estimates how much of `charge` comes from keys that the shard stores but doesn't own. `evictableBytes`
    * estimates how much can be evicted or moved to disk.
    */
-  readonly strayBytes: number;
+  readonly orphanedBytes: number;
   readonly evictableBytes: number;
   /** The shard is out of memory, or is about to be. */
   readonly isUnderPressure: boolean;
@@ -561,7 +561,7 @@ export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Ar
     putSafe(w, row.budgetBytes);
     putSafe(w, row.budgetItems);
     putSafe(w, row.queueBytes);
-    putSafe(w, row.strayBytes);
+    putSafe(w, row.orphanedBytes);
     putSafe(w, row.evictableBytes);
     w.u8(row.isUnderPressure ? 1 : 0);
   }
@@ -619,7 +619,7 @@ function readMemoryReport(r: ByteReader): MemoryReport {
       budgetBytes: r.u64(),
       budgetItems: r.u64(),
       queueBytes: r.u64(),
-      strayBytes: r.u64(),
+      orphanedBytes: r.u64(),
       evictableBytes: r.u64(),
       isUnderPressure: r.u8() !== 0,
     });

@@ -40,7 +40,7 @@ export interface Hello {
 }
 
 /** The reasons for rejecting a connection. Their numbers are sent on the wire, and must never be reused. */
-const REFUSALS = {
+const REJECTIONS = {
   UNSUPPORTED_VERSION: 1,
   WRONG_CLUSTER: 2,
   WRONG_NODE: 3,
@@ -48,11 +48,11 @@ const REFUSALS = {
   UNAVAILABLE: 5,
   NODE_REMOVED: 6,
 } as const;
-export type HandshakeRefusal = keyof typeof REFUSALS;
+export type HandshakeRejection = keyof typeof REJECTIONS;
 
 export interface Welcome {
   /** Why the listener rejected the connection, or null if it accepted. */
-  readonly refused: HandshakeRefusal | null;
+  readonly rejected: HandshakeRejection | null;
   readonly text: string;
   readonly versions: VersionRange;
   /** The listener's active cluster version, which is sent even with a rejection. */
@@ -94,7 +94,7 @@ export function decodeHello(bytes: Uint8Array): Hello {
 export function encodeWelcome(w: ByteWriter, welcome: Welcome): Uint8Array {
   resetWriter(w);
   w.u32(MAGIC);
-  w.u8(welcome.refused === null ? 0 : REFUSALS[welcome.refused]);
+  w.u8(welcome.rejected === null ? 0 : REJECTIONS[welcome.rejected]);
   w.u8(welcome.versions.min);
   w.u8(welcome.versions.max);
   w.u8(welcome.version);
@@ -108,13 +108,13 @@ export function decodeWelcome(bytes: Uint8Array): Welcome {
   const reader = new ByteReader(bytes);
   try {
     expectMagic(reader);
-    const refused = refusalOf(reader.u8());
+    const rejected = rejectionOf(reader.u8());
     const versions = { min: reader.u8(), max: reader.u8() };
     const version = reader.u8();
     const text = reader.string16();
     const identity = readIdentity(reader);
     expectEnd(reader, 'welcome');
-    return { refused, text, versions, version, identity };
+    return { rejected, text, versions, version, identity };
   } catch (error) {
     throw asMalformed(error, 'welcome');
   }
@@ -150,10 +150,10 @@ function readName(reader: ByteReader): string {
   return name;
 }
 
-function refusalOf(number: number): HandshakeRefusal | null {
+function rejectionOf(number: number): HandshakeRejection | null {
   if (number === 0) return null;
-  for (const reason of Object.keys(REFUSALS) as HandshakeRefusal[]) {
-    if (REFUSALS[reason] === number) return reason;
+  for (const reason of Object.keys(REJECTIONS) as HandshakeRejection[]) {
+    if (REJECTIONS[reason] === number) return reason;
   }
   throw new MalformedFrame(`welcome: unknown verdict ${number}`);
 }
@@ -184,7 +184,7 @@ export type Verdict =
    * closed.
    */
   | { readonly kind: 'accepted'; readonly isNewStart: boolean }
-  | { readonly kind: 'refused'; readonly reason: HandshakeRefusal; readonly text: string };
+  | { readonly kind: 'rejected'; readonly reason: HandshakeRejection; readonly text: string };
 
 /**
  * Verifies the identity that a peer claims. A "start" is one run of a node, identified by its boot number and nonce.
@@ -236,8 +236,8 @@ export class HandshakeGuard {
 
   welcome(verdict: Verdict): Welcome {
     const { self: identity, known: versions, inForce: version } = this;
-    if (verdict.kind === 'accepted') return { refused: null, text: '', versions, version, identity };
-    return { refused: verdict.reason, text: verdict.text, versions, version, identity };
+    if (verdict.kind === 'accepted') return { rejected: null, text: '', versions, version, identity };
+    return { rejected: verdict.reason, text: verdict.text, versions, version, identity };
   }
 
   /** Called by the listener. */
@@ -246,20 +246,20 @@ export class HandshakeGuard {
     const unsupported = this.checkVersions(identity.nodeId, hello);
     if (unsupported !== null) return unsupported;
     if (identity.clusterId === this.self.clusterId && hello.wanted !== this.self.nodeId) {
-      return this.refuse('WRONG_NODE', `expected node ${hello.wanted}, but this is node ${this.self.nodeId}`);
+      return this.reject('WRONG_NODE', `expected node ${hello.wanted}, but this is node ${this.self.nodeId}`);
     }
     return this.checkIdentity(hello.identity);
   }
 
   /** Called by the dialer. `wanted` is the node that it dialed. */
   checkWelcome(wanted: NodeId, welcome: Welcome): Verdict {
-    if (welcome.refused !== null)
-      return this.refuse(welcome.refused, `rejected by the peer: ${welcome.text}`);
+    if (welcome.rejected !== null)
+      return this.reject(welcome.rejected, `rejected by the peer: ${welcome.text}`);
     const unsupported = this.checkVersions(wanted, welcome);
     if (unsupported !== null) return unsupported;
     const { identity } = welcome;
     if (identity.clusterId === this.self.clusterId && identity.nodeId !== wanted) {
-      return this.refuse('WRONG_NODE', `expected node ${wanted}, but node ${identity.nodeId} responded`);
+      return this.reject('WRONG_NODE', `expected node ${wanted}, but node ${identity.nodeId} responded`);
     }
     return this.checkIdentity(identity);
   }
@@ -279,60 +279,60 @@ export class HandshakeGuard {
     const { clusterId, nodeId, bootNumber, nonce } = identity;
     const { self, latestStarts, registeredStarts } = this;
     if (clusterId !== self.clusterId) {
-      return this.refuse('WRONG_CLUSTER', `the node belongs to cluster ${clusterId}, not ${self.clusterId}`);
+      return this.reject('WRONG_CLUSTER', `the node belongs to cluster ${clusterId}, not ${self.clusterId}`);
     }
     if (nodeId === self.nodeId) {
-      return this.refuse(
+      return this.reject(
         'OLD_DATA_DIRECTORY',
         `both nodes have id ${nodeId}, so one is using a copy of the other's data directory`,
       );
     }
     const [known, last] = [latestStarts.get(nodeId), registeredStarts.get(nodeId)];
-    if (last === 'removed') return this.refuse('NODE_REMOVED', `node ${nodeId} was removed from the cluster`);
+    if (last === 'removed') return this.reject('NODE_REMOVED', `node ${nodeId} was removed from the cluster`);
     if (
       last === undefined &&
       known === undefined &&
       latestStarts.size >= registeredStarts.size + UNREGISTERED_MAX
     )
-      return this.refuse(
+      return this.reject(
         'UNAVAILABLE',
         `node ${nodeId} is not registered yet, and too many other nodes are joining`,
       );
-    if (last !== undefined && isOlder(identity, last)) return this.refuseOlder(identity, last);
+    if (last !== undefined && isOlder(identity, last)) return this.rejectOlder(identity, last);
     if (known !== undefined && !isSameStart(identity, known)) {
       const isLast = last !== undefined && isSameStart(identity, last);
       const isOtherStartConnected = this.isConnected(nodeId);
       if (isOlder(identity, known) && (isOtherStartConnected || !isLast))
-        return this.refuseOlder(identity, known);
+        return this.rejectOlder(identity, known);
       if (isOtherStartConnected && !isLast) {
         const text = `node ${nodeId} has restarted, but its previous process is still connected; it can connect after that connection closes`;
-        return this.refuse('UNAVAILABLE', text);
+        return this.reject('UNAVAILABLE', text);
       }
     }
     latestStarts.set(nodeId, { bootNumber, nonce });
     return { kind: 'accepted', isNewStart: bootNumber !== known?.bootNumber };
   }
 
-  private refuseOlder({ nodeId, bootNumber }: PeerIdentity, known: PeerStart): Verdict {
+  private rejectOlder({ nodeId, bootNumber }: PeerIdentity, known: PeerStart): Verdict {
     const isLower = bootNumber < known.bootNumber;
     const why = isLower
       ? `is using an outdated copy of its data directory (its boot number is ${bootNumber}, but was already ${known.bootNumber})`
       : 'was started twice, from two copies of the same data directory';
-    return this.refuse('OLD_DATA_DIRECTORY', `node ${nodeId} ${why}`);
+    return this.reject('OLD_DATA_DIRECTORY', `node ${nodeId} ${why}`);
   }
 
   /** Returns null if each side's build supports the other side's active version. */
   private checkVersions(node: NodeId, theirs: Pick<Hello, 'versions' | 'version'>): Verdict | null {
     const { self, known, inForce } = this;
     if (!knowsVersion(theirs.versions, inForce))
-      return this.refuse('UNSUPPORTED_VERSION', describeOlder(node, theirs.versions, self.nodeId, inForce));
+      return this.reject('UNSUPPORTED_VERSION', describeOlder(node, theirs.versions, self.nodeId, inForce));
     if (!knowsVersion(known, theirs.version))
-      return this.refuse('UNSUPPORTED_VERSION', describeOlder(self.nodeId, known, node, theirs.version));
+      return this.reject('UNSUPPORTED_VERSION', describeOlder(self.nodeId, known, node, theirs.version));
     return null;
   }
 
-  private refuse(reason: HandshakeRefusal, text: string): Verdict {
-    return { kind: 'refused', reason, text };
+  private reject(reason: HandshakeRejection, text: string): Verdict {
+    return { kind: 'rejected', reason, text };
   }
 }
 

@@ -194,7 +194,7 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
 //   read_round       u64 round
 //   read_round_response   u64 round                                    flags: promised
 //   read_request     u64 context
-//   read_answer      u64 context | u64 index                           flags: ok
+//   read_reply      u64 context | u64 index                           flags: ok
 //   heartbeat_response   no fields                                     flags: quiesce (the follower agreed)
 //   timeout_now, removed, suspect                                      no fields
 //   snapshot         u64 index | u64 term | configuration
@@ -218,7 +218,7 @@ const TYPE_NUMBERS: Record<MessageType, number> = {
   removed: 11,
   suspect: 12,
   read_request: 13,
-  read_answer: 14,
+  read_reply: 14,
 };
 const TYPES: readonly (MessageType | undefined)[] = byNumber();
 
@@ -268,7 +268,7 @@ export function putMessage(w: ByteWriter, group: number, message: Message): void
     case 'read_request':
       putSafe(w, message.context);
       return;
-    case 'read_answer':
+    case 'read_reply':
       putSafe(w, message.context);
       putSafe(w, message.index);
       return;
@@ -369,7 +369,7 @@ export function readMessage(reader: ByteReader, slab?: Slab): Message {
     }
     case 'read_request':
       return { type, from, to, term, configurationVersion, context: reader.u64() };
-    case 'read_answer': {
+    case 'read_reply': {
       const context = reader.u64();
       const index = reader.u64();
       return { type, from, to, term, configurationVersion, context, index, ok: (flags & FLAG_OK) !== 0 };
@@ -412,7 +412,7 @@ const KNOWN_FLAGS: Record<MessageType, number> = {
   removed: 0,
   suspect: 0,
   read_request: 0,
-  read_answer: FLAG_OK,
+  read_reply: FLAG_OK,
 };
 
 function flagsOf(message: Message): number {
@@ -429,7 +429,7 @@ function flagsOf(message: Message): number {
       return (message.pre ? FLAG_PRE : 0) | (message.granted ? FLAG_GRANTED : 0);
     case 'read_round_response':
       return message.promised ? FLAG_PROMISED : 0;
-    case 'read_answer':
+    case 'read_reply':
       return message.ok ? FLAG_OK : 0;
     default:
       return 0;

@@ -5,7 +5,7 @@
  */
 import type { MetricsRegistry, MonoMs, NodeId } from '../../base/index.js';
 import {
-  encodeBeginHandOver,
+  encodeBeginSlotMigration,
   encodeBeginPlan,
   encodePrefer,
   encodeSetting,
@@ -98,11 +98,14 @@ export class Balancer {
       const command = commands.shift();
       this.isProposing = command !== undefined;
       if (command !== undefined) {
-        return propose(command, (refusal) => {
+        return propose(command, (rejection) => {
           this.isProposing = false;
-          if (refusal === null) proposeNext();
+          if (rejection === null) proposeNext();
           else
-            logger.warn('balancing decision rejected', { decision: decision.text, reason: refusal.message });
+            logger.warn('balancing decision rejected', {
+              decision: decision.text,
+              reason: rejection.message,
+            });
         });
       }
       const action = actionOf(decision);
@@ -123,8 +126,8 @@ function commandsOf(state: MetaState, decision: BalanceDecision): Uint8Array[] {
       return [...claim, encodePrefer(decision.moves.map(({ group, to }) => ({ group, node: to })))];
     case 'replicas':
       return [...claim, encodeBeginPlan(decision.plan)];
-    case 'handOver':
-      return [encodeBeginHandOver(decision.handOver)];
+    case 'slotMigration':
+      return [encodeBeginSlotMigration(decision.slotMigration)];
     case 'release':
       return [encodeSetting(LEADERS_BY_LOAD_ENTRY, '')];
     case 'blocked':
@@ -133,6 +136,6 @@ function commandsOf(state: MetaState, decision: BalanceDecision): Uint8Array[] {
 }
 
 function actionOf(decision: BalanceDecision): (typeof ACTIONS)[number] | null {
-  if (decision.kind === 'handOver') return decision.handOver.kind === 'merge' ? 'merge' : 'split';
+  if (decision.kind === 'slotMigration') return decision.slotMigration.kind === 'merge' ? 'merge' : 'split';
   return decision.kind === 'leaders' ? 'leader' : decision.kind === 'replicas' ? 'replica' : null;
 }

@@ -3,7 +3,7 @@
  * leader, moves a replica, splits a shard, or merges two shards. Pure: it takes the meta group's state, the leaders'
  * reports and the time, and returns at most one decision.
  *
- * A node's fair share is its part of the cluster's total load, in proportion to its weight. A hand-over is a transfer
+ * A node's fair share is its part of the cluster's total load, in proportion to its weight. A slot migration is a transfer
  * of keys between shards, as in a split or merge. All times are multiples of the `balance.windowMs` setting.
  */
 import {
@@ -23,9 +23,9 @@ import {
   SHARDS_MAX,
   wantedReplicas,
   type MetaState,
-  type NewHandOver,
+  type NewSlotMigration,
   type NewPlan,
-  type WantedHandOver,
+  type WantedSlotMigration,
 } from '../../meta/index.js';
 import type { SplitPoint } from '../../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js';
@@ -38,7 +38,7 @@ import {
   type PlacementNode,
 } from '../../topology/index.js';
 import { flappingNodes } from '../planning/absent-nodes.js';
-import { nodesForNewShard, planHandOvers } from '../planning/hand-over-requests.js';
+import { nodesForNewShard, planSlotMigrations } from '../planning/slot-migration-requests.js';
 import { moveOf, placementNodes, votersOf } from '../planning/placement-view.js';
 import { areLeadersByLoad, isPausing, neededPlans, type PlanningFacts } from '../planning/planner.js';
 import {
@@ -95,7 +95,7 @@ const EVICTED_RATIO_MAX = 1 / 10;
 export type BalanceDecision = { readonly text: string; readonly shard: GroupId } & (
   | { readonly kind: 'leaders'; readonly moves: readonly LeaderMove[] }
   | { readonly kind: 'replicas'; readonly plan: NewPlan }
-  | { readonly kind: 'handOver'; readonly handOver: NewHandOver }
+  | { readonly kind: 'slotMigration'; readonly slotMigration: NewSlotMigration }
   /** Stop placing leaders by load, and give each node an equal number of leaders again. */
   | { readonly kind: 'release' }
   /** No change: a shard should be split, but can't be. */
@@ -108,7 +108,7 @@ export type BalanceDecision = { readonly text: string; readonly shard: GroupId }
  */
 export type WhyCopyDoesNotFit = (
   state: MetaState,
-  wanted: Pick<WantedHandOver, 'source' | 'target' | 'nodes'>,
+  wanted: Pick<WantedSlotMigration, 'source' | 'target' | 'nodes'>,
   ratio: number,
   evictedRatioMax: number,
 ) => string | null;
@@ -278,14 +278,14 @@ export class BalancePolicy {
  * responding, and while leadership is moving back to a preferred node.
  */
 function isSettled({ state, settings, facts, shards }: Round, reports: readonly LeaderReport[]): boolean {
-  const answered = new Set(reports.map(({ node }) => node));
+  const replied = new Set(reports.map(({ node }) => node));
   return (
     facts.areNodesStable &&
     state.plans.every(isPlanFinished) &&
-    state.nodes.every(({ id }) => answered.has(id) || !facts.isAlive(id)) &&
+    state.nodes.every(({ id }) => replied.has(id) || !facts.isAlive(id)) &&
     shards.every(
       ({ shard, displaced }) =>
-        shard.replicas.every(({ node }) => answered.has(node)) &&
+        shard.replicas.every(({ node }) => replied.has(node)) &&
         (displaced.lengthMs < 0 || displaced.lengthMs >= LEADER_REST_WINDOWS * settings.loadWindowMs),
     )
   );
@@ -305,13 +305,14 @@ function recentlyMoved({ state, settings, facts }: Round): Set<GroupId> {
 
 // ---- splits and merges --------------------------------------------------------------------------------------------
 
-function mayHandOver({ state, settings, facts }: Round): boolean {
+function mayMigrateSlots({ state, settings, facts }: Round): boolean {
   const restMs = PLAN_REST_WINDOWS * settings.loadWindowMs;
   const wasAborted = state.plans.some(
-    (plan) => plan.handOver !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
+    (plan) =>
+      plan.slotMigration !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
   );
-  // A restore blocks hand-overs with a hold (meta/holds.ts). An expired hold is normally removed only once a hand-over
-  // is waiting to start. So ignore expired holds here, or no hand-over would be requested and the hold would stay.
+  // A restore blocks slot migrations with a hold (meta/holds.ts). An expired hold is normally removed only once a slot migration
+  // is waiting to start. So ignore expired holds here, or no slot migration would be requested and the hold would stay.
   const isHeld = holdsOf(state).some((hold) => !isHoldExpired(hold, facts.nowMs));
   return settings.splitsAutomatically && !wasAborted && !isHeld && !isOwnershipUnconfirmed(state);
 }
@@ -328,7 +329,7 @@ function splitBySize(round: Round, bytesMin: number): BalanceDecision | null {
 function splitForEmptyNodes(round: Round): BalanceDecision | null {
   const { state, settings, facts, shards } = round;
   const empty = emptyNodes(round, shards);
-  if (empty.length === 0 || !mayHandOver(round)) return null;
+  if (empty.length === 0 || !mayMigrateSlots(round)) return null;
   const isBusy = ({ busy }: ShardHistory): boolean => busy.lengthMs >= SPLIT_WINDOWS * settings.loadWindowMs;
   const isLarge = ({ usage }: ShardHistory): boolean =>
     usage.bytes >= settings.splitBytes * SPREAD_BYTES_RATIO;
@@ -355,30 +356,31 @@ function splitFirst(
   explain: (history: ShardHistory) => { readonly point: SplitPoint | undefined; readonly why: string },
 ): BalanceDecision | null {
   const { state, settings, facts, spread, nowMs } = round;
-  if (candidates.length === 0 || state.shards.length >= SHARDS_MAX || !mayHandOver(round)) return null;
+  if (candidates.length === 0 || state.shards.length >= SHARDS_MAX || !mayMigrateSlots(round)) return null;
   for (const history of candidates) {
     const group = history.shard.id;
     const { point, why } = explain(history);
     if (point === undefined || history.known.lengthMs < settings.loadWindowMs) continue;
     const request = { action: 'split', group, at: point.slot, parts: 2, nodes: [], force: false } as const;
     const mayHelp = point.smallerPercent >= SMALLER_PERCENT_MIN;
-    const planned = mayHelp ? planHandOvers(state, facts, request, () => 0) : null;
-    const handOver = planned !== null && 'handOvers' in planned ? planned.handOvers[0] : undefined;
-    if (mayHelp && handOver === undefined) continue;
+    const planned = mayHelp ? planSlotMigrations(state, facts, request, () => 0) : null;
+    const slotMigration =
+      planned !== null && 'slotMigrations' in planned ? planned.slotMigrations[0] : undefined;
+    if (mayHelp && slotMigration === undefined) continue;
     const obstacle =
-      handOver === undefined
+      slotMigration === undefined
         ? 'nearly all of that is in one slot'
-        : obstacleOf(round, history, handOver, point);
-    if (handOver === undefined || obstacle !== null) {
+        : obstacleOf(round, history, slotMigration, point);
+    if (slotMigration === undefined || obstacle !== null) {
       if (nowMs - history.blockReportedAtMs < QUIET_WINDOWS * settings.loadWindowMs) continue;
       history.blockReportedAtMs = nowMs;
       return { kind: 'blocked', shard: group, text: `not splitting shard ${group}: ${why}, but ${obstacle}` };
     }
-    const nodes = handOver.nodes.toSorted((a, b) => spread.levelOf(a) - spread.levelOf(b));
+    const nodes = slotMigration.nodes.toSorted((a, b) => spread.levelOf(a) - spread.levelOf(b));
     const text = `splitting shard ${group} at slot ${point.slot}: ${why}`;
     return {
-      kind: 'handOver',
-      handOver: { ...handOver, nodes, note: text, isAutomatic: true },
+      kind: 'slotMigration',
+      slotMigration: { ...slotMigration, nodes, note: text, isAutomatic: true },
       shard: group,
       text,
     };
@@ -389,7 +391,7 @@ function splitFirst(
 function obstacleOf(
   { state, settings, whyCopyDoesNotFit }: Round,
   { shard, usage }: ShardHistory,
-  split: Omit<WantedHandOver, 'placements'>,
+  split: Omit<WantedSlotMigration, 'placements'>,
   point: SplitPoint,
 ): string | null {
   if (separatedLinks(usage.links, placementsOf(state), split.slots).length > 0)
@@ -411,7 +413,7 @@ function obstacleOf(
  */
 function merge(round: Round): BalanceDecision | null {
   const { settings, shards } = round;
-  if (!mayHandOver(round)) return null;
+  if (!mayMigrateSlots(round)) return null;
   const quietMs = QUIET_WINDOWS * settings.loadWindowMs;
   const pairs = shards.slice(1).flatMap((right, at) => {
     const left = shards[at] as ShardHistory;
@@ -431,7 +433,7 @@ function merge(round: Round): BalanceDecision | null {
     const wanted = { source: id, target: target.shard.id, nodes: [] };
     if (round.whyCopyDoesNotFit(round.state, wanted, 1, EVICTED_RATIO_MAX) !== null) continue;
     const text = `merging shard ${id} into shard ${target.shard.id}: together they hold ${size(bytes)} and serve ${rate(load)}`;
-    const handOver: NewHandOver = {
+    const slotMigration: NewSlotMigration = {
       kind: 'merge',
       source: id,
       target: target.shard.id,
@@ -440,7 +442,7 @@ function merge(round: Round): BalanceDecision | null {
       isForced: false,
       note: text,
     };
-    return { kind: 'handOver', handOver, shard: id, text };
+    return { kind: 'slotMigration', slotMigration, shard: id, text };
   }
   return null;
 }

@@ -17,7 +17,7 @@ import type { MetaShard, MetaState } from '../../meta/index.js';
 import type { ShardUsage, SplitPoint } from '../../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js';
 import type { LoadSpread } from '../../topology/index.js';
-import { splitPoints } from '../planning/hand-over-requests.js';
+import { splitPoints } from '../planning/slot-migration-requests.js';
 
 /** Load is measured this many times in each `balance.windowMs`. */
 export const STEPS_PER_WINDOW = 6;

@@ -129,8 +129,8 @@ function catchUp(move: Move, seen: OrderResponse, facts: MoveFacts): Step {
   if (move.add.some((placement) => !isMember(members, placement))) return withFreshIds(move, members);
   const lost = deadTarget(move, facts);
   if (lost !== null) return lost;
-  const refused = refusedBy(move, learners);
-  if (refused !== null) return advance('aborting', [], refused);
+  const rejected = rejectedBy(move, learners);
+  if (rejected !== null) return advance('aborting', [], rejected);
   const isClose = move.add.every(({ replica }) => {
     // The learner may have become a voter some other way.
     if (members.replicas.some((member) => member.replica === replica && !member.isLearner)) return true;
@@ -244,10 +244,10 @@ function takenTarget(missing: readonly ReplicaPlacement[], { replicas }: GroupMe
 }
 
 /** Why a target rejected the group's data, or null if none did. The usual cause is low disk space. */
-function refusedBy({ add }: Move, learners: readonly CatchUp[]): string | null {
+function rejectedBy({ add }: Move, learners: readonly CatchUp[]): string | null {
   for (const { node, replica } of add) {
-    const refusal = learners.find((learner) => learner.replica === replica)?.refusal ?? '';
-    if (refusal !== '') return `node ${node} rejected the data: ${refusal}`;
+    const rejection = learners.find((learner) => learner.replica === replica)?.rejection ?? '';
+    if (rejection !== '') return `node ${node} rejected the data: ${rejection}`;
   }
   return null;
 }

@@ -63,7 +63,7 @@ interface MoveTrack {
 
 export class PlanDriver {
   /** The nodes that recently rejected a snapshot. They are remembered across plans. */
-  readonly snapshotRefusals = new SnapshotRefusals();
+  readonly snapshotRejections = new SnapshotRejections();
   private readonly tracks = new Map<string, MoveTrack>();
   private readonly ending = new Set<number>();
   private readonly drainLeaders: DrainLeaders;
@@ -90,7 +90,7 @@ export class PlanDriver {
 
   poll(state: MetaState, nowMs: MonoMs): void {
     this.polledAtMs = nowMs;
-    const open = state.plans.filter((plan) => !isPlanFinished(plan) && plan.handOver === undefined);
+    const open = state.plans.filter((plan) => !isPlanFinished(plan) && plan.slotMigration === undefined);
     if (open.length === 0) {
       if (this.tracks.size > 0) this.forget();
       return;
@@ -147,7 +147,7 @@ export class PlanDriver {
     const nodes = isRecovery ? null : state.nodes;
     const obstacle =
       obstacleTo(move, members, nodes, (node) => this.ports.isAlive(node)) ??
-      this.refusalOf(plan, move, nowMs);
+      this.rejectionOf(plan, move, nowMs);
     track.downSinceMs = obstacle === null ? null : (track.downSinceMs ?? nowMs);
     if (plan.state !== 'running' || track.isBusy || nowMs < track.notBeforeMs) return;
     if (obstacle !== null) {
@@ -168,8 +168,8 @@ export class PlanDriver {
    * Why a target node can't get a replica now, or null. A node is avoided after it rejects a snapshot, for example for
    * lack of disk space. Manual moves and recoveries ignore this, because the administrator may have freed up space.
    */
-  private refusalOf({ kind }: Plan, { add }: Move, nowMs: MonoMs): string | null {
-    const placement = add.find(({ node }) => this.snapshotRefusals.isAvoided(node, nowMs));
+  private rejectionOf({ kind }: Plan, { add }: Move, nowMs: MonoMs): string | null {
+    const placement = add.find(({ node }) => this.snapshotRejections.isAvoided(node, nowMs));
     return placement === undefined || kind === 'migrate' || kind === 'recover'
       ? null
       : `node ${placement.node} recently rejected another shard's data`;
@@ -222,9 +222,9 @@ export class PlanDriver {
     track.isBusy = true;
     if (move.phase === 'planned') track.begunAtMs = nowMs;
     const command = encodeAdvance({ plan: plan.id, move: index, from: move.phase, to, replicas, note });
-    this.ports.propose(command, (refusal) => {
+    this.ports.propose(command, (rejection) => {
       track.isBusy = false;
-      if (refusal !== null) {
+      if (rejection !== null) {
         this.backOff(track);
         return;
       }
@@ -282,18 +282,18 @@ export class PlanDriver {
         return;
       }
       track.seen = response;
-      this.noteRefusals(move, response);
+      this.noteRejections(move, response);
       track.progress.note(response.learners, move, this.ports.wallMs());
       const isWaiting = action === 'succeed' || (action === 'observe' && track.phase !== 'switching');
       if (isWaiting) track.notBeforeMs = nowMs + POLL_MS;
     });
   }
 
-  private noteRefusals({ add }: Move, { learners }: OrderResponse): void {
-    for (const { replica, refusal } of learners) {
+  private noteRejections({ add }: Move, { learners }: OrderResponse): void {
+    for (const { replica, rejection } of learners) {
       const placement = add.find((known) => known.replica === replica);
-      if (placement !== undefined && refusal !== '')
-        this.snapshotRefusals.note(placement.node, this.polledAtMs);
+      if (placement !== undefined && rejection !== '')
+        this.snapshotRejections.note(placement.node, this.polledAtMs);
     }
   }
 
@@ -368,9 +368,9 @@ export class PlanDriver {
   private end(state: MetaState, plan: Plan): void {
     if (this.ending.has(plan.id) || isStillNeeded(state, plan)) return;
     this.ending.add(plan.id);
-    this.ports.propose(encodePlanAction(plan.id, 'end'), (refusal) => {
+    this.ports.propose(encodePlanAction(plan.id, 'end'), (rejection) => {
       this.ending.delete(plan.id);
-      if (refusal !== null) return;
+      if (rejection !== null) return;
       this.ports.wake();
       const ended = this.ports.state()?.plans.find(({ id }) => id === plan.id) ?? plan;
       this.ports.logger.info('plan finished', { plan: plan.id, kind: plan.kind, state: ended.state });
@@ -514,7 +514,7 @@ function nodesOf({ add, drop }: Move): NodeId[] {
 /** How long a node gets no replicas after it rejects a snapshot. It may have more disk space by then. */
 const AVOIDED_MS = 600_000;
 
-class SnapshotRefusals {
+class SnapshotRejections {
   private readonly untilMs = new Map<NodeId, MonoMs>();
 
   note(node: NodeId, nowMs: MonoMs): void {

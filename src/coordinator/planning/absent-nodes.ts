@@ -6,8 +6,8 @@ import {
   groupOn,
   hasEnded,
   isPlanFinished,
-  refusalToForget,
-  refusalToLeave,
+  rejectionToForget,
+  rejectionToLeave,
   replacementsOf,
   type MetaNode,
   type MetaState,
@@ -132,10 +132,10 @@ export class NodeForgetter {
     const profile = state.profiles.find((known) => known.node === node?.id);
     if (node === undefined || profile === undefined) return this.removeEnded(state, nowMs);
     this.isAsking = true;
-    this.ports.propose(encodeForget(profile), (refusal) => {
+    this.ports.propose(encodeForget(profile), (rejection) => {
       this.isAsking = false;
       const { id, addresses } = node;
-      if (refusal === null)
+      if (rejection === null)
         this.ports.logger.info('forgot a node that is gone and holds no data', {
           node: id,
           address: addresses.grpc,
@@ -154,7 +154,7 @@ export class NodeForgetter {
         (index === 0 || nodeState === 'draining') &&
         this.isGone(state, id, nowMs) &&
         groupOn(state, id) === null &&
-        refusalToLeave(state, id) === null &&
+        rejectionToLeave(state, id) === null &&
         !state.plans.some((plan) => plan.node === id && !isPlanFinished(plan)),
     );
     if (gone === undefined) return;
@@ -172,12 +172,12 @@ export class NodeForgetter {
   }
 
   private isDue(state: MetaState, node: MetaNode, nowMs: MonoMs): boolean {
-    if (this.isGone(state, node.id, nowMs)) return refusalToForget(state, node.id) === null;
+    if (this.isGone(state, node.id, nowMs)) return rejectionToForget(state, node.id) === null;
     const absentMs = this.deadNodes.absentForMs(node.id, nowMs);
     if (absentMs < REPLACED_MS) return false;
     const isReplaced = state.nodes.some(
       (other) => other.id > node.id && other.addresses.peer === node.addresses.peer,
     );
-    return (isReplaced || absentMs >= AWAY_MS) && refusalToForget(state, node.id) === null;
+    return (isReplaced || absentMs >= AWAY_MS) && rejectionToForget(state, node.id) === null;
   }
 }

@@ -10,14 +10,14 @@ import {
   membersOf,
   noSuchNode,
   noSuchShard,
-  refusalToLeave,
+  rejectionToLeave,
   type MetaState,
   type NewPlan,
   type PlanKind,
 } from '../../meta/index.js';
 import { leavingPlan, movesToEmpty, rebalancePlan } from './planner.js';
 import { moveOf, placementNodes, type NodeFacts } from './placement-view.js';
-import type { Refusal } from '../ports.js';
+import type { Rejection } from '../ports.js';
 
 /**
  * `plan` is null if there is nothing to do. `problems` and `losses` are sentences about what can't be done and what
@@ -29,7 +29,7 @@ export type PlanDecision =
       readonly problems?: readonly string[];
       readonly losses?: readonly string[];
     }
-  | { readonly refusal: Refusal };
+  | { readonly rejection: Rejection };
 
 /**
  * Moves all replicas off a node. With `remove`, the node then leaves the cluster. If the nodes that would take the
@@ -41,9 +41,9 @@ export function planToLeave(
   node: NodeId,
   kind: Extract<PlanKind, 'drain' | 'remove'>,
 ): PlanDecision {
-  if (!state.nodes.some(({ id }) => id === node)) return refuse(noSuchNode(state, node), 'INVALID_ARGUMENT');
-  const problem = refusalToLeave(state, node) ?? conflictWith(state, node, kind);
-  if (problem !== null) return refuse(problem);
+  if (!state.nodes.some(({ id }) => id === node)) return reject(noSuchNode(state, node), 'INVALID_ARGUMENT');
+  const problem = rejectionToLeave(state, node) ?? conflictWith(state, node, kind);
+  if (problem !== null) return reject(problem);
   const note = kind === 'drain' ? `drain node ${node}` : `remove node ${node}`;
   const { moves, problems } = movesToEmpty(state, facts, node);
   return {
@@ -127,25 +127,25 @@ export function planToMigrate(
 ): PlanDecision {
   const members = membersOf(state, group);
   const name = group === META_GROUP ? 'the meta group' : `shard ${group}`;
-  if (members === null) return refuse(noSuchShard(state, group), 'INVALID_ARGUMENT');
+  if (members === null) return reject(noSuchShard(state, group), 'INVALID_ARGUMENT');
   const target = state.nodes.find(({ id }) => id === to);
   const holders = members.replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
   if (!holders.includes(from))
-    return refuse(`node ${from} has no replica of ${name}; the replicas are on nodes ${holders.join(', ')}`);
-  if (target === undefined) return refuse(noSuchNode(state, to), 'INVALID_ARGUMENT');
+    return reject(`node ${from} has no replica of ${name}; the replicas are on nodes ${holders.join(', ')}`);
+  if (target === undefined) return reject(noSuchNode(state, to), 'INVALID_ARGUMENT');
   if (members.replicas.some(({ node }) => node === to))
-    return refuse(`node ${to} already has a replica of ${name}`);
-  if (target.state !== 'up') return refuse(`node ${to} is ${target.state}, so it can't get replicas`);
-  if (!facts.isAlive(to)) return refuse(`node ${to} is down; start it first`);
+    return reject(`node ${to} already has a replica of ${name}`);
+  if (target.state !== 'up') return reject(`node ${to} is ${target.state}, so it can't get replicas`);
+  if (!facts.isAlive(to)) return reject(`node ${to} is down; start it first`);
   const crowded = crowdedLabel(
     state,
     holders.filter((node) => node !== from),
     from,
     to,
   );
-  if (crowded !== null) return refuse(crowded);
+  if (crowded !== null) return reject(crowded);
   const move = moveOf(state, { group, add: [to], drop: [from] });
-  if (move === null) return refuse(`another plan is already changing ${name}; see quorate plan list`);
+  if (move === null) return reject(`another plan is already changing ${name}; see quorate plan list`);
   const note = `${name} from node ${from} to node ${to}`;
   return { plan: { id: 0, kind: 'migrate', node: 0, note, moves: [move] } };
 }
@@ -169,6 +169,9 @@ function crowdedLabel(state: MetaState, others: readonly NodeId[], from: NodeId,
   return null;
 }
 
-export function refuse(message: string, code: Refusal['code'] = 'REFUSED'): { readonly refusal: Refusal } {
-  return { refusal: { code, message } };
+export function reject(
+  message: string,
+  code: Rejection['code'] = 'REJECTED',
+): { readonly rejection: Rejection } {
+  return { rejection: { code, message } };
 }

@@ -6,7 +6,7 @@
  * replica on the same node. A suspect replica is one that may have lost data.
  *
  * A node may also have a replica that isn't a member of its Raft group. The node removes such a replica itself
- * (node/replicas/lifecycle.ts).
+ * (replicas/lifecycle.ts).
  */
 import { META_GROUP, type GroupId, type MonoMs, type ReplicaId } from '../../base/index.js';
 import type { MetaReplica, MetaState } from '../../meta/index.js';

@@ -7,7 +7,7 @@ import { countMachines, META_GROUP, type NodeId, type WallMs } from '../../base/
 import {
   isPlanFinished,
   LEADERS_BY_LOAD_ENTRY,
-  openHandOver,
+  openSlotMigration,
   wantedReplicas,
   type MetaState,
   type NewMove,
@@ -71,14 +71,14 @@ export function neededPlans(state: MetaState, facts: PlanningFacts): NewPlan[] {
 /**
  * Returns new preferred leaders, so that leaving nodes lead no shards and the other nodes lead equal numbers of shards.
  * The numbers aren't evened out while the balancer chooses leaders by load. They aren't evened out while keys move
- * between shards (a hand-over) either, because a leader change restarts the copying.
+ * between shards (a slot migration) either, because a leader change restarts the copying.
  */
 export function neededLeaders(state: MetaState, facts: NodeFacts): PreferredLeader[] {
   const nodes = placementNodes(state, facts);
   const all = placedShards(state);
   const staying = new Set(nodes.filter(({ role }) => role !== 'leaves').map(({ id }) => id));
   const leaving = new Set(all.filter((shard) => !staying.has(shard.nodes[0] ?? 0)).map(({ id }) => id));
-  const isByCount = !areLeadersByLoad(state) && openHandOver(state) === undefined;
+  const isByCount = !areLeadersByLoad(state) && openSlotMigration(state) === undefined;
   const even = isByCount ? planLeaders(nodes, shardsWithSlots(state)) : [];
   for (const { group } of even) leaving.delete(group);
   return leaving.size === 0

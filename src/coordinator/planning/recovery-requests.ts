@@ -5,8 +5,8 @@
 import { META_GROUP, type GroupId, type LogIndex, type NodeId, type ReplicaId } from '../../base/index.js';
 import type { Halt } from '../../group/index.js';
 import { noSuchShard, membersOf, type MetaState, type SkippedRequest } from '../../meta/index.js';
-import type { Refusal } from '../ports.js';
-import { refuse, type PlanDecision } from './admin-requests.js';
+import type { Rejection } from '../ports.js';
+import { reject, type PlanDecision } from './admin-requests.js';
 
 // ---- lost majority ----------------------------------------------------------------------------------------------
 //
@@ -50,24 +50,24 @@ export function planToRecover(
   reportOf: ReportOf,
 ): PlanDecision {
   if (group === META_GROUP)
-    return refuse('the meta group must be recovered on a stopped node; see quorate recover-meta --help');
+    return reject('the meta group must be recovered on a stopped node; see quorate recover-meta --help');
   const members = membersOf(state, group);
-  if (members === null) return refuse(noSuchShard(state, group));
+  if (members === null) return reject(noSuchShard(state, group));
   const all = members.replicas.map((placement) => ({
     ...placement,
     name: `replica ${placement.replica} on node ${placement.node}`,
     report: reportOf(placement.node, placement.replica),
   }));
   const chosen = all.find((other) => other.replica === replica);
-  const answering = all.filter(({ report }) => report !== null);
-  const choice = answering.map(({ name }) => name).join(', ') || 'none';
+  const replying = all.filter(({ report }) => report !== null);
+  const choice = replying.map(({ name }) => name).join(', ') || 'none';
   if (chosen === undefined)
-    return refuse(`shard ${group} has no replica ${replica}; responding replicas: ${choice}`);
+    return reject(`shard ${group} has no replica ${replica}; responding replicas: ${choice}`);
   const quorum = quorumOf(all);
   if (quorum !== null)
-    return refuse(`shard ${group} has not lost its majority: ${quorum.map(({ name }) => name).join(', ')}`);
+    return reject(`shard ${group} has not lost its majority: ${quorum.map(({ name }) => name).join(', ')}`);
   const { report, node } = chosen;
-  if (report === null) return refuse(`${chosen.name} isn't responding; responding replicas: ${choice}`);
+  if (report === null) return reject(`${chosen.name} isn't responding; responding replicas: ${choice}`);
   const losses = lossesOf(`shard ${group}`, all, report.lastIndex);
   if (state.shards.length > 1) losses.push(...tornTransactionsOf(group, report));
   const note = `recover shard ${group} from ${chosen.name}`;
@@ -143,7 +143,7 @@ export interface SkipOrder {
 }
 
 export type SkipDecision =
-  | { readonly refusal: Refusal }
+  | { readonly rejection: Rejection }
   /** `request` is null if the request was already skipped. */
   | { readonly request: SkippedRequest | null; readonly losses: readonly string[] };
 
@@ -157,7 +157,7 @@ export type SkipDecision =
 export function decideSkip(state: MetaState, order: SkipOrder, reportOf: ReportOf): SkipDecision {
   const { group, index, position, withoutNodes } = order;
   const members = group === META_GROUP ? null : membersOf(state, group);
-  if (members === null) return refuse(`there is no shard ${group}`);
+  if (members === null) return reject(`there is no shard ${group}`);
   const what = `request ${position} of entry ${index} in shard ${group}`;
   const all = members.replicas.map((member) => ({
     ...member,
@@ -172,23 +172,23 @@ export function decideSkip(state: MetaState, order: SkipOrder, reportOf: ReportO
   );
   if (earlier !== undefined && earlier.term === (target ?? earlier).term)
     return { request: null, losses: [] };
-  if (target === undefined) return refuse(`no replica is halted at ${what}; see quorate doctor`);
+  if (target === undefined) return reject(`no replica is halted at ${what}; see quorate doctor`);
 
   const past = all.find(({ report }) => report !== null && isPast(report, order));
-  if (past !== undefined) return refuse(`${past.name} has applied ${what}, so it can't be skipped`);
+  if (past !== undefined) return reject(`${past.name} has applied ${what}, so it can't be skipped`);
   if (all.some(({ report }) => report !== null && report.version > members.configurationVersion))
-    return refuse(`shard ${group}'s membership is changing; try again`);
+    return reject(`shard ${group}'s membership is changing; try again`);
   const unknown = all.filter(({ report }) => !isHalted(report));
   const blocking = unknown.find(({ node }) => !withoutNodes.includes(node));
   if (blocking !== undefined) {
-    return refuse(
+    return reject(
       `${blocking.name} ${whyUnknown(blocking.report)}. Try again when this replica has halted too. ` +
         `If it never halts, abandon it with --without-node ${blocking.node}`,
     );
   }
   const voters = all.filter(({ isLearner }) => !isLearner);
   if (2 * voters.filter(({ report }) => isHalted(report)).length <= voters.length)
-    return refuse(`a majority of shard ${group}'s voters must be halted; see quorate shard recover --help`);
+    return reject(`a majority of shard ${group}'s voters must be halted; see quorate shard recover --help`);
   return {
     request: { group, index, term: target.term, position, abandoned: unknown.map(({ replica }) => replica) },
     losses: [

@@ -24,7 +24,7 @@ import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending-commands.js';
 import { decodeHops, hopCountOf } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
-import { LANE_COUNT } from '../pending-commands.js';
+import { CONNECTION_QUEUE_COUNT } from '../pending-commands.js';
 
 /** A request that has been forwarded more often than this is rejected. */
 const HOPS_MAX = 3;
@@ -63,7 +63,7 @@ export interface ForwardServerDeps {
   readonly mapVersion: () => number;
   /** Returns the group's known leader, or 0. */
   readonly leaderOf: (group: GroupId) => NodeId;
-  readonly writeRefusal: () => ErrorReason | null;
+  readonly writeRejection: () => ErrorReason | null;
   /**
    * Whether the cluster is being restored. It is checked here too, because the forwarding node may not be aware of it
    * yet.
@@ -72,7 +72,7 @@ export interface ForwardServerDeps {
 }
 
 /** The responses to one node, sent either directly or through one relay. */
-class PeerAnswers implements CommandSink {
+class PeerReplies implements CommandSink {
   private readonly writer = new ForwardResponseWriter();
   private readonly scratch = new ByteWriter(128);
   private open = false;
@@ -98,19 +98,19 @@ class PeerAnswers implements CommandSink {
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
-    this.spans?.onAnswer(token, bytes, start);
+    this.spans?.onReply(token, bytes, start);
     const id = this.settle(token);
     if (this.heldBytes <= HELD_BYTES_MAX || end - start <= SHORT_RESULT_BYTES_MAX)
       return this.add(id, bytes, start, end);
     const isWrite = ((token - id) / UNIT_FACTOR) % 2 === 1;
     if (isWrite && this.heldBytes <= HELD_BYTES_MAX_FOR_WRITES) return this.add(id, bytes, start, end);
     this.server.onResultNotSent();
-    this.refuse(id, isWrite ? 'OUTCOME_UNKNOWN' : 'OVERLOADED', 0);
+    this.reject(id, isWrite ? 'OUTCOME_UNKNOWN' : 'OVERLOADED', 0);
   }
 
-  onRefused(token: number, reason: ErrorReason, leaderNode: NodeId): void {
+  onRejected(token: number, reason: ErrorReason, leaderNode: NodeId): void {
     this.spans?.end(token, reason);
-    this.refuse(this.settle(token), reason, leaderNode);
+    this.reject(this.settle(token), reason, leaderNode);
   }
 
   /** Counts a new command; returns its token. */
@@ -127,7 +127,7 @@ class PeerAnswers implements CommandSink {
     return id;
   }
 
-  refuse(id: number, reason: ErrorReason, leaderNode: NodeId): void {
+  reject(id: number, reason: ErrorReason, leaderNode: NodeId): void {
     this.scratch.reset();
     putFailed(this.scratch, reason, '', leaderNode);
     this.add(id, this.scratch.buffer, 0, this.scratch.length);
@@ -173,7 +173,7 @@ const VIA_FACTOR = 2 ** 32;
 
 export class ForwardServer {
   /** Keyed by the node's ID plus `VIA_FACTOR` times the relay's ID. */
-  private readonly answers = new Map<number, PeerAnswers>();
+  private readonly replies = new Map<number, PeerReplies>();
   private flushScheduled = false;
   private stopped = false;
 
@@ -196,42 +196,42 @@ export class ForwardServer {
     context = '',
     witness: ReplicaId = 0,
     witnessTerm: Term = 0,
-    laneAtSender = 0,
+    queueIdAtSender = 0,
   ): void {
-    const answers = this.answersOf(from, via);
+    const replies = this.repliesOf(from, via);
     const span =
       context === '' ? null : (this.deps.tracer?.beginForwarded(context, shardAttributes(shard)) ?? null);
-    const refusal = this.refusalOf(shard, hops, remainingMs, bytes, start, end, answers);
-    if (refusal !== null) {
-      span?.end(refusal);
-      answers.refuse(id, refusal, this.deps.leaderOf(shard));
+    const rejection = this.rejectionOf(shard, hops, remainingMs, bytes, start, end, replies);
+    if (rejection !== null) {
+      span?.end(rejection);
+      replies.reject(id, rejection, this.deps.leaderOf(shard));
       return;
     }
     const replica = this.deps.host.replica(shard);
     if (replica === null) return;
     const isWrite = isWriteOp(bytes[start] as number);
-    const token = answers.take(id, end - start, isWrite);
+    const token = replies.take(id, end - start, isWrite);
     const flags = decodeHops(hops, isWrite);
     if (span !== null) {
-      answers.spans?.add(token, span);
-      answers.spans?.onSubmitted(token, replica, flags);
+      replies.spans?.add(token, span);
+      replies.spans?.onSubmitted(token, replica, flags);
     }
-    const lane = from * LANE_COUNT + laneAtSender;
-    if (isInLog(flags)) replica.submitWrite(bytes, start, end, answers, token, flags, lane);
+    const queueId = from * CONNECTION_QUEUE_COUNT + queueIdAtSender;
+    if (isInLog(flags)) replica.submitWrite(bytes, start, end, replies, token, flags, queueId);
     else {
       const isWitnessed = replica.raft.isConfirmedBy(witness, witnessTerm);
-      replica.submitRead(bytes, start, end, answers, token, flags, isWitnessed, lane);
+      replica.submitRead(bytes, start, end, replies, token, flags, isWitnessed, queueId);
     }
   }
 
-  private refusalOf(
+  private rejectionOf(
     shard: GroupId,
     hops: number,
     remainingMs: number,
     bytes: Uint8Array,
     start: number,
     end: number,
-    answers: PeerAnswers,
+    replies: PeerReplies,
   ): ErrorReason | null {
     if (this.stopped) return 'UNAVAILABLE';
     if (hopCountOf(hops) > HOPS_MAX) return 'TOO_MANY_HOPS';
@@ -241,17 +241,17 @@ export class ForwardServer {
     if (replica === null) return 'SHARD_NOT_LOCAL';
     if (!replica.accepts) return 'NOT_LEADER';
     if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) return 'RESTORING';
-    const isBehind = answers.heldBytes > HELD_BYTES_MAX / 2;
+    const isBehind = replies.heldBytes > HELD_BYTES_MAX / 2;
     // A single command may exceed the limit if nothing else is pending.
     const isFull =
-      answers.pendingUnits > 0 && answers.pendingUnits * UNIT_BYTES + (end - start) > PENDING_BYTES_MAX;
+      replies.pendingUnits > 0 && replies.pendingUnits * UNIT_BYTES + (end - start) > PENDING_BYTES_MAX;
     const op = bytes[start] as number;
     // A lookup that is rejected would leave its write's outcome unknown.
     if ((isBehind && op !== Op.resolve) || isFull) {
       this.deps.metrics.overloaded('forward').inc();
       return 'OVERLOADED';
     }
-    return isWriteOp(op) && !completesWrites(op) ? this.deps.writeRefusal() : null;
+    return isWriteOp(op) && !completesWrites(op) ? this.deps.writeRejection() : null;
   }
 
   scheduleFlush(): void {
@@ -266,7 +266,7 @@ export class ForwardServer {
   };
 
   flush(): void {
-    for (const answers of this.answers.values()) answers.flush();
+    for (const replies of this.replies.values()) replies.flush();
   }
 
   mapVersion(): number {
@@ -280,27 +280,27 @@ export class ForwardServer {
 
   /** Counts a result that was replaced with an error, because too many responses are buffered. */
   onResultNotSent(): void {
-    this.deps.metrics.overloaded('forward_answers').inc();
+    this.deps.metrics.overloaded('forward_replies').inc();
   }
 
   /** A link has opened or drained. */
   onDrain(): void {
-    for (const answers of this.answers.values()) answers.onDrain();
+    for (const replies of this.replies.values()) replies.onDrain();
   }
 
   /** Drops the responses that were to be sent over the broken link. They are never sent after a reconnect. */
   onLinkDown(node: NodeId): void {
-    for (const [key, answers] of this.answers) {
-      if (firstHop(answers.node, answers.via) !== node) continue;
-      answers.dead = true;
-      this.answers.delete(key);
+    for (const [key, replies] of this.replies) {
+      if (firstHop(replies.node, replies.via) !== node) continue;
+      replies.dead = true;
+      this.replies.delete(key);
     }
   }
 
   /** Whether any node is still waiting for a response. */
-  get hasUnanswered(): boolean {
-    for (const answers of this.answers.values())
-      if (answers.pendingUnits > 0 || answers.heldBytes > 0) return true;
+  get hasPending(): boolean {
+    for (const replies of this.replies.values())
+      if (replies.pendingUnits > 0 || replies.heldBytes > 0) return true;
     return false;
   }
 
@@ -309,13 +309,13 @@ export class ForwardServer {
     this.flush();
   }
 
-  private answersOf(node: NodeId, via: NodeId): PeerAnswers {
+  private repliesOf(node: NodeId, via: NodeId): PeerReplies {
     const key = via * VIA_FACTOR + node;
-    let answers = this.answers.get(key);
-    if (answers === undefined) {
-      answers = new PeerAnswers(node, via, this, this.deps.host.stages);
-      this.answers.set(key, answers);
+    let replies = this.replies.get(key);
+    if (replies === undefined) {
+      replies = new PeerReplies(node, via, this, this.deps.host.stages);
+      this.replies.set(key, replies);
     }
-    return answers;
+    return replies;
   }
 }

@@ -91,7 +91,7 @@ export class Relays {
     const { peers, metrics } = this.deps;
     if (peers.send(to, 'forward', frame)) metrics.forwardsPassedOn.inc();
     else if (batch !== 0) peers.send(peer, 'forward', encodeUndelivered(this.w, to, batch));
-    else metrics.overloaded('passed_on_answers').inc();
+    else metrics.overloaded('passed_on_replies').inc();
   }
 
   /** Called when `via` couldn't relay a frame. */

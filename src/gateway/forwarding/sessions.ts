@@ -12,7 +12,7 @@ import {
 } from '../../base/index.js';
 import {
   appendWithSession,
-  encodeSettle,
+  encodeAcknowledge,
   HeaderFlag,
   NODE_SESSION_WINDOW,
   SESSION_SHARE_BYTES,
@@ -65,10 +65,10 @@ export class SessionGrants {
  */
 const WITHOUT_SESSION_MS = 1_000;
 /**
- * How often the sessions in `NodeSessions.unsettled` check whether a `settle` operation is due. That operation tells
+ * How often the sessions in `NodeSessions.unacknowledged` check whether a `acknowledge` operation is due. That operation tells
  * the shard which stored replies it may drop (see `NodeSession`).
  */
-const SETTLE_MS = 20;
+const ACKNOWLEDGE_MS = 20;
 /**
  * A pop, such as `LPOP`, is unsettled until the node tells the shard that the reply was written to the client. Until
  * then, the node sends the shard a keepalive at this interval, so that the shard doesn't redeliver the popped elements.
@@ -79,7 +79,7 @@ const ALIVE_MS = 2_000;
 const REPLY_OVERHEAD_BYTES = 64;
 
 /**
- * Submits a write that comes from the node itself, such as `settle`. If the write is sent with a session, the sink
+ * Submits a write that comes from the node itself, such as `acknowledge`. If the write is sent with a session, the sink
  * receives either its result or a failure that means it wasn't applied. `AWAITS_OUTCOME` lists the exceptions.
  */
 export type SubmitOwnWrite = (shard: GroupId, command: ByteWriter, sink: ResultSink) => void;
@@ -99,14 +99,14 @@ export interface NodeSessionsDeps {
 export class NodeSessions {
   private readonly current = new Map<GroupId, NodeSession>();
   /** Sessions that have, or soon may have, something to settle. */
-  private readonly unsettled = new Set<NodeSession>();
+  private readonly unacknowledged = new Set<NodeSession>();
   private isTimerSet = false;
 
   constructor(readonly deps: NodeSessionsDeps) {}
 
   /** Whether any pops were delivered to their clients, but haven't been reported to their shards yet. */
-  get hasPopsToSettle(): boolean {
-    for (const session of this.unsettled) if (session.hasPopsToSettle) return true;
+  get hasPopsToAcknowledge(): boolean {
+    for (const session of this.unacknowledged) if (session.hasPopsToAcknowledge) return true;
     return false;
   }
 
@@ -126,30 +126,30 @@ export class NodeSessions {
   /** Drops the sessions of retired shards. */
   dropWhere(isGone: (shard: GroupId) => boolean): void {
     for (const shard of this.current.keys()) if (isGone(shard)) this.current.delete(shard);
-    for (const session of this.unsettled) if (isGone(session.shard)) this.unsettled.delete(session);
+    for (const session of this.unacknowledged) if (isGone(session.shard)) this.unacknowledged.delete(session);
   }
 
   /**
-   * Call this before sending a write to the shard. It settles delivered pops, so that the `settle` operation can share
+   * Call this before sending a write to the shard. It settles delivered pops, so that the `acknowledge` operation can share
    * the write's log entry.
    */
   beforeWrite(shard: GroupId): void {
-    if (this.unsettled.size > 0) this.current.get(shard)?.settlePops();
+    if (this.unacknowledged.size > 0) this.current.get(shard)?.acknowledgePops();
   }
 
   /** Calls the session's `tick` until it returns false. */
   watch(session: NodeSession): void {
-    this.unsettled.add(session);
+    this.unacknowledged.add(session);
     if (this.isTimerSet) return;
     this.isTimerSet = true;
-    this.deps.timers.after(SETTLE_MS, this.tick);
+    this.deps.timers.after(ACKNOWLEDGE_MS, this.tick);
   }
 
   private readonly tick = (): void => {
     if (this.deps.isStopped()) return;
-    for (const session of this.unsettled) if (!session.tick()) this.unsettled.delete(session);
-    this.isTimerSet = this.unsettled.size > 0;
-    if (this.isTimerSet) this.deps.timers.after(SETTLE_MS, this.tick);
+    for (const session of this.unacknowledged) if (!session.tick()) this.unacknowledged.delete(session);
+    this.isTimerSet = this.unacknowledged.size > 0;
+    if (this.isTimerSet) this.deps.timers.after(ACKNOWLEDGE_MS, this.tick);
   };
 
   private get ageMs(): MonoMs {
@@ -170,16 +170,16 @@ export class NodeSessions {
 
 /**
  * This node's session in one shard. Each write also reports which stored replies the shard may drop. If no further
- * write is sent, a `settle` operation reports that instead. `settle` also lists the pops whose replies have been
+ * write is sent, a `acknowledge` operation reports that instead. `acknowledge` also lists the pops whose replies have been
  * written to their clients, so that the shard doesn't redeliver them.
  */
 export class NodeSession implements ResultSink {
-  /** The gateway's count of this sink's pending commands. They are `settle` operations, at most one at a time. */
-  readonly unanswered = new PendingCounts();
+  /** The gateway's count of this sink's pending commands. They are `acknowledge` operations, at most one at a time. */
+  readonly pending = new PendingCounts();
   private readonly fields = new SessionFieldsSlot();
   private readonly window = new SequenceWindow(NODE_SESSION_WINDOW);
   private lastSequence = 0;
-  private refusedUntilMs: MonoMs = 0;
+  private rejectedUntilMs: MonoMs = 0;
   /** An upper bound on the bytes that the shard stores for completed writes. */
   private keptBytes = 0;
   private wasUsed = false;
@@ -190,11 +190,11 @@ export class NodeSession implements ResultSink {
    */
   private openPops = 0;
   /**
-   * The sequences of delivered pops. `written` is for the next `settle`, and `settling` is for the `settle` in flight.
+   * The sequences of delivered pops. `written` is for the next `acknowledge`, and `acknowledging` is for the `acknowledge` in flight.
    */
   private written: number[] = [];
-  private settling: number[] | null = null;
-  private settledAtMs: MonoMs = 0;
+  private acknowledging: number[] | null = null;
+  private acknowledgedAtMs: MonoMs = 0;
 
   constructor(
     private readonly sessions: NodeSessions,
@@ -218,16 +218,16 @@ export class NodeSession implements ResultSink {
   }
 
   /** Whether the shard recently rejected this session because its session table was full. */
-  get isRefused(): boolean {
-    return this.refusedUntilMs !== 0 && this.nowMs < this.refusedUntilMs;
+  get isRejected(): boolean {
+    return this.rejectedUntilMs !== 0 && this.nowMs < this.rejectedUntilMs;
   }
 
-  get hasPopsToSettle(): boolean {
-    return this.written.length + (this.settling?.length ?? 0) > 0;
+  get hasPopsToAcknowledge(): boolean {
+    return this.written.length + (this.acknowledging?.length ?? 0) > 0;
   }
 
-  onRefused(): void {
-    this.refusedUntilMs = this.nowMs + WITHOUT_SESSION_MS;
+  onRejected(): void {
+    this.rejectedUntilMs = this.nowMs + WITHOUT_SESSION_MS;
   }
 
   /** Returns the sequence of a new write. The session must not be full. */
@@ -242,7 +242,7 @@ export class NodeSession implements ResultSink {
   append(w: ByteWriter, sequence: number, bytes: Uint8Array, start: number, end: number): void {
     const { fields } = this;
     fields.sequence = sequence;
-    fields.lowestUnanswered = this.window.lowest(sequence);
+    fields.lowestPending = this.window.lowest(sequence);
     appendWithSession(w, bytes, start, end, fields, HeaderFlag.nodeSession);
   }
 
@@ -260,7 +260,7 @@ export class NodeSession implements ResultSink {
 
   /** The shard has recorded a pop as unsettled. */
   onPopBegun(): void {
-    if (this.openPops++ === 0) this.settledAtMs = this.nowMs;
+    if (this.openPops++ === 0) this.acknowledgedAtMs = this.nowMs;
     this.watch();
   }
 
@@ -270,38 +270,38 @@ export class NodeSession implements ResultSink {
     if (sequence !== 0) this.written.push(sequence);
   }
 
-  settlePops(): void {
-    if (this.written.length > 0 && this.settling === null) this.settle();
+  acknowledgePops(): void {
+    if (this.written.length > 0 && this.acknowledging === null) this.acknowledge();
   }
 
-  /** Sends `settle` if it is due. Returns false if it can't become due until something else happens. */
+  /** Sends `acknowledge` if it is due. Returns false if it can't become due until something else happens. */
   tick(): boolean {
     const keepsMuch = this.keptBytes >= SESSION_SHARE_BYTES;
     const isDue =
       this.written.length > 0 ||
-      (this.openPops > 0 && this.nowMs - this.settledAtMs >= ALIVE_MS) ||
+      (this.openPops > 0 && this.nowMs - this.acknowledgedAtMs >= ALIVE_MS) ||
       (keepsMuch && !this.wasUsed && this.isIdle);
     this.wasUsed = false;
-    if (isDue && this.settling === null) this.settle();
-    return (this.isWatched = keepsMuch || this.openPops > 0 || this.settling !== null);
+    if (isDue && this.acknowledging === null) this.acknowledge();
+    return (this.isWatched = keepsMuch || this.openPops > 0 || this.acknowledging !== null);
   }
 
-  /** Handles the result of `settle`. After a failure, the next tick resends it. */
+  /** Handles the result of `acknowledge`. After a failure, the next tick resends it. */
   onResult(_token: number, bytes: Uint8Array, start: number): void {
-    const sequences = this.settling ?? [];
-    this.settling = null;
+    const sequences = this.acknowledging ?? [];
+    this.acknowledging = null;
     if (bytes[start] !== Tag.failed) return;
     this.written = sequences.concat(this.written);
     this.keptBytes = SESSION_SHARE_BYTES;
-    this.settledAtMs = -Infinity;
+    this.acknowledgedAtMs = -Infinity;
   }
 
-  private settle(): void {
+  private acknowledge(): void {
     const w = new ByteWriter(32 + 8 * this.written.length);
-    encodeSettle(w, this.number, this.window.lowest(this.lastSequence + 1), this.written);
-    this.settling = this.written;
+    encodeAcknowledge(w, this.number, this.window.lowest(this.lastSequence + 1), this.written);
+    this.acknowledging = this.written;
     this.written = [];
-    this.settledAtMs = this.nowMs;
+    this.acknowledgedAtMs = this.nowMs;
     if (this.isIdle) this.keptBytes = 0;
     this.sessions.deps.submit(this.shard, w, this);
   }

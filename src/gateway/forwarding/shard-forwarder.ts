@@ -47,7 +47,7 @@ class Batch {
   readonly commands: number[] = [];
   /** Null until the frame is sent. */
   frame: Uint8Array | null = null;
-  unanswered = 0;
+  pending = 0;
   lastDeadlineMs: MonoMs = -Infinity;
   sentAtMs: MonoMs = -Infinity;
 
@@ -90,7 +90,7 @@ export interface ShardForwarderDeps {
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
   /**
    * Lets the caller copy a command that may have to be resent. Called just before `sink` gets a session error (see
-   * `isSessionRefusal`), or a failure after which the command may still have taken effect.
+   * `isSessionRejection`), or a failure after which the command may still have taken effect.
    */
   readonly keep: (handle: number, command: Uint8Array, start: number, end: number) => void;
 }
@@ -111,7 +111,7 @@ export class ShardForwarder {
   /** The number of commands without a response, including those in unsent frames. */
   get pending(): number {
     let count = 0;
-    for (const batch of this.batches.values()) count += batch.unanswered;
+    for (const batch of this.batches.values()) count += batch.pending;
     return count;
   }
 
@@ -126,7 +126,7 @@ export class ShardForwarder {
     command: Uint8Array,
     start: number,
     end: number,
-    lane = 0,
+    queueId = 0,
   ): void {
     const outbox = this.outboxOf(node);
     const { batch: last } = outbox;
@@ -150,11 +150,11 @@ export class ShardForwarder {
       context,
       witness?.id,
       witness?.witnessTerm,
-      lane,
+      queueId,
     );
     batch.handles.push(handle);
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);
-    batch.unanswered++;
+    batch.pending++;
     if (deadline > batch.lastDeadlineMs) batch.lastDeadlineMs = deadline;
     if (!this.flushScheduled) this.deps.host.atTurnEnd(this.onTurnEnd);
     this.flushScheduled = true;
@@ -177,28 +177,28 @@ export class ShardForwarder {
     const handle = batch.handles[position];
     if (handle === undefined || handle < 0) return;
     batch.handles[position] = -1;
-    batch.unanswered--;
+    batch.pending--;
     this.deps.latency.observe((this.deps.now() - batch.sentAtMs) / 1000);
     if (bytes[start] === Tag.failed) this.onFailed(batch, position, handle, bytes, start, end);
     else {
-      if (isSessionRefusal(bytes, start)) this.handTo(this.deps.keep, batch, position, handle);
+      if (isSessionRejection(bytes, start)) this.handTo(this.deps.keep, batch, position, handle);
       this.deps.sink.onResult(handle, bytes, start, end);
     }
-    if (batch.unanswered === 0) this.batches.delete(batch.number);
+    if (batch.pending === 0) this.batches.delete(batch.number);
   }
 
   onLinkDown(node: NodeId): void {
     for (const batch of [...this.batches.values()]) {
       if (firstHop(batch.node, batch.via) !== node || batch.frame === null) continue;
       this.batches.delete(batch.number);
-      this.eachUnanswered(batch, (handle, frame, start, end) => this.deps.onLost(handle, frame, start, end));
+      this.eachPending(batch, (handle, frame, start, end) => this.deps.onLost(handle, frame, start, end));
     }
   }
 
   /** The relay couldn't deliver the batch, so none of its commands ran. */
   onUndelivered(node: NodeId, via: NodeId, number: number): void {
     const batch = this.batches.get(number - 1);
-    if (batch?.node === node && batch.via === via && batch.frame !== null) this.refuse(batch);
+    if (batch?.node === node && batch.via === via && batch.frame !== null) this.reject(batch);
   }
 
   /**
@@ -215,9 +215,9 @@ export class ShardForwarder {
         const handle = batch.handles[i] as number;
         if (handle < 0 || !this.handTo(take, batch, i, handle)) continue;
         batch.handles[i] = -1;
-        batch.unanswered--;
+        batch.pending--;
       }
-      if (batch.unanswered === 0) this.batches.delete(batch.number);
+      if (batch.pending === 0) this.batches.delete(batch.number);
     }
   }
 
@@ -258,7 +258,7 @@ export class ShardForwarder {
     }
     r.skip(r.u16());
     const leader = r.u32();
-    this.deps.sink.onRefused(
+    this.deps.sink.onRejected(
       handle,
       reason,
       leader,
@@ -299,17 +299,17 @@ export class ShardForwarder {
     if (this.deps.relays.send(batch.node, batch.via, batch.number + 1, frame)) return;
     // Defer this, because a full frame is flushed during `Gateway.submit`, which must not deliver a result before it
     // returns.
-    this.deps.timers.soon(() => this.refuse(batch));
+    this.deps.timers.soon(() => this.reject(batch));
   }
 
-  private refuse(batch: Batch): void {
+  private reject(batch: Batch): void {
     this.batches.delete(batch.number);
-    this.eachUnanswered(batch, (handle, bytes, start, end) =>
-      this.deps.sink.onRefused(handle, 'UNAVAILABLE', 0, bytes, start, end),
+    this.eachPending(batch, (handle, bytes, start, end) =>
+      this.deps.sink.onRejected(handle, 'UNAVAILABLE', 0, bytes, start, end),
     );
   }
 
-  private eachUnanswered(
+  private eachPending(
     batch: Batch,
     visit: (handle: number, frame: Uint8Array, start: number, end: number) => void,
   ): void {
@@ -323,7 +323,7 @@ export class ShardForwarder {
 }
 
 /** Whether the result is a session error which means that the command wasn't applied. */
-export function isSessionRefusal(bytes: Uint8Array, start: number): boolean {
+export function isSessionRejection(bytes: Uint8Array, start: number): boolean {
   if (bytes[start] !== Tag.error) return false;
   const error = bytes[start + 1];
   return (

@@ -21,7 +21,7 @@ export class JoinedResult implements ResultSink {
    * Shared with the connection that sent the request, so the pieces stay in order with that connection's other
    * commands.
    */
-  readonly unanswered: PendingCounts;
+  readonly pending: PendingCounts;
   readonly divides: ResultSink['divides'];
   private readonly results: Uint8Array[] = [];
   private missing: number;
@@ -31,7 +31,7 @@ export class JoinedResult implements ResultSink {
     private readonly token: number,
     private readonly division: Division,
   ) {
-    this.unanswered = sink.unanswered;
+    this.pending = sink.pending;
     this.divides = sink.divides;
     this.missing = division.pieces.length;
   }
@@ -96,5 +96,5 @@ function failureAsError(result: Uint8Array): Uint8Array {
 }
 
 function reasonOf([tag, number = 0]: Uint8Array): ErrorReason {
-  return tag === Tag.failed ? reasonFromNumber(number) : 'REFUSED';
+  return tag === Tag.failed ? reasonFromNumber(number) : 'REJECTED';
 }

@@ -2,7 +2,7 @@
  * Holds commands whose keys are moving between shards, and sends them to their new shards in order
  * (docs/decisions/0111-rerouting.md).
  *
- * Each shard has a route tag, a number that changes whenever the shard starts or stops serving some keys. A command
+ * Each shard has a routing epoch, a number that changes whenever the shard starts or stops serving some keys. A command
  * carries the tag that this node knows, and the shard rejects it if that tag is outdated. The shard then also rejects
  * the commands in flight behind it, which carry the same tag. The client connection that sent them takes a
  * *detour*: the rerouter waits for the outstanding responses, and resends the rejected commands before any newer ones.
@@ -13,7 +13,7 @@
  * Invariants:
  * - A tag is used only after the shard has reported it, and only if that report agrees with this node's map about which
  *   keys the shard owns.
- * - Near the end of a hand-over (a transfer of keys between shards), a shard is *sealed*: it rejects commands on the
+ * - Near the end of a slot migration (a transfer of keys between shards), a shard is *sealed*: it rejects commands on the
  *   moving keys. If a sealed shard might reject a command, later commands from the same connection aren't sent until
  *   that command finishes.
  */
@@ -36,12 +36,12 @@ import { consistencyOf, isInLog, readFlags } from '../../group/index.js';
 import {
   encodeRouteStatus,
   encodeSetOwnership,
-  FIRST_ROUTE_TAG,
+  FIRST_ROUTING_EPOCH,
   isLockedResult,
   KvError,
-  putRouteTag,
+  putRoutingEpoch,
   readRouteStatus,
-  routeTagOf,
+  routingEpochOf,
   Tag,
   type RouteStatus,
 } from '../../kv/index.js';
@@ -53,7 +53,7 @@ import {
   PendingCounts,
   PendingState,
   ShardView,
-  type CommandAnswers,
+  type CommandReplies,
   type CommandSpans,
   type PendingTable,
   type ResultSink,
@@ -68,13 +68,13 @@ import {
   isAcrossShards,
   mayShareTransaction,
 } from '../transactions/batches.js';
-import type { Outcome, TransactionDriver } from '../transactions/driver.js';
+import type { Outcome, TransactionCoordinator } from '../transactions/coordinator.js';
 import { planOf, type Round } from '../transactions/plans.js';
 
-/** The delay before asking a shard for its route tag again, if it didn't respond or lags behind this node's map. */
+/** The delay before asking a shard for its routing epoch again, if it didn't respond or lags behind this node's map. */
 const RETRY_MS = 10;
 /**
- * The delay before asking a shard for its route tag again, if it is sealed or this node's map lags behind it. This is
+ * The delay before asking a shard for its routing epoch again, if it is sealed or this node's map lags behind it. This is
  * only a fallback, because in both cases a new map arrives and triggers a query.
  */
 const REFRESH_MS = 500;
@@ -94,7 +94,7 @@ export interface Replacement {
 
 export interface RerouterDeps {
   readonly table: PendingTable;
-  readonly answers: CommandAnswers;
+  readonly replies: CommandReplies;
   readonly spans: CommandSpans | null;
   readonly timers: Timers;
   readonly now: () => MonoMs;
@@ -105,9 +105,9 @@ export interface RerouterDeps {
    * Frees a command's row in `table`, and sends these requests instead. They inherit the command's deadline and its
    * position among the connection's commands.
    */
-  readonly replace: (row: number, replacements: readonly Replacement[]) => void;
-  readonly driver: Pick<TransactionDriver, 'run'>;
-  readonly refusals: Counter;
+  readonly replace: (pendingIndex: number, replacements: readonly Replacement[]) => void;
+  readonly coordinator: Pick<TransactionCoordinator, 'run'>;
+  readonly rejections: Counter;
   readonly isStopped: () => boolean;
 }
 
@@ -115,9 +115,9 @@ interface HeldRequest {
   readonly handle: number;
   readonly sequence: number;
   readonly request: Uint8Array;
-  /** The shard that last rejected the request, and the route tag that it rejected. The tag is 0 if there was none. */
-  refusedBy: GroupId;
-  refusedTag: number;
+  /** The shard that last rejected the request, and the routing epoch that it rejected. The tag is 0 if there was none. */
+  rejectedBy: GroupId;
+  rejectedEpoch: number;
   /** Set if the request must be atomic. It runs as a cross-shard transaction if its keys are in multiple shards. */
   atomicOrigin: Origin | null;
   /** See `Attempt.isOrdered`. */
@@ -134,7 +134,7 @@ interface HeldRequest {
 }
 
 /** One connection's waiting commands. */
-interface Detour {
+interface HoldQueue {
   readonly counts: PendingCounts;
   held: HeldRequest[];
   /** Whether `held` is in arrival order. */
@@ -157,8 +157,8 @@ export class Rerouter {
   /** Indexed by shard ID. */
   private readonly views: (ShardView | undefined)[] = [];
   private openedViews = 0;
-  private readonly detours = new Map<PendingCounts, Detour>();
-  private readonly due = new Set<Detour>();
+  private readonly holdQueues = new Map<PendingCounts, HoldQueue>();
+  private readonly due = new Set<HoldQueue>();
 
   constructor(private readonly deps: RerouterDeps) {}
 
@@ -187,7 +187,7 @@ export class Rerouter {
     this.poll();
   }
 
-  // Shard views. A view is what this node knows about one shard: its keys, its route tag and whether it is sealed.
+  // Shard views. A view is what this node knows about one shard: its keys, its routing epoch and whether it is sealed.
 
   private createView(shard: GroupId): ShardView {
     const { firstSlot, lastSlot } = this.map.shard(shard) ?? NO_SLOTS;
@@ -198,11 +198,11 @@ export class Rerouter {
     }));
   }
 
-  /** A shard that has never been part of a hand-over still has its first tag, so there is no need to query it. */
+  /** A shard that has never been part of a slot migration still has its first tag, so there is no need to query it. */
   private createFirstView(shard: GroupId): ShardView {
     const view = this.createView(shard);
     if (this.epochOf(shard) !== 0) return view;
-    view.tag = FIRST_ROUTE_TAG;
+    view.tag = FIRST_ROUTING_EPOCH;
     view.openedAt = 0;
     return view;
   }
@@ -215,12 +215,13 @@ export class Rerouter {
       if (this.map.shard(view.shard) === null) this.views[view.shard] = undefined;
       else this.createView(view.shard);
     }
-    for (let row = 0; row < table.rows; row++)
-      if (table.viewOf(row)?.isCurrent === false) this.detourOf(table.sinkOf(row).unanswered);
+    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++)
+      if (table.viewOf(pendingIndex)?.isCurrent === false)
+        this.holdQueueOf(table.sinkOf(pendingIndex).pending);
   }
 
   /**
-   * Queries the shard for its route tag. A shard that is behind this node's map is first sent its new ownership, so
+   * Queries the shard for its routing epoch. A shard that is behind this node's map is first sent its new ownership, so
    * that commands don't have to wait for the coordinator to send it.
    */
   private ask(view: ShardView): void {
@@ -228,11 +229,11 @@ export class Rerouter {
     if (view.isAsking || now() < view.askAtMs) return;
     view.isAsking = true;
     view.askAtMs = now() + REFRESH_MS;
-    const unanswered = new PendingCounts();
+    const pending = new PendingCounts();
     const w = new ByteWriter(64);
     if (view.epoch < this.epochOf(view.shard)) {
       encodeSetOwnership(w, ownershipOf(view.shard));
-      submit(view.shard, w, { unanswered, onResult: () => undefined });
+      submit(view.shard, w, { pending, onResult: () => undefined });
       w.reset();
     }
     encodeRouteStatus(w);
@@ -240,7 +241,7 @@ export class Rerouter {
       view.isAsking = false;
       if (view.isCurrent) this.onStatus(view, readRouteStatus(new ByteReader(bytes, start, end)));
     };
-    submit(view.shard, w, { unanswered, onResult });
+    submit(view.shard, w, { pending, onResult });
   }
 
   private onStatus(view: ShardView, status: RouteStatus | null): void {
@@ -269,26 +270,26 @@ export class Rerouter {
 
   /** Holds a new command that can't be sent yet. */
   hold(
-    row: number,
+    pendingIndex: number,
     bytes: Uint8Array,
     start: number,
     end: number,
-    refusedTag = 0,
+    rejectedEpoch = 0,
     atomicOrigin: Origin | null = null,
   ): void {
     const { table } = this.deps;
-    const detour = this.detourOf(table.sinkOf(row).unanswered);
+    const holdQueue = this.holdQueueOf(table.sinkOf(pendingIndex).pending);
     const request = copyBytes(bytes, start, end);
-    putRouteTag(request, 0, 0);
-    const sequence = table.sequenceOf(row);
-    detour.isSorted &&= sequence >= (detour.held.at(-1)?.sequence ?? 0);
-    const handle = table.handleOf(row);
-    detour.held.push({
+    putRoutingEpoch(request, 0, 0);
+    const sequence = table.sequenceOf(pendingIndex);
+    holdQueue.isSorted &&= sequence >= (holdQueue.held.at(-1)?.sequence ?? 0);
+    const handle = table.handleOf(pendingIndex);
+    holdQueue.held.push({
       handle,
       sequence,
       request,
-      refusedBy: table.shardOf(row),
-      refusedTag,
+      rejectedBy: table.shardOf(pendingIndex),
+      rejectedEpoch,
       atomicOrigin,
       isOrdered: false,
       isAlone: false,
@@ -297,17 +298,17 @@ export class Rerouter {
       shards: [],
       sealedBy: undefined,
     });
-    detour.timeoutMs = table.deadlineOf(row) - this.deps.now();
-    if (atomicOrigin !== null) detour.counts.heldFrom = HOLDS_ALL;
-    table.setRerouted(row);
-    this.stepSoon(detour);
+    holdQueue.timeoutMs = table.deadlineOf(pendingIndex) - this.deps.now();
+    if (atomicOrigin !== null) holdQueue.counts.heldFrom = HOLDS_ALL;
+    table.setRerouted(pendingIndex);
+    this.stepSoon(holdQueue);
   }
 
   /** See `CommandGateway.submitAtomic`. */
-  holdAtomic(row: number, request: Uint8Array, slots: readonly Slot[] | null): void {
+  holdAtomic(pendingIndex: number, request: Uint8Array, slots: readonly Slot[] | null): void {
     const { placements, routingVersion } = this.map;
-    const sink = this.deps.table.sinkOf(row);
-    this.hold(row, request, 0, request.length, 0, {
+    const sink = this.deps.table.sinkOf(pendingIndex);
+    this.hold(pendingIndex, request, 0, request.length, 0, {
       shard: 0,
       keys: { ...ALL_SLOTS, placements },
       slot: 0,
@@ -318,63 +319,63 @@ export class Rerouter {
   }
 
   /** Holds a command whose shard rejected it with STALE_MAP or no longer exists. */
-  onRefused(row: number, bytes: Uint8Array, start: number, end: number): void {
-    const { table, refusals } = this.deps;
-    const view = table.viewOf(row) as ShardView;
-    const tag = routeTagOf(bytes, start);
-    refusals.inc();
+  onRejected(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
+    const { table, rejections } = this.deps;
+    const view = table.viewOf(pendingIndex) as ShardView;
+    const tag = routingEpochOf(bytes, start);
+    rejections.inc();
     // A read that any replica may serve carries no tag. The replica that rejected it may be lagging, so send it to the
     // leader next time.
-    if (tag === 0 && !isInLog(table.flagsOf(row))) table.setLinearizable(row);
+    if (tag === 0 && !isInLog(table.flagsOf(pendingIndex))) table.setLinearizable(pendingIndex);
     if (tag !== 0 && view.isCurrent && view.next === null) this.replaceViews([view]);
-    this.hold(row, bytes, start, end, tag);
+    this.hold(pendingIndex, bytes, start, end, tag);
   }
 
   /** Called when a command from a connection on a detour is removed from the table. */
   onReleased(counts: PendingCounts): void {
-    this.stepSoon(this.detourOf(counts));
+    this.stepSoon(this.holdQueueOf(counts));
   }
 
   /** The deadline of a held command has passed. */
-  onOverdue(row: number): void {
-    if (this.renewDeadline(row) <= this.deps.now()) this.failOverdue(row);
+  onOverdue(pendingIndex: number): void {
+    if (this.renewDeadline(pendingIndex) <= this.deps.now()) this.failOverdue(pendingIndex);
   }
 
   /** Extends the deadline if the detour has made progress, and returns it. */
-  private renewDeadline(row: number): MonoMs {
+  private renewDeadline(pendingIndex: number): MonoMs {
     const { table } = this.deps;
-    const detour = this.detours.get(table.sinkOf(row).unanswered);
-    const renewed = detour === undefined ? -Infinity : detour.progressAtMs + detour.timeoutMs;
-    if (renewed > table.deadlineOf(row)) table.setDeadline(row, renewed);
-    return detour?.counts.heldFrom === HOLDS_ALL && this.deps.answers.hasRoom
-      ? table.extendDeadline(row)
-      : table.deadlineOf(row);
+    const holdQueue = this.holdQueues.get(table.sinkOf(pendingIndex).pending);
+    const renewed = holdQueue === undefined ? -Infinity : holdQueue.progressAtMs + holdQueue.timeoutMs;
+    if (renewed > table.deadlineOf(pendingIndex)) table.setDeadline(pendingIndex, renewed);
+    return holdQueue?.counts.heldFrom === HOLDS_ALL && this.deps.replies.hasRoom
+      ? table.extendDeadline(pendingIndex)
+      : table.deadlineOf(pendingIndex);
   }
 
   /** Fails a held command at its deadline. */
-  failOverdue(row: number): void {
-    const { table, answers } = this.deps;
-    if (table.sinkOf(row).unanswered.heldFrom === HOLDS_ALL)
-      answers.fail(
-        table.handleOf(row),
+  failOverdue(pendingIndex: number): void {
+    const { table, replies } = this.deps;
+    if (table.sinkOf(pendingIndex).pending.heldFrom === HOLDS_ALL)
+      replies.fail(
+        table.handleOf(pendingIndex),
         'DEADLINE_EXCEEDED',
         'timed out waiting to start a cross-shard transaction',
       );
-    else if (this.views[table.shardOf(row)]?.isAsking === true && !table.viewOf(row)?.next)
-      answers.failUnsent(row);
-    else answers.fail(table.handleOf(row), 'DEADLINE_EXCEEDED', 'keys are moving to another shard');
+    else if (this.views[table.shardOf(pendingIndex)]?.isAsking === true && !table.viewOf(pendingIndex)?.next)
+      replies.failUnsent(pendingIndex);
+    else replies.fail(table.handleOf(pendingIndex), 'DEADLINE_EXCEEDED', 'keys are moving to another shard');
   }
 
   poll(): void {
-    for (const detour of this.detours.values()) this.stepSoon(detour);
+    for (const holdQueue of this.holdQueues.values()) this.stepSoon(holdQueue);
   }
 
-  private detourOf(counts: PendingCounts): Detour {
-    let detour = this.detours.get(counts);
-    if (detour === undefined) {
-      this.detours.set(
+  private holdQueueOf(counts: PendingCounts): HoldQueue {
+    let holdQueue = this.holdQueues.get(counts);
+    if (holdQueue === undefined) {
+      this.holdQueues.set(
         counts,
-        (detour = {
+        (holdQueue = {
           counts,
           held: [],
           isSorted: true,
@@ -388,26 +389,26 @@ export class Rerouter {
       // key.
       counts.heldFrom = this.openedViews + 1;
     }
-    return detour;
+    return holdQueue;
   }
 
-  private stepSoon(detour: Detour): void {
+  private stepSoon(holdQueue: HoldQueue): void {
     if (this.due.size === 0) this.deps.timers.soon(this.stepAll);
-    this.due.add(detour);
+    this.due.add(holdQueue);
   }
 
   private readonly stepAll = (): void => {
     const due = [...this.due];
     this.due.clear();
-    for (const detour of due)
-      if (!this.deps.isStopped() && this.detours.get(detour.counts) === detour) this.step(detour);
+    for (const holdQueue of due)
+      if (!this.deps.isStopped() && this.holdQueues.get(holdQueue.counts) === holdQueue) this.step(holdQueue);
   };
 
-  private step(detour: Detour): void {
-    const { counts, held } = detour;
-    if (detour.isRunning || this.mayGetRefusals(counts)) return;
-    if (!detour.isSorted) held.sort((a, b) => a.sequence - b.sequence);
-    detour.isSorted = true;
+  private step(holdQueue: HoldQueue): void {
+    const { counts, held } = holdQueue;
+    if (holdQueue.isRunning || this.mayGetRejections(counts)) return;
+    if (!holdQueue.isSorted) held.sort((a, b) => a.sequence - b.sequence);
+    holdQueue.isSorted = true;
     const waitingShards = new Set<GroupId>();
     let keptCount = 0;
     // Responding to a command here may make its connection submit the next one, which is appended to `held`.
@@ -415,18 +416,18 @@ export class Rerouter {
       const progress = this.send(next, waitingShards);
       if (progress === 'atomic') {
         held.splice(keptCount, index - keptCount);
-        return keptCount === 0 && this.mayStart(next, counts) ? this.runTransaction(detour) : undefined;
+        return keptCount === 0 && this.mayStart(next, counts) ? this.runTransaction(holdQueue) : undefined;
       }
       if (progress === 'skipped' || progress === 'blocked') held[keptCount++] = next;
       if (progress === 'skipped') for (const shard of next.shards) waitingShards.add(shard);
       else if (progress !== 'done') return void held.splice(keptCount, index + 1 - keptCount);
     }
     held.length = keptCount;
-    if (keptCount === 0) this.endDetour(detour);
+    if (keptCount === 0) this.endHoldQueue(holdQueue);
   }
 
-  private endDetour({ counts }: Detour): void {
-    this.detours.delete(counts);
+  private endHoldQueue({ counts }: HoldQueue): void {
+    this.holdQueues.delete(counts);
     counts.heldFrom = NEVER;
   }
 
@@ -437,9 +438,17 @@ export class Rerouter {
    */
   private mayStart(transaction: HeldRequest, counts: PendingCounts): boolean {
     const { table } = this.deps;
-    for (let row = counts.firstRow; row >= 0; row = table.olderOfSink(row)) {
-      if (table.stateOf(row) === PendingState.rerouted) continue;
-      if (!table.has(row, Mark.waitsForClient) || table.sequenceOf(row) < transaction.sequence) return false;
+    for (
+      let pendingIndex = counts.firstIndex;
+      pendingIndex >= 0;
+      pendingIndex = table.olderOfSink(pendingIndex)
+    ) {
+      if (table.stateOf(pendingIndex) === PendingState.rerouted) continue;
+      if (
+        !table.has(pendingIndex, Mark.waitsForClient) ||
+        table.sequenceOf(pendingIndex) < transaction.sequence
+      )
+        return false;
       transaction.isAlone = true;
     }
     return true;
@@ -449,11 +458,16 @@ export class Rerouter {
    * Whether the connection has a command in flight that may still be rejected. Such a command would have to be resent
    * before the held commands.
    */
-  private mayGetRefusals(counts: PendingCounts): boolean {
+  private mayGetRejections(counts: PendingCounts): boolean {
     const { table } = this.deps;
-    for (let row = counts.firstRow; row >= 0; row = table.olderOfSink(row)) {
-      if (table.stateOf(row) === PendingState.rerouted) continue;
-      if (table.viewOf(row)?.isCurrent === false || table.has(row, Mark.mayMeetSeal)) return true;
+    for (
+      let pendingIndex = counts.firstIndex;
+      pendingIndex >= 0;
+      pendingIndex = table.olderOfSink(pendingIndex)
+    ) {
+      if (table.stateOf(pendingIndex) === PendingState.rerouted) continue;
+      if (table.viewOf(pendingIndex)?.isCurrent === false || table.has(pendingIndex, Mark.mayMeetSeal))
+        return true;
     }
     return false;
   }
@@ -469,42 +483,42 @@ export class Rerouter {
    */
   private send(held: HeldRequest, waitingShards: ReadonlySet<GroupId>): Progress {
     const { table, replace } = this.deps;
-    const row = table.rowOf(held.handle);
-    if (row < 0) return 'done';
+    const pendingIndex = table.indexOf(held.handle);
+    if (pendingIndex < 0) return 'done';
     if (held.sealedBy?.isCurrent === true) {
       this.ask(held.sealedBy);
       return 'blocked';
     }
-    this.divideAgain(held, row);
+    this.divideAgain(held, pendingIndex);
     for (const each of held.shards)
       if (waitingShards.has(each)) return held.atomicOrigin === null ? 'skipped' : 'blocked';
     const { division } = held;
-    if (division === 'severalShards') return this.answer(held, SEVERAL_SHARDS);
+    if (division === 'severalShards') return this.reply(held, SEVERAL_SHARDS);
     if (division === 'otherKeys') return this.failStale(held);
 
     const { pieces, join } = division;
     const isAtomic = held.atomicOrigin !== null && isAcrossShards(division);
-    if (pieces.length === 0) return this.answer(held, join?.([]) as Uint8Array);
+    if (pieces.length === 0) return this.reply(held, join?.([]) as Uint8Array);
     const views = held.shards.map((each) => this.viewOf(each));
-    const hasRefused = (view: ShardView): boolean =>
-      (pieces.length === 1 || isAtomic) && view.shard === held.refusedBy && view.tag === held.refusedTag;
+    const hasRejected = (view: ShardView): boolean =>
+      (pieces.length === 1 || isAtomic) && view.shard === held.rejectedBy && view.tag === held.rejectedEpoch;
     const verdicts = pieces.map(({ request }, index) => {
       const view = views[index] as ShardView;
-      if (view.tag === 0 || hasRefused(view)) return 'refused';
+      if (view.tag === 0 || hasRejected(view)) return 'rejected';
       return view.next === null ? 'served' : sealVerdictOf(request, view.next);
     });
-    const refusing = views.filter((_, index) => verdicts[index] === 'refused');
+    const rejecting = views.filter((_, index) => verdicts[index] === 'rejected');
     // An open shard rejected the request even though it agrees with the map, so waiting for a later map wouldn't help.
-    if (refusing.some(({ openedAt }) => openedAt !== NEVER)) return this.failStale(held);
-    for (const view of refusing) this.ask(view);
-    held.sealedBy = refusing.find(({ next }) => next !== null);
-    if (refusing.length > 0)
-      return !isAtomic && refusing.every(({ tag }) => tag === 0) ? 'skipped' : 'blocked';
-    this.renewDeadline(row);
-    if (isAtomic) return table.lacksRoomForReply(row) ? 'blocked' : 'atomic';
-    const sink = table.sinkOf(row);
+    if (rejecting.some(({ openedAt }) => openedAt !== NEVER)) return this.failStale(held);
+    for (const view of rejecting) this.ask(view);
+    held.sealedBy = rejecting.find(({ next }) => next !== null);
+    if (rejecting.length > 0)
+      return !isAtomic && rejecting.every(({ tag }) => tag === 0) ? 'skipped' : 'blocked';
+    this.renewDeadline(pendingIndex);
+    if (isAtomic) return table.lacksRoomForReply(pendingIndex) ? 'blocked' : 'atomic';
+    const sink = table.sinkOf(pendingIndex);
 
-    const token = table.tokenOf(row);
+    const token = table.tokenOf(pendingIndex);
     const joined = join === null ? null : new JoinedResult(sink, token, division);
     const replacements = pieces.map((piece, index) => ({
       ...piece,
@@ -513,23 +527,23 @@ export class Rerouter {
       token: joined === null ? token : index,
       marks: verdicts[index] === 'unknown' ? Mark.mayMeetSeal : 0,
     }));
-    replace(row, replacements);
+    replace(pendingIndex, replacements);
     return verdicts.includes('unknown') ? 'awaited' : 'done';
   }
 
   /** Divides the request according to the current map, unless that has already been done. */
-  private divideAgain(held: HeldRequest, row: number): void {
+  private divideAgain(held: HeldRequest, pendingIndex: number): void {
     const { map } = this;
     const { table } = this.deps;
     if (held.map === map) return;
     if (held.atomicOrigin === null) {
-      const { shard, keys } = table.viewOf(row) as ShardView;
-      const sink = table.sinkOf(row);
-      const origin = { shard, keys, slot: table.slotOf(row), sink };
+      const { shard, keys } = table.viewOf(pendingIndex) as ShardView;
+      const sink = table.sinkOf(pendingIndex);
+      const origin = { shard, keys, slot: table.slotOf(pendingIndex), sink };
       const divided = (held.division = divide(held.request, origin, map));
       const isApart = typeof divided === 'string' ? divided === 'severalShards' : divided.pieces.length > 1;
       if (isApart && sink.divides === 'atomic')
-        [held.atomicOrigin, sink.unanswered.heldFrom] = [origin, HOLDS_ALL];
+        [held.atomicOrigin, sink.pending.heldFrom] = [origin, HOLDS_ALL];
     }
     if (held.atomicOrigin !== null) held.division = planOf(held.request, held.atomicOrigin, map);
     const { division } = held;
@@ -538,28 +552,30 @@ export class Rerouter {
       typeof division === 'string' ? [] : division.pieces.map(({ slot }) => map.shardIdOfSlot(slot));
   }
 
-  private answer({ handle }: HeldRequest, result: Uint8Array): 'done' {
-    const row = this.deps.table.rowOf(handle);
-    if (row >= 0) this.deps.answers.answer(row, result, 0, result.length);
+  private reply({ handle }: HeldRequest, result: Uint8Array): 'done' {
+    const pendingIndex = this.deps.table.indexOf(handle);
+    if (pendingIndex >= 0) this.deps.replies.reply(pendingIndex, result, 0, result.length);
     return 'done';
   }
 
   // Cross-shard transactions.
 
   /** Tries once to run the first held request as a transaction, along with any following requests that can share it. */
-  private runTransaction(detour: Detour): void {
-    const { table, driver, now } = this.deps;
-    const batch = this.batchOf(detour);
+  private runTransaction(holdQueue: HoldQueue): void {
+    const { table, coordinator, now } = this.deps;
+    const batch = this.batchOf(holdQueue);
     const first = batch[0] as HeldRequest;
-    const rows = batch.map(({ handle }) => table.rowOf(handle));
-    const deadlines = rows.map((row) => this.renewDeadline(row));
+    const indexes = batch.map(({ handle }) => table.indexOf(handle));
+    const deadlines = indexes.map((pendingIndex) => this.renewDeadline(pendingIndex));
     const deadline = deadlines[0] as MonoMs;
-    if (deadline <= now()) return this.failOverdue(rows[0] as number);
+    if (deadline <= now()) return this.failOverdue(indexes[0] as number);
     const views = new Map<GroupId, ShardView>();
     for (const { shards } of batch) for (const shard of shards) views.set(shard, this.viewOf(shard));
-    const isRead = !rows.some((row) => table.isWrite(row));
-    const asksQuorum = rows.some((row) => consistencyOf(table.flagsOf(row)) === Consistency.quorum);
-    const writeFlags = table.has(rows[0] as number, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
+    const isRead = !indexes.some((pendingIndex) => table.isWrite(pendingIndex));
+    const asksQuorum = indexes.some(
+      (pendingIndex) => consistencyOf(table.flagsOf(pendingIndex)) === Consistency.quorum,
+    );
+    const writeFlags = table.has(indexes[0] as number, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
     const attempt = {
       plan:
         batch.length === 1
@@ -574,38 +590,38 @@ export class Rerouter {
       flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
     };
     // From here on, only the driver can determine the outcome, so the gateway must not time these commands out.
-    for (const row of rows) {
-      table.setDeadline(row, Infinity);
-      if (table.isWrite(row)) table.mark(row, Mark.inDoubt);
+    for (const pendingIndex of indexes) {
+      table.setDeadline(pendingIndex, Infinity);
+      if (table.isWrite(pendingIndex)) table.mark(pendingIndex, Mark.inDoubt);
     }
-    detour.isRunning = true;
-    driver.run(attempt, (outcome) => {
-      detour.isRunning = false;
+    holdQueue.isRunning = true;
+    coordinator.run(attempt, (outcome) => {
+      holdQueue.isRunning = false;
       for (const [at, { handle }] of batch.entries()) {
-        const row = table.rowOf(handle);
-        if (row < 0) continue;
-        table.setDeadline(row, deadlines[at] as MonoMs);
-        table.unmark(row, Mark.inDoubt);
+        const pendingIndex = table.indexOf(handle);
+        if (pendingIndex < 0) continue;
+        table.setDeadline(pendingIndex, deadlines[at] as MonoMs);
+        table.unmark(pendingIndex, Mark.inDoubt);
       }
-      this.onOutcome(detour, batch, views, outcome);
+      this.onOutcome(holdQueue, batch, views, outcome);
     });
   }
 
-  private batchOf({ held }: Detour): HeldRequest[] {
+  private batchOf({ held }: HoldQueue): HeldRequest[] {
     const { table } = this.deps;
     const isOpen = (shard: GroupId): boolean => this.viewOf(shard).openedAt !== NEVER;
     let count = 1;
     for (let at = 0, bytes = 0; held.length > 1 && at < Math.min(held.length, BATCH_REQUESTS_MAX); at++) {
       const next = held[at] as HeldRequest;
-      const row = table.rowOf(next.handle);
+      const pendingIndex = table.indexOf(next.handle);
       if (
-        row < 0 ||
+        pendingIndex < 0 ||
         next.isAlone ||
-        table.has(row, Mark.awaitsOutcome) ||
+        table.has(pendingIndex, Mark.awaitsOutcome) ||
         (bytes += next.request.length) > BATCH_BYTES_MAX
       )
         break;
-      this.divideAgain(next, row);
+      this.divideAgain(next, pendingIndex);
       const { request, division, shards } = next;
       if (typeof division === 'string' || !mayShareTransaction(request, division) || !shards.every(isOpen))
         break;
@@ -616,7 +632,7 @@ export class Rerouter {
   }
 
   private onOutcome(
-    detour: Detour,
+    holdQueue: HoldQueue,
     batch: readonly HeldRequest[],
     views: ReadonlyMap<GroupId, ShardView>,
     outcome: Outcome,
@@ -625,24 +641,24 @@ export class Rerouter {
     if (outcome.kind === 'conflict') first.isOrdered = true;
     else if (outcome.kind === 'stale') {
       const view = views.get(outcome.shard) as ShardView;
-      this.deps.refusals.inc();
+      this.deps.rejections.inc();
       if (batch.length > 1) first.isAlone = true;
-      else [first.refusedBy, first.refusedTag] = [view.shard, view.tag];
+      else [first.rejectedBy, first.rejectedEpoch] = [view.shard, view.tag];
       if (view.isCurrent && view.next === null) this.replaceViews([view]);
     } else if (outcome.kind === 'failed' && batch.length > 1) for (const each of batch) each.isAlone = true;
     else {
       const { result } = outcome;
-      if (result[0] !== Tag.failed && !isLockedResult(result, 0)) detour.progressAtMs = this.deps.now();
-      detour.held.splice(0, batch.length);
-      if (detour.held.length === 0) this.endDetour(detour);
+      if (result[0] !== Tag.failed && !isLockedResult(result, 0)) holdQueue.progressAtMs = this.deps.now();
+      holdQueue.held.splice(0, batch.length);
+      if (holdQueue.held.length === 0) this.endHoldQueue(holdQueue);
       const results = batch.length > 1 && result[0] === Tag.array ? elementsOf(result) : [];
-      batch.forEach((each, at) => this.answer(each, results[at] ?? result));
+      batch.forEach((each, at) => this.reply(each, results[at] ?? result));
     }
-    if (detour.held.length > 0) this.stepSoon(detour);
+    if (holdQueue.held.length > 0) this.stepSoon(holdQueue);
   }
 
   private failStale({ handle }: HeldRequest): 'done' {
-    this.deps.answers.fail(handle, 'STALE_MAP', 'keys moved to another shard after the command was routed');
+    this.deps.replies.fail(handle, 'STALE_MAP', 'keys moved to another shard after the command was routed');
     return 'done';
   }
 }

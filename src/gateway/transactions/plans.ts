@@ -15,13 +15,13 @@ import {
 } from '../../base/index.js';
 import {
   beginCall,
-  beginWithGuests,
+  beginWithRemoteKeys,
   CALL_HEAD_BYTES,
   commandNamed,
   EncodedArguments,
   encodeExportKey,
   encodeImportKey,
-  GUEST_BYTES_MAX,
+  REMOTE_KEY_BYTES_MAX,
   isScript,
   isWriteOp,
   KEY_BYTES_MAX,
@@ -76,9 +76,9 @@ const FIRST_READ_BYTES = 256 * 1024;
 const FIRST_READ_KEY_BYTES_MIN = 64;
 /**
  * The maximum number of keys in a request that needs guests, which are temporary copies of keys from other shards. Each
- * key is read by a separate call, and `TransactionDriver` can't pause while those calls are built.
+ * key is read by a separate call, and `TransactionCoordinator` can't pause while those calls are built.
  */
-const GUEST_KEYS_MAX = 32 * 1024;
+const REMOTE_KEYS_MAX = 32 * 1024;
 const BYTES_HEAD_BYTES = 5;
 
 const WHOLE_SHARDS_TOO =
@@ -98,7 +98,7 @@ function resultOf(put: (w: ByteWriter) => void): Uint8Array {
 }
 
 /** A last round that writes nothing. */
-function answer(result: Uint8Array): Round {
+function reply(result: Uint8Array): Round {
   return { pieces: [], join: () => result };
 }
 
@@ -111,7 +111,7 @@ export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Roun
   const { nested, command } = parsed;
   const isTooLong = ({ keys }: Parsed): boolean => keys.some(({ bytes }) => bytes.length > KEY_BYTES_MAX);
   if (isTooLong(parsed) || nested?.some(isTooLong) === true)
-    return answer(resultOf((w) => putErrorText(w, KEY_TOO_LONG)));
+    return reply(resultOf((w) => putErrorText(w, KEY_TOO_LONG)));
   let division =
     nested === undefined
       ? divideCommand(parsed, origin, map)
@@ -119,7 +119,7 @@ export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Roun
   if (division === 'severalShards' && command?.name === 'xread')
     division = divideStreamRead(parsed, command, map);
   if (division === 'severalShards')
-    return planWithoutGuests(parsed, map) ?? planWithGuests(parsed, origin, map);
+    return planWithoutRemoteKeys(parsed, map) ?? planWithRemoteKeys(parsed, origin, map);
   if (division === 'otherKeys' || !isScript(request[0] as number)) return division;
   return {
     pieces: division.pieces.map(({ slot }) => ({ slot, request: withText(request, origin) })),
@@ -129,7 +129,7 @@ export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Roun
 
 // Plans the commands that can be rewritten as plain writes, and therefore work with collections of any size.
 
-function planWithoutGuests(parsed: Parsed, map: ShardMap): Round | null {
+function planWithoutRemoteKeys(parsed: Parsed, map: ShardMap): Round | null {
   const { command, args } = parsed;
   if (command?.fitsArity(args.length + 1) !== true) return null;
   const call = callsOf(parsed, map);
@@ -216,8 +216,8 @@ function planListMove(call: Call, from: Uint8Array, to: Uint8Array): Round | nul
   if (sides.some((side) => side !== 'left' && side !== 'right')) return null;
   const [fromLeft, toLeft] = sides.map((side) => side === 'left');
   const next = ([element = NIL, type = NIL]: readonly Uint8Array[]): Round => {
-    if (element[0] !== Tag.bytes) return answer(NIL);
-    if (!isTypeOrNone(type, 'list')) return answer(WRONG_TYPE);
+    if (element[0] !== Tag.bytes) return reply(NIL);
+    if (!isTypeOrNone(type, 'list')) return reply(WRONG_TYPE);
     const push = call(toLeft ? 'lpush' : 'rpush', 1, element.subarray(BYTES_HEAD_BYTES));
     return { pieces: [call(fromLeft ? 'lpop' : 'rpop', 0), push], join: () => element, drains: true };
   };
@@ -226,9 +226,9 @@ function planListMove(call: Call, from: Uint8Array, to: Uint8Array): Round | nul
 
 function planSetMove(call: Call, member: Uint8Array): Round {
   const next = ([exists = ZERO, isMember = ZERO, type = NIL]: readonly Uint8Array[]): Round => {
-    if (equalBytes(exists, ZERO)) return answer(ZERO);
-    if (!isTypeOrNone(type, 'set')) return answer(WRONG_TYPE);
-    if (equalBytes(isMember, ZERO)) return answer(ZERO);
+    if (equalBytes(exists, ZERO)) return reply(ZERO);
+    if (!isTypeOrNone(type, 'set')) return reply(WRONG_TYPE);
+    if (equalBytes(isMember, ZERO)) return reply(ZERO);
     return { pieces: [call('srem', 0, member), call('sadd', 1, member)], join: () => ONE, drains: true };
   };
   return { pieces: [call('exists', 0), call('sismember', 0, member), call('type', 1)], join: null, next };
@@ -286,38 +286,39 @@ function isGroupReadId(arg: Uint8Array): boolean {
 // A request that can't be divided or rewritten runs in a single shard. Its keys from other shards are temporarily
 // copied there, and are called guests.
 
-interface Guest extends Key {
+interface RemoteKey extends Key {
   readonly slot: Slot;
   /** The key's serialized value, or null until it has been read. */
   image: Uint8Array | null;
   sizeBytes: number;
 }
 
-function planWithGuests(parsed: Parsed, origin: Origin, map: ShardMap): Round {
+function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Round {
   const { nested } = parsed;
   if (nested?.some(({ command }) => command?.keys.length === 0) === true)
-    return answer(resultOf((w) => putErrorText(w, WHOLE_SHARDS_TOO)));
+    return reply(resultOf((w) => putErrorText(w, WHOLE_SHARDS_TOO)));
   const request =
     nested === undefined ? withText(parsed.request, origin) : transactionOf(0, [], nested, origin).request;
-  const byId = new Map<string, Guest>();
+  const byId = new Map<string, RemoteKey>();
   for (const { database, bytes } of nested?.flatMap(({ keys }) => keys) ?? parsed.keys) {
     const slot = map.placements.slotOf(database, bytes);
     byId.set(keyIdOf(database, bytes, 0, bytes.length), { database, bytes, slot, image: null, sizeBytes: 0 });
-    if (byId.size > GUEST_KEYS_MAX) return answer(TOO_LARGE);
+    if (byId.size > REMOTE_KEYS_MAX) return reply(TOO_LARGE);
   }
   const keys = [...byId.values()];
   const firstBytesMax = Math.max(FIRST_READ_KEY_BYTES_MIN, Math.floor(FIRST_READ_BYTES / keys.length));
   const read = readImages(keys, firstBytesMax, () => {
     const host = shardWithMostBytes(keys, map);
-    const guests = keys.filter(({ slot }) => map.shardIdOfSlot(slot) !== host);
+    const remoteKeys = keys.filter(({ slot }) => map.shardIdOfSlot(slot) !== host);
     const ownKeys = keys.filter(({ slot }) => map.shardIdOfSlot(slot) === host);
     const run = (): Round =>
-      guests.some(({ image }) => image === null)
-        ? answer(TOO_LARGE)
-        : runWithGuests(request, guests, ownKeys, map);
-    if (guests.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > GUEST_BYTES_MAX) return answer(TOO_LARGE);
-    const unread = guests.filter(({ image }) => image === null);
-    return unread.length === 0 ? run() : readImages(unread, GUEST_BYTES_MAX, run);
+      remoteKeys.some(({ image }) => image === null)
+        ? reply(TOO_LARGE)
+        : runWithRemoteKeys(request, remoteKeys, ownKeys, map);
+    if (remoteKeys.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > REMOTE_KEY_BYTES_MAX)
+      return reply(TOO_LARGE);
+    const unread = remoteKeys.filter(({ image }) => image === null);
+    return unread.length === 0 ? run() : readImages(unread, REMOTE_KEY_BYTES_MAX, run);
   });
   return {
     ...read,
@@ -325,7 +326,7 @@ function planWithGuests(parsed: Parsed, origin: Origin, map: ShardMap): Round {
   };
 }
 
-function readImages(keys: readonly Guest[], bytesMax: number, then: () => Round): Round {
+function readImages(keys: readonly RemoteKey[], bytesMax: number, then: () => Round): Round {
   const pieces = keys.map(({ database, bytes, slot }) => ({
     slot,
     request: resultOf((w) => encodeExportKey(w, database, bytes, bytesMax)),
@@ -341,7 +342,7 @@ function readImages(keys: readonly Guest[], bytesMax: number, then: () => Round)
   return { pieces, join: null, next };
 }
 
-function shardWithMostBytes(keys: readonly Guest[], map: ShardMap): number {
+function shardWithMostBytes(keys: readonly RemoteKey[], map: ShardMap): number {
   const bytesOf = new Map<number, number>();
   for (const { slot, sizeBytes } of keys) {
     const shard = map.shardIdOfSlot(slot);
@@ -352,22 +353,22 @@ function shardWithMostBytes(keys: readonly Guest[], map: ShardMap): number {
   return [...bytesOf].reduce((a, b) => (b[1] > a[1] || (b[1] === a[1] && b[0] < a[0]) ? b : a))[0];
 }
 
-function runWithGuests(
+function runWithRemoteKeys(
   request: Uint8Array,
-  guests: readonly Guest[],
-  ownKeys: readonly Guest[],
+  remoteKeys: readonly RemoteKey[],
+  ownKeys: readonly RemoteKey[],
   map: ShardMap,
 ): Round {
   const imports = new ByteWriter(256);
-  for (const { database, bytes, image } of guests) {
+  for (const { database, bytes, image } of remoteKeys) {
     const call = resultOf((w) => encodeImportKey(w, database, bytes, image as Uint8Array));
     appendCommand(imports, call, 0, call.length);
   }
   const isRead = !isWriteOp(request[0] as number);
   const w = new ByteWriter(imports.length + request.length + 64);
-  beginWithGuests(w, isRead, imports.view(), ownKeys);
+  beginWithRemoteKeys(w, isRead, imports.view(), ownKeys);
   w.bytes(request);
-  const pieces = [{ slot: (ownKeys[0] as Guest).slot, request: w.view() }];
+  const pieces = [{ slot: (ownKeys[0] as RemoteKey).slot, request: w.view() }];
   const firstOf = ([pair]: readonly Uint8Array[]): Uint8Array =>
     elementsOf(pair as Uint8Array)[0] as Uint8Array;
   if (isRead) return { pieces, join: firstOf };

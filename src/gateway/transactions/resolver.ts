@@ -17,9 +17,9 @@ import {
 import type { ShardMap } from '../../topology/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { PendingCounts } from '../pending-commands.js';
-import { FINISH_MS, type SubmitStep, type TransactionDriver } from './driver.js';
+import { FINISH_MS, type SubmitStep, type TransactionCoordinator } from './coordinator.js';
 
-/** How long a leader waits for the node that runs a transaction (driver.ts) before resolving the transaction itself. */
+/** How long a leader waits for the node that runs a transaction (coordinator.ts) before resolving the transaction itself. */
 export const RESOLVE_AFTER_MS = 1500;
 const POLL_MS = 100;
 /** A prepared part that reaches this age wasn't resolved on the first try, and is reported as stuck. */
@@ -30,11 +30,11 @@ export interface ResolverDeps {
   readonly map: () => ShardMap;
   readonly now: () => MonoMs;
   readonly submit: SubmitStep;
-  readonly driver: Pick<TransactionDriver, 'forgetSoon'>;
+  readonly coordinator: Pick<TransactionCoordinator, 'forgetSoon'>;
   readonly metrics: GatewayMetrics;
 }
 
-/** One shard's prepared part of a transaction whose home shard hasn't responded. */
+/** One shard's prepared part of a transaction whose primary shard hasn't responded. */
 export interface StuckPart {
   readonly shard: GroupId;
   readonly part: PreparedPart;
@@ -107,7 +107,7 @@ export class TransactionResolver {
     }
   }
 
-  private resolve(watched: Watched, { id, home, mapVersion }: PreparedPart): void {
+  private resolve(watched: Watched, { id, primary, mapVersion }: PreparedPart): void {
     const finish = (isCommitted: boolean): void =>
       this.ask(
         watched,
@@ -122,11 +122,11 @@ export class TransactionResolver {
       );
     // A shard is retired (removed from the map) only when it has no commit records. So if the home is retired, this
     // transaction didn't commit.
-    if (this.isRetired(home, mapVersion)) finish(false);
+    if (this.isRetired(primary, mapVersion)) finish(false);
     else
       this.ask(
         watched,
-        [home],
+        [primary],
         (w) => encodeResolveTransaction(w, id),
         Tag.int,
         (lastByte) => finish(lastByte === 1),
@@ -134,7 +134,7 @@ export class TransactionResolver {
   }
 
   private finishAll(watched: Watched, { id, participants, mapVersion }: CommitRecord): void {
-    const forget = (): void => this.deps.driver.forgetSoon(watched.shard, id);
+    const forget = (): void => this.deps.coordinator.forgetSoon(watched.shard, id);
     const shards = participants.filter((shard) => !this.isRetired(shard, mapVersion));
     if (shards.length === 0) forget();
     else this.ask(watched, shards, (w) => encodeFinish(w, id, true), Tag.ok, forget);
@@ -168,7 +168,7 @@ export class TransactionResolver {
       if (!hasFailed) then(bytes[end - 1] as number);
     };
     watched.isAsking = true;
-    const sink = { unanswered: new PendingCounts(), onResult };
+    const sink = { pending: new PendingCounts(), onResult };
     for (const shard of shards) submit(shard, w.view(), now() + FINISH_MS, sink, 0, 0);
   }
 }

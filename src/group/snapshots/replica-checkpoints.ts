@@ -118,20 +118,20 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   /**
-   * Requests a checkpoint that includes everything applied so far. `answer` is called exactly once, possibly before
+   * Requests a checkpoint that includes everything applied so far. `reply` is called exactly once, possibly before
    * `request` returns.
    */
-  request(answer: (outcome: CheckpointOutcome) => void): void {
+  request(reply: (outcome: CheckpointOutcome) => void): void {
     const { suspect, halt, appliedIndex } = this.replica;
     const newest = this.pointers[0];
-    if (this.stopped) answer({ kind: 'refused', reason: 'the replica has stopped' });
-    else if (halt !== null) answer({ kind: 'refused', reason: `the replica halted at entry ${halt.index}` });
-    else if (suspect !== null) answer({ kind: 'refused', reason: `the replica is suspect: ${suspect}` });
+    if (this.stopped) reply({ kind: 'rejected', reason: 'the replica has stopped' });
+    else if (halt !== null) reply({ kind: 'rejected', reason: `the replica halted at entry ${halt.index}` });
+    else if (suspect !== null) reply({ kind: 'rejected', reason: `the replica is suspect: ${suspect}` });
     else if (newest !== undefined && !this.wouldBeNewest(appliedIndex))
-      answer({ kind: 'done', isNew: false, pointer: newest, bytes: this.due.checkpointBytes });
-    else if (appliedIndex === 0) answer({ kind: 'empty' });
+      reply({ kind: 'done', isNew: false, pointer: newest, bytes: this.due.checkpointBytes });
+    else if (appliedIndex === 0) reply({ kind: 'empty' });
     else {
-      this.requests.add(appliedIndex, answer);
+      this.requests.add(appliedIndex, reply);
       this.start();
     }
   }
@@ -222,7 +222,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
   private onNothingToWrite(): void {
     const newest = this.pointers[0];
     if (newest !== undefined) this.requests.onCheckpoint(newest, this.due.checkpointBytes);
-    this.requests.refuseAll('the replica is installing a snapshot; try again later');
+    this.requests.rejectAll('the replica is installing a snapshot; try again later');
   }
 
   /**
@@ -330,7 +330,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
       const unknown = unknownVersionIn(error);
       if (unknown !== null) {
         this.host.fatal(
-          'refused',
+          'rejected',
           `cannot load a snapshot for group ${this.replica.group}: ${unknown.message}`,
           unknown,
         );
@@ -359,7 +359,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   stop(): void {
     this.stopped = true;
-    this.requests.refuseAll('the replica has stopped');
+    this.requests.rejectAll('the replica has stopped');
     this.streams.stop();
   }
 }
@@ -500,9 +500,9 @@ export type CheckpointOutcome =
     }
   /** Nothing was ever applied, so there is no checkpoint. */
   | { readonly kind: 'empty' }
-  | { readonly kind: 'refused'; readonly reason: string };
+  | { readonly kind: 'rejected'; readonly reason: string };
 
-type Answer = (outcome: CheckpointOutcome) => void;
+type Reply = (outcome: CheckpointOutcome) => void;
 
 const WAITING_MAX = 64;
 
@@ -512,27 +512,27 @@ const WAITING_MAX = 64;
  * rejected.
  */
 class CheckpointRequests {
-  private waiting: { readonly index: LogIndex; readonly answer: Answer }[] = [];
+  private waiting: { readonly index: LogIndex; readonly reply: Reply }[] = [];
 
   get any(): boolean {
     return this.waiting.length > 0;
   }
 
-  add(index: LogIndex, answer: Answer): void {
-    if (this.waiting.length < WAITING_MAX) this.waiting.push({ index, answer });
-    else answer({ kind: 'refused', reason: `${WAITING_MAX} requests are already waiting for a checkpoint` });
+  add(index: LogIndex, reply: Reply): void {
+    if (this.waiting.length < WAITING_MAX) this.waiting.push({ index, reply });
+    else reply({ kind: 'rejected', reason: `${WAITING_MAX} requests are already waiting for a checkpoint` });
   }
 
   /** A checkpoint was written or received. */
   onCheckpoint(pointer: CheckpointPointer, bytes: number): void {
     const served = this.waiting.filter(({ index }) => index <= pointer.index);
     this.waiting = this.waiting.filter(({ index }) => index > pointer.index);
-    for (const { answer } of served) answer({ kind: 'done', isNew: true, pointer, bytes });
+    for (const { reply } of served) reply({ kind: 'done', isNew: true, pointer, bytes });
   }
 
-  refuseAll(reason: string): void {
-    const refused = this.waiting;
+  rejectAll(reason: string): void {
+    const rejected = this.waiting;
     this.waiting = [];
-    for (const { answer } of refused) answer({ kind: 'refused', reason });
+    for (const { reply } of rejected) reply({ kind: 'rejected', reason });
   }
 }

@@ -80,7 +80,7 @@ export class SnapshotReceiver {
         return;
       }
       if (error !== null || file === null) {
-        this.refuse(`cannot create the snapshot file: ${String(error)}`);
+        this.reject(`cannot create the snapshot file: ${String(error)}`);
         return;
       }
       this.file = file;
@@ -104,7 +104,7 @@ export class SnapshotReceiver {
     if (this.ended || this.file === null || this.verifying) return;
     this.lastHeardMs = this.host.clock.monoMs();
     if (offset !== this.queuedTo || offset + bytes.length > this.offer.bytes) {
-      this.refuse(`got a chunk at offset ${offset}, expected ${this.queuedTo}`);
+      this.reject(`got a chunk at offset ${offset}, expected ${this.queuedTo}`);
       return;
     }
     if (bytes.length === 0) return;
@@ -189,7 +189,7 @@ export class SnapshotReceiver {
     this.file?.finish((error, pointer, meta) => {
       if (this.ended) return;
       if (error !== null || pointer === null || meta === null) {
-        this.refuse(`the snapshot file failed verification: ${String(error)}`);
+        this.reject(`the snapshot file failed verification: ${String(error)}`);
         return;
       }
       this.end(true, '');
@@ -197,7 +197,7 @@ export class SnapshotReceiver {
     });
   }
 
-  private refuse(reason: string): void {
+  private reject(reason: string): void {
     if (this.ended) return;
     this.logger.warn('snapshot rejected', { group: this.offer.group, from: this.node, reason });
     this.file?.suspend();

@@ -49,7 +49,7 @@ interface Follower {
   /** The number of consecutive failed attempts. */
   failures: number;
   /** Why the receiver rejected the last attempt. Empty if the receiver didn't reject it, or was only busy. */
-  refusal: string;
+  rejection: string;
   /** The number of transfers that were wasted because the log entries after the snapshot were no longer available. */
   restarts: number;
   /** The earliest time for the next attempt. */
@@ -65,7 +65,7 @@ export interface StreamStatus {
   readonly resumedFrom: number;
   readonly restarts: number;
   /** If the receiver has been rejecting every attempt for minutes, the reason that it gives. Otherwise empty. */
-  readonly refusal: string;
+  readonly rejection: string;
 }
 
 /** The part of the replica's checkpoint manager that the streams use. */
@@ -207,7 +207,7 @@ export class SnapshotStreams {
         totalBytes: sender?.totalBytes ?? kept?.stream.bytes ?? 0,
         resumedFrom: sender?.resumedFrom ?? 0,
         restarts: follower.restarts,
-        refusal: follower.failures >= ATTEMPTS_MAX && sender?.isAccepted !== true ? follower.refusal : '',
+        rejection: follower.failures >= ATTEMPTS_MAX && sender?.isAccepted !== true ? follower.rejection : '',
       };
     });
   }
@@ -236,7 +236,7 @@ export class SnapshotStreams {
         sentIndex: 0,
         outdated: null,
         failures: 0,
-        refusal: '',
+        rejection: '',
         restarts: 0,
         notBeforeMs: 0,
       };
@@ -342,7 +342,7 @@ export class SnapshotStreams {
     });
     const hasProgressed = ackedBytes > resumedFrom;
     follower.failures = outcome === 'sent' || hasProgressed ? 0 : follower.failures + 1;
-    follower.refusal = outcome === 'refused' && !isBusy(sender.reason) ? sender.reason : '';
+    follower.rejection = outcome === 'rejected' && !isBusy(sender.reason) ? sender.reason : '';
     const keptUntilMs = hasProgressed ? nowMs + RESUME_MS : untilMs;
     if (outcome === 'cut_off' && stream !== null && nowMs < keptUntilMs)
       follower.kept = { pointer, stream, untilMs: keptUntilMs };
@@ -447,7 +447,7 @@ export type SendOutcome =
   /** The link failed or the receiver timed out. Another attempt can resume the transfer. */
   | 'cut_off'
   /** The receiver rejected the snapshot, possibly only temporarily. */
-  | 'refused'
+  | 'rejected'
   /** The file is unreadable or corrupt. It won't be sent again. */
   | 'bad_file'
   /** The log retained for this transfer exceeded its limit. */
@@ -579,7 +579,7 @@ class SnapshotSender {
       case 'resume':
         if (this.accepted) return;
         if (frame.offset > this.stream.bytes) {
-          this.end('refused');
+          this.end('rejected');
           return;
         }
         this.accepted = true;
@@ -594,7 +594,7 @@ class SnapshotSender {
       case 'done':
         this.reason = frame.reason;
         if (frame.ok) this.end('sent');
-        else this.end(this.isFileBad() ? 'bad_file' : 'refused');
+        else this.end(this.isFileBad() ? 'bad_file' : 'rejected');
         return;
       case 'offer':
       case 'chunk':

@@ -40,7 +40,7 @@ export class CommandStages {
   private readonly unproposed = new Set<FollowedCommand>();
   private readonly proposed = new Map<ReplicaContext, Map<FollowedCommand, Proposal>>();
   /** The proposed commands that have been answered, with the time of each reply, oldest first. */
-  private readonly answered = new Map<FollowedCommand, MonoMs>();
+  private readonly replied = new Map<FollowedCommand, MonoMs>();
   /** When the entry or read batch that is currently producing results started running. */
   private runningSinceMs: MonoMs = 0;
 
@@ -79,7 +79,7 @@ export class CommandStages {
     if (!isInLog) span.record('read index', submittedMs, waitedUntilMs);
     if (hasRun) span.record(isInLog ? 'apply' : 'read', waitedUntilMs, nowMs);
     if (proposal === undefined || areAllFollowers(proposal.acknowledged, replica)) this.forget(command);
-    else this.answered.set(command, nowMs);
+    else this.replied.set(command, nowMs);
     this.forgetOld(nowMs);
   }
 
@@ -110,7 +110,7 @@ export class CommandStages {
       if (message.term !== term || message.index < index || acknowledged.has(from)) continue;
       acknowledged.add(from);
       command.span.record('replicate', proposedMs, this.clock.monoMs(), { 'quorate.peer.node': from });
-      if (this.answered.has(command) && areAllFollowers(acknowledged, replica)) this.forget(command);
+      if (this.replied.has(command) && areAllFollowers(acknowledged, replica)) this.forget(command);
     }
   }
 
@@ -133,14 +133,14 @@ export class CommandStages {
   }
 
   private forgetOld(nowMs: MonoMs): void {
-    for (const [command, answeredMs] of this.answered) {
-      if (nowMs - answeredMs < LATE_ACK_MS_MAX) return;
+    for (const [command, repliedMs] of this.replied) {
+      if (nowMs - repliedMs < LATE_ACK_MS_MAX) return;
       this.forget(command);
     }
   }
 
   private forget(command: FollowedCommand): void {
-    this.answered.delete(command);
+    this.replied.delete(command);
     const ofReplica = this.proposed.get(command.replica);
     ofReplica?.delete(command);
     if (ofReplica?.size === 0) this.proposed.delete(command.replica);

@@ -4,7 +4,7 @@
  */
 import { ByteReader, ByteWriter, type Counter, type LogIndex, type MonoMs } from '../../base/index.js';
 import { encodePromote, encodeRedeliver, needsCommand, Tag, type Rule } from '../../kv/index.js';
-import { NO_ANSWER, type CommandSink } from '../commands.js';
+import { NO_REPLY, type CommandSink } from '../commands.js';
 import type { ReplicaContext } from '../replica-context.js';
 
 /** The maximum number of items per `reap` command, which limits the work in one entry. */
@@ -61,7 +61,7 @@ export class ExpiryReaper implements CommandSink {
     if (this.namedCount >= REAP_AGAIN_COUNT) this.poll();
   }
 
-  onRefused(): void {
+  onRejected(): void {
     this.inFlight = false;
   }
 }
@@ -137,7 +137,7 @@ export class RuleMaintenance implements CommandSink {
     this.mayPromote = false;
     const command = new ByteWriter(256);
     encodePromote(command, tier.takeWanted());
-    this.submit(command, NO_ANSWER);
+    this.submit(command, NO_REPLY);
   }
 
   /** The result of an eviction is the number of items removed. */
@@ -147,27 +147,27 @@ export class RuleMaintenance implements CommandSink {
     if (result.u8() === Tag.int) this.evicted.inc(result.u64());
   }
 
-  onRefused(): void {
+  onRejected(): void {
     this.inFlight = false;
   }
 }
 
 /**
  * A pop (such as LPOP) is unsettled until the client's node confirms that it delivered the reply. If that node is
- * silent for this long, its session's unsettled pops are undone, so that the elements can be delivered again. A node
- * with unsettled pops reports to the shard several times in this period, so a node that doesn't report is down or
+ * silent for this long, its session's unacknowledged pops are undone, so that the elements can be delivered again. A node
+ * with unacknowledged pops reports to the shard several times in this period, so a node that doesn't report is down or
  * partitioned.
  */
 export const REDELIVER_AFTER_MS = 10_000;
 
 /**
- * Proposes undoing the unsettled pops of sessions that have stopped reporting (docs/decisions/0106-kept-replies.md).
+ * Proposes undoing the unacknowledged pops of sessions that have stopped reporting (docs/decisions/0106-kept-replies.md).
  * A new leader restarts the timeout on its own clock, so after an outage every node gets the full period to settle its
  * pops.
  */
 export class Redelivery implements CommandSink {
   /**
-   * For each session with unsettled pops, the index of the last entry that showed its node to be alive (`heardAt`), and
+   * For each session with unacknowledged pops, the index of the last entry that showed its node to be alive (`heardAt`), and
    * the time at which this leader first saw that index.
    */
   private readonly silences = new Map<number, { heardAt: LogIndex; sinceMs: MonoMs }>();
@@ -180,7 +180,7 @@ export class Redelivery implements CommandSink {
   ) {}
 
   get isBusy(): boolean {
-    return (this.replica.machine.unsettledPops?.size ?? 0) > 0;
+    return (this.replica.machine.unacknowledgedPops?.size ?? 0) > 0;
   }
 
   /** Called when this replica becomes leader. */
@@ -190,7 +190,7 @@ export class Redelivery implements CommandSink {
 
   tick(nowMs: MonoMs): void {
     const { silences, replica } = this;
-    const sessions = replica.machine.unsettledPops;
+    const sessions = replica.machine.unacknowledgedPops;
     if (sessions === undefined || sessions.size + silences.size === 0 || !replica.serves) return;
     for (const session of silences.keys()) if (!sessions.has(session)) silences.delete(session);
     for (const [session, { heardAt }] of sessions) {
@@ -212,7 +212,7 @@ export class Redelivery implements CommandSink {
     if (result.u8() === Tag.int) this.redelivered.inc(result.u64());
   }
 
-  onRefused(): void {
+  onRejected(): void {
     // `tick` retries the command.
   }
 }

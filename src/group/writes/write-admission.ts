@@ -17,7 +17,7 @@
  * - A checkpoint is being written and is keeping overwritten items in memory.
  * - The shard's budget may be about to grow, for one of two reasons. A placement may keep all keys of a prefix or
  *   database in this shard, and such a shard asks for more memory as it fills up. Or a transfer of slots between shards
- *   (a hand-over) may have temporarily reduced the budgets. This wait lasts up to `BUDGET_WAIT_MS`. If it times out,
+ *   (a slot migration) may have temporarily reduced the budgets. This wait lasts up to `BUDGET_WAIT_MS`. If it times out,
  *   later writes skip it until the shard gets a new budget.
  *
  * Invariants:
@@ -116,9 +116,9 @@ export class WriteAdmission implements CommandSink {
   /** The last eviction was caused by the item limit rather than the byte limit. */
   private evictsForCount = false;
   /** When a write was last rejected because memory was full. */
-  refusedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
+  rejectedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /**
-   * The last time that a write lacked memory. Unlike `refusedAtMs`, this includes writes that go on to wait for a
+   * The last time that a write lacked memory. Unlike `rejectedAtMs`, this includes writes that go on to wait for a
    * larger budget.
    */
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
@@ -261,7 +261,7 @@ export class WriteAdmission implements CommandSink {
     if (this.isBusy) this.wake();
   }
 
-  onRefused(): void {
+  onRejected(): void {
     // The batch wasn't appended, so `release` has already been called for it.
   }
 
@@ -302,7 +302,7 @@ export class WriteAdmission implements CommandSink {
 
     const first = item.next;
     const firstOffset = item.offset;
-    let refused: number[] | null = null;
+    let rejected: number[] | null = null;
     // Fast path: usually all commands fit together and don't have to be checked individually.
     if (!left.hasTooLarge && this.fitsNow(left)) {
       reservations.add(reservation, left.bytes, left.items);
@@ -324,14 +324,14 @@ export class WriteAdmission implements CommandSink {
         reservations.add(reservation, growth.bytes, growth.items);
         reservations.noteCommand(reservation, batch.data, start, end);
       } else {
-        (refused ??= []).push(item.next);
-        this.refuse(batch, item.next, verdict, start, end);
+        (rejected ??= []).push(item.next);
+        this.reject(batch, item.next, verdict, start, end);
       }
       item.next++;
       item.offset = end;
     }
 
-    const count = item.next - first - (refused?.length ?? 0);
+    const count = item.next - first - (rejected?.length ?? 0);
     const isDone = item.next === batch.count;
     this.waitingCount -= item.next - first;
     this.waitingBytes -= item.offset - firstOffset;
@@ -342,9 +342,9 @@ export class WriteAdmission implements CommandSink {
     // A batch without commands must still be proposed, because its timestamp advances the log time.
     if (count === 0 && this.victims.length === 0 && batch.count > 0) return null;
     const taken =
-      refused === null && first === 0 && isDone
+      rejected === null && first === 0 && isDone
         ? batch
-        : pickBatch(batch, first, firstOffset, item.next, refused);
+        : pickBatch(batch, first, firstOffset, item.next, rejected);
     return this.complete(taken, reservation, stampMs);
   }
 
@@ -379,7 +379,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   /**
-   * Whether a slot hand-over has temporarily reduced the budgets of all shards. If so, a write that exceeds the whole
+   * Whether a slot slot migration has temporarily reduced the budgets of all shards. If so, a write that exceeds the whole
    * budget now may fit later.
    */
   private get isBudgetTemporary(): boolean {
@@ -405,9 +405,9 @@ export class WriteAdmission implements CommandSink {
     return reservations.mayOverwrite(growth.bytes) && memory.addsNothing();
   }
 
-  private refuse(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
-    if (reason === 'OUT_OF_MEMORY') this.refusedAtMs = this.host.clock.monoMs();
-    (batch.sinks[i] as CommandSink).onRefused(batch.tokens[i] as number, reason, 0, batch.data, start, end);
+  private reject(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
+    if (reason === 'OUT_OF_MEMORY') this.rejectedAtMs = this.host.clock.monoMs();
+    (batch.sinks[i] as CommandSink).onRejected(batch.tokens[i] as number, reason, 0, batch.data, start, end);
   }
 
   // ---- evictions -----------------------------------------------------------------------------------------------

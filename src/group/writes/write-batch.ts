@@ -243,11 +243,11 @@ export function isReadAt(batch: WriteBatch, position: number): boolean {
 }
 
 /** Rejects one command that has had no effect. */
-export function refuseAt(batch: WriteBatch, position: number, reason: ErrorReason): void {
+export function rejectAt(batch: WriteBatch, position: number, reason: ErrorReason): void {
   const { data, sinks, tokens } = batch;
   const start = startOf(batch, position);
   const end = start + readU32(data, start - 4);
-  (sinks[position] as CommandSink).onRefused(tokens[position] as number, reason, 0, data, start, end);
+  (sinks[position] as CommandSink).onRejected(tokens[position] as number, reason, 0, data, start, end);
 }
 
 /** Fails the commands that require a newer cluster version, and returns the batch without them. */
@@ -272,12 +272,12 @@ export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number):
 }
 
 /** Rejects all commands in a batch that wasn't appended. */
-export function refuseBatch(batch: WriteBatch, reason: ErrorReason, leaderNode: NodeId): void {
+export function rejectBatch(batch: WriteBatch, reason: ErrorReason, leaderNode: NodeId): void {
   let at = ENTRY_HEADER_BYTES;
   for (let i = 0; i < batch.count; i++) {
     const length = readU32(batch.data, at);
     at += 4;
-    (batch.sinks[i] as CommandSink).onRefused(
+    (batch.sinks[i] as CommandSink).onRejected(
       batch.tokens[i] as number,
       reason,
       leaderNode,

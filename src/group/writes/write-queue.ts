@@ -13,14 +13,14 @@ import {
   type Term,
 } from '../../base/index.js';
 import { putFailed } from '../../kv/index.js';
-import { answerInternalError, isRefusalFor, type CommandSink } from '../commands.js';
+import { replyWithInternalError, isRejectionFor, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
 import type { ReadBatch, ReadQueue } from '../reads.js';
 import type { ReplicaContext } from '../replica-context.js';
 import type { WriteAdmission } from './write-admission.js';
 import {
-  refuseAt,
-  refuseBatch,
+  rejectAt,
+  rejectBatch,
   withoutNewerCommands,
   WriteBatchBuilder,
   type WriteBatch,
@@ -157,7 +157,7 @@ export class WriteQueue {
   propose(): number {
     if (this.isHeld) {
       this.isHoldGivenUp = true;
-      this.refuse('NOT_LEADER');
+      this.reject('NOT_LEADER');
       return 0;
     }
     if (this.open.count > 0 || this.timeReads.length > 0) this.seal();
@@ -177,14 +177,14 @@ export class WriteQueue {
   }
 
   /** Rejects all queued commands. */
-  refuse(reason: ErrorReason): void {
+  reject(reason: ErrorReason): void {
     if (this.open.count > 0) this.seal();
     const batches = [...this.admission.takeWaiting(), ...this.sealed];
     this.sealed = [];
-    for (const batch of batches) refuseBatch(batch, reason, this.replica.leaderNode);
+    for (const batch of batches) rejectBatch(batch, reason, this.replica.leaderNode);
     const waiting = this.timeReads;
     this.timeReads = [];
-    for (const reads of waiting) reads.refuse(reason, this.replica.leaderNode);
+    for (const reads of waiting) reads.reject(reason, this.replica.leaderNode);
   }
 
   /**
@@ -224,7 +224,7 @@ export class WriteQueue {
     // is always alone in its batch.
     if (batch.data.length > APPENDED_ENTRY_BYTES_MAX) {
       this.admission.release(batch);
-      refuseBatch(batch, 'TOO_LARGE', replica.leaderNode);
+      rejectBatch(batch, 'TOO_LARGE', replica.leaderNode);
       return 0;
     }
     const { aheadOfWallMs } = replica.machine;
@@ -241,7 +241,7 @@ export class WriteQueue {
     host.metrics.proposalsFailed(result.reason).inc();
     this.admission.release(batch);
     if (result.reason === 'overloaded') host.metrics.overloaded('log').inc(batch.count);
-    refuseBatch(batch, result.reason === 'overloaded' ? 'OVERLOADED' : 'NOT_LEADER', replica.leaderNode);
+    rejectBatch(batch, result.reason === 'overloaded' ? 'OVERLOADED' : 'NOT_LEADER', replica.leaderNode);
     return 0;
   }
 
@@ -251,7 +251,7 @@ export class WriteQueue {
     this.timeReads = [];
     for (const reads of waiting) {
       reads.index = index;
-      if (index === 0) reads.refuse('NOT_LEADER', this.replica.leaderNode);
+      if (index === 0) reads.reject('NOT_LEADER', this.replica.leaderNode);
       else this.reads.addConfirmed(reads);
     }
   }
@@ -266,7 +266,7 @@ interface Proposal {
    * How many of the batch's commands have been answered. A long-running entry can pause with only some of its commands
    * answered.
    */
-  answered: number;
+  replied: number;
 }
 
 /**
@@ -289,7 +289,7 @@ export class Proposals {
 
   add(index: LogIndex, term: Term, batch: WriteBatch, proposedAtMs: number): void {
     // Keep any earlier proposal at this index, because another replica may have that entry and could still commit it.
-    this.queue.push({ index, term, batch, proposedAtMs, answered: 0 });
+    this.queue.push({ index, term, batch, proposedAtMs, replied: 0 });
   }
 
   /** Returns the batch for the entry that is about to be applied, or null if another replica proposed the entry. */
@@ -300,7 +300,7 @@ export class Proposals {
       // even at a higher index.
       if (first.index > index && first.term >= term) break;
       this.drop();
-      refuseBatch(first.batch, 'NOT_LEADER', 0);
+      rejectBatch(first.batch, 'NOT_LEADER', 0);
     }
     return null;
   }
@@ -311,13 +311,13 @@ export class Proposals {
   }
 
   /** Delivers the result of the next command in the batch that `peek` returned. */
-  answer(position: number, bytes: Uint8Array, start: number, end: number): void {
+  reply(position: number, bytes: Uint8Array, start: number, end: number): void {
     const first = this.queue[this.head];
     if (first === undefined || position >= first.batch.count) return;
     const { sinks, tokens } = first.batch;
-    first.answered = position + 1;
+    first.replied = position + 1;
     const sink = sinks[position] as CommandSink;
-    if (isRefusalFor(sink, bytes, start)) refuseAt(first.batch, position, 'STALE_MAP');
+    if (isRejectionFor(sink, bytes, start)) rejectAt(first.batch, position, 'STALE_MAP');
     else sink.onResult(tokens[position] as number, bytes, start, end);
   }
 
@@ -326,11 +326,11 @@ export class Proposals {
     const first = this.queue[this.head] as Proposal;
     const { sinks, tokens } = first.batch;
     this.drop();
-    if (position >= first.answered) {
-      first.answered = position + 1;
-      answerInternalError(sinks[position] as CommandSink, tokens[position] as number);
+    if (position >= first.replied) {
+      first.replied = position + 1;
+      replyWithInternalError(sinks[position] as CommandSink, tokens[position] as number);
     }
-    this.answerUnknown(first, 'the replica failed to apply the entry');
+    this.replyOutcomeUnknown(first, 'the replica failed to apply the entry');
   }
 
   /** Removes the batch that `peek` returned, and returns when it was proposed. */
@@ -342,18 +342,18 @@ export class Proposals {
   }
 
   /** Reports an unknown outcome for the batches up to this index, whose entries were replaced by a snapshot. */
-  answerUpTo(index: LogIndex): void {
+  replyUpTo(index: LogIndex): void {
     const proposals = this.queue.slice(this.head) as Proposal[];
     this.queue = proposals.filter((proposal) => proposal.index > index);
     this.head = 0;
     for (const proposal of proposals)
-      if (proposal.index <= index) this.answerUnknown(proposal, 'a snapshot replaced the entry');
+      if (proposal.index <= index) this.replyOutcomeUnknown(proposal, 'a snapshot replaced the entry');
   }
 
   /** Reports an unknown outcome for all batches, because the replica is stopping. */
-  answerAll(message: string): void {
+  replyToAll(message: string): void {
     for (let i = this.head; i < this.queue.length; i++) {
-      this.answerUnknown(this.queue[i] as Proposal, message);
+      this.replyOutcomeUnknown(this.queue[i] as Proposal, message);
     }
     this.queue = [];
     this.head = 0;
@@ -367,11 +367,11 @@ export class Proposals {
     }
   }
 
-  private answerUnknown({ batch, answered }: Proposal, message: string): void {
+  private replyOutcomeUnknown({ batch, replied }: Proposal, message: string): void {
     const scratch = this.scratch;
     scratch.reset();
     putFailed(scratch, 'OUTCOME_UNKNOWN', message, 0);
-    for (let i = answered; i < batch.count; i++) {
+    for (let i = replied; i < batch.count; i++) {
       (batch.sinks[i] as CommandSink).onResult(batch.tokens[i] as number, scratch.buffer, 0, scratch.length);
     }
   }

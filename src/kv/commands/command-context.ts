@@ -80,7 +80,7 @@ export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
   /**
-   * `key` is for the error message. It is null if the command is blocked by a hand-over (a transfer of
+   * `key` is for the error message. It is null if the command is blocked by a slot migration (a transfer of
    * keys between shards). With a key, only this command fails. Without one, the whole request fails and can be
    * retried.
    */
@@ -145,14 +145,14 @@ export class CommandContext implements CollectionHost {
   /** The running script, or null. */
   script: { readonly canCatchOutOfMemory: boolean; placementHint(): PlacementHint } | null = null;
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
-  tally = 0;
+  count = 0;
   /** Any other data that a command needs to pass to those functions. */
   options = 0;
   /** Where the result of the running command begins in `out`. */
   resultAt = 0;
   /** Number of elements, fields, values and scores in that result so far. */
   replyElements = 0;
-  /** Whether the running command is a pop that can be undone (its definition has `putBack`). */
+  /** Whether the running command is a pop that can be undone (its definition has `requeue`). */
   isPop = false;
   /** Whether the running command must run even when memory is full (its definition has `growth: null`). */
   needsNoMemory = false;
@@ -281,12 +281,12 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * For commands that affect all of the shard's keys. They are rejected while the shard is sealed for a hand-over,
+   * For commands that affect all of the shard's keys. They are rejected while the shard is sealed for a slot migration,
    * because some keys may already have a new owner.
    * @throws WrongShardError, LockConflict
    */
   checkWholeShard(): void {
-    if (!this.ignoresLimits && (this.state.handOver.isSealed || !this.state.ownsAnySlot))
+    if (!this.ignoresLimits && (this.state.slotMigration.isSealed || !this.state.ownsAnySlot))
       throw new WrongShardError();
     if (this.guard !== null) this.guard.onWholeShard();
     else if (this.state.transactions.locks.blocksWholeShard(!this.isWrite)) throw LOCK_CONFLICT;
@@ -308,7 +308,7 @@ export class CommandContext implements CollectionHost {
     visit: (c: CommandContext, keyAt: number) => boolean | void,
     finish: (c: CommandContext) => void,
   ): RemainingWork {
-    this.tally = 0;
+    this.count = 0;
     if (!this.isShort) return this.forEachKeyPausing(step, visit, finish);
     for (let at = 1; at < this.args.count; at += step) if (visit(this, at) === false) return;
     finish(this);

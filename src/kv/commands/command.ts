@@ -85,7 +85,7 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    * Set for a write whose reply contains stored data, which may be the only copy. The command then runs only if its
    * session has room to store the whole reply, so that a retry gets the same reply. That also bounds the replies that
    * are on their way to clients. Use a function if it depends on an option. Defaults to true if the first key has the
-   * flags `access` and `delete`, or if `putBack` is set.
+   * flags `access` and `delete`, or if `requeue` is set.
    */
   readonly isTaking?: true | ((args: Arguments) => boolean);
   /**
@@ -93,7 +93,7 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    * the reply must list the key and then the elements, each followed by its score if it has one. If the command always
    * has exactly one key, the reply omits the key.
    */
-  readonly putBack?: Push | ((args: Arguments) => Push);
+  readonly requeue?: Push | ((args: Arguments) => Push);
   /**
    * For a blocking command: returns what the command waits for, or null if it never blocks with these arguments. The
    * node that the client is connected to does the waiting, and then sends the command to the shard. LMPOP and ZMPOP
@@ -350,7 +350,7 @@ export class Command implements Action {
     this.isDeleting = definition?.isDeleting ?? first?.flags.includes('delete') ?? false;
     const readsAndDeletes =
       first !== undefined && first.flags.includes('access') && first.flags.includes('delete');
-    this.isTaking = definition?.isTaking ?? (readsAndDeletes || definition?.putBack !== undefined);
+    this.isTaking = definition?.isTaking ?? (readsAndDeletes || definition?.requeue !== undefined);
     this.keyFlags = facts.keyFlags;
     this.waitOf = definition?.waitOf;
     this.checkAccess = facts.checkAccess;

@@ -177,7 +177,7 @@ export class PrefixPlan implements Growth {
     if (this.state.rules.areLimitsSuspended) return true;
     for (const [rule, bytes] of this.addedBytesOf) {
       if (rule.usage.bytes + bytes <= rule.ceilingBytes) continue;
-      rule.onWriteRefused();
+      rule.onWriteRejected();
       return false;
     }
     return true;

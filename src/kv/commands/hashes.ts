@@ -96,14 +96,14 @@ function setPair(c: CommandContext, hash: Hash, pair: number): void {
   const { args } = c;
   const at = 2 * pair;
   const rank = findArgument(c, hash, at);
-  if (rank === ABSENT) c.tally++;
+  if (rank === ABSENT) c.count++;
   setField(c, hash, rank, at, args.bytes, args.start(at + 1), args.end(at + 1));
 }
 
 function finishSet(c: CommandContext, hash: Hash): void {
   c.save(hash, EventName.hset);
   if (c.name === 'hmset') putOk(c.out);
-  else putInt(c.out, c.tally);
+  else putInt(c.out, c.count);
 }
 
 function runHset(c: CommandContext): RemainingWork {
@@ -121,12 +121,12 @@ function deleteField(c: CommandContext, hash: Hash, at: number): void {
   const rank = findArgument(c, hash, at);
   if (rank === ABSENT) return;
   hash.removeAt(rank);
-  c.tally++;
+  c.count++;
 }
 
 function finishDelete(c: CommandContext, hash: Hash): void {
   c.save(hash, EventName.hdel);
-  putInt(c.out, c.tally);
+  putInt(c.out, c.count);
 }
 
 const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);

@@ -37,16 +37,16 @@ import { key, keysFrom, type CommandDefinition, type Growth } from './command.js
 function deleteAndCount(c: CommandContext, keyAt: number): void {
   if (!c.find(keyAt)) return;
   c.deleteFound();
-  c.tally++;
+  c.count++;
 }
 
 /** A key that is named twice counts twice. */
 function countIfFound(c: CommandContext, keyAt: number): void {
-  if (c.find(keyAt)) c.tally++;
+  if (c.find(keyAt)) c.count++;
 }
 
-function putTally(c: CommandContext): void {
-  putInt(c.out, c.tally);
+function putKeyCounts(c: CommandContext): void {
+  putInt(c.out, c.count);
 }
 
 // Expiry. Changing an item's expiry gives it a new version.
@@ -125,10 +125,10 @@ function runExpire(c: CommandContext, unitMs: number, isAbsolute: boolean): void
 
   if (!c.find(1)) return putInt(c.out, 0);
   const presentMs = c.state.found.expiryMs || Infinity;
-  const isRefused =
+  const isRejected =
     (presentMs === Infinity ? xx : nx) || (gt && expiryMs <= presentMs) || (lt && expiryMs >= presentMs);
-  if (!isRefused) expireFound(c, expiryMs);
-  putInt(c.out, isRefused ? 0 : 1);
+  if (!isRejected) expireFound(c, expiryMs);
+  putInt(c.out, isRejected ? 0 : 1);
 }
 
 // COPY, RENAME and MOVE.
@@ -362,13 +362,13 @@ const DEL = {
   keys: [keysFrom(1, 'RM delete')],
   growth: null,
   metric: 'delete',
-  run: (c: CommandContext) => c.forEachKey(1, deleteAndCount, putTally),
+  run: (c: CommandContext) => c.forEachKey(1, deleteAndCount, putKeyCounts),
 } as const;
 const EXISTS = {
   ...MANY,
   flags: ['readonly', 'fast'],
   keys: [keysFrom(1, 'RO')],
-  run: (c: CommandContext) => c.forEachKey(1, countIfFound, putTally),
+  run: (c: CommandContext) => c.forEachKey(1, countIfFound, putKeyCounts),
 } as const;
 const EXPIRE = {
   ...GENERIC,

@@ -165,7 +165,7 @@ export function encodeRandomKey(w: ByteWriter, atHash: number): void {
 
 /**
  * Visits `countMax` keys (including expired ones) starting at `fromHash`, and then continues until the hash reaches the
- * next multiple of `bounds.hashStep`. Appends matching keys to `out`, and counts them in `c.tally`. Returns the hash at
+ * next multiple of `bounds.hashStep`. Appends matching keys to `out`, and counts them in `c.count`. Returns the hash at
  * which the next page starts.
  */
 function* scanPage(
@@ -207,9 +207,9 @@ function* scanPage(
     visited++;
     const matches = glob === null || glob.matches(found.keyBytes, found.keyStart, found.keyEnd);
     const isWanted = matches && (type === ANY_TYPE || type === found.type);
-    if (isWanted && !state.isStray(database, found) && isInBounds() && state.isLive(c.nowMs)) {
+    if (isWanted && !state.isOrphaned(database, found) && isInBounds() && state.isLive(c.nowMs)) {
       putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
-      c.tally++;
+      c.count++;
     }
     return true;
   };
@@ -237,7 +237,7 @@ export function countAt(args: Arguments, at: number): number {
 }
 
 function putKeys(c: CommandContext, keys: ByteWriter): void {
-  putArray(c.out, c.tally);
+  putArray(c.out, c.count);
   c.out.bytes(keys.buffer, 0, keys.length);
 }
 
@@ -249,7 +249,7 @@ function* runScanPage(c: CommandContext): Pausable<void> {
   const type = args.count >= 5 ? integerAt(args, 4) : ANY_TYPE;
   const bounds = args.count === 9 ? ownBoundsOf(c, fromHash) : null;
   const keys = new ByteWriter();
-  c.tally = 0;
+  c.count = 0;
   const nextHash = yield* scanPage(c, fromHash, countAt(args, 2), pattern, keys, type, bounds ?? WHOLE_SHARD);
   putArray(out, bounds === null ? 2 : 4);
   putInt(out, nextHash);
@@ -310,7 +310,7 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
 function* runScan(c: CommandContext): Pausable<void> {
   const { cursor, count, pattern, type } = scanOptionsOf(c.args);
   const keys = new ByteWriter();
-  c.tally = 0;
+  c.count = 0;
   const bounds = { ...WHOLE_SHARD, hashStep: CURSOR_HASH_STEP };
   const nextHash = yield* scanPage(c, cursorOfNumber(cursor).hash, count, pattern, keys, type, bounds);
   putArray(c.out, 2);
@@ -335,10 +335,10 @@ const checkScan: AccessCheck = (grant, args, budget) => {
 function* runKeys(c: CommandContext): Pausable<void> {
   const pattern = patternAt(c.args, 1);
   const keys = new ByteWriter();
-  c.tally = 0;
+  c.count = 0;
   for (let hash = 0; hash !== END_OF_HASHES;) {
     hash = yield* scanPage(c, hash, SCAN_COUNT_MAX, pattern, keys);
-    if (c.tally > KEYS_COUNT_MAX || keys.length > KEYS_BYTES_MAX) throw new LimitError(TOO_MANY_KEYS);
+    if (c.count > KEYS_COUNT_MAX || keys.length > KEYS_BYTES_MAX) throw new LimitError(TOO_MANY_KEYS);
     if (c.shouldPause()) yield;
   }
   putKeys(c, keys);
@@ -359,7 +359,7 @@ function putKeyAfter(c: CommandContext, atHash: number): void {
   const canContinue = (): boolean =>
     passed <= EXPIRED_PASSED_MAX && stepsBefore - state.work.stepsLeft <= RANDOM_KEY_STEPS_MAX;
   const visit = (): boolean => {
-    if (state.isStray(database, found) || !state.isLive(c.nowMs)) {
+    if (state.isOrphaned(database, found) || !state.isLive(c.nowMs)) {
       passed++;
       return canContinue();
     }
@@ -481,7 +481,7 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     // Expired keys count until they are removed, as in Redis.
     run(c) {
       c.checkWholeShard();
-      putInt(c.out, c.state.table.itemCount - c.state.handOver.strays.keysIn(c.state.database));
+      putInt(c.out, c.state.table.itemCount - c.state.slotMigration.orphans.keysIn(c.state.database));
     },
   },
   {

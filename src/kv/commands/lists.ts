@@ -124,7 +124,7 @@ function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
 }
 
 /**
- * Creates `putBack` for LMPOP or BLMPOP. It chooses the push command that restores the popped elements if the reply
+ * Creates `requeue` for LMPOP or BLMPOP. It chooses the push command that restores the popped elements if the reply
  * can't be written. Argument `numkeysAt` holds the number of keys.
  */
 function pushAtEnd(numkeysAt: number): (args: Arguments) => Push {
@@ -332,7 +332,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...POP,
     id: 219,
     name: 'lpop',
-    putBack: 'lpush',
+    requeue: 'lpush',
     summary: 'Remove and get the first elements of a list',
     run: (c) => runPop(c, true),
   },
@@ -340,7 +340,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...POP,
     id: 220,
     name: 'rpop',
-    putBack: 'rpush',
+    requeue: 'rpush',
     summary: 'Remove and get the last elements of a list',
     run: (c) => runPop(c, false),
   },
@@ -348,7 +348,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...BLOCKING_POP,
     id: 221,
     name: 'blpop',
-    putBack: 'lpush',
+    requeue: 'lpush',
     summary: 'Remove and get the first element of a list, or wait for one',
     run: (c) => runBlockingPop(c, true),
   },
@@ -356,7 +356,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...BLOCKING_POP,
     id: 222,
     name: 'brpop',
-    putBack: 'rpush',
+    requeue: 'rpush',
     summary: 'Remove and get the last element of a list, or wait for one',
     run: (c) => runBlockingPop(c, false),
   },
@@ -364,7 +364,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...MULTI_POP,
     id: 223,
     name: 'lmpop',
-    putBack: pushAtEnd(1),
+    requeue: pushAtEnd(1),
     arity: -4,
     flags: ['write', 'movablekeys'],
     keys: [countedKeys(1, 'RW access delete')],
@@ -376,7 +376,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...MULTI_POP,
     id: 224,
     name: 'blmpop',
-    putBack: pushAtEnd(2),
+    requeue: pushAtEnd(2),
     arity: -5,
     flags: ['write', 'blocking', 'movablekeys'],
     keys: [countedKeys(2, 'RW access delete')],

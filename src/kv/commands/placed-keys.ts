@@ -65,7 +65,8 @@ function runCountKeys({ args, state, out }: CommandContext): void {
       }
       lastHash = found.hash;
       const slot = table.slotOf(database, found.keyBytes, found.keyStart, found.keyEnd);
-      if (!state.ownsSlot(slot) && !state.isStray(database, found) && state.isLive(state.timestampMs)) keys++;
+      if (!state.ownsSlot(slot) && !state.isOrphaned(database, found) && state.isLive(state.timestampMs))
+        keys++;
       return true;
     };
     if (!table.hasSlotsIn(database, state.placements)) state.scan(database, lastHash, visit);

@@ -1,5 +1,5 @@
 /**
- * The read that lists a shard's unsettled pops (state/unsettled-pops.ts). A program that copies keys uses it to learn
+ * The read that lists a shard's unacknowledged pops (state/unacknowledged-pops.ts). A program that copies keys uses it to learn
  * which keys may still get elements back (docs/decisions/0126-state-in-copies.md).
  *
  *   result:  bytes that contain (u64 session | u16 slot | u64 lowest sequence | u64 highest sequence)…
@@ -7,14 +7,14 @@
 import { ByteWriter, equalBytes, slotOfKey, type ByteReader, type Slot } from '../../base/index.js';
 import { beginCall, putValue } from '../encoding/command-encoding.js';
 import { putBytes } from '../encoding/result.js';
-import { keyOfUndo } from '../state/unsettled-pops.js';
+import { keyOfUndo } from '../state/unacknowledged-pops.js';
 import type { CommandContext } from './command-context.js';
 import type { CommandDefinition } from './command.js';
 
 const POP_RANGES = { id: 470, isWrite: false };
 const POP_STEPS = 10;
 
-/** One session's unsettled pops from the keys of one hash slot. */
+/** One session's unacknowledged pops from the keys of one hash slot. */
 interface PopRange {
   readonly session: number;
   readonly slot: Slot;

@@ -21,7 +21,7 @@ import {
   type EncodedArguments,
 } from '../encoding/arguments.js';
 import { malformed, Op } from '../encoding/command-encoding.js';
-import { KvError, putError, putErrorText, Refusal, Tag } from '../encoding/result.js';
+import { KvError, putError, putErrorText, Rejection, Tag } from '../encoding/result.js';
 import {
   ARGUMENT_STEPS,
   NESTED_COMMAND_STEPS,
@@ -97,7 +97,7 @@ for (const command of byName.values()) {
   if (command.container !== command.name) commandNamed(command.container).subcommands.push(command);
 }
 
-/** The commands that clients can send. Subcommands aren't listed. A command's index here is its `row`. */
+/** The commands that clients can send. Subcommands aren't listed. A command's index here is its `commandIndex`. */
 export const COMMANDS: readonly Command[] = [...byName.values()].filter(
   ({ name, container, definition }) => name === container && definition?.isInternal !== true,
 );
@@ -137,22 +137,23 @@ export function isRedisName(name: string): boolean {
 
 /** A power of two, several times the number of commands. */
 const SLOTS = 1024;
-const rowsByHash = new Int16Array(SLOTS).fill(-1);
-COMMANDS.forEach(({ name }, row) => {
+const indexesByHash = new Int16Array(SLOTS).fill(-1);
+COMMANDS.forEach(({ name }, commandIndex) => {
   const bytes = Uint8Array.from(name, (character) => character.charCodeAt(0));
   let slot = hashName(bytes, 0, bytes.length);
-  while (rowsByHash[slot] !== -1) slot = (slot + 1) % SLOTS;
-  rowsByHash[slot] = row;
+  while (indexesByHash[slot] !== -1) slot = (slot + 1) % SLOTS;
+  indexesByHash[slot] = commandIndex;
 });
 
 /** Returns the index in `COMMANDS` of the command named by argument `at` (case-insensitive), or -1. */
-export function findRow(args: Arguments, at = 0): number {
+export function findCommandIndex(args: Arguments, at = 0): number {
   const { bytes } = args;
   const start = args.start(at);
   const end = args.end(at);
   for (let slot = hashName(bytes, start, end); ; slot = (slot + 1) % SLOTS) {
-    const row = rowsByHash[slot] as number;
-    if (row === -1 || isNamed((COMMANDS[row] as Command).name, bytes, start, end)) return row;
+    const commandIndex = indexesByHash[slot] as number;
+    if (commandIndex === -1 || isNamed((COMMANDS[commandIndex] as Command).name, bytes, start, end))
+      return commandIndex;
   }
 }
 
@@ -177,7 +178,7 @@ function hashName(bytes: Uint8Array, start: number, end: number): number {
 /**
  * Runs a data command in the selected database, and appends its result to `c.out`. `command` is undefined if this build
  * doesn't have it.
- * @throws ArgumentError, WrongShardError, Refusal before it changes anything; BudgetExceededError
+ * @throws ArgumentError, WrongShardError, Rejection before it changes anything; BudgetExceededError
  */
 export function runCommand(c: CommandContext, command: Command | undefined, args: Arguments): RemainingWork {
   const { state } = c;
@@ -185,12 +186,12 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
     return putError(c.out, KvError.notServedYet);
   if (!command.fitsArity(args.count) || !command.hasWholeKeys(args.count))
     reject(wrongArityText(command.name));
-  const { run, growth, putBack } = command.definition as CommandDefinition;
+  const { run, growth, requeue } = command.definition as CommandDefinition;
   c.closeCollections();
   c.name = command.name;
   c.args = args;
-  c.tally = c.replyElements = 0;
-  c.isPop = putBack !== undefined;
+  c.count = c.replyElements = 0;
+  c.isPop = requeue !== undefined;
   c.needsNoMemory = growth === null;
   c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);
@@ -252,7 +253,7 @@ function* runWithManyKeys(
  * the error, and the request continues, except as `endNested` says.
  *
  * @param bytes The size of the command.
- * @throws BudgetExceededError, LimitError, Refusal The request must be rolled back.
+ * @throws BudgetExceededError, LimitError, Rejection The request must be rolled back.
  */
 export function runNested(
   c: CommandContext,
@@ -302,7 +303,7 @@ function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: 
   c.state.work.spend(REJECTION_STEPS + stepsForBytes(out.length - mark));
   out.length = mark;
   if (error instanceof ArgumentError) putErrorText(out, error.text);
-  else if (error instanceof Refusal) putError(out, error.error);
+  else if (error instanceof Rejection) putError(out, error.error);
   else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
   else throw error;
 }
@@ -330,7 +331,7 @@ function endNested({ state, guard, script }: CommandContext, out: ByteWriter, ma
   state.work.check();
   if (out.length === mark || out.buffer[mark] !== Tag.error) return;
   const error = out.buffer[mark + 1] as KvError;
-  if (guard !== null && SHARD_ERRORS.includes(error)) throw new Refusal(error);
+  if (guard !== null && SHARD_ERRORS.includes(error)) throw new Rejection(error);
   if (!state.canRollBack || (error === KvError.outOfMemory && script?.canCatchOutOfMemory === true)) return;
-  if (SIZE_ERRORS.includes(error) || SHARD_ERRORS.includes(error)) throw new Refusal(error);
+  if (SIZE_ERRORS.includes(error) || SHARD_ERRORS.includes(error)) throw new Rejection(error);
 }

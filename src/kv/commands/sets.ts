@@ -36,21 +36,21 @@ const BYTES_HEAD_BYTES = 5;
 
 function addMember(c: CommandContext, set: MemberSet, at: number): void {
   const { args } = c;
-  if (set.add(args.bytes, args.start(at), args.end(at))) c.tally++;
+  if (set.add(args.bytes, args.start(at), args.end(at))) c.count++;
 }
 
 function removeMember(c: CommandContext, set: MemberSet, at: number): void {
   const rank = findArgument(c, set, at);
   if (rank === ABSENT) return;
   set.removeAt(rank);
-  c.tally++;
+  c.count++;
 }
 
 /** SADD and SREM. */
 function changer(change: typeof addMember, event: EventName): CommandDefinition['run'] {
   const finish = (c: CommandContext, set: MemberSet): void => {
     c.save(set, event);
-    putInt(c.out, c.tally);
+    putInt(c.out, c.count);
   };
   return (c) => c.repeat(c.open(1, SET), 2, c.args.count, change, finish);
 }
@@ -147,7 +147,7 @@ export const SET_COMMANDS: readonly CommandDefinition[] = [
     ...POPS,
     id: 272,
     name: 'spop',
-    putBack: 'sadd',
+    requeue: 'sadd',
     arity: -2,
     tips: RANDOM,
     summary: 'Remove and get random members of a set',

@@ -149,7 +149,7 @@ function addPairs(c: CommandContext, pairs: number): RemainingWork {
 }
 
 /**
- * Adds or updates one member. With INCR, it also writes the reply. Otherwise it updates `c.tally`, which becomes the
+ * Adds or updates one member. With INCR, it also writes the reply. Otherwise it updates `c.count`, which becomes the
  * reply.
  */
 function addPair(c: CommandContext, zset: SortedSet, pair: number): void {
@@ -167,13 +167,13 @@ function addPair(c: CommandContext, zset: SortedSet, pair: number): void {
   if (isIncrement) putScore(c, score);
   if (score === present) return;
   zset.set(rank, score, args.bytes, args.start(memberAt), args.end(memberAt));
-  if (rank === ABSENT || options & Add.ch) c.tally++;
+  if (rank === ABSENT || options & Add.ch) c.count++;
 }
 
 function finishAdd(c: CommandContext, zset: SortedSet): void {
   const isIncrement = (c.options & Add.incr) !== 0;
   c.save(zset, isIncrement ? EventName.zincr : EventName.zadd);
-  if (!isIncrement) putInt(c.out, c.tally);
+  if (!isIncrement) putInt(c.out, c.count);
 }
 
 function removeMember(c: CommandContext, zset: SortedSet, at: number): void {
@@ -181,12 +181,12 @@ function removeMember(c: CommandContext, zset: SortedSet, at: number): void {
   const rank = findArgument(c, zset, at);
   if (rank === ABSENT) return;
   zset.remove(rank, args.bytes, args.start(at), args.end(at));
-  c.tally++;
+  c.count++;
 }
 
 function finishRemove(c: CommandContext, zset: SortedSet): void {
   c.save(zset, EventName.zrem);
-  putInt(c.out, c.tally);
+  putInt(c.out, c.count);
 }
 
 // Single members.
@@ -441,7 +441,7 @@ const REMOVE_RANGE = { ...GROUP, ...REMOVES, arity: 4, complexity: FOR_EACH_MEMB
 const POP = {
   ...GROUP,
   ...POPS,
-  putBack: 'zadd',
+  requeue: 'zadd',
   arity: -2,
   since: '5.0.0',
   complexity: FOR_EACH_MEMBER,

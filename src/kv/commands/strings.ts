@@ -233,19 +233,19 @@ function runGetex(c: CommandContext): void {
 
 // Several keys.
 
-/** `c.tally` counts the bytes of the values so far. */
+/** `c.count` counts the bytes of the values so far. */
 function putNextValue(c: CommandContext, keyAt: number): boolean {
   const before = c.out.length;
   if (!c.find(keyAt) || c.state.found.type !== STRING_TYPE) putNil(c.out);
-  else if (c.tally + c.foundLength <= c.replyBytesMax) {
+  else if (c.count + c.foundLength <= c.replyBytesMax) {
     c.putFoundValue();
     c.state.work.shortenSlice(stepsForBytes(c.foundLength));
   } else {
-    c.out.length -= c.tally + ARRAY_HEAD_BYTES;
+    c.out.length -= c.count + ARRAY_HEAD_BYTES;
     putError(c.out, KvError.tooLarge);
     return false;
   }
-  c.tally += c.out.length - before;
+  c.count += c.out.length - before;
   return true;
 }
 

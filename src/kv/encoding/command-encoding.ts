@@ -1,9 +1,9 @@
 /**
  * The encoding of a shard's requests, in the log and between nodes (docs/internals/formats.md).
  *
- *   u8 op | u8 flags | u8 database | u8 route tag | [session fields] | operands
+ *   u8 op | u8 flags | u8 database | u8 routing epoch | [session fields] | operands
  *
- * The encoders write database 0 and no route tag. Use `putDatabase` and `putRouteTag` to set these fields afterward.
+ * The encoders write database 0 and no routing epoch. Use `putDatabase` and `putRoutingEpoch` to set these fields afterward.
  * Numbers are big-endian, `key` is u16 length + bytes, and `value` is u32 length + bytes. Operands by op:
  *
  *   call, callRead:     u16 id of the command (commands/registry.ts) | value argument…
@@ -20,15 +20,15 @@
  *   reap, evict, evictForRules, demote: u32 count | (u64 hash | u64 version)…
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
- *   setOwnership, seal, receive, dropStrays, and the read readBatch: hand-over-encoding.ts
+ *   setOwnership, seal, receive, dropOrphans, and the read readBatch: slot-migration-encoding.ts
  *   addLinks: base/linked-keys.ts                skipVersions: u64 version
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
  * Commands that manage a node's session in a shard (requests/pops.ts). A pop is a request that takes data out of a
  * shard, such as LPOP. It can be undone until the node settles it, which confirms that the reply was delivered:
  *
- *   resolve: nothing                             settle: u64 session | u64 lowestUnanswered | u64 sequence…
- *   redeliver: u64 session | u64 heardAt         putBack: (u64 session | u64 sequence | value undo)…
+ *   resolve: nothing                             settle: u64 session | u64 lowestPending | u64 sequence…
+ *   redeliver: u64 session | u64 heardAt         requeue: (u64 session | u64 sequence | value undo)…
  *
  * The ops for cross-shard transactions are in transaction-encoding.ts.
  *
@@ -50,14 +50,14 @@ export const Op = {
   evalRead: 26,
   /** Returns change feed events as bytes. Never written to the log. */
   changes: 27,
-  /** Returns the next keys of a hand-over (a transfer between shards) as bytes. Never written to the log. */
+  /** Returns the next keys of a slot migration (a transfer between shards) as bytes. Never written to the log. */
   readBatch: 28,
   /** See requests/route-status.ts. */
   routeStatus: 29,
   /** For the next three ops, see transaction-encoding.ts. */
   readPart: 30,
   validate: 31,
-  readWithGuests: 32,
+  readWithRemoteKeys: 32,
   /** A command from the registry that may write. */
   call: 64,
   /** Returns nil if a watched key has changed, and otherwise an array with the result of each command. */
@@ -65,7 +65,7 @@ export const Op = {
   /** Returns the script's reply, or why it failed. A script that fails changes nothing. */
   eval: 79,
   /** See transaction-encoding.ts. */
-  withGuests: 80,
+  withRemoteKeys: 80,
   /** Returns 1 if the script is now stored, or 0 if the script table is full or the script's text is missing. */
   storeScript: 92,
   /** Returns the number of items removed. */
@@ -99,20 +99,20 @@ export const Op = {
   promote: 231,
   /** Makes the shard assign versions above those of the old cluster from now on. Returns OK. */
   skipVersions: 232,
-  /** For the next four ops, see hand-over-encoding.ts. */
+  /** For the next four ops, see slot-migration-encoding.ts. */
   setOwnership: 240,
   seal: 241,
   receive: 242,
-  dropStrays: 243,
+  dropOrphans: 243,
   /**
    * Returns the stored reply to the write with the same session and sequence. If there is no such reply, stores and
    * returns the error `notApplied`.
    */
   resolve: 244,
   /** Returns the number of pops settled. */
-  settle: 245,
+  acknowledge: 245,
   /** Returns the number of pops undone. */
-  putBack: 246,
+  requeue: 246,
   /** Returns the number of pops undone. */
   redeliver: 247,
   /**
@@ -170,9 +170,9 @@ const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.no
 /** The length of a header without session fields. */
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
-const ROUTE_TAG_AT = 3;
-/** A new shard's route tag (see `putRouteTag`). Once the shard's tag has changed, it never gets this value again. */
-export const FIRST_ROUTE_TAG = 1;
+const ROUTING_EPOCH_AT = 3;
+/** A new shard's routing epoch (see `putRoutingEpoch`). Once the shard's tag has changed, it never gets this value again. */
+export const FIRST_ROUTING_EPOCH = 1;
 
 /** With `HeaderFlag.session` the session fields are left blank, and the caller fills them in with `putSessionFields`. */
 export function beginCommand(w: ByteWriter, op: Op, headerFlags = 0): void {
@@ -194,16 +194,16 @@ export function databaseOf(bytes: Uint8Array, commandStart: number): number {
 }
 
 /**
- * Sets the request's route tag, a byte that lets a shard detect a request that was routed with an old shard map. The
+ * Sets the request's routing epoch, a byte that lets a shard detect a request that was routed with an old shard map. The
  * request fails with STALE_MAP if the shard's own tag is different. Tag 0 skips this check
  * (docs/decisions/0111-rerouting.md).
  */
-export function putRouteTag(bytes: Uint8Array, commandStart: number, tag: number): void {
-  bytes[commandStart + ROUTE_TAG_AT] = tag;
+export function putRoutingEpoch(bytes: Uint8Array, commandStart: number, tag: number): void {
+  bytes[commandStart + ROUTING_EPOCH_AT] = tag;
 }
 
-export function routeTagOf(bytes: Uint8Array, commandStart: number): number {
-  return bytes[commandStart + ROUTE_TAG_AT] as number;
+export function routingEpochOf(bytes: Uint8Array, commandStart: number): number {
+  return bytes[commandStart + ROUTING_EPOCH_AT] as number;
 }
 
 /** The position of the operands of the request that starts at `start`. */
@@ -219,7 +219,7 @@ export function readOp(reader: ByteReader): number {
   if ((flags & (HeaderFlag.session | HeaderFlag.nodeSession)) === HeaderFlag.nodeSession)
     throw malformed('no session');
   if (reader.u8() >= DATABASE_COUNT) throw malformed('database');
-  reader.u8(); // any route tag is valid
+  reader.u8(); // any routing epoch is valid
   if ((flags & HeaderFlag.session) !== 0) reader.skip(SESSION_FIELDS_BYTES);
   return op;
 }
@@ -302,7 +302,7 @@ export function putNumber(w: ByteWriter, value: number | bigint): void {
 
 // Sessions. Their fields identify a write, so that it is applied once even if it is sent again:
 //
-//   u64 session | u64 grantedMs | u32 lifetimeMs | u64 sequence | u64 lowestUnanswered
+//   u64 session | u64 grantedMs | u32 lifetimeMs | u64 sequence | u64 lowestPending
 
 export const SESSION_FIELDS_BYTES = 36;
 
@@ -325,7 +325,7 @@ export interface SessionFields extends SessionGrant {
    * The client no longer waits for this shard's replies to writes with a sequence below this value. It is at most
    * `sequence`.
    */
-  readonly lowestUnanswered: number;
+  readonly lowestPending: number;
 }
 
 /** Decoded session fields. One object is reused, to avoid an allocation per command. */
@@ -334,7 +334,7 @@ export class SessionFieldsSlot implements SessionFields {
   grantedMs = 0;
   lifetimeMs = 0;
   sequence = 0;
-  lowestUnanswered = 0;
+  lowestPending = 0;
 
   get endMs(): number {
     return this.grantedMs + this.lifetimeMs;
@@ -346,7 +346,7 @@ export class SessionFieldsSlot implements SessionFields {
     this.grantedMs = reader.u64();
     this.lifetimeMs = reader.u32();
     this.sequence = reader.u64();
-    this.lowestUnanswered = reader.u64();
+    this.lowestPending = reader.u64();
     return this;
   }
 }
@@ -359,7 +359,7 @@ export function putSessionFields(w: ByteWriter, commandStart: number, fields: Se
   w.u64(fields.grantedMs);
   w.u32(fields.lifetimeMs);
   w.u64(fields.sequence);
-  w.u64(fields.lowestUnanswered);
+  w.u64(fields.lowestPending);
   w.length = end;
 }
 

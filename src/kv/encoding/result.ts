@@ -48,7 +48,7 @@ export const Tag = {
   nullArray: 13,
   pairs: 14,
   table: 15,
-  unsettled: 21,
+  unacknowledged: 21,
 } as const;
 export type Tag = (typeof Tag)[keyof typeof Tag];
 
@@ -72,7 +72,7 @@ export const KvError = {
   /**
    * The client had reported that it no longer waits for this write, so the shard has forgotten whether it was applied.
    */
-  sequenceAnswered: 11,
+  sequenceAcknowledged: 11,
   /** The write was applied earlier, but there was no space to store its reply. */
   replyNotKept: 12,
   /** The shard's log has not reached the cluster version that has this command. Not applied. */
@@ -123,14 +123,14 @@ export type KvError = (typeof KvError)[keyof typeof KvError];
  * Fails a command, before it has changed anything, with an error that depends on the shard's state. It doesn't extend
  * `Error`, since capturing a stack trace would cost more than running the command.
  */
-export class Refusal {
+export class Rejection {
   constructor(readonly error: KvError) {}
 }
 
-export const WRONG_TYPE = new Refusal(KvError.wrongType);
-export const OUT_OF_MEMORY = new Refusal(KvError.outOfMemory);
-export const PREFIX_FULL = new Refusal(KvError.prefixFull);
-export const REPLY_TOO_LARGE = new Refusal(KvError.tooLarge);
+export const WRONG_TYPE = new Rejection(KvError.wrongType);
+export const OUT_OF_MEMORY = new Rejection(KvError.outOfMemory);
+export const PREFIX_FULL = new Rejection(KvError.prefixFull);
+export const REPLY_TOO_LARGE = new Rejection(KvError.tooLarge);
 
 /** A command's outcome: it succeeded, returned an error, definitely wasn't applied, or may have been applied. */
 export const Outcome = { ok: 0, error: 1, failed: 2, unknown: 3 } as const;

@@ -6,13 +6,13 @@
  *   finish:              id | u8 isCommitted
  *   resolveTransaction:  id                         forget: id…
  *   readPart:            part                       validate: stamp
- *   withGuests, readWithGuests, only inside a part:
+ *   withRemoteKeys, readWithRemoteKeys, only inside a part:
  *                        u32 length | guests | u32 count | own key… | request
  *
  *   id:     u64 driver | u64 sequence
  *   part:   (u32 length | request)…                 fills the rest of the enclosing request
  *   stamp:  u64 version | u64 untilMs | u8 isWholeShard | u32 lock…
- *   guests: a part that consists of `import-key` calls (see `beginWithGuests`)
+ *   guests: a part that consists of `import-key` calls (see `beginWithRemoteKeys`)
  *   own key: u8 database | key
  *
  * A part is the share of the transaction that one shard runs. Its requests are calls, scripts or transactions, with no
@@ -41,7 +41,7 @@ export interface TransactionId {
   /**
    * The id of the process that runs the transaction, which is called its driver. Each process picks its id at random.
    */
-  readonly driver: number;
+  readonly coordinator: number;
   /**
    * Increases with each attempt. It is based on the current time in microseconds, so different drivers have similar
    * sequences.
@@ -75,18 +75,18 @@ export interface PartHead {
 }
 
 /** The size limit for the values that a cross-shard command reads or writes outside the shard that runs it. */
-export const GUEST_BYTES_MAX = 16 * 1024 * 1024;
+export const REMOTE_KEY_BYTES_MAX = 16 * 1024 * 1024;
 
 const ID_BYTES = 16;
 const HEAD_BYTES = ID_BYTES + 9;
 
-export function putTransactionId(w: ByteWriter, { driver, sequence }: TransactionId): void {
-  w.u64(driver);
+export function putTransactionId(w: ByteWriter, { coordinator, sequence }: TransactionId): void {
+  w.u64(coordinator);
   w.u64(sequence);
 }
 
 export function readTransactionId(reader: ByteReader): TransactionId {
-  return { driver: reader.u64(), sequence: reader.u64() };
+  return { coordinator: reader.u64(), sequence: reader.u64() };
 }
 
 function putPartHead(w: ByteWriter, { id, flags, mapVersion }: PartHead): void {
@@ -105,15 +105,15 @@ export function readPartHead(reader: ByteReader): PartHead {
  * Starts a `prepare`. Call `appendCommand` next for each request. The result is the part's result, the error `locked`,
  * or an int if the driver should retry.
  */
-export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void {
+export function beginPrepare(w: ByteWriter, head: PartHead, primary: GroupId): void {
   beginCommand(w, Op.prepare);
   putPartHead(w, head);
-  w.u32(home);
+  w.u32(primary);
 }
 
 /**
- * Starts a `decide`, which commits the transaction in its home shard (the shard that records the outcome). Call
- * `appendCommand` next for each request. If there are no requests, the home shard commits the part that it has
+ * Starts a `decide`, which commits the transaction in its primary shard (the shard that records the outcome). Call
+ * `appendCommand` next for each request. If there are no requests, the primary shard commits the part that it has
  * prepared.
  *
  * If the transaction commits, the result is an array with the result of each request. Any other result means that it
@@ -163,14 +163,14 @@ export function encodeForget(w: ByteWriter, ids: readonly TransactionId[]): void
  * guests back to their own shards.
  * @param guests A part that consists of `import-key` calls.
  */
-export function beginWithGuests(
+export function beginWithRemoteKeys(
   w: ByteWriter,
   isRead: boolean,
-  guests: Uint8Array,
+  remoteKeys: Uint8Array,
   ownKeys: readonly { readonly database: number; readonly bytes: Uint8Array }[],
 ): void {
-  beginCommand(w, isRead ? Op.readWithGuests : Op.withGuests);
-  putValue(w, guests);
+  beginCommand(w, isRead ? Op.readWithRemoteKeys : Op.withRemoteKeys);
+  putValue(w, remoteKeys);
   w.u32(ownKeys.length);
   for (const { database, bytes } of ownKeys) {
     w.u8(database);
@@ -184,8 +184,8 @@ export function partFlagsOf(bytes: Uint8Array, start: number, end: number): numb
   return at < end ? (bytes[at] as number) : 0;
 }
 
-/** Reads the `TransactionId.driver` of a `prepare`, without validating the request. */
-export function driverOf(prepare: Uint8Array): number {
+/** Reads the `TransactionId.coordinator` of a `prepare`, without validating the request. */
+export function coordinatorOf(prepare: Uint8Array): number {
   const at = operandsAt(prepare, 0);
   return readU32(prepare, at) * 2 ** 32 + readU32(prepare, at + 4);
 }

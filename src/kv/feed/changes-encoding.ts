@@ -3,16 +3,16 @@
  * (docs/decisions/0048-watch.md).
  *
  *   operands:  u8 start | position | u64 epoch | u8 flags | u16 count | (u8 isPrefix | key)…
- *   result:    bytes: u8 status | position | u64 epoch | u8 hasPrepared | [u64 oldestMs | u64 newestMs] | [handOver]
+ *   result:    bytes: u8 status | position | u64 epoch | u8 hasPrepared | [u64 oldestMs | u64 newestMs] | [slotMigration]
  *                     | (u8 kind | u8 name | [u8 database] | position | key | u8 hasValue | [value])…
- *   handOver:  u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
+ *   slotMigration:  u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
  *   position:  u64 index | u64 term | u64 version
  *
  * Events include their database only if the watch covers all databases.
  *
- * A hand-over moves keys between shards. An epoch is a version number for key ownership, and a hand-over's `attempt` is
+ * A slot migration moves keys between shards. An epoch is a version number for key ownership, and a slot migration's `attempt` is
  * the epoch at which it was attempted. The epoch in the operands says how far the watch has read: the watch has passed
- * a hand-over if and only if that hand-over's `attempt` is lower than this epoch. The epoch in the result is the
+ * a slot migration if and only if that slot migration's `attempt` is lower than this epoch. The epoch in the result is the
  * shard's current epoch.
  */
 import {
@@ -28,7 +28,7 @@ import type { EventKind, EventName } from './feed-events.js';
 import { FEED_START, type FeedPosition } from './feed.js';
 
 /**
- * Where the read starts. Hand-overs divide the feed into sections. `oldest` and `newest` are the start and the end of
+ * Where the read starts. Slot migrations divide the feed into sections. `oldest` and `newest` are the start and the end of
  * the section that the watch is in.
  */
 export const ChangesStart = { position: 0, newest: 1, oldest: 2 } as const;
@@ -42,8 +42,8 @@ export const ChangesStatus = {
   end: 1,
   /** Some changes aren't reported. They come after the returned events and up to the returned position. */
   resync: 2,
-  /** The next event is a hand-over of watched keys. */
-  handOver: 3,
+  /** The next event is a slot migration of watched keys. */
+  slotMigration: 3,
   /** Like `end`, but watched keys may already be changing in another shard. */
   sealed: 4,
   /** The events after the given position are no longer retained, or the position belongs to a different history. */
@@ -75,14 +75,14 @@ export function watchedShare(filter: ChangesFilter, owned: OwnedKeys): number {
   return filter.keys.filter((key) => hasKey(owned, 0, key, 0, key.length)).length;
 }
 
-export interface WatchedHandOver {
+export interface WatchedSlotMigration {
   /** See `KeysChange`. */
   readonly attempt: MapVersion;
   readonly epoch: MapVersion;
-  /** The shard's `watchedShare` before and after the hand-over. */
+  /** The shard's `watchedShare` before and after the slot migration. */
   readonly shareBefore: number;
   readonly shareAfter: number;
-  /** The position after the hand-over. */
+  /** The position after the slot migration. */
   readonly position: FeedPosition;
 }
 
@@ -115,8 +115,8 @@ export interface Changes {
    * client, although its changes aren't in the feed yet.
    */
   readonly prepared: PreparedTimes | null;
-  /** Null unless the status is `handOver`. */
-  readonly handOver: WatchedHandOver | null;
+  /** Null unless the status is `slotMigration`. */
+  readonly slotMigration: WatchedSlotMigration | null;
   readonly changes: readonly Change[];
 }
 
@@ -146,7 +146,7 @@ export function decodeChanges(bytes: Uint8Array, start: number, end: number, all
   const position = readPosition(reader);
   const epoch = reader.u64();
   const prepared = reader.u8() === 0 ? null : { oldestMs: reader.u64(), newestMs: reader.u64() };
-  const handOver = status === ChangesStatus.handOver ? readHandOver(reader) : null;
+  const slotMigration = status === ChangesStatus.slotMigration ? readSlotMigration(reader) : null;
   const changes: Change[] = [];
   while (reader.remaining > 0) {
     changes.push({
@@ -158,18 +158,18 @@ export function decodeChanges(bytes: Uint8Array, start: number, end: number, all
       value: reader.u8() === 0 ? null : readView(reader, reader.u32()),
     });
   }
-  return { status, position, epoch, prepared, handOver, changes };
+  return { status, position, epoch, prepared, slotMigration, changes };
 }
 
-export function putHandOver(w: ByteWriter, handOver: WatchedHandOver): void {
-  w.u64(handOver.attempt);
-  w.u64(handOver.epoch);
-  w.u16(handOver.shareBefore);
-  w.u16(handOver.shareAfter);
-  putPosition(w, handOver.position);
+export function putSlotMigration(w: ByteWriter, slotMigration: WatchedSlotMigration): void {
+  w.u64(slotMigration.attempt);
+  w.u64(slotMigration.epoch);
+  w.u16(slotMigration.shareBefore);
+  w.u16(slotMigration.shareAfter);
+  putPosition(w, slotMigration.position);
 }
 
-function readHandOver(r: ByteReader): WatchedHandOver {
+function readSlotMigration(r: ByteReader): WatchedSlotMigration {
   return {
     attempt: r.u64(),
     epoch: r.u64(),

@@ -3,7 +3,7 @@
  *
  *   u8 kind | u8 name | u8 database | u64 version | u32 hash | u16 length | key
  *
- * `version` is the event's number. Except for `handOver`, it is one more than the previous event's. For `set` and
+ * `version` is the event's number. Except for `slotMigration`, it is one more than the previous event's. For `set` and
  * `expiry` it is also the version of the new item, which can be found by hash and version (`Kv.itemOf`). This encoding
  * is only used in memory, by readers in the same process. However, the event kinds are sent to other nodes
  * (docs/internals/formats-wire.md), so their numbers must never be reused.
@@ -27,7 +27,7 @@ export const EventKind = {
   /** The items of two databases were exchanged. The key is one byte, the number of the other database. */
   swapped: 8,
   /** The shard gained or lost keys, which get no events of their own. The version may jump. Hash and key are empty. */
-  handOver: 9,
+  slotMigration: 9,
 } as const;
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 

@@ -4,7 +4,7 @@
  * docs/decisions/0014-change-feed.md for the rationale.
  *
  * Invariants: each event has a number, called its version. Versions are consecutive, except that they may jump at a
- * hand-over (a transfer of keys between shards). A reader gets either all events after its position, in order, or the
+ * slot migration (a transfer of keys between shards). A reader gets either all events after its position, in order, or the
  * reason why they aren't available. The retained events are called the window. The feed knows the Raft term of every
  * entry from the start of the window to the last applied entry.
  */
@@ -34,7 +34,7 @@ export interface FeedPosition {
 /** The position before a shard's first event. */
 export const FEED_START: FeedPosition = { index: 0, term: 0, version: 0 };
 
-export type FeedAnswer =
+export type FeedResult =
   /**
    * At least one event was written. `isWhole` means that `next` is at the end of an entry. Events contain no values. If
    * a reader fetches the values separately, they may already reflect later events, up to `newest`. So a reader's copy
@@ -60,11 +60,11 @@ export type FeedAnswer =
    */
   | { readonly kind: 'other_history'; readonly newest: FeedPosition };
 
-/** A change of the keys that the shard owns (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). */
+/** A change of the keys that the shard owns (docs/decisions/0113-feeds-and-pops-across-slot-migrations.md). */
 export interface KeysChange {
   /**
-   * Identifies the hand-over attempt that committed, by a shard map version. The number is the same in all shards that
-   * took part, and higher for later hand-overs.
+   * Identifies the slot migration attempt that committed, by a shard map version. The number is the same in all shards that
+   * took part, and higher for later slot migrations.
    */
   readonly attempt: MapVersion;
   /** The shard's epoch (the version of its key ownership) after the change. */
@@ -73,8 +73,8 @@ export interface KeysChange {
   readonly after: OwnedKeys;
 }
 
-export interface FeedHandOver extends KeysChange {
-  /** The version of the hand-over's event. */
+export interface FeedSlotMigration extends KeysChange {
+  /** The version of the slot migration's event. */
   readonly version: number;
   /** The number of versions that were skipped before its event. */
   readonly skipped: number;
@@ -84,8 +84,8 @@ export const NO_FEED: FeedLimits = { bytesMax: 0, eventsMax: 0 };
 
 /** The maximum number of term changes to retain. If there are more, the window is shortened. */
 const TERMS_MAX = 64;
-/** The maximum number of hand-overs to retain. If there are more, the window is shortened. */
-const HAND_OVERS_MAX = 64;
+/** The maximum number of slot migrations to retain. If there are more, the window is shortened. */
+const SLOT_MIGRATIONS_MAX = 64;
 const NO_ITEM = new Item();
 const INDEX_SPAN_MAX = 2 ** 32 - 1;
 
@@ -102,8 +102,8 @@ export class ChangeFeed {
    */
   private readonly termFrom: LogIndex[] = [0];
   private readonly terms: Term[] = [0];
-  /** The most recent hand-overs, oldest first. The events of the oldest ones may already have left the window. */
-  private readonly recordedHandOvers: FeedHandOver[] = [];
+  /** The most recent slot migrations, oldest first. The events of the oldest ones may already have left the window. */
+  private readonly recordedSlotMigrations: FeedSlotMigration[] = [];
 
   constructor(limits: FeedLimits) {
     this.window = new FeedWindow(limits);
@@ -118,7 +118,7 @@ export class ChangeFeed {
     this.termFrom.length = this.terms.length = 0;
     this.termFrom.push(index);
     this.terms.push(term);
-    this.recordedHandOvers.length = 0;
+    this.recordedSlotMigrations.length = 0;
   }
 
   /** Must be called for every entry, before it is applied. */
@@ -143,23 +143,23 @@ export class ChangeFeed {
   }
 
   /** Records that the current entry changes which keys the shard owns. `version` may skip ahead. */
-  recordHandOver(version: number, change: KeysChange): void {
-    const { recordedHandOvers, window } = this;
-    if (recordedHandOvers.length === HAND_OVERS_MAX) {
-      const eventsAfter = this.countAfter((recordedHandOvers[0] as FeedHandOver).version);
+  recordSlotMigration(version: number, change: KeysChange): void {
+    const { recordedSlotMigrations, window } = this;
+    if (recordedSlotMigrations.length === SLOT_MIGRATIONS_MAX) {
+      const eventsAfter = this.countAfter((recordedSlotMigrations[0] as FeedSlotMigration).version);
       while (window.count > eventsAfter) window.dropOldest();
-      recordedHandOvers.shift();
+      recordedSlotMigrations.shift();
     }
-    assert(version > this.version, `hand-over ${version} after ${this.version}`);
-    recordedHandOvers.push({ ...change, version, skipped: version - this.version - 1 });
+    assert(version > this.version, `slot migration ${version} after ${this.version}`);
+    recordedSlotMigrations.push({ ...change, version, skipped: version - this.version - 1 });
     this.version = version;
-    window.push(EventKind.handOver, this.index, NO_ITEM);
+    window.push(EventKind.slotMigration, this.index, NO_ITEM);
   }
 
-  /** The hand-overs whose events are kept, the oldest first. */
-  get handOvers(): readonly FeedHandOver[] {
+  /** The slot migrations whose events are kept, the oldest first. */
+  get slotMigrations(): readonly FeedSlotMigration[] {
     const { baseVersion } = this;
-    return this.recordedHandOvers.filter(({ version }) => version > baseVersion);
+    return this.recordedSlotMigrations.filter(({ version }) => version > baseVersion);
   }
 
   /** The oldest position that a reader can resume from. */
@@ -196,7 +196,7 @@ export class ChangeFeed {
    * Appends the events after `from` to `out`, in the encoding of feed-events.ts: at most `bytesMax` bytes, but at
    * least one event. Must not be called while an entry is being applied.
    */
-  read(from: FeedPosition, bytesMax: number, out: ByteWriter): FeedAnswer {
+  read(from: FeedPosition, bytesMax: number, out: ByteWriter): FeedResult {
     const { window, newest } = this;
     if (from.index > this.index) {
       const isPossible = from.term >= this.term && from.version >= this.version;
@@ -212,7 +212,7 @@ export class ChangeFeed {
     let { version } = from;
     do {
       version =
-        window.kindAt(n) === EventKind.handOver ? this.versionBefore(window.count - n - 1) : version + 1;
+        window.kindAt(n) === EventKind.slotMigration ? this.versionBefore(window.count - n - 1) : version + 1;
       window.write(n, version, out);
       n++;
     } while (n < window.count && out.length + window.sizeAt(n) <= outputEnd);
@@ -262,10 +262,10 @@ export class ChangeFeed {
   /** The shard's version before its last `count` events. */
   private versionBefore(count: number): number {
     let version = this.version - count;
-    for (let i = this.recordedHandOvers.length - 1; i >= 0; i--) {
-      const handOver = this.recordedHandOvers[i] as FeedHandOver;
-      if (handOver.version <= version) break;
-      version -= handOver.skipped;
+    for (let i = this.recordedSlotMigrations.length - 1; i >= 0; i--) {
+      const slotMigration = this.recordedSlotMigrations[i] as FeedSlotMigration;
+      if (slotMigration.version <= version) break;
+      version -= slotMigration.skipped;
     }
     return version;
   }
@@ -273,7 +273,8 @@ export class ChangeFeed {
   /** The number of events after this version. It is the inverse of `versionBefore`. */
   private countAfter(version: number): number {
     let count = this.version - version;
-    for (const handOver of this.recordedHandOvers) if (handOver.version > version) count -= handOver.skipped;
+    for (const slotMigration of this.recordedSlotMigrations)
+      if (slotMigration.version > version) count -= slotMigration.skipped;
     return count;
   }
 
@@ -282,7 +283,7 @@ export class ChangeFeed {
     if (this.termAt(index) !== term || version > this.version) return false;
     const { window } = this;
     const count = this.countAfter(version);
-    // Reject a version that a hand-over skipped.
+    // Reject a version that a slot migration skipped.
     if (count < 0 || this.versionBefore(count) !== version) return false;
     const n = window.count - count;
     const indexOfLast = n === 0 ? window.baseIndex : window.indexAt(n - 1);

@@ -77,17 +77,17 @@ function addTransactionGrowth(
  * the part, so the later `finish` needs no further memory.
  */
 function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
-  let hasGuests = false;
+  let hasRemoteKeys = false;
   forEachNested(bytes, partAt(bytes, start, end), end, (_, from, to) => {
     if (bytes[from] === Op.transaction) return addTransactionGrowth(bytes, from, to, values);
-    if (bytes[from] !== Op.withGuests) return addGrowth(bytes, from, to, values);
-    hasGuests = true;
+    if (bytes[from] !== Op.withRemoteKeys) return addGrowth(bytes, from, to, values);
+    hasRemoteKeys = true;
     growth.bytes += to - from + ITEM_CHARGE_BYTES;
     growth.items++;
   });
   // A part that uses keys from other shards (guests) or drains a queue checks for free memory itself, when it is
   // applied. Its growth is therefore only an estimate.
-  growth.isEstimate = hasGuests || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
+  growth.isEstimate = hasRemoteKeys || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
 }
 
 function addGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {

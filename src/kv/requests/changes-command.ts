@@ -17,7 +17,7 @@ import {
   ChangesFlag,
   ChangesStart,
   ChangesStatus,
-  putHandOver,
+  putSlotMigration,
   putPosition,
   readPosition,
   spansAllShards,
@@ -25,7 +25,7 @@ import {
   type ChangesFilter,
 } from '../feed/changes-encoding.js';
 import { EventKind, FeedEvents } from '../feed/feed-events.js';
-import type { ChangeFeed, FeedHandOver, FeedPosition } from '../feed/feed.js';
+import type { ChangeFeed, FeedSlotMigration, FeedPosition } from '../feed/feed.js';
 import type { ShardState } from '../state/shard-state.js';
 import { STRING_TYPE, type StoredItem } from '../table/item.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
@@ -52,13 +52,15 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   const filter = readFilter(reader);
   expectEnd(reader);
 
-  const handOvers = feed.handOvers.filter(({ before, after }) => movesWatchedKeys(filter, before, after));
-  const from = startOf(feed, start, given, epoch, handOvers);
-  const next = handOvers.find(({ version }) => version > from.version);
+  const slotMigrations = feed.slotMigrations.filter(({ before, after }) =>
+    movesWatchedKeys(filter, before, after),
+  );
+  const from = startOf(feed, start, given, epoch, slotMigrations);
+  const next = slotMigrations.find(({ version }) => version > from.version);
   const selected = new ByteWriter(256);
-  // `next` is the first hand-over (transfer between shards) of watched keys after `from` in this shard's feed. If
-  // `next.attempt < epoch`, the watch has already moved past that hand-over in the other shards' feeds. This shard's
-  // events from before the hand-over would then arrive out of order, so return the status `gone` instead.
+  // `next` is the first slot migration (transfer between shards) of watched keys after `from` in this shard's feed. If
+  // `next.attempt < epoch`, the watch has already moved past that slot migration in the other shards' feeds. This shard's
+  // events from before the slot migration would then arrive out of order, so return the status `gone` instead.
   const { status, position } =
     next !== undefined && next.attempt < epoch
       ? { status: ChangesStatus.gone, position: from }
@@ -70,12 +72,12 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   putPosition(out, position);
   out.u64(state.ownership.epoch);
   putPreparedTimes(out, state);
-  if (next !== undefined && status === ChangesStatus.handOver) {
+  if (next !== undefined && status === ChangesStatus.slotMigration) {
     const shares = {
       shareBefore: watchedShare(filter, next.before),
       shareAfter: watchedShare(filter, next.after),
     };
-    putHandOver(out, { ...next, ...shares, position: feed.after(next.version) });
+    putSlotMigration(out, { ...next, ...shares, position: feed.after(next.version) });
   }
   out.bytes(selected.buffer, 0, selected.length);
   out.putU32(bodyAt - 4, out.length - bodyAt);
@@ -117,15 +119,15 @@ function startOf(
   start: number,
   position: FeedPosition,
   epoch: MapVersion,
-  handOvers: readonly FeedHandOver[],
+  slotMigrations: readonly FeedSlotMigration[],
 ): FeedPosition {
   const { oldest } = feed;
   if (start === ChangesStart.newest) {
-    const next = handOvers.find(({ attempt }) => attempt >= epoch);
+    const next = slotMigrations.find(({ attempt }) => attempt >= epoch);
     return next === undefined ? feed.newest : feed.before(next.version);
   }
   if (start === ChangesStart.oldest) {
-    const last = handOvers.filter(({ attempt }) => attempt < epoch).at(-1);
+    const last = slotMigrations.filter(({ attempt }) => attempt < epoch).at(-1);
     return last === undefined ? oldest : feed.after(last.version);
   }
   if (start !== ChangesStart.position) throw malformed(`start ${start} of changes`);
@@ -137,26 +139,28 @@ function startOf(
 }
 
 /**
- * Writes the matching events before the hand-over `next` to `out`, and returns the position where the watch resumes.
+ * Writes the matching events before the slot migration `next` to `out`, and returns the position where the watch resumes.
  */
 function select(
   state: ShardState,
   from: FeedPosition,
-  next: FeedHandOver | undefined,
+  next: FeedSlotMigration | undefined,
   filter: ChangesFilter,
   out: ByteWriter,
 ): Selection {
   const { feed, ownership } = state;
   const read = new ByteWriter(256);
-  const answer = feed.read(from, READ_BYTES_MAX, read);
+  const reply = feed.read(from, READ_BYTES_MAX, read);
   // The read is linearizable, so a position ahead of this replica must come from a different history.
-  if (answer.kind !== 'changes' && answer.kind !== 'end')
-    return { status: ChangesStatus.gone, position: from };
+  if (reply.kind !== 'changes' && reply.kind !== 'end') return { status: ChangesStatus.gone, position: from };
   const event = new FeedEvents().reset(read.buffer, 0, read.length);
   while (event.next()) {
     if (event.version === next?.version) {
       const before = feed.before(event.version);
-      return { status: ChangesStatus.handOver, position: before.version === from.version ? from : before };
+      return {
+        status: ChangesStatus.slotMigration,
+        position: before.version === from.version ? from : before,
+      };
     }
     if (!isWanted(event, filter)) continue;
     const position = feed.after(event.version);
@@ -169,15 +173,17 @@ function select(
     putValueOf(state, filter.withValues ? event : null, out);
     if (out.length > RESULT_BYTES_MAX) return { status: ChangesStatus.more, position };
   }
-  if (answer.next.version !== feed.version) return { status: ChangesStatus.more, position: answer.next };
+  if (reply.next.version !== feed.version) return { status: ChangesStatus.more, position: reply.next };
   const isSealed =
-    state.handOver.isSealed && ownership.next !== null && movesWatchedKeys(filter, ownership, ownership.next);
-  return { status: isSealed ? ChangesStatus.sealed : ChangesStatus.end, position: answer.next };
+    state.slotMigration.isSealed &&
+    ownership.next !== null &&
+    movesWatchedKeys(filter, ownership, ownership.next);
+  return { status: isSealed ? ChangesStatus.sealed : ChangesStatus.end, position: reply.next };
 }
 
 function isWanted(event: FeedEvents, { prefixes, keys, allDatabases = false }: ChangesFilter): boolean {
   const { kind, database, keyBytes, keyStart, keyEnd } = event;
-  if (kind === EventKind.handOver) return false;
+  if (kind === EventKind.slotMigration) return false;
   if (kind === EventKind.allFlushed) return true;
   if (kind === EventKind.swapped) return allDatabases || database === 0 || keyBytes[keyStart] === 0;
   if (database !== 0 && !allDatabases) return false;

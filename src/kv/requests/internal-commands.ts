@@ -144,7 +144,7 @@ export function runSetBudget(context: CommandContext): void {
 /**
  * The result is the current mode's version. A writer copies another cluster's keys into this one, so the shard skips
  * that cluster's versions both before the copy and when clients take over. A shard that is still being filled by a
- * split gets its versions from the hand-over.
+ * split gets its versions from the slot migration.
  */
 export function runSetReadOnly(context: CommandContext, state: ShardState): void {
   const { reader } = context;

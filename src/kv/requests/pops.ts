@@ -1,6 +1,6 @@
 /**
  * Prevents popped elements from being lost between a shard and a client (docs/decisions/0106-kept-replies.md). This
- * file defines which requests take data out of a shard, how a pop is undone, and the ops `settle`, `putBack` and
+ * file defines which requests take data out of a shard, how a pop is undone, and the ops `acknowledge`, `requeue` and
  * `redeliver`.
  *
  *   undo:  u8 database | u8 push (index in `PUSHES`) | key | value argument…
@@ -39,7 +39,7 @@ import {
 } from '../encoding/command-encoding.js';
 import { putArray, putInt, Tag } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
-import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../state/unsettled-pops.js';
+import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../state/unacknowledged-pops.js';
 import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
 import { commandOfCall } from './admission.js';
 
@@ -58,7 +58,7 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
   const command = commandOfCall(bytes, start, end);
   if (command === undefined || !isTakingCall(command, bytes, start, end)) return Taking.nothing;
   const isPlain = ((bytes[start + 1] as number) & HeaderFlag.withVersion) === 0;
-  return isPlain && command.definition?.putBack !== undefined ? Taking.pop : Taking.value;
+  return isPlain && command.definition?.requeue !== undefined ? Taking.pop : Taking.value;
 }
 
 const callArgs = new EncodedArguments();
@@ -83,7 +83,7 @@ function isTakingCall({ isTaking }: Command, bytes: Uint8Array, start: number, e
  */
 export function completesWrites(op: number): boolean {
   if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
-  return op === Op.resolve || op === Op.settle || op === Op.putBack || op === Op.setOwnership;
+  return op === Op.resolve || op === Op.acknowledge || op === Op.requeue || op === Op.setOwnership;
 }
 
 /** Whether the result of a pop, which begins at `start`, has any element. */
@@ -113,8 +113,8 @@ const undoWriter = new ByteWriter(UNDO_WRITER_BYTES);
 /** Returns the undo record for the pop `call`, whose `result` has elements. */
 export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
   const command = readCall(popReader, readOp(popReader.reset(call)), popArgs) as Command;
-  const putBack = command.definition?.putBack;
-  const push = (typeof putBack === 'function' ? putBack(popArgs) : putBack) as Push;
+  const requeue = command.definition?.requeue;
+  const push = (typeof requeue === 'function' ? requeue(popArgs) : requeue) as Push;
   const strings = stringsIn(result);
   const w = call.length + result.length < UNDO_WRITER_BYTES / 2 ? undoWriter : new ByteWriter(result.length);
   w.reset();
@@ -159,10 +159,10 @@ export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array
   const keyEnd = UNDO_KEY_AT + (((undo[2] as number) << 8) | (undo[3] as number));
   const isQueue = state.placements.isQueue(databaseOf(call, 0));
   if (!isQueue && state.rules.match(undo, UNDO_KEY_AT, keyEnd)?.redelivers !== true) return;
-  state.sessions.addUnsettled(undo, c.index);
+  state.sessions.addUnacknowledged(undo, c.index);
   out.u8(0);
   out.buffer.copyWithin(mark + 1, mark, out.length - 1);
-  out.buffer[mark] = Tag.unsettled;
+  out.buffer[mark] = Tag.unacknowledged;
 }
 
 /** @throws ShortBytesError */
@@ -226,11 +226,11 @@ function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
 }
 
 /**
- * Undoes an unsettled pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead, so that its
- * elements are sent to the key's new shard (state/unsettled-pops.ts). Returns false if the pop no longer exists or is
+ * Undoes an unacknowledged pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead, so that its
+ * elements are sent to the key's new shard (state/unacknowledged-pops.ts). Returns false if the pop no longer exists or is
  * already stranded.
  */
-function* undoUnsettled(
+function* undoUnacknowledged(
   c: CommandContext,
   state: ShardState,
   session: number,
@@ -247,7 +247,7 @@ function* undoUnsettled(
 }
 
 /**
- * Whether the shard has an unsettled pop whose key now belongs to another shard. A copy of this shard alone couldn't
+ * Whether the shard has an unacknowledged pop whose key now belongs to another shard. A copy of this shard alone couldn't
  * undo that pop.
  */
 export function hasForeignPops({ sessions, ownership }: ShardState): boolean {
@@ -261,7 +261,7 @@ export function hasForeignPops({ sessions, ownership }: ShardState): boolean {
   return false;
 }
 
-/** Undoes every unsettled pop, even if its key is sealed. See `Kv.undoUnsettledPops`. */
+/** Undoes every unacknowledged pop, even if its key is sealed. See `Kv.undoUnacknowledgedPops`. */
 export function* undoAllPops(c: CommandContext, state: ShardState): Pausable<void> {
   const { pops } = state.sessions;
   for (const [session, { undos }] of [...pops.bySession]) {
@@ -278,48 +278,48 @@ export function* undoAllPops(c: CommandContext, state: ShardState): Pausable<voi
 // The ops.
 
 /**
- * Lets the shard drop the session's stored replies whose sequence numbers are below `lowestUnanswered`. Also settles
+ * Lets the shard drop the session's stored replies whose sequence numbers are below `lowestPending`. Also settles
  * the pops in `sequences`, which confirms that their replies were delivered.
  */
-export function encodeSettle(
+export function encodeAcknowledge(
   w: ByteWriter,
   session: number,
-  lowestUnanswered: number,
+  lowestPending: number,
   sequences: readonly number[],
 ): void {
-  beginCommand(w, Op.settle);
+  beginCommand(w, Op.acknowledge);
   w.u64(session);
-  w.u64(lowestUnanswered);
+  w.u64(lowestPending);
   for (const sequence of sequences) w.u64(sequence);
 }
 
-export function runSettle({ reader, out, index }: CommandContext, { sessions }: ShardState): void {
+export function runAcknowledge({ reader, out, index }: CommandContext, { sessions }: ShardState): void {
   const session = reader.u64();
-  const lowestUnanswered = reader.u64();
+  const lowestPending = reader.u64();
   const sequences: number[] = [];
   while (reader.remaining > 0) sequences.push(reader.u64());
-  sessions.release(session, lowestUnanswered);
-  let settled = 0;
-  for (const sequence of sequences) if (sessions.pops.remove(session, sequence) !== undefined) settled++;
+  sessions.release(session, lowestPending);
+  let acknowledged = 0;
+  for (const sequence of sequences) if (sessions.pops.remove(session, sequence) !== undefined) acknowledged++;
   sessions.pops.onHeard(session, index);
-  putInt(out, settled);
+  putInt(out, acknowledged);
 }
 
 /**
- * Adds a pop to a `putBack`. Pass an empty `undo` if the shard has recorded the pop as unsettled, since the shard then
+ * Adds a pop to a `requeue`. Pass an empty `undo` if the shard has recorded the pop as unsettled, since the shard then
  * has the undo record.
  */
-export function appendPutBack(w: ByteWriter, session: number, sequence: number, undo: Uint8Array): void {
+export function appendRequeue(w: ByteWriter, session: number, sequence: number, undo: Uint8Array): void {
   w.u64(session);
   w.u64(sequence);
   putValue(w, undo);
 }
 
 /**
- * Reads the result of a `putBack` with `count` pops. Returns how many pops the shard handled (in order) and how many of
+ * Reads the result of a `requeue` with `count` pops. Returns how many pops the shard handled (in order) and how many of
  * them it undid, or null if the command failed.
  */
-export function readPutBackResult(
+export function readRequeueResult(
   bytes: Uint8Array,
   start: number,
   end: number,
@@ -337,7 +337,7 @@ export function readPutBackResult(
  * Undoes the request's pops in order. If the request includes a pop's undo record, but the shard doesn't serve that
  * key, stops at that pop.
  */
-export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void> {
+export function* runRequeue(c: CommandContext, state: ShardState): Pausable<void> {
   const { reader } = c;
   const pops: { session: number; sequence: number; undo: Uint8Array }[] = [];
   while (reader.remaining > 0) {
@@ -354,8 +354,8 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
   let undone = 0;
   for (const [doneCount, { session, sequence, undo }] of pops.entries()) {
     if (undo.length === 0) {
-      // If the unsettled pop no longer exists, it was already redelivered.
-      if (yield* undoUnsettled(c, state, session, sequence)) undone++;
+      // If the unacknowledged pop no longer exists, it was already redelivered.
+      if (yield* undoUnacknowledged(c, state, session, sequence)) undone++;
     } else if (servesKeyOf(state, undo)) {
       yield* undoPop(c, state, undo);
       undone++;
@@ -369,7 +369,7 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
 }
 
 /**
- * Undoes all of a session's unsettled pops, unless the node that owns the session has been active since the log entry
+ * Undoes all of a session's unacknowledged pops, unless the node that owns the session has been active since the log entry
  * `heardAt`.
  */
 export function encodeRedeliver(w: ByteWriter, session: number, heardAt: LogIndex): void {
@@ -390,7 +390,7 @@ export function* runRedeliver(c: CommandContext, state: ShardState): Pausable<vo
   let undone = 0;
   for (const sequence of sequences) {
     sessions.revoke(session, sequence);
-    if (yield* undoUnsettled(c, state, session, sequence)) undone++;
+    if (yield* undoUnacknowledged(c, state, session, sequence)) undone++;
   }
   putInt(c.out, undone);
 }

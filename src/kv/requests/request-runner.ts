@@ -23,7 +23,7 @@ import {
   malformed,
   Op,
   readOp,
-  routeTagOf,
+  routingEpochOf,
 } from '../encoding/command-encoding.js';
 import {
   KvError,
@@ -32,7 +32,7 @@ import {
   putErrorText,
   putFailed,
   putInt,
-  Refusal,
+  Rejection,
   Tag,
 } from '../encoding/result.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
@@ -46,7 +46,13 @@ import {
   type WorkDebt,
 } from '../work-budget.js';
 import { runChanges } from './changes-command.js';
-import { runDropStrays, runReadBatch, runReceive, runSeal, runSetOwnership } from './hand-over-commands.js';
+import {
+  runDropOrphans,
+  runReadBatch,
+  runReceive,
+  runSeal,
+  runSetOwnership,
+} from './slot-migration-commands.js';
 import {
   runAddLinks,
   runMark,
@@ -58,7 +64,7 @@ import {
   runSetReadOnly,
   runSkipVersions,
 } from './internal-commands.js';
-import { recordPop, runPutBack, runRedeliver, runSettle, Taking, takingOf } from './pops.js';
+import { recordPop, runRequeue, runRedeliver, runAcknowledge, Taking, takingOf } from './pops.js';
 import { runScanForRules, runSetRules } from './rule-commands.js';
 import { runRouteStatus } from './route-status.js';
 import { runTransaction } from '../transactions/transaction.js';
@@ -200,8 +206,8 @@ export class RequestRunner {
     state.select(database, !context.isWrite);
     if (context.isWrite && hasSession(bytes, start) && !this.admit(bytes, start, end)) return;
     if (isSkipped) return putError(out, KvError.skipped);
-    const tag = routeTagOf(bytes, start);
-    if (tag !== state.handOver.routeTag && tag !== 0) return this.refuseStale();
+    const tag = routingEpochOf(bytes, start);
+    if (tag !== state.slotMigration.routingEpoch && tag !== 0) return this.rejectStale();
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
     if (isCall(op)) return this.call(op, wantsVersion);
@@ -253,8 +259,8 @@ export class RequestRunner {
         return runSeal(context, state);
       case Op.receive:
         return runReceive(context, state);
-      case Op.dropStrays:
-        return runDropStrays(context, state);
+      case Op.dropOrphans:
+        return runDropOrphans(context, state);
       case Op.scanForRules:
         return runScanForRules(context);
       case Op.addLinks:
@@ -280,10 +286,10 @@ export class RequestRunner {
         // The session now keeps this error as the reply, so the write can't be applied later.
         expectEnd(context.reader);
         return putError(out, KvError.notApplied);
-      case Op.settle:
-        return runSettle(context, state);
-      case Op.putBack:
-        return runPutBack(context, state);
+      case Op.acknowledge:
+        return runAcknowledge(context, state);
+      case Op.requeue:
+        return runRequeue(context, state);
       case Op.redeliver:
         return runRedeliver(context, state);
       default:
@@ -295,7 +301,7 @@ export class RequestRunner {
    * Rejects the request with `STALE_MAP`. It writes the error instead of throwing it, which would be too slow when a
    * whole pipeline of requests is rejected at once.
    */
-  private refuseStale(): void {
+  private rejectStale(): void {
     this.isInSession = false;
     this.pop = null;
     putFailed(this.out, 'STALE_MAP', '', 0);
@@ -368,7 +374,7 @@ export class RequestRunner {
   private putFailure(error: unknown): void {
     const { out } = this;
     // Charge for building the reply, even if it turned out to be too large.
-    if (error instanceof Refusal) this.state.work.spend(stepsForBytes(out.length - this.mark));
+    if (error instanceof Rejection) this.state.work.spend(stepsForBytes(out.length - this.mark));
     out.length = this.mark;
     this.versionedKeyAt = 0;
     this.state.draft.release();
@@ -378,7 +384,7 @@ export class RequestRunner {
       this.state.clock.tick(this.context.wallMs);
     }
     this.context.usedKeys.isTracking = false;
-    if (error instanceof Refusal) return putError(out, error.error);
+    if (error instanceof Rejection) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
     if (error instanceof LimitError && this.state.canRollBack) return putErrorText(out, error.text);

@@ -1,5 +1,5 @@
 /**
- * A node uses this read to learn which keys a shard owns, along with the shard's route tag. The tag is a number that
+ * A node uses this read to learn which keys a shard owns, along with the shard's routing epoch. The tag is a number that
  * changes whenever the shard starts or stops serving some keys (docs/decisions/0111-rerouting.md).
  *
  *   result:  bytes that contain u8 tag | u8 isSealed | ownership (base/ownership.ts)
@@ -29,8 +29,8 @@ export function encodeRouteStatus(w: ByteWriter): void {
 export function runRouteStatus({ reader, out }: CommandContext, state: ShardState): void {
   expectEnd(reader);
   const w = new ByteWriter(64);
-  w.u8(state.handOver.routeTag);
-  w.u8(state.handOver.isSealed ? 1 : 0);
+  w.u8(state.slotMigration.routingEpoch);
+  w.u8(state.slotMigration.isSealed ? 1 : 0);
   putOwnership(w, state.ownership);
   putBytes(out, w.buffer, 0, w.length);
 }

@@ -44,7 +44,7 @@ export class Rule {
   /** Chooses which items on disk to evict. Null unless the rule evicts. */
   readonly coldEvictor: RuleEvictor | null = null;
   /** The number of writes rejected since the node last collected this count. Not part of the replicated state. */
-  refusedWrites = 0;
+  rejectedWrites = 0;
 
   constructor(
     readonly options: RuleOptions,
@@ -103,8 +103,8 @@ export class Rule {
     return this.parent?.hasMemoryFor(bytes) ?? true;
   }
 
-  onWriteRefused(): void {
-    this.refusedWrites++;
+  onWriteRejected(): void {
+    this.rejectedWrites++;
   }
 
   /** Notifies the evictors of this rule and its parents that there may be new items to evict. */

@@ -329,7 +329,7 @@ function grow(
     const added = moved !== null && hasPrefixOf(rule, moved) ? bytes - chargeOfItem(moved) : bytes;
     if (added <= 0 || rule.usage.bytes + added <= rule.ceilingBytes || areLimitsSuspended) continue;
     if (isDraining && rule.usage.bytes <= rule.ceilingBytes + DRAIN_OVERDRAFT_BYTES) continue;
-    rule.onWriteRefused();
+    rule.onWriteRejected();
     throw PREFIX_FULL;
   }
   for (let rule = longest; rule !== null; rule = rule.parent) {

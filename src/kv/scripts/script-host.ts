@@ -20,7 +20,7 @@ import { Verdict, type Command } from '../commands/command.js';
 import { GrowthEstimate } from '../commands/growth.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
 import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-names.js';
-import { beginNested, COMMANDS, findRow, runCommand, runNested } from '../commands/registry.js';
+import { beginNested, COMMANDS, findCommandIndex, runCommand, runNested } from '../commands/registry.js';
 import {
   hasWord,
   lengthOf,
@@ -187,7 +187,7 @@ export class ShardScriptHost implements ScriptHost {
 
   /** Treats a command that is newer than the shard's cluster version as unknown, just as an older build would. */
   private find(args: Arguments): Command | undefined {
-    const container = COMMANDS[findRow(args)];
+    const container = COMMANDS[findCommandIndex(args)];
     const { clusterVersion } = this.context.state;
     if (container === undefined || container.clusterVersion > clusterVersion) return undefined;
     const command = container.resolve(args);

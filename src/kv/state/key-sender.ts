@@ -1,5 +1,5 @@
 /**
- * Reads the outgoing keys, which a shard is handing over to another shard (docs/decisions/0110-hand-over.md). They are
+ * Reads the outgoing keys, which a shard is handing over to another shard (docs/decisions/0110-slot-migration.md). They are
  * read in batches, while clients continue to change them. The sender exists only on the replica that the coordinator
  * reads from, and isn't part of the replicated state.
  *
@@ -24,8 +24,8 @@ import {
   putSummary,
   RECORD_LENGTH_BYTES,
   RecordKind,
-  Tally,
-} from '../encoding/hand-over-encoding.js';
+  KeyCounts,
+} from '../encoding/slot-migration-encoding.js';
 import { HashWalk } from '../table/hash-walk.js';
 import { Digest } from '../table/hashing.js';
 import { Item } from '../table/item.js';
@@ -70,7 +70,7 @@ interface SendingShard {
   readonly lastVersion: number;
   readonly timestampMs: number;
   readonly clock: { readonly lastUs: number };
-  readonly handOver: { readonly isSealed: boolean };
+  readonly slotMigration: { readonly isSealed: boolean };
   readonly links: KeyLinks;
 }
 
@@ -89,7 +89,7 @@ interface KeptCollection extends KeyName {
 }
 
 /** One of a batch's two sections: keys that are sent for the first time, or changes. Each lane has its own limits. */
-class Lane {
+class Section {
   out = new ByteWriter(0);
   bytesMax = 0;
   workLeft = 0;
@@ -118,16 +118,16 @@ export class KeySender {
    * Counts the outgoing keys that the walks have passed. The count isn't derived from the batches, so it can be used to
    * check that the batches are complete.
    */
-  private readonly tally = new Tally();
+  private readonly keyCounts = new KeyCounts();
   /**
-   * The updates that the current log entry has made to `tally`, kept so that a rollback can undo them. Each update is
+   * The updates that the current log entry has made to `keyCounts`, kept so that a rollback can undo them. Each update is
    * four numbers: the change's version, the database, and the item's old and new versions.
    */
   private readonly counted: number[] = [];
 
   private readonly queue = new KeyQueue();
-  private readonly changes = new Lane();
-  private readonly copy = new Lane();
+  private readonly changes = new Section();
+  private readonly copy = new Section();
   /** Large and cold items that the walk has passed, and that are waiting to be sent in the copy lane. */
   private readonly largeKeys: KeyName[] = [];
   /**
@@ -210,16 +210,16 @@ export class KeySender {
     this.bases.clear();
     this.resentHashes.clear();
     this.postponed.clear();
-    for (const lane of [this.changes, this.copy]) {
-      lane.transfer?.base?.release();
-      lane.transfer?.collection.forest.release();
-      lane.transfer = null;
+    for (const section of [this.changes, this.copy]) {
+      section.transfer?.base?.release();
+      section.transfer?.collection.forest.release();
+      section.transfer = null;
     }
   }
 
   private recount(database: number, oldVersion: number, newVersion: number): void {
-    if (oldVersion !== 0) this.tally.count(database, oldVersion, -1);
-    if (newVersion !== 0) this.tally.count(database, newVersion, 1);
+    if (oldVersion !== 0) this.keyCounts.count(database, oldVersion, -1);
+    if (newVersion !== 0) this.keyCounts.count(database, newVersion, 1);
   }
 
   private isOutgoing(database: number, { keyBytes, keyStart, keyEnd }: Item): boolean {
@@ -261,7 +261,7 @@ export class KeySender {
         lastVersion: shard.lastVersion,
         timestampMs: shard.timestampMs,
         clockUs: shard.clock.lastUs,
-        tally: this.tally,
+        keyCounts: this.keyCounts,
         links: shard.links.list,
       });
     for (const { out } of [changes, copy]) w.bytes(out.buffer, 0, out.length);
@@ -281,7 +281,7 @@ export class KeySender {
   private get state(): number {
     if (this.isCopying) return BatchState.copying;
     if (this.changes.transfer !== null || !this.queue.isEmpty) return BatchState.behind;
-    return this.shard.handOver.isSealed ? BatchState.complete : BatchState.caughtUp;
+    return this.shard.slotMigration.isSealed ? BatchState.complete : BatchState.caughtUp;
   }
 
   private get ratio(): number {
@@ -344,7 +344,7 @@ export class KeySender {
       copy.workLeft -= item.isCold ? COLD_WORK : 1;
       if (!this.isOutgoing(database, item)) return !copy.isFull;
       this.isInvolved[database] = true;
-      this.tally.count(database, item.version, 1);
+      this.keyCounts.count(database, item.version, 1);
       this.copiedKeys++;
       const isLarge = item.forest !== null || item.valueEnd - item.valueStart > CHANGES_BYTES_MAX;
       if (isLarge || item.isCold) {
@@ -361,15 +361,15 @@ export class KeySender {
    * Sends the key's current value, unless the key has changed since `version`, in which case it has a later entry in
    * the queue.
    */
-  private sendKey(lane: Lane, name: KeyName, version: number): void {
+  private sendKey(section: Section, name: KeyName, version: number): void {
     const { item, bases } = this;
     const { database, hash, key } = name;
     const { databases } = this.shard;
     const exists = databases.toRead(database).find(hash, key, 0, key.length, item, false);
-    if (exists && item.isCold) lane.workLeft -= COLD_WORK;
+    if (exists && item.isCold) section.workLeft -= COLD_WORK;
     if (exists && item.version > version) return;
     const isLong = exists && item.forest === null && item.valueEnd - item.valueStart >= POSTPONED_BYTES_MIN;
-    if (isLong && lane === this.changes && this.postpone(name)) return;
+    if (isLong && section === this.changes && this.postpone(name)) return;
     let base = bases.get(hash);
     if (base !== undefined && isSameKey(base, name)) bases.delete(hash);
     else base = undefined;
@@ -378,14 +378,14 @@ export class KeySender {
       const kept = { database, hash, key: copyBytes(key), version: item.version, expiryMs, type };
       if (base?.type !== type) base?.forest.release();
       const baseForest = base?.type === type ? base.forest : null;
-      lane.transfer = new Transfer(lane, { ...kept, forest: item.forest.clone() }, baseForest);
+      section.transfer = new Transfer(section, { ...kept, forest: item.forest.clone() }, baseForest);
       return;
     }
     base?.forest.release();
     if (exists && item.isCold)
       item.show(must(databases.coldItemsOf(database)?.find(hash, key, 0, key.length), 'the found item'));
-    if (exists) putItem(lane.out, database, item);
-    else endRecord(lane.out, beginRecord(lane.out, RecordKind.remove, database, key, 0, key.length));
+    if (exists) putItem(section.out, database, item);
+    else endRecord(section.out, beginRecord(section.out, RecordKind.remove, database, key, 0, key.length));
   }
 
   /** Postpones sending a long string that keeps changing. Returns false if the string has to be sent now. */
@@ -410,15 +410,15 @@ export class KeySender {
     this.postponed.clear();
   }
 
-  private continueTransfer(lane: Lane): void {
+  private continueTransfer(section: Section): void {
     const { bases } = this;
-    const transfer = lane.transfer as Transfer;
+    const transfer = section.transfer as Transfer;
     if (!transfer.sendPiece()) return;
     const { collection } = transfer;
     const { database, hash, key, forest } = collection;
-    lane.transfer = null;
+    section.transfer = null;
     transfer.base?.release();
-    const mayChange = lane === this.changes || transfer.isOutdated || forest.charge >= BASE_BYTES_MIN;
+    const mayChange = section === this.changes || transfer.isOutdated || forest.charge >= BASE_BYTES_MIN;
     if (mayChange && bases.size < BASES_MAX && !bases.has(hash)) bases.set(hash, collection);
     else forest.release();
     if (transfer.isOutdated) this.queue.push(database, hash, this.shard.lastVersion, key, 0, key.length);
@@ -484,7 +484,7 @@ class Transfer implements TreeEdits {
   private rank = -1;
 
   constructor(
-    private readonly lane: Lane,
+    private readonly section: Section,
     readonly collection: KeptCollection,
     readonly base: Forest | null,
   ) {
@@ -497,7 +497,7 @@ class Transfer implements TreeEdits {
 
   /** Writes edits until the lane is full. Returns true after the last one. */
   sendPiece(): boolean {
-    const { out } = this.lane;
+    const { out } = this.section;
     const { database, key } = this.collection;
     const kind = this.isNew ? RecordKind.newTrees : RecordKind.editTrees;
     const at = beginRecord(out, kind, database, key, 0, key.length);
@@ -536,12 +536,12 @@ class Transfer implements TreeEdits {
 
   shouldPause(records: number): boolean {
     // Comparing one of a tree's records costs much less than sending an item.
-    this.lane.workLeft -= records / 4;
-    return this.lane.isFull;
+    this.section.workLeft -= records / 4;
+    return this.section.isFull;
   }
 
   private seek(rank: number): ByteWriter {
-    const { out } = this.lane;
+    const { out } = this.section;
     if (rank === this.rank) return out;
     out.u8(Edit.seek);
     out.u8(this.tree);

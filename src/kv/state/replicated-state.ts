@@ -9,11 +9,11 @@ import type { ShardRules } from '../rules/shard-rules.js';
 import type { StoredItem } from '../table/item.js';
 import type { Table } from '../table/table.js';
 import type { ShardState } from './shard-state.js';
-import type { UnsettledPops } from './unsettled-pops.js';
+import type { UnacknowledgedPops } from './unacknowledged-pops.js';
 
 export interface ReplicatedRule extends Pick<
   Rule,
-  'options' | 'usage' | 'ttlMs' | 'ceilingBytes' | 'hasTier' | 'hasMemoryFor' | 'onWriteRefused'
+  'options' | 'usage' | 'ttlMs' | 'ceilingBytes' | 'hasTier' | 'hasMemoryFor' | 'onWriteRejected'
 > {
   readonly parent: ReplicatedRule | null;
 }
@@ -47,14 +47,14 @@ type Fields =
   | 'transactions';
 type Ownership =
   | 'ownership'
-  | 'handOver'
+  | 'slotMigration'
   | 'placements'
   | 'ownsAllSlots'
   | 'ownsAnySlot'
   | 'ownsSlot'
   | 'ownsKey'
   | 'isSealedKey'
-  | 'isStray'
+  | 'isOrphaned'
   | 'mayChange';
 type Reads =
   | 'database'
@@ -94,7 +94,7 @@ export interface ReplicatedState extends Pick<
   readonly found: StoredItem;
   readonly draft: StoredItem;
   readonly rules: ReplicatedRules;
-  readonly sessions: { readonly pops: Pick<UnsettledPops, 'bySession'> };
+  readonly sessions: { readonly pops: Pick<UnacknowledgedPops, 'bySession'> };
   readonly table: Pick<Table, 'itemCount'>;
   readonly databases: {
     readonly itemsInMemory: number;

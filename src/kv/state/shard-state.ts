@@ -3,7 +3,7 @@
  * of the last applied entry. The state never reads a clock, so every replica makes the same decision.
  *
  * Invariants: `timestampMs` and `lastVersion` never decrease; the version of every item that the shard owns is at most
- * `lastVersion`. Two items have the same version only if one of them came from another shard in a hand-over (a
+ * `lastVersion`. Two items have the same version only if one of them came from another shard in a slot migration (a
  * transfer of keys between shards).
  *
  * Fields marked "Not replicated" are local to one replica.
@@ -67,7 +67,7 @@ import {
 } from '../work-budget.js';
 import { KeyPrefetcher } from './key-prefetcher.js';
 import { UndoJournal } from './undo-journal.js';
-import { HandOverState } from './hand-over-state.js';
+import { SlotMigrationState } from './slot-migration-state.js';
 import type { KeySender } from './key-sender.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
@@ -135,8 +135,8 @@ export class ShardState {
   links = NO_LINKS;
   readonly hashSeed: number;
   ownership: Ownership;
-  readonly handOver = new HandOverState();
-  /** Set only on the replica that sends keys to another shard in a hand-over. Not replicated. */
+  readonly slotMigration = new SlotMigrationState();
+  /** Set only on the replica that sends keys to another shard in a slot migration. Not replicated. */
   sender: KeySender | null = null;
   readonly transactions = new ShardTransactions();
   readonly scripts: ScriptTable;
@@ -256,7 +256,7 @@ export class ShardState {
     this.setRules(new ShardRules(list, this.rules));
   }
 
-  // Ownership (docs/decisions/0110-hand-over.md).
+  // Ownership (docs/decisions/0110-slot-migration.md).
 
   get placements(): KeyPlacements {
     return this.ownership.placements;
@@ -278,32 +278,32 @@ export class ShardState {
   ownsKey(bytes: Uint8Array, start: number, end: number): boolean {
     const { database } = this;
     if (!this.ownsAllSlots && !hasKey(this.ownership, database, bytes, start, end)) return false;
-    return !this.handOver.isSealed || !this.isSealedKey(database, bytes, start, end);
+    return !this.slotMigration.isSealed || !this.isSealedKey(database, bytes, start, end);
   }
 
   /**
-   * Whether a hand-over is moving the key to or from this shard, and has sealed the shard. A sealed shard rejects
+   * Whether a slot migration is moving the key to or from this shard, and has sealed the shard. A sealed shard rejects
    * commands on the moving keys.
    */
   isSealedKey(database: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { ownership } = this;
-    if (!this.handOver.isSealed || ownership.next === null) return false;
+    if (!this.slotMigration.isSealed || ownership.next === null) return false;
     return (
       hasKey(ownership, database, bytes, start, end) !== hasKey(ownership.next, database, bytes, start, end)
     );
   }
 
   /** Whether a stored item belongs to another shard. */
-  isStray(database: number, { keyBytes, keyStart, keyEnd }: StoredItem): boolean {
-    return this.handOver.mayHaveStrays && !hasKey(this.ownership, database, keyBytes, keyStart, keyEnd);
+  isOrphaned(database: number, { keyBytes, keyStart, keyEnd }: StoredItem): boolean {
+    return this.slotMigration.mayHaveOrphans && !hasKey(this.ownership, database, keyBytes, keyStart, keyEnd);
   }
 
-  /** Whether the running hand-over attempt moves the item's key to this shard. */
+  /** Whether the running slot migration attempt moves the item's key to this shard. */
   isIncoming(database: number, item: StoredItem): boolean {
     const { next } = this.ownership;
     const { keyBytes, keyStart, keyEnd } = item;
     return (
-      next !== null && hasKey(next, database, keyBytes, keyStart, keyEnd) && this.isStray(database, item)
+      next !== null && hasKey(next, database, keyBytes, keyStart, keyEnd) && this.isOrphaned(database, item)
     );
   }
 
@@ -311,45 +311,46 @@ export class ShardState {
   mayChange(database: number, item: StoredItem): boolean {
     if (this.transactions.isLocked(item.hash)) return false;
     return (
-      !this.isStray(database, item) && !this.isSealedKey(database, item.keyBytes, item.keyStart, item.keyEnd)
+      !this.isOrphaned(database, item) &&
+      !this.isSealedKey(database, item.keyBytes, item.keyStart, item.keyEnd)
     );
   }
 
   seal(): void {
-    if (!this.handOver.isSealed) this.handOver.advanceRouteTag();
-    this.handOver.isSealed = true;
+    if (!this.slotMigration.isSealed) this.slotMigration.advanceRoutingEpoch();
+    this.slotMigration.isSealed = true;
   }
 
   /**
-   * Applies a new ownership, which commits or aborts any running hand-over attempt. Its epoch must be higher than the
+   * Applies a new ownership, which commits or aborts any running slot migration attempt. Its epoch must be higher than the
    * current epoch.
    */
   setOwnership(ownership: Ownership): void {
-    const { handOver, ownership: former } = this;
+    const { slotMigration, ownership: former } = this;
     const gainsKeys = !containsKeys(former, ownership);
     const losesKeys = !containsKeys(ownership, former);
-    if (handOver.isPrepared && former.next !== null && areSameOwnedKeys(former.next, ownership)) {
-      handOver.strays = handOver.outgoing;
-      if (gainsKeys) this.lastVersion = Math.max(this.lastVersion, handOver.versionFloor);
-    } else if (gainsKeys && (handOver.isDropping || handOver.strays.keyCount > 0)) {
-      // The shard was recovered from a replica that had received only part of the hand-over's data, so its collections
+    if (slotMigration.isPrepared && former.next !== null && areSameOwnedKeys(former.next, ownership)) {
+      slotMigration.orphans = slotMigration.outgoing;
+      if (gainsKeys) this.lastVersion = Math.max(this.lastVersion, slotMigration.versionFloor);
+    } else if (gainsKeys && (slotMigration.isDropping || slotMigration.orphans.keyCount > 0)) {
+      // The shard was recovered from a replica that had received only part of the slot migration's data, so its collections
       // may be incomplete.
-      handOver.isBroken = true;
-      handOver.isPrepared = false;
-      if (!handOver.isDropping) handOver.restartDropping();
+      slotMigration.isBroken = true;
+      slotMigration.isPrepared = false;
+      if (!slotMigration.isDropping) slotMigration.restartDropping();
       return;
-    } else if (losesKeys) handOver.areStraysUncounted = true;
+    } else if (losesKeys) slotMigration.areOrphansUncounted = true;
 
-    if (handOver.isSealed || !areSameOwnedKeys(former, ownership)) handOver.advanceRouteTag();
+    if (slotMigration.isSealed || !areSameOwnedKeys(former, ownership)) slotMigration.advanceRoutingEpoch();
     this.ownership = ownership;
-    handOver.endAttempt();
+    slotMigration.endAttempt();
     this.dropSender();
     if (former.next !== null)
       for (const { ttlMs, usage } of this.rules.list) if (ttlMs !== Infinity) usage.scanAgain();
     if (!gainsKeys && !losesKeys) return;
     const { epoch } = ownership;
     const attempt = former.next === null ? epoch - 1 : former.epoch;
-    this.feed.recordHandOver(++this.lastVersion, { attempt, epoch, before: former, after: ownership });
+    this.feed.recordSlotMigration(++this.lastVersion, { attempt, epoch, before: former, after: ownership });
   }
 
   dropSender(): void {
@@ -400,7 +401,7 @@ export class ShardState {
 
   /** Invalidates all sessions that were granted up to this time, and all change feed positions. */
   beginNewHistory(grantedMs: number): void {
-    this.sessions.refuseUpTo(grantedMs);
+    this.sessions.rejectUpTo(grantedMs);
     this.feed.restartAt(this.feed.index, this.feed.term);
   }
 
@@ -617,7 +618,7 @@ export class ShardState {
       this.work.spend(steps, journal === null ? 0 : UNDO_BYTES_PER_STEP * steps);
       if (journal !== null) for (const { usage } of rules.list) undoSteps.push(usage.saveForUndo(database));
       rules.onCleared(database);
-      if (this.handOver.mayHaveStrays) undoSteps.push(this.handOver.onCleared(database));
+      if (this.slotMigration.mayHaveOrphans) undoSteps.push(this.slotMigration.onCleared(database));
       this.sender?.onReplaced(database);
       if (table.itemCount === 0) continue;
       if (journal === null) table.clear();
@@ -632,14 +633,14 @@ export class ShardState {
   /** Exchanges the items of two databases. They keep their versions. */
   swap(a: number, b: number): void {
     if (a === b) return;
-    // A swap breaks any running hand-over attempt. Each shard applies SWAPDB separately, so keys could move between a
+    // A swap breaks any running slot migration attempt. Each shard applies SWAPDB separately, so keys could move between a
     // shard that has swapped and one that hasn't yet. That couldn't be repaired, because a shard can't swap only the
     // keys that it has taken over.
-    this.handOver.isBroken ||= this.ownership.next !== null;
+    this.slotMigration.isBroken ||= this.ownership.next !== null;
     const exchange = (): void => {
       this.databases.swap(a, b);
       this.rules.onSwapped(a, b);
-      this.handOver.onSwapped(a, b);
+      this.slotMigration.onSwapped(a, b);
       this.sender?.onReplaced(a);
       this.sender?.onReplaced(b);
     };

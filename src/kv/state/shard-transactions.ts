@@ -1,7 +1,7 @@
 /**
  * A shard's state for cross-shard transactions (docs/decisions/0116-transactions-across-shards.md): the parts that it
- * has prepared, their locks, and the commits that it has decided as the home shard. A part is the share of a
- * transaction that one shard runs. The home shard is the one that decides whether the transaction commits. All of this
+ * has prepared, their locks, and the commits that it has decided as the primary shard. A part is the share of a
+ * transaction that one shard runs. The primary shard is the one that decides whether the transaction commits. All of this
  * state is replicated. The snapshot records are:
  *
  *   u8 0 | u64 floor
@@ -35,7 +35,7 @@ export interface PartMoment {
 export interface PreparedPart extends LockSet, PartMoment {
   readonly id: TransactionId;
   readonly mapVersion: MapVersion;
-  readonly home: GroupId;
+  readonly primary: GroupId;
   /** How many more bytes of the shard's memory budget will be in use once the part is applied. */
   readonly reservedBytes: number;
   /** The first bytes of the part's first few keys, for display. */
@@ -61,8 +61,8 @@ interface Encoded {
 const Kind = { floor: 0, commit: 1, prepared: 3 } as const;
 
 /** The key of a transaction in the maps below. */
-export function transactionKeyOf({ driver, sequence }: TransactionId): string {
-  return `${driver}-${sequence}`;
+export function transactionKeyOf({ coordinator, sequence }: TransactionId): string {
+  return `${coordinator}-${sequence}`;
 }
 
 const digest = new Digest();
@@ -96,7 +96,7 @@ export class ShardTransactions {
   }
 
   /**
-   * Whether this shard, as the home shard, has committed the transaction. The result is reliable only while some
+   * Whether this shard, as the primary shard, has committed the transaction. The result is reliable only while some
    * participant still has its prepared part, because the commit record is dropped once all participants have finished.
    */
   isCommitted(id: TransactionId): boolean {
@@ -115,7 +115,7 @@ export class ShardTransactions {
     w.u8(Kind.prepared);
     putTransactionId(w, prepared.id);
     w.u64(prepared.mapVersion);
-    w.u32(prepared.home);
+    w.u32(prepared.primary);
     w.u8(prepared.isRead ? 1 : 0);
     w.u8(prepared.isWholeShard ? 1 : 0);
     w.u64(prepared.timeMs);
@@ -203,7 +203,7 @@ export class ShardTransactions {
     const prepared = {
       id,
       mapVersion,
-      home: r.u32(),
+      primary: r.u32(),
       isRead: readFlag(r),
       isWholeShard: readFlag(r),
       timeMs: r.u64(),

@@ -8,7 +8,7 @@
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
  *   if it no longer has its initial ownership:  u8 20 | the keys that it owns (base/ownership.ts)
- *                 | its state in a hand-over of keys between shards (hand-over-state.ts)
+ *                 | its state in a slot migration between shards (slot-migration-state.ts)
  *   if it ever lost writes:  u8 30 | u64 history (base/ids.ts)
  *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
  *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
@@ -16,7 +16,7 @@
  *   if a request has taken a tick:  u8 14 | u64 the latest tick (request-clock.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if it has cold items (items on disk):  u8 6 | u64 number of cold items
- *   if it has sessions:  u8 3 (sessions) and u8 21 (long replies and unsettled pops), see sessions.ts
+ *   if it has sessions:  u8 3 (sessions) and u8 21 (long replies and unacknowledged pops), see sessions.ts
  *   in-memory items of databases other than 0:  u8 4 | u8 database | u64 items in that database | item…
  *   in-memory items of database 0:  u8 2 | item…
  *   cold items:  u8 5 | u8 database | item…
@@ -227,47 +227,47 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const reader = this.reader.reset(chunk);
     const kind = reader.u8();
     if (this.state === null) {
-      refuseIf(kind !== CHUNK_HEADER, `begins with a chunk of kind ${kind}`);
+      rejectIf(kind !== CHUNK_HEADER, `begins with a chunk of kind ${kind}`);
       this.readHeader(reader);
     } else if (kind === CHUNK_COLD_COUNT) {
       this.coldItemCount = reader.u64();
-      refuseIf(reader.remaining !== 0, 'the cold item count has the wrong length');
+      rejectIf(reader.remaining !== 0, 'the cold item count has the wrong length');
     } else if (kind === CHUNK_COLD_ITEMS) {
       this.readColdItems(reader, this.state);
     } else if (kind === CHUNK_READ_ONLY) {
       this.state.readOnly = readReadOnlyMode(reader);
-      refuseIf(reader.remaining !== 0, 'the read-only flag has the wrong length');
+      rejectIf(reader.remaining !== 0, 'the read-only flag has the wrong length');
     } else if (kind === CHUNK_OWNERSHIP) {
       this.state.ownership = readOwnership(reader);
-      this.state.handOver.load(reader);
-      refuseIf(reader.remaining !== 0, 'the ownership record has the wrong length');
+      this.state.slotMigration.load(reader);
+      rejectIf(reader.remaining !== 0, 'the ownership record has the wrong length');
     } else if (kind === CHUNK_HISTORY) {
       this.state.history = reader.u64();
-      refuseIf(reader.remaining !== 0, 'the history number has the wrong length');
+      rejectIf(reader.remaining !== 0, 'the history number has the wrong length');
     } else if (kind === CHUNK_LINKS) {
       this.state.links = new KeyLinks(readLinks(reader));
-      refuseIf(reader.remaining !== 0, 'the links record has the wrong length');
+      rejectIf(reader.remaining !== 0, 'the links record has the wrong length');
     } else if (kind === CHUNK_TRANSACTION) {
       this.state.transactions.load(copyBytes(chunk, 1, chunk.length));
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
-      refuseIf(reader.remaining !== 0, 'the work debt has the wrong length');
+      rejectIf(reader.remaining !== 0, 'the work debt has the wrong length');
     } else if (kind === CHUNK_CLOCK) {
       this.state.clock.lastUs = reader.u64();
-      refuseIf(reader.remaining !== 0, 'the clock has the wrong length');
+      rejectIf(reader.remaining !== 0, 'the clock has the wrong length');
     } else if (kind === CHUNK_SCRIPT) {
-      refuseIf(!this.state.scripts.load(reader) || reader.remaining !== 0, 'invalid script');
+      rejectIf(!this.state.scripts.load(reader) || reader.remaining !== 0, 'invalid script');
     } else if (kind === CHUNK_SESSIONS) {
-      refuseIf(this.state.databases.itemCount > 0, 'sessions come after items');
-      while (reader.remaining > 0) refuseIf(!readSession(reader, this.state.sessions), 'invalid session');
+      rejectIf(this.state.databases.itemCount > 0, 'sessions come after items');
+      while (reader.remaining > 0) rejectIf(!readSession(reader, this.state.sessions), 'invalid session');
     } else if (kind === CHUNK_KEPT) {
-      while (reader.remaining > 0) refuseIf(!readKept(reader, this.state.sessions), 'invalid reply or pop');
+      while (reader.remaining > 0) rejectIf(!readKept(reader, this.state.sessions), 'invalid reply or pop');
     } else {
-      refuseIf(
+      rejectIf(
         kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS,
         `chunk of kind ${kind} after the first`,
       );
-      refuseIf(this.state.databases.coldItemCount > 0, 'in-memory items come after cold items');
+      rejectIf(this.state.databases.coldItemCount > 0, 'in-memory items come after cold items');
       this.selectDatabase(reader, kind, this.state);
       this.readRecords(reader, this.state);
       while (reader.remaining > 0) this.readItem(reader, this.state);
@@ -291,13 +291,13 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   private check(state: ShardState): void {
     const { expected } = this;
-    refuseIf(this.partial !== null, 'its last collection is incomplete');
+    rejectIf(this.partial !== null, 'its last collection is incomplete');
     const { itemCount } = state.databases;
     const { a: sumA, b: sumB } = digestsOf(state);
-    refuseIf(itemCount !== expected.itemCount, `${itemCount} items instead of ${expected.itemCount}`);
-    refuseIf(sumA !== expected.sumA || sumB !== expected.sumB, 'its items are not those that were written');
+    rejectIf(itemCount !== expected.itemCount, `${itemCount} items instead of ${expected.itemCount}`);
+    rejectIf(sumA !== expected.sumA || sumB !== expected.sumB, 'its items are not those that were written');
     const { sessions } = state;
-    refuseIf(
+    rejectIf(
       sessions.count !== expected.sessions ||
         sessions.sumA >>> 0 !== expected.sessionsA ||
         sessions.sumB >>> 0 !== expected.sessionsB,
@@ -313,7 +313,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       throw new UnknownVersionError('the snapshot of a shard', clusterVersion, this.known);
     const hashSeed = reader.u64();
     const slots = { firstSlot: reader.u16(), lastSlot: reader.u16() };
-    refuseIf(!isSlotRange(slots), `slots ${slots.firstSlot} to ${slots.lastSlot}`);
+    rejectIf(!isSlotRange(slots), `slots ${slots.firstSlot} to ${slots.lastSlot}`);
     const state = new ShardState({ hashSeed, ...slots }, this.cold, this.limits);
     state.clusterVersion = clusterVersion;
     state.timestampMs = reader.u64();
@@ -325,7 +325,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     expected.sessionsB = reader.u32();
     this.expected = expected;
     if (reader.remaining > 0) state.setRules(ShardRules.load(reader));
-    refuseIf(reader.remaining !== 0, 'the header has the wrong length');
+    rejectIf(reader.remaining !== 0, 'the header has the wrong length');
     this.state = state;
   }
 
@@ -337,8 +337,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const itemCount = isFirst
       ? this.expected.itemCount - this.coldItemCount - state.databases.itemCount
       : reader.u64();
-    refuseIf(database >= DATABASE_COUNT || (database === 0 && !isFirst), `items of database ${database}`);
-    refuseIf(itemCount < 0 || itemCount > this.expected.itemCount, 'more items than in its header');
+    rejectIf(database >= DATABASE_COUNT || (database === 0 && !isFirst), `items of database ${database}`);
+    rejectIf(itemCount < 0 || itemCount > this.expected.itemCount, 'more items than in its header');
     state.select(database);
     this.prepareTable(state, itemCount);
   }
@@ -349,8 +349,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   private readColdItems(reader: ByteReader, state: ShardState): void {
     const database = reader.u8();
-    refuseIf(database >= DATABASE_COUNT, `items of database ${database}`);
-    refuseIf(this.partial !== null, 'cold items inside a collection');
+    rejectIf(database >= DATABASE_COUNT, `items of database ${database}`);
+    rejectIf(this.partial !== null, 'cold items inside a collection');
     this.prepareTier(state);
     state.select(database);
     this.item.isCold = true;
@@ -370,7 +370,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const type = valueLength < HAS_TYPE ? STRING_TYPE : reader.u8();
     if (valueLength >= HAS_TYPE) {
       valueLength -= HAS_TYPE;
-      refuseIf(
+      rejectIf(
         valueTypeWithCode(type) === undefined || valueLength > PACKED_BYTES_MAX,
         `value of type ${type}`,
       );
@@ -378,13 +378,13 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const start = reader.position;
     reader.skip(keyLength);
     reader.skip(valueLength);
-    if (item.version === 0 || (item.version > state.lastVersion && !state.handOver.mayHaveStrays))
-      refuseIf(true, `item of version ${item.version}`);
+    if (item.version === 0 || (item.version > state.lastVersion && !state.slotMigration.mayHaveOrphans))
+      rejectIf(true, `item of version ${item.version}`);
     item.setKey(reader.buffer, start, start + keyLength);
     item.setValue(reader.buffer, start + keyLength, reader.position);
     item.type = type;
     if (type === STRING_TYPE || valueLength > 0) return this.addItem(state, item);
-    refuseIf(item.isCold, 'a large collection on disk');
+    rejectIf(item.isCold, 'a large collection on disk');
     item.setKey(copyBytes(reader.buffer, start, start + keyLength), 0, keyLength);
     const trees: Tree[] = [];
     const counts: number[] = [];
@@ -400,7 +400,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private readRecords(reader: ByteReader, state: ShardState): void {
     if (this.partial === null) return;
     const { forest, counts, database } = this.partial;
-    refuseIf(database !== state.database, 'a collection continues in another database');
+    rejectIf(database !== state.database, 'a collection continues in another database');
     for (const [i, tree] of forest.trees.entries()) {
       while (tree.count < (counts[i] as number)) {
         if (reader.remaining === 0) return;
@@ -475,12 +475,12 @@ function encodeReadOnly({ readOnly }: ShardState): Uint8Array[] {
   return [w.take()];
 }
 
-function encodeOwnership({ ownership, handOver }: ShardState): Uint8Array[] {
+function encodeOwnership({ ownership, slotMigration }: ShardState): Uint8Array[] {
   if (ownership.epoch === 0) return [];
   const w = new ByteWriter(512);
   w.u8(CHUNK_OWNERSHIP);
   putOwnership(w, ownership);
-  handOver.encode(w);
+  slotMigration.encode(w);
   return [w.take()];
 }
 
@@ -558,7 +558,7 @@ function encodeRecord(w: ByteWriter, { bytes, start, end }: RecordView): void {
   w.bytes(bytes, start, end);
 }
 
-function refuseIf(condition: boolean, what: string): void {
+function rejectIf(condition: boolean, what: string): void {
   if (condition) throw new RangeError(`snapshot: ${what}`);
 }
 
@@ -579,7 +579,7 @@ export class SnapshotReader extends KvSnapshotLoader {
 
   /** Throws a `RangeError` if items are missing. */
   override finish(): void {
-    refuseIf(this.state === null, 'empty');
+    rejectIf(this.state === null, 'empty');
     const { itemCount } = this.expected;
     this.drop();
     if (this.itemsRead !== itemCount)
@@ -601,6 +601,6 @@ export class SnapshotReader extends KvSnapshotLoader {
 
   protected override addItem(state: ShardState, item: Item): void {
     this.itemsRead++;
-    if (!state.isStray(state.database, item)) this.onItem(state.database, item);
+    if (!state.isOrphaned(state.database, item)) this.onItem(state.database, item);
   }
 }

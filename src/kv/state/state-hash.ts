@@ -54,7 +54,7 @@ export function hashState(state: ShardState, digest: Digest): void {
 const ownershipDigests = new WeakMap<Ownership, Digest>();
 const encoded = new ByteWriter(512);
 
-function mixOwnership({ ownership, handOver }: ShardState, digest: Digest): void {
+function mixOwnership({ ownership, slotMigration }: ShardState, digest: Digest): void {
   digest.word((ownership.firstSlot << 16) | ownership.lastSlot);
   if (ownership.epoch === 0) return;
   let own = ownershipDigests.get(ownership);
@@ -66,10 +66,10 @@ function mixOwnership({ ownership, handOver }: ShardState, digest: Digest): void
   }
   digest.word(own.a);
   digest.word(own.b);
-  digest.word(handOver.routeTag);
-  if (!handOver.isActive) return;
+  digest.word(slotMigration.routingEpoch);
+  if (!slotMigration.isActive) return;
   encoded.reset();
-  handOver.encode(encoded);
+  slotMigration.encode(encoded);
   digest.bytes(encoded.buffer, 0, encoded.length);
 }
 

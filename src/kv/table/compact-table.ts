@@ -811,7 +811,7 @@ class Compaction {
   /** Call before freezing a view, which may pin the victim. */
   onFreeze(): void {
     if (this.victim === null) return;
-    this.store.putBack(this.victim);
+    this.store.requeue(this.victim);
     this.victim = null;
   }
 

@@ -290,7 +290,7 @@ export class SegmentStore {
   }
 
   /** Puts the victim back into the lists. */
-  putBack(segment: Segment): void {
+  requeue(segment: Segment): void {
     this.garbage.insert(segment);
   }
 

@@ -51,7 +51,7 @@ export class Footprint implements LockSet {
     this.wantedKey = null;
     this.locks.length = 0;
     this.isWholeShard = op === Op.seal;
-    this.isUncertain = op === Op.putBack || op === Op.redeliver || op === Op.setRules;
+    this.isUncertain = op === Op.requeue || op === Op.redeliver || op === Op.setRules;
     this.isRead = !isWriteOp(op) || isStepOfRead(bytes, start, end);
     try {
       if (hasFlags || op === Op.readPart)
@@ -80,7 +80,7 @@ export class Footprint implements LockSet {
       }
       reader.u32();
       forEachNested(bytes, reader.position, end, this.addCommand);
-    } else if (op === Op.withGuests || op === Op.readWithGuests) {
+    } else if (op === Op.withRemoteKeys || op === Op.readWithRemoteKeys) {
       readValue(reader);
       for (let left = reader.u32(); left > 0; left--) {
         reader.u8();

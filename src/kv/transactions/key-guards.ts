@@ -5,7 +5,7 @@
  */
 import { copyBytes, EMPTY_BYTES } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
-import { KvError, Refusal } from '../encoding/result.js';
+import { KvError, Rejection } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { PreparedPart } from '../state/shard-transactions.js';
 import { LOCK_CONFLICT, LOCKED_KEY_NAME_BYTES_MAX, lockOf } from '../lock-table.js';
@@ -16,7 +16,7 @@ const KEY_NAMES_MAX = 4;
 /** The cost of acquiring and releasing a lock. */
 const LOCK_STEPS = 30;
 
-export const TOO_LARGE_ACROSS_SHARDS = new Refusal(KvError.tooLargeAcrossShards);
+export const TOO_LARGE_ACROSS_SHARDS = new Rejection(KvError.tooLargeAcrossShards);
 
 /** Collects the locks that a part needs, and throws `LOCK_CONFLICT` if another transaction holds any of them. */
 export class LockCollector implements KeyGuard {

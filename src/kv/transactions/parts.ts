@@ -23,7 +23,7 @@ import {
   Op,
   readFlag,
   readOp,
-  routeTagOf,
+  routingEpochOf,
 } from '../encoding/command-encoding.js';
 import {
   KvError,
@@ -31,7 +31,7 @@ import {
   putBytes,
   putInt,
   putOk,
-  Refusal,
+  Rejection,
   REPLY_TOO_LARGE,
   Tag,
 } from '../encoding/result.js';
@@ -42,7 +42,7 @@ import { RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
 import { transactionKeyOf, type PartMoment, type PreparedPart } from '../state/shard-transactions.js';
 import { NESTED_COMMAND_STEPS, stepsForBytes, type Pausable } from '../work-budget.js';
-import { runWithGuests } from './guests.js';
+import { runWithRemoteKeys } from './remote-keys.js';
 import { CommittedKeys, LockCollector, ReadCollector, TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
 import { LOCK_CONFLICT, type LockSet } from '../lock-table.js';
 
@@ -57,8 +57,8 @@ const COMMITS_MAX = 65_536;
  */
 const SECOND_RUN_BUDGET = 2 ** 30 - 1;
 
-const BUSY = new Refusal(KvError.shardBusy);
-const READ_ONLY = new Refusal(KvError.readOnly);
+const BUSY = new Rejection(KvError.shardBusy);
+const READ_ONLY = new Rejection(KvError.readOnly);
 
 /** Runs the ops of one `RequestRunner`. */
 export class PartRunner {
@@ -76,7 +76,7 @@ export class PartRunner {
     const { reader } = c;
     const { transactions } = state;
     const { id, flags, mapVersion } = readPartHead(reader);
-    const home = reader.u32();
+    const primary = reader.u32();
     const part = reader.buffer.subarray(reader.position, reader.end);
     const earlier = this.earlierPart(transactionKeyOf(id), flags);
     const isRead = (flags & PartFlag.read) !== 0;
@@ -97,7 +97,7 @@ export class PartRunner {
     transactions.prepare({
       id,
       mapVersion,
-      home,
+      primary,
       isRead,
       isWholeShard: keys.isWholeShard,
       ...moment,
@@ -322,7 +322,7 @@ export class PartRunner {
     const { buffer, position: start, end } = reader;
     const op = readOp(reader);
     const isWrite = isWriteOp(op);
-    if (buffer[start + 1] !== 0 || routeTagOf(buffer, start) !== 0) throw malformed('flags in a part');
+    if (buffer[start + 1] !== 0 || routingEpochOf(buffer, start) !== 0) throw malformed('flags in a part');
     if (isWrite && !c.isWrite) throw malformed('a write in a transaction of reads');
     if (state.readOnly.isOn && !c.ignoresLimits && isClientWrite(buffer, start, end)) throw READ_ONLY;
     beginNested(c, databaseOf(buffer, start), isWrite);
@@ -333,8 +333,8 @@ export class PartRunner {
       if (rest !== undefined) yield* rest;
     } else if (isTransaction(op)) yield* runTransaction(c, !isWrite, this.scripts);
     else if (isScript(op)) yield* runEval(c, !isWrite, this.scripts, null);
-    else if ((op === Op.withGuests || op === Op.readWithGuests) && c === this.c)
-      yield* runWithGuests(c, this.state, {
+    else if ((op === Op.withRemoteKeys || op === Op.readWithRemoteKeys) && c === this.c)
+      yield* runWithRemoteKeys(c, this.state, {
         part: (inner) => this.runPart(inner),
         request: (inner) => this.runRequest(inner),
       });

@@ -22,16 +22,16 @@ import {
   Op,
   readKey,
   readOp,
-  routeTagOf,
+  routingEpochOf,
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
-import { KvError, putArray, putError, putNil, Refusal } from '../encoding/result.js';
+import { KvError, putArray, putError, putNil, Rejection } from '../encoding/result.js';
 import { forEachNested } from '../encoding/transaction-encoding.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
 import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../work-budget.js';
 
 const ABSENT = 0;
-const TOO_LARGE = new Refusal(KvError.transactionTooLarge);
+const TOO_LARGE = new Rejection(KvError.transactionTooLarge);
 /** The cost of reading a nested command's header. */
 const CHECK_STEPS = 10;
 
@@ -80,7 +80,7 @@ export function* runTransaction(
   const runNext = (): RemainingWork => {
     const start = reader.position;
     const op = readOp(reader);
-    if (buffer[start + 1] !== 0 || routeTagOf(buffer, start) !== 0)
+    if (buffer[start + 1] !== 0 || routingEpochOf(buffer, start) !== 0)
       throw malformed('flags of a nested command');
     if (isRead && isWriteOp(op)) throw malformed('a write in a transaction of reads');
     beginNested(c, databaseOf(buffer, start), isWriteOp(op));

@@ -1,15 +1,13 @@
 /** What a node serves over HTTP: health checks, metrics, the console and the HTTP API. */
 import { ACTIONS } from '../../access/index.js';
-import { HttpApi, isOwnHost, hostRefusal, type ApiExposure } from '../../api/index.js';
+import { HttpApi, isOwnHost, hostRejection, type ApiExposure } from '../../api/index.js';
 import type { NodeId } from '../../base/index.js';
 import type { ControlHandler, HttpRequest, HttpResponse } from '../../ports/index.js';
 import { splitAddress, tlsOfListener, type NodeSettings } from '../../settings/index.js';
-import type { CallLogins } from '../access/call-logins.js';
-import { permissionFor } from '../access/call-permissions.js';
-import { NODE_ONLY_CALLS } from '../administration/call-filters.js';
-import type { NodePorts, NodeStatus } from '../api.js';
+import { NODE_ONLY_CALLS, permissionFor, type CallLogins } from '../../admin/index.js';
+import type { NodePorts } from '../api.js';
+import { nameGroups, type NodeStatus } from '../../membership/index.js';
 import type { ClusterNode } from '../cluster-node.js';
-import { nameGroups } from '../readiness.js';
 
 // ---- http pages -------------------------------------------------------------------------------------------------
 //
@@ -27,35 +25,35 @@ const ONLY_GET: HttpResponse = {
 };
 const ASK_FOR_PASSWORD = { 'www-authenticate': 'Basic realm="quorate", charset="UTF-8"' };
 
-type Answer = (response: HttpResponse) => void;
+type Reply = (response: HttpResponse) => void;
 
 export interface HttpPagesDeps extends NodeHttpApiDeps {
   readonly status: () => NodeStatus;
 }
 
 /** Returns the HTTP listener's request handler. */
-export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: Answer) => void {
+export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, reply: Reply) => void {
   let api: HttpApi | undefined;
-  return (request, answer) => {
-    if (!PAGES.includes(request.path)) (api ??= httpApiOf(deps)).serve(request, answer);
-    else if (request.method !== 'GET' && request.method !== 'HEAD') answer(ONLY_GET);
-    else servePage(request, deps, answer);
+  return (request, reply) => {
+    if (!PAGES.includes(request.path)) (api ??= httpApiOf(deps)).serve(request, reply);
+    else if (request.method !== 'GET' && request.method !== 'HEAD') reply(ONLY_GET);
+    else servePage(request, deps, reply);
   };
 }
 
-function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): void {
+function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Reply): void {
   const { ports, logins } = deps;
   const exposure = exposureOf(deps.settings);
   // Load balancers may probe with any host name, so unknown names are accepted. But a malicious web page could
   // point its own name at this node and read the response (DNS rebinding). So a health check with an unknown host name
   // gets only the status code, and no body.
   const isStatusOnly = request.path !== '/metrics' && !isOwnHost(request, exposure);
-  const answer: Answer = (response) =>
+  const reply: Reply = (response) =>
     send(isStatusOnly ? { ...response, contentType: 'text/plain', body: '' } : response);
   switch (request.path) {
     case '/healthz': {
       const whyDead = deps.member()?.readiness.whyDead() ?? '';
-      answer({ status: whyDead === '' ? 200 : 503, contentType: 'text/plain', body: `${whyDead || 'ok'}\n` });
+      reply({ status: whyDead === '' ? 200 : 503, contentType: 'text/plain', body: `${whyDead || 'ok'}\n` });
       return;
     }
     case '/readyz': {
@@ -65,7 +63,7 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): voi
       const problems = addressProblems.length === 0 ? {} : { addressProblems };
       const secrets = secretProblems.length === 0 ? {} : { secretProblems };
       const body = JSON.stringify({ ready, missing, ...others, ...problems, ...secrets }) + '\n';
-      answer({ status: status.ready ? 200 : 503, contentType: 'application/json', body });
+      reply({ status: status.ready ? 200 : 503, contentType: 'application/json', body });
       return;
     }
     default:
@@ -74,12 +72,12 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): voi
         request.header('authorization'),
         logins.correlationIdOf(request.header('traceparent')),
         ACTIONS.metrics,
-        (login) => hostRefusal(request, login, exposure),
+        (login) => hostRejection(request, login, exposure),
         (failure) => {
           if (failure === null)
-            ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));
+            ports.renderMetrics((body, contentType) => reply({ status: 200, contentType, body }));
           else
-            answer({
+            reply({
               status: STATUSES[failure.code] ?? 403,
               contentType: 'text/plain',
               body: `${failure.message}\n`,

@@ -22,18 +22,15 @@ import {
   type WallMs,
 } from '../../base/index.js';
 import type { NodeLimits } from '../../coordinator/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../gateway/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../bus/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import type { CancelTimer, Clock, ReadProcess, Timers } from '../../ports/index.js';
 import { clusterSettingsOf, readClusterSetting, type NodeSettings } from '../../settings/index.js';
-import { hideKeys } from '../access/call-permissions.js';
-import type { UserAdministration } from '../access/user-administration.js';
-import type { NodeService } from '../api.js';
-import type { ClusterView } from '../cluster/cluster-view.js';
-import type { MetaClient } from '../cluster/meta-client.js';
-import type { Monitor } from '../monitor/monitor.js';
-import type { Memory } from '../replicas/memory.js';
+import { hideKeys, type UserAdministration } from '../../admin/index.js';
+import type { ClusterView, MetaClient, NodeService } from '../../membership/index.js';
+import type { Monitor } from '../../monitor/index.js';
+import type { Memory } from '../../replicas/index.js';
 
 /** How often to sample memory use to find its peak. */
 const PEAK_CHECK_MS = 5_000;
@@ -188,14 +185,12 @@ export class RedisOperations implements NodeOperations, NodeService {
     this.deps.users.change(change, done);
 
   readonly slowCommands: NodeOperations['slowCommands'] = (limit, done) =>
-    this.deps
-      .monitor()
-      .slowCommands({ limit, forwarded: false }, (_, answer) => done(answer?.commands ?? []));
+    this.deps.monitor().slowCommands({ limit, forwarded: false }, (_, reply) => done(reply?.commands ?? []));
 
   readonly advice: NodeOperations['advice'] = (user, done) =>
     this.deps
       .monitor()
-      .advice((_, answer) => done(answer === null ? [] : hideKeys('advice', answer, user).advice));
+      .advice((_, reply) => done(reply === null ? [] : hideKeys('advice', reply, user).advice));
 
   stop(): void {
     this.survey.stop();
@@ -218,7 +213,7 @@ export class RedisOperations implements NodeOperations, NodeService {
     if (left === 0) return done('');
     for (const { group, checkpoints } of replicas) {
       checkpoints.request((outcome) => {
-        if (outcome.kind === 'refused')
+        if (outcome.kind === 'rejected')
           problem = `shard ${group} didn't write a checkpoint: ${outcome.reason}`;
         if (--left > 0) return;
         if (problem === '') this.lastCheckpointAtMs = this.deps.clock.wallMs();
@@ -282,10 +277,10 @@ function outputLimits({ limits }: NodeSettings): string {
   return `normal ${figures} slave 0 0 0 pubsub ${figures}`;
 }
 
-const ANSWER_MS_MAX = 200;
-/** Means that a shard and this node's map disagree about which keys the shard owns, because of a hand-over. */
+const REPLY_MS_MAX = 200;
+/** Means that a shard and this node's map disagree about which keys the shard owns, because of a slot migration. */
 const IN_FLUX = 0;
-/** The delay before a survey is repeated because it overlapped a hand-over's commit. */
+/** The delay before a survey is repeated because it overlapped a slot migration's commit. */
 const REPEAT_MS = 20;
 const REPEATS_MAX = 10;
 
@@ -352,7 +347,7 @@ export class DatabaseSurvey implements BusListener {
       routing,
       repeats,
       isMixed: routing === IN_FLUX,
-      cancel: timers.after(nodes.length === 0 ? 0 : ANSWER_MS_MAX, () => this.finish()),
+      cancel: timers.after(nodes.length === 0 ? 0 : REPLY_MS_MAX, () => this.finish()),
     };
     this.w.reset();
     this.w.u32(this.question.number);
@@ -362,7 +357,7 @@ export class DatabaseSurvey implements BusListener {
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     const r = this.reader.reset(bytes, start, end);
     const number = r.u32();
-    if (topic === BusTopic.databasesQuery) this.answer(from, number);
+    if (topic === BusTopic.databasesQuery) this.reply(from, number);
     else if (this.question?.number === number && this.question.waitsFor.delete(from)) {
       if (r.u64() !== this.question.routing) this.question.isMixed = true;
       while (r.remaining > 0) this.question.found.push(readDatabase(r));
@@ -375,7 +370,7 @@ export class DatabaseSurvey implements BusListener {
     this.question = null;
   }
 
-  private answer(to: NodeId, number: number): void {
+  private reply(to: NodeId, number: number): void {
     const { w } = this;
     w.reset();
     w.u32(number);

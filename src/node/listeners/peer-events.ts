@@ -6,16 +6,13 @@ import {
   MalformedFrame,
   type ForwardVisitor,
 } from '../../codec/index.js';
-import type { ClusterBus, ForwardServer, Gateway, Relays } from '../../gateway/index.js';
+import type { ForwardServer, Gateway, Relays } from '../../gateway/index.js';
+import type { ClusterBus } from '../../bus/index.js';
 import type { Host } from '../../host/index.js';
 import type { Logger, PeerChannel, PeerHandlers, PeerIdentity } from '../../ports/index.js';
-import type { MemberLiveness } from '../cluster/cluster-view.js';
-import type { Gossip } from '../cluster/gossip.js';
-import type { PeerRegistry } from '../cluster/peer-registry.js';
-import type { NodeRegistration } from '../cluster/registration.js';
+import type { Gossip, MemberLiveness, NodeRegistration, PeerRegistry } from '../../membership/index.js';
 import type { GracefulShutdown } from '../graceful-shutdown.js';
-import type { FirstElections } from '../replicas/new-cluster.js';
-import type { Memory } from '../replicas/memory.js';
+import type { FirstElections, Memory } from '../../replicas/index.js';
 
 export interface PeerEventsDeps extends ForwardFramesDeps {
   readonly host: Host;
@@ -52,8 +49,8 @@ export class PeerEvents implements PeerHandlers {
     if (!this.isStopped) this.deps.host.onNodeEnded(node);
   }
 
-  onRefused(_by: NodeId, reason: string): void {
-    this.deps.registration.onRefusedByPeer(reason);
+  onRejected(_by: NodeId, reason: string): void {
+    this.deps.registration.onRejectedByPeer(reason);
   }
 
   onOtherNode(found: PeerIdentity, address: string): void {
@@ -124,7 +121,19 @@ export class ForwardFrames {
     const { gossip, forwardServer, gateway, memory, shutdown, bus } = deps;
     this.visitor = {
       onRequests: (version) => gossip.onMapVersion(this.from, version),
-      onRequest: (id, shard, hops, remainingMs, bytes, start, end, context, witness, witnessTerm, lane) => {
+      onRequest: (
+        id,
+        shard,
+        hops,
+        remainingMs,
+        bytes,
+        start,
+        end,
+        context,
+        witness,
+        witnessTerm,
+        queueId,
+      ) => {
         forwardServer.onRequest(
           this.from,
           this.via,
@@ -138,7 +147,7 @@ export class ForwardFrames {
           context,
           witness,
           witnessTerm,
-          lane,
+          queueId,
         );
       },
       onResponses: (version) => gossip.onMapVersion(this.from, version),

@@ -27,10 +27,14 @@ import {
 import { initialVersion, planGenesis } from '../../coordinator/index.js';
 import { SHARDS_MAX, encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
 import type { NodeSettings } from '../../settings/index.js';
-import type { AddressProblems } from '../cluster/addresses.js';
-import { callNode, greet, type Answered } from '../cluster/node-calls.js';
-import type { Membership } from '../cluster/node-identity.js';
-import { FATAL_REJECTIONS } from '../cluster/registration.js';
+import {
+  callNode,
+  FATAL_REJECTIONS,
+  greet,
+  type AddressProblems,
+  type Membership,
+  type Replied,
+} from '../../membership/index.js';
 import type {
   Clock,
   ControlClient,
@@ -81,7 +85,7 @@ export interface UninitializedNodeDeps {
    */
   readonly ownCluster: OwnCluster | null;
   /** The reason this server must not create a cluster, or null if it may. */
-  readonly refusalToBootstrap: string | null;
+  readonly rejectionToBootstrap: string | null;
   /** The initial user table if this node creates a cluster. */
   readonly firstUsers: Uint8Array | null;
   readonly clock: Clock;
@@ -94,12 +98,12 @@ export interface UninitializedNodeDeps {
   /** Makes this process a cluster member. `done` is called once the membership is durable. */
   readonly becomeMember: (membership: Membership, isBootstrapNode: boolean, done: () => void) => void;
   /** Called when the cluster permanently rejects this build or data directory. The process exits. */
-  readonly refused: (code: ErrorReason, message: string) => void;
+  readonly rejected: (code: ErrorReason, message: string) => void;
 }
 
 interface PendingInit {
   readonly request: ControlMethods['init']['request'];
-  readonly reply: Answered<'init'>;
+  readonly reply: Replied<'init'>;
   readonly sinceMs: MonoMs;
   readonly untilMs: MonoMs;
   /** Every server has accepted the claim, so creating the cluster can no longer be canceled. */
@@ -108,7 +112,7 @@ interface PendingInit {
 
 export class UninitializedNode {
   private readonly heard = new Map<string, { instance: Instance; atMs: MonoMs }>();
-  private readonly answered = new Set<string>();
+  private readonly replied = new Set<string>();
   /** The addresses whose last response came from a waiting server. */
   private readonly waitingAt = new Set<string>();
   private claim: { initiator: Instance; atMs: MonoMs } | null = null;
@@ -189,7 +193,7 @@ export class UninitializedNode {
           return;
         }
         if (isGiven) this.deps.problems.clear(address);
-        this.answered.add(address);
+        this.replied.add(address);
         if (response.clusterId !== '') {
           this.joinAt(response.self);
           return;
@@ -223,7 +227,7 @@ export class UninitializedNode {
         this.joining = false;
         if (this.over) return;
         if (failure !== null && FATAL_REJECTIONS.has(failure.code)) {
-          this.deps.refused(failure.code, failure.message);
+          this.deps.rejected(failure.code, failure.message);
           return;
         }
         if (response === null) {
@@ -261,20 +265,20 @@ export class UninitializedNode {
 
   // ---- claims from other bootstrap nodes -------------------------------------------------------------------------
 
-  onBootstrap(request: ControlMethods['bootstrap']['request'], reply: Answered<'bootstrap'>): void {
+  onBootstrap(request: ControlMethods['bootstrap']['request'], reply: Replied<'bootstrap'>): void {
     const { initiator } = request;
     const accept = (): void => reply(null, { accepted: true, reason: '' });
-    const refuse = (reason: string): void => reply(null, { accepted: false, reason });
+    const reject = (reason: string): void => reply(null, { accepted: false, reason });
     switch (request.step) {
       case 'claim':
         this.note(initiator);
-        if (this.deps.refusalToBootstrap !== null) refuse(this.deps.refusalToBootstrap);
-        else if (this.over) refuse('it is joining a cluster');
-        else if (this.pendingInit?.decided === true) refuse('it is creating a cluster itself');
+        if (this.deps.rejectionToBootstrap !== null) reject(this.deps.rejectionToBootstrap);
+        else if (this.over) reject('it is joining a cluster');
+        else if (this.pendingInit?.decided === true) reject('it is creating a cluster itself');
         else if (this.pendingInit !== null && initiator.instanceId > this.deps.self.instanceId) {
-          refuse('it is creating a cluster itself');
+          reject('it is creating a cluster itself');
         } else if (this.claimedByOther(initiator)) {
-          refuse(
+          reject(
             `it is reserved for a cluster that ${this.claim?.initiator.addresses.grpc ?? 'another node'} is creating`,
           );
         } else {
@@ -291,13 +295,13 @@ export class UninitializedNode {
         const state = readMetaState(request.state);
         const own = state?.nodes.find(({ id }) => id === request.nodeId);
         if (state === null || own?.instanceId !== this.deps.self.instanceId)
-          return refuse("the new cluster doesn't list it under that node id");
+          return reject("the new cluster doesn't list it under that node id");
         if (this.becoming?.clusterId === state.clusterId) {
           this.becoming.done.push(accept); // the message is a duplicate, or this server already discovered the cluster
           return;
         }
         if (this.over || this.claimedByOther(initiator) || this.pendingInit?.decided === true)
-          return refuse('it is reserved for a cluster that another node is creating');
+          return reject('it is reserved for a cluster that another node is creating');
         this.member(state.clusterId, request.nodeId, state, accept);
         return;
       }
@@ -312,9 +316,9 @@ export class UninitializedNode {
 
   // ---- init ------------------------------------------------------------------------------------------------------
 
-  onInit(request: ControlMethods['init']['request'], reply: Answered<'init'>): void {
-    if (this.deps.refusalToBootstrap !== null)
-      return reply({ code: 'REFUSED', message: this.deps.refusalToBootstrap }, null);
+  onInit(request: ControlMethods['init']['request'], reply: Replied<'init'>): void {
+    if (this.deps.rejectionToBootstrap !== null)
+      return reply({ code: 'REJECTED', message: this.deps.rejectionToBootstrap }, null);
     const { shards, replicas } = request;
     if (shards < 1 || shards > SHARDS_MAX || replicas < 1 || replicas > REPLICAS_MAX) {
       const message = `a cluster must have 1 to ${SHARDS_MAX} shards and 1 to ${REPLICAS_MAX} replicas per shard`;
@@ -361,8 +365,9 @@ export class UninitializedNode {
    * Creates the cluster without `init`, once that is possible. It is called repeatedly, so failed attempts are retried.
    */
   private createOwnCluster(): void {
-    const { ownCluster, self, refusalToBootstrap } = this.deps;
-    if (ownCluster === null || refusalToBootstrap !== null || this.over || this.pendingInit !== null) return;
+    const { ownCluster, self, rejectionToBootstrap } = this.deps;
+    if (ownCluster === null || rejectionToBootstrap !== null || this.over || this.pendingInit !== null)
+      return;
     const instances = this.waiting();
     if (this.whyIncomplete(instances, 1) !== null) return;
     // To keep in-memory servers from competing, only the one with the lowest instance id creates the cluster.
@@ -376,7 +381,7 @@ export class UninitializedNode {
     const { request } = pendingInit;
     const instances = this.waiting();
     const missing = this.deps.join.filter(
-      (address) => address !== this.deps.self.addresses.grpc && !this.answered.has(address),
+      (address) => address !== this.deps.self.addresses.grpc && !this.replied.has(address),
     );
     const timeUp = this.deps.clock.monoMs() >= pendingInit.untilMs;
     const machines = countMachines(instances.map(({ profile }) => profile));
@@ -432,22 +437,22 @@ export class UninitializedNode {
   private claimAll(pendingInit: PendingInit, instances: readonly Instance[]): void {
     const others = instances.filter((i) => i.instanceId !== this.deps.self.instanceId);
     let left = others.length;
-    let refusal = '';
+    let rejection = '';
     const decide = (): void => {
       const current = !this.over && this.pendingInit === pendingInit;
-      if (current && refusal === '') {
+      if (current && rejection === '') {
         this.decide(pendingInit, instances);
         return;
       }
       for (const other of others) this.sendStep(other, 'release', 0, new Uint8Array(0), () => undefined);
       if (!current) return;
-      if (this.deps.clock.monoMs() >= pendingInit.untilMs) this.failInit('UNAVAILABLE', refusal);
+      if (this.deps.clock.monoMs() >= pendingInit.untilMs) this.failInit('UNAVAILABLE', rejection);
       else this.deps.timers.after(HELLO_MS + this.deps.entropy.below(HELLO_MS), () => this.tryBootstrap());
     };
     if (left === 0) decide();
     for (const other of others) {
       this.sendStep(other, 'claim', 0, new Uint8Array(0), (problem) => {
-        if (problem !== '') refusal = `${other.addresses.grpc} can't be included: ${problem}`;
+        if (problem !== '') rejection = `${other.addresses.grpc} can't be included: ${problem}`;
         if (--left === 0) decide();
       });
     }

@@ -12,7 +12,7 @@ import type { ClusterSecret, NodeAuthenticator, SecretStage } from '../../ports/
 import { readSecretFile, writeSecretFile } from '../../storage/index.js';
 import type { NodePorts } from '../api.js';
 import type { ClusterNode } from '../cluster-node.js';
-import type { Membership } from '../cluster/node-identity.js';
+import type { Membership } from '../../membership/index.js';
 
 const ROUND_MS = 1000;
 /** Failure to agree is reported only after this many polling rounds. If all members are up, they agree sooner. */
@@ -82,12 +82,12 @@ export class SecretKeeper {
 
   /** One sentence for each problem with the cluster secret or the join token. */
   problems(): string[] {
-    const refusals = this.ports.authenticator?.problems() ?? [];
+    const rejections = this.ports.authenticator?.problems() ?? [];
     const stage = this.#secret?.stage;
-    if (stage === 'agreed' || this.rounds < QUIET_ROUNDS || this.silent.length === 0) return refusals;
-    if (refusals.length > 0) return refusals;
+    if (stage === 'agreed' || this.rounds < QUIET_ROUNDS || this.silent.length === 0) return rejections;
+    if (rejections.length > 0) return rejections;
     const next = `waiting for ${numbered('node', this.silent)}, which must respond or be removed`;
-    return [...refusals, `the nodes haven't agreed on the cluster secret yet: ${next}`];
+    return [...rejections, `the nodes haven't agreed on the cluster secret yet: ${next}`];
   }
 
   /**
@@ -100,19 +100,19 @@ export class SecretKeeper {
     done: (others: readonly (ClusterSecret | null)[]) => void,
   ): void {
     const others = view.state.nodes.filter(({ id, state }) => id !== this.nodeId && state !== 'removed');
-    const answers = new Map<NodeId, ClusterSecret | null>();
+    const replies = new Map<NodeId, ClusterSecret | null>();
     let isOver = false;
     if (others.length === 0) done([]);
     for (const { id, addresses } of others) {
       authenticator.fetchSecret((book.addressesOf(id) ?? addresses).peer, (fetched) => {
         if (isOver || this.isStopped) return;
         const secret = fetched?.from === id ? fetched.secret : null;
-        answers.set(id, secret);
-        isOver = answers.size === others.length || secret?.stage === 'agreed';
+        replies.set(id, secret);
+        isOver = replies.size === others.length || secret?.stage === 'agreed';
         if (!isOver) return;
         this.rounds++;
-        this.silent = others.map((other) => other.id).filter((other) => answers.get(other) === null);
-        done(others.map((other) => answers.get(other.id) ?? null));
+        this.silent = others.map((other) => other.id).filter((other) => replies.get(other) === null);
+        done(others.map((other) => replies.get(other.id) ?? null));
       });
     }
   }

@@ -77,7 +77,7 @@ export class DataDirectory {
   }
 
   /** Why client writes are rejected, or null if there is space for them. */
-  readonly writeRefusal = (): ErrorReason | null => (this.space.state === 'low' ? 'DISK_FULL' : null);
+  readonly writeRejection = (): ErrorReason | null => (this.space.state === 'low' ? 'DISK_FULL' : null);
 
   readonly hasRoomFor = (bytes: number): boolean => this.space.hasSpaceFor(bytes);
 

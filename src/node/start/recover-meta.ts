@@ -17,9 +17,14 @@ import {
 } from '../../storage/index.js';
 import type { Entropy } from '../../ports/index.js';
 import type { NodePorts } from '../api.js';
-import { decodeMembership, VALUE_MEMBER, type Membership } from '../cluster/node-identity.js';
-import { successorOf } from '../replicas/replica-replacement.js';
-import { surveyReplicas, type FoundReplica } from '../cluster/node-calls.js';
+import {
+  decodeMembership,
+  surveyReplicas,
+  VALUE_MEMBER,
+  type FoundReplica,
+  type Membership,
+} from '../../membership/index.js';
+import { successorOf } from '../../replicas/index.js';
 
 export type RecoveryPorts = Pick<
   NodePorts,
@@ -62,7 +67,7 @@ export function recoverMeta(ports: RecoveryPorts, directory: string, isDry: bool
   // Check first, because opening a directory that doesn't exist would create it.
   ports.files.readAll(`${directory}/FORMAT`, (formatError, bytes) => {
     if (formatError !== null || bytes === null)
-      return done(formatError ?? refusal(`${directory} isn't a node's data directory`), null);
+      return done(formatError ?? rejection(`${directory} isn't a node's data directory`), null);
     openLogStore({ ...ports, directory, sync: true }, (error, store) => {
       if (store === null) done(error, null);
       else
@@ -73,8 +78,8 @@ export function recoverMeta(ports: RecoveryPorts, directory: string, isDry: bool
   });
 }
 
-function refusal(message: string): QuorateError {
-  return new QuorateError('REFUSED', message);
+function rejection(message: string): QuorateError {
+  return new QuorateError('REJECTED', message);
 }
 
 function recoverIn(
@@ -88,13 +93,13 @@ function recoverIn(
   const stored = values.get(VALUE_MEMBER);
   const group = groups.find((found) => found.group === META_GROUP);
   if (stored === undefined || stored.length === 0)
-    return done(refusal(`${directory} belongs to a node that isn't a member of a cluster`), null);
+    return done(rejection(`${directory} belongs to a node that isn't a member of a cluster`), null);
   const membership = decodeMembership(stored);
   const { nodeId, clusterId, state } = membership;
   const holders = state.metaGroup.replicas.map(({ node }) => node);
   if (group === undefined)
     return done(
-      refusal(
+      rejection(
         `node ${nodeId} has no copy of the cluster state; use a node that had a copy: ${holders.join(', ')}`,
       ),
       null,
@@ -107,15 +112,15 @@ function recoverIn(
   const others = state.nodes.filter((node) => node.id !== nodeId && node.state !== 'removed');
   const decide = (reportOf: ReportOf, found: readonly FoundReplica[]): void => {
     // A node that rejects this node's credentials is running, and may be part of a majority.
-    const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
-    if (refused !== undefined) return done(refusal(`can't query a running node: ${refused}`), null);
+    const [rejected] = ports.authenticator?.rejectionsByMembers() ?? [];
+    if (rejected !== undefined) return done(rejection(`can't query a running node: ${rejected}`), null);
     const members = [...membersOf(membership, group, reportOf), ...unknownReplicasOf(membership, found)];
     // This node is stopped, but its replica counts toward the quorum, because starting the node would bring it back.
     const quorum = quorumOf(members);
     if (quorum !== null) {
       const names = quorum.map(({ name }) => name).join(', ');
       done(
-        refusal(
+        rejection(
           `no recovery is needed, because the meta group will have a majority once node ${nodeId} is started: ${names}`,
         ),
         null,
@@ -125,7 +130,7 @@ function recoverIn(
     const later = found.find(({ report }) => isLater(report.version, configuration.version));
     if (later !== undefined) {
       const where = `replica ${later.replica} on node ${later.node}`;
-      done(refusal(`the meta group has since been recovered elsewhere; continue from ${where}`), null);
+      done(rejection(`the meta group has since been recovered elsewhere; continue from ${where}`), null);
       return;
     }
     const recovery = {
@@ -239,7 +244,7 @@ function succeed(
     stampMs: Math.floor(clock.wallMs()),
   });
   if (store.succeed(META_GROUP, successor) === null)
-    done(refusal("this node's copy of the cluster state is incomplete; use another node"));
+    done(rejection("this node's copy of the cluster state is incomplete; use another node"));
   else store.flush(done);
 }
 

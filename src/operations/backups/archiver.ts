@@ -74,7 +74,7 @@ class Archiver {
    * How many cuts in a row couldn't be written to the target. Retries back off, because each attempt pauses writes and
    * may make a node write a checkpoint.
    */
-  private refusedCuts = 0;
+  private rejectedCuts = 0;
   private isFirst = true;
 
   constructor(
@@ -90,7 +90,7 @@ class Archiver {
       const hadBackup = this.current !== null;
       await this.renew();
       if (hadBackup && this.current !== null) await this.attempt(this.addCut(this.current));
-      const waitMs = Math.min(RETRY_MS_MAX, this.options.interval * 2 ** Math.max(0, this.refusedCuts - 1));
+      const waitMs = Math.min(RETRY_MS_MAX, this.options.interval * 2 ** Math.max(0, this.rejectedCuts - 1));
       await ports.sleep(Math.max(0, beganMs + waitMs - ports.monoMs()));
     }
     await (await this.renewal)?.writer.close();
@@ -111,7 +111,7 @@ class Archiver {
     if (next === null) return;
     await this.current?.writer.close();
     this.current = next;
-    this.refusedCuts = 0;
+    this.rejectedCuts = 0;
   }
 
   private async begin(): Promise<OpenBackup> {
@@ -137,10 +137,10 @@ class Archiver {
 
   private async addCut({ calls, writer }: OpenBackup): Promise<void> {
     const { manifest, pauseMs } = await writer.addCut().catch((error: unknown) => {
-      if (error instanceof TargetError) this.refusedCuts++;
+      if (error instanceof TargetError) this.rejectedCuts++;
       throw error;
     });
-    this.refusedCuts = 0;
+    this.rejectedCuts = 0;
     const isReportDue = this.admin.ports.monoMs() >= this.reportDueMs;
     if (isReportDue && !(await writer.isIntact())) {
       await writer.close();

@@ -163,7 +163,7 @@ function notCovered(cuts: readonly ListedCut[], atMs: number, target: Target): T
         ? 'after the last cut'
         : 'in a gap in the archive';
   return new TargetError(
-    'REFUSED',
+    'REJECTED',
     `${timeText(atMs)} is ${where}`,
     nearest(before, after) ?? seeList(target),
   );

@@ -1,5 +1,5 @@
 /**
- * A restore's hold on the cluster, which keeps keys in their shards while the restore runs. A hand-over is a transfer
+ * A restore's hold on the cluster, which keeps keys in their shards while the restore runs. A slot migration is a transfer
  * of keys between shards. One that is requested during the restore waits for the restore to end. If one was requested
  * earlier, the restore waits for it (docs/decisions/0115-changing-shards.md).
  */
@@ -13,12 +13,12 @@ const RENEW_MS = 15_000;
 const POLL_MS = 250;
 const WAIT_MS_MAX = 600_000;
 
-type Call = ControlMethods['holdHandOvers'];
+type Call = ControlMethods['holdSlotMigrations'];
 
-export class HandOverHold {
+export class SlotMigrationHold {
   private readonly id: string;
   private renewedAtMs = Infinity;
-  private refusal: QuorateError | null = null;
+  private rejection: QuorateError | null = null;
 
   private constructor(
     private readonly calls: ClusterCalls,
@@ -34,9 +34,9 @@ export class HandOverHold {
   static async during<T>(
     calls: ClusterCalls,
     onProgress: OnProgress,
-    work: (hold: HandOverHold) => Promise<T>,
+    work: (hold: SlotMigrationHold) => Promise<T>,
   ): Promise<T> {
-    const hold = new HandOverHold(calls, onProgress);
+    const hold = new SlotMigrationHold(calls, onProgress);
     try {
       await hold.take();
       calls.onCall = () => hold.renewIfDue();
@@ -48,10 +48,10 @@ export class HandOverHold {
 
   /**
    * Reports progress. The hold is renewed only when the restore reports progress or calls a node, so a hung restore
-   * doesn't block hand-overs forever.
+   * doesn't block slot migrations forever.
    */
   readonly onProgress: OnProgress = (progress) => {
-    if (progress.kind === 'transfer' && this.refusal !== null) throw this.refusal;
+    if (progress.kind === 'transfer' && this.rejection !== null) throw this.rejection;
     this.renewIfDue();
     this.report(progress);
   };
@@ -59,8 +59,8 @@ export class HandOverHold {
   /** Rejects if the hold has lapsed at any point. */
   async confirm(): Promise<void> {
     await this.ask('renew').catch((error: unknown) => {
-      if (!QuorateError.is(error) || error.code !== 'REFUSED') throw error;
-      throw (this.refusal = new QuorateError('REFUSED', error.message, { next: 'run the command again' }));
+      if (!QuorateError.is(error) || error.code !== 'REJECTED') throw error;
+      throw (this.rejection = new QuorateError('REJECTED', error.message, { next: 'run the command again' }));
     });
   }
 
@@ -71,7 +71,7 @@ export class HandOverHold {
     this.renewedAtMs = Infinity;
     const leader = calls.cluster.nodes.find((node) => node.id === calls.cluster.coordinator);
     await calls
-      .ask(leader?.addresses.grpc ?? '', 'holdHandOvers', { action: 'release', id })
+      .ask(leader?.addresses.grpc ?? '', 'holdSlotMigrations', { action: 'release', id })
       .catch((error: unknown) => {
         if (!QuorateError.is(error)) throw error;
       });
@@ -87,13 +87,13 @@ export class HandOverHold {
       await calls.reload(mapVersion);
       if (runningPlan === 0) return;
       const plan = calls.cluster.plans.find(({ id }) => id === runningPlan);
-      const doing = plan?.handOver?.phase === 'waiting' ? 'waiting to move' : 'moving';
+      const doing = plan?.slotMigration?.phase === 'waiting' ? 'waiting to move' : 'moving';
       const what = `plan ${runningPlan} is ${doing} keys between shards`;
       const isPaused = plan?.state === 'paused';
       if (isPaused || ports.monoMs() >= endMs) {
         const end = isPaused ? `run \`quorate plan resume ${runningPlan}\`` : 'wait for the plan to finish';
         throw new QuorateError(
-          'REFUSED',
+          'REJECTED',
           `the restore can't start: ${what}${isPaused ? ', and is paused' : ''}`,
           {
             next: `${end}, or run \`quorate plan abort ${runningPlan}\`; then run the restore again`,
@@ -114,6 +114,6 @@ export class HandOverHold {
   }
 
   private ask(action: Call['request']['action']): Promise<Call['response']> {
-    return this.calls.askLeader(META_GROUP, 'holdHandOvers', { action, id: this.id });
+    return this.calls.askLeader(META_GROUP, 'holdSlotMigrations', { action, id: this.id });
   }
 }

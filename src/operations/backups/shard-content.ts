@@ -84,7 +84,7 @@ export async function readShard(
     }
     await finishTransactions(shard, kv, pause);
     // A restored cluster has no node that could confirm the delivery of these pops (docs/decisions/0126-state-in-copies.md).
-    for (const undoing = kv.undoUnsettledPops(); undoing.next().done !== true;) await pause();
+    for (const undoing = kv.undoUnacknowledgedPops(); undoing.next().done !== true;) await pause();
     await visitKeys(kv, visitor);
   } finally {
     kv.close();
@@ -155,7 +155,7 @@ async function replay(
 
 /**
  * Completes the cross-shard transactions that were prepared but not yet applied in this shard at the cut. A transaction
- * is applied if its home shard, which decides the outcome, had committed it by the cut. Otherwise it is aborted.
+ * is applied if its primary shard, which decides the outcome, had committed it by the cut. Otherwise it is aborted.
  */
 async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisitor['onPause']): Promise<void> {
   let { index } = shard;
@@ -175,7 +175,7 @@ async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisito
 
 /**
  * Reads the keys through a snapshot, because a snapshot covers all databases, both in memory and on disk. Its reader
- * also skips keys that belong to another shard and were left here by a hand-over.
+ * also skips keys that belong to another shard and were left here by a slot migration.
  */
 async function visitKeys(kv: Kv, visitor: KeyVisitor): Promise<void> {
   const source = kv.snapshot();

@@ -275,13 +275,13 @@ export function keyFor(manifest: Manifest, secret: string | null): BackupKey | n
   if (encryption === undefined) {
     if (secret === null) return null;
     const next = 'if you trust the backup, omit --key-file and unset QUORATE_BACKUP_KEY_FILE';
-    throw new TargetError('REFUSED', `a key was given, but backup ${id} is not encrypted`, next);
+    throw new TargetError('REJECTED', `a key was given, but backup ${id} is not encrypted`, next);
   }
   const next = 'pass the key that the backup was created with: --key-file FILE';
-  if (secret === null) throw new TargetError('REFUSED', `backup ${id} is encrypted`, next);
+  if (secret === null) throw new TargetError('REJECTED', `backup ${id} is encrypted`, next);
   const key = new BackupKey(secret, encryption.salt);
   if (isSignedBy(manifest, key)) return key;
-  throw new TargetError('REFUSED', `wrong key for backup ${id}, or its manifest was modified`, next);
+  throw new TargetError('REJECTED', `wrong key for backup ${id}, or its manifest was modified`, next);
 }
 
 /** Yields the results in file order, while the requests for the next few files are already in flight. */

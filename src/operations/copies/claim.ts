@@ -21,7 +21,7 @@ import {
   setCopiedUpTo,
   setCopyNote,
 } from './read-only.js';
-import type { Tally } from './tally.js';
+import type { CopyCounts } from './copy-counts.js';
 import { ALL_SLOTS, DATABASES, Target, type DatabaseChoice } from './target.js';
 
 /** While `quorate follow` runs, the reason in the cluster's `readOnly` setting starts with this text. */
@@ -35,7 +35,7 @@ export interface ClaimOptions {
   readonly reason: string;
   readonly choice: DatabaseChoice | null;
   /** What to do if the cluster has keys: refuse to start, delete them, or add to them while clients keep writing. */
-  readonly mode: 'refuse' | 'replace' | 'merge';
+  readonly mode: 'reject' | 'replace' | 'merge';
   /** The options to suggest when the copy is rejected. */
   readonly advice: string;
   /** The source's name, if the command keeps following it. */
@@ -64,7 +64,7 @@ export function claimOptionsOf({
       `Quorate has databases 0 to ${DATABASES.length - 1}`,
       'choose one of them with --to-database',
     );
-  const mode = merge === true ? 'merge' : replace === true ? 'replace' : 'refuse';
+  const mode = merge === true ? 'merge' : replace === true ? 'replace' : 'reject';
   return { choice, mode, advice: '--merge adds to its keys, and --replace deletes them' };
 }
 
@@ -112,21 +112,21 @@ export class Claim {
     return this.target?.isEmpty ?? this.wasEmpty;
   }
 
-  /** Changes nothing. Rejects with REFUSED if the cluster would lose data and the user hasn't agreed to that. */
+  /** Changes nothing. Rejects with REJECTED if the cluster would lose data and the user hasn't agreed to that. */
   async check(): Promise<void> {
     const { admin, options } = this;
     this.former = await readOnlyOf(admin);
-    await this.refuseIfPromoted();
+    await this.rejectIfPromoted();
     this.wasEmpty = !(await hasKeys(this.bulk));
     if (options.mode !== 'merge' && this.isResumed) return;
     if (this.former !== null && (options.mode !== 'replace' || this.former.writer === 0)) {
-      throw new QuorateError('REFUSED', `the cluster is read-only: ${this.former.reason}`, {
+      throw new QuorateError('REJECTED', `the cluster is read-only: ${this.former.reason}`, {
         next: 'nothing was changed; `quorate promote` makes it writable',
       });
     }
     if (options.mode === 'merge' || (this.wasEmpty && this.former === null)) return;
-    if (options.mode === 'refuse')
-      throw new QuorateError('REFUSED', 'the cluster is not empty', {
+    if (options.mode === 'reject')
+      throw new QuorateError('REJECTED', 'the cluster is not empty', {
         next: `nothing was changed; ${options.advice}`,
       });
     await admin.ports.confirm?.(
@@ -138,31 +138,31 @@ export class Claim {
    * Prevents a promoted cluster from following again. A supervisor may restart `quorate follow` after the promotion,
    * possibly with --replace and on another machine.
    */
-  private async refuseIfPromoted(): Promise<void> {
+  private async rejectIfPromoted(): Promise<void> {
     const { former } = this;
     const isFollowing = former !== null && former.writer !== 0 && former.reason.startsWith(FOLLOWING);
     if (this.options.follows === undefined || isFollowing) return;
     const followed = await copyNoteOf(this.admin, 'followed');
     if (followed === null) return;
     throw new QuorateError(
-      'REFUSED',
+      'REJECTED',
       `the cluster was promoted after following ${followed}, and following again would undo its clients' writes`,
       { next: 'nothing was changed; to follow again, first run `quorate config reset readOnly.followed`' },
     );
   }
 
   /** Reads back a sample of the written keys, and reports those that the cluster has dropped or changed. */
-  async checkWritten(tally: Tally): Promise<void> {
+  async checkWritten(counts: CopyCounts): Promise<void> {
     const { checked, lost } = await this.sample.check(this.bulk);
     const doubt = `${lost} of ${count(checked, 'key that was', 'keys that were')} read back ${lost === 1 ? 'is' : 'are'} missing or different; check the cluster's memory, eviction policy and rules`;
-    tally.setWarning('lost keys', lost === 0 ? null : doubt);
+    counts.setWarning('lost keys', lost === 0 ? null : doubt);
   }
 
   /**
    * Stores a new token, so that writes with an earlier token are no longer applied. Rejects with the same errors as
    * `verify`.
    */
-  async renew(tally: Tally): Promise<Target> {
+  async renew(counts: CopyCounts): Promise<Target> {
     const { admin, bulk, options } = this;
     await bulk.syncClock();
     if (options.mode !== 'merge') {
@@ -175,9 +175,9 @@ export class Claim {
       // A client may have written since the check.
       if (isFirst && this.wasEmpty) {
         this.wasEmpty = !(await hasKeys(bulk));
-        if (!this.wasEmpty && this.former === null && options.mode === 'refuse') {
+        if (!this.wasEmpty && this.former === null && options.mode === 'reject') {
           await this.release();
-          throw new QuorateError('REFUSED', 'clients are writing to the cluster', { next: options.advice });
+          throw new QuorateError('REJECTED', 'clients are writing to the cluster', { next: options.advice });
         }
       }
       // Store the source's name before the first write. The cluster then remembers that it followed this source, no
@@ -186,7 +186,7 @@ export class Claim {
         await setCopyNote(admin, 'followed', options.follows);
       this.hasMarked = options.follows !== undefined;
     }
-    return (this.target = new Target(bulk, tally, {
+    return (this.target = new Target(bulk, counts, {
       ...options,
       writer: this.writer,
       isEmpty: this.isUnused,
@@ -196,14 +196,14 @@ export class Claim {
   }
 
   /**
-   * Returns the `readOnly` setting. Rejects with `Promoted` if the cluster is writable, and with REFUSED if it has
+   * Returns the `readOnly` setting. Rejects with `Promoted` if the cluster is writable, and with REJECTED if it has
    * another writer.
    */
   async verify(): Promise<ReadOnlySetting> {
     const setting = await readOnlyOf(this.admin);
     if (setting === null) throw new Promoted();
     if (this.tokens.has(setting.writer)) return setting;
-    throw new QuorateError('REFUSED', `another command has taken over the cluster: ${setting.reason}`, {
+    throw new QuorateError('REJECTED', `another command has taken over the cluster: ${setting.reason}`, {
       next: 'this command has stopped writing; `quorate status` shows the state of the cluster',
     });
   }
@@ -223,7 +223,7 @@ export class Claim {
   async explain(error: unknown): Promise<unknown> {
     if (
       !QuorateError.is(error) ||
-      error.code === 'REFUSED' ||
+      error.code === 'REJECTED' ||
       error.code === 'WRONG_CLUSTER' ||
       this.target === null
     )
@@ -251,7 +251,7 @@ async function hasKeys(bulk: BulkClient): Promise<boolean> {
 
 export class Promoted extends QuorateError {
   constructor() {
-    super('REFUSED', 'the cluster was promoted before the copy was complete', {
+    super('REJECTED', 'the cluster was promoted before the copy was complete', {
       next: 'clients can write to it now; use --merge to add the keys anyway',
     });
   }

@@ -2,17 +2,17 @@
  * Reads from a Quorate cluster for a `Mirror`, which keeps a target in sync with it. The source's change feed
  * identifies the changed keys, and a shard whose changes were missed is copied again.
  *
- * A copy works by slot range, so it can miss keys that move between shards (a hand-over) while it runs. After the copy,
- * a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no hand-over,
+ * A copy works by slot range, so it can miss keys that move between shards (a slot migration) while it runs. After the copy,
+ * a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no slot migration,
  * the copy is complete. Otherwise another copy is made, this time of all slots.
  */
 import type { KeyPlacements } from '../../base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';
 import { lineOf } from '../bytes-text.js';
-import type { SourceEntry } from './tally.js';
+import type { SourceEntry } from './copy-counts.js';
 import { ALL_SLOTS, DATABASES, onTargetClock, type KeyPage, type SlotRange } from './target.js';
 import type { Mirror, SourceProgress, Source } from './mirror.js';
-import { unsettledAmong, untilPopsSettle } from './unsettled-pops.js';
+import { unacknowledgedAmong, untilPopsAreAcknowledged } from './unacknowledged-pops.js';
 
 const PROBE_MS = 250;
 /** `EVENT_TYPE_CLEARED` of proto/quorate/v1/cache.proto. */
@@ -63,7 +63,7 @@ export class ClusterSource implements Source {
     let failure: Error | null = null;
     let isPaused = false;
     const stream = bulk.changes(positions, {
-      onChanges: ({ shard: id, events, resync, handedOver, position: reached }) => {
+      onChanges: ({ shard: id, events, resync, migrated, position: reached }) => {
         epoch = Math.max(epoch, reached.epoch);
         for (const { type, database, key } of events) if (type !== CLEARED) mirror.onChanged(database, key);
         // A flush clears only this source shard's slots. The target's shards may have different ranges, so the slots
@@ -74,7 +74,7 @@ export class ClusterSource implements Source {
             `source shard ${id} no longer has all the changes that this cluster needs, so it is being copied again`,
           );
         const shard = bulk.mapVersion < epoch ? undefined : bulk.shards.find((known) => known.id === id);
-        if (handedOver && this.copies?.hasAllSlots === false) this.copy(mirror, ALL_SLOTS);
+        if (migrated && this.copies?.hasAllSlots === false) this.copy(mirror, ALL_SLOTS);
         else if ((resync || isFlushed) && !needsFirstCopy) this.copy(mirror, shard ?? ALL_SLOTS);
         isPaused = mirror.isFull;
         if (isPaused) stream.close();
@@ -115,13 +115,13 @@ export class ClusterSource implements Source {
     // Delete the keys that the source doesn't have. If there are placement rules, check all slots, because a key may be
     // in a different shard than its hash slot suggests.
     mirror.prune(bulk.placements.isEmpty ? slots : ALL_SLOTS);
-    mirror.copy(`slots ${slots.firstSlot} to ${slots.lastSlot}`, this.settledPagesOf(slots));
+    mirror.copy(`slots ${slots.firstSlot} to ${slots.lastSlot}`, this.acknowledgedPagesOf(slots));
   }
 
-  /** A scan can't find a queue that unsettled pops have emptied. The feed reports the pops that come later. */
-  private async *settledPagesOf(slots: SlotRange): AsyncGenerator<KeyPage> {
+  /** A scan can't find a queue that unacknowledged pops have emptied. The feed reports the pops that come later. */
+  private async *acknowledgedPagesOf(slots: SlotRange): AsyncGenerator<KeyPage> {
     for (const database of DATABASES) {
-      await untilPopsSettle(this.deps, database);
+      await untilPopsAreAcknowledged(this.deps, database);
       yield* pagesOf(this.deps.bulk, slots, [database]);
     }
   }
@@ -137,10 +137,10 @@ export class ClusterSource implements Source {
       mirror?.defer(database, key);
     });
     // If the source were lost now, the target must still have the elements that no client has received.
-    const unsettled = await unsettledAmong(this.deps, database, states);
-    for (const { key } of unsettled) mirror?.defer(database, key);
+    const unacknowledged = await unacknowledgedAmong(this.deps, database, states);
+    for (const { key } of unacknowledged) mirror?.defer(database, key);
     return onTargetClock(
-      states.filter((state) => !unsettled.has(state)),
+      states.filter((state) => !unacknowledged.has(state)),
       this.aheadMs,
     );
   }

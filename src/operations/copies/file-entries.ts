@@ -4,7 +4,7 @@ import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../client/index.js';
 import { MalformedRdb, RdbReader } from '../../base/rdb/index.js';
 import { count } from '../text.js';
-import type { SourceEntry, Tally } from './tally.js';
+import type { SourceEntry, CopyCounts } from './copy-counts.js';
 import { ExportReader, MalformedExport } from './json-lines.js';
 
 /** Input is read in slices of this size, because decompression can expand it a hundredfold. */
@@ -27,8 +27,8 @@ const TRAILING = 'it has trailing data, like an append-only file';
 /** Receives notes for the user about a snapshot. `isWarning` means that data is or may be missing. */
 export type Report = (line: string, isWarning: boolean) => void;
 
-export function reportTo(note: (line: string) => void, tally: Tally): Report {
-  return (line, isWarning) => (isWarning ? tally.setWarning(line, line) : note(line));
+export function reportTo(note: (line: string) => void, counts: CopyCounts): Report {
+  return (line, isWarning) => (isWarning ? counts.setWarning(line, line) : note(line));
 }
 
 /**

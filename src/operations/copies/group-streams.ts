@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 
 import { elementsOfPiece, typeOfPiece, wordOf } from '../../base/index.js';
-import type { SourceEntry } from './tally.js';
+import type { SourceEntry } from './copy-counts.js';
 import type { KeyPage } from './target.js';
 
 export class GroupStreams {

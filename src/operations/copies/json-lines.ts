@@ -142,10 +142,10 @@ export class ExportReader {
     const text = line.toString().trim();
     if (text !== '') {
       const fields = isUtf8(line) ? parseObject(text) : null;
-      if (fields === null) this.refuse('is not a JSON object, or is truncated');
-      if (this.hasEnd) this.refuse("comes after the export's last line");
+      if (fields === null) this.reject('is not a JSON object, or is truncated');
+      if (this.hasEnd) this.reject("comes after the export's last line");
       if ('elements' in fields) this.readElements(fields, states);
-      else if (this.open !== null) this.refuse(NOT_CONTINUED);
+      else if (this.open !== null) this.reject(NOT_CONTINUED);
       else if ('format' in fields) this.readHead(fields);
       else if ('end' in fields) this.readEnd(fields);
       else {
@@ -157,35 +157,35 @@ export class ExportReader {
   }
 
   private readHead({ format, version }: Record<string, unknown>): void {
-    if (format !== FORMAT || this.lineNumber !== 1) this.refuse('is not the first line of an export');
+    if (format !== FORMAT || this.lineNumber !== 1) this.reject('is not the first line of an export');
     if (version !== VERSION)
-      this.refuse(`has version ${JSON.stringify(version)}, but this build supports version ${VERSION}`);
+      this.reject(`has version ${JSON.stringify(version)}, but this build supports version ${VERSION}`);
     this.hasHead = true;
   }
 
   private readEnd({ end, keys, crc64 }: Record<string, unknown>): void {
     if (end !== true || keys !== this.keys)
-      this.refuse(
+      this.reject(
         `reports a key count of ${JSON.stringify(keys)}, but the export has ${count(this.keys, 'key')}`,
       );
-    if (crc64 !== this.crc.toString()) this.refuse("has a checksum that doesn't match the previous lines");
+    if (crc64 !== this.crc.toString()) this.reject("has a checksum that doesn't match the previous lines");
     this.hasEnd = true;
   }
 
   private readElements(fields: Record<string, unknown>, states: KeyState[]): void {
     const { type, elements, more = false } = fields;
     const given = this.keyOf(fields, COLLECTION_FIELDS);
-    if (!isCollectionType(type)) this.refuse('must have a "type" of list, hash, set, zset or stream');
+    if (!isCollectionType(type)) this.reject('must have a "type" of list, hash, set, zset or stream');
     if (!Array.isArray(elements) || elements.length === 0)
-      this.refuse('must have a non-empty array in "elements"');
-    if (typeof more !== 'boolean') this.refuse('must have true or false in "more"');
+      this.reject('must have a non-empty array in "elements"');
+    if (typeof more !== 'boolean') this.reject('must have true or false in "more"');
     const open = (this.open ??= { key: given, type, pieces: new PieceWriter(type) });
     const { key, pieces } = open;
     if (type !== open.type || key.database !== given.database || !equalBytes(key.key, given.key))
-      this.refuse(NOT_CONTINUED);
+      this.reject(NOT_CONTINUED);
     for (const json of elements as unknown[]) {
       const element: Element = (Array.isArray(json) ? json : [json]).map((string) => this.stringOf(string));
-      if (element.length > ELEMENT_STRINGS_MAX) this.refuse('has an element with too many strings');
+      if (element.length > ELEMENT_STRINGS_MAX) this.reject('has an element with too many strings');
       if (!pieces.fits(element)) states.push({ ...key, ...pieces.take(false) });
       pieces.add(element);
     }
@@ -197,7 +197,7 @@ export class ExportReader {
 
   private keyOf(fields: Record<string, unknown>, known: ReadonlySet<string>): KeyFields {
     const unknown = Object.keys(fields).find((name) => !known.has(name));
-    if (unknown !== undefined) this.refuse(`has the unknown field ${JSON.stringify(unknown)}`);
+    if (unknown !== undefined) this.reject(`has the unknown field ${JSON.stringify(unknown)}`);
     return {
       database: this.numberOf(fields, 'database'),
       key: this.fieldBytesOf(fields, 'key'),
@@ -208,13 +208,13 @@ export class ExportReader {
   private numberOf(fields: Record<string, unknown>, name: string): number {
     const number = fields[name] ?? 0;
     if (typeof number === 'number' && Number.isSafeInteger(number) && number >= 0) return number;
-    return this.refuse(`must have a whole number in "${name}"`);
+    return this.reject(`must have a whole number in "${name}"`);
   }
 
   private fieldBytesOf(fields: Record<string, unknown>, name: string): Buffer {
     return (
       this.bytesOf(fields[name], fields[`${name}Base64`], name) ??
-      this.refuse(`must have either a string in "${name}" or Base64 in "${name}Base64"`)
+      this.reject(`must have either a string in "${name}" or Base64 in "${name}Base64"`)
     );
   }
 
@@ -222,19 +222,19 @@ export class ExportReader {
     const base64 = (json as { base64?: unknown } | null)?.base64;
     return (
       this.bytesOf(base64 === undefined ? json : undefined, base64, 'elements') ??
-      this.refuse('must have only strings or base64 objects in "elements"')
+      this.reject('must have only strings or base64 objects in "elements"')
     );
   }
 
   /** Returns null unless exactly one of `text` and `base64` is given and valid. */
   private bytesOf(text: unknown, base64: unknown, name: string): Buffer | null {
-    if (typeof text === 'string' && /\p{Cs}/u.test(text)) this.refuse(`has an unpaired surrogate in ${name}`);
+    if (typeof text === 'string' && /\p{Cs}/u.test(text)) this.reject(`has an unpaired surrogate in ${name}`);
     if (typeof text === 'string' && base64 === undefined) return Buffer.from(text);
     const bytes = typeof base64 === 'string' && text === undefined ? Buffer.from(base64, 'base64') : null;
     return bytes?.toString('base64') === base64 ? bytes : null;
   }
 
-  private refuse(problem: string): never {
+  private reject(problem: string): never {
     throw new MalformedExport(`line ${this.lineNumber} ${problem}`);
   }
 }

@@ -11,7 +11,7 @@ import {
   type Element,
 } from '../../base/index.js';
 import type { BulkClient, KeyState } from '../../client/index.js';
-import { keyIdOf, keyOfId } from './tally.js';
+import { keyIdOf, keyOfId } from './copy-counts.js';
 
 const KEYS_MAX = 10_000;
 /**

@@ -11,7 +11,7 @@
  * whose consumer groups may have changed are read on the same schedule.
  */
 import { GroupStreams, nameOf } from './group-streams.js';
-import type { SourceEntry } from './tally.js';
+import type { SourceEntry } from './copy-counts.js';
 import type { KeyPage, SlotRange, Target } from './target.js';
 
 /** While this many changed keys are waiting to be copied, the source pauses reading its feed of changes. */
@@ -138,7 +138,7 @@ export class Mirror {
     const { target } = this;
     // Keys that couldn't be copied aren't in the target, so a scan won't find them. Read them again to learn whether
     // the source has deleted them.
-    for (const { database, key } of target.tally.skippedKeys()) this.onChanged(database, key);
+    for (const { database, key } of target.counts.skippedKeys()) this.onChanged(database, key);
     if (target.isExclusive && (this.hasRead || !target.isEmpty))
       this.scans.set(`prune ${slots.firstSlot}`, this.scan(target.keysIn(slots), 'prune'));
     return target.isExclusive;

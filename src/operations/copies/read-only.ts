@@ -32,7 +32,7 @@ export function randomWriterToken(): number {
 
 /**
  * Stores the setting. Once this resolves, no shard applies writes from clients or from an earlier writer. `seen` is
- * what `readOnlyOf` returned. Rejects with REFUSED if the setting has changed since then.
+ * what `readOnlyOf` returned. Rejects with REJECTED if the setting has changed since then.
  */
 export async function becomeWriter(
   admin: AdminClient,
@@ -113,7 +113,7 @@ function textOf(setting: ReadOnlySetting | null): string {
 }
 
 function changedMeanwhile(): QuorateError {
-  return new QuorateError('REFUSED', 'another command changed the readOnly setting at the same time', {
+  return new QuorateError('REJECTED', 'another command changed the readOnly setting at the same time', {
     next: '`quorate status` shows whether the cluster is read-only, and why',
   });
 }

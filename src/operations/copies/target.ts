@@ -3,7 +3,7 @@ import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
 import { KEY_BYTES_MAX } from '../../kv/index.js';
 import type { KeySample } from './key-sample.js';
-import type { SourceEntry, Tally } from './tally.js';
+import type { SourceEntry, CopyCounts } from './copy-counts.js';
 
 /** The latest expiry time that a cluster accepts, in the year 144,683. Redis accepts later ones. */
 const EXPIRES_AT_MS_MAX = 2 ** 52;
@@ -53,7 +53,7 @@ export class Target {
 
   constructor(
     private readonly store: KeyStore,
-    readonly tally: Tally,
+    readonly counts: CopyCounts,
     private readonly options: TargetOptions,
   ) {
     this.isEmpty = options.isEmpty;
@@ -97,7 +97,7 @@ export class Target {
     const rejected = await this.send(states);
     for (const state of abandoned) await this.store.dropStaged(state);
     for (const { state, error } of rejected)
-      this.tally.skip(
+      this.counts.skip(
         { ...state, database: this.options.choice?.from ?? state.database },
         error.message,
         true,
@@ -147,10 +147,10 @@ export class Target {
     const state = { database, key, value, expiresAtMs, ...(piece && { piece }) };
     // A large collection arrives in pieces. Update the tally only when the last piece arrives.
     if (piece?.isLast === false) return mismatch === null ? state : null;
-    if (isExpired) this.tally.expired++;
-    if (isExpired || (value === null ? type === undefined : mismatch === null)) this.tally.unskip(entry);
-    else if (value !== null) this.tally.skip(entry, mismatch ?? '', true);
-    else this.tally.skip(entry, problem ?? `type ${type}`, problem !== undefined);
+    if (isExpired) this.counts.expired++;
+    if (isExpired || (value === null ? type === undefined : mismatch === null)) this.counts.unskip(entry);
+    else if (value !== null) this.counts.skip(entry, mismatch ?? '', true);
+    else this.counts.skip(entry, problem ?? `type ${type}`, problem !== undefined);
     if (mismatch !== null) return null;
     return isExpired || value === null ? { database, key, value: null, expiresAtMs } : state;
   }
@@ -163,7 +163,7 @@ export class Target {
     const failed = new Set(rejected.map(({ state }) => state));
     for (const state of states) {
       if (failed.has(state)) continue;
-      this.tally.add(state);
+      this.counts.add(state);
       this.options.sample?.add(state);
     }
     return rejected;

@@ -22,7 +22,7 @@ export function findInCluster(facts: Facts): Finding[] {
     ...findInMembers(cluster, facts),
     ...findInShards(cluster, facts),
     ...checkPlans(cluster),
-    ...findStuckHandOver(cluster),
+    ...findStuckSlotMigration(cluster),
     ...checkVersions(cluster),
     ...checkSettings(cluster, settings),
   ];
@@ -41,20 +41,20 @@ function checkPlans({ plans }: ClusterResponse): Finding[] {
     );
 }
 
-function findStuckHandOver({ plans }: ClusterResponse): Finding[] {
-  return plans.flatMap(({ id, kind, handOver }) => {
-    if (handOver === undefined || handOver.stalledMs < STUCK_MS) return [];
-    const { phase, stalledMs, note, isCommitted } = handOver;
+function findStuckSlotMigration({ plans }: ClusterResponse): Finding[] {
+  return plans.flatMap(({ id, kind, slotMigration }) => {
+    if (slotMigration === undefined || slotMigration.stalledMs < STUCK_MS) return [];
+    const { phase, stalledMs, note, isCommitted } = slotMigration;
     const what = `plan ${id} (${kind}) has made no progress for ${durationText(stalledMs)} in the ${phase} phase${note && `: ${note}`}`;
     if (phase === 'cleaning' || isCommitted)
       return problem(
-        'hand_over_stuck',
+        'slot_migration_stuck',
         what,
         'it will finish once both shards have a leader',
         'quorate shard list',
       );
     const next = 'it will continue once the cause is fixed. To cancel it and leave the keys where they are';
-    return problem('hand_over_stuck', what, next, `quorate plan abort ${id}`);
+    return problem('slot_migration_stuck', what, next, `quorate plan abort ${id}`);
   });
 }
 
@@ -235,8 +235,8 @@ function hasLeader(node: NodeFacts): boolean {
 }
 
 function joinHint(nodes: readonly NodeFacts[]): string {
-  const answering = nodes.find(({ status }) => status !== null);
-  return answering === undefined ? '' : ` (if addresses have changed, add --join ${answering.address})`;
+  const replying = nodes.find(({ status }) => status !== null);
+  return replying === undefined ? '' : ` (if addresses have changed, add --join ${replying.address})`;
 }
 
 /** Finds members that are down, partitioned, replaced by another node or not in use. */

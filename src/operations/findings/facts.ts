@@ -78,8 +78,8 @@ async function askNode(sources: FactSources, member: Member): Promise<NodeFacts>
   return { id, address: grpc, status, metrics: page === null ? null : new MetricsPage(page) };
 }
 
-async function orNull<T>(answer: Promise<T>): Promise<T | null> {
-  const result = await orFailure(answer);
+async function orNull<T>(reply: Promise<T>): Promise<T | null> {
+  const result = await orFailure(reply);
   return QuorateError.is(result) ? null : result;
 }
 

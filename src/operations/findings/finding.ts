@@ -25,7 +25,7 @@ export const FINDING_KINDS = [
   'shards_under_replicated',
   'ownership_differs',
   'plan_paused',
-  'hand_over_stuck',
+  'slot_migration_stuck',
   'upgrade_unfinished',
   'too_few_nodes',
   'too_few_replicas',

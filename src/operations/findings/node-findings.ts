@@ -99,12 +99,12 @@ function checkStatus(
 }
 
 function checkClients(id: number, metrics: MetricsPage): Finding[] {
-  const refused = metrics.sum('connections_rejected_total', 'reason="open_files"');
-  if (refused === 0) return [];
+  const rejected = metrics.sum('connections_rejected_total', 'reason="open_files"');
+  if (rejected === 0) return [];
   return [
     notice(
       'open_file_limit_low',
-      `node ${id}: ${count(refused, 'client connection')} rejected since startup because of the open file limit`,
+      `node ${id}: ${count(rejected, 'client connection')} rejected since startup because of the open file limit`,
       'raise its open file limit (`ulimit -n`), or look for clients that leak connections',
     ),
   ];

@@ -39,20 +39,24 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   return [...found, ...findOtherOwnership(cluster, nodes)];
 }
 
-/** The shard has no slots, and no hand-over (a transfer of keys between shards) is filling it. */
+/** The shard has no slots, and no slot migration (a transfer of keys between shards) is filling it. */
 function isEmptied(shard: ShardInfo, { plans }: ClusterResponse): boolean {
-  const isTarget = plans.some(({ handOver, endedMs }) => endedMs === 0 && handOver?.target === shard.id);
+  const isTarget = plans.some(
+    ({ slotMigration, endedMs }) => endedMs === 0 && slotMigration?.target === shard.id,
+  );
   return shard.id !== META_GROUP && !hasSlots(shard) && !isTarget;
 }
 
-/** Finds shards whose leader owns different slots than the map assigns, with no hand-over to explain it. */
+/** Finds shards whose leader owns different slots than the map assigns, with no slot migration to explain it. */
 function findOtherOwnership(
   { shards, plans, mapVersion }: ClusterResponse,
   nodes: readonly NodeFacts[],
 ): Finding[] {
-  const open = plans.find(({ handOver, endedMs }) => handOver !== undefined && endedMs === 0)?.handOver;
+  const open = plans.find(
+    ({ slotMigration, endedMs }) => slotMigration !== undefined && endedMs === 0,
+  )?.slotMigration;
   // `epoch` is the map version at which a shard got its current slots. Skip leaders whose epoch is above this map's
-  // version. Their slots come from a hand-over that started after the coordinator sent this map.
+  // version. Their slots come from a slot migration that started after the coordinator sent this map.
   const leaders = nodes
     .flatMap(replicasOn)
     .filter(({ role, ownership }) => role === 'leader' && (ownership?.epoch ?? 0) <= mapVersion);
@@ -68,7 +72,7 @@ function findOtherOwnership(
   if (differing.length === 0) return [];
   const what = `${namesOf(differing)}: the leader's slots don't match the shard map, so some keys are unavailable`;
   const next =
-    'this happens after `quorate recover-meta` on a replica that missed a hand-over. Start every node that you still have, and make sure that it can ' +
+    'this happens after `quorate recover-meta` on a replica that missed a slot migration. Start every node that you still have, and make sure that it can ' +
     "reach the coordinator. The map is then corrected from the newest copy. Don't remove nodes or recover shards before that";
   return [problem('ownership_differs', what, next, 'quorate node list')];
 }
@@ -165,8 +169,8 @@ function withFewReplicas(few: readonly ShardInfo[], { nodes, replicas }: Cluster
 /** Whether the shard's own nodes report that it has no leader. They notice this before the coordinator does. */
 function isUnserved({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): boolean {
   const homes = replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
-  const answering = nodes.filter((node) => homes.includes(node.id) && node.status?.nodeId === node.id);
-  return answering.length > 0 && answering.every((node) => unservedBy(node)?.includes(id) === true);
+  const replying = nodes.filter((node) => homes.includes(node.id) && node.status?.nodeId === node.id);
+  return replying.length > 0 && replying.every((node) => unservedBy(node)?.includes(id) === true);
 }
 
 /**

@@ -8,7 +8,7 @@ import { bytesText, count, durationText, shellWord } from '../text.js';
 import { nodesText, type Facts, type NodeFacts } from './facts.js';
 import { FINDING_KINDS, notice, problem, type Finding } from './finding.js';
 
-/** `AccessStatus` of node/access/node-access.ts. */
+/** `AccessStatus` of admin/access/node-access.ts. */
 interface Reported {
   readonly hasUsers: boolean;
   readonly isOpen: boolean;
@@ -156,15 +156,15 @@ export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
 const KEYS_NAMED_MAX = 8;
 
 /**
- * Finds stuck transactions. Only a transaction's home shard knows whether it committed. Returns one finding for each
- * home shard that other shards are waiting for.
+ * Finds stuck transactions. Only a transaction's primary shard knows whether it committed. Returns one finding for each
+ * primary shard that other shards are waiting for.
  */
 export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
-  return [...new Set(stuck.map(({ home }) => home))].map((home) => {
-    const parts = stuck.filter((part) => part.home === home);
+  return [...new Set(stuck.map(({ primary }) => primary))].map((primary) => {
+    const parts = stuck.filter((part) => part.primary === primary);
     const shards = [...new Set(parts.map(({ shard }) => shard))].sort((a, b) => a - b);
     const voters =
-      cluster?.shards.find(({ id }) => id === home)?.replicas.filter(({ isLearner }) => !isLearner) ?? [];
+      cluster?.shards.find(({ id }) => id === primary)?.replicas.filter(({ isLearner }) => !isLearner) ?? [];
     const away = voters
       .map(({ node }) => node)
       .filter((node) => cluster?.nodes.find(({ id }) => id === node)?.isAlive !== true);
@@ -172,11 +172,11 @@ export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
     const what =
       `transactions have kept keys in ${numbered('shard', shards)} locked for ${durationText(Math.max(...parts.map(({ ageMs }) => ageMs)))}, ` +
       `and commands on them fail with TRYAGAIN: ${lockedKeysText(parts)}. ` +
-      `Only shard ${home} knows whether the transactions committed, and ${isLost ? 'it has lost quorum' : "it isn't responding"}`;
+      `Only shard ${primary} knows whether the transactions committed, and ${isLost ? 'it has lost quorum' : "it isn't responding"}`;
     const next = isLost
-      ? `restart ${nodesText(away)}, which releases the locks and loses no data. If that is impossible, running \`quorate shard recover\` on shard ${home} also releases them, but may leave a transaction half applied. To see its replicas`
-      : `the locks are released as soon as shard ${home} has a leader that the other nodes can reach. Fix the other findings, and check that shard`;
-    return problem('transactions_stuck', what, next, `quorate shard show ${home}`);
+      ? `restart ${nodesText(away)}, which releases the locks and loses no data. If that is impossible, running \`quorate shard recover\` on shard ${primary} also releases them, but may leave a transaction half applied. To see its replicas`
+      : `the locks are released as soon as shard ${primary} has a leader that the other nodes can reach. Fix the other findings, and check that shard`;
+    return problem('transactions_stuck', what, next, `quorate shard show ${primary}`);
   });
 }
 
@@ -199,7 +199,7 @@ function lockedKeysText(parts: readonly StuckTransaction[]): string {
 }
 
 /**
- * Converts the cluster's advice (node/monitor/advice.ts) to findings. Kinds that only a newer build knows are omitted.
+ * Converts the cluster's advice (monitor/advice.ts) to findings. Kinds that only a newer build knows are omitted.
  */
 export function findAdvice({ advice }: Facts): Finding[] {
   return advice.flatMap(({ kind, subject, what, next, commands }) => {

@@ -1368,7 +1368,7 @@ export const CHECKPOINT_REQUEST: pb.JsonMessageType<CheckpointRequest> = /* @__P
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, timeoutMs: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
-const CHECKPOINT_OUTCOME_NAME = { written: 1, current: 2, empty: 3, refused: 4, unreachable: 5 } as const;
+const CHECKPOINT_OUTCOME_NAME = { written: 1, current: 2, empty: 3, rejected: 4, unreachable: 5 } as const;
 export type CheckpointOutcomeName = keyof typeof CHECKPOINT_OUTCOME_NAME;
 
 export interface CheckpointResponse {
@@ -1604,10 +1604,10 @@ export interface CatchUp {
   readonly sentBytes: number;
   readonly totalBytes: number;
   /** If the replica's node has been rejecting checkpoints for minutes, the reason that it gave. Otherwise empty. */
-  readonly refusal: string;
+  readonly rejection: string;
 }
 export const CATCH_UP: pb.JsonMessageType<CatchUp> = /* @__PURE__ */ pb.messageType({
-  create: (): CatchUp => ({ replica: 0, isReplicating: false, entriesBehind: 0, sentBytes: 0, totalBytes: 0, refusal: '' }),
+  create: (): CatchUp => ({ replica: 0, isReplicating: false, entriesBehind: 0, sentBytes: 0, totalBytes: 0, rejection: '' }),
   readField(m: pb.Draft<CatchUp>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.replica = r.expect(tag, 0).uint32(); return;
@@ -1615,7 +1615,7 @@ export const CATCH_UP: pb.JsonMessageType<CatchUp> = /* @__PURE__ */ pb.messageT
       case 3: m.entriesBehind = r.expect(tag, 0).uint64(); return;
       case 4: m.sentBytes = r.expect(tag, 0).uint64(); return;
       case 5: m.totalBytes = r.expect(tag, 0).uint64(); return;
-      case 6: m.refusal = r.expect(tag, 2).text(); return;
+      case 6: m.rejection = r.expect(tag, 2).text(); return;
       default: r.skip(tag);
     }
   },
@@ -1625,9 +1625,9 @@ export const CATCH_UP: pb.JsonMessageType<CatchUp> = /* @__PURE__ */ pb.messageT
     pb.writeUint64(w, 3, pb.clamp64(m.entriesBehind));
     pb.writeUint64(w, 4, pb.clamp64(m.sentBytes));
     pb.writeUint64(w, 5, pb.clamp64(m.totalBytes));
-    pb.writeString(w, 6, m.refusal);
+    pb.writeString(w, 6, m.rejection);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { replica: pb.SCALAR_SCHEMAS.uint32, isReplicating: pb.SCALAR_SCHEMAS.bool, entriesBehind: pb.SCALAR_SCHEMAS.uint64, sentBytes: pb.SCALAR_SCHEMAS.uint64, totalBytes: pb.SCALAR_SCHEMAS.uint64, refusal: pb.SCALAR_SCHEMAS.string }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { replica: pb.SCALAR_SCHEMAS.uint32, isReplicating: pb.SCALAR_SCHEMAS.bool, entriesBehind: pb.SCALAR_SCHEMAS.uint64, sentBytes: pb.SCALAR_SCHEMAS.uint64, totalBytes: pb.SCALAR_SCHEMAS.uint64, rejection: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
 export interface TraceKeyRequest {
@@ -1815,9 +1815,9 @@ export interface CutShard {
   readonly position: ShardAtCut;
   /** The node that led the shard. */
   readonly leader: number;
-  /** True if a running hand-over is about to give the shard its first slots. */
+  /** True if a running slot migration is about to give the shard its first slots. */
   readonly isFilling: boolean;
-  /** The cross-shard transactions that are prepared in this shard and already committed in their home shard. The home shard decides a transaction's outcome. Each ID has the form DRIVER-SEQUENCE, where DRIVER identifies the process that runs the transaction (see docs/decisions/0116-transactions-across-shards.md). */
+  /** The cross-shard transactions that are prepared in this shard and already committed in their primary shard. The primary shard decides a transaction's outcome. Each ID has the form DRIVER-SEQUENCE, where DRIVER identifies the process that runs the transaction (see docs/decisions/0116-transactions-across-shards.md). */
   readonly committed: readonly string[];
   readonly skipped: readonly CutSkipped[];
 }
@@ -1966,20 +1966,20 @@ export interface ShardAtRest {
   /** The cross-shard transactions that are prepared in this shard (`prepared`), and those whose commit is recorded in it (`commits`). Each is a transaction ID, as in CutShard. */
   readonly prepared: readonly string[];
   readonly commits: readonly string[];
-  /** The home shards of the prepared transactions. */
-  readonly homes: readonly number[];
-  /** True if the shard has an unsettled pop whose key now belongs to another shard. */
+  /** The primary shards of the prepared transactions. */
+  readonly primaries: readonly number[];
+  /** True if the shard has an unacknowledged pop whose key now belongs to another shard. */
   readonly hasForeignPops: boolean;
 }
 export const SHARD_AT_REST: pb.JsonMessageType<ShardAtRest> = /* @__PURE__ */ pb.messageType({
-  create: (): ShardAtRest => ({ position: SHARD_AT_CUT.create(), ownership: pb.EMPTY_BYTES, prepared: [], commits: [], homes: [], hasForeignPops: false }),
+  create: (): ShardAtRest => ({ position: SHARD_AT_CUT.create(), ownership: pb.EMPTY_BYTES, prepared: [], commits: [], primaries: [], hasForeignPops: false }),
   readField(m: pb.Draft<ShardAtRest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.position = pb.readMessage(r, tag, SHARD_AT_CUT, m.position); return;
       case 2: m.ownership = r.expect(tag, 2).view(); return;
       case 3: m.prepared = pb.append(m.prepared, r.expect(tag, 2).text()); return;
       case 4: m.commits = pb.append(m.commits, r.expect(tag, 2).text()); return;
-      case 5: m.homes = pb.readUint32List(r, tag, m.homes); return;
+      case 5: m.primaries = pb.readUint32List(r, tag, m.primaries); return;
       case 6: m.hasForeignPops = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
@@ -1989,10 +1989,10 @@ export const SHARD_AT_REST: pb.JsonMessageType<ShardAtRest> = /* @__PURE__ */ pb
     pb.writeBytes(w, 2, m.ownership);
     pb.writeStringList(w, 3, m.prepared);
     pb.writeStringList(w, 4, m.commits);
-    pb.writeUint32List(w, 5, m.homes);
+    pb.writeUint32List(w, 5, m.primaries);
     pb.writeBool(w, 6, m.hasForeignPops);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_AT_CUT.schema(use), ownership: pb.SCALAR_SCHEMAS.bytes, prepared: pb.listSchema(pb.SCALAR_SCHEMAS.string), commits: pb.listSchema(pb.SCALAR_SCHEMAS.string), homes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), hasForeignPops: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_AT_CUT.schema(use), ownership: pb.SCALAR_SCHEMAS.bytes, prepared: pb.listSchema(pb.SCALAR_SCHEMAS.string), commits: pb.listSchema(pb.SCALAR_SCHEMAS.string), primaries: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), hasForeignPops: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 /** This message is also the content of a backup's `meta` file. */
@@ -2396,7 +2396,7 @@ export const HOLD_REQUEST: pb.JsonMessageType<HoldRequest> = /* @__PURE__ */ pb.
 });
 
 export interface HoldResponse {
-  /** The ID of a hand-over plan that must finish before the restore can start, or 0 if there is none. If the plan has begun moving keys, the caller gets the hold but still has to wait for the plan. If the plan is waiting for earlier holds to end, the caller doesn't get the hold, so that new holds can't delay the plan forever. */
+  /** The ID of a slot migration plan that must finish before the restore can start, or 0 if there is none. If the plan has begun moving keys, the caller gets the hold but still has to wait for the plan. If the plan is waiting for earlier holds to end, the caller doesn't get the hold, so that new holds can't delay the plan forever. */
   readonly runningPlan: number;
   readonly mapVersion: number;
 }
@@ -2913,7 +2913,7 @@ export const SHARD_INFO_REPLICA: pb.JsonMessageType<ShardInfoReplica> = /* @__PU
 export interface PlanInfo {
   /** 0 in a dry run. */
   readonly id: number;
-  /** migrate, rebalance, drain, remove, replicas, repair, meta or recover. A plan with `hand_over` has one of these kinds instead: split, merge, move-slots or place. */
+  /** migrate, rebalance, drain, remove, replicas, repair, meta or recover. A plan with `slot_migration` has one of these kinds instead: split, merge, move-slots or place. */
   readonly kind: string;
   /** running, paused, aborting, done or aborted. */
   readonly state: string;
@@ -2926,10 +2926,10 @@ export interface PlanInfo {
   readonly endedMs: number;
   readonly moves: readonly MoveInfo[];
   /** Set if the plan moves keys between shards. Such a plan has no `moves`. */
-  readonly handOver?: HandOverInfo | undefined;
+  readonly slotMigration?: SlotMigrationInfo | undefined;
 }
 export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messageType({
-  create: (): PlanInfo => ({ id: 0, kind: '', state: '', node: 0, note: '', begunMs: 0, endedMs: 0, moves: [], handOver: undefined }),
+  create: (): PlanInfo => ({ id: 0, kind: '', state: '', node: 0, note: '', begunMs: 0, endedMs: 0, moves: [], slotMigration: undefined }),
   readField(m: pb.Draft<PlanInfo>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.id = r.expect(tag, 0).uint32(); return;
@@ -2940,7 +2940,7 @@ export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messag
       case 6: m.begunMs = r.expect(tag, 0).uint64(); return;
       case 7: m.endedMs = r.expect(tag, 0).uint64(); return;
       case 8: m.moves = pb.append(m.moves, pb.readMessage(r, tag, MOVE_INFO)); return;
-      case 9: m.handOver = pb.readMessage(r, tag, HAND_OVER_INFO, m.handOver); return;
+      case 9: m.slotMigration = pb.readMessage(r, tag, SLOT_MIGRATION_INFO, m.slotMigration); return;
       default: r.skip(tag);
     }
   },
@@ -2953,13 +2953,13 @@ export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messag
     pb.writeUint64(w, 6, pb.clamp64(m.begunMs));
     pb.writeUint64(w, 7, pb.clamp64(m.endedMs));
     pb.writeMessages(w, 8, MOVE_INFO, m.moves);
-    pb.writeMessage(w, 9, HAND_OVER_INFO, m.handOver, false);
+    pb.writeMessage(w, 9, SLOT_MIGRATION_INFO, m.slotMigration, false);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, kind: pb.SCALAR_SCHEMAS.string, state: pb.SCALAR_SCHEMAS.string, node: pb.SCALAR_SCHEMAS.uint32, note: pb.SCALAR_SCHEMAS.string, begunMs: pb.SCALAR_SCHEMAS.uint64, endedMs: pb.SCALAR_SCHEMAS.uint64, moves: pb.listSchema(MOVE_INFO.schema(use)), handOver: HAND_OVER_INFO.schema(use) }, [], ['handOver']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, kind: pb.SCALAR_SCHEMAS.string, state: pb.SCALAR_SCHEMAS.string, node: pb.SCALAR_SCHEMAS.uint32, note: pb.SCALAR_SCHEMAS.string, begunMs: pb.SCALAR_SCHEMAS.uint64, endedMs: pb.SCALAR_SCHEMAS.uint64, moves: pb.listSchema(MOVE_INFO.schema(use)), slotMigration: SLOT_MIGRATION_INFO.schema(use) }, [], ['slotMigration']),
 });
 
 /** A transfer of keys from one shard to another. */
-export interface HandOverInfo {
+export interface SlotMigrationInfo {
   /** waiting, creating, copying, cleaning or over. */
   readonly phase: string;
   /** Shard IDs. Both are 0 in a `place` plan, because gathering the keys of a prefix or database in one shard can involve all shards. In a dry run of a split, `target` is 0. */
@@ -2975,7 +2975,7 @@ export interface HandOverInfo {
   readonly isForced: boolean;
   /** How many times the copy has been started. */
   readonly attempts: number;
-  /** What the hand-over is waiting for, or why the last attempt failed. May be empty. */
+  /** What the slot migration is waiting for, or why the last attempt failed. May be empty. */
   readonly note: string;
   /** The estimated amount to copy, or 0 if unknown. In a dry run, `total_bytes` is the memory that the keys use. */
   readonly totalKeys: number;
@@ -2988,9 +2988,9 @@ export interface HandOverInfo {
   /** How long a running plan has gone without progress. */
   readonly stalledMs: number;
 }
-export const HAND_OVER_INFO: pb.JsonMessageType<HandOverInfo> = /* @__PURE__ */ pb.messageType({
-  create: (): HandOverInfo => ({ phase: '', source: 0, target: 0, firstSlot: 0, lastSlot: 0, nodes: [], isCommitted: false, isForced: false, attempts: 0, note: '', totalKeys: 0, totalBytes: 0, sentKeys: 0, sentBytes: 0, pausedMs: 0, stalledMs: 0 }),
-  readField(m: pb.Draft<HandOverInfo>, r: pb.WireReader, tag: number) {
+export const SLOT_MIGRATION_INFO: pb.JsonMessageType<SlotMigrationInfo> = /* @__PURE__ */ pb.messageType({
+  create: (): SlotMigrationInfo => ({ phase: '', source: 0, target: 0, firstSlot: 0, lastSlot: 0, nodes: [], isCommitted: false, isForced: false, attempts: 0, note: '', totalKeys: 0, totalBytes: 0, sentKeys: 0, sentBytes: 0, pausedMs: 0, stalledMs: 0 }),
+  readField(m: pb.Draft<SlotMigrationInfo>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.phase = r.expect(tag, 2).text(); return;
       case 2: m.source = r.expect(tag, 0).uint32(); return;
@@ -3011,7 +3011,7 @@ export const HAND_OVER_INFO: pb.JsonMessageType<HandOverInfo> = /* @__PURE__ */ 
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<HandOverInfo>) {
+  writeFields(w: pb.WireWriter, m: Partial<SlotMigrationInfo>) {
     pb.writeString(w, 1, m.phase);
     pb.writeUint32(w, 2, pb.clamp32(m.source));
     pb.writeUint32(w, 3, pb.clamp32(m.target));
@@ -3379,20 +3379,20 @@ export interface ManageResponse {
   readonly problems: readonly string[];
   /** Descriptions of what will be lost if the plan runs. */
   readonly losses?: readonly string[] | undefined;
-  /** In a dry run of a hand-over, the reasons why the cluster would currently reject it. */
-  readonly refusals?: readonly string[] | undefined;
+  /** In a dry run of a slot migration, the reasons why the cluster would currently reject it. */
+  readonly rejections?: readonly string[] | undefined;
   /** For a split into more than two parts, the splits that the client should request next, in order. */
-  readonly later?: readonly HandOverInfo[] | undefined;
+  readonly later?: readonly SlotMigrationInfo[] | undefined;
 }
 export const MANAGE_RESPONSE: pb.JsonMessageType<ManageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): ManageResponse => ({ plan: null, problems: [], losses: undefined, refusals: undefined, later: undefined }),
+  create: (): ManageResponse => ({ plan: null, problems: [], losses: undefined, rejections: undefined, later: undefined }),
   readField(m: pb.Draft<ManageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.plan = pb.readMessage(r, tag, PLAN_INFO, m.plan); return;
       case 2: m.problems = pb.append(m.problems, r.expect(tag, 2).text()); return;
       case 3: m.losses = pb.append(m.losses, r.expect(tag, 2).text()); return;
-      case 4: m.refusals = pb.append(m.refusals, r.expect(tag, 2).text()); return;
-      case 5: m.later = pb.append(m.later, pb.readMessage(r, tag, HAND_OVER_INFO)); return;
+      case 4: m.rejections = pb.append(m.rejections, r.expect(tag, 2).text()); return;
+      case 5: m.later = pb.append(m.later, pb.readMessage(r, tag, SLOT_MIGRATION_INFO)); return;
       default: r.skip(tag);
     }
   },
@@ -3400,10 +3400,10 @@ export const MANAGE_RESPONSE: pb.JsonMessageType<ManageResponse> = /* @__PURE__ 
     pb.writeMessage(w, 1, PLAN_INFO, m.plan, true);
     pb.writeStringList(w, 2, m.problems);
     pb.writeStringList(w, 3, m.losses);
-    pb.writeStringList(w, 4, m.refusals);
-    pb.writeMessages(w, 5, HAND_OVER_INFO, m.later);
+    pb.writeStringList(w, 4, m.rejections);
+    pb.writeMessages(w, 5, SLOT_MIGRATION_INFO, m.later);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { plan: { ...PLAN_INFO.schema(use), nullable: true }, problems: pb.listSchema(pb.SCALAR_SCHEMAS.string), losses: pb.listSchema(pb.SCALAR_SCHEMAS.string), refusals: pb.listSchema(pb.SCALAR_SCHEMAS.string), later: pb.listSchema(HAND_OVER_INFO.schema(use)) }, [], ['losses', 'refusals', 'later']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { plan: { ...PLAN_INFO.schema(use), nullable: true }, problems: pb.listSchema(pb.SCALAR_SCHEMAS.string), losses: pb.listSchema(pb.SCALAR_SCHEMAS.string), rejections: pb.listSchema(pb.SCALAR_SCHEMAS.string), later: pb.listSchema(SLOT_MIGRATION_INFO.schema(use)) }, [], ['losses', 'rejections', 'later']),
 });
 
 export interface EventsRequest {
@@ -4051,10 +4051,10 @@ export const TRANSACTIONS_RESPONSE: pb.JsonMessageType<TransactionsResponse> = /
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { stuck: pb.listSchema(STUCK_TRANSACTION.schema(use)), stuckTotal: pb.SCALAR_SCHEMAS.uint32, conflicts: pb.SCALAR_SCHEMAS.uint64, windowMs: pb.SCALAR_SCHEMAS.uint64, contended: pb.listSchema(CONTENDED_KEY.schema(use)), silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
 });
 
-/** One shard's part of a transaction. Its keys stay locked until the shard gets the outcome from `home`, the shard that records whether the transaction committed. */
+/** One shard's part of a transaction. Its keys stay locked until the shard gets the outcome from `primary`, the shard that records whether the transaction committed. */
 export interface StuckTransaction {
   readonly shard: number;
-  readonly home: number;
+  readonly primary: number;
   /** How long the shard's current leader has been tracking the transaction. */
   readonly ageMs: number;
   /** True if the transaction locks all of the shard's keys, as FLUSHALL does. */
@@ -4064,11 +4064,11 @@ export interface StuckTransaction {
   readonly keys: readonly Uint8Array[];
 }
 export const STUCK_TRANSACTION: pb.JsonMessageType<StuckTransaction> = /* @__PURE__ */ pb.messageType({
-  create: (): StuckTransaction => ({ shard: 0, home: 0, ageMs: 0, isWholeShard: false, keyCount: 0, keys: [] }),
+  create: (): StuckTransaction => ({ shard: 0, primary: 0, ageMs: 0, isWholeShard: false, keyCount: 0, keys: [] }),
   readField(m: pb.Draft<StuckTransaction>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.shard = r.expect(tag, 0).uint32(); return;
-      case 2: m.home = r.expect(tag, 0).uint32(); return;
+      case 2: m.primary = r.expect(tag, 0).uint32(); return;
       case 3: m.ageMs = r.expect(tag, 0).uint64(); return;
       case 4: m.isWholeShard = r.expect(tag, 0).bool(); return;
       case 5: m.keyCount = r.expect(tag, 0).uint32(); return;
@@ -4078,13 +4078,13 @@ export const STUCK_TRANSACTION: pb.JsonMessageType<StuckTransaction> = /* @__PUR
   },
   writeFields(w: pb.WireWriter, m: Partial<StuckTransaction>) {
     pb.writeUint32(w, 1, pb.clamp32(m.shard));
-    pb.writeUint32(w, 2, pb.clamp32(m.home));
+    pb.writeUint32(w, 2, pb.clamp32(m.primary));
     pb.writeUint64(w, 3, pb.clamp64(m.ageMs));
     pb.writeBool(w, 4, m.isWholeShard);
     pb.writeUint32(w, 5, pb.clamp32(m.keyCount));
     pb.writeBytesList(w, 6, m.keys);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shard: pb.SCALAR_SCHEMAS.uint32, home: pb.SCALAR_SCHEMAS.uint32, ageMs: pb.SCALAR_SCHEMAS.uint64, isWholeShard: pb.SCALAR_SCHEMAS.bool, keyCount: pb.SCALAR_SCHEMAS.uint32, keys: pb.listSchema(pb.SCALAR_SCHEMAS.bytes) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shard: pb.SCALAR_SCHEMAS.uint32, primary: pb.SCALAR_SCHEMAS.uint32, ageMs: pb.SCALAR_SCHEMAS.uint64, isWholeShard: pb.SCALAR_SCHEMAS.bool, keyCount: pb.SCALAR_SCHEMAS.uint32, keys: pb.listSchema(pb.SCALAR_SCHEMAS.bytes) }, [], []),
 });
 
 export interface ContendedKey {
@@ -4834,8 +4834,8 @@ export const CONTROL_SERVICE = {
   /** Sent to the meta group's leader. BackupDone records a completed backup. ArchiveProgress records the latest cut of an archive (a continuous backup). */
   backupDone: { path: '/quorate.v1.Control/BackupDone', request: LAST_BACKUP, response: BACKUP_DONE_RESPONSE },
   archiveProgress: { path: '/quorate.v1.Control/ArchiveProgress', request: ARCHIVED_CUT, response: BACKUP_DONE_RESPONSE },
-  /** Sent to the meta group's leader. Takes, renews or releases a hold. A restore uses a hold to delay hand-overs, which are splits, merges and other moves of keys between shards. See docs/decisions/0115-changing-shards.md. */
-  holdHandOvers: { path: '/quorate.v1.Control/HoldHandOvers', request: HOLD_REQUEST, response: HOLD_RESPONSE },
+  /** Sent to the meta group's leader. Takes, renews or releases a hold. A restore uses a hold to delay slot migrations, which are splits, merges and other moves of keys between shards. See docs/decisions/0115-changing-shards.md. */
+  holdSlotMigrations: { path: '/quorate.v1.Control/HoldSlotMigrations', request: HOLD_REQUEST, response: HOLD_RESPONSE },
   /** Reads the state of a restore on any node, or changes it on the meta group's leader. */
   restoreState: { path: '/quorate.v1.Control/RestoreState', request: RESTORE_STATE_REQUEST, response: RESTORE_STATE_RESPONSE },
   /** Sent to a shard's leader. Counts, writes or deletes the shard's keys. */

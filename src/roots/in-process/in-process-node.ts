@@ -23,7 +23,8 @@ import {
   type ErrorReason,
   type FatalReason,
 } from '../../base/index.js';
-import { createNode, type Node, type NodePorts, type NodeStatus } from '../../node/index.js';
+import { createNode, type Node, type NodePorts } from '../../node/index.js';
+import { type NodeStatus } from '../../membership/index.js';
 import type { Clock, LogFields, Logger } from '../../ports/index.js';
 import { JOIN_TOKEN_VARIABLE, type LoadedSettings, type NodeSettings } from '../../settings/index.js';
 import { createNodePorts, resolveMemory, stopMsMaxOf } from '../node-ports.js';
@@ -41,7 +42,7 @@ const CODES: Readonly<Record<FatalReason, ErrorReason>> = {
   port_in_use: 'UNAVAILABLE',
   internal: 'INTERNAL',
   disk: 'UNAVAILABLE',
-  refused: 'REFUSED',
+  rejected: 'REJECTED',
 };
 
 export interface InProcessNodeDeps {
@@ -73,7 +74,7 @@ export class InProcessNode {
   private readonly node: Node;
   private onEnded: (failure: QuorateError | null) => void = () => undefined;
 
-  /** Throws INVALID_ARGUMENT if the certificates can't be used, and REFUSED if the data directory is in use. */
+  /** Throws INVALID_ARGUMENT if the certificates can't be used, and REJECTED if the data directory is in use. */
   constructor(
     loaded: LoadedSettings,
     { clock, log, joinToken, changePorts, onClusterLost }: InProcessNodeDeps,
@@ -200,12 +201,12 @@ function loggerOver(log: (entry: LogEntry) => void, lowest: LogEntry['level'], s
 const IN_USE = Symbol.for('quorate.dataDirectoriesInUse');
 const inUse = ((globalThis as { [IN_USE]?: Set<string> })[IN_USE] ??= new Set<string>());
 
-/** Returns the function that frees the directory. Throws REFUSED if it is in use. */
+/** Returns the function that frees the directory. Throws REJECTED if it is in use. */
 function claimDataDirectory(directory: string): () => void {
   const real = withoutLinks(path.resolve(directory));
   if (inUse.has(real)) {
     const message = `the data directory ${directory} is in use by another node in this process; stop that node first`;
-    throw new QuorateError('REFUSED', message, { reason: 'refused' });
+    throw new QuorateError('REJECTED', message, { reason: 'rejected' });
   }
   inUse.add(real);
   return () => void inUse.delete(real);

@@ -294,10 +294,10 @@ function guardRpc(handlers: RpcHandlers, life: Lifetime): RpcHandlers {
     ready: () => life.run(handlers.ready, false),
     alive: () => life.run(handlers.alive, false),
     needsLogin: (caller) => life.run(() => handlers.needsLogin(caller), true),
-    ...(handlers.answerHello && { answerHello: life.guard(handlers.answerHello) }),
+    ...(handlers.replyToHello && { replyToHello: life.guard(handlers.replyToHello) }),
     logIn: life.guard((caller, authorization, done) =>
-      handlers.logIn(caller, authorization, ({ refusal, control, cache }) =>
-        done({ refusal, control: life.guard(control), cache: guardCache(cache, life) }),
+      handlers.logIn(caller, authorization, ({ rejection, control, cache }) =>
+        done({ rejection, control: life.guard(control), cache: guardCache(cache, life) }),
       ),
     ),
   };

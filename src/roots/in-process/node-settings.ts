@@ -4,9 +4,15 @@
  * data directory.
  */
 import { QuorateError } from '../../base/index.js';
-import { flattenSettings, loadSettings, tlsOfListener, tlsOfResp } from '../../settings/index.js';
-import type { LoadedSettings, NodeSettings } from '../../settings/index.js';
-import { advertisedAddress } from '../../node/index.js';
+import {
+  flattenSettings,
+  loadSettings,
+  tlsOfListener,
+  tlsOfResp,
+  type LoadedSettings,
+  type NodeSettings,
+} from '../../settings/index.js';
+import { advertisedAddress } from '../../membership/index.js';
 import type { NodeUrls, Settings } from './options.js';
 
 /** Later layers override earlier ones. Throws INVALID_ARGUMENT with a list of all problems. */

@@ -68,14 +68,14 @@ export function createSessionStore<Store extends BaseStore>(
     }
 
     get(id: string, callback: Callback<object | null>): void {
-      answer(callback, async () => {
+      reply(callback, async () => {
         const text = await cache.get(prefix + id, { as: 'string' });
         return text === undefined ? null : parse(id, text);
       });
     }
 
     set(id: string, session: SessionWithCookie, callback?: Callback): void {
-      answer(callback, async () => {
+      reply(callback, async () => {
         const write = storedIds.get(session) === id ? 'setIfPresent' : 'set';
         await cache[write](prefix + id, JSON.stringify(session), { ttl: ttlOf(session) });
         storedIds.set(session, id);
@@ -83,15 +83,15 @@ export function createSessionStore<Store extends BaseStore>(
     }
 
     touch(id: string, session: SessionWithCookie, callback?: Callback): void {
-      answer(callback, async () => void (await cache.touch(prefix + id, ttlOf(session))));
+      reply(callback, async () => void (await cache.touch(prefix + id, ttlOf(session))));
     }
 
     destroy(id: string, callback?: Callback): void {
-      answer(callback, async () => void (await cache.delete(prefix + id)));
+      reply(callback, async () => void (await cache.delete(prefix + id)));
     }
 
     all(callback: Callback<Record<string, object>>): void {
-      answer(callback, async () => {
+      reply(callback, async () => {
         const sessions = new Map<string, object>();
         for await (const [id, text] of entriesOf(cache, prefix)) sessions.set(id, parse(id, text));
         return Object.fromEntries(sessions);
@@ -99,7 +99,7 @@ export function createSessionStore<Store extends BaseStore>(
     }
 
     length(callback: Callback<number>): void {
-      answer(callback, async () => {
+      reply(callback, async () => {
         let count = 0;
         for await (const _id of keysOf(cache, prefix)) count++;
         return count;
@@ -107,7 +107,7 @@ export function createSessionStore<Store extends BaseStore>(
     }
 
     clear(callback?: Callback): void {
-      answer(callback, async () => void (await cache.deletePrefix(prefix)));
+      reply(callback, async () => void (await cache.deletePrefix(prefix)));
     }
   }
 
@@ -119,7 +119,7 @@ export function createSessionStore<Store extends BaseStore>(
  * Runs the callback outside the promise chain, so that anything it throws is an uncaught exception, as with any
  * callback.
  */
-function answer<T>(callback: Callback<T> | undefined, work: () => Promise<T>): void {
+function reply<T>(callback: Callback<T> | undefined, work: () => Promise<T>): void {
   work().then(
     (result) => queueMicrotask(() => callback?.(null, result)),
     (error: unknown) => queueMicrotask(() => callback?.(error)),

@@ -55,9 +55,9 @@ export class FileReceiver implements CheckpointReceiver {
 
   write(offset: number, bytes: Uint8Array, done: Done): void {
     assert(!this.busy, 'got a checkpoint chunk while another is being written');
-    const refusal = this.refusalOf(offset, bytes.length);
-    if (refusal) {
-      this.deps.timers.soon(() => done(refusal));
+    const rejection = this.rejectionOf(offset, bytes.length);
+    if (rejection) {
+      this.deps.timers.soon(() => done(rejection));
       return;
     }
     const copy = this.copy(bytes);
@@ -116,13 +116,13 @@ export class FileReceiver implements CheckpointReceiver {
     this.suspend();
   }
 
-  private refusalOf(offset: number, length: number): StorageError | null {
-    const refuse = (what: string): StorageError => new StorageError('BAD_TRANSFER', what);
+  private rejectionOf(offset: number, length: number): StorageError | null {
+    const reject = (what: string): StorageError => new StorageError('BAD_TRANSFER', what);
     if (this.state !== 'open' || this.suspended) return aborted();
-    if (offset !== this.position) return refuse(`got a chunk at offset ${offset}, expected ${this.position}`);
+    if (offset !== this.position) return reject(`got a chunk at offset ${offset}, expected ${this.position}`);
     const { bytes } = this.deps.transfer;
     if (offset + length > bytes)
-      return refuse(`chunk ends at ${offset + length}, beyond the announced ${bytes} bytes`);
+      return reject(`chunk ends at ${offset + length}, beyond the announced ${bytes} bytes`);
     return null;
   }
 

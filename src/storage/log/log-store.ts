@@ -159,8 +159,8 @@ export class NodeLogStore implements LogStore {
     if (this.lost.clear()) this.putNodeValue(VALUE_LOST, this.lost.encode());
   }
 
-  refuseLostReplica(group: GroupId, replica: ReplicaId): void {
-    if (this.lost.refuse(group, replica)) this.putNodeValue(VALUE_LOST, this.lost.encode());
+  rejectLostReplica(group: GroupId, replica: ReplicaId): void {
+    if (this.lost.reject(group, replica)) this.putNodeValue(VALUE_LOST, this.lost.encode());
   }
 
   removeGroup(group: GroupId): void {

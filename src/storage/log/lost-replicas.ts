@@ -17,7 +17,7 @@ const VERSION = 1;
 const ALL_OTHERS: GroupId = 0xffffffff;
 
 export class LostReplicas {
-  private constructor(private readonly refused: Map<GroupId, ReplicaId> | null) {}
+  private constructor(private readonly rejected: Map<GroupId, ReplicaId> | null) {}
 
   /** Decodes the stored value, which is undefined if the log has never lost data. */
   static from(value: Uint8Array | undefined): LostReplicas {
@@ -28,9 +28,9 @@ export class LostReplicas {
       throw new RangeError(
         `the lost replica record has version ${version}, but this build reads version ${VERSION}`,
       );
-    const refused = new Map<GroupId, ReplicaId>();
-    while (r.remaining > 0) refused.set(r.u32(), r.u32());
-    return new LostReplicas(refused);
+    const rejected = new Map<GroupId, ReplicaId>();
+    while (r.remaining > 0) rejected.set(r.u32(), r.u32());
+    return new LostReplicas(rejected);
   }
 
   /**
@@ -43,12 +43,12 @@ export class LostReplicas {
 
   /** Whether the log has ever lost batches. */
   get isPossible(): boolean {
-    return this.refused !== null;
+    return this.rejected !== null;
   }
 
   has(group: GroupId, replica: ReplicaId): boolean {
-    if (this.refused === null) return false;
-    return replica <= (this.refused.get(group) ?? this.refused.get(ALL_OTHERS) ?? Infinity);
+    if (this.rejected === null) return false;
+    return replica <= (this.rejected.get(group) ?? this.rejected.get(ALL_OTHERS) ?? Infinity);
   }
 
   /**
@@ -56,22 +56,22 @@ export class LostReplicas {
    * lost.
    */
   clear(): boolean {
-    this.refused?.clear();
-    this.refused?.set(ALL_OTHERS, 0);
-    return this.refused !== null;
+    this.rejected?.clear();
+    this.rejected?.set(ALL_OTHERS, 0);
+    return this.rejected !== null;
   }
 
   /** Records a rejection. Returns false if the replica was already rejected. */
-  refuse(group: GroupId, replica: ReplicaId): boolean {
-    if (this.refused === null || replica <= (this.refused.get(group) ?? 0)) return false;
-    this.refused.set(group, replica);
+  reject(group: GroupId, replica: ReplicaId): boolean {
+    if (this.rejected === null || replica <= (this.rejected.get(group) ?? 0)) return false;
+    this.rejected.set(group, replica);
     return true;
   }
 
   encode(): Uint8Array {
     const w = new ByteWriter(64);
     w.u8(VERSION);
-    for (const [group, replica] of this.refused ?? []) {
+    for (const [group, replica] of this.rejected ?? []) {
       w.u32(group);
       w.u32(replica);
     }

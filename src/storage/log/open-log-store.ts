@@ -165,8 +165,8 @@ class Opening {
     const found = { state: this.stateFound, journal: this.journalFound, watermark: this.watermarkFound };
     this.runs = new RunTable(this.state, this.generations, crc32, logSizes.journalBytes / 2);
     const recovery = new LogRecovery(found, this.state, this.runs, crc32);
-    const { refusal } = recovery;
-    if (refusal !== null) return done(refusal);
+    const { rejection } = recovery;
+    if (rejection !== null) return done(rejection);
     const finish = (bootId: string): void =>
       this.generations.verify(recovery.firstIndexToVerify, (error, damaged) => {
         if (error) return done(error);

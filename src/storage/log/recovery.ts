@@ -58,7 +58,7 @@ export interface LogFound {
   readonly watermark: WatermarkFound;
 }
 
-/** Usage: construct it, check `refusal`, verify the entries, and call `finish`. */
+/** Usage: construct it, check `rejection`, verify the entries, and call `finish`. */
 export class LogRecovery {
   private readonly reader: RecordReader;
   private readonly groups = new Map<GroupId, GroupRecovery>();
@@ -94,7 +94,7 @@ export class LogRecovery {
    * The error that prevents the node from starting, or null. These are the problems that replacing the node's replicas
    * wouldn't fix.
    */
-  get refusal(): StorageError | null {
+  get rejection(): StorageError | null {
     const { state, watermark } = this.found;
     if (state.isEmpty && watermark.kind === 'batch' && watermark.batch > 0)
       return new StorageError(

@@ -7,7 +7,7 @@ import { readCommandLine, type CommandLine } from '../../../chaos/options.js';
 import { reportOf } from '../../../chaos/report/report.js';
 import { summaryOf } from '../../../chaos/report/summary.js';
 import { runChaos } from '../../../chaos/run.js';
-import { judge } from '../../../chaos/verdict/judge.js';
+import { checkRun } from '../../../chaos/verdict/check-run.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { TEST_SEED } from '../../support/runner/test-seed.js';
 
@@ -32,7 +32,7 @@ it(
     // These are counts rather than rates, because the duration depends on the seed and the machine's load.
     const atLeast = { faults: 4, acknowledged: 3000 };
     const run = await runChaos(sandbox, { ...options, faults, atLeast, note: (line) => notes.push(line) });
-    const report = reportOf(run, judge(run));
+    const report = reportOf(run, checkRun(run));
     // One power cut may take half of such a short run, so the harness's own writes and reads count here too.
     const checks = report.checks.filter(({ name }) => name !== 'enough');
     const problems = checks.flatMap((check) => check.problems);

@@ -14,8 +14,8 @@ beforeEach(() => {
 afterEach(() => sandbox.close());
 
 it('E50 E51 a node killed during a checkpoint has every acknowledged write after a restart', async () => {
-  const tally = await killDuringCheckpoints(sandbox, ROUNDS);
-  expect(tally.rounds).toBe(ROUNDS);
-  expect(tally.files, 'checkpoints were there').toBeGreaterThan(0);
-  expect(tally.acknowledged).toBeGreaterThan(200 * ROUNDS);
+  const counts = await killDuringCheckpoints(sandbox, ROUNDS);
+  expect(counts.rounds).toBe(ROUNDS);
+  expect(counts.files, 'checkpoints were there').toBeGreaterThan(0);
+  expect(counts.acknowledged).toBeGreaterThan(200 * ROUNDS);
 });

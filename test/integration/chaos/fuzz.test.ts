@@ -52,15 +52,12 @@ it('a seed gives the same inputs again, and another seed gives others', () => {
 
 it('inputs for RESP and HTTP do no harm, and leave nothing behind', async () => {
   await fuzzer.playRound(sources.resp, 1);
-  let answers = '';
-  const isAnswered = (received: Buffer): boolean => (answers += received.toString('latin1')) === '';
-  await fuzzer.playRound(
-    { ...sources.http, draw: (prng) => ({ ...sources.http.draw(prng), isAnswered }) },
-    1,
-  );
+  let replies = '';
+  const hasReply = (received: Buffer): boolean => (replies += received.toString('latin1')) === '';
+  await fuzzer.playRound({ ...sources.http, draw: (prng) => ({ ...sources.http.draw(prng), hasReply }) }, 1);
   // Some inputs get past the API's login and schemas, and some don't.
-  expect(answers).toMatch(/200 OK\r\nquorate-correlation-id(.+\r\n)*content-type: application\/json/);
-  expect(answers).toContain('"code":"INVALID_ARGUMENT"');
+  expect(replies).toMatch(/200 OK\r\nquorate-correlation-id(.+\r\n)*content-type: application\/json/);
+  expect(replies).toContain('"code":"INVALID_ARGUMENT"');
   await fuzzer.checkGrowth();
 });
 

@@ -32,7 +32,7 @@ it.for([1, 8])(
     });
     const onCollections = TYPE_NAMES.flatMap((type) => [...generatorsOf(type).keys()]);
     const missing = (): string[] =>
-      onCollections.filter((name) => !names.includes(name) || !comparison.answered.has(name));
+      onCollections.filter((name) => !names.includes(name) || !comparison.replied.has(name));
     for (let seed = 1; seed <= SEEDS || (seed <= SEEDS_MAX && missing().length > 0); seed++)
       await fc.assert(property, { seed, numRuns: STREAMS_PER_SEED });
     expect(missing()).toEqual([]);

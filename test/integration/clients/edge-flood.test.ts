@@ -43,7 +43,7 @@ async function timedOut(): Promise<number> {
 }
 
 /** Writes until stopped, and counts the replies by their first word. */
-async function flood(address: string, name: string, answers: Map<string, number>): Promise<void> {
+async function flood(address: string, name: string, responses: Map<string, number>): Promise<void> {
   const client = await RespClient.connect(address);
   for (let round = 0; round < ROUNDS; round++) {
     const replies = await Promise.all(
@@ -51,7 +51,7 @@ async function flood(address: string, name: string, answers: Map<string, number>
     );
     for (const reply of replies) {
       const word = reply instanceof ReplyError ? (reply.text.split(' ', 1)[0] ?? '') : String(reply);
-      answers.set(word, (answers.get(word) ?? 0) + 1);
+      responses.set(word, (responses.get(word) ?? 0) + 1);
     }
   }
   client.close();
@@ -66,15 +66,17 @@ it(
       timedOut: await timedOut(),
       forwards: await figureOf(entry, 'quorate_forward_total'),
     };
-    const answers = new Map<string, number>();
-    await Promise.all(Array.from({ length: CONNECTIONS }, (_, i) => flood(entry.resp, `flood${i}`, answers)));
-    console.log(`flood: ${[...answers].map(([word, count]) => `${count} ${word}`).join(', ')}`);
-    const total = [...answers.values()].reduce((sum, count) => sum + count, 0);
+    const responses = new Map<string, number>();
+    await Promise.all(
+      Array.from({ length: CONNECTIONS }, (_, i) => flood(entry.resp, `flood${i}`, responses)),
+    );
+    console.log(`flood: ${[...responses].map(([word, count]) => `${count} ${word}`).join(', ')}`);
+    const total = [...responses.values()].reduce((sum, count) => sum + count, 0);
     expect(total).toBe(CONNECTIONS * PIPELINED * ROUNDS);
     // The only acceptable errors are retryable ones and unknown outcomes (a leadership transfer may be in progress).
     const honest = ['OK', 'TRYAGAIN', 'CLUSTERDOWN', 'OUTCOMEUNKNOWN'];
-    for (const word of answers.keys()) expect(honest).toContain(word);
-    expect(answers.get('OK') ?? 0).toBeGreaterThan(total / 2);
+    for (const word of responses.keys()) expect(honest).toContain(word);
+    expect(responses.get('OK') ?? 0).toBeGreaterThan(total / 2);
     // Other nodes lead most of the shards, so most commands were forwarded.
     expect((await figureOf(entry, 'quorate_forward_total')) - before.forwards).toBeGreaterThan(total / 4);
     expect(before.timedOut).toBeGreaterThan(0); // the first elections count too, which shows that this is the right metric

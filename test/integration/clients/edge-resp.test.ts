@@ -181,16 +181,16 @@ describe('a live RESP port', () => {
     expect(peakBytes - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
     expect((await figureOf(node, 'quorate_connections_cut_off_total', 'output')) - beforeCuts).toBe(10);
     // Each client received a truncated prefix of the correct reply, and nothing else.
-    const answer = Buffer.from(`$${MIB}\r\n${value}\r\n`);
+    const reply = Buffer.from(`$${MIB}\r\n${value}\r\n`);
     for (const client of slow) {
       client.read();
       client.socket.resume();
     }
     await until(() => slow.every((client) => client.isClosed), 'the slow ones see it');
     for (const { received } of slow) {
-      for (let at = 0; at < received.length; at += answer.length) {
-        const part = received.subarray(at, at + answer.length);
-        expect(part.equals(answer.subarray(0, part.length))).toBe(true);
+      for (let at = 0; at < received.length; at += reply.length) {
+        const part = received.subarray(at, at + reply.length);
+        expect(part.equals(reply.subarray(0, part.length))).toBe(true);
       }
     }
   });
@@ -250,8 +250,8 @@ describe('a live RESP port', () => {
         });
       });
     });
-    const answers = await Promise.all(storm);
-    const count = (text: string): number => answers.filter((answer) => answer === text).length;
+    const replies = await Promise.all(storm);
+    const count = (text: string): number => replies.filter((reply) => reply === text).length;
     const told = count('-ERR max number of clients reached\r\n');
     // A connection that is rejected while its PING is in flight may be reset before it reads the error.
     expect(count('+PONG\r\n') + told + count('')).toBe(2000);
@@ -274,16 +274,16 @@ describe('a live RESP port', () => {
     const bad = await Promise.all(
       Array.from({ length: 14 }, () => samples)
         .flat()
-        .map(async ([bytes, answer]) => {
+        .map(async ([bytes, reply]) => {
           const client = await RawClient.open(node.ports.resp);
           client.read();
           client.socket.write(bytes);
-          return { client, asked: bytes.slice(0, 20), answer };
+          return { client, asked: bytes.slice(0, 20), reply };
         }),
     );
     await until(() => bad.every(({ client }) => client.isClosed), 'they are closed');
     expect(bad.map(({ client, asked }) => [asked, client.text])).toEqual(
-      bad.map(({ asked, answer }) => [asked, answer]),
+      bad.map(({ asked, reply }) => [asked, reply]),
     );
     // These clients announce a length but never send the data.
     const waiting = await Promise.all(Array.from({ length: 100 }, () => RawClient.open(node.ports.resp)));

@@ -66,7 +66,7 @@ async function expectServes(): Promise<void> {
   expect(await client.call('GET', 'served')).toBe('yes');
 }
 
-interface Answer {
+interface Reply {
   readonly status: string;
   readonly message: string;
 }
@@ -76,15 +76,15 @@ function call(
   path: string,
   body: readonly Uint8Array[],
   headers: Readonly<Record<string, string>> = {},
-): Promise<Answer> {
+): Promise<Reply> {
   const session = http2.connect(`http://${node.grpc}`);
   session.on('error', () => undefined); // reported by the stream
   opened.push({ close: () => session.destroy() });
   return new Promise((resolve) => {
-    let answer: Answer = { status: 'none', message: '' };
+    let reply: Reply = { status: 'none', message: '' };
     const note = (told: http2.IncomingHttpHeaders): void => {
       const status = told['grpc-status'];
-      if (typeof status === 'string') answer = { status, message: String(told['grpc-message'] ?? '') };
+      if (typeof status === 'string') reply = { status, message: String(told['grpc-message'] ?? '') };
     };
     const stream = session.request({
       ':method': 'POST',
@@ -95,8 +95,8 @@ function call(
     });
     stream.on('response', note);
     stream.on('trailers', note);
-    stream.on('error', (error) => (answer = { ...answer, message: error.message }));
-    stream.on('close', () => resolve(answer));
+    stream.on('error', (error) => (reply = { ...reply, message: error.message }));
+    stream.on('close', () => resolve(reply));
     stream.resume();
     for (const part of body) stream.write(part);
     stream.end();
@@ -210,7 +210,7 @@ function untilClosed(port: number, bytes: Uint8Array): Promise<void> {
 describe('the peer port', () => {
   it('E100 garbage, an oversized length and silence each close the connection, and the node keeps serving', async () => {
     const beforeBytes = residentBytes(node);
-    const beforeRefused = await figureOf(node, 'quorate_peer_authentication_failures_total');
+    const beforeRejected = await figureOf(node, 'quorate_peer_authentication_failures_total');
     const prng = new Prng(100);
     const lengths = Buffer.alloc(64);
     lengths.writeUInt32LE(0xffffffff, 0);
@@ -226,7 +226,7 @@ describe('the peer port', () => {
     // Silent unknown peers are dropped, no matter how many there are.
     await Promise.all(Array.from({ length: 400 }, () => untilClosed(node.ports.peer, new Uint8Array(0))));
     expect(
-      (await figureOf(node, 'quorate_peer_authentication_failures_total')) - beforeRefused,
+      (await figureOf(node, 'quorate_peer_authentication_failures_total')) - beforeRejected,
     ).toBeGreaterThanOrEqual(80);
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
     await expectServes();

@@ -45,7 +45,7 @@ beforeAll(async () => {
   for (const node of nodes) node.start();
   for (const node of nodes) clients.push(new GrpcClient(node.grpc));
   await until(
-    async () => (await Promise.all(clients.map((one) => one.health('')))).every(answers),
+    async () => (await Promise.all(clients.map((one) => one.health('')))).every(replies),
     'all answer',
     SLOW_MS,
   );
@@ -55,7 +55,7 @@ afterAll(async () => {
   await sandbox.close();
 });
 
-const answers = (status: string): boolean => status === 'NOT_SERVING';
+const replies = (status: string): boolean => status === 'NOT_SERVING';
 const client = (): GrpcClient => clients[0] as GrpcClient;
 const node = (): ServerNode => nodes[0] as ServerNode;
 const key = (name: string): Buffer => Buffer.from(name);

@@ -52,12 +52,12 @@ it(
     const writer = await RespClient.connect(node.resp);
     expect(await writer.call('SET', 'before', 'yes')).toBe('OK');
     const clients = Array.from({ length: 2 * OPEN_FILES_MAX }, () => connectIdle(node.ports.resp));
-    const refused = (): IdleClient[] => clients.filter(({ isClosed }) => isClosed);
-    await until(() => refused().length >= OPEN_FILES_MAX, 'clients are refused');
+    const rejected = (): IdleClient[] => clients.filter(({ isClosed }) => isClosed);
+    await until(() => rejected().length >= OPEN_FILES_MAX, 'clients are rejected');
     // 40 MiB: several generations, and dozens of files.
     for (let i = 0; i < 640; i++) expect(await writer.call('SET', `key:${i % 64}`, VALUE)).toBe('OK');
-    for (const { heard } of refused()) expect(heard).toBe('-ERR max number of clients reached\r\n');
-    expect(refused().length).toBeLessThan(clients.length - OPEN_FILES_MAX / 4);
+    for (const { heard } of rejected()) expect(heard).toBe('-ERR max number of clients reached\r\n');
+    expect(rejected().length).toBeLessThan(clients.length - OPEN_FILES_MAX / 4);
     expect(node.running?.isEnded).toBe(false);
     // Administrators can still connect, and the node reports the problem.
     expect((await sandbox.run('status', '--endpoint', node.grpc)).code).toBe(0);
@@ -76,8 +76,8 @@ it(
     const clients = Array.from({ length: OPEN_FILES_MAX }, () => connectIdle(node.ports.http));
     await until(() => clients.some(({ isClosed }) => isClosed), 'the oldest silent one is closed');
     for (let i = 0; i < 5; i++) {
-      const answer = await fetch(`http://127.0.0.1:${node.ports.http}/healthz`);
-      expect([answer.status, await answer.text()]).toEqual([200, 'ok\n']);
+      const reply = await fetch(`http://127.0.0.1:${node.ports.http}/healthz`);
+      expect([reply.status, await reply.text()]).toEqual([200, 'ok\n']);
     }
   },
 );

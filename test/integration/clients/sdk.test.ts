@@ -175,7 +175,7 @@ describe('large calls', () => {
   }, 120_000);
 });
 
-interface Tally {
+interface Counts {
   readonly written: Map<string, string>;
   readonly acked: number[];
   readonly unknown: number[];
@@ -184,52 +184,52 @@ interface Tally {
 }
 
 /** Sets its own keys and increments a counter, one call at a time, until it is stopped. */
-async function work(name: string, tally: Tally, isOver: () => boolean): Promise<void> {
+async function work(name: string, counts: Counts, isOver: () => boolean): Promise<void> {
   for (let i = 0; !isOver(); i++) {
     const counter = i % COUNTERS;
     const startMs = performance.now();
     try {
       if (i % 2 === 0) {
         await cache.set(`${name}:${i}`, `v${i}`);
-        tally.written.set(`${name}:${i}`, `v${i}`);
+        counts.written.set(`${name}:${i}`, `v${i}`);
       } else {
         await cache.increment(`counter:${counter}`);
-        tally.acked[counter] = (tally.acked[counter] ?? 0) + 1;
+        counts.acked[counter] = (counts.acked[counter] ?? 0) + 1;
       }
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
-      if (error.code !== 'OUTCOME_UNKNOWN') tally.definite++;
-      else if (i % 2 === 1) tally.unknown[counter] = (tally.unknown[counter] ?? 0) + 1;
+      if (error.code !== 'OUTCOME_UNKNOWN') counts.definite++;
+      else if (i % 2 === 1) counts.unknown[counter] = (counts.unknown[counter] ?? 0) + 1;
     }
-    tally.slowestMs = Math.max(tally.slowestMs, performance.now() - startMs);
+    counts.slowestMs = Math.max(counts.slowestMs, performance.now() - startMs);
   }
 }
 
 describe('a node that is killed under load', () => {
   it('causes no lost write, no duplicate increment and no hanging call', async () => {
-    const tally: Tally = { written: new Map(), acked: [], unknown: [], definite: 0, slowestMs: 0 };
+    const counts: Counts = { written: new Map(), acked: [], unknown: [], definite: 0, slowestMs: 0 };
     let isOver = false;
-    const workers = Array.from({ length: WORKERS }, (_, i) => work(`w${i}`, tally, () => isOver));
-    await until(() => tally.written.size > 300, 'writes flow');
+    const workers = Array.from({ length: WORKERS }, (_, i) => work(`w${i}`, counts, () => isOver));
+    await until(() => counts.written.size > 300, 'writes flow');
     await nodes[0]?.kill();
-    const atKill = tally.written.size;
-    await until(() => tally.written.size > atKill + 500, 'writes flow again', 30_000);
+    const atKill = counts.written.size;
+    await until(() => counts.written.size > atKill + 500, 'writes flow again', 30_000);
     nodes[0]?.start();
     await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'it is back', 40_000);
     isOver = true;
     await Promise.all(workers);
-    expect(tally.slowestMs).toBeLessThan(SETTLED_MS_MAX);
+    expect(counts.slowestMs).toBeLessThan(SETTLED_MS_MAX);
     expect(cache.pendingCount).toBe(0);
 
-    const keys = [...tally.written.keys()];
+    const keys = [...counts.written.keys()];
     const values = await cache.getMany(keys, { as: 'string', deadline: '20s' });
-    const wrong = keys.filter((key, i) => values[i] !== tally.written.get(key));
+    const wrong = keys.filter((key, i) => values[i] !== counts.written.get(key));
     expect(wrong).toEqual([]);
     for (let counter = 0; counter < COUNTERS; counter++) {
       const sum = (await cache.get<number>(`counter:${counter}`)) ?? 0;
-      const acked = tally.acked[counter] ?? 0;
+      const acked = counts.acked[counter] ?? 0;
       expect(sum).toBeGreaterThanOrEqual(acked);
-      expect(sum).toBeLessThanOrEqual(acked + (tally.unknown[counter] ?? 0));
+      expect(sum).toBeLessThanOrEqual(acked + (counts.unknown[counter] ?? 0));
     }
   }, 120_000);
 });

@@ -49,7 +49,7 @@ interface Counter {
   readonly key: string;
   acknowledged: number;
   unknown: number;
-  refused: number;
+  rejected: number;
 }
 
 async function count(counter: Counter, isOver: () => boolean): Promise<void> {
@@ -60,7 +60,7 @@ async function count(counter: Counter, isOver: () => boolean): Promise<void> {
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       if (error.code === 'OUTCOME_UNKNOWN') counter.unknown++;
-      else counter.refused++;
+      else counter.rejected++;
     }
   }
 }
@@ -70,7 +70,7 @@ it(
   { timeout: 240_000 },
   async () => {
     const counters = Array.from({ length: COUNTERS }, (_, i): Counter => {
-      return { key: `sum:${i}`, acknowledged: 0, unknown: 0, refused: 0 };
+      return { key: `sum:${i}`, acknowledged: 0, unknown: 0, rejected: 0 };
     });
     let isOver = false;
     const counting = counters.map((counter) => count(counter, () => isOver));
@@ -99,7 +99,7 @@ it(
       expect(sum).toBeLessThanOrEqual(acknowledged + unknown);
     }
     // Sessions retry until the deadline, and every shard had a new leader long before that.
-    expect(counters.map(({ unknown, refused }) => [unknown, refused])).toEqual(counters.map(() => [0, 0]));
+    expect(counters.map(({ unknown, rejected }) => [unknown, rejected])).toEqual(counters.map(() => [0, 0]));
     // Read the metrics from a node that was never killed.
     const text = await (await fetch(`http://127.0.0.1:${nodes[2]?.ports.http ?? 0}/metrics`)).text();
     expect(text).toMatch(/^quorate_sessions\{shard="\d+"\} [1-9]/m);

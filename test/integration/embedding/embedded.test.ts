@@ -80,12 +80,12 @@ it('finishes the calls in flight before it stops', async () => {
   expect(await (await start()).client.get('count', AS_STRING)).toBe('100');
 });
 
-it('refuses a data directory that is in use, even under another path, and does not disturb its node', async () => {
+it('rejects a data directory that is in use, even under another path, and does not disturb its node', async () => {
   const { client } = await start();
   symlinkSync(directory, path.join(directory, 'link'), 'junction');
   for (const dataDir of [path.join(directory, 'data'), path.join(directory, 'link', 'data')]) {
     await expect(start({ dataDir })).rejects.toMatchObject({
-      code: 'REFUSED',
+      code: 'REJECTED',
       message: expect.stringContaining('is in use by another node in this process') as string,
     });
   }
@@ -126,7 +126,7 @@ it.each<[object, string]>([
   [{ settings: { single: true } }, 'single is determined by the options'],
   [{ settings: { grpc: '127.0.0.1:0' } }, 'to use free ports, omit the addresses'],
   [{ settings: { grpc: '0.0.0.0:7600' } }, 'is reachable from other machines'],
-])('refuses %j', async (options, message) => {
+])('rejects %j', async (options, message) => {
   await expect(start(options)).rejects.toMatchObject({
     code: 'INVALID_ARGUMENT',
     message: expect.stringContaining(message) as string,

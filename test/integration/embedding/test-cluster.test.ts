@@ -59,9 +59,9 @@ describe('a test cluster', () => {
     const leader = await cluster.leaderOf('k');
     await withRedis(leader, async (redis) => {
       await redis.ping();
-      const unanswered = expect(redis.get('k')).rejects.toThrow('Connection is closed');
+      const pending = expect(redis.get('k')).rejects.toThrow('Connection is closed');
       await cluster.kill(leader);
-      await unanswered;
+      await pending;
     });
     expect(leader.isRunning).toBe(false);
     expect(cluster.redisUrl).not.toBe(leader.redisUrl);
@@ -197,7 +197,7 @@ describe('testCluster', () => {
     [{ node: 3 }, 'unknown option node'],
     [{ settings: { memory: { maxx: 1 } } }, 'unknown setting memory.maxx; did you mean memory.max?'],
     [{ settings: { grpc: '127.0.0.1:7600' } }, "grpc can't be set in a test cluster"],
-  ])('refuses %j', async (options, message) => {
+  ])('rejects %j', async (options, message) => {
     await expect(testCluster(options as TestClusterOptions)).rejects.toMatchObject({
       code: 'INVALID_ARGUMENT',
       message: expect.stringContaining(message) as string,

@@ -88,13 +88,13 @@ export class Customers {
     // Connections aren't reused, because a server may close an idle connection just as the next request is sent.
     const headers = { cookie, connection: 'close' };
     const asked = { server, action, product, cents, user, sentMs: performance.now() };
-    const index = this.history.push({ ...asked, answeredMs: Infinity, status: 503, page: {} }) - 1;
+    const index = this.history.push({ ...asked, repliedMs: Infinity, status: 503, page: {} }) - 1;
     const response = await fetch(`${this.urls[server]}/${path}`, {
       method: action === 'view' ? 'GET' : 'POST',
       headers,
     });
     const page = (await response.json()) as Exchange['page'];
-    this.history[index] = { ...asked, answeredMs: performance.now(), status: response.status, page };
+    this.history[index] = { ...asked, repliedMs: performance.now(), status: response.status, page };
     await pause(PAUSE_MS);
     return response;
   }

@@ -107,8 +107,8 @@ it('the database rejects a lock holder once a later holder has read the row', as
     const database = connectDatabase(await serveDatabase());
     await database.select('teapot', 1);
     await database.select('teapot', 2);
-    const refusal = await database.update('teapot', { stock: 0 }, 1).catch((error) => error.message);
-    process.stdout.write(refusal + ', ' + (await database.select('teapot')).stock, () => process.exit());`;
+    const rejection = await database.update('teapot', { stock: 0 }, 1).catch((error) => error.message);
+    process.stdout.write(rejection + ', ' + (await database.select('teapot')).stock, () => process.exit());`;
   const { out } = await new Running(spawn(process.execPath, ['--input-type=module', '-e', program])).ended;
   expect(out).toBe('another process now holds the lock on teapot, 3');
 });

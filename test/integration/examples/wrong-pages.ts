@@ -21,7 +21,7 @@ export interface Exchange {
   /** The user whose cookie was sent. Null if there was no cookie, or if its logout had been acknowledged. */
   readonly user: string | null;
   readonly sentMs: number;
-  readonly answeredMs: number;
+  readonly repliedMs: number;
   readonly status: number;
   readonly page: { readonly user?: string | null; readonly cents?: number; readonly unit?: number };
 }
@@ -53,16 +53,16 @@ export function findWrongPages(history: readonly Exchange[]): WrongPage[] {
 
 /** The lowest price that a page requested at this time may show. */
 export function dueCents(history: readonly Exchange[], sentMs: number): number {
-  const isDue = ({ action, status, answeredMs }: Exchange): boolean =>
-    action === 'price' && status === 200 && answeredMs + MAX_STALE_MS < sentMs;
+  const isDue = ({ action, status, repliedMs }: Exchange): boolean =>
+    action === 'price' && status === 200 && repliedMs + MAX_STALE_MS < sentMs;
   return Math.max(FIRST_TEA_CENTS, ...history.filter(isDue).map(({ cents = 0 }) => cents));
 }
 
 function wrongPrices(history: readonly Exchange[]): Exchange[] {
   const changes = history.filter(({ action }) => action === 'price');
-  return history.filter(({ action, status, page: { cents = 0 }, sentMs, answeredMs }) => {
+  return history.filter(({ action, status, page: { cents = 0 }, sentMs, repliedMs }) => {
     if (action !== 'view' || status !== 200) return false;
-    const wasSet = changes.some((change) => change.cents === cents && change.sentMs <= answeredMs);
+    const wasSet = changes.some((change) => change.cents === cents && change.sentMs <= repliedMs);
     return cents < dueCents(changes, sentMs) || !(wasSet || cents === FIRST_TEA_CENTS);
   });
 }
@@ -91,8 +91,6 @@ function wrongLimits(history: readonly Exchange[]): Exchange[] {
   return orders.filter((order) => {
     const own = orders.filter(({ user }) => user === order.user);
     if (hasPassed(order)) return own.filter(hasPassed).indexOf(order) >= ORDERS_MAX;
-    return (
-      order.status === 429 && own.filter(({ sentMs }) => sentMs <= order.answeredMs).length <= ORDERS_MAX
-    );
+    return order.status === 429 && own.filter(({ sentMs }) => sentMs <= order.repliedMs).length <= ORDERS_MAX;
   });
 }

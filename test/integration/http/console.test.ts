@@ -59,7 +59,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
 
   const see = (text: string | RegExp): Promise<void> => page.getByText(text).first().waitFor();
   const press = (name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click();
-  const answer = (name: string): Promise<void> =>
+  const reply = (name: string): Promise<void> =>
     page.getByRole('dialog').getByRole('button', { name }).click();
   const open = async (title: string): Promise<void> => {
     await page
@@ -158,10 +158,10 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect(await page.getByLabel('Value', { exact: true }).textContent()).toBe(SCRIPT);
     await press('Edit');
     await page.locator('textarea').fill('{"a":1}');
-    await answer('Save');
+    await reply('Save');
     await see('"a": 1');
     await press('Delete');
-    await answer('Delete');
+    await reply('Delete');
     await see(/It was deleted/);
     expect([await count('main img, main script'), await page.title()]).toEqual([0, 'Keys · Quorate']);
   });
@@ -202,7 +202,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       }
       expect([key, rows.size, await count('main img, main script')]).toEqual([key, numbers.length, 0]);
       await press('Delete');
-      await answer('Delete');
+      await reply('Delete');
       await see(/It was deleted/);
     }
   });
@@ -268,11 +268,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await run('GET "my list');
     await see('(error) unbalanced quotes');
     await run('del "my list"');
-    await answer('Cancel');
+    await reply('Cancel');
     await run('LLEN "my list"');
     await until(async () => (await page.getByText('(integer) 2').count()) === 2, 'the list still exists');
     await run('del "my list"');
-    await answer('Run');
+    await reply('Run');
     await see('(integer) 1');
     const auditFile = `${nodes[0]?.directory}/audit/data.jsonl`;
     await until(
@@ -333,7 +333,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       .click();
     await see(/Node \d will move all its replicas to other nodes/);
     // Clicking a button in the plan's table doesn't answer the dialog.
-    await answer('Shard');
+    await reply('Shard');
     await page.locator('dialog th[aria-sort]').waitFor();
     expect(await page.getByRole('dialog').getByRole('button', { name: 'Drain' }).isEnabled()).toBe(true);
     await page.keyboard.press('Escape');
@@ -341,16 +341,16 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await open('Shards');
     await page.getByRole('link', { name: 'Shard 1', exact: true }).click();
     await press('Migrate');
-    await answer('Show the plan');
+    await reply('Show the plan');
     await see('The plan has 1 move');
-    await answer('Migrate');
+    await reply('Migrate');
     await page.getByRole('row').filter({ hasText: '(migrate)' }).filter({ hasText: 'done' }).waitFor();
     await open('Shards');
     await page.getByRole('link', { name: 'Shard 4', exact: true }).click();
     await press('Split');
-    await answer('Show the plan');
+    await reply('Show the plan');
     await see(/Slots \d+-16383 from shard 4 to a new shard/);
-    await answer('Split');
+    await reply('Split');
     await page.getByRole('row').filter({ hasText: '(split)' }).filter({ hasText: 'done' }).waitFor();
   });
 
@@ -395,7 +395,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByLabel('Name', { exact: true }).fill('eve');
     await page.getByLabel('Password').fill('pässword');
     await page.getByLabel('Role').selectOption('monitor');
-    await answer('Add');
+    await reply('Add');
     await see('role=monitor');
     await api.call('usersChangeUser', { body: { name: 'default', rules: ['off'] } });
     await see('Log in to Quorate');

@@ -4,9 +4,9 @@ import { readdirSync, readFileSync, mkdirSync } from 'node:fs';
 import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { NODE_ONLY_CALLS } from '../../../src/node/administration/call-filters.js';
+import { NODE_ONLY_CALLS } from '../../../src/admin/call-filters.js';
 import { BACKUP_METHODS, CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
-import { OpenApiClient, type Answer, type ServerEvent } from '../../support/clients/openapi-client.js';
+import { OpenApiClient, type Reply, type ServerEvent } from '../../support/clients/openapi-client.js';
 import {
   createNodes,
   Sandbox,
@@ -278,7 +278,7 @@ describe('data', () => {
     expect((await other.call('lastBackup')).body).toMatchObject({ last: { id: readdirSync(directory)[0] } });
     expect((await fetch(urlOf(0, '/v1/admin/backup'), { method: 'HEAD' })).status).toBe(405);
 
-    expect(await other.call('restore', { body: archive })).toMatchObject(failure(409, 'REFUSED'));
+    expect(await other.call('restore', { body: archive })).toMatchObject(failure(409, 'REJECTED'));
     const packed = ['gnu', 'posix'].map((format) =>
       execFileSync('tar', ['c', `--format=${format}`, '-C', sandbox.path(), 'unpacked'], {
         maxBuffer: Infinity,
@@ -297,7 +297,7 @@ describe('data', () => {
   it('G9 has one job at a time, which ends when its client leaves', async () => {
     const client = new AbortController();
     await fetch(urlOf(0, '/v1/admin/backup?bytesPerSecond=1024'), { method: 'POST', signal: client.signal });
-    expect(await api.call('export')).toMatchObject(failure(409, 'REFUSED'));
+    expect(await api.call('export')).toMatchObject(failure(409, 'REJECTED'));
     client.abort();
     await until(
       async () => (await api.call('export', { prefix: 'none' })).status === 200,
@@ -313,7 +313,7 @@ describe('data', () => {
       dryRun: true,
     });
     expect((await other.call('import', { body })).body).toMatchObject({
-      error: { code: 'REFUSED', next: expect.stringContaining('--merge') as unknown },
+      error: { code: 'REJECTED', next: expect.stringContaining('--merge') as unknown },
     });
     expect((await other.call('import', { body, merge: true })).body).toMatchObject({ keys: 1, skipped: [] });
     expect(large.equals(await valueOf('data:large'))).toBe(true);
@@ -360,11 +360,11 @@ describe('access', () => {
     });
     const root = api.as(`Basic ${btoa('root:secret')}`);
     const shop = api.as(`Bearer ${String(made['token'])}`);
-    const answers = (ask: () => Promise<Answer<unknown>>, status: number): Promise<void> =>
+    const replies = (ask: () => Promise<Reply<unknown>>, status: number): Promise<void> =>
       until(async () => (await ask()).status === status, `the status is ${status}`);
-    await answers(() => root.call('whoami'), 200);
+    await replies(() => root.call('whoami'), 200);
     await root.call('usersChangeUser', { body: { name: 'default', rules: ['off'] } });
-    await answers(() => api.call('getKey', { key: 'n' }), 401);
+    await replies(() => api.call('getKey', { key: 'n' }), 401);
 
     expect((await shop.call('putKey', { key: 'cart:1', body: 'x' })).status).toBe(200);
     const forbidden = {

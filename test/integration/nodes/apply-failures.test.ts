@@ -55,7 +55,7 @@ it('a request that throws on every replica stops only its shard, until the comma
 });
 
 it.each(['1', '2'])(
-  'a data directory of an older format is refused and left untouched (--processes %s)',
+  'a data directory of an older format is rejected and left untouched (--processes %s)',
   async (count) => {
     const [node] = (await createNodes(sandbox, 1, ['--processes', count])) as [ServerNode];
     const format = 'quorate format 3\ncluster version 7\n';

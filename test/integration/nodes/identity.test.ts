@@ -15,7 +15,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 
-const REFUSED = 78;
+const REJECTED = 78;
 const END_MS = 60_000;
 /** A node's replicas have to move before it can be removed. */
 const REMOVAL_MS = 180_000;
@@ -70,7 +70,7 @@ it('E121 a second copy of a running node exits with 78 at every start, and the n
   await restart(third);
   for (let start = 1; start <= 2; start++) {
     const { code, out } = await endOf(second, ELSEWHERE);
-    expect(code).toBe(REFUSED);
+    expect(code).toBe(REJECTED);
     expect(out).toContain('OLD_DATA_DIRECTORY');
   }
   expect(await isReady(third)).toBe(true);
@@ -81,7 +81,7 @@ it('E121 a copy taken while the node was running exits with 78 at every start, a
   const startOfThird = third.running;
   for (let start = 1; start <= 2; start++) {
     const { code, out } = await endOf(live, ELSEWHERE);
-    expect(code).toBe(REFUSED);
+    expect(code).toBe(REJECTED);
     expect(out).toContain('OLD_DATA_DIRECTORY');
   }
   expect(await isReady(third)).toBe(true);
@@ -94,7 +94,7 @@ it('E121 a node restored from an old backup exits with 78, even after all nodes 
   for (const node of nodes) await node.kill();
   for (const node of nodes.slice(0, 2)) node.start();
   const { code, out } = await endOf(sandbox.path('old'));
-  expect(code).toBe(REFUSED);
+  expect(code).toBe(REJECTED);
   expect(out).toContain('OLD_DATA_DIRECTORY');
   await restart(third);
 });
@@ -115,7 +115,7 @@ it(
     expect((await third.running?.ended)?.code).toBe(0);
     for (const directory of [third.directory, sandbox.path('stale')]) {
       const { code, out } = await endOf(directory);
-      expect(code).toBe(REFUSED);
+      expect(code).toBe(REJECTED);
       expect(out).toContain('NODE_REMOVED');
     }
   },

@@ -17,7 +17,7 @@ afterAll(() => sandbox.close());
 
 function page(node: ServerNode, name: string): Promise<string> {
   return fetch(`http://127.0.0.1:${node.ports.http}/${name}`).then(
-    (answer) => answer.text(),
+    (reply) => reply.text(),
     () => '',
   );
 }
@@ -50,11 +50,11 @@ it('a server joins once its file has a valid token, others are rejected, and no 
   await untilReady(second, 'a member needs no token');
 
   const stranger = createGrpcControlClient();
-  const answer = await new Promise((resolve) =>
+  const reply = await new Promise((resolve) =>
     stranger.call(`127.0.0.1:${one.peer}`, 'status', {}, 30_000, (_, response) => resolve(response)),
   );
   stranger.close();
-  expect(answer).toBeNull();
+  expect(reply).toBeNull();
   expect(await page(first, 'metrics')).toContain('peer_authentication_failures_total{reason="no_proof"}');
 
   let shown = (await sandbox.run('config', 'list', '--json', '--endpoint', first.grpc)).out;

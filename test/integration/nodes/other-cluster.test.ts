@@ -11,7 +11,7 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 
 /** Long enough to contact the other cluster. */
-const REFUSED_MS = 15_000;
+const REJECTED_MS = 15_000;
 
 let sandbox: Sandbox;
 beforeEach(() => {
@@ -43,9 +43,9 @@ it('E48 a node that tries to join a different cluster is rejected, and reports b
 
   await b.kill('SIGTERM');
   const told = sandbox.start(['server', '--data', b.directory, '--single', 'false', '--join', a.grpc]);
-  await until(() => told.isEnded, 'the node ends', REFUSED_MS);
-  const refused = await told.ended;
-  expect(refused.code).toBe(78);
-  expect(refused.out).toContain(ids[0]);
-  expect(refused.out).toContain(ids[1]);
+  await until(() => told.isEnded, 'the node ends', REJECTED_MS);
+  const rejected = await told.ended;
+  expect(rejected.code).toBe(78);
+  expect(rejected.out).toContain(ids[0]);
+  expect(rejected.out).toContain(ids[1]);
 });

@@ -9,7 +9,7 @@ import { Cluster, Redis } from 'ioredis';
 import { createCluster } from 'redis';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { followPlan } from '../../../chaos/cluster/hand-overs.js';
+import { followPlan } from '../../../chaos/cluster/slot-migrations.js';
 import {
   createNodes,
   Sandbox,
@@ -153,11 +153,11 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
     {},
   );
   closers.push(() => admin.close());
-  const answered = <T>(answer: T | null): T => {
-    if (answer === null) throw new Error(admin.lastFailure);
-    return answer;
+  const replied = <T>(reply: T | null): T => {
+    if (reply === null) throw new Error(admin.lastFailure);
+    return reply;
   };
-  const look = async (): Promise<ClusterResponse> => answered(await admin.fetchStatus());
+  const look = async (): Promise<ClusterResponse> => replied(await admin.fetchStatus());
   const errors: unknown[] = [];
   const clients = await connectClients(nodes, errors);
   const sleeper = new Redis(nodes[0]?.ports.resp ?? 0, '127.0.0.1');
@@ -175,7 +175,7 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
   const finished = Promise.all(load.map((client) => client.catch((error: unknown) => errors.push(error))));
   /** Each client finishes a round after each change. */
   const change = async (request: AdminRequest): Promise<void> => {
-    const { plan } = answered(
+    const { plan } = replied(
       await admin.ask('manage', { ...request, dryRun: false, forwarded: false }, 60_000),
     );
     const ended = await followPlan(admin, plan?.id ?? 0);
@@ -196,7 +196,7 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
   const ids = shardsWithSlots((await look()).shards).map(({ id }) => id);
   expect(ids).toHaveLength(SHARDS);
   // Now each group has files that must be deleted with it.
-  for (const group of ids) answered(await admin.ask('checkpoint', { group, timeoutMs: 60_000 }, 90_000));
+  for (const group of ids) replied(await admin.ask('checkpoint', { group, timeoutMs: 60_000 }, 90_000));
   const directoriesOf = (group: number): string[] =>
     nodes
       .map(({ directory }) => path.join(directory, 'checkpoints', `g${group}`))
@@ -211,7 +211,7 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
       await change({ action: 'merge', group, source: merged[i] ?? 0, force: false });
     left = kept;
   }
-  answered(await admin.ask('config', { action: 'set', name: 'shards.retireAfterMs', value: '1000' }));
+  replied(await admin.ask('config', { action: 'set', name: 'shards.retireAfterMs', value: '1000' }));
   await until(async () => (await look()).shards.length === 2, 'the merged shards are retired');
   isOver = true;
   await finished;

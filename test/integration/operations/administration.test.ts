@@ -14,7 +14,7 @@ import {
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SLOW_MS = 180_000;
-const REFUSED = 3;
+const REJECTED = 3;
 const KEYS = 200;
 
 interface NodeRow {
@@ -55,7 +55,7 @@ it(
     for (let n = 0; n < KEYS; n++) await client.call('SET', `k${n}`, `v${n}`);
     const leaving = await idOf(at(0));
     const early = await sandbox.run('node', 'remove', leaving, '--yes', '--endpoint', at(0).grpc);
-    expect([early.code, early.err]).toEqual([REFUSED, expect.stringContaining('start another node first')]);
+    expect([early.code, early.err]).toEqual([REJECTED, expect.stringContaining('start another node first')]);
 
     at(3).start();
     await until(async () => (await rows()).length === 4, 'the fourth node is a member', SLOW_MS);

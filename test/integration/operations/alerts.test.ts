@@ -10,7 +10,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 
-import { NODE_ALERTS } from '../../../src/node/monitor/event-sources.js';
+import { NODE_ALERTS } from '../../../src/monitor/event-sources.js';
 import { hasTool } from '../../../chaos/processes/process-cluster.js';
 
 const RULES = path.resolve('deploy/prometheus/alerts.yml');
@@ -59,7 +59,7 @@ const memory = (bytes: number): Series => ({
   quorate_cache_memory_limit_bytes: flat(1000),
 });
 /** Each step has a thousand commands, and `quick` of them take less than 250 ms. */
-const answers = (quick: number): Series => ({
+const replies = (quick: number): Series => ({
   'quorate_request_duration_seconds_bucket{le="0.25"}': `0+${quick}x400`,
   'quorate_request_duration_seconds_bucket{le="0.5"}': '0+1000x400',
   'quorate_request_duration_seconds_bucket{le="+Inf"}': '0+1000x400',
@@ -95,7 +95,7 @@ const CASES: Readonly<Record<string, Case>> = {
     well: { 'quorate_cache_evicted_total{reason="memory"}': flat(9) },
   },
   QuorateMemoryNearlyFull: { ill: memory(801), well: memory(800) },
-  QuorateHighLatency: { ill: answers(985), well: answers(995) },
+  QuorateHighLatency: { ill: replies(985), well: replies(995) },
   QuorateHighErrorRate: { ill: failures(11), well: failures(9) },
   QuorateHitRateDropped: { ill: hitsFallTo(300), well: hitsFallTo(750) },
   QuorateDiskFilling: { ill: diskLoses(20), well: diskLoses(10) },
@@ -109,7 +109,7 @@ const CASES: Readonly<Record<string, Case>> = {
   },
   QuorateLogNotSynced: gauge('quorate_log_sync_disabled', 1, 0),
   QuorateTransactionsStuck: gauge('quorate_cross_shard_stuck', 1, 0),
-  QuorateHandOverStuck: gauge('quorate_hand_over_stalled_seconds', 301, 300),
+  QuorateSlotMigrationStuck: gauge('quorate_slot_migration_stalled_seconds', 301, 300),
   QuorateReplicasSuspect: gauge('quorate_suspect_replicas', 1, 0),
   QuorateReplicaFenced: {
     ill: { quorate_replicas_fenced_total: '0x20 1x400' },

@@ -16,7 +16,7 @@ import {
 import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
 
 const USAGE = 2;
-const REFUSED = 3;
+const REJECTED = 3;
 
 interface Row {
   readonly name: string;
@@ -95,11 +95,11 @@ describe('quorate config', () => {
 
   it('rejects more replicas than there are nodes, and shows both numbers', async () => {
     const { code, err } = await config(1, 'set', 'replicas', '5');
-    expect(code).toBe(REFUSED);
+    expect(code).toBe(REJECTED);
     expect(err).toContain('5 replicas of each shard need 5 nodes, but only 3 are up');
     expect((await config(1, 'set', 'replicas', '3')).code).toBe(0);
     expect(await rowOf(2, 'replicas')).toMatchObject({ value: '3', default: false });
-    expect((await config(1, 'set', 'replicas', '2')).code).toBe(REFUSED);
+    expect((await config(1, 'set', 'replicas', '2')).code).toBe(REJECTED);
     expect(await rowOf(2, 'replicas')).toMatchObject({ value: '3' });
     expect((await config(1, 'reset', 'replicas', '--yes')).code).toBe(0);
   });

@@ -30,16 +30,16 @@ it('E128 a lock, an idempotency key and a configuration value survive when other
   expect(await client.call('SET', 'lock', kept.lock, 'NX', 'PX', 3_600_000)).toBe('OK');
   expect(await client.call('SET', 'paid:7', kept['paid:7'], 'EX', 86_400)).toBe('OK');
   expect(await client.call('SET', 'config', kept.config)).toBe('OK');
-  const refusals = new Set<string>();
+  const rejections = new Set<string>();
   let written = 0;
   for (let row = 0; row < ROWS; row += AT_A_TIME) {
     const calls = Array.from({ length: AT_A_TIME }, (_, i) => client.call('SET', `row:${row + i}`, ROW));
     for (const reply of await Promise.all(calls)) {
-      if (reply instanceof ReplyError) refusals.add(reply.text.split(' ', 1)[0] as string);
+      if (reply instanceof ReplyError) rejections.add(reply.text.split(' ', 1)[0] as string);
       else written++;
     }
   }
-  expect([...refusals]).toEqual(['OOM']);
+  expect([...rejections]).toEqual(['OOM']);
   expect(written).toBeGreaterThan(4000);
   expect(await client.call('DBSIZE')).toBe(written + 3);
   expect(await client.call('MGET', ...Object.keys(kept))).toEqual(Object.values(kept));

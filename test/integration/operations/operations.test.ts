@@ -99,8 +99,8 @@ it(
     expect((await ask('shard', 'verify', 'all')).code).toBe(0);
     const id = String((await statusOf(sandbox, bad.grpc))?.nodeId);
     // There are only as many nodes as replicas, so another node must be added first. The error explains this.
-    const refused = await ask('node', 'drain', id);
-    expect([refused.code, refused.err]).toEqual([3, expect.stringContaining('start another node first')]);
+    const rejected = await ask('node', 'drain', id);
+    expect([rejected.code, rejected.err]).toEqual([3, expect.stringContaining('start another node first')]);
     fifth.start();
     await untilReady(fifth, 'the other node is ready');
     for (const action of ['drain', 'remove']) expect((await ask('node', action, id)).code).toBe(0);

@@ -40,12 +40,12 @@ it('a full prefix rejects writes from every client until keys are deleted', asyn
     retry: 'backoff',
   });
   await cache.set('other', value);
-  const refusal = { text: expect.stringMatching(/^OOM the prefix of the key/) as string };
-  expect(await redis.call('RENAME', 'other', 'tenant:new')).toMatchObject(refusal);
+  const rejection = { text: expect.stringMatching(/^OOM the prefix of the key/) as string };
+  expect(await redis.call('RENAME', 'other', 'tenant:new')).toMatchObject(rejection);
   await redis.call('MULTI');
   await redis.call('DEL', 'other');
   await redis.call('SET', 'tenant:new', value);
-  expect(await redis.call('EXEC')).toMatchObject(refusal);
+  expect(await redis.call('EXEC')).toMatchObject(rejection);
 
   expect(Number(await redis.call('DEL', 'tenant:old', 'other'))).toBe(2);
   await cache.set('tenant:new', value);

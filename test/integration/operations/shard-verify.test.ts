@@ -29,7 +29,7 @@ async function verify(
   sandbox: Sandbox,
   node: ServerNode,
   ...words: string[]
-): Promise<{ code: number | null; answer: Verified }> {
+): Promise<{ code: number | null; reply: Verified }> {
   const { code, out, err } = await sandbox.run(
     'shard',
     'verify',
@@ -39,7 +39,7 @@ async function verify(
     ...words,
   );
   if (out === '') throw new Error(`shard verify ended with ${code}: ${err}`);
-  return { code, answer: JSON.parse(out) as Verified };
+  return { code, reply: JSON.parse(out) as Verified };
 }
 
 describe('shard verify', () => {
@@ -60,13 +60,13 @@ describe('shard verify', () => {
     const writer = (async () => {
       for (let n = 0; writing; n++) await client.call('INCRBYFLOAT', `f${n % 50}`, '0.1');
     })();
-    const { code, answer } = await verify(sandbox, nodes[1] as ServerNode);
+    const { code, reply } = await verify(sandbox, nodes[1] as ServerNode);
     writing = false;
     await writer;
     client.close();
-    expect([code, answer.equal]).toEqual([0, true]);
-    expect(answer.shards.map(({ id }) => id)).toEqual([1, 2, 3, 4]);
-    for (const { replicas } of answer.shards) {
+    expect([code, reply.equal]).toEqual([0, true]);
+    expect(reply.shards.map(({ id }) => id)).toEqual([1, 2, 3, 4]);
+    for (const { replicas } of reply.shards) {
       expect(replicas.map(({ verdict }) => verdict)).toEqual(['equal', 'equal', 'equal']);
       for (const { items } of replicas) expect(items).toBeGreaterThan(20);
     }
@@ -76,9 +76,9 @@ describe('shard verify', () => {
     const words = ['shard', 'checkpoint', '--endpoint', (nodes[2] as ServerNode).grpc, '--json'];
     const { code, out, err } = await sandbox.run(...words, 'all');
     expect([code, err]).toEqual([0, '']);
-    const answer = JSON.parse(out) as { shards: { replicas: { outcome: string; bytes: number }[] }[] };
-    expect(answer.shards).toHaveLength(SHARDS);
-    for (const { replicas } of answer.shards) {
+    const reply = JSON.parse(out) as { shards: { replicas: { outcome: string; bytes: number }[] }[] };
+    expect(reply.shards).toHaveLength(SHARDS);
+    for (const { replicas } of reply.shards) {
       expect(replicas.map(({ outcome }) => outcome)).toEqual(['written', 'written', 'written']);
       for (const { bytes } of replicas) expect(bytes).toBeGreaterThan(500);
     }
@@ -94,9 +94,9 @@ describe('shard verify', () => {
 
   it('E143 reports unreachable replicas, and exits with 5 when no difference was found', async () => {
     await (nodes[2] as ServerNode).kill();
-    const { code, answer } = await verify(sandbox, nodes[0] as ServerNode, '1', '--timeout', '20s');
-    expect([code, answer.equal]).toEqual([5, false]);
-    const verdicts = answer.shards[0]?.replicas.map(({ verdict }) => verdict).sort();
+    const { code, reply } = await verify(sandbox, nodes[0] as ServerNode, '1', '--timeout', '20s');
+    expect([code, reply.equal]).toEqual([5, false]);
+    const verdicts = reply.shards[0]?.replicas.map(({ verdict }) => verdict).sort();
     expect(verdicts).toEqual(['equal', 'equal', 'unreachable']);
   });
 });

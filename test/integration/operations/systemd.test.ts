@@ -66,7 +66,7 @@ it("agrees with the server's exit codes, shutdown timeout, connection limits and
   const read = loadSettings({ flags: new Map(), environment: {}, file: null, stored: null });
   if (!read.ok) throw new Error(read.problems.join('; '));
   const { settings } = read.loaded;
-  expect(wordsOf('RestartPreventExitStatus').map(Number)).toEqual([EXIT_CODES.usage, EXIT_CODES.refused]);
+  expect(wordsOf('RestartPreventExitStatus').map(Number)).toEqual([EXIT_CODES.usage, EXIT_CODES.rejected]);
   expect(Number(wordsOf('TimeoutStopSec')) * 1000).toBeGreaterThanOrEqual(stopMsMaxOf(settings) + 5_000);
   expect(openFilesPlan(Number(wordsOf('LimitNOFILE'))).clientsMax).toBeGreaterThan(
     settings.limits.connectionsMax + settings.limits.grpcConnectionsMax,

@@ -62,7 +62,7 @@ async function client(nodes: readonly ServerNode[], ca?: string): Promise<CacheC
 }
 
 /** A failed call includes the reason only if a handshake finished before its deadline. No call may succeed. */
-async function untilRefused(options: ConnectOptions, reason: RegExp): Promise<void> {
+async function untilRejected(options: ConnectOptions, reason: RegExp): Promise<void> {
   await until(async () => {
     const outcome = await connect({ ...options, deadline: '500ms' }).catch(String);
     if (typeof outcome === 'string') return reason.test(outcome);
@@ -194,7 +194,7 @@ it('E179 a cluster changes to TLS node by node, and to another CA, and no client
   await finish([plain]);
   await restartEach(nodes, [encrypted], ['--tls-mode', 'required']);
   const endpoints = [nodes[0]?.grpc ?? ''];
-  await untilRefused({ endpoints }, /TLS/);
+  await untilRejected({ endpoints }, /TLS/);
 
   const loaded = (node: ServerNode): number => node.log().split('loaded new certificates').length;
   // A node may detect the changed files on its own, before the signal arrives.
@@ -216,7 +216,7 @@ it('E179 a cluster changes to TLS node by node, and to another CA, and no client
   });
   counters.push(countWith(await client(nodes, newCa), 'new'));
   await load(() => copyFileSync(newCa, ca));
-  await untilRefused({ endpoints, tls: { ca: oldCa } }, /isn't signed by a trusted CA/);
+  await untilRejected({ endpoints, tls: { ca: oldCa } }, /isn't signed by a trusted CA/);
   await restartEach(nodes.slice(0, 1), counters, []);
   await finish(counters);
 });

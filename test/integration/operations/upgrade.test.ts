@@ -74,7 +74,7 @@ async function restartWith(node: ServerNode, program: string): Promise<void> {
 }
 
 /** Starts an older build that must refuse to start, and returns its output. */
-async function refusedStart(words: readonly string[]): Promise<string> {
+async function rejectedStart(words: readonly string[]): Promise<string> {
   const { code, out, err } = await sandbox.start(['server', ...words]).ended;
   expect(code).toBe(78);
   return out + err;
@@ -142,7 +142,7 @@ it(
     // The older build is rejected by the data directory, by the node's own record, and by the cluster that it tries to
     // join.
     await second.kill('SIGTERM');
-    expect(await refusedStart(['--data', second.directory])).toMatch(
+    expect(await rejectedStart(['--data', second.directory])).toMatch(
       new RegExp(`data directory .* has cluster version ${NEXT_VERSION}, but this build supports ${CURRENT}`),
     );
     const format = path.join(second.directory, 'FORMAT');
@@ -150,7 +150,7 @@ it(
       format,
       readFileSync(format, 'utf8').replace(`cluster version ${NEXT_VERSION}`, `cluster version ${CURRENT}`),
     );
-    expect(await refusedStart(['--data', second.directory])).toMatch(
+    expect(await rejectedStart(['--data', second.directory])).toMatch(
       new RegExp(`cluster [0-9a-f]+ has cluster version ${NEXT_VERSION}, but this build`),
     );
     const [late] = (await createNodes(sandbox, 1)) as [ServerNode];
@@ -158,7 +158,7 @@ it(
       `--${name}`,
       `127.0.0.1:${late.ports[name]}`,
     ]);
-    expect(await refusedStart(['--data', sandbox.path('late'), '--join', first.grpc, ...flags])).toMatch(
+    expect(await rejectedStart(['--data', sandbox.path('late'), '--join', first.grpc, ...flags])).toMatch(
       new RegExp(
         `the cluster is at version ${NEXT_VERSION}, but the new node at .* supports ${CURRENT}; start it with a build that supports version ${NEXT_VERSION}`,
       ),

@@ -50,10 +50,10 @@ function page(path: string, auth: string | null = null): Promise<{ status: numbe
     get(
       `https://127.0.0.1:${node.ports.http}${path}`,
       { ca: authority.cert, auth, agent: false },
-      (answer) => {
-        void answer
+      (reply) => {
+        void reply
           .toArray()
-          .then((parts) => resolve({ status: answer.statusCode ?? 0, text: parts.join('') }));
+          .then((parts) => resolve({ status: reply.statusCode ?? 0, text: parts.join('') }));
       },
     ).on('error', () => resolve({ status: 0, text: '' }));
   });

@@ -94,7 +94,7 @@ it.each(['unwatch', 'dispose'])('%s ends the watch, and leaves the client open',
 });
 
 it('a gap in the watch, and its failure, go to onWatchGap', async () => {
-  const failure = new Error('refused');
+  const failure = new Error('rejected');
   const watch = {
     ready: async () => undefined,
     async *[Symbol.asyncIterator]() {

@@ -108,7 +108,7 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     deadlineMs: uint32,
     session: uint64,
     sequence: uint64,
-    lowestUnanswered: uint64,
+    lowestPending: uint64,
     consistency: fc.integer({ min: 0, max: 4 }),
     maxStalenessMs: uint32,
     mapVersion: uint64,
@@ -165,7 +165,7 @@ export interface OperationFields {
   readonly expectedVersion: number;
   readonly delta: number | bigint;
   readonly sequence: number;
-  readonly lowestUnanswered: number;
+  readonly lowestPending: number;
 }
 
 const NO_FIELDS = {
@@ -207,13 +207,13 @@ export const operation: fc.Arbitrary<OperationFields> = fc
     expectedVersion: uint64,
     delta: sint64,
     sequence: uint64,
-    lowestUnanswered: uint64,
+    lowestPending: uint64,
   })
-  .map(({ name, id, key, sequence, lowestUnanswered, ...fields }) => ({
+  .map(({ name, id, key, sequence, lowestPending, ...fields }) => ({
     id,
     key,
     sequence,
-    lowestUnanswered,
+    lowestPending,
     kind: OperationKind[name],
     ...NO_FIELDS,
     ...Object.fromEntries(KIND_FIELDS[name].map((field) => [field, fields[field]])),
@@ -222,13 +222,13 @@ export const operation: fc.Arbitrary<OperationFields> = fc
 export function operationToTheirs(op: OperationFields): Plain {
   const name = KIND_NAMES.find((each) => OperationKind[each] === op.kind) as KindName;
   const fields = Object.fromEntries(KIND_FIELDS[name].map((field) => [field, op[field]]));
-  const { id, key, sequence, lowestUnanswered } = op;
-  return { ...toTheirs({ id, key }), [name]: toTheirs(fields), ...toTheirs({ sequence, lowestUnanswered }) };
+  const { id, key, sequence, lowestPending } = op;
+  return { ...toTheirs({ id, key }), [name]: toTheirs(fields), ...toTheirs({ sequence, lowestPending }) };
 }
 
 export function writeOperation(w: PipelineRequestWriter, op: OperationFields): void {
   const { id, key, kind, value, expiry: when, expectedVersion, keepTtl } = op;
-  w.inSession(op.sequence, op.lowestUnanswered);
+  w.inSession(op.sequence, op.lowestPending);
   switch (kind) {
     case OperationKind.get:
       return w.get(id, key, op.withMeta);
@@ -269,7 +269,7 @@ export function readRequest(message: Uint8Array, reader = new PipelineRequestRea
       expectedVersion: reader.expectedVersion,
       delta: reader.delta,
       sequence: reader.sequence,
-      lowestUnanswered: reader.lowestUnanswered,
+      lowestPending: reader.lowestPending,
     });
   }
   return { header: head, count: reader.count, operations };

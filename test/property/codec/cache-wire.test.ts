@@ -166,7 +166,7 @@ const shardChanges = fc.record({
   events: fc.array(event, FEW),
   position,
   resync: flag,
-  handedOver: flag,
+  migrated: flag,
   ended: flag,
   probe: uint64,
 });

@@ -12,7 +12,7 @@ import {
   FEED_START,
   FeedEvents,
   NO_FEED,
-  type FeedAnswer,
+  type FeedResult,
   type FeedLimits,
   type FeedPosition,
   type Kv,
@@ -141,14 +141,14 @@ class FollowingReplica {
   }
 }
 
-function readAt(kv: Kv, from: FeedPosition, bytesMax: number): { answer: FeedAnswer; bytes: Uint8Array } {
+function readAt(kv: Kv, from: FeedPosition, bytesMax: number): { reply: FeedResult; bytes: Uint8Array } {
   const out = new ByteWriter();
   out.u8(7); // existing content must be preserved
-  const answer = kv.feed.read(from, bytesMax, out);
-  return { answer, bytes: out.view().subarray(1) };
+  const reply = kv.feed.read(from, bytesMax, out);
+  return { reply, bytes: out.view().subarray(1) };
 }
 
-interface Tally {
+interface Counts {
   tooOld: number;
   ahead: number;
   ends: number;
@@ -156,32 +156,32 @@ interface Tally {
 }
 
 /** Reads once from a replica. The copy is compared with the reference whenever it has received a complete entry. */
-function step(copy: FeedCopy, log: Log, replica: FollowingReplica, bytesMax: number, tally: Tally): void {
+function step(copy: FeedCopy, log: Log, replica: FollowingReplica, bytesMax: number, counts: Counts): void {
   const { kv } = replica;
-  const { answer, bytes } = readAt(kv, copy.position, bytesMax);
-  copy.take(answer, bytes, 0, bytes.length, (hash, version, into) => kv.itemOf(hash, version, into));
+  const { reply, bytes } = readAt(kv, copy.position, bytesMax);
+  copy.take(reply, bytes, 0, bytes.length, (hash, version, into) => kv.itemOf(hash, version, into));
   const { index, version } = copy.position;
-  switch (answer.kind) {
+  switch (reply.kind) {
     case 'too_old': {
-      const { oldest } = answer;
+      const { oldest } = reply;
       expect(index < oldest.index || version < oldest.version).toBe(true);
       copy.restart(kv.feed.newest, log.states[replica.applied] as Items);
-      tally.tooOld++;
+      counts.tooOld++;
       return;
     }
     case 'ahead':
       expect(index).toBeGreaterThan(replica.applied);
-      tally.ahead++;
+      counts.ahead++;
       return;
     case 'end':
       expect(index).toBe(replica.applied);
-      tally.ends++;
+      counts.ends++;
       expect(copy.differenceFrom(log.states[index] as Items)).toBe(null);
       return;
     case 'changes':
-      if (!answer.isWhole) return;
+      if (!reply.isWhole) return;
       // Values may be newer, but versions are from this position.
-      tally.wholes++;
+      counts.wholes++;
       expect(versionsOf(copy.items)).toBe(versionsOf(log.states[index] as Items));
       return;
     case 'other_history':
@@ -199,7 +199,7 @@ function versionsOf(items: Items): string {
 const SEEDS = seedsToPlay(6);
 
 test('a copy that is updated by events equals the state, whichever replica they are read from', () => {
-  const tally: Tally = { tooOld: 0, ahead: 0, ends: 0, wholes: 0 };
+  const counts: Counts = { tooOld: 0, ahead: 0, ends: 0, wholes: 0 };
   for (let seed = 1; seed <= SEEDS; seed++) {
     const prng = new Prng(seed);
     const log = new Log(prng.stream('log'));
@@ -221,17 +221,17 @@ test('a copy that is updated by events equals the state, whichever replica they 
       }
       for (const copy of copies) {
         if (prng.chance(0.5)) continue;
-        step(copy, log, prng.pick(replicas), prng.pick([0, 20, 100, 1000, 1 << 20]), tally);
+        step(copy, log, prng.pick(replicas), prng.pick([0, 20, 100, 1000, 1 << 20]), counts);
       }
     }
     for (const replica of replicas) replica.applyTo(log.entries.length);
     for (const copy of copies) {
-      const { ends } = tally;
-      while (tally.ends === ends) step(copy, log, replicas[1] as FollowingReplica, 200, tally);
+      const { ends } = counts;
+      while (counts.ends === ends) step(copy, log, replicas[1] as FollowingReplica, 200, counts);
       expect(copy.position).toEqual(replicas[0]?.kv.feed.newest);
     }
   }
-  for (const count of Object.values(tally)) expect(count).toBeGreaterThan(5 * SEEDS);
+  for (const count of Object.values(counts)) expect(count).toBeGreaterThan(5 * SEEDS);
 });
 
 test('replicas return the same bytes and the same next position, as far back as both have events', () => {
@@ -249,16 +249,16 @@ test('replicas return the same bytes and the same next position, as far back as 
       const bytesMax = prng.pick([1, 50, 500]);
       const whole = readAt(wide.kv, from, bytesMax);
       const part = readAt(other.kv, from, bytesMax);
-      if (part.answer.kind !== 'too_old') {
+      if (part.reply.kind !== 'too_old') {
         compared++;
-        expect(part.answer).toEqual(whole.answer);
+        expect(part.reply).toEqual(whole.reply);
         expect(equalBytes(part.bytes, whole.bytes)).toBe(true);
       } else {
-        expect(from.version).toBeLessThan(part.answer.oldest.version);
+        expect(from.version).toBeLessThan(part.reply.oldest.version);
       }
-      if (whole.answer.kind === 'end') break;
-      if (whole.answer.kind !== 'changes') throw new Error(whole.answer.kind);
-      from = whole.answer.next;
+      if (whole.reply.kind === 'end') break;
+      if (whole.reply.kind !== 'changes') throw new Error(whole.reply.kind);
+      from = whole.reply.next;
     }
   }
   expect(compared).toBeGreaterThan(17 * SEEDS);
@@ -294,9 +294,9 @@ test('a reader can resume from every valid position, and from no other', () => {
     for (const version of [...drawn, ...near]) {
       for (const given of [term, term + 1, term - 1]) {
         const position = { index, term: given, version };
-        const { answer, bytes } = readAt(replica.kv, position, 1 << 20);
+        const { reply, bytes } = readAt(replica.kv, position, 1 << 20);
         if (!real.has(show(position))) {
-          if (answer.kind !== 'other_history') expect.fail(`${show(position)}: ${answer.kind}`);
+          if (reply.kind !== 'other_history') expect.fail(`${show(position)}: ${reply.kind}`);
           continue;
         }
         good++;

@@ -77,9 +77,9 @@ class Model {
     if (value.length > VALUE_BYTES_MAX) return TOO_LONG;
     const old = this.live(key);
     const holds = !((flags.includes('nx') && old) || (flags.includes('xx') && !old));
-    const answer = flags.includes('get') ? this.get(key) : holds ? 'OK' : null;
+    const reply = flags.includes('get') ? this.get(key) : holds ? 'OK' : null;
     if (holds) this.store(key, value, flags.includes('keepttl') ? (old?.expiryMs ?? Infinity) : expiryMs);
-    return answer;
+    return reply;
   }
 
   incrby(key: string, delta: bigint): Shown {
@@ -164,18 +164,18 @@ class Model {
   }
 
   getDel(key: string): Shown {
-    const answer = this.get(key);
+    const reply = this.get(key);
     this.del([key]);
-    return answer;
+    return reply;
   }
 
   /** An `expiryMs` of 0 leaves the expiry unchanged. */
   getEx(key: string, expiryMs: number): Shown {
     const old = this.live(key);
     const changes = expiryMs !== 0 && (expiryMs !== Infinity || old?.expiryMs !== Infinity);
-    const answer = this.get(key);
+    const reply = this.get(key);
     if (old !== undefined && changes) this.store(key, old.value, expiryMs);
-    return answer;
+    return reply;
   }
 
   /** All live keys, in no particular order. */
@@ -207,15 +207,15 @@ class Commands {
   /** Some single-key commands also request the key's version. */
   next(): [Uint8Array, () => Shown] {
     const key = this.key();
-    const [command, answer] = this.prng.chance(0.4) ? this.nextEdit(key) : this.nextPlain(key);
+    const [command, reply] = this.prng.chance(0.4) ? this.nextEdit(key) : this.nextPlain(key);
     const id = new ByteReader(command, COMMAND_HEADER_BYTES).u16();
-    if (!OF_ONE_KEY.has(id) || !this.prng.chance(0.3)) return [command, answer];
+    if (!OF_ONE_KEY.has(id) || !this.prng.chance(0.3)) return [command, reply];
     return [
       cmd.versioned(command),
       () => {
-        const plain = answer();
-        const refused = typeof plain === 'string' && plain.startsWith('-');
-        return refused ? plain : [plain, this.model.version(latin1(key))];
+        const plain = reply();
+        const rejected = typeof plain === 'string' && plain.startsWith('-');
+        return rejected ? plain : [plain, this.model.version(latin1(key))];
       },
     ];
   }
@@ -419,7 +419,7 @@ function runRandom(seed: number, entries: number, keyCount: number): { driver: K
     const drawn = Array.from({ length: prng.below(8) }, () => commands.next());
     const results = driver.apply(...drawn.map(([bytes]) => bytes));
     note();
-    const expected = drawn.map(([, answer]) => answer());
+    const expected = drawn.map(([, reply]) => reply());
     expect(results, `seed ${seed}, entry ${entry}`).toEqual(expected);
     expect(driver.kv.lastVersion, `seed ${seed}, entry ${entry}`).toBe(model.lastVersion);
     if (prng.chance(0.05)) expect(allKeys(driver, prng.between(5, 300))).toEqual(model.keys().sort());

@@ -60,13 +60,13 @@ class Model {
   run(step: Step): boolean {
     if (step.kind === 'rules') this.rules = step.rules;
     const items = this.withoutRules(step);
-    const isRefused = Object.entries(this.rules).some(
+    const isRejected = Object.entries(this.rules).some(
       ([prefix, { bytesMax }]) =>
         usedBytes(items, prefix) > Math.max(bytesMax || Infinity, usedBytes(this.items, prefix)),
     );
-    if (!isRefused)
+    if (!isRejected)
       this.items = items.map((item) => ({ ...item, ttlMs: Math.min(item.ttlMs, this.ttlMsMax(item.key)) }));
-    return isRefused;
+    return isRejected;
   }
 
   private ttlMsMax(key: string): number {

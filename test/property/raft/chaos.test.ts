@@ -34,7 +34,7 @@ test('E2 E3 E5 E6 E11 E13 E18 E25 E28 E30 E53 one leader per term, equal logs, n
 });
 
 test('E27 E36 E37 E38 E39 E40 E43 E44 E45 E49 E112 the guarantees hold while members are added and removed', () => {
-  const total = { changes: 0, joints: 0, refused: 0, removed: 0 };
+  const total = { changes: 0, joints: 0, rejected: 0, removed: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? SEEDS : first;
   for (let seed = first; seed <= last; seed++) {

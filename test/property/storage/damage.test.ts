@@ -81,12 +81,12 @@ function describeNode(world: StorageWorld, log: LogStore): Found {
   };
 }
 
-/** Returns the number of suspect replicas, or 'refused' if the node refuses to start. */
-function judge(world: StorageWorld, whole: Found, what: string): number | 'refused' {
+/** Returns the number of suspect replicas, or 'rejected' if the node refuses to start. */
+function check(world: StorageWorld, whole: Found, what: string): number | 'rejected' {
   const { error, value: log } = world.openOutcome();
   if (error !== null || log === null) {
     expect(['CORRUPT_NODE_RECORD'], what).toContain(error?.code);
-    return 'refused';
+    return 'rejected';
   }
   const found = describeNode(world, log);
   for (const [group, text] of found.groups) expect(text, what).toBe(whole.groups.get(group));
@@ -130,17 +130,17 @@ describe('a corrupt store', () => {
 
   it('E62 a flipped bit in any record’s value is noticed, and makes the right replicas suspect', () => {
     const prng = new Prng(62);
-    const outcomes = new Map<number, Set<number | 'refused'>>();
+    const outcomes = new Map<number, Set<number | 'rejected'>>();
     for (const { path, key, value } of records) {
       // The version, the CRC, and the fields.
       for (const bit of [prng.below(8), prng.between(8, 39), prng.between(40, value.length * 8 - 1)]) {
         const world = makeNode();
         tamper(world, path, (batch) => batch.put(key, flipped(value, bit)));
-        const outcome = judge(world, whole, `value of ${nameOf(key)}, bit ${bit}`);
+        const outcome = check(world, whole, `value of ${nameOf(key)}, bit ${bit}`);
         const kind = path === STORE ? (key[4] as number) : PACK;
         // The state's checksum covers the CRCs, so it can't identify which record is corrupt.
         if (path === STORE && bit >= 8 && bit < 40) {
-          expect([GROUPS, 'refused']).toContain(outcome);
+          expect([GROUPS, 'rejected']).toContain(outcome);
           continue;
         }
         outcomes.set(kind, (outcomes.get(kind) ?? new Set()).add(outcome));
@@ -158,13 +158,13 @@ describe('a corrupt store', () => {
       expect([kind, of(kind)]).toEqual([kind, [1]]); // the replica it belongs to
     }
     expect(of(RecordKind.checkpoint)).toEqual([0]); // the other checkpoint record is used
-    expect(of(RecordKind.tombstone)).toEqual(['refused']);
-    expect(of(RecordKind.nodeValue)).toEqual(['refused']);
+    expect(of(RecordKind.tombstone)).toEqual(['rejected']);
+    expect(of(RecordKind.nodeValue)).toEqual(['rejected']);
     expect(of(RecordKind.drainMark)).toEqual([GROUPS]);
   });
 
   it('E62 after a flipped bit in any record’s key no replica misses data without being suspect', () => {
-    const counts = { refused: 0, suspect: 0, harmless: 0 };
+    const counts = { rejected: 0, suspect: 0, harmless: 0 };
     const prng = new Prng(63);
     for (const { path, key, value } of records) {
       const bits = new Set(Array.from({ length: 12 }, () => prng.below(key.length * 8)));
@@ -176,14 +176,14 @@ describe('a corrupt store', () => {
           batch.del(key);
           batch.put(flipped(key, bit), value);
         });
-        const outcome = judge(world, whole, `key of ${nameOf(key)}, bit ${bit}`);
-        if (outcome === 'refused') counts.refused++;
+        const outcome = check(world, whole, `key of ${nameOf(key)}, bit ${bit}`);
+        if (outcome === 'rejected') counts.rejected++;
         else if (outcome > 0) counts.suspect++;
         else counts.harmless++;
       }
     }
     expect(counts.harmless).toBe(0);
     expect(counts.suspect).toBeGreaterThan(200);
-    expect(counts.refused).toBeGreaterThan(50);
+    expect(counts.rejected).toBeGreaterThan(50);
   });
 });

@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import type { ArchivedCutSummary, TargetListing } from '../../../src/operations/backup.js';
 import { timeText } from '../../../src/operations/text.js';
 import { BackupWorld } from '../worlds/backup-world.js';
-import { merging, splitting } from '../hand-overs/requests.js';
+import { merging, splitting } from '../slot-migrations/requests.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 
 const ONE_NODE = { nodes: 1 } as const;
@@ -95,9 +95,9 @@ test('H9 the archive continues through a split, a merge, a leader failure and a 
     expected.push(world.contents(keys));
   };
   const { cuts } = await world.archive(' --interval 20s', [
-    then(() => world.finish(world.beginHandOver(splitting(1)))),
+    then(() => world.finish(world.beginSlotMigration(splitting(1)))),
     then(() => world.restart(world.leaderOf(3))),
-    then(() => world.finish(world.beginHandOver(merging(3, 1)))),
+    then(() => world.finish(world.beginSlotMigration(merging(3, 1)))),
     then(() => world.restart(world.leaderOf(0))),
   ]);
   expect(await contentsAt(world, cuts, keys)).toEqual(expected);
@@ -161,9 +161,9 @@ test('E240 H11 a full target blocks no write, is reported, and leaves a gap in w
   const [before, after] = cuts.slice(-2) as [ArchivedCutSummary, ArchivedCutSummary];
   expect(gaps).toMatchObject([{ fromMs: before.cutMs, toMs: after.cutMs }]);
   expect((await world.quorate('backup list backups')).out).toMatch(/restorable .*\ngap .*\nrestorable/);
-  const refused = await world.quorate(`restore backups --into old: --at ${timeText(before.cutMs + 1)}`);
-  expect([refused.code, world.number('DBSIZE')]).toEqual([3, 40]);
-  expect(refused.err).toMatch(new RegExp(`in a gap.*\n.*--backup ${before.id} .*--backup ${after.id} `));
+  const rejected = await world.quorate(`restore backups --into old: --at ${timeText(before.cutMs + 1)}`);
+  expect([rejected.code, world.number('DBSIZE')]).toEqual([3, 40]);
+  expect(rejected.err).toMatch(new RegExp(`in a gap.*\n.*--backup ${before.id} .*--backup ${after.id} `));
   expect(await contentsAt(world, [after], keys)).toEqual([world.contents(keys)]);
   for (const [ms, what] of [
     [1e12, 'before the first cut'],

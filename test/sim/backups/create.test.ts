@@ -30,11 +30,11 @@ test('H1 a backup under load has every write that was acknowledged before it', a
     let before = 0;
     world.beforeCall = (method) => {
       if (method !== 'backupCut') return;
-      before ||= writer.answers.at(-1) ?? 0;
+      before ||= writer.replies.at(-1) ?? 0;
     };
     world.run(200);
     await world.json(CREATE);
-    const after = (writer.answers.at(-1) ?? 0) + 1;
+    const after = (writer.replies.at(-1) ?? 0) + 1;
     copy.ask(['FLUSHALL']);
     await copy.json('restore backups');
     const value = copy.number('INCRBY', 'counter', '0');

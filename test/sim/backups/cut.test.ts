@@ -1,5 +1,5 @@
 /**
- * A cut is one consistent point across all shards, regardless of clocks, leader changes, transactions and hand-overs
+ * A cut is one consistent point across all shards, regardless of clocks, leader changes, transactions and slot migrations
  * (docs/decisions/0117-cuts.md).
  */
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -12,7 +12,7 @@ import type { ControlFailure, ControlMethods } from '../../../src/ports/index.js
 import { PoisonedKey } from '../bugs/poisoned-key.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
-import { merging, splitting } from '../hand-overs/requests.js';
+import { merging, splitting } from '../slot-migrations/requests.js';
 import type { Machine } from '../world/cluster.js';
 import { BACKUP_ADAPTERS, BackupWorld } from '../worlds/backup-world.js';
 import {
@@ -129,16 +129,16 @@ test('E237 a stale leader does not provide a cut', () => {
   const leader = world.leaderOf(shard);
   const { client } = world.network.control(world.loop.owner());
   const ask = (step: 'pause' | 'resume'): string => {
-    let answer = '';
+    let reply = '';
     client.call(
       leader.settings.peer,
       'cutStep',
       { step, shards: [shard], pauseMsMax: 180 },
       20_000,
-      (failure) => (answer = failure?.code ?? 'ok'),
+      (failure) => (reply = failure?.code ?? 'ok'),
     );
-    world.stepUntil('answered', 30_000, () => answer !== '');
-    return answer;
+    world.stepUntil('answered', 30_000, () => reply !== '');
+    return reply;
   };
   expect([ask('pause'), ask('resume'), ask('pause')]).toEqual(['ok', 'ok', 'ok']);
   for (const { nodeId } of world.three)
@@ -153,20 +153,20 @@ test('E238 a cut during a split, a merge or a placement either has each key once
   const outcomes = new Set<string | number>();
   const place = { action: 'add', prefix: 'key:1' } as const;
   for (const begin of [
-    () => world.beginHandOver(splitting(1)),
-    () => world.beginHandOver(merging(3, 1)),
+    () => world.beginSlotMigration(splitting(1)),
+    () => world.beginSlotMigration(merging(3, 1)),
     () => world.cluster.call(world.leaderOf(0), 'place', place, () => undefined),
   ]) {
     begin();
     for (const endMs = world.loop.now() + 2500; world.loop.now() < endMs;) {
       const cut = beginCut(world, clusterId)();
       outcomes.add(
-        'code' in cut ? 'refused' : cut.shards.reduce((sum, { position }) => sum + position.keys, 0),
+        'code' in cut ? 'rejected' : cut.shards.reduce((sum, { position }) => sum + position.keys, 0),
       );
     }
-    expect(world.look()?.plans.at(-1)?.handOver?.isCommitted).toBe(true);
+    expect(world.look()?.plans.at(-1)?.slotMigration?.isCommitted).toBe(true);
   }
-  expect(outcomes).toEqual(new Set([300, 'refused']));
+  expect(outcomes).toEqual(new Set([300, 'rejected']));
 });
 
 test('E238 a backup during cross-shard transactions has either all or none of each transaction', async () => {
@@ -193,11 +193,11 @@ test('E238 a backup has all of a committed transaction whose home was merged bef
   onTestFinished(() => resolving.mockRestore());
   const world = new BackupWorld(3, 8);
   world.run(5_000);
-  const driver = world.leaderOf(2);
-  // `{b}` is in shard 1. `{a}` is in shard 3, which is the transaction's home shard.
-  sendRedis(world, driver, [['MSET', '{b}', '7', '{a}', '7']]);
+  const coordinator = world.leaderOf(2);
+  // `{b}` is in shard 1. `{a}` is in shard 3, which is the transaction's primary shard.
+  sendRedis(world, coordinator, [['MSET', '{b}', '7', '{a}', '7']]);
   world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(3)?.commitRecords ?? 0) > 0);
-  world.restart(driver);
+  world.restart(coordinator);
   world.run(5_000);
   world.merge(2, 3);
   const { id } = await backUp(world);

@@ -104,17 +104,17 @@ test.each(['leaves', 'stalls'])(
     await world.runFor(500);
     expect([call.outcome, namesIn(call.received.view())]).toEqual(['cut off', ['shard-1.ckpt']]);
     expect((await world.request('GET backup/last')).json).toMatchObject({ last: null });
-    let answer = '';
+    let reply = '';
     const { client } = world.network.control(world.loop.owner());
     client.call(
       serving.settings.grpc,
       'backupRead',
       read,
       1_000,
-      (failure) => (answer = failure?.message ?? 'a page'),
+      (failure) => (reply = failure?.message ?? 'a page'),
     );
     world.run(1_000);
-    expect(answer).toContain('has closed the checkpoint');
+    expect(reply).toContain('has closed the checkpoint');
     expect((await world.request('POST backup', {}, asked)).outcome).toBe('whole');
     expect((await world.request('GET backup/last')).json).toMatchObject({
       last: { target: 'POST /v1/admin/backup' },

@@ -4,14 +4,14 @@ import { expect, test } from 'vitest';
 import { REDELIVER_AFTER_MS } from '../../../src/group/writes/maintenance.js';
 import { askRedis } from '../clients/resp-call.js';
 import { popWithoutReading, UNREAD } from '../clients/unread-pops.js';
-import { merging } from '../hand-overs/requests.js';
+import { merging } from '../slot-migrations/requests.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 import { makeSuspect } from '../worlds/offline-edits.js';
 
 /** The shard that has the key `q`, and the other shard. */
 const [SOURCE, TARGET] = [2, 1];
 
-function withUnsettledPops(): { world: BackupWorld; client: { destroy(): void } } {
+function withUnacknowledgedPops(): { world: BackupWorld; client: { destroy(): void } } {
   const world = new BackupWorld(2, 1);
   world.set('rule:q*', 'redeliver=true');
   world.run(2000);
@@ -35,8 +35,8 @@ async function expectAllElements({ store }: BackupWorld, flags = ''): Promise<vo
   expect(ask('ZRANGE', 'q:sorted', '0', '-1', 'WITHSCORES')).toBe('[x 1 y 2]');
 }
 
-test('E261 a backup and an archive cut restore the elements of unsettled pops, in order', async () => {
-  const { world } = withUnsettledPops();
+test('E261 a backup and an archive cut restore the elements of unacknowledged pops, in order', async () => {
+  const { world } = withUnacknowledgedPops();
   const { id } = await world.json<{ id: string }>('backup create backups');
   const { cuts } = await world.archive('', [() => undefined]);
   await expectAllElements(world, ` --backup ${id}`);
@@ -44,10 +44,10 @@ test('E261 a backup and an archive cut restore the elements of unsettled pops, i
 });
 
 test.each(['merged', 'split'])(
-  'E262 a cut waits until the unsettled pops of a %s shard have reached their keys',
+  'E262 a cut waits until the unacknowledged pops of a %s shard have reached their keys',
   async (kind) => {
-    const { world, client } = withUnsettledPops();
-    if (kind === 'merged') world.finish(world.beginHandOver(merging(TARGET, SOURCE)));
+    const { world, client } = withUnacknowledgedPops();
+    if (kind === 'merged') world.finish(world.beginSlotMigration(merging(TARGET, SOURCE)));
     else world.split(SOURCE, 8193);
     expect((await world.quorate('backup create backups --timeout 2s')).err).toContain(
       `shard ${SOURCE} is still delivering popped elements`,
@@ -71,8 +71,8 @@ test("E296 a merged shard that has lost its majority doesn't block backups", asy
   await expectAllElements(world);
 });
 
-test('E296 a cut waits for a merged shard with unsettled pops whose leader has just failed', async () => {
-  const { world, client } = withUnsettledPops();
+test('E296 a cut waits for a merged shard with unacknowledged pops whose leader has just failed', async () => {
+  const { world, client } = withUnacknowledgedPops();
   world.merge(TARGET, SOURCE);
   world.cluster.crash(world.leaderOf(SOURCE), 'power');
   client.destroy();

@@ -109,7 +109,7 @@ test('H6 a flipped bit, a missing file and a manifest of another version are rep
   source.beforeCall = (method) => void (method === 'backupCut' && source.fill('key:', 10, 20));
   await source.json('backup create backups --keep 1');
   source.beforeCall = () => undefined;
-  const refusal = async (): Promise<string> => {
+  const rejection = async (): Promise<string> => {
     const [verified, restored] = [await copy.quorate('backup verify backups'), await copy.quorate(RESTORE)];
     expect([verified.code, restored.code]).not.toContain(0);
     return restored.err;
@@ -123,10 +123,10 @@ test('H6 a flipped bit, a missing file and a manifest of another version are rep
   for (const [name, bytes] of [...store.files]) {
     for (const at of [0, bytes.length >> 1, bytes.length - 1]) {
       store.files.set(name, bytes.with(at, (bytes[at] ?? 0) ^ 4));
-      expect(await refusal()).toContain(`${name} is corrupt`);
+      expect(await rejection()).toContain(`${name} is corrupt`);
     }
     store.files.delete(name);
-    expect(await refusal()).toMatch(
+    expect(await rejection()).toMatch(
       name.endsWith('.json') ? 'is unfinished: it has no manifest' : `${name} is missing`,
     );
     store.files.set(name, bytes);
@@ -134,11 +134,11 @@ test('H6 a flipped bit, a missing file and a manifest of another version are rep
   const name = store.find('manifest.json');
   const manifest = decodeManifest(name, store.files.get(name) ?? new Uint8Array(), crc32);
   store.files.set(name, encodeManifest({ ...manifest, clusterVersion: 99 }, crc32));
-  expect(await refusal()).toMatch(
+  expect(await rejection()).toMatch(
     /has cluster version 99.*\n.*use the version of quorate that created the backup/,
   );
   store.files.set(name, encodeManifest({ ...manifest, format: 6 }, crc32));
-  expect(await refusal()).toContain('has format 6, but this build supports format 5');
+  expect(await rejection()).toContain('has format 6, but this build supports format 5');
   expect([...changing]).toEqual([]);
 
   // Nothing is removed while a manifest can't be read.
@@ -205,14 +205,14 @@ test('H7 a restore survives leader failures, and a batch that arrives after it f
   expect(copy.contents(keys)).toBe(contents);
 
   copy.ask(['FLUSHALL']);
-  const answers: string[] = [];
+  const replies: string[] = [];
   const { client } = copy.network.control(copy.loop.owner());
   for (const batch of batches)
     client.call(copy.leaderOf(batch.shard).settings.grpc, 'restoreShard', batch, 1000, (failure) =>
-      answers.push(failure?.code ?? 'written'),
+      replies.push(failure?.code ?? 'written'),
     );
   copy.run(2000);
-  expect([new Set(answers), copy.number('DBSIZE')]).toEqual([new Set(['STALE_MAP']), 0]);
+  expect([new Set(replies), copy.number('DBSIZE')]).toEqual([new Set(['STALE_MAP']), 0]);
 });
 
 test('H7 a cluster that is too small stays closed, whether it rejects keys or evicts them', async () => {
@@ -310,7 +310,7 @@ test('a restore fails if the cluster has evicted keys that have an expiry', asyn
 
 /** Changes the restore record as another run of the command would. Returns the rejection, or 'ok'. */
 function setRecord(world: BackupWorld, expected: string, restore: RestoreState | null): string {
-  let answer = '';
+  let reply = '';
   const request = { action: 'set', expected, restore, users: new Uint8Array(0) } as const;
   const { client } = world.network.control(world.loop.owner());
   client.call(
@@ -318,10 +318,10 @@ function setRecord(world: BackupWorld, expected: string, restore: RestoreState |
     'restoreState',
     request,
     1000,
-    (failure) => (answer = failure?.message ?? 'ok'),
+    (failure) => (reply = failure?.message ?? 'ok'),
   );
   world.run(500);
-  return answer;
+  return reply;
 }
 
 type StateRequest = ControlMethods['restoreState']['request'];
@@ -329,32 +329,32 @@ type StateRequest = ControlMethods['restoreState']['request'];
 test('an abort that is confirmed after the restore began its last step is rejected, and removes no key', async () => {
   const { copy, keys, contents } = await backedUp(20, 10, 1, 1);
   let before: RestoreState | null = null;
-  let answer = '';
+  let reply = '';
   copy.beforeCall = (method, _, request) => {
     const { action, restore } = request as StateRequest;
     if (method !== 'restoreState' || action !== 'set') return;
     if (restore?.isFinishing === false) before = restore;
-    if (restore === null && before !== null) answer = setRecord(copy, before.id, { ...before, id: 'abort' });
+    if (restore === null && before !== null) reply = setRecord(copy, before.id, { ...before, id: 'abort' });
   };
   await copy.json(RESTORE);
-  expect([answer, copy.contents(keys)]).toEqual([expect.stringContaining('can only be finished'), contents]);
+  expect([reply, copy.contents(keys)]).toEqual([expect.stringContaining('can only be finished'), contents]);
 });
 
 test('a restore that another run has aborted does not report success, and the last call of a run may be repeated', async () => {
   const { source } = await backedUp(20, 10, 1, 1);
   let held: RestoreState | null = null;
-  const answers: string[] = [];
+  const replies: string[] = [];
   source.beforeCall = (method, _, request) => {
     const { action, restore } = request as StateRequest;
     if (method !== 'restoreState' || action !== 'set') return;
     if (restore !== null) held = restore;
     else if (held !== null) {
-      answers.push(setRecord(source, held.id, { ...held, id: 'abort' }));
-      answers.push(setRecord(source, 'abort', null), setRecord(source, 'abort', null));
+      replies.push(setRecord(source, held.id, { ...held, id: 'abort' }));
+      replies.push(setRecord(source, 'abort', null), setRecord(source, 'abort', null));
     }
   };
   const { code, err } = await source.quorate(`${RESTORE} --into old:`);
-  expect([answers, code, err]).toEqual([
+  expect([replies, code, err]).toEqual([
     ['ok', 'ok', 'ok'],
     3,
     expect.stringContaining('already finished or aborted'),

@@ -124,25 +124,27 @@ test('E229 keys that are linked during the copy abort the split at the seal, and
   world.set('shards.copyBytesPerSecondMax', '64kb');
   world.fill('k', 400, 1000);
   expect(world.manage(SPLIT)).toMatchObject({ plan: { id: 1 } });
-  world.until('copying', 10_000, () => (world.plan(1)?.handOver?.phase === 'copying' ? null : 'not yet'));
+  world.until('copying', 10_000, () =>
+    world.plan(1)?.slotMigration?.phase === 'copying' ? null : 'not yet',
+  );
   world.ask(['RPUSH', 'jobs:a', 'x'], ['LMOVE', 'jobs:a', 'jobs:b', 'LEFT', 'LEFT']);
   world.until('aborted', 30_000, () => (world.plan(1)?.state === 'aborted' ? null : world.plans.join()));
-  expect(world.plan(1)?.handOver?.note).toMatch(/together.*--force/);
+  expect(world.plan(1)?.slotMigration?.note).toMatch(/together.*--force/);
 
   for (const machine of world.cluster.machines) world.cluster.crash(machine, 'kill');
   for (const machine of world.cluster.machines) world.cluster.start(machine);
   world.until('ready', 30_000, () => (world.cluster.ready && world.look() !== null ? null : 'not ready'));
-  const refusal = /^REFUSED: .*keys with the prefix jobs:.*quorate place prefix jobs:.*--force/;
-  expect(world.manage(SPLIT)).toMatch(refusal);
+  const rejection = /^REJECTED: .*keys with the prefix jobs:.*quorate place prefix jobs:.*--force/;
+  expect(world.manage(SPLIT)).toMatch(rejection);
 
   expect(world.manage({ ...SPLIT, force: true })).toMatchObject({ plan: { id: 2 } });
   world.until('split', 30_000, () => (world.plan(2)?.state === 'done' ? null : world.plans.join()));
-  expect(world.manage({ ...SPLIT, group: must(world.shards[1], 'the new shard').id })).toMatch(refusal);
+  expect(world.manage({ ...SPLIT, group: must(world.shards[1], 'the new shard').id })).toMatch(rejection);
 });
 
 test('a read of several slots links its keys too', () => {
   const world = new BalancedWorld(1, 6);
   world.ask(['SUNION', 'tags:a', 'tags:b']);
   world.run(500);
-  expect(world.manage(SPLIT)).toMatch(/^REFUSED: .*keys with the prefix tags:/);
+  expect(world.manage(SPLIT)).toMatch(/^REJECTED: .*keys with the prefix tags:/);
 });

@@ -173,8 +173,8 @@ export class LoadModel {
   }
 
   apply(command: Uint8Array): void {
-    const { state, refusal } = applyMetaCommand(this.state, command, this.nowMs);
-    if (refusal !== undefined) throw new Error(refusal);
+    const { state, rejection } = applyMetaCommand(this.state, command, this.nowMs);
+    if (rejection !== undefined) throw new Error(rejection);
     this.state = state;
   }
 
@@ -243,7 +243,7 @@ export class LoadModel {
   private finish(plan: Plan): void {
     for (const move of plan.moves) this.finishMove(move);
     const isAborted = plan.state === 'aborting';
-    const shards = plan.handOver === undefined || isAborted ? this.state.shards : this.shardsAfter(plan);
+    const shards = plan.slotMigration === undefined || isAborted ? this.state.shards : this.shardsAfter(plan);
     const moves = plan.moves.map((move): Move => ({ ...move, phase: 'done' }));
     const done: Plan = { ...plan, moves, state: isAborted ? 'aborted' : 'done', endedMs: this.nowMs };
     const plans = this.state.plans.map((each) => (each.id === plan.id ? done : each)).slice(-32);
@@ -259,7 +259,13 @@ export class LoadModel {
   }
 
   private shardsAfter(plan: Plan): MetaShard[] {
-    const { source: from, target, slots, nodes, isAutomatic = false } = must(plan.handOver, 'a hand-over');
+    const {
+      source: from,
+      target,
+      slots,
+      nodes,
+      isAutomatic = false,
+    } = must(plan.slotMigration, 'a slot migration');
     const { shards } = this.state;
     const source = must(
       shards.find(({ id }) => id === from),

@@ -1,11 +1,11 @@
 /** What the balancing policy changes and what it leaves alone, in small modeled clusters. */
 import { expect, test } from 'vitest';
 import { must, SLOT_COUNT } from '../../../src/base/index.js';
-import { planHandOvers } from '../../../src/coordinator/planning/hand-over-requests.js';
+import { planSlotMigrations } from '../../../src/coordinator/planning/slot-migration-requests.js';
 import { planToMigrate } from '../../../src/coordinator/index.js';
 import { areLeadersByLoad } from '../../../src/coordinator/planning/planner.js';
 import {
-  encodeBeginHandOver,
+  encodeBeginSlotMigration,
   encodeBeginPlan,
   encodePlanAction,
   encodeSetting,
@@ -194,8 +194,10 @@ test('merges only undo automatic splits: the shards that the operator created st
   const model = new LoadModel({ nodes: 3, shards: 4, settings: AUTO });
   const request = { action: 'split', group: 1, at: 1000, parts: 2, nodes: [], force: false } as const;
   const facts = { isAlive: () => true, isGivenUp: () => false, isAvoided: () => false };
-  const planned = planHandOvers(model.state, facts, request, () => 0);
-  model.apply(encodeBeginHandOver(must('handOvers' in planned ? planned.handOvers[0] : null, 'a split')));
+  const planned = planSlotMigrations(model.state, facts, request, () => 0);
+  model.apply(
+    encodeBeginSlotMigration(must('slotMigrations' in planned ? planned.slotMigrations[0] : null, 'a split')),
+  );
   expect(model.run(120)).toEqual([]);
   const layout = (): number[][] =>
     model.shards.map(({ id, firstSlot, lastSlot }) => [id, firstSlot, lastSlot]);

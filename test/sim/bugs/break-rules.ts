@@ -206,7 +206,7 @@ class EarlySender extends WrappedRaft {
 
 /** Confirms a read immediately if the replica considers itself the leader. */
 class UnconfirmedReader extends WrappedRaft {
-  private answers: ReadOutcome[] = [];
+  private replies: ReadOutcome[] = [];
   private lastNumber: ReadyNumber = 0;
   private lastPersisted: ReadyNumber = 0;
 
@@ -216,17 +216,17 @@ class UnconfirmedReader extends WrappedRaft {
 
   override readIndex(context: number): ReadResult {
     if (this.inner.role !== 'leader') return this.inner.readIndex(context);
-    this.answers.push({ kind: 'confirmed', context, index: this.inner.commit });
+    this.replies.push({ kind: 'confirmed', context, index: this.inner.commit });
     return { kind: 'accepted' };
   }
 
   override hasReady(): boolean {
-    return this.answers.length > 0 || this.inner.hasReady();
+    return this.replies.length > 0 || this.inner.hasReady();
   }
 
   override ready(): Ready {
-    const reads = this.answers;
-    this.answers = [];
+    const reads = this.replies;
+    this.replies = [];
     if (!this.inner.hasReady()) return readsOnly(this.lastNumber, reads);
     const ready = this.inner.ready();
     this.lastNumber = ready.number;

@@ -5,10 +5,10 @@
  * - `repeat_unknown_write`: a write that times out early or has an unknown outcome is resent, so it can apply twice.
  * - `deny_unknown_write`: a write with an unknown outcome is reported as rejected, although it may have been applied.
  * - `old_version`: a response sometimes has the previous version, which doesn't match the value that was read.
- * - `lost_answer`: a response is sometimes dropped, so the call never settles.
+ * - `lost_reply`: a response is sometimes dropped, so the call never settles.
  */
 import { Prng, QuorateError } from '../../../src/base/index.js';
-import { RequestDispatcher, type ClientOperation, type OperationAnswer } from '../../../src/client/index.js';
+import { RequestDispatcher, type ClientOperation, type OperationReply } from '../../../src/client/index.js';
 import type { Clock } from '../../../src/ports/index.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { CreateEngine, SdkEngine } from '../clients/sdk-client.js';
@@ -17,7 +17,7 @@ export const CLIENT_BUGS = [
   'repeat_unknown_write',
   'deny_unknown_write',
   'old_version',
-  'lost_answer',
+  'lost_reply',
 ] as const;
 export type ClientBug = (typeof CLIENT_BUGS)[number];
 /** The faults that trigger each bug. */
@@ -25,7 +25,7 @@ export const CLIENT_BUG_FAULTS: Readonly<Record<ClientBug, readonly FaultKind[]>
   repeat_unknown_write: ['slow_disk', 'cut_client', 'bad_network'],
   deny_unknown_write: ['crash', 'bad_network'],
   old_version: ['crash'],
-  lost_answer: ['crash'],
+  lost_reply: ['crash'],
 };
 
 /** The probability of the bugs that need no trigger. */
@@ -91,9 +91,9 @@ class BrokenEngine implements SdkEngine {
   private broken(operation: ClientOperation, deadlineMs: number): ClientOperation {
     return {
       ...operation,
-      onAnswer: (answer) => {
-        if (this.shows('lost_answer')) return;
-        operation.onAnswer(this.shows('old_version') ? aged(answer) : answer);
+      onReply: (reply) => {
+        if (this.shows('lost_reply')) return;
+        operation.onReply(this.shows('old_version') ? aged(reply) : reply);
       },
       onFailure: (error) => this.fail(operation, error, deadlineMs),
     };
@@ -115,12 +115,12 @@ class BrokenEngine implements SdkEngine {
   }
 }
 
-function aged(answer: OperationAnswer): OperationAnswer {
-  return { ...copy(answer), version: Math.max(0, answer.version - 1) };
+function aged(reply: OperationReply): OperationReply {
+  return { ...copy(reply), version: Math.max(0, reply.version - 1) };
 }
 
 /** A response's fields are getters on a reader, so spreading the object would lose them. */
-function copy(answer: OperationAnswer): OperationAnswer {
-  const { found, applied, bytes, valueStart, valueEnd, version, number, ttlMs } = answer;
+function copy(reply: OperationReply): OperationReply {
+  const { found, applied, bytes, valueStart, valueEnd, version, number, ttlMs } = reply;
   return { found, applied, bytes, valueStart, valueEnd, version, number, ttlMs };
 }

@@ -29,7 +29,7 @@ import {
   type Term,
 } from '../../../src/base/index.js';
 import { REPLICA_ID_GAP } from '../../../src/meta/index.js';
-import { toShardMap } from '../../../src/node/cluster/cluster-view.js';
+import { toShardMap } from '../../../src/membership/cluster-view.js';
 import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
 import { EntryKind } from '../../../src/raft/index.js';
 import { ClusterTruth } from './cluster-truth.js';

@@ -6,7 +6,7 @@
  * ignored. When idle, every group quiesces.
  */
 import { must } from '../../../src/base/index.js';
-import type { ReplicaStatus } from '../../../src/node/api.js';
+import type { ReplicaStatus } from '../../../src/membership/node-status.js';
 import type { Machine, SimCluster } from '../world/cluster.js';
 
 interface Found {

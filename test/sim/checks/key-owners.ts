@@ -25,7 +25,7 @@ export interface ShardFacts {
   readonly isSealed: boolean;
   readonly isPrepared: boolean;
   readonly hasReceived: boolean;
-  readonly hasStrays: boolean;
+  readonly hasOrphans: boolean;
   /** Prepared parts of cross-shard transactions. */
   readonly preparedParts: number;
   readonly commitRecords: number;
@@ -34,13 +34,13 @@ export interface ShardFacts {
 export function factsOf(machine: object): ShardFacts | null {
   const { state } = machine as { readonly state?: ShardState };
   if (state?.ownership === undefined) return null;
-  const { isSealed, isPrepared, receivedCount, strays } = state.handOver;
+  const { isSealed, isPrepared, receivedCount, orphans } = state.slotMigration;
   return {
     ownership: state.ownership,
     isSealed,
     isPrepared,
     hasReceived: receivedCount > 0,
-    hasStrays: strays.keyCount > 0,
+    hasOrphans: orphans.keyCount > 0,
     preparedParts: state.transactions.prepared.size,
     commitRecords: state.transactions.commits.size,
   };

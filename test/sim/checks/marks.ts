@@ -8,27 +8,27 @@
 import type { GroupId, LogIndex, MetricsRegistry, NodeId, ReplicaId, Term } from '../../../src/base/index.js';
 import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
 import type { Configuration, Raft, Ready } from '../../../src/raft/index.js';
-import { STEPS } from '../hand-overs/steps.js';
+import { STEPS } from '../slot-migrations/steps.js';
 import type { ClusterMarks } from '../world/cluster.js';
 
 export const MARKS = [
   'prevote_sent',
-  'vote_refused',
+  'vote_rejected',
   'election_lost',
   'leader_deposed',
   'leadership_transferred',
-  'append_refused',
+  'append_rejected',
   'suffix_cut',
   'entries_fetched',
   'read_aborted',
   'read_in_log',
-  'proposal_refused',
+  'proposal_rejected',
   'overloaded',
   'snapshot_wanted',
   'snapshot_installed',
   'second_snapshot_in_a_life',
   'snapshot_stream_failed',
-  'snapshot_refused',
+  'snapshot_rejected',
   'learner_added',
   'joint_entered',
   'joint_left',
@@ -45,7 +45,7 @@ export const MARKS = [
   'disk_low',
   'ended_for_full_disk',
   'ended_for_failed_write',
-  'node_refused_directory',
+  'node_rejected_directory',
   'clock_skew',
   'stale_frame',
   'outcome_unknown',
@@ -69,7 +69,7 @@ export const MARKS = [
   'collection_scan_continued',
   'database_flushed',
   'cross_shard_request',
-  ...STEPS.map((step) => `hand_over_${step}` as const),
+  ...STEPS.map((step) => `slot_migration_${step}` as const),
   ...STEPS.map((step) => `struck_${step}` as const),
 ] as const;
 export type Mark = (typeof MARKS)[number];
@@ -80,8 +80,8 @@ const NOT_REQUIRED: ReadonlySet<Mark> = new Set([
   'overloaded',
   'second_snapshot_in_a_life',
   'stale_frame',
-  'node_refused_directory',
-  'snapshot_refused',
+  'node_rejected_directory',
+  'snapshot_rejected',
   'fell_silent',
   'journal_bypassed',
 ]);
@@ -98,7 +98,7 @@ const MARK_BY_LOG_EVENT: Readonly<Record<string, Mark>> = {
   'checkpoint is corrupt, falling back': 'checkpoint_fallback',
   'plan started': 'plan_started',
   'plan finished': 'plan_over',
-  'snapshot rejected': 'snapshot_refused',
+  'snapshot rejected': 'snapshot_rejected',
   'disk space is low': 'disk_low',
   "this node's clock differs from most other nodes; transferring leadership away where possible":
     'clock_skew',
@@ -107,10 +107,10 @@ const MARK_BY_METRIC: Readonly<Record<string, Mark>> = {
   log_journal_bypasses_total: 'journal_bypassed',
   log_relocated_bytes_total: 'log_bytes_relocated',
   raft_reads_in_log_total: 'read_in_log',
-  raft_proposals_failed_total: 'proposal_refused',
+  raft_proposals_failed_total: 'proposal_rejected',
   forward_failures_total: 'forward_failed',
   cache_evicted_total: 'evicted',
-  rule_refused_total: 'prefix_full',
+  rule_rejected_total: 'prefix_full',
   rule_evicted_total: 'evicted_by_rule',
   cold_demoted_total: 'demoted',
   cold_promoted_total: 'promoted',
@@ -129,7 +129,7 @@ export class Marks implements ClusterMarks {
 
   onLogLine(event: string, fields: Readonly<Record<string, unknown>>): void {
     // The coordinator would simply retry, which would hide the bug.
-    if (event === "a hand-over's copy differs from its source")
+    if (event === "a slot migration's copy differs from its source")
       this.violation ??= `S10: ${event}: ${JSON.stringify(fields)}`;
     const mark = MARK_BY_LOG_EVENT[event];
     if (mark !== undefined) this.hit(mark);
@@ -149,7 +149,7 @@ export class Marks implements ClusterMarks {
     const words = cause instanceof Error ? `${cause.name} ${cause.message}` : '';
     if (words.includes('ENOSPC')) this.hit('ended_for_full_disk');
     else if (words.includes('EIO')) this.hit('ended_for_failed_write');
-    else if (words.startsWith('StorageError')) this.hit('node_refused_directory');
+    else if (words.startsWith('StorageError')) this.hit('node_rejected_directory');
   }
 
   onRemoved(): void {
@@ -185,8 +185,8 @@ export class Marks implements ClusterMarks {
     for (const message of ready.messages) {
       if (message.type === 'vote' && message.pre) this.hit('prevote_sent');
       else if (message.type === 'vote' && message.transfer) this.hit('leadership_transferred');
-      else if (message.type === 'vote_response' && !message.granted) this.hit('vote_refused');
-      else if (message.type === 'append_response' && message.reject) this.hit('append_refused');
+      else if (message.type === 'vote_response' && !message.granted) this.hit('vote_rejected');
+      else if (message.type === 'append_response' && message.reject) this.hit('append_rejected');
     }
   }
 }

@@ -17,7 +17,7 @@ import {
   type MetaState,
   type Move,
 } from '../../../src/meta/index.js';
-import type { NodeStatus } from '../../../src/node/api.js';
+import type { NodeStatus } from '../../../src/membership/node-status.js';
 import { SafetyViolation } from './checkers.js';
 import type { ClusterTruth } from './cluster-truth.js';
 import type { Machine, SimCluster } from '../world/cluster.js';

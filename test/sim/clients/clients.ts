@@ -40,12 +40,12 @@ const AFTER_FAILURE_MS = 120;
 const BURST_CHANCE = 0.4;
 
 interface Pending {
-  readonly lane: Lane;
+  readonly queue: Queue;
   readonly request: Request;
   readonly operation: OpenOperation;
 }
 
-interface Lane {
+interface Queue {
   client: number;
   /** A request is in flight. */
   busy: boolean;
@@ -62,7 +62,7 @@ export class SimConnection {
   wroteSince = false;
   readonly owner: Owner;
   private readonly workload: Workload;
-  private readonly lanes: Lane[] = [];
+  private readonly queues: Queue[] = [];
   /** Null for a SELECT, which isn't recorded in the history. */
   private readonly pending: (Pending | null)[] = [];
   /** The database that the connection has selected. */
@@ -84,12 +84,12 @@ export class SimConnection {
     private readonly world: ClientWorld,
     private readonly prng: Prng,
     private readonly number: number,
-    lanes: number,
+    queues: number,
   ) {
     this.owner = world.loop.owner();
     this.workload = new Workload(prng.stream('workload'), world.wallMs);
-    for (let i = 0; i < lanes; i++) {
-      this.lanes.push({ client: world.history.freshClient(), busy: false, stopThinking: null });
+    for (let i = 0; i < queues; i++) {
+      this.queues.push({ client: world.history.freshClient(), busy: false, stopThinking: null });
     }
   }
 
@@ -117,7 +117,7 @@ export class SimConnection {
 
   /** Stops random requests and writes these keys, retrying each until it succeeds. */
   writeAll(keys: readonly string[]): void {
-    const client = must(this.lanes[0], 'lane').client;
+    const client = must(this.queues[0], 'lane').client;
     this.runScript(keys.map((key) => this.workload.putTo(key, client)));
   }
 
@@ -164,41 +164,41 @@ export class SimConnection {
   }
 
   private wake(): void {
-    for (const lane of this.lanes) {
-      if (!lane.busy && lane.stopThinking === null) this.think(lane, this.prng.below(20));
+    for (const queue of this.queues) {
+      if (!queue.busy && queue.stopThinking === null) this.think(queue, this.prng.below(20));
     }
   }
 
-  private think(lane: Lane, delayMs: number): void {
-    lane.busy = false;
-    lane.stopThinking = this.world.loop.schedule(this.owner, delayMs, () => {
-      lane.stopThinking = null;
-      this.askSome(lane);
+  private think(queue: Queue, delayMs: number): void {
+    queue.busy = false;
+    queue.stopThinking = this.world.loop.schedule(this.owner, delayMs, () => {
+      queue.stopThinking = null;
+      this.askSome(queue);
     });
   }
 
-  private askSome(first: Lane): void {
+  private askSome(first: Queue): void {
     const stream = this.stream;
     if (stream === null || !this.greeted) return;
     const requests: (readonly string[])[] = [];
     this.ask(first, requests);
     if (requests.length > 0 && this.prng.chance(BURST_CHANCE)) {
-      for (const lane of this.lanes) {
-        if (lane.stopThinking === null) continue;
-        lane.stopThinking();
-        lane.stopThinking = null;
-        this.ask(lane, requests);
+      for (const queue of this.queues) {
+        if (queue.stopThinking === null) continue;
+        queue.stopThinking();
+        queue.stopThinking = null;
+        this.ask(queue, requests);
       }
     }
     if (requests.length > 0) stream.write(Buffer.concat(requests.map(encodeRequest)));
   }
 
-  private ask(lane: Lane, requests: (readonly string[])[]): void {
-    const request = this.nextRequest(lane);
+  private ask(queue: Queue, requests: (readonly string[])[]): void {
+    const request = this.nextRequest(queue);
     if (request === null) return;
     const { loop, history } = this.world;
     const operation: OpenOperation = {
-      client: lane.client,
+      client: queue.client,
       op: request.op,
       key: request.key,
       value: request.value,
@@ -208,19 +208,19 @@ export class SimConnection {
       connection: this.number,
       position: this.position++,
     };
-    lane.busy = true;
+    queue.busy = true;
     history.begin(operation);
     if (request.database !== this.database) {
       this.database = request.database;
       this.pending.push(null);
       requests.push(['SELECT', String(request.database)]);
     }
-    this.pending.push({ lane, request, operation });
+    this.pending.push({ queue, request, operation });
     requests.push(request.parts);
     this.giveUpLater(() => this.pending.some((p) => p?.operation === operation));
   }
 
-  private nextRequest(lane: Lane): Request | null {
+  private nextRequest(queue: Queue): Request | null {
     const request = this.script.pop();
     if (request !== undefined) {
       this.scripted.add(request);
@@ -228,8 +228,8 @@ export class SimConnection {
     }
     if (this.stopped || this.isScripted) return null;
     return this.wroteSince || this.prng.chance(0.7)
-      ? this.workload.next(lane.client)
-      : this.workload.certainWrite(lane.client);
+      ? this.workload.next(queue.client)
+      : this.workload.certainWrite(queue.client);
   }
 
   private onReply(reply: RespReply): void {
@@ -248,7 +248,7 @@ export class SimConnection {
       throw new UnexpectedReply(`"${asked}" was answered by ${JSON.stringify(reply)}`);
     }
     this.finish(pending, outcome.status, outcome.output);
-    this.think(pending.lane, outcome.status === 'ok' ? this.thinkMs() : AFTER_FAILURE_MS);
+    this.think(pending.queue, outcome.status === 'ok' ? this.thinkMs() : AFTER_FAILURE_MS);
   }
 
   private onClose(): void {
@@ -257,17 +257,17 @@ export class SimConnection {
     for (const pending of this.pending.splice(0)) {
       if (pending === null) continue;
       this.finish(pending, 'unknown', null);
-      pending.lane.busy = false;
+      pending.queue.busy = false;
     }
     if (this.stopped && !this.isScripted) return;
     this.world.loop.schedule(this.owner, RECONNECT_MS + this.prng.below(RECONNECT_MS), () => this.connect());
   }
 
-  private finish({ lane, request, operation }: Pending, status: HistoryStatus, output: HistoryValue): void {
+  private finish({ queue, request, operation }: Pending, status: HistoryStatus, output: HistoryValue): void {
     const { loop, history, checkers } = this.world;
     history.end(operation, status, output, nowNs(loop));
-    loop.note(`client ${lane.client} ${request.op} ${request.key} ${status} ${String(output)}`);
-    if (status === 'unknown') lane.client = history.freshClient();
+    loop.note(`client ${queue.client} ${request.op} ${request.key} ${status} ${String(output)}`);
+    if (status === 'unknown') queue.client = history.freshClient();
     if (status !== 'ok') {
       this.retryScripted(request);
       return;
@@ -281,7 +281,7 @@ export class SimConnection {
   /** Retries a failed request. A write gets a new value, because the first attempt may still take effect. */
   private retryScripted(request: Request): void {
     if (!this.scripted.delete(request)) return;
-    const { client } = must(this.lanes[0], 'lane');
+    const { client } = must(this.queues[0], 'lane');
     this.script.push(request.op === 'get' ? request : this.workload.putTo(request.key, client));
   }
 
@@ -293,8 +293,8 @@ export class SimConnection {
 
 /** An older cluster version rejects SELECT, and must then also reject the requests that follow it. */
 function checkSelected(reply: RespReply): void {
-  const isRefused = reply.kind === 'error' && reply.text.includes('until the cluster upgrade is finished');
-  if (reply.kind !== 'status' && !isRefused)
+  const isRejected = reply.kind === 'error' && reply.text.includes('until the cluster upgrade is finished');
+  if (reply.kind !== 'status' && !isRejected)
     throw new UnexpectedReply(`SELECT was answered by ${JSON.stringify(reply)}`);
 }
 

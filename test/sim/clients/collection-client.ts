@@ -23,7 +23,7 @@ const REPLY_TIMEOUT_MS = 4_000;
 const THINK_MS_MAX = 15;
 const AFTER_FAILURE_MS = 120;
 /** Errors that guarantee that nothing was applied. */
-const REFUSED =
+const REJECTED =
   /^((TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT) |ERR the request exceeded its|ERR .*on purpose)/;
 const CALL = 'return redis.call(unpack(ARGV))';
 const CALL_AND_FAIL = "redis.call(unpack(ARGV)) error('on purpose')";
@@ -176,16 +176,17 @@ export class SimCollectionClient {
     this.request = null;
     const valueIn = (each: RespReply): { value: Reply } | null => {
       if (each.kind !== 'error') return { value: plain(each) };
-      if (REFUSED.test(each.text) || (each === reply && each.text.startsWith('OUTCOMEUNKNOWN '))) return null;
+      if (REJECTED.test(each.text) || (each === reply && each.text.startsWith('OUTCOMEUNKNOWN ')))
+        return null;
       throw new UnexpectedReply(`${shorten(request.commands.join(';'))} was answered by ${each.text}`);
     };
-    const isAnswered = valueIn(reply) !== null;
-    if (isAnswered && request.form === 'failing script') throw new UnexpectedReply('a script did not fail');
-    if (isAnswered)
+    const hasReply = valueIn(reply) !== null;
+    if (hasReply && request.form === 'failing script') throw new UnexpectedReply('a script did not fail');
+    if (hasReply)
       request.onReplies(
         (request.form === 'transaction' && reply.kind === 'array' ? reply.items : [reply]).map(valueIn),
       );
-    const isQuick = isAnswered || request.form === 'failing script';
+    const isQuick = hasReply || request.form === 'failing script';
     this.setTimer(isQuick ? this.prng.below(THINK_MS_MAX) : AFTER_FAILURE_MS, () => this.send());
   }
 

@@ -16,7 +16,7 @@ import {
   type RequestDispatcherOptions,
   type RequestDispatcherPorts,
   type ClientOperation,
-  type OperationAnswer,
+  type OperationReply,
 } from '../../../src/client/index.js';
 import { SdkViolation, type SdkEngine } from './sdk-client.js';
 
@@ -28,7 +28,7 @@ const IDLE_MS = 1_000;
 export class CountTotals {
   acknowledged = 0;
   unknown = 0;
-  refused = 0;
+  rejected = 0;
 }
 
 export class CountingEngine implements SdkEngine {
@@ -90,8 +90,8 @@ export class CountingEngine implements SdkEngine {
     const increment: ClientOperation = {
       ...NOTHING,
       key: this.key,
-      onAnswer: (answer) => {
-        this.take(answer);
+      onReply: (reply) => {
+        this.take(reply);
         next();
       },
       onFailure: (error) => {
@@ -107,10 +107,10 @@ export class CountingEngine implements SdkEngine {
     }
   }
 
-  private take(answer: OperationAnswer): void {
+  private take(reply: OperationReply): void {
     const least = ++this.acknowledged;
     const most = least + this.unknown;
-    const sum = Number(answer.number);
+    const sum = Number(reply.number);
     this.totals.acknowledged++;
     if (sum >= least && sum <= most) return;
     throw new SdkViolation(
@@ -122,7 +122,7 @@ export class CountingEngine implements SdkEngine {
     if (error.code === 'OUTCOME_UNKNOWN') {
       this.unknown++;
       this.totals.unknown++;
-    } else this.totals.refused++;
+    } else this.totals.rejected++;
   }
 }
 

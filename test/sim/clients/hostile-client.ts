@@ -22,7 +22,7 @@ const THINK_MS_MAX = 250;
 const REPLY_TIMEOUT_MS = 4_000;
 const RECONNECT_CHANCE = 0.1;
 /** Errors that guarantee that nothing was applied. */
-const REFUSED = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|NOSCRIPT) /;
+const REJECTED = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|NOSCRIPT) /;
 
 interface SentRequest extends HostileRequest {
   readonly acknowledgedBefore: number;
@@ -141,7 +141,7 @@ export class SimHostileClient {
     if (text.includes('busy with long scripts')) this.marks.hit('shard_busy');
     if (text.includes('no longer has the script')) this.marks.hit('script_dropped');
     if (text.startsWith('OUTCOMEUNKNOWN ')) return;
-    if (REFUSED.test(text)) {
+    if (REJECTED.test(text)) {
       if (expected === 'increment') this.increments.possible--;
     } else if (typeof expected === 'string' || !expected.test(text)) {
       throw new UnexpectedReply(`"${name}" was answered by ${text}`);

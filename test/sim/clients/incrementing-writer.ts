@@ -5,7 +5,7 @@ import { encodeRequest, RespReplies } from './resp-replies.js';
 
 export class IncrementingWriter {
   worstMs = 0;
-  readonly answers: number[] = [];
+  readonly replies: number[] = [];
   readonly errors: string[] = [];
   private lastMs = 0;
   private readonly stream: ByteStream;
@@ -17,7 +17,7 @@ export class IncrementingWriter {
     this.stream = world.network.connectStream(loop.owner(), address, {
       onData: (bytes) => {
         for (const reply of replies.push(bytes)) {
-          if (reply.kind === 'int') this.answers.push(reply.value);
+          if (reply.kind === 'int') this.replies.push(reply.value);
           else this.errors.push(JSON.stringify(reply));
           if (this.lastMs > 0) this.worstMs = Math.max(this.worstMs, loop.now() - this.lastMs);
           this.lastMs = loop.now();

@@ -3,7 +3,7 @@ import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 
-const ANSWER_MS_MAX = 30_000;
+const REPLY_MS_MAX = 30_000;
 
 export function askRedis(world: PlainWorld, via: Machine, words: readonly string[]): string {
   return sendRedis(world, via, [words])()[0] as string;
@@ -26,18 +26,18 @@ export function sendForReplies(
   commands: readonly (readonly string[])[],
 ): () => RespReply[] {
   const replies = new RespReplies();
-  const answers: RespReply[] = [];
+  const responses: RespReply[] = [];
   const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
-    onData: (bytes) => answers.push(...replies.push(bytes)),
+    onData: (bytes) => responses.push(...replies.push(bytes)),
     onDrain: () => undefined,
     onClose: () => undefined,
   });
   stream.write(Buffer.concat(commands.map(encodeRequest)));
   return () => {
     const what = commands[0]?.join(' ') ?? '';
-    world.until(what, ANSWER_MS_MAX, () => (answers.length < commands.length ? 'no answer' : null));
+    world.until(what, REPLY_MS_MAX, () => (responses.length < commands.length ? 'no answer' : null));
     stream.destroy();
-    return answers;
+    return responses;
   };
 }
 

@@ -24,7 +24,7 @@ import type { SafetyCheckers } from '../checks/checkers.js';
 import { nowNs } from './clients.js';
 import {
   drawFreshness,
-  readAnswer,
+  readReply,
   SdkWorkload,
   statusOfFailure,
   toClientOperation,
@@ -61,7 +61,7 @@ export interface SdkWorld {
 /** Call outcomes across all clients. */
 export class SdkCounters {
   ok = 0;
-  refused = 0;
+  rejected = 0;
   unknown = 0;
   cancelled = 0;
   /** Comparisons that succeeded. */
@@ -89,14 +89,14 @@ export class SdkViolation extends Error {
 
 const STRICT: ReadFreshness = { consistency: Consistency.linearizable, maxStalenessMs: 0 };
 
-interface Lane {
+interface Queue {
   client: number;
   /** Cancels a thinking lane's timer. Null while a call is in flight. */
   stopThinking: (() => void) | null;
 }
 
 interface Call {
-  readonly lane: Lane;
+  readonly queue: Queue;
   readonly request: SdkRequest;
   readonly recorded: OpenOperation;
   /** The highest version of the key that the client knew when it called. */
@@ -111,7 +111,7 @@ export class SimSdkClient {
   wroteSince = false;
   private readonly workload: SdkWorkload;
   private readonly freshness: Prng;
-  private readonly lanes: Lane[] = [];
+  private readonly queues: Queue[] = [];
   private readonly known = new Map<string, number>();
   private readonly clock: NodeClock;
   private readonly timers: NodeTimers;
@@ -126,7 +126,7 @@ export class SimSdkClient {
     private readonly world: SdkWorld,
     private readonly prng: Prng,
     private readonly number: number,
-    lanes: number,
+    queues: number,
   ) {
     const { loop } = world;
     this.owner = loop.owner();
@@ -134,8 +134,8 @@ export class SimSdkClient {
     this.freshness = prng.stream('freshness');
     this.clock = new NodeClock(loop, 1 + (prng.unit() - 0.5) * 0.002, prng.below(1_000_000));
     this.timers = new NodeTimers(loop, this.owner, this.clock, `timer sdk ${number}`);
-    for (let i = 0; i < lanes; i++) {
-      this.lanes.push({ client: world.history.freshClient(), stopThinking: null });
+    for (let i = 0; i < queues; i++) {
+      this.queues.push({ client: world.history.freshClient(), stopThinking: null });
     }
     this.engine = this.connect();
   }
@@ -143,7 +143,7 @@ export class SimSdkClient {
   start(): void {
     // Don't wait for the shard map, so that the engine has to queue calls until the map is known.
     this.engine.start(() => undefined);
-    for (const lane of this.lanes) this.think(lane, this.prng.below(20));
+    for (const queue of this.queues) this.think(queue, this.prng.below(20));
     this.maybeRestartLater();
   }
 
@@ -163,7 +163,7 @@ export class SimSdkClient {
   /** Stops random requests and reads these keys with their versions, retrying each until it succeeds. */
   readAll(keys: readonly string[]): void {
     this.script = [...keys].reverse();
-    for (const lane of this.lanes) this.think(lane, this.prng.below(20));
+    for (const queue of this.queues) this.think(queue, this.prng.below(20));
   }
 
   get scriptDone(): boolean {
@@ -202,20 +202,20 @@ export class SimSdkClient {
     });
   }
 
-  private think(lane: Lane, delayMs: number): void {
-    lane.stopThinking?.();
-    lane.stopThinking = this.world.loop.schedule(this.owner, delayMs, () => {
-      lane.stopThinking = null;
-      this.ask(lane);
+  private think(queue: Queue, delayMs: number): void {
+    queue.stopThinking?.();
+    queue.stopThinking = this.world.loop.schedule(this.owner, delayMs, () => {
+      queue.stopThinking = null;
+      this.ask(queue);
     });
   }
 
-  private ask(lane: Lane): void {
-    const request = this.nextRequest(lane);
+  private ask(queue: Queue): void {
+    const request = this.nextRequest(queue);
     if (request === null) return;
-    this.call(lane, request);
+    this.call(queue, request);
     if (this.stopped || !this.prng.chance(BURST_CHANCE)) return;
-    for (const other of this.lanes) {
+    for (const other of this.queues) {
       if (other.stopThinking === null) continue;
       other.stopThinking();
       other.stopThinking = null;
@@ -228,16 +228,16 @@ export class SimSdkClient {
     }
   }
 
-  private nextRequest(lane: Lane): SdkRequest | null {
+  private nextRequest(queue: Queue): SdkRequest | null {
     const key = this.script.pop();
     if (key !== undefined) return { op: 'get', key, value: null, ttlMs: 0, withMeta: true };
     if (this.stopped) return null;
     return this.wroteSince || this.prng.chance(0.7)
-      ? this.workload.next(lane.client)
-      : this.workload.certainWrite(lane.client);
+      ? this.workload.next(queue.client)
+      : this.workload.certainWrite(queue.client);
   }
 
-  private call(lane: Lane, drawn: SdkRequest): void {
+  private call(queue: Queue, drawn: SdkRequest): void {
     const request = drawn.op === 'get' ? { ...drawn, freshness: drawFreshness(this.freshness) } : drawn;
     const { consistency, maxStalenessMs } = request.freshness ?? STRICT;
     const isStale = consistency === Consistency.stale;
@@ -246,7 +246,7 @@ export class SimSdkClient {
     const { engine } = this;
     const timeoutMs = this.prng.pick(TIMEOUTS_MS);
     const recorded: OpenOperation = {
-      client: lane.client,
+      client: queue.client,
       op: request.op,
       key: request.key,
       value: request.value,
@@ -261,12 +261,12 @@ export class SimSdkClient {
       staleMs: isStale ? maxStalenessMs : undefined,
     };
     const knownVersion = isStale ? 0 : (this.known.get(request.key) ?? 0);
-    const call: Call = { lane, request, recorded, knownVersion, atMs: loop.now(), settled: false };
+    const call: Call = { queue, request, recorded, knownVersion, atMs: loop.now(), settled: false };
     history.begin(recorded);
     this.pending++;
     const operation = toClientOperation(
       request,
-      (answer) => this.onAnswer(call, readAnswer(request, answer)),
+      (reply) => this.onReply(call, readReply(request, reply)),
       (error) => this.onFailure(call, error),
     );
     const handle = engine.submit(operation, timeoutMs);
@@ -286,10 +286,10 @@ export class SimSdkClient {
     this.world.counters.cancelled++;
     const mayHaveHappened = must(cancelled, 'cancelled').wasSent && call.request.op !== 'get';
     this.settle(call, mayHaveHappened ? 'unknown' : 'fail', null, 'cancelled');
-    this.think(call.lane, this.thinkMs());
+    this.think(call.queue, this.thinkMs());
   }
 
-  private onAnswer(call: Call, result: SdkOutput): void {
+  private onReply(call: Call, result: SdkOutput): void {
     const { request } = call;
     const { counters, checkers } = this.world;
     if (call.settled) this.fail(call, 'is answered again');
@@ -301,7 +301,7 @@ export class SimSdkClient {
     const wrote = request.op === 'put' || request.op === 'incr' || (request.op !== 'get' && isDone);
     if (wrote) this.wroteSince = true;
     if (wrote && typeof request.value === 'string') checkers.onAcknowledgedValue(request.value);
-    this.think(call.lane, this.thinkMs());
+    this.think(call.queue, this.thinkMs());
   }
 
   private onFailure(call: Call, error: QuorateError): void {
@@ -313,10 +313,10 @@ export class SimSdkClient {
     const code = reason === undefined ? error.code : `${error.code} after ${reason}`;
     counters.codes.set(code, (counters.codes.get(code) ?? 0) + 1);
     if (status === 'unknown') counters.unknown++;
-    else counters.refused++;
+    else counters.rejected++;
     this.settle(call, must(status, 'status'), null, error.code);
     if (this.script.length > 0 || this.stopped) this.script.push(...this.keyToReadAgain(call));
-    this.think(call.lane, AFTER_FAILURE_MS);
+    this.think(call.queue, AFTER_FAILURE_MS);
   }
 
   /** A failed scripted read is retried. */
@@ -326,12 +326,12 @@ export class SimSdkClient {
 
   private settle(call: Call, status: HistoryStatus, result: SdkOutput | null, words: string): void {
     const { loop, history } = this.world;
-    const { lane, request } = call;
+    const { queue, request } = call;
     call.settled = true;
     this.pending--;
     history.end(call.recorded, status, result?.output ?? null, nowNs(loop), result?.version);
-    loop.note(`sdk ${lane.client} ${request.op} ${request.key} ${status} ${words} ${result?.version ?? ''}`);
-    if (status === 'unknown') lane.client = history.freshClient();
+    loop.note(`sdk ${queue.client} ${request.op} ${request.key} ${status} ${words} ${result?.version ?? ''}`);
+    if (status === 'unknown') queue.client = history.freshClient();
   }
 
   private checkVersion(call: Call, version: number, isDone: boolean): void {
@@ -348,8 +348,8 @@ export class SimSdkClient {
     this.known.set(key, Math.max(version, this.known.get(key) ?? 0));
   }
 
-  private fail({ request, lane, atMs }: Call, what: string): never {
-    const asked = `${request.op} ${request.key} of client ${lane.client}, called at ${atMs.toFixed(3)} ms,`;
+  private fail({ request, queue, atMs }: Call, what: string): never {
+    const asked = `${request.op} ${request.key} of client ${queue.client}, called at ${atMs.toFixed(3)} ms,`;
     throw new SdkViolation(`${asked} ${what} (at ${this.world.loop.now().toFixed(3)} ms)`);
   }
 

@@ -14,7 +14,7 @@ const TIMEOUT_MS = 5000;
 
 export class SdkIncrementingWriter {
   worstMs = 0;
-  readonly answers: number[] = [];
+  readonly replies: number[] = [];
   readonly errors: string[] = [];
 
   constructor(world: PlainWorld, endpoints: readonly string[], key: string) {
@@ -47,8 +47,8 @@ export class SdkIncrementingWriter {
       delta: 1,
       withMeta: false,
       consistency: Consistency.linearizable,
-      onAnswer: ({ number }) => {
-        this.answers.push(Number(number));
+      onReply: ({ number }) => {
+        this.replies.push(Number(number));
         next();
       },
       onFailure: (error) => {

@@ -12,7 +12,7 @@ import {
   type Prng,
   type QuorateError,
 } from '../../../src/base/index.js';
-import type { ClientOperation, OperationAnswer } from '../../../src/client/index.js';
+import type { ClientOperation, OperationReply } from '../../../src/client/index.js';
 import {
   Consistency,
   CacheExpiryKind,
@@ -156,7 +156,7 @@ const KINDS: Readonly<Record<HistoryOp, OperationKind>> = {
 /** Converts the request to the SDK's form. */
 export function toClientOperation(
   request: SdkRequest,
-  onAnswer: (answer: OperationAnswer) => void,
+  onReply: (reply: OperationReply) => void,
   onFailure: (error: QuorateError) => void,
 ): ClientOperation {
   const { op, key, value, ttlMs } = request;
@@ -178,24 +178,24 @@ export function toClientOperation(
     withMeta: request.withMeta === true,
     consistency: request.freshness?.consistency ?? Consistency.linearizable,
     maxStalenessMs: request.freshness?.maxStalenessMs ?? 0,
-    onAnswer,
+    onReply,
     onFailure,
   };
 }
 
-export function readAnswer(request: SdkRequest, answer: OperationAnswer): SdkOutput {
-  const { found, applied, version } = answer;
+export function readReply(request: SdkRequest, reply: OperationReply): SdkOutput {
+  const { found, applied, version } = reply;
   const done = applied ? 1 : 0;
   switch (request.op) {
     case 'get': {
       if (!found) return { output: null, version: undefined };
-      const value = decodeUtf8(answer.bytes.subarray(answer.valueStart, answer.valueEnd));
+      const value = decodeUtf8(reply.bytes.subarray(reply.valueStart, reply.valueEnd));
       return { output: value, version: request.withMeta === true ? version : undefined };
     }
     case 'put':
       return { output: null, version };
     case 'incr':
-      return { output: Number(answer.number), version };
+      return { output: Number(reply.number), version };
     case 'put_if_absent':
     case 'put_if_present':
     case 'cas':

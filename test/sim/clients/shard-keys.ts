@@ -4,7 +4,7 @@ import { slotOfKey } from '../../../src/base/index.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 
-const ANSWERS_MS_MAX = 20_000;
+const REPLIES_MS_MAX = 20_000;
 
 /** The first `count` keys `k0`, `k1`… that belong to the shard. */
 export function keysOf(group: number, shards: number, count: number): string[] {
@@ -64,7 +64,7 @@ export class ShardKeys {
       onClose: () => undefined,
     });
     for (const request of requests) stream.write(encodeRequest(request));
-    this.world.until('all is answered', ANSWERS_MS_MAX, () =>
+    this.world.until('all is answered', REPLIES_MS_MAX, () =>
       replies.length === requests.length ? null : `${replies.length} of ${requests.length}`,
     );
     stream.destroy();

@@ -41,7 +41,7 @@ export class Increments {
 }
 
 /** What the clients of one run share. */
-export class TransactionTally {
+export class TransactionCounts {
   readonly pair = new Increments();
   readonly watched = new Increments();
   /** The number of transactions that were aborted because a watched key changed. */
@@ -73,7 +73,7 @@ export class SimTransactionClient {
   constructor(
     private readonly world: ClientWorld,
     private readonly prng: Prng,
-    private readonly tally: TransactionTally,
+    private readonly counts: TransactionCounts,
   ) {
     this.owner = world.loop.owner();
   }
@@ -135,12 +135,12 @@ export class SimTransactionClient {
   }
 
   private increment(): void {
-    this.tally.pair.possible++;
+    this.counts.pair.possible++;
     this.ask('increment', ['MULTI'], ['INCR', PAIR[0]], ['INCR', PAIR[1]], ['EXEC']);
   }
 
   private write(): void {
-    this.tally.watched.possible++;
+    this.counts.watched.possible++;
     const value = String(this.registerValue + 1);
     this.ask('write', ['MULTI'], ['SET', REGISTER, value], ['INCR', COUNTER], ['EXEC']);
   }
@@ -149,7 +149,7 @@ export class SimTransactionClient {
     this.step = step;
     this.replies = [];
     this.missing = requests.length;
-    this.acknowledgedBefore = this.tally.pair.acknowledged;
+    this.acknowledgedBefore = this.counts.pair.acknowledged;
     must(this.stream, 'stream').write(Buffer.concat(requests.map((request) => encodeRequest(request))));
     const { replies } = this;
     this.later(REPLY_TIMEOUT_MS, () => {
@@ -190,9 +190,9 @@ export class SimTransactionClient {
 
   /** Handles the reply to EXEC. Returns false if the transaction failed. */
   private takeExecuted(reply: RespReply): boolean {
-    const { step, tally, isWatching } = this;
+    const { step, counts, isWatching } = this;
     this.isWatching = false;
-    const increments = step === 'increment' ? tally.pair : tally.watched;
+    const increments = step === 'increment' ? counts.pair : counts.watched;
     if (reply.kind === 'error') {
       if (reply.text.startsWith('OUTCOMEUNKNOWN ')) return false;
       if (step !== 'read') increments.possible--;
@@ -201,7 +201,7 @@ export class SimTransactionClient {
     if (reply.kind !== 'array') return this.unexpected(reply);
     if (reply.items.length === 0 && isWatching) {
       if (step !== 'read') increments.possible--;
-      tally.aborted++;
+      counts.aborted++;
       return step !== 'read';
     }
     const [first, second] = reply.items;
@@ -213,7 +213,7 @@ export class SimTransactionClient {
   }
 
   private checkPair(first: RespReply, second: RespReply): void {
-    const { pair } = this.tally;
+    const { pair } = this.counts;
     const [a, b] = [numberIn(first), numberIn(second)];
     if (a !== b)
       throw new TransactionViolation(`a transaction saw ${a} and ${b} in two counters that are always equal`);

@@ -151,8 +151,8 @@ test('I4 promoting a cluster without its source requires force, and reports what
     const follower = follow(world, 'forced');
     await untilComplete(world, follower);
     world.source.killAllBut(0);
-    const refused = await world.run('promote --timeout 6s');
-    expect(refused).toMatchObject({
+    const rejected = await world.run('promote --timeout 6s');
+    expect(rejected).toMatchObject({
       code: 3,
       err: expect.stringMatching(/not caught up: it has all writes .* up to \d{4}-/) as string,
     });

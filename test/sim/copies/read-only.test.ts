@@ -13,7 +13,7 @@ function setReadOnly(world: CacheWorld, value: string, expected = ''): Promise<s
       'config',
       { action: 'set', name: 'readOnly', value, expected },
       10_000,
-      (failure, answer) => resolve(failure?.code ?? answer?.settings[0]?.value),
+      (failure, reply) => resolve(failure?.code ?? reply?.settings[0]?.value),
     ),
   );
 }

@@ -60,10 +60,10 @@ test.each([
     world.run(1000);
   }
   expect(world.cluster.failure).toBe(null);
-  for (const { errors, worstMs, answers } of writers) {
+  for (const { errors, worstMs, replies } of writers) {
     expect(errors).toEqual([]);
     expect(worstMs).toBeLessThan(PAUSE_MS_MAX);
-    expect(answers).toEqual(answers.map((_answer, i) => i + 1));
+    expect(replies).toEqual(replies.map((_reply, i) => i + 1));
   }
   for (const writer of writers) writer.stop();
   world.cluster.crash(original, 'kill');

@@ -5,7 +5,7 @@
  */
 import { expect, test } from 'vitest';
 import { META_GROUP, Prng } from '../../../src/base/index.js';
-import type { ReplicaStatus } from '../../../src/node/api.js';
+import type { ReplicaStatus } from '../../../src/membership/node-status.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { LogDamage } from '../faults/log-damage.js';
@@ -94,13 +94,13 @@ class DiskScene {
    * Writes on one connection until it breaks. A write in flight at that point may or may not be applied. The returned
    * function counts the replies.
    */
-  keepWriting(via: Machine, lane: number): () => number {
+  keepWriting(via: Machine, queue: number): () => number {
     const owner = this.loop.owner();
     const replies = new RespReplies();
     let count = 0;
     let open = '';
     const ask = (): void => {
-      open = `l${lane}-${count % 20}`;
+      open = `l${queue}-${count % 20}`;
       this.written.delete(open);
       stream.write(encodeRequest(['SET', open, `${this.loop.now()}`]));
       value = `${this.loop.now()}`;

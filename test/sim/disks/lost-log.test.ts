@@ -4,7 +4,7 @@
  * (docs/decisions/0024-log-loss.md).
  */
 import { describe, expect, test } from 'vitest';
-import type { ReplicaStatus } from '../../../src/node/api.js';
+import type { ReplicaStatus } from '../../../src/membership/node-status.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { LogDamage, STATE } from '../faults/log-damage.js';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -22,16 +22,16 @@ function replicaOn(world: PlainWorld, machine: Machine, group: number): ReplicaS
 
 function ask(world: PlainWorld, via: Machine, ...args: string[]): RespReply {
   const replies = new RespReplies();
-  const answers: RespReply[] = [];
+  const responses: RespReply[] = [];
   const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
-    onData: (bytes) => void answers.push(...replies.push(bytes)),
+    onData: (bytes) => void responses.push(...replies.push(bytes)),
     onDrain: () => undefined,
     onClose: () => undefined,
   });
   stream.write(encodeRequest(args));
-  world.until(args.join(' '), 30_000, () => (answers.length === 0 ? 'no answer' : null));
+  world.until(args.join(' '), 30_000, () => (responses.length === 0 ? 'no answer' : null));
   stream.destroy();
-  return answers[0] as RespReply;
+  return responses[0] as RespReply;
 }
 
 /** Stops the node and silently drops `count` batches from its log, starting at `from`. */
@@ -83,10 +83,10 @@ describe('E168 whichever part of its log a node loses, its replicas are replaced
     { from: 10, count: Infinity, what: 'the end' },
     // No replica is recovered from the batches after a gap, so nothing is left of the node.
     { from: 2, count: 4, what: 'the node id and the membership', isForgotten: true },
-    { from: 1, count: 3, what: 'the beginning', refusal: 'LOG_MISSING' },
-    { from: 1, count: Infinity, what: 'everything', refusal: 'LOG_MISSING' },
+    { from: 1, count: 3, what: 'the beginning', rejection: 'LOG_MISSING' },
+    { from: 1, count: Infinity, what: 'everything', rejection: 'LOG_MISSING' },
   ];
-  test.for(losses)('$what', ({ from, count, refusal = '', isForgotten = false }) => {
+  test.for(losses)('$what', ({ from, count, rejection = '', isForgotten = false }) => {
     const world = new PlainWorld(SHARDS, 5, { nodes: 3 });
     const { cluster } = world;
     const [machine, other] = cluster.machines as [Machine, Machine];
@@ -99,9 +99,9 @@ describe('E168 whichever part of its log a node loses, its replicas are replaced
     loseBatches(world, machine, from, count);
     cluster.start(machine);
     world.until('whole again', 90_000, () => whatIsMissing(cluster));
-    expect(machine.endedBy).toBe(refusal);
+    expect(machine.endedBy).toBe(rejection);
     expect(ask(world, other, 'GET', KEY)).toMatchObject({ text: 'kept' });
-    if (refusal !== '') return;
+    if (rejection !== '') return;
     expect(machine.nodeId === nodeId).toBe(!isForgotten);
     if (isForgotten) return;
     for (const { group, replica } of groups)
@@ -149,10 +149,10 @@ test('E169 a node whose log lost batches does not create a cluster, because it m
   const [machine] = cluster.machines as [Machine];
   loseBatches(world, machine, 3, 1);
   cluster.start(machine);
-  const refusals: string[] = [];
+  const rejections: string[] = [];
   const request = { shards: 1, replicas: 1, waitMs: 0, allowFewer: true };
   world.run(1_000);
-  cluster.call(machine, 'init', request, (failure) => void refusals.push(failure?.message ?? 'founded'));
+  cluster.call(machine, 'init', request, (failure) => void rejections.push(failure?.message ?? 'founded'));
   world.run(1_000);
-  expect(refusals).toEqual([expect.stringContaining('start the node with an empty data directory')]);
+  expect(rejections).toEqual([expect.stringContaining('start the node with an empty data directory')]);
 });

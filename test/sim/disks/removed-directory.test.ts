@@ -44,6 +44,6 @@ test('E171 a node whose data directory is replaced with an older copy exits, and
   copy.copyTo(machine.disk);
   world.until('it ended', NOTICED_MS_MAX, () => (machine.life === null ? null : 'it runs'));
   expect(machine.endedBy).toBe('DIRECTORY_GONE');
-  world.until('the copy is refused', 30_000, () => (machine.isLeftOut ? null : 'not yet'));
+  world.until('the copy is rejected', 30_000, () => (machine.isLeftOut ? null : 'not yet'));
   expect(machine.endedBy).toBe('OLD_DATA_DIRECTORY');
 });

@@ -164,7 +164,7 @@ test('finding open_file_limit_low: the node is started with a higher limit', asy
   const world = await DoctorWorld.settled(2, 32);
   const [, second] = world.three;
   const labels = { reason: 'open_files' };
-  second.life?.metrics.counter('connections_rejected_total', 'Connections refused', labels).inc(3);
+  second.life?.metrics.counter('connections_rejected_total', 'Connections rejected', labels).inc(3);
   expect((await world.find('open_file_limit_low')).next).toContain('ulimit -n');
   world.restart(second);
   await world.untilGone();

@@ -1,7 +1,7 @@
 /** The meta group is recovered from a replica that missed a whole split (docs/decisions/0115-changing-shards.md). */
 import { expect, test } from 'vitest';
 
-import { splitting } from '../hand-overs/requests.js';
+import { splitting } from '../slot-migrations/requests.js';
 import type { Machine } from '../world/cluster.js';
 import { recoverMetaOf } from '../worlds/offline-edits.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
@@ -27,7 +27,7 @@ test('finding ownership_differs: the split is not undone, and the map is correct
   world.network.isolate(staleId);
   world.cluster.start(stale);
   expect((await world.find('ownership_differs')).what).toMatch(/^shard 1: the leader's slots don't match/);
-  expect(world.manage(splitting(1))).toMatch(/REFUSED|UNAVAILABLE/);
+  expect(world.manage(splitting(1))).toMatch(/REJECTED|UNAVAILABLE/);
   world.network.heal();
   await world.untilGone('ownership_differs');
   world.run(3000);

@@ -9,8 +9,8 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 
 /** Writes `keys` keys, and returns how many were rejected. */
 function fill(world: DoctorWorld, keys: number): number {
-  const answers = world.ask(...Array.from({ length: keys }, (_, i) => ['SET', `key:${i}`, 'value']));
-  return answers.filter((answer) => answer.includes('OOM')).length;
+  const replies = world.ask(...Array.from({ length: keys }, (_, i) => ['SET', `key:${i}`, 'value']));
+  return replies.filter((reply) => reply.includes('OOM')).length;
 }
 
 test('finding memory_full: writes are rejected until the command raises the limit', async () => {

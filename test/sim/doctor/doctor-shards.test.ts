@@ -179,22 +179,22 @@ test('finding coordinators_differ: a partitioned node learns of the new coordina
   await world.untilGone('coordinators_differ');
 });
 
-test('finding hand_over_stuck: the plan is aborted, and the next one can begin', async () => {
+test('finding slot_migration_stuck: the plan is aborted, and the next one can begin', async () => {
   const world = await DoctorWorld.settled(1, 11, { nodes: 5 });
   world.set('repair.afterMs', 'off');
   world.set('shards.copyBytesPerSecondMax', '64kb');
   world.fill('key:', 40, 30_000);
   await world.json('shard split 1 --no-wait');
   world.until('the copy begins', 10_000, () =>
-    world.look()?.plans.at(-1)?.handOver?.sentKeys ? null : 'no keys',
+    world.look()?.plans.at(-1)?.slotMigration?.sentKeys ? null : 'no keys',
   );
   // Two of the new shard's nodes have no replica of the old shard.
   const old = world.shard(1).replicas.map(({ node }) => node);
   const gone = world.shard(2).replicas.filter(({ node }) => !old.includes(node));
   for (const { node } of gone) world.cluster.crash(world.machineOf(node), 'power');
   world.run(300_000);
-  const finding = await world.find('hand_over_stuck', 20_000);
+  const finding = await world.find('slot_migration_stuck', 20_000);
   expect(finding.what).toMatch(/\(split\) has made no progress for \d+ min in the copying phase/);
   await world.follow(finding);
-  await world.untilGone('hand_over_stuck');
+  await world.untilGone('slot_migration_stuck');
 });

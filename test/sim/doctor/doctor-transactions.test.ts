@@ -33,22 +33,22 @@ function logIn(world: DoctorWorld, user: string, keys: string): void {
   vi.stubEnv('QUORATE_PASSWORD', 'pw');
 }
 
-test('finding transactions_stuck: the locked keys and their home shard are listed, and the locks are released when it recovers', async () => {
+test('finding transactions_stuck: the locked keys and their primary shard are listed, and the locks are released when it recovers', async () => {
   const world = new HttpWorld(2, 1, 3, { replicas: 1 });
   world.run(5000);
   const [locked, other] = [keyIn(world, 1, 'acme:'), keyIn(world, 2, 'acme:')];
-  const [participant, home] = [world.leaderOf(1), world.leaderOf(2)];
+  const [participant, primary] = [world.leaderOf(1), world.leaderOf(2)];
   const prepared = (): number => participant.life?.metrics.gaugeValues('cross_shard_prepared')[0] ?? 0;
-  send(world, home, ['MSET', locked, 'v', other, 'v']);
+  send(world, primary, ['MSET', locked, 'v', other, 'v']);
   world.stepUntil('prepared', 1000, () => prepared() === 1);
-  world.cluster.crash(home, 'kill');
+  world.cluster.crash(primary, 'kill');
   world.run(40_000);
 
   const finding = await world.find('transactions_stuck');
   expect(finding.what).toMatch(
     new RegExp(`keys in shard 1 locked for .*: ${locked}\\. Only shard 2 .* lost quorum$`),
   );
-  expect(finding.next).toContain(`restart node ${home.nodeId},`);
+  expect(finding.next).toContain(`restart node ${primary.nodeId},`);
   expect((await world.type(must(finding.commands[0], 'a command'))).out).toContain('shard 2');
   expect((await world.quorate('events --kind alert')).out).toContain('QuorateTransactionsStuck');
   const explained = await world.request(`GET /v1/explain/${locked}`, {}, participant);
@@ -61,7 +61,7 @@ test('finding transactions_stuck: the locked keys and their home shard are liste
   );
   vi.unstubAllEnvs();
 
-  world.cluster.start(home);
+  world.cluster.start(primary);
   await world.untilGone('transactions_stuck');
   world.run(3000);
   expect(prepared()).toBe(0);
@@ -78,15 +78,15 @@ test('finding prefix_conflicts: the prefix with the most lock conflicts is place
     for (let round = 0; round < 15; round++, world.run(500))
       for (const machine of world.three)
         for (let client = 0; client < 3; client++) send(world, machine, ['MSET', first, 'v', second, 'v']);
-    let answer: TransactionsResponse | null = null;
+    let reply: TransactionsResponse | null = null;
     world.cluster.call(
       world.three[0],
       'transactions',
       { forwarded: false },
-      (_, response) => (answer = response),
+      (_, response) => (reply = response),
     );
     world.run(100);
-    return must<TransactionsResponse>(answer, 'an answer');
+    return must<TransactionsResponse>(reply, 'an answer');
   };
   const { conflicts, contended, stuck } = contend();
   expect(stuck).toEqual([]);

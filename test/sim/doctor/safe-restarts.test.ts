@@ -88,9 +88,9 @@ test('CONFIG SET waits for a new cluster to commit its first state', () => {
 test('a node that is needed for quorum reports it, and keeps serving until the missing node is back', async () => {
   const world = withOneDown(5);
   const [first, second, third] = world.three;
-  const refused = await typeAt(world, first, `node can-stop ${second.nodeId}`);
-  expect(refused.code).toBe(1);
-  expect(refused.out).toContain(`the node is needed for a quorum while replicas on node ${third.nodeId}`);
+  const rejected = await typeAt(world, first, `node can-stop ${second.nodeId}`);
+  expect(rejected.code).toBe(1);
+  expect(rejected.out).toContain(`the node is needed for a quorum while replicas on node ${third.nodeId}`);
   expect(await typeAt(world, first, `node can-stop ${third.nodeId}`)).toMatchObject({ code: 0 });
   expect(await typeAt(world, first, 'node can-stop 9')).toMatchObject({ code: 2 });
 

@@ -14,7 +14,7 @@ import { FakeCaller } from '../../support/access.js';
 import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
 import { sendRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
-import { splitting } from '../hand-overs/requests.js';
+import { splitting } from '../slot-migrations/requests.js';
 import type { CreateSimNode, Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
@@ -141,7 +141,7 @@ export async function runDrains(seed: number): Promise<string[]> {
   const httpClient = (via: Machine): Promise<string[]> =>
     Promise.all(takes(() => world.post(via, workload.singleTake())));
 
-  if (prng.chance(1 / 3)) world.beginHandOver(splitting(1, 0));
+  if (prng.chance(1 / 3)) world.beginSlotMigration(splitting(1, 0));
   const replies = await world.play(async () => {
     const clients = [
       redisClient(prng.pick(cluster.machines), oversized),

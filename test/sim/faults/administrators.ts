@@ -65,13 +65,13 @@ export class Administrators {
     return { action: 'migrate', group, from: prng.pick(holders), to: prng.pick(others) } as AdminAction;
   }
 
-  /** Removes a node permanently. Calls `refused` if the request is rejected or its outcome is unknown. */
-  remove(prng: Prng, node: NodeId, refused: () => void): void {
+  /** Removes a node permanently. Calls `rejected` if the request is rejected or its outcome is unknown. */
+  remove(prng: Prng, node: NodeId, rejected: () => void): void {
     const machine = this.anyone(prng);
-    if (machine === null) refused();
+    if (machine === null) rejected();
     else
       this.ask(machine, { action: 'remove', node } as AdminAction, (code) =>
-        code === null ? undefined : refused(),
+        code === null ? undefined : rejected(),
       );
   }
 
@@ -91,7 +91,7 @@ export class Administrators {
     else
       this.ask(machine, adminAction, (code) => {
         // Requests for a finished or unknown plan are always rejected.
-        if (code !== null && code !== 'REFUSED' && code !== 'INVALID_ARGUMENT') again();
+        if (code !== null && code !== 'REJECTED' && code !== 'INVALID_ARGUMENT') again();
       });
   }
 

@@ -26,7 +26,7 @@ export const SHARED_CLOCK_KINDS = ['clocks_step'] as const;
 export const LATE_KINDS = ['change_addresses'] as const;
 
 /** Faults that change which shard owns a key. */
-export const HAND_OVER_KINDS = ['hand_over', 'strike_hand_over'] as const;
+export const SLOT_MIGRATION_KINDS = ['slot_migration', 'strike_slot_migration'] as const;
 
 export const FAULT_KINDS = [
   'crash',
@@ -58,7 +58,7 @@ export const FAULT_KINDS = [
   ...SLOW_KINDS,
   ...SHARED_CLOCK_KINDS,
   ...LATE_KINDS,
-  ...HAND_OVER_KINDS,
+  ...SLOT_MIGRATION_KINDS,
 ] as const;
 export type FaultKind = (typeof FAULT_KINDS)[number];
 

@@ -12,7 +12,7 @@ import { DiskFaults } from './disk-faults.js';
 import type { ClockStep } from './expiry-bounds.js';
 import type { FaultKind, PlannedFault } from './fault-plan.js';
 import { CLOCK_OFFSET_MS_MAX, type FaultWorld } from './fault-world.js';
-import { HandOverFaults } from './hand-over-faults.js';
+import { SlotMigrationFaults } from './slot-migration-faults.js';
 import { changeMembers } from './membership-faults.js';
 import { AddressFaults } from './address-faults.js';
 import { mayLosePower, Strikes } from './strikes.js';
@@ -47,7 +47,7 @@ export class Faults {
   private readonly disks: DiskFaults;
   private readonly addresses: AddressFaults;
   private readonly administrators: Administrators;
-  private readonly handOvers: HandOverFaults;
+  private readonly slotMigrations: SlotMigrationFaults;
   /** The network as it was before any fault. */
   private readonly quality: SimNetworkOptions;
   /** Machines that are deliberately down, with the number of faults that keep each down. */
@@ -62,7 +62,7 @@ export class Faults {
     this.quality = { ...world.network.options };
     this.strikes = new Strikes(world);
     this.administrators = new Administrators(world);
-    this.handOvers = new HandOverFaults(world, this.administrators, {
+    this.slotMigrations = new SlotMigrationFaults(world, this.administrators, {
       crash: (machines, prng, downMs) => this.crash(machines, prng, downMs),
       isolate: (machines, durationMs) => this.separate(machines, durationMs),
       freeze: (machine, durationMs) => this.pause(machine, durationMs),
@@ -83,14 +83,14 @@ export class Faults {
   }
 
   afterEvent(): void {
-    this.handOvers.afterEvent();
+    this.slotMigrations.afterEvent();
   }
 
   /** Stops injecting faults and repairs everything. */
   stop(): void {
     this.stopped = true;
     this.strikes.stop();
-    this.handOvers.stop();
+    this.slotMigrations.stop();
     this.repair();
     this.administrators.rest();
   }
@@ -144,10 +144,10 @@ export class Faults {
         return this.strikes.election(prng);
       case 'strike_acknowledgement':
         return this.strikes.acknowledgement(prng);
-      case 'hand_over':
-        return this.handOvers.begin(prng);
-      case 'strike_hand_over':
-        return this.handOvers.strike(prng);
+      case 'slot_migration':
+        return this.slotMigrations.begin(prng);
+      case 'strike_slot_migration':
+        return this.slotMigrations.strike(prng);
       default:
         return this.disks.act(kind, prng, (machine, downMs) => this.crash([machine], prng, downMs));
     }

@@ -1,5 +1,5 @@
 /**
- * Simulates late or duplicate hand-over commands, which must have no effect. The network can delay a deposed
+ * Simulates late or duplicate slot migration commands, which must have no effect. The network can delay a deposed
  * coordinator's commands indefinitely, but rarely does so at the critical moment, so this module submits them directly
  * to the leaders.
  */
@@ -7,7 +7,7 @@ import { ByteReader, equalBytes, META_GROUP, type GroupId, type Prng } from '../
 import { CommandFlag } from '../../../src/group/index.js';
 import type { Host } from '../../../src/host/index.js';
 import { Op } from '../../../src/kv/index.js';
-import { encodeHandOverStep, openHandOver } from '../../../src/meta/index.js';
+import { encodeSlotMigrationStep, openSlotMigration } from '../../../src/meta/index.js';
 import { WORLD } from '../world/loop.js';
 import type { FaultWorld } from './fault-world.js';
 
@@ -16,7 +16,7 @@ const OPS: readonly unknown[] = [Op.setOwnership, Op.seal, Op.receive];
 const KEPT = 6;
 /** The chance that a new command or step is followed by late commands. */
 const CHANCE = 0.2;
-const IGNORE = { onResult: () => undefined, onRefused: () => undefined };
+const IGNORE = { onResult: () => undefined, onRejected: () => undefined };
 
 export class LateCommands {
   private readonly applied = new Map<GroupId, Uint8Array[]>();
@@ -28,13 +28,13 @@ export class LateCommands {
     world.checkers.onEntry = (group, data) => this.onEntry(group, data);
   }
 
-  /** Sometimes tries to commit the open hand-over in an earlier epoch. */
+  /** Sometimes tries to commit the open slot migration in an earlier epoch. */
   onStep(): void {
     const { state } = this.world.checkers.truth;
-    const plan = state === null ? undefined : openHandOver(state);
-    if (plan?.handOver.phase !== 'copying' || !this.prng.chance(CHANCE)) return;
-    const handOver = { ...plan.handOver, epoch: plan.handOver.epoch - 1 };
-    submitTo(this.world, META_GROUP, encodeHandOverStep({ ...plan, handOver }, 'commit'));
+    const plan = state === null ? undefined : openSlotMigration(state);
+    if (plan?.slotMigration.phase !== 'copying' || !this.prng.chance(CHANCE)) return;
+    const slotMigration = { ...plan.slotMigration, epoch: plan.slotMigration.epoch - 1 };
+    submitTo(this.world, META_GROUP, encodeSlotMigrationStep({ ...plan, slotMigration }, 'commit'));
   }
 
   private onEntry(group: GroupId, data: Uint8Array): void {

@@ -13,10 +13,10 @@ function coordinators(world: PlainWorld): Set<number> {
   const reported = new Set<number>();
   for (const machine of world.cluster.machines) {
     if (machine.life === null) continue;
-    let answer: ClusterResponse | null = null;
-    world.cluster.call(machine, 'cluster', { forwarded: false }, (_, response) => (answer = response));
+    let reply: ClusterResponse | null = null;
+    world.cluster.call(machine, 'cluster', { forwarded: false }, (_, response) => (reply = response));
     world.run(50);
-    reported.add((answer as ClusterResponse | null)?.coordinator ?? 0);
+    reported.add((reply as ClusterResponse | null)?.coordinator ?? 0);
   }
   return reported;
 }

@@ -65,7 +65,7 @@ test('E130 node-to-node requests are rejected on the client port', () => {
   const world = new ForgedReports(151);
   const { configurationVersion, highestId } = world.members;
   const none = { configurationVersion: configurationVersion + 1, highestId, replicas: [] };
-  expect(world.report('grpc', none)).toMatchObject({ code: 'REFUSED' });
+  expect(world.report('grpc', none)).toMatchObject({ code: 'REJECTED' });
   world.run(10_000);
   expect(world.held).toBe(3);
   expect(world.cluster.failure).toBeNull();
@@ -88,7 +88,7 @@ test('E131 the meta group rejects a report that no leader could have sent', () =
     { ...next, replicas: replicas.map((replica) => ({ ...replica, isLearner: true })) },
   ];
   for (const members of invented) {
-    expect([members, world.report('peer', members)]).toMatchObject([members, { code: 'REFUSED' }]);
+    expect([members, world.report('peer', members)]).toMatchObject([members, { code: 'REJECTED' }]);
   }
   world.run(10_000);
   expect(world.held).toBe(3);

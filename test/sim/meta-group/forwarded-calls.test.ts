@@ -10,11 +10,11 @@ test('two nodes that each consider the other the meta group leader do not forwar
   const other = world.cluster.machines.find((machine) => machine !== leader);
   if (other === undefined) throw new Error('no other node');
   const ask = (forwarded: boolean): ControlFailure | 'answered' => {
-    const answers: (ControlFailure | 'answered')[] = [];
+    const replies: (ControlFailure | 'answered')[] = [];
     const request = { action: 'list', name: '', value: '', ...(forwarded ? { forwarded } : null) } as const;
-    world.cluster.call(other, 'config', request, (failure) => answers.push(failure ?? 'answered'));
-    world.until('answered', 5000, () => (answers.length === 0 ? 'no answer' : null));
-    return answers[0] as ControlFailure | 'answered';
+    world.cluster.call(other, 'config', request, (failure) => replies.push(failure ?? 'answered'));
+    world.until('answered', 5000, () => (replies.length === 0 ? 'no answer' : null));
+    return replies[0] as ControlFailure | 'answered';
   };
   expect(ask(false)).toBe('answered');
   expect(ask(true)).toMatchObject({ code: 'SHARD_LEADER_UNKNOWN' });

@@ -45,7 +45,7 @@ test('E124 a shard that lost its majority is recovered from the remaining replic
   const [left, ...others] = replicas;
   if (left === undefined) throw new Error('no replica');
   const recover = { action: 'recover', group: 1, replica: left.replica } as const;
-  expect(world.manage(recover)).toMatch(/REFUSED: shard 1 has not lost its majority: replica \d on node \d/);
+  expect(world.manage(recover)).toMatch(/REJECTED: shard 1 has not lost its majority: replica \d on node \d/);
 
   for (const { node } of others) world.cluster.crash(world.machineOf(node), 'power');
   world.run(3_000);
@@ -81,8 +81,8 @@ test('E124 a shard is recovered exactly once, even if its node or the coordinato
     for (const victim of victims) world.cluster.start(victim);
     // The response was lost. Retrying is harmless regardless of the first request's outcome.
     world.until('asked again', 20_000, () => {
-      const answer = world.recover();
-      return typeof answer === 'string' ? answer : null;
+      const reply = world.recover();
+      return typeof reply === 'string' ? reply : null;
     });
     world.check();
     expect(world.ask(['GET', 'kept'])[0]).toContain('before');

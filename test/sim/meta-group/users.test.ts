@@ -70,9 +70,9 @@ test('a change whose coordinator loses power is kept if it was acknowledged, and
     seen.add(result);
     cluster.start(leader);
     world.run(4_000);
-    const answers = world.everywhere(`u${delayMs}`);
-    if (result === 'OUTCOME_UNKNOWN') expect(answers).toHaveLength(1);
-    else expect(answers).toEqual([result === 'ok' ? 'ok' : 'UNAUTHENTICATED']);
+    const replies = world.everywhere(`u${delayMs}`);
+    if (result === 'OUTCOME_UNKNOWN') expect(replies).toHaveLength(1);
+    else expect(replies).toEqual([result === 'ok' ? 'ok' : 'UNAUTHENTICATED']);
   }
   expect([...seen]).toEqual(expect.arrayContaining(['ok', 'OUTCOME_UNKNOWN']));
 });

@@ -13,8 +13,8 @@ function firstUp(world: DoctorWorld): Machine {
 
 async function eventsAt(world: DoctorWorld, machine = firstUp(world)): Promise<EventsResponse> {
   const { out } = await world.type(`quorate events --limit 2000 --json --endpoint ${machine.settings.grpc}`);
-  const { stale, ...answer } = JSON.parse(out) as EventsResponse & { stale: boolean };
-  return { ...answer, isStale: stale };
+  const { stale, ...reply } = JSON.parse(out) as EventsResponse & { stale: boolean };
+  return { ...reply, isStale: stale };
 }
 
 async function ofKind(world: DoctorWorld, ...kinds: string[]): Promise<ClusterEvent[]> {
@@ -128,16 +128,16 @@ test('a storm of rejected logins is aggregated, and no password is recorded', as
   const world = await DoctorWorld.settled(1, 4);
   world.ask(['ACL', 'SETUSER', 'ann', 'on', '>right']);
   const index = metaIndex(world);
-  let refused = 0;
+  let rejected = 0;
   for (let second = 0; second < 40; second++) {
-    const answers = world.ask(['AUTH', second % 2 === 0 ? 'ann' : 'hunter2', 'hunter2']);
-    refused += answers.filter((answer) => !answer.includes('OK')).length;
+    const replies = world.ask(['AUTH', second % 2 === 0 ? 'ann' : 'hunter2', 'hunter2']);
+    rejected += replies.filter((reply) => !reply.includes('OK')).length;
     world.run(1_000);
   }
   world.run(90_000);
-  const events = await ofKind(world, 'login_refused');
-  expect(refused).toBe(40);
-  expect(events.reduce((sum, { count }) => sum + count, 0)).toBe(refused);
+  const events = await ofKind(world, 'login_rejected');
+  expect(rejected).toBe(40);
+  expect(events.reduce((sum, { count }) => sum + count, 0)).toBe(rejected);
   expect(metaIndex(world) - index).toBeLessThan(10);
   expect(events[0]?.text).toMatch(/^a login by user ann from \S+ \(resp\) was rejected$/);
   expect(JSON.stringify(events)).not.toContain('hunter2');

@@ -26,13 +26,13 @@ function call<M extends ControlMethod>(
   method: M,
   request: ControlMethods[M]['request'],
 ): ControlMethods[M]['response'] {
-  const answers: ControlMethods[M]['response'][] = [];
+  const replies: ControlMethods[M]['response'][] = [];
   const { client } = world.network.control(world.loop.owner());
-  client.call(world.three[1].settings.grpc, method, request, 5_000, (_, answer) => {
-    if (answer !== null) answers.push(answer);
+  client.call(world.three[1].settings.grpc, method, request, 5_000, (_, reply) => {
+    if (reply !== null) replies.push(reply);
   });
-  world.until(method, 5_000, () => (answers.length > 0 ? null : 'no answer'));
-  return answers[0] as ControlMethods[M]['response'];
+  world.until(method, 5_000, () => (replies.length > 0 ? null : 'no answer'));
+  return replies[0] as ControlMethods[M]['response'];
 }
 
 test('each use of a key counts once, regardless of the node and the command', async () => {

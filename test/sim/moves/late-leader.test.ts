@@ -37,7 +37,7 @@ test('a follower that was down catches up from the snapshot of a new replica tha
   );
   const writer = new IncrementingWriter(world, newcomer.settings.resp[0]?.address ?? '', KEY);
   world.until('written', 10_000, () =>
-    writer.answers.length > 0 ? null : writer.errors.join() || 'no answer',
+    writer.replies.length > 0 ? null : writer.errors.join() || 'no answer',
   );
   writer.stop();
   cluster.start(leader);

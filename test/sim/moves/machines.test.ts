@@ -32,17 +32,17 @@ function restart(world: PlainWorld, node: Machine, server: string, processes: nu
 }
 
 function init(world: PlainWorld, replicas: number): string {
-  let answer = 'no answer';
+  let reply = 'no answer';
   world.run(1000);
   const request = { shards: SHARDS, replicas, waitMs: 500, allowFewer: false };
   world.cluster.call(
     world.cluster.machines[0] as Machine,
     'init',
     request,
-    (failure) => (answer = failure?.message ?? ''),
+    (failure) => (reply = failure?.message ?? ''),
   );
   world.run(5000);
-  return answer;
+  return reply;
 }
 
 /** Returns the servers that host each group's replicas, starting with the meta group. */
@@ -130,7 +130,7 @@ test('a single machine gains a third process and then loses two, and keeps its k
   world.until('ended', 10_000, () => (others.every(({ life }) => life === null) ? null : 'they run'));
   expect(world.cluster.status(first)?.replicas).toHaveLength(SHARDS + 1);
   expect(
-    world.ask(...keys.map((key) => ['GET', key])).every((answer, i) => answer.includes(`"key-${i}"`)),
+    world.ask(...keys.map((key) => ['GET', key])).every((reply, i) => reply.includes(`"key-${i}"`)),
   ).toBe(true);
   expectWholeMemoryShared();
 });

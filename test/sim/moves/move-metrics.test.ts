@@ -8,7 +8,7 @@ import { CountingWorld } from '../worlds/counting-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const SHARD = 1;
-/** The interval at which a leader checks its own hand-over, allowing for 0.1% clock drift. */
+/** The interval at which a leader checks its own slot migration, allowing for 0.1% clock drift. */
 const CHECK_INTERVAL_MS = 5.1;
 
 /** Returns the shard's leader, a follower, and a node that has no replica of the shard. */
@@ -26,9 +26,9 @@ function partsOf(world: CountingWorld): { leader: Machine; follower: Machine; ot
 }
 
 function begin(world: CountingWorld, from: Machine, to: Machine): number {
-  const answer = world.manage({ action: 'migrate', group: SHARD, from: from.nodeId, to: to.nodeId });
-  if (typeof answer === 'string' || answer.plan === null) throw new Error(String(answer));
-  return answer.plan.id;
+  const reply = world.manage({ action: 'migrate', group: SHARD, from: from.nodeId, to: to.nodeId });
+  if (typeof reply === 'string' || reply.plan === null) throw new Error(String(reply));
+  return reply.plan.id;
 }
 
 function planOf(cluster: ClusterResponse | null, id: number): PlanInfo {

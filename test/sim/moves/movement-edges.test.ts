@@ -266,8 +266,8 @@ test('E83 a node that missed a shard move routes its clients correctly right awa
   if (stale === undefined) throw new Error('no node without the shard');
   const versionAt = (machine: Machine): number => {
     let version = 0;
-    world.cluster.call(machine, 'status', {}, (_, answer) => {
-      ({ mapVersion: version } = JSON.parse(answer?.json ?? '{}') as { mapVersion: number });
+    world.cluster.call(machine, 'status', {}, (_, reply) => {
+      ({ mapVersion: version } = JSON.parse(reply?.json ?? '{}') as { mapVersion: number });
     });
     world.run(50);
     return version;
@@ -283,7 +283,7 @@ test('E83 a node that missed a shard move routes its clients correctly right awa
   world.run(5_000);
   writer.stop();
   expect(writer.errors).toEqual([]);
-  expect(writer.answers).toEqual(writer.answers.map((_, i) => i + 1));
-  expect(writer.answers.length).toBeGreaterThan(100);
+  expect(writer.replies).toEqual(writer.replies.map((_, i) => i + 1));
+  expect(writer.replies.length).toBeGreaterThan(100);
   expect(versionAt(stale)).toBe(versionAt(to));
 });

@@ -180,7 +180,7 @@ test('a leader that only one other node can reach steps down, and the rest of th
   expect(leaders).not.toContain(0);
   world.write();
   world.run(3_000);
-  const stuck = world.writers.filter(({ answers }) => answers.length === 0);
+  const stuck = world.writers.filter(({ replies }) => replies.length === 0);
   // A writer on the isolated node can reach only that node's one remaining peer.
   expect(stuck.length).toBeLessThanOrEqual(1);
 });

@@ -44,7 +44,7 @@ test('E118 a two-node cluster survives the temporary loss of either node', () =>
       if (machine.life !== null) world.writeTo(i, `lonely-${lost.nodeId}`);
     world.run(8_000);
     const lonely = world.writers.slice(before);
-    expect(lonely.map(({ answers }) => answers)).toEqual([[]]);
+    expect(lonely.map(({ replies }) => replies)).toEqual([[]]);
     expect(lonely[0]?.errors.length).toBeGreaterThan(0);
     for (const writer of lonely) writer.stop();
     world.cluster.start(lost);

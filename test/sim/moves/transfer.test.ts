@@ -50,9 +50,9 @@ test('E20 as leadership rotates through the nodes, no write is rejected, applied
   // 1.8 and 3.3 ms here), followed by the command itself. If commands weren't held back and routing waited for a timer,
   // the pause would be 30 ms.
   expect(Math.max(...pauses)).toBeLessThan(10);
-  for (const { answers, errors } of counters) {
+  for (const { replies, errors } of counters) {
     expect(errors).toEqual([]);
-    expect(answers).toEqual(answers.map((_, i) => i + 1));
+    expect(replies).toEqual(replies.map((_, i) => i + 1));
   }
-  expect(counters.reduce((sum, counter) => sum + counter.answers.length, 0)).toBeGreaterThan(500);
+  expect(counters.reduce((sum, counter) => sum + counter.replies.length, 0)).toBeGreaterThan(500);
 });

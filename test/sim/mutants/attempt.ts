@@ -3,7 +3,7 @@
  * a JSON line for each. It exits after the first seed that a checker catches, or after the last seed if `all` is set.
  */
 import type { ArenaOptions } from './mutant.js';
-import { judgeNodeRun, judgeThrown, type Catch } from './verdict.js';
+import { checkNodeRun, checkThrown, type Catch } from './verdict.js';
 
 export interface Attempt {
   readonly arena: ArenaOptions;
@@ -36,14 +36,14 @@ async function open(arena: ArenaOptions): Promise<Play> {
       return (seed) => {
         const options = { seed, steps: NODE_STEPS, createNode: nodeUnderTest(null), faults, swarm };
         const { failure } = runSimulation(options);
-        return { seed, caught: failure === null ? null : judgeNodeRun(failure), failure };
+        return { seed, caught: failure === null ? null : checkNodeRun(failure), failure };
       };
     }
     case 'upgrade': {
       const { Upgrade } = await import('../worlds/upgrade-cluster.js');
       return (seed) => {
         const failure = new Upgrade().run({ seed, steps: UPGRADE_STEPS });
-        return { seed, caught: failure === null ? null : judgeNodeRun(failure), failure };
+        return { seed, caught: failure === null ? null : checkNodeRun(failure), failure };
       };
     }
     case 'core': {
@@ -95,7 +95,7 @@ function throwing(run: (seed: number) => unknown): Play {
       await run(seed);
       return { seed, caught: null, failure: null };
     } catch (error) {
-      return { seed, caught: judgeThrown(error), failure: String(error) };
+      return { seed, caught: checkThrown(error), failure: String(error) };
     }
   };
 }

@@ -21,7 +21,7 @@ export const COORDINATOR_MUTANTS: readonly Mutant[] = [
     name: 'removed-replica-never-asks',
     rule: 'a node deletes its replica once the meta group confirms that the replica is not a member',
     arena: MOVING,
-    file: 'src/node/replicas/lifecycle.ts',
+    file: 'src/replicas/lifecycle.ts',
     find: '    for (const [group, removal] of this.possibleRemovals) this.askAbout(group, removal, nowMs);\n',
     replace: '',
   },

@@ -14,8 +14,8 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     without: [
       {
         file: 'src/api/resp/transactions/transaction-reply.ts',
-        find: 'if (this.refusal !== null && !this.hasWritten) return',
-        replace: 'if (this.refusal !== null) return',
+        find: 'if (this.rejection !== null && !this.hasWritten) return',
+        replace: 'if (this.rejection !== null) return',
       },
     ],
   },

@@ -14,7 +14,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     rule: 'a write whose entry was rolled back is not reported as successful',
     arena: CONFLICTS,
     file: 'src/group/writes/write-queue.ts',
-    find: "      refuseBatch(first.batch, 'NOT_LEADER', 0);\n",
+    find: "      rejectBatch(first.batch, 'NOT_LEADER', 0);\n",
     replace:
       '      for (const [i, sink] of first.batch.sinks.entries()) sink.onResult(first.batch.tokens[i] as number, Uint8Array.of(0), 0, 1);\n',
   },

@@ -8,7 +8,7 @@ import { Counter, must, Prng, type ReplicaId } from '../../../src/base/index.js'
 import type { Replica } from '../../../src/group/index.js';
 import type { Host } from '../../../src/host/index.js';
 import { EMPTY_META, membersOf, type GroupMembers, type MetaState } from '../../../src/meta/index.js';
-import { Lifecycle } from '../../../src/node/replicas/lifecycle.js';
+import { Lifecycle } from '../../../src/replicas/lifecycle.js';
 import type { Configuration } from '../../../src/raft/index.js';
 import type { LogStore, RecoveredGroup } from '../../../src/storage/index.js';
 import { makeMessage } from '../../support/raft/builders.js';

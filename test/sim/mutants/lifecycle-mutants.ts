@@ -16,7 +16,7 @@ export const LIFECYCLE_MUTANTS: readonly Mutant[] = [
     name: 'tombstone-ignored',
     rule: 'a late message does not recreate a removed replica, which would vote and acknowledge with an empty disk',
     arena: LIFECYCLE,
-    file: 'src/node/replicas/lifecycle.ts',
+    file: 'src/replicas/lifecycle.ts',
     find: 'if (to <= store.tombstoneOf(group)) {',
     replace: 'if (to < 0) {',
     without: [
@@ -31,7 +31,7 @@ export const LIFECYCLE_MUTANTS: readonly Mutant[] = [
     name: 'removal-without-confirmation',
     rule: 'a replica is deleted only when the meta group confirms that it is not a member',
     arena: LIFECYCLE,
-    file: 'src/node/replicas/lifecycle.ts',
+    file: 'src/replicas/lifecycle.ts',
     find: 'if (known !== null && confirmsRemoval(known, removal))',
     replace: 'if (known !== null)',
   },

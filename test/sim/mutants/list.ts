@@ -5,7 +5,7 @@ import { DISK_MUTANTS } from './disk-mutants.js';
 import { DRAIN_MUTANTS } from './drain-mutants.js';
 import { FEED_MUTANTS } from './feed-mutants.js';
 import { GROUP_MUTANTS } from './group-mutants.js';
-import { HAND_OVER_MUTANTS } from './hand-over-mutants.js';
+import { SLOT_MIGRATION_MUTANTS } from './slot-migration-mutants.js';
 import { LIFECYCLE_MUTANTS } from './lifecycle-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
@@ -23,7 +23,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...DISK_MUTANTS,
   ...DRAIN_MUTANTS,
   ...GROUP_MUTANTS,
-  ...HAND_OVER_MUTANTS,
+  ...SLOT_MIGRATION_MUTANTS,
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
   ...SCRIPT_MUTANTS,

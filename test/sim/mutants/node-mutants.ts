@@ -25,7 +25,7 @@ const PIPELINE_MUTANTS: readonly Mutant[] = [
     name: 'log-applied-twice-at-start',
     rule: 'a restart resumes after the checkpoint that it loaded',
     arena: { kind: 'node', faults: ['crash', 'crash_all', 'stop'] },
-    file: 'src/node/replicas/recovery.ts',
+    file: 'src/replicas/recovery.ts',
     find: 'const appliedIndex = loaded?.index ?? (stateLost ? recovered.truncatedIndex : 0);',
     replace: 'const appliedIndex = recovered.truncatedIndex;',
   },
@@ -81,16 +81,17 @@ const ROUTING_MUTANTS: readonly Mutant[] = [
     rule: 'a write whose link broke is not sent again before it is resolved',
     arena: { kind: 'node', faults: ['bad_network', 'one_way', 'partition'] },
     file: 'src/gateway/gateway.ts',
-    find: '    if (!table.isWrite(row)) {\n',
+    find: '    if (!table.isWrite(pendingIndex)) {\n',
     replace: '    if (!this.isStopped) {\n',
   },
   {
-    name: 'unknown-called-refused',
+    name: 'unknown-called-rejected',
     rule: 'a write that may have been appended is never reported as rejected',
     arena: { kind: 'node', faults: ['bad_network', 'crash', 'isolate_leader'] },
     file: 'src/gateway/gateway.ts',
-    find: '    if (this.sessionWrites.onLost(row)) return;\n',
-    replace: "    if (row >= 0) return this.answers.fail(handle, 'UNAVAILABLE', 'the link broke');\n",
+    find: '    if (this.sessionWrites.onLost(pendingIndex)) return;\n',
+    replace:
+      "    if (pendingIndex >= 0) return this.replies.fail(handle, 'UNAVAILABLE', 'the link broke');\n",
   },
 ];
 

@@ -32,11 +32,11 @@ function scenario(name: keyof typeof TRANSACTION_SCENARIOS): ArenaOptions {
 const LOCK_TABLE = 'src/kv/lock-table.ts';
 const PARTS = 'src/kv/transactions/parts.ts';
 const FOOTPRINT = 'src/kv/transactions/footprint.ts';
-const DRIVER = 'src/gateway/transactions/driver.ts';
+const DRIVER = 'src/gateway/transactions/coordinator.ts';
 const RESOLVER = 'src/gateway/transactions/resolver.ts';
-const HAND_OVER_COMMANDS = 'src/kv/requests/hand-over-commands.ts';
-const CUT_TAKER = 'src/node/backup/cut-taker.ts';
-const WRITE_PAUSES = 'src/node/backup/write-pauses.ts';
+const SLOT_MIGRATION_COMMANDS = 'src/kv/requests/slot-migration-commands.ts';
+const CUT_TAKER = 'src/admin/backup/cut-taker.ts';
+const WRITE_PAUSES = 'src/admin/backup/write-pauses.ts';
 const BLOCKS = { file: LOCK_TABLE, find: 'return holders >= (isRead ? WRITER : 1);' };
 
 /**
@@ -83,7 +83,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: 'a command that waits for a lock delays later commands on its connection',
     arena: scenario('othersPass'),
     file: 'src/group/lock-queue.ts',
-    find: 'if (lane !== NO_LANE) backlogs.set(lane, 1);',
+    find: 'if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);',
     replace: '',
   },
   {
@@ -96,7 +96,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'no-floor',
-    rule: 'the home shard rejects a decide after it has responded to a resolve',
+    rule: 'the primary shard rejects a decide after it has responded to a resolve',
     arena: BUSY,
     file: PARTS,
     find: 'if (!isCommitted) transactions.raiseFloor(id.sequence);',
@@ -123,16 +123,16 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'time-releases-lock',
     rule: 'time alone never releases a lock',
-    arena: scenario('homeLosesMajority'),
+    arena: scenario('primaryLosesMajority'),
     file: RESOLVER,
-    find: 'if (this.isRetired(home, mapVersion)) finish(false);',
+    find: 'if (this.isRetired(primary, mapVersion)) finish(false);',
     replace:
-      'if (this.isRetired(home, mapVersion) || this.deps.now() > watched.sinceMs + 30_000) finish(false);',
+      'if (this.isRetired(primary, mapVersion) || this.deps.now() > watched.sinceMs + 30_000) finish(false);',
   },
   {
     name: 'nobody-resolves',
     rule: 'a participant resolves the locks of a dead driver',
-    arena: scenario('driverDies'),
+    arena: scenario('coordinatorDies'),
     file: RESOLVER,
     find: 'if (watched !== null) this.resolve(watched, part);',
     replace: '',
@@ -140,7 +140,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'home-never-finishes',
     rule: "the home completes a dead driver's commit",
-    arena: scenario('driverDies'),
+    arena: scenario('coordinatorDies'),
     file: RESOLVER,
     find: 'if (watched !== null) this.finishAll(watched, record);',
     replace: '',
@@ -148,7 +148,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'forget-early',
     rule: 'the home forgets a commit only after all participants have finished',
-    arena: scenario('homeMerges'),
+    arena: scenario('primaryMerges'),
     file: RESOLVER,
     find: 'if (shards.length === 0) forget();',
     replace: 'if (shards.length >= 0) forget();',
@@ -158,8 +158,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: "a driver doesn't abort while its decide may have been applied",
     arena: CRASHES,
     file: DRIVER,
-    find: "      return { kind: 'done', result: answer };",
-    replace: "      return this.abort(transaction, { kind: 'done', result: answer });",
+    find: "      return { kind: 'done', result: reply };",
+    replace: "      return this.abort(transaction, { kind: 'done', result: reply });",
   },
   {
     name: 'parallel-attempt-waits',
@@ -178,7 +178,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     replace: 'yield* this.runAt(this.firstRunMoment(null), new CommittedKeys',
   },
   {
-    name: 'finish-refused',
+    name: 'finish-rejected',
     rule: 'no limit rejects a committed part',
     arena: scenario('readOnly'),
     file: PARTS,
@@ -204,8 +204,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'seal-ignores-locks',
     rule: 'a seal waits for all locks',
     arena: scenario('participantMerges'),
-    file: HAND_OVER_COMMANDS,
-    find: 'if (!handOver.isSealed && state.transactions.hasLocks) throw LOCK_CONFLICT;',
+    file: SLOT_MIGRATION_COMMANDS,
+    find: 'if (!slotMigration.isSealed && state.transactions.hasLocks) throw LOCK_CONFLICT;',
     replace: '',
     without: [
       { file: FOOTPRINT, find: 'this.isWholeShard = op === Op.seal;', replace: 'this.isWholeShard = false;' },
@@ -214,8 +214,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'retire-with-commits',
     rule: 'a merged home is retired only without commit records',
-    arena: scenario('homeMerges'),
-    file: HAND_OVER_COMMANDS,
+    arena: scenario('primaryMerges'),
+    file: SLOT_MIGRATION_COMMANDS,
     find: 'prepared.size + commits.size',
     replace: 'prepared.size',
   },

@@ -22,7 +22,7 @@ const SAFETY_RULES: Readonly<Record<string, string>> = {
 const WHAT_SHOWN_MAX = 160;
 
 /** Identifies the checker that caught the run from the failure's text (`run.ts`). Returns null if no checker did. */
-export function judgeNodeRun(failure: string): Catch | null {
+export function checkNodeRun(failure: string): Catch | null {
   const [, name, text] = /^(\w+): ([^]*)$/.exec(failure) ?? [];
   const what = (text ?? '').split('\n', 1)[0]?.slice(0, WHAT_SHOWN_MAX) ?? '';
   switch (name) {
@@ -59,13 +59,13 @@ const RULES_BROKEN = [
   'WitnessViolation',
 ];
 
-/** Like `judgeNodeRun`, for arenas whose checkers throw an error that names a rule. */
-export function judgeThrown(error: unknown): Catch | null {
+/** Like `checkNodeRun`, for arenas whose checkers throw an error that names a rule. */
+export function checkThrown(error: unknown): Catch | null {
   if (!(error instanceof Error)) return null;
   // An AssertionError comes from a scenario's own expectations. Product assertions throw InvariantError.
   if (error.name === 'AssertionError')
     return { checker: 'scenario', what: error.message.replace(/\s+/g, ' ').slice(0, WHAT_SHOWN_MAX) };
-  if (error.name === 'TransactionViolation') return judgeNodeRun(String(error));
+  if (error.name === 'TransactionViolation') return checkNodeRun(String(error));
   if (!RULES_BROKEN.includes(error.name)) return null;
   const { rule } = error as Error & { readonly rule: string };
   return { checker: rule, what: error.message.slice(0, WHAT_SHOWN_MAX) };

@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict';
 
 import { must, Prng } from '../../../src/base/index.js';
-import type { ReplicaStatus } from '../../../src/node/api.js';
+import type { ReplicaStatus } from '../../../src/membership/node-status.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 import { SimDisk } from '../world/disk.js';

@@ -66,11 +66,11 @@ test('every replay honors a skip, even with a fixed build or on a new node', () 
     world.three.findLast((machine) => machine !== world.leaderOf(0)),
     'a machine',
   );
-  const answer = skip(world, halt);
+  const reply = skip(world, halt);
   // The node crashes after it has responded to the survey, but before it stores the decision.
   world.stepUntil('decided', WAIT_MS, () => world.checkers.truth.state?.skipped !== undefined);
   world.cluster.crash(down, 'power');
-  expect(answer()).toBe('skipped');
+  expect(reply()).toBe('skipped');
   world.run(5_000);
 
   bug.plantOn();
@@ -149,8 +149,8 @@ test('a single node skips two requests of one entry, one after the other', () =>
   const world = start(bug, 7, 1);
   const [machine] = world.three;
   bug.plantOn(machine);
-  const answers = world.ask(['INCR', '{b}n'], ['INCR', POISON], ['INCR', POISON], ['INCR', '{b}n']);
-  expect(answers.join('\n')).toMatch(/"value":1.*\n.*hit a bug.*\n.*may or may not.*\n.*may or may not/);
+  const replies = world.ask(['INCR', '{b}n'], ['INCR', POISON], ['INCR', POISON], ['INCR', '{b}n']);
+  expect(replies.join('\n')).toMatch(/"value":1.*\n.*hit a bug.*\n.*may or may not.*\n.*may or may not/);
   for (const position of [1, 2]) {
     const halt = untilHalted(world, [machine]);
     expect(halt.position).toBe(position);
@@ -243,7 +243,7 @@ test.each([11, 12, 13, 14, 15, 16])(
     const [via] = world.three;
     expect(askRedis(world, via, ['GET', '{b}half'])).toBe(spared === undefined ? '(nil)' : '1');
     expect(Number(askRedis(world, via, ['GET', '{b}count']))).toBeGreaterThanOrEqual(
-      writer.answers.at(-1) ?? 1,
+      writer.replies.at(-1) ?? 1,
     );
   },
 );

@@ -20,14 +20,14 @@ test('clients of two nodes without a link write to each shard, in order, while i
   for (let shard = 1; shard <= SHARDS; shard++)
     for (const [place, key] of keysOf(shard, SHARDS, 3).entries()) world.writeTo(place, key);
   world.run(2_000);
-  const answered = (): number[] => world.writers.map(({ answers }) => answers.length);
+  const replied = (): number[] => world.writers.map(({ replies }) => replies.length);
 
   for (const change of [() => world.network.cut(1, 2), () => world.network.heal()]) {
     change();
     world.run(PAUSE_MS_MAX);
-    const before = answered();
+    const before = replied();
     world.run(5_000);
-    const made = answered().map((count, i) => count - (before[i] ?? 0));
+    const made = replied().map((count, i) => count - (before[i] ?? 0));
     expect(Math.min(...made)).toBeGreaterThan(100);
   }
   world.checkWriters();

@@ -20,15 +20,15 @@ function begin(seed: number, skipsBootstrap = false, network = new GuardedNetwor
   const world = new DoctorWorld(1, seed, { createNode: network.createNode, skipsBootstrap });
   const { cluster } = world;
   const call = <M extends ControlMethod>(method: M, request: ControlMethods[M]['request']) => {
-    let answer: ControlMethods[M]['response'] | string | null = null;
+    let reply: ControlMethods[M]['response'] | string | null = null;
     cluster.call(
       world.three[0],
       method,
       request,
-      (failure, response) => (answer = response ?? `${failure?.code}`),
+      (failure, response) => (reply = response ?? `${failure?.code}`),
     );
-    world.until(method, 10_000, () => (answer === null ? 'no answer' : null));
-    return answer as ControlMethods[M]['response'] | string | null;
+    world.until(method, 10_000, () => (reply === null ? 'no answer' : null));
+    return reply as ControlMethods[M]['response'] | string | null;
   };
   const settle = (): void => {
     world.until('one secret', 60_000, () => network.disagreement() ?? (cluster.ready ? null : 'not ready'));
@@ -105,11 +105,11 @@ test('on the client port, an unknown server learns the peer address and can chan
     waiting: [],
   });
   expect(call('bootstrap', { step: 'claim', initiator: STRANGER, nodeId: 0, state: new Uint8Array(0) })).toBe(
-    'REFUSED',
+    'REJECTED',
   );
   cluster.init(() => undefined);
   settle();
-  expect(call('join', { from: STRANGER, clusterId: '' })).toBe('REFUSED');
+  expect(call('join', { from: STRANGER, clusterId: '' })).toBe('REJECTED');
   expect(call('hello', { from: { ...STRANGER, versions: { min: 1, max: 6 } }, clusterId: '' })).toBe(
     'UNSUPPORTED_VERSION',
   );

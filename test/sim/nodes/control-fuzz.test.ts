@@ -15,7 +15,7 @@ const RUN_MS_MAX = 300_000;
 const SHARDS = 2;
 const CALL_MS = 2_000;
 /** The size of a status response with a thousand shards. */
-const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
+const REPLY_BYTES_MAX = 4 * 1024 * 1024;
 
 type Requests = { readonly [M in ControlMethod]: readonly ControlMethods[M]['request'][] };
 
@@ -102,7 +102,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     backupKeep: [{ reader: 'a', logs: [{ shard: 1, after: 2 }] }],
     archiveProgress: [{ id: 'a', target: 'b', cutMs: 5 }],
     backupDone: [{ id: 'a', target: 'b', beganMs: 5, everyMs: 1_000 }],
-    holdHandOvers: (['take', 'renew', 'release'] as const).map((action) => ({
+    holdSlotMigrations: (['take', 'renew', 'release'] as const).map((action) => ({
       action,
       id: 'a',
     })),
@@ -192,7 +192,7 @@ function send(world: PlainWorld, calls: readonly OddCall[], facts: Facts): void 
     const address = world.cluster.machines[machine]?.settings[port] ?? '';
     const done = (failure: ControlFailure | null, response: unknown): void => {
       open--;
-      expect(JSON.stringify(response ?? failure).length).toBeLessThan(ANSWER_BYTES_MAX);
+      expect(JSON.stringify(response ?? failure).length).toBeLessThan(REPLY_BYTES_MAX);
       if (failure !== null) expect(failure.message).not.toBe('');
     };
     client.call(address, method, request, CALL_MS, done);

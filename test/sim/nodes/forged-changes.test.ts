@@ -50,9 +50,9 @@ test(
     const { prng, network } = world;
     const keys = Array.from({ length: 80 }, (_, i) => `k${i}`);
     await cache.setMany(keys.map((key) => [key, key]));
-    let answers = 0;
+    let replies = 0;
     network.peerWorld.onSent = (channel, frame) =>
-      void (answers += Number(channel === 'forward' && frame[1] === ForwardKind.response));
+      void (replies += Number(channel === 'forward' && frame[1] === ForwardKind.response));
     for (let round = 0; round < 50; round++) {
       const frame = new ForwardRequestWriter();
       frame.begin(1);
@@ -63,7 +63,7 @@ test(
       sendToAll(world, frame.finish());
       await world.sleep(10);
     }
-    expect(answers).toBeGreaterThan(50);
+    expect(replies).toBeGreaterThan(50);
     expect(await cache.getMany(keys, { as: 'string' })).toEqual(keys);
   }, OPTIONS),
 );

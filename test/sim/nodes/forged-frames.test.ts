@@ -115,6 +115,6 @@ test('E100 E146 arbitrary input on the peer port crashes no node, and all nodes 
     for (const machine of cluster.machines) cluster.start(machine);
     world.until(`seed ${seed}: all are back`, 30_000, () => (cluster.ready ? null : 'not ready'));
     const writer = new IncrementingWriter(world, must(cluster.addresses[0], 'address'), 'k');
-    world.until(`seed ${seed}: writes`, 10_000, () => (writer.answers.length > 0 ? null : 'no answer'));
+    world.until(`seed ${seed}: writes`, 10_000, () => (writer.replies.length > 0 ? null : 'no answer'));
   }
 });

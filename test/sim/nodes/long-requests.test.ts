@@ -113,7 +113,7 @@ test('a read that was paused while its lease expired is not served under that le
   expect(world.askAt(leader, 'SET', KEY, 'old')).toBe('OK');
   // The group was quiesced, so it has no lease until a quorum has confirmed a read.
   expect(world.askAt(leader, 'GET', KEY)).toBe('old');
-  const answers = sendRedis(world, leader, [
+  const replies = sendRedis(world, leader, [
     ['EVAL_RO', READ_SLOWLY, '1', KEY, '50000'],
     ['GET', KEY],
   ]);
@@ -123,7 +123,7 @@ test('a read that was paused while its lease expired is not served under that le
   expect(world.askAt(follower, 'SET', KEY, 'new')).toBe('OK');
   expect(counter(leader, 'raft_leases_lost_total')).toBe(0);
   world.until('lease lost', 10_000, () => (counter(leader, 'raft_leases_lost_total') === 1 ? null : 'no'));
-  expect(answers()).not.toContain('old');
+  expect(replies()).not.toContain('old');
   world.network.heal();
   world.untilConverged();
   expect(world.askAt(leader, 'GET', KEY)).toBe('new');
@@ -156,8 +156,8 @@ test('replicas agree on a transaction that reads an expiry time after the clocks
   const expiryMs = follower.clock.wallMs() + 600_000;
   expect(askRedis(world, follower, ['SET', 'k', 'v', 'PXAT', String(expiryMs)])).toBe('OK');
 
-  const answers = sendRedis(world, follower, [['MULTI'], ['INCR', 'n'], ['PEXPIRETIME', 'k'], ['EXEC']])();
-  const [, reported] = must(/^\[1 (\d+)\]$/.exec(answers[3] ?? ''), 'the reply to EXEC');
+  const replies = sendRedis(world, follower, [['MULTI'], ['INCR', 'n'], ['PEXPIRETIME', 'k'], ['EXEC']])();
+  const [, reported] = must(/^\[1 (\d+)\]$/.exec(replies[3] ?? ''), 'the reply to EXEC');
   expect(Math.abs(Number(reported) - expiryMs)).toBeLessThan(500);
   // The result is kept in the follower's session, which is part of the hash.
   expect(firstShard(leader).figures().sessions).toBeGreaterThan(0);

@@ -92,12 +92,12 @@ test('expired items, checkpoints and a leadership transfer are counted exactly',
     snapshot_duration_seconds: REPLICAS,
     snapshot_bytes: REPLICAS,
   });
-  const handOver = (): void => {
+  const slotMigration = (): void => {
     world.cluster.transfer(first, 1, heir.nodeId);
     world.until('handed over', 5000, () => (world.leaderOf(1) === heir ? null : 'not yet'));
     world.run(100);
   };
-  expect(risenBy(handOver)).toMatchObject({
+  expect(risenBy(slotMigration)).toMatchObject({
     'raft_elections_total{won}': 1,
     shard_leader_tenure_seconds: 1,
     shard_leader_changes_total: REPLICAS, // each replica sees the change

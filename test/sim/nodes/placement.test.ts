@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { META_GROUP } from '../../../src/base/index.js';
 import type { Kv } from '../../../src/kv/index.js';
-import { EMPTY_META, openHandOver, placementsOf } from '../../../src/meta/index.js';
+import { EMPTY_META, openSlotMigration, placementsOf } from '../../../src/meta/index.js';
 import type { PlaceRequest } from '../../../src/ports/index.js';
 import type { CreateSimNode } from '../world/cluster.js';
 import { BackupWorld } from '../worlds/backup-world.js';
@@ -11,7 +11,7 @@ import { nodeUnderTest } from '../worlds/node-under-test.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 
 const stateOf = (world: PlainWorld) => world.checkers.truth.state ?? EMPTY_META;
-const isMoving = (world: PlainWorld): boolean => openHandOver(stateOf(world)) !== undefined;
+const isMoving = (world: PlainWorld): boolean => openSlotMigration(stateOf(world)) !== undefined;
 const countOk = (replies: readonly string[]): number =>
   replies.filter((reply) => reply.includes('OK')).length;
 
@@ -84,8 +84,8 @@ test('a prefix inside a placed prefix is reported in the shard that has its keys
   await world.json('place prefix app: --shard 3');
   expect(await world.json('place prefix app:old:')).toMatchObject({ shard: 3, changed: false });
   expect(await world.json('place prefix app:new:')).toMatchObject({ shard: 3, changed: true });
-  const refused = await world.quorate('place prefix app:other: --shard 4');
-  expect(refused.err).toContain('prefix app: already includes these keys and is placed in shard 3');
+  const rejected = await world.quorate('place prefix app:other: --shard 4');
+  expect(rejected.err).toContain('prefix app: already includes these keys and is placed in shard 3');
   world.fill('app:new:', 10, 10);
   expect(await world.json('place remove prefix app:')).toMatchObject({ changed: true });
 });
@@ -218,7 +218,7 @@ test('a placement does not wait for a backup, and the backup includes it', async
     if (method !== 'backupCut' || stateOf(world).plans.length > 0) return;
     begin(world, { action: 'add', prefix: 'rq:' });
     world.run(2000);
-    expect(stateOf(world).plans[0]?.handOver?.isCommitted).toBe(true);
+    expect(stateOf(world).plans[0]?.slotMigration?.isCommitted).toBe(true);
   };
   await world.json('backup create backups');
   const copy = new BackupWorld(3, 10, world.store, { nodes: 1 });

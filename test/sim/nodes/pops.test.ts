@@ -59,10 +59,10 @@ test.each([
   'E202 the leader dies after it committed %s of 100 KB: the client gets that element, once',
   (_what, commands) => {
     const { world, leader, follower } = setUp(1, [LARGE, 'next']);
-    const answers = sendRedis(world, follower, commands);
+    const replies = sendRedis(world, follower, commands);
     untilApplied(world, leader);
     world.cluster.crash(leader, 'kill');
-    expect(answers().at(-1)?.includes(LARGE)).toBe(true);
+    expect(replies().at(-1)?.includes(LARGE)).toBe(true);
     expect(kvOf(world.leaderOf(SHARD)).figures().sessionDuplicates).toBe(1);
     expect(listAt(world, follower)).toBe('[next]');
   },
@@ -74,9 +74,9 @@ test.each(['own node', 'other node'])(
     const { world, leader, follower, third } = setUp(2, []);
     const numbers = Array.from({ length: 3000 }, (_, i) => i + 1);
     const pushes = numbers.map((number) => ['RPUSH', 'q', String(number)]);
-    const answers: unknown[] = [];
+    const replies: unknown[] = [];
     const client = connect(world, where === 'own node' ? leader : follower, (reply) =>
-      answers.push(reply.kind === 'int' ? reply.value : reply),
+      replies.push(reply.kind === 'int' ? reply.value : reply),
     );
     client.send(...pushes.slice(0, 1500));
     untilApplied(world, leader);
@@ -88,8 +88,8 @@ test.each(['own node', 'other node'])(
     );
     if (where === 'own node') world.cluster.resume(leader);
     else world.cluster.crash(leader, 'kill');
-    world.until('the replies', 5000, () => (answers.length < numbers.length ? 'missing' : null));
-    expect(answers).toEqual(numbers);
+    world.until('the replies', 5000, () => (replies.length < numbers.length ? 'missing' : null));
+    expect(replies).toEqual(numbers);
     expect(listAt(world, third)).toBe(`[${numbers.join(' ')}]`);
   },
 );
@@ -112,10 +112,10 @@ test.each([false, true])(
 
 test('E204 a pop whose outcome is unknown at its deadline is put back after the outage', () => {
   const { world, leader, follower, third } = setUp(4, ['a', 'b']);
-  const answers = sendRedis(world, follower, [['LPOP', 'q']]);
+  const replies = sendRedis(world, follower, [['LPOP', 'q']]);
   untilApplied(world, leader);
   for (const machine of [leader, third]) world.cluster.crash(machine, 'kill');
-  expect(answers()[0]).toMatch(/^OUTCOMEUNKNOWN .*put back/);
+  expect(replies()[0]).toMatch(/^OUTCOMEUNKNOWN .*put back/);
   world.run(30_000);
   world.cluster.start(third);
   world.run(8000);

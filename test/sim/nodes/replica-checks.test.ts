@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
 import type { Kv } from '../../../src/kv/index.js';
-import type { ReplicaStatus } from '../../../src/node/api.js';
+import type { ReplicaStatus } from '../../../src/membership/node-status.js';
 import { flipValueBit } from '../../support/memory-rot.js';
 import { askRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
@@ -44,16 +44,16 @@ function isInconsistent({ life }: Machine): boolean {
  * Checks that each of these machines gets a new replica once, and that the shard then has three voters with the value
  * that was written.
  */
-function expectRebuilt(world: PlainWorld, odd: readonly Machine[]): void {
+function expectRebuilt(world: PlainWorld, divergent: readonly Machine[]): void {
   const { machines } = world.cluster;
   world.until('rebuilt', DETECTED_MS_MAX, () => {
     const isNew = (replica?: ReplicaStatus): boolean =>
       replica !== undefined && replica.replica > 3 && replica.configuration.voters.includes(replica.replica);
-    const replicas = odd.map((machine) => replicaOn(world, machine));
+    const replicas = divergent.map((machine) => replicaOn(world, machine));
     return replicas.every(isNew) && !machines.some(isInconsistent) ? null : JSON.stringify(replicas);
   });
   world.run(7_000);
-  expect(fenced(world)).toEqual(machines.map((machine) => (odd.includes(machine) ? 1 : 0)));
+  expect(fenced(world)).toEqual(machines.map((machine) => (divergent.includes(machine) ? 1 : 0)));
   for (const machine of machines) {
     expect(replicaOn(world, machine)?.configuration.voters).toHaveLength(3);
     expect(askRedis(world, machine, ['GET', 'item-17'])).toBe('value-17');
@@ -100,9 +100,9 @@ test('after a bit flip on the leader while clients write, the leader steps down 
 
 test('after bit flips on the leader and a follower, the replicas are rebuilt one after the other', () => {
   const world = filled(4);
-  const odd = [world.leaderOf(SHARD), followersOf(world)[0]];
-  for (const machine of odd) flipValueBit(tableOf(machine), 'item-17');
-  expectRebuilt(world, odd);
+  const divergent = [world.leaderOf(SHARD), followersOf(world)[0]];
+  for (const machine of divergent) flipValueBit(tableOf(machine), 'item-17');
+  expectRebuilt(world, divergent);
 });
 
 test('a replica that applies an entry differently is detected by comparison alone', () => {
@@ -127,16 +127,16 @@ test('a replica that applies an entry differently is detected by comparison alon
 
 test('while a node is down, a divergent replica is only reported and the shard keeps serving', () => {
   const world = filled(6);
-  const [odd, down] = followersOf(world);
+  const [divergent, down] = followersOf(world);
   const leader = world.leaderOf(SHARD);
   world.cluster.crash(down, 'kill');
-  flipValueBit(tableOf(odd), 'item-17');
+  flipValueBit(tableOf(divergent), 'item-17');
   world.until('reported', DETECTED_MS_MAX, () => (isInconsistent(leader) ? null : 'not yet'));
   world.run(10_000);
   expect(fenced(world)).toEqual([0, 0, 0]);
   expect(askRedis(world, leader, ['SET', 'other', 'value'])).toBe('OK');
   world.cluster.start(down);
-  expectRebuilt(world, [odd]);
+  expectRebuilt(world, [divergent]);
 });
 
 test('a fence order is rejected unless it has the current term and configuration', () => {
@@ -145,12 +145,12 @@ test('a fence order is rejected unless it has the current term and configuration
   const { replica, term, configuration } = must(replicaOn(world, follower), 'replica');
   const order = { group: SHARD, replica, term, configurationVersion: configuration.version, isCorrupt: true };
   const { client } = world.network.control(world.loop.owner());
-  const answers: unknown[] = [];
+  const replies: unknown[] = [];
   for (const other of [{ term: term - 1 }, { configurationVersion: 0 }, { replica: replica + 3 }, {}]) {
     client.call(follower.settings.peer, 'fence', { ...order, ...other }, 1000, (_, response) =>
-      answers.push(response?.isFenced),
+      replies.push(response?.isFenced),
     );
     world.run(100);
   }
-  expect(answers).toEqual([false, false, false, true]);
+  expect(replies).toEqual([false, false, false, true]);
 });

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { ByteReader, ByteWriter, META_GROUP, Prng } from '../../../src/base/index.js';
 import { encodeRouteStatus, readRouteStatus, type Kv } from '../../../src/kv/index.js';
-import { EMPTY_META, openHandOver } from '../../../src/meta/index.js';
+import { EMPTY_META, openSlotMigration } from '../../../src/meta/index.js';
 import type { AdminRequest, ByteStream } from '../../../src/ports/index.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { askRedis, show } from '../clients/resp-call.js';
@@ -159,8 +159,8 @@ function isSealed(kv: Kv): boolean {
   return readRouteStatus(new ByteReader(result.view()))?.isSealed === true;
 }
 
-/** A cluster with two shards, in which a test can act at a chosen moment of a hand-over. */
-class HandOverWorld extends BackupWorld {
+/** A cluster with two shards, in which a test can act at a chosen moment of a slot migration. */
+class SlotMigrationWorld extends BackupWorld {
   constructor(
     seed: number,
     private readonly kvs: Kv[] = [],
@@ -185,9 +185,9 @@ class HandOverWorld extends BackupWorld {
     this.stepUntil(until, 10_000, () => this.kvs.some(isThere));
   }
 
-  finishHandOver(): void {
-    this.until('the end of the hand-over', 30_000, () =>
-      openHandOver(this.checkers.truth.state ?? EMPTY_META) === undefined ? null : 'it is open',
+  finishSlotMigration(): void {
+    this.until('the end of the slot migration', 30_000, () =>
+      openSlotMigration(this.checkers.truth.state ?? EMPTY_META) === undefined ? null : 'it is open',
     );
   }
 
@@ -211,14 +211,14 @@ test.each(MOMENTS)(
   'E225 SWAPDB and FLUSHALL reach every key of a %s, when it is %s, after %i ms',
   (kind, until, delayMs) => {
     for (const command of [['SWAPDB', '0', '1'], ['FLUSHALL']]) {
-      const world = new HandOverWorld(delayMs + 1);
+      const world = new SlotMigrationWorld(delayMs + 1);
       world.ask(['MSET', ...KEYS.flatMap((key) => [key, 'old'])], ['SELECT', '1'], ['SET', '{a}3', 'other']);
       const client = new Client(world, world.three[delayMs % 3] as Machine);
       world.run(20);
       world.begin(REQUESTS[kind], until);
       world.run(delayMs);
       client.send(command, ['MSET', '{b}4', 'new', '{a}4', 'new']);
-      world.finishHandOver();
+      world.finishSlotMigration();
       client.send(['DBSIZE'], ['SELECT', '1'], ['DBSIZE']);
       world.stepUntil('the replies', 1000, () => client.replies.length === 5);
       expect(client.replies.join(' ')).toBe(command[0] === 'SWAPDB' ? 'OK OK 3 OK 8' : 'OK OK 2 OK 0');
@@ -227,7 +227,7 @@ test.each(MOMENTS)(
 );
 
 test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a %s', (kind) => {
-  const world = new HandOverWorld(7);
+  const world = new SlotMigrationWorld(7);
   world.fill('key:', 100);
   // INFO counts the keys in the node's own replicas, which must catch up first.
   world.run(200);
@@ -236,7 +236,7 @@ test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a
     return client.send(['INFO', 'keyspace']);
   });
   world.begin(REQUESTS[kind]);
-  world.finishHandOver();
+  world.finishSlotMigration();
   const counts = clients.flatMap(({ replies }) => replies.map((reply) => /keys=(\d+)/.exec(reply)?.[1]));
   expect([...new Set(counts)]).toEqual(['100']);
 });
@@ -244,7 +244,7 @@ test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a
 test.each([1, 2, 3])(
   'E222 writes in doubt are applied once if the old leader dies during the seal (seed %i)',
   (seed) => {
-    const world = new HandOverWorld(seed);
+    const world = new SlotMigrationWorld(seed);
     const leader = world.leaderOf(2);
     const via = world.three.find((machine) => machine !== leader) as Machine;
     let sent = 0;
@@ -258,7 +258,7 @@ test.each([1, 2, 3])(
     world.run(seed - 1);
     world.cluster.crash(leader, 'kill');
     world.cluster.start(leader);
-    world.finishHandOver();
+    world.finishSlotMigration();
     isSending = false;
     world.stepUntil('the replies', 1000, () => client.replies.length === sent);
     expect(client.replies).toEqual(Array.from({ length: sent }, (_, i) => String(i + 1)));
@@ -268,7 +268,7 @@ test.each([1, 2, 3])(
 test.each(['merge', 'split'] as const)(
   'E228 blocked clients follow their keys through a %s, in order',
   (kind) => {
-    const world = new HandOverWorld(5);
+    const world = new SlotMigrationWorld(5);
     const block = (via: Machine, ...words: string[]): Client => {
       const client = new Client(world, via).send(words);
       world.run(60);
@@ -280,7 +280,7 @@ test.each(['merge', 'split'] as const)(
     const reader = block(first, 'XREAD', 'BLOCK', '0', 'STREAMS', '{a}s', '$');
     const producer = new Client(world, first);
     world.begin(REQUESTS[kind]);
-    // Far less than the interval at which a client without a ticket polls.
+    // Far less than the interval at which a client without a waiter polls.
     const promptMs = 150;
     producer.send(['XADD', '{a}s', '1-1', 'f', 'v']);
     expect(world.reply(reader, promptMs)).toContain('1-1');
@@ -296,7 +296,7 @@ test.each(['merge', 'split'] as const)(
 );
 
 test('WATCH survives a placement, and shard channel subscriptions survive a merge', async () => {
-  const world = new HandOverWorld(6);
+  const world = new SlotMigrationWorld(6);
   world.ask(['MSET', 'app:1', 'a', 'app:2', 'b']);
   const [quiet, disturbed, subscriber] = world.three.map((via) => new Client(world, via)) as [
     Client,

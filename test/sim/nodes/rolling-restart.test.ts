@@ -28,9 +28,9 @@ function addressOf(machine: Machine | undefined): string {
   return machine?.settings.resp[0]?.address ?? '';
 }
 
-function counted(answers: readonly number[]): void {
-  expect(answers).toEqual(answers.map((_, i) => i + 1));
-  expect(answers.length).toBeGreaterThan(20);
+function counted(replies: readonly number[]): void {
+  expect(replies).toEqual(replies.map((_, i) => i + 1));
+  expect(replies.length).toBeGreaterThan(20);
 }
 
 test('a rolling restart causes no client errors, unknown outcomes or long pauses', () => {
@@ -56,16 +56,16 @@ test('a rolling restart causes no client errors, unknown outcomes or long pauses
     for (const writer of elsewhere) {
       expect(writer.errors).toEqual([]);
       expect(writer.worstMs).toBeLessThan(PAUSE_MS_MAX);
-      counted(writer.answers);
+      counted(writer.replies);
       writer.stop();
     }
     for (const [j, writer] of here.entries()) {
       expect(writer.errors).toEqual(['closed']);
-      counted(writer.answers);
+      counted(writer.replies);
       // Commands in flight when the connection closed weren't executed.
       const after = new IncrementingWriter(world, addressOf(machines[(i + 1) % 3]), `here-${i}-${j}`);
       world.run(50);
-      expect(after.answers[0]).toBe(writer.answers.length + 1);
+      expect(after.replies[0]).toBe(writer.replies.length + 1);
       after.stop();
     }
     world.cluster.start(machine);
@@ -74,7 +74,7 @@ test('a rolling restart causes no client errors, unknown outcomes or long pauses
   for (const writer of sdk) {
     expect(writer.errors).toEqual([]);
     expect(writer.worstMs).toBeLessThan(PAUSE_MS_MAX);
-    counted(writer.answers);
+    counted(writer.replies);
   }
 });
 
@@ -86,12 +86,12 @@ test('nodes that stop together do not wait for each other', () => {
   expect(stop(world, machines)).toBeLessThan(1000);
   for (const machine of machines) world.cluster.start(machine);
   world.until('ready again', STOP_MS_MAX, () => (world.cluster.ready ? null : 'not ready'));
-  for (const [i, { answers }] of writers.entries()) {
-    counted(answers);
+  for (const [i, { replies }] of writers.entries()) {
+    counted(replies);
     const after = new IncrementingWriter(world, addressOf(machines[0]), `key-${i}`);
     world.run(50);
     // The client may not have received the reply to its last write.
-    expect([1, 2]).toContain((after.answers[0] ?? 0) - answers.length);
+    expect([1, 2]).toContain((after.replies[0] ?? 0) - replies.length);
     after.stop();
   }
 });

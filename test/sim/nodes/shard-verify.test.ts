@@ -44,7 +44,7 @@ class VerifyWorld {
   /** The state machine of shard 1 in each machine's current process. */
   readonly kvs = new Map<string, Kv>();
   private readonly stream: ByteStream;
-  private answers = 0;
+  private replies = 0;
   private asked = 0;
 
   constructor(seed: number, isWatched: boolean, nodes = 3) {
@@ -97,7 +97,7 @@ class VerifyWorld {
       onData: (bytes) => {
         for (const reply of replies.push(bytes)) {
           expect(reply.kind).not.toBe('error');
-          this.answers++;
+          this.replies++;
         }
       },
       onDrain: () => undefined,
@@ -119,7 +119,7 @@ class VerifyWorld {
   }
 
   settle(): void {
-    this.until('answered', () => this.answers === this.asked);
+    this.until('answered', () => this.replies === this.asked);
     const versions = (): number[] =>
       this.cluster.machines
         .filter(({ life }) => life !== null)
@@ -135,24 +135,24 @@ class VerifyWorld {
   /** Sends the request to one machine's node, as the CLI does. */
   ask(machine: Machine, group = SHARD, timeoutMs = 20_000): Verified | ControlFailure {
     const { client } = this.network.control(this.loop.owner());
-    let answer: Verified | ControlFailure | null = null;
+    let reply: Verified | ControlFailure | null = null;
     client.call(
       machine.settings.grpc,
       'verify',
       { group, timeoutMs },
       timeoutMs + 2000,
       (failure, response) => {
-        answer = response ?? failure;
+        reply = response ?? failure;
       },
     );
-    this.until('verified', () => answer !== null);
-    return answer as unknown as Verified | ControlFailure;
+    this.until('verified', () => reply !== null);
+    return reply as unknown as Verified | ControlFailure;
   }
 
   verify(machine: Machine): Verified {
-    const answer = this.ask(machine);
-    if ('code' in answer) throw new Error(`${answer.code}: ${answer.message}`);
-    return answer;
+    const reply = this.ask(machine);
+    if ('code' in reply) throw new Error(`${reply.code}: ${reply.message}`);
+    return reply;
   }
 
   machine(index: number): Machine {
@@ -169,8 +169,8 @@ function verdictOn(machine: Machine, { replicas }: Verified): ReplicaVerdict | u
 }
 
 /** Returns the verdicts in machine order. */
-function verdicts(world: VerifyWorld, answer: Verified): (Verdict | undefined)[] {
-  return world.cluster.machines.map((machine) => verdictOn(machine, answer)?.verdict);
+function verdicts(world: VerifyWorld, reply: Verified): (Verdict | undefined)[] {
+  return world.cluster.machines.map((machine) => verdictOn(machine, reply)?.verdict);
 }
 
 test('identical replicas are reported as equal by every node, while clients write', () => {
@@ -179,12 +179,12 @@ test('identical replicas are reported as equal by every node, while clients writ
   const before = world.kv(0).lastVersion;
   for (let i = 0; i < 3; i++) {
     for (let n = 0; n < 50; n++) world.send('INCRBYFLOAT', `f${n % 7}`, '0.1');
-    const answer = world.verify(world.machine(i));
-    expect(verdicts(world, answer)).toEqual(['equal', 'equal', 'equal']);
-    expect(answer.differsFrom).toBe(0);
-    for (const replica of answer.replicas) {
+    const reply = world.verify(world.machine(i));
+    expect(verdicts(world, reply)).toEqual(['equal', 'equal', 'equal']);
+    expect(reply.differsFrom).toBe(0);
+    for (const replica of reply.replicas) {
       expect(replica.items).toBeGreaterThanOrEqual(KEYS);
-      expect(replica.rehashedIndex).toBeGreaterThanOrEqual(answer.index);
+      expect(replica.rehashedIndex).toBeGreaterThanOrEqual(reply.index);
     }
     world.settle();
   }
@@ -195,10 +195,10 @@ test('a replica with corrupt memory is reported, and a restart repairs it', () =
   const world = new VerifyWorld(2, true);
   world.fill();
   flipValueBit(world.kv(1), 'key-17');
-  const answer = world.verify(world.machine(0));
-  expect(verdicts(world, answer)).toEqual(['equal', 'corrupt', 'equal']);
+  const reply = world.verify(world.machine(0));
+  expect(verdicts(world, reply)).toEqual(['equal', 'corrupt', 'equal']);
   // The incrementally maintained hash doesn't reveal the corruption, so the hashes are equal.
-  expect(new Set(answer.replicas.map(({ hash }) => hash)).size).toBe(1);
+  expect(new Set(reply.replicas.map(({ hash }) => hash)).size).toBe(1);
   world.cluster.crash(world.machine(1), 'kill');
   world.cluster.start(world.machine(1));
   world.until('ready', () => world.cluster.ready);
@@ -224,10 +224,10 @@ test('a divergent replica is reported, with the index at which it diverged', () 
     world.send('SET', `more-${i}`, 'a value of some length');
     world.settle();
   }
-  const answer = world.verify(world.machine(1));
-  expect(verdicts(world, answer)).toEqual(['equal', 'equal', 'differs']);
-  expect(answer.differsFrom).toBe(from);
-  expect(verdictOn(world.machine(2), answer)?.detail).toContain('differs from most other replicas');
+  const reply = world.verify(world.machine(1));
+  expect(verdicts(world, reply)).toEqual(['equal', 'equal', 'differs']);
+  expect(reply.differsFrom).toBe(from);
+  expect(verdictOn(world.machine(2), reply)?.detail).toContain('differs from most other replicas');
 });
 
 test('a node that is down is reported as unreachable, and the other replicas are still verified', () => {
@@ -235,9 +235,9 @@ test('a node that is down is reported as unreachable, and the other replicas are
   world.fill();
   world.cluster.crash(world.machine(2), 'kill');
   world.until('led', () => world.cluster.leaders(SHARD).length === 1);
-  const answer = world.verify(world.machine(0));
-  expect(verdicts(world, answer)).toEqual(['equal', 'equal', 'unreachable']);
-  expect(verdictOn(world.machine(2), answer)?.detail).not.toBe('');
+  const reply = world.verify(world.machine(0));
+  expect(verdicts(world, reply)).toEqual(['equal', 'equal', 'unreachable']);
+  expect(verdictOn(world.machine(2), reply)?.detail).not.toBe('');
 });
 
 test('a node without a replica forwards the request, which is rejected for a shard that is unknown or has no majority', () => {

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { History } from '../../../chaos/history/history-record.js';
-import { SimTransactionClient, TransactionTally } from '../clients/transaction-client.js';
+import { SimTransactionClient, TransactionCounts } from '../clients/transaction-client.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const CLIENTS = 4;
@@ -20,10 +20,10 @@ test('E180 after a leader failure, clients see no partial, lost or repeated EXEC
     wallMs: () => cluster.usualWallMs(),
     thinkMsMax: 5,
   };
-  const tally = new TransactionTally();
+  const counts = new TransactionCounts();
   const clients = Array.from(
     { length: CLIENTS },
-    (_, i) => new SimTransactionClient(clientWorld, new Prng(i + 1), tally),
+    (_, i) => new SimTransactionClient(clientWorld, new Prng(i + 1), counts),
   );
   for (const client of clients) client.start();
   for (let kill = 0; kill < KILLS; kill++) {
@@ -39,7 +39,7 @@ test('E180 after a leader failure, clients see no partial, lost or repeated EXEC
   world.until('last reads', 20_000, () =>
     clients.every((client) => client.idle) ? null : 'some are not answered',
   );
-  const { pair, watched, aborted } = tally;
+  const { pair, watched, aborted } = counts;
   expect(Math.min(pair.acknowledged, watched.acknowledged, aborted)).toBeGreaterThan(100);
   expect(cluster.failure).toBeNull();
 });

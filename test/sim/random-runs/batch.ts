@@ -27,7 +27,7 @@ const COUNTERS = [
   'walks',
   'walksAcrossElections',
 ] as const;
-const SDK_COUNTERS = ['ok', 'refused', 'unknown', 'cancelled', 'compared', 'restarts'] as const;
+const SDK_COUNTERS = ['ok', 'rejected', 'unknown', 'cancelled', 'compared', 'restarts'] as const;
 
 export class Batch {
   passed = 0;
@@ -42,7 +42,7 @@ export class Batch {
     (typeof COUNTERS)[number],
     number
   >;
-  private readonly sdk = { ok: 0, refused: 0, unknown: 0, cancelled: 0, compared: 0, restarts: 0 };
+  private readonly sdk = { ok: 0, rejected: 0, unknown: 0, cancelled: 0, compared: 0, restarts: 0 };
   private readonly sdkCodes = new Map<string, number>();
   private readonly kinds = new Map<FaultKind, number>();
   private readonly marks = new Map<Mark, number>();

@@ -27,7 +27,7 @@ const REPORT_COUNTERS = [
   'acknowledged',
   'walksAcrossElections',
 ] as const;
-type Sums = Record<(typeof REPORT_COUNTERS)[number] | 'sdkOk' | 'sdkRefused' | 'sdkUnknown', number> & {
+type Sums = Record<(typeof REPORT_COUNTERS)[number] | 'sdkOk' | 'sdkRejected' | 'sdkUnknown', number> & {
   readonly marks: Map<Mark, number>;
 };
 
@@ -42,7 +42,7 @@ function play(seeds: readonly number[], faults: readonly FaultKind[], swarm: Par
     acknowledged: 0,
     walksAcrossElections: 0,
     sdkOk: 0,
-    sdkRefused: 0,
+    sdkRejected: 0,
     sdkUnknown: 0,
     marks: new Map(),
   };
@@ -57,7 +57,7 @@ function play(seeds: readonly number[], faults: readonly FaultKind[], swarm: Par
     expect([seed, report.failure]).toEqual([seed, null]);
     for (const name of REPORT_COUNTERS) sums[name] += report[name];
     sums.sdkOk += report.sdk.ok;
-    sums.sdkRefused += report.sdk.refused;
+    sums.sdkRejected += report.sdk.rejected;
     sums.sdkUnknown += report.sdk.unknown;
     for (const [mark, count] of report.marks) sums.marks.set(mark, (sums.marks.get(mark) ?? 0) + count);
   }
@@ -78,7 +78,7 @@ test('E69 E71 E117 INCR and SET NX apply at most once, and never if rejected, wh
   expect(sums.unknown).toBeGreaterThan(10);
   expect(sums.failed).toBeGreaterThan(10);
   expect(sums.sdkUnknown).toBeGreaterThan(10);
-  expect(sums.sdkRefused).toBeGreaterThan(10);
+  expect(sums.sdkRejected).toBeGreaterThan(10);
 });
 
 test('E51 E56 crashes between checkpoint and log: every command counts once, and replicas agree at every index', () => {

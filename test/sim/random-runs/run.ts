@@ -24,15 +24,15 @@ import { Faults } from '../faults/faults.js';
 import { FeedReaders } from '../clients/feed-readers.js';
 import { createHostileClients, type SimHostileClient } from '../clients/hostile-client.js';
 import { SimKeyspaceClient } from '../clients/keyspace-client.js';
-import { whatIsLeftOver } from '../hand-overs/steps.js';
+import { whatIsLeftOver } from '../slot-migrations/steps.js';
 import { MarkingObserver, Marks, type Mark } from '../checks/marks.js';
 import { Orphans } from '../checks/orphans.js';
 import { watchRuleUsage } from '../checks/rule-usage.js';
 import { SimRuleClient, startTier } from '../clients/rule-client.js';
 import { SimScanner } from '../clients/scan-client.js';
-import { SimTransactionClient, TransactionTally } from '../clients/transaction-client.js';
+import { SimTransactionClient, TransactionCounts } from '../clients/transaction-client.js';
 import { SdkCounters, SimSdkClient, type CreateEngine, type SdkWorld } from '../clients/sdk-client.js';
-import { drawSwarm, isHandOver, NETWORK_PROFILES, type Swarm } from './swarm.js';
+import { drawSwarm, isSlotMigration, NETWORK_PROFILES, type Swarm } from './swarm.js';
 import { ShardVerification } from '../checks/verify-shards.js';
 import { ALL_KEYS, PROBES } from '../clients/workload.js';
 import type { SimWorkloadClient } from '../transactions/client.js';
@@ -59,8 +59,8 @@ export interface RunOptions {
 }
 
 /** The maximum number of requests that a client has in flight. */
-const RESP_LANES_MAX = 5;
-const SDK_LANES_MAX = 6;
+const RESP_QUEUES_MAX = 5;
+const SDK_QUEUES_MAX = 6;
 
 export interface RunReport {
   readonly seed: number;
@@ -178,7 +178,7 @@ class Run {
   private readonly collectionClients: SimCollectionClient[] = [];
   private readonly keyspaceClients: SimKeyspaceClient[] = [];
   private crossShard: CrossShardClients | null = null;
-  private readonly tally = new TransactionTally();
+  private readonly counts = new TransactionCounts();
   private readonly sdk = new SdkCounters();
   private readonly marks = new Marks();
   private readonly steps: number;
@@ -250,11 +250,11 @@ class Run {
       thinkMsMax,
     } satisfies SdkWorld;
     for (let i = 0; i < counts.resp; i++) {
-      const lanes = prng.between(2, RESP_LANES_MAX);
+      const lanes = prng.between(2, RESP_QUEUES_MAX);
       this.connections.push(new SimConnection(world, prng.stream(`${i}`), i, lanes));
     }
     for (let i = 0; i < counts.sdk; i++) {
-      const lanes = prng.between(3, SDK_LANES_MAX);
+      const lanes = prng.between(3, SDK_QUEUES_MAX);
       this.sdkClients.push(new SimSdkClient(sdkWorld, prng.stream(`sdk ${i}`), i, lanes));
     }
     for (let i = 0; i < counts.scanners; i++) {
@@ -262,7 +262,7 @@ class Run {
     }
     for (let i = 0; i < this.swarm.transactionClients; i++) {
       this.multiExecClients.push(
-        new SimTransactionClient(world, prng.stream(`transactions ${i}`), this.tally),
+        new SimTransactionClient(world, prng.stream(`transactions ${i}`), this.counts),
       );
     }
     if (this.swarm.hasRules)
@@ -275,7 +275,7 @@ class Run {
       this.collectionClients.push(
         new SimCollectionClient(world, prng.stream(name), this.marks, name, !this.swarm.hasTier),
       );
-    if (this.swarm.kinds.some(isHandOver) && this.swarm.memory === null)
+    if (this.swarm.kinds.some(isSlotMigration) && this.swarm.memory === null)
       this.keyspaceClients.push(new SimKeyspaceClient(world, prng.stream('keyspace'), this.marks));
     if (this.swarm.hasCrossShardClients)
       this.crossShard = new CrossShardClients(world, prng.stream('cross-shard'), this.swarm.memory !== null);
@@ -323,8 +323,8 @@ class Run {
       quiesces: this.cluster.quiesces,
       walks: sum(this.scanners, (s) => s.walks),
       walksAcrossElections: sum(this.scanners, (s) => s.walksAcrossElections),
-      transactions: this.tally.pair.acknowledged + this.tally.watched.acknowledged,
-      transactionsAborted: this.tally.aborted,
+      transactions: this.counts.pair.acknowledged + this.counts.watched.acknowledged,
+      transactionsAborted: this.counts.aborted,
       clientCuts: this.faults.clientCuts,
       sdk: this.sdk,
       feedEvents: this.feeds.events,
@@ -346,7 +346,7 @@ class Run {
     this.until(BOOTSTRAP_MS_MAX, () =>
       founded && this.cluster.ready ? null : 'the cluster is not ready after init',
     );
-    if (this.swarm.kinds.some(isHandOver)) {
+    if (this.swarm.kinds.some(isSlotMigration)) {
       this.set('shards.copyBytesPerSecondMax', this.swarm.copySpeed);
       this.set('shards.retireAfterMs', RETIRE_AFTER);
     }

@@ -7,7 +7,7 @@ import type { Prng } from '../../../src/base/index.js';
 import {
   DAMAGE_KINDS,
   FAULT_KINDS,
-  HAND_OVER_KINDS,
+  SLOT_MIGRATION_KINDS,
   LATE_KINDS,
   SHARED_CLOCK_KINDS,
   SLOW_KINDS,
@@ -44,7 +44,7 @@ export interface Swarm {
   /** A node's memory limits for tables, or null for no limit. */
   readonly memory: MemoryLimits | null;
   /**
-   * The value of `shards.copyBytesPerSecondMax`. At a low speed, a hand-over's copy takes many batches, and large
+   * The value of `shards.copyBytesPerSecondMax`. At a low speed, a slot migration's copy takes many batches, and large
    * collections are sent in pieces.
    */
   readonly copySpeed: string;
@@ -96,9 +96,9 @@ const UNSYNCED = 0.1;
 /** Runs in which all clocks step have weaker checks for early expiry. */
 const CLOCKS_STEP_ON = 0.2;
 const LATE_ON = 0.3;
-const HAND_OVERS_ON = 0.3;
-/** In runs with hand-overs, about one in this many faults requests a hand-over. */
-const FAULTS_PER_HAND_OVER = 3;
+const SLOT_MIGRATIONS_ON = 0.3;
+/** In runs with slot migrations, about one in this many faults requests a slot migration. */
+const FAULTS_PER_SLOT_MIGRATION = 3;
 
 /** `only` restricts the fault kinds, and `fixed` overrides random choices. */
 export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: Partial<Swarm> = {}): Swarm {
@@ -107,7 +107,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
   const replicas = fixed.replicas ?? Math.min(nodes, nodes === 5 && prng.chance(0.3) ? 5 : 3);
   const hasWeak = replicas >= 3 && prng.chance(DAMAGE_ON);
   const drawn = FAULT_KINDS.filter((kind) => {
-    if (isSlow(kind) || isOfAllClocks(kind) || isLate(kind) || isHandOver(kind)) return false;
+    if (isSlow(kind) || isOfAllClocks(kind) || isLate(kind) || isSlotMigration(kind)) return false;
     const isOn = prng.chance(KIND_ON);
     return isOn && (hasWeak || !isDamage(kind));
   });
@@ -158,9 +158,13 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     copySpeed: prng.stream('copy speed').pick(['40kb', '200kb', '32mb']),
     ...fixed,
   };
-  if (only === null && prng.chance(HAND_OVERS_ON))
-    for (let left = kinds.length / (FAULTS_PER_HAND_OVER - 1); left > 0; left -= HAND_OVER_KINDS.length)
-      kinds.push(...HAND_OVER_KINDS);
+  if (only === null && prng.chance(SLOT_MIGRATIONS_ON))
+    for (
+      let left = kinds.length / (FAULTS_PER_SLOT_MIGRATION - 1);
+      left > 0;
+      left -= SLOT_MIGRATION_KINDS.length
+    )
+      kinds.push(...SLOT_MIGRATION_KINDS);
   swarm.hasPauses ||= swarm.hasHostileClients;
   if (swarm.memory === null) return swarm;
   // Scan, hostile, transaction, rule and collection clients have their own keys, which must not be evicted.
@@ -200,8 +204,8 @@ function isLate(kind: FaultKind): boolean {
   return (LATE_KINDS as readonly FaultKind[]).includes(kind);
 }
 
-export function isHandOver(kind: FaultKind): boolean {
-  return (HAND_OVER_KINDS as readonly FaultKind[]).includes(kind);
+export function isSlotMigration(kind: FaultKind): boolean {
+  return (SLOT_MIGRATION_KINDS as readonly FaultKind[]).includes(kind);
 }
 
 function isDamage(kind: FaultKind): boolean {
@@ -242,7 +246,7 @@ export function describeSwarm(swarm: Swarm): string {
     ...(swarm.hasHostileClients ? ['hostile clients'] : []),
     ...(swarm.hasCollections ? ['collections'] : []),
     ...(swarm.hasCrossShardClients ? ['transactions across shards'] : []),
-    ...(swarm.kinds.some(isHandOver) ? [`hand-overs copy ${swarm.copySpeed}/s`] : []),
+    ...(swarm.kinds.some(isSlotMigration) ? [`slot migrations copy ${swarm.copySpeed}/s`] : []),
     ...(swarm.sync ? [] : ['without fsync']),
     `weak disk ${weak}${swarm.isWeakLeftOut ? ' (left out at the end)' : ''}`,
     `${swarm.faultsPerSecond} faults/s of ${[...new Set(swarm.kinds)].join(' ')}`,

@@ -10,7 +10,7 @@ import { NEXT_VERSION, Upgrade } from '../worlds/upgrade-cluster.js';
 test('E125 clusters upgrade to the next version under faults, and nothing is lost', () => {
   const totals = new CountTotals();
   let raised = 0;
-  let refusals = 0;
+  let rejections = 0;
   for (const seed of [1125, 3125]) {
     const upgrade = new Upgrade();
     const failure = upgrade.run({
@@ -23,10 +23,10 @@ test('E125 clusters upgrade to the next version under faults, and nothing is los
       if (!isNewer) expect(kv.clusterVersion).toBe(NEXT_VERSION - 1);
       else if (kv.clusterVersion === NEXT_VERSION) raised++;
     }
-    if (upgrade.finishes > 0) refusals += upgrade.refusals;
+    if (upgrade.finishes > 0) rejections += upgrade.rejections;
   }
   // Confirms that the runs exercised the behavior under test.
   expect(raised).toBeGreaterThan(5);
-  expect(refusals).toBeGreaterThan(0);
+  expect(rejections).toBeGreaterThan(0);
   expect(totals.acknowledged).toBeGreaterThan(300);
 });

@@ -105,18 +105,18 @@ test(
 test(
   'a near cache keeps its staleness bound while a committed transaction waits for its dead driver',
   playing(async (cache, world) => {
-    const driver = world.cluster.machines[0]!;
+    const coordinator = world.cluster.machines[0]!;
     const rows = cache.namespace('rows', { near: true, maxStale: '300ms' });
     const shardOf = (id: number): number => world.shardOfKey(`rows:${id}`);
     const ids = Array.from({ length: 20 }, (_, id) => id);
-    const id = ids.find((each) => shardOf(each) !== 4 && world.leaderOf(shardOf(each)) !== driver)!;
+    const id = ids.find((each) => shardOf(each) !== 4 && world.leaderOf(shardOf(each)) !== coordinator)!;
     await rows.set(id, 'old');
     for (let i = 0; i < 4; i++) await rows.get(id).then(() => world.sleep(100));
     expect(await rows.getEntry(id)).toMatchObject({ source: 'near' });
 
-    sendRedis(world, driver, [['DEL', `rows:${id}`, ...keysOf(4, 4, 1)]]);
+    sendRedis(world, coordinator, [['DEL', `rows:${id}`, ...keysOf(4, 4, 1)]]);
     world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(4)?.commitRecords ?? 0) > 0);
-    world.cluster.crash(driver, 'kill');
+    world.cluster.crash(coordinator, 'kill');
     // Reads keep the probes going.
     const reads = Array.from({ length: 10 }, (_, i) => world.sleep(100 * i).then(() => rows.get(id)));
     expect((await Promise.all(reads)).slice(4)).toEqual(Array(6).fill(undefined));

@@ -86,8 +86,8 @@ describe('a lock', () => {
         const lock = await cache.lock('lock', { ttl: '2s' });
         world.set('memory.maxItems', '4');
         await world.sleep(3000);
-        const answers = world.ask(...Array.from({ length: 10 }, (_, i) => ['SET', `k${i}`, '']));
-        expect(answers.at(-1)).toContain('OOM');
+        const replies = world.ask(...Array.from({ length: 10 }, (_, i) => ['SET', `k${i}`, '']));
+        expect(replies.at(-1)).toContain('OOM');
         await world.sleep(5000);
         expect([lock.isHeld, await lock.release()]).toEqual([true, true]);
       },

@@ -10,15 +10,15 @@ test(
     expect(await cache.call('SETRANGE', '{t}a', 1, Uint8Array.of(255), { deadline: '1s' })).toBe(2);
     expect(await cache.call('MGET', '{t}a', '{t}b', { as: 'bytes' })).toEqual([Uint8Array.of(0, 255), null]);
     expect(await cache.call('OBJECT', 'ENCODING', 'n')).toBe('int');
-    const refused = [
+    const rejected = [
       [cache.call('INCR', 'n'), /^ERR increment or decrement would overflow/],
       [cache.call('NOPE'), /^ERR unknown command/],
       [cache.call('SET', 'k', NaN), /^args\[1\]/],
       [cache.call('SET', 'k', { json: true } as never), /^options/],
     ] as const;
-    const errors = await Promise.all(refused.map(([call]) => call.catch((error: unknown) => error)));
+    const errors = await Promise.all(rejected.map(([call]) => call.catch((error: unknown) => error)));
     expect(errors).toMatchObject(
-      refused.map(([, message]) => ({
+      rejected.map(([, message]) => ({
         code: 'INVALID_ARGUMENT',
         message: expect.stringMatching(message) as string,
       })),

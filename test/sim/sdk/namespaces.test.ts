@@ -15,7 +15,7 @@ describe('values', () => {
     Uint8Array.of(0xff, 0x51, 1),
     new Map([[1n, new Set(['a'])]]),
   ];
-  const CASES: [CodecName, kept: unknown[], refused: unknown[]][] = [
+  const CASES: [CodecName, kept: unknown[], rejected: unknown[]][] = [
     [
       'structured',
       [...PLAIN, DATE, BYTES, MAP, NaN, cyclic, [undefined], '\ud800'],
@@ -30,14 +30,14 @@ describe('values', () => {
     ['bytes', [BYTES, new Uint8Array(0)], ['text', {}]],
   ];
 
-  test.for(CASES)('of the codec %s round-trip unchanged, or are rejected', ([codec, kept, refused]) =>
+  test.for(CASES)('of the codec %s round-trip unchanged, or are rejected', ([codec, kept, rejected]) =>
     playing(async (cache) => {
       const values = cache.namespace('values', { codec });
       for (const value of kept) {
         await values.set(1, value);
         expect(await values.get(1)).toStrictEqual(value);
       }
-      for (const value of [...refused, undefined])
+      for (const value of [...rejected, undefined])
         await expect(values.set(1, value)).rejects.toMatchObject(INVALID);
     })(),
   );

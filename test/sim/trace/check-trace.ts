@@ -252,7 +252,7 @@ class TraceCheck {
         break;
       }
       default:
-        if (msg.from !== msg.to) this.answer(replica, msg);
+        if (msg.from !== msg.to) this.reply(replica, msg);
         else if (msg.type === 'MsgAppResp') this.demand(msg.index === log.length, 'all of the own log');
     }
     const isLeaders = ['MsgApp', 'MsgSnap', 'MsgHeartbeat'].includes(msg.type);
@@ -260,9 +260,9 @@ class TraceCheck {
     replica.pending.push({ text: JSON.stringify(msg), terms });
   }
 
-  private answer(replica: Replica, msg: Msg): void {
-    const at = replica.owed.indexOf(answerText(msg));
-    this.demand(at >= 0, `an answer that is owed: ${answerText(msg)}, not ${replica.owed.join(', ')}`);
+  private reply(replica: Replica, msg: Msg): void {
+    const at = replica.owed.indexOf(replyText(msg));
+    this.demand(at >= 0, `an answer that is owed: ${replyText(msg)}, not ${replica.owed.join(', ')}`);
     replica.owed.splice(at, 1);
   }
 
@@ -286,7 +286,7 @@ class TraceCheck {
     const { msg, terms } = replica.lastReceived;
     replica.lastReceived = null;
     const isStale = msg.term < replica.term;
-    const answer = { from: nid, to: msg.from, term: replica.term, reject: true, index: 0 };
+    const reply = { from: nid, to: msg.from, term: replica.term, reject: true, index: 0 };
     switch (msg.type) {
       case 'MsgVote': {
         const lastTerm = replica.log.at(-1) ?? 0;
@@ -294,7 +294,7 @@ class TraceCheck {
           msg.logTerm > lastTerm || (msg.logTerm === lastTerm && msg.index >= replica.log.length);
         const granted = !isStale && isUpToDate && ['0', msg.from].includes(replica.vote);
         if (granted) replica.vote = msg.from;
-        replica.owed.push(answerText({ ...answer, type: 'MsgVoteResp', reject: !granted }));
+        replica.owed.push(replyText({ ...reply, type: 'MsgVoteResp', reject: !granted }));
         return;
       }
       case 'MsgVoteResp':
@@ -307,8 +307,8 @@ class TraceCheck {
       case 'MsgHeartbeatResp':
         return;
       default:
-        if (isStale) replica.owed.push(answerText({ ...answer, type: 'MsgAppResp' }));
-        else this.follow(replica, msg, terms, answer);
+        if (isStale) replica.owed.push(replyText({ ...reply, type: 'MsgAppResp' }));
+        else this.follow(replica, msg, terms, reply);
     }
   }
 
@@ -317,19 +317,19 @@ class TraceCheck {
     replica: Replica,
     msg: Msg,
     terms: readonly number[],
-    answer: { readonly from: string; readonly to: string; readonly term: number },
+    reply: { readonly from: string; readonly to: string; readonly term: number },
   ): void {
     this.demand(replica.role !== 'StateLeader', 'one leader a term');
     replica.role = 'StateFollower';
     const { log } = replica;
     if (msg.type === 'MsgHeartbeat') {
       replica.commit = Math.max(replica.commit, msg.commit);
-      replica.owed.push(answerText({ ...answer, type: 'MsgHeartbeatResp', reject: false, index: 0 }));
+      replica.owed.push(replyText({ ...reply, type: 'MsgHeartbeatResp', reject: false, index: 0 }));
       return;
     }
     const fits = msg.index <= log.length && msg.logTerm === (log[msg.index - 1] ?? 0);
     if (!fits) {
-      replica.owed.push(answerText({ ...answer, type: 'MsgAppResp', reject: true, index: msg.index }));
+      replica.owed.push(replyText({ ...reply, type: 'MsgAppResp', reject: true, index: msg.index }));
       return;
     }
     const isUpdate = terms.some((term, i) => log[msg.index + i] !== term);
@@ -342,7 +342,7 @@ class TraceCheck {
     const commit = msg.type === 'MsgSnap' ? last : msg.commit;
     replica.commit = Math.max(replica.commit, Math.min(commit, last));
     const index = msg.type === 'MsgSnap' ? replica.commit : Math.max(last, replica.commit);
-    replica.owed.push(answerText({ ...answer, type: 'MsgAppResp', reject: false, index }));
+    replica.owed.push(replyText({ ...reply, type: 'MsgAppResp', reject: false, index }));
   }
 
   /** A change is traced before it takes effect, so the next event shows the new configuration. */
@@ -364,7 +364,7 @@ function isMajority(conf: Replica['conf'], has: (id: string) => boolean): boolea
   );
 }
 
-function answerText(msg: Pick<Msg, 'type' | 'term' | 'from' | 'to' | 'reject' | 'index'>): string {
+function replyText(msg: Pick<Msg, 'type' | 'term' | 'from' | 'to' | 'reject' | 'index'>): string {
   const { type, term, from, to, reject, index } = msg;
   return `${from}->${to} ${type} term ${term} ${reject ? 'rejects' : `takes ${index}`}`;
 }

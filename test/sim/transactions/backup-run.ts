@@ -14,12 +14,12 @@ import { planFaults, type FaultKind } from '../faults/fault-plan.js';
 import { Faults } from '../faults/faults.js';
 import { drawSwarm } from '../random-runs/swarm.js';
 import { BackupWorld } from '../worlds/backup-world.js';
-import { answerOf, type Round } from './client.js';
+import { replyOf, type Round } from './client.js';
 import { CrossShardClients, whatIsUnfinished } from './cross-shard-clients.js';
 
 const KINDS: readonly FaultKind[] = [
-  'hand_over',
-  'hand_over',
+  'slot_migration',
+  'slot_migration',
   'transfer',
   'crash',
   'pause',
@@ -120,8 +120,8 @@ function play(world: BackupWorld, database: number, round: Round<unknown>): void
   const step = round.next([]);
   const request = must(step.done === true ? undefined : step.value[0], 'request');
   const replies = sendForReplies(world, world.leaderOf(0), [['SELECT', String(database)], ...request])();
-  const answer = answerOf(request, replies.at(-1)!, 0);
-  if (answer.status !== 'ok')
+  const reply = replyOf(request, replies.at(-1)!, 0);
+  if (reply.status !== 'ok')
     throw new Error(`the restored cluster answered ${JSON.stringify(replies.at(-1))}`);
-  round.next([answer]);
+  round.next([reply]);
 }

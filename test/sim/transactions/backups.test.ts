@@ -1,4 +1,4 @@
-/** Backups and archives that are taken during cross-shard transactions, faults and hand-overs (backup-run.ts). */
+/** Backups and archives that are taken during cross-shard transactions, faults and slot migrations (backup-run.ts). */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { runBackups } from './backup-run.js';

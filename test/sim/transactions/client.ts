@@ -13,11 +13,11 @@ export type Command = readonly string[];
 /** Only the reply to a request's last command counts. */
 export type Request = readonly Command[];
 
-export type Answer =
+export type Reply =
   | { readonly status: 'ok'; readonly reply: RespReply; readonly atNs: number }
   | { readonly status: 'fail' | 'unknown'; readonly reply?: undefined; readonly atNs: number };
 
-export type Round<Result = void> = Generator<readonly Request[], Result, readonly Answer[]>;
+export type Round<Result = void> = Generator<readonly Request[], Result, readonly Reply[]>;
 
 /** A workload is shared by all clients that run it. */
 export interface Workload {
@@ -48,7 +48,7 @@ export function itemsOf(reply: RespReply | undefined): readonly RespReply[] {
 }
 
 /** A RENAME that fails because its source doesn't exist counts as a normal reply. */
-export function answerOf(request: Request, reply: RespReply, atNs: number): Answer {
+export function replyOf(request: Request, reply: RespReply, atNs: number): Reply {
   if (reply.kind !== 'error' || reply.text === 'ERR no such key') return { status: 'ok', reply, atNs };
   if (reply.text.startsWith('OUTCOMEUNKNOWN ')) return { status: 'unknown', atNs };
   if (DEFINITE.test(reply.text)) return { status: 'fail', atNs };
@@ -67,7 +67,7 @@ export class SimWorkloadClient {
   /** Null until SELECT has a reply, and between rounds. */
   private round: Round<boolean | void> | null = null;
   private requests: readonly Request[] = [];
-  private answers: Answer[] = [];
+  private replies: Reply[] = [];
   private repliesToSkip = 0;
 
   constructor(
@@ -104,11 +104,11 @@ export class SimWorkloadClient {
   }
 
   private reconnect(): void {
-    const { stream, round, answers } = this;
+    const { stream, round, replies } = this;
     this.stream = this.round = null;
     stream?.destroy();
     const atNs = nowNs(this.world.loop);
-    let step = round?.next(this.requests.map((_, i) => answers[i] ?? { status: 'unknown', atNs }));
+    let step = round?.next(this.requests.map((_, i) => replies[i] ?? { status: 'unknown', atNs }));
     // The rest of the round isn't sent, because its WATCH is gone.
     while (step?.done === false) step = round?.next(step.value.map(() => ({ status: 'fail', atNs })));
     if (!this.idle) this.setTimer(this.prng.between(20, 100), () => this.start());
@@ -120,34 +120,34 @@ export class SimWorkloadClient {
     this.advance(this.round, []);
   }
 
-  private advance(round: Round<boolean | void>, answers: readonly Answer[]): void {
+  private advance(round: Round<boolean | void>, replies: readonly Reply[]): void {
     const { prng } = this;
-    const step = round.next(answers);
+    const step = round.next(replies);
     if (step.done === true) {
       this.round = null;
       this.idle = step.value === true;
-      const hasFailed = answers.some(({ status }) => status !== 'ok');
+      const hasFailed = replies.some(({ status }) => status !== 'ok');
       const pauseMs = hasFailed ? AFTER_FAILURE_MS : prng.below(2 * this.world.thinkMsMax);
       return this.setTimer(pauseMs, () =>
         prng.chance(RECONNECT_CHANCE) ? this.reconnect() : this.beginRound(),
       );
     }
     this.requests = step.value;
-    this.answers = [];
+    this.replies = [];
     this.repliesToSkip = step.value[0]!.length - 1;
     this.stream?.write(Buffer.concat(step.value.flat().map(encodeRequest)));
     this.setTimer(REPLY_TIMEOUT_MS, () => this.reconnect());
   }
 
   private onReply(reply: RespReply): void {
-    const { round, requests, answers, world } = this;
+    const { round, requests, replies, world } = this;
     if (round === null) return reply.kind === 'status' ? this.beginRound() : this.reconnect();
     if (this.repliesToSkip-- > 0) return;
-    const answer = answerOf(requests[answers.length]!, reply, nowNs(world.loop));
-    world.loop.note(`${this.workload.name} ${answer.status}`);
-    if (answer.status === 'ok') this.acknowledged++;
-    const next = requests[answers.push(answer)];
-    if (next === undefined) this.advance(round, answers);
+    const response = replyOf(requests[replies.length]!, reply, nowNs(world.loop));
+    world.loop.note(`${this.workload.name} ${response.status}`);
+    if (response.status === 'ok') this.acknowledged++;
+    const next = requests[replies.push(response)];
+    if (next === undefined) this.advance(round, replies);
     else this.repliesToSkip = next.length - 1;
   }
 }

@@ -31,14 +31,14 @@ abstract class ConservingWorkload implements Workload {
   }
 
   private *send(requests: readonly CheckedRequest[]): Round<boolean> {
-    const answers = yield requests.map(({ request }) => request);
+    const replies = yield requests.map(({ request }) => request);
     for (const [i, { request, isRight }] of requests.entries()) {
-      const { reply } = answers[i]!;
+      const { reply } = replies[i]!;
       if (reply === undefined || (isRight?.(reply) ?? !show(reply).includes('ERR'))) continue;
       const text = request.map((command) => command.join(' ')).join('; ');
       throw new TransactionViolation(`${this.name}: ${show(reply)} is an impossible reply to ${text}`);
     }
-    return answers.every(({ status }) => status === 'ok');
+    return replies.every(({ status }) => status === 'ok');
   }
 }
 
@@ -177,7 +177,7 @@ export class TripletWorkload extends ConservingWorkload {
       isRight: (reply) => /^\[?[03]\]?$/.test(show(reply)),
     });
     const copy = (to: string): Command => ['COPY', a, to, 'REPLACE'];
-    // Flushes are rare, because a flush restarts a hand-over.
+    // Flushes are rare, because a flush restarts a slot migration.
     if (prng.chance(0.02)) return { request: multi(['FLUSHDB']) };
     return prng.pick<CheckedRequest>([
       { request: [['MSET', a, value, b, value, c, value]] },

@@ -1,4 +1,4 @@
-/** Every state of a small model of transactions during a hand-over is safe and can make progress, and each rule is necessary. */
+/** Every state of a small model of transactions during a slot migration is safe and can make progress, and each rule is necessary. */
 import { expect, test } from 'vitest';
 import { IS_LONG } from '../../support/runner/run-length.js';
 import { checkModel, RULES, type Rule, type Scenario, type Transaction } from './model.js';
@@ -12,12 +12,12 @@ const retried = (transaction: Transaction): Transaction => ({ ...transaction, at
 const TWO = { owners: [0, 1] };
 const THREE = { owners: [0, 1, 2] };
 /** The new shard becomes the home. */
-const SPLIT = { owners: [0, 1], handOver: { key: 0, to: 2 } };
-const HOME_MERGES = { owners: [0, 2], handOver: { key: 1, to: 1 } };
-const PARTICIPANT_MERGES = { owners: [0, 2], handOver: { key: 0, to: 1 } };
+const SPLIT = { owners: [0, 1], slotMigration: { key: 0, to: 2 } };
+const PRIMARY_MERGES = { owners: [0, 2], slotMigration: { key: 1, to: 1 } };
+const PARTICIPANT_MERGES = { owners: [0, 2], slotMigration: { key: 0, to: 1 } };
 
 const SCENARIOS = {
-  retry: { ...HOME_MERGES, transactions: [retried(write(0, 1))] },
+  retry: { ...PRIMARY_MERGES, transactions: [retried(write(0, 1))] },
   participantMerges: { ...PARTICIPANT_MERGES, transactions: [exchange(0, 1)] },
   opposite: { ...TWO, transactions: [exchange(0, 1), write(1, 0)] },
   threeShards: { ...THREE, transactions: [write(0, 1, 2), write(1, 0, 2)] },
@@ -28,7 +28,7 @@ const SCENARIOS = {
 
 const LONG_SCENARIOS: Record<string, Scenario> = {
   retriedExchange: { ...PARTICIPANT_MERGES, transactions: [retried(exchange(0, 1))] },
-  twoWritersAndMerge: { ...HOME_MERGES, transactions: [retried(write(0, 1)), exchange(1, 0)] },
+  twoWritersAndMerge: { ...PRIMARY_MERGES, transactions: [retried(write(0, 1)), exchange(1, 0)] },
   twoWritersAndSplit: { ...SPLIT, transactions: [exchange(0, 1), exchange(1, 0)] },
   readAndMerge: { ...PARTICIPANT_MERGES, transactions: [write(0, 1), read(1, 0), write(0)] },
 };
@@ -51,27 +51,27 @@ const WITHOUT: Record<Rule, readonly [keyof typeof SCENARIOS, string]> = {
   floor: ['retry', MISSING],
   readsCheckFloor: ['read', TORN],
   commitRecord: ['retry', MISSING],
-  askHome: ['retry', MISSING],
+  askPrimary: ['retry', MISSING],
   unknownIsNotAborted: ['retry', MISSING],
   forgetLast: ['retry', MISSING],
   preparedOnce: ['retry', 'write without a commit'],
   newSequence: ['retry', MISSING],
   participantsResolve: ['retry', 'lock stays'],
-  homeFinishes: ['participantMerges', 'record stays'],
+  primaryFinishes: ['participantMerges', 'record stays'],
   validate: ['peek', TORN],
   validateLocks: ['peek', TORN],
   validateAbsence: ['peekTwice', TORN],
   validateOwner: ['peek', TORN],
   firstAttemptFails: ['threeShards', 'deadlock'],
   ascendingOrder: ['threeShards', 'deadlock'],
-  homeIsHighest: ['opposite', 'deadlock'],
+  primaryIsHighest: ['opposite', 'deadlock'],
   holdersPass: ['opposite', 'deadlock'],
   sealWaits: ['participantMerges', MISSING],
-  sealRefuses: ['retry', MISSING],
+  sealRejects: ['retry', MISSING],
   retireWithoutRecords: ['retry', MISSING],
   retireCheckAfterSeal: ['retry', MISSING],
-  retiredHomeAborts: ['retry', 'lock stays'],
-  newHomeIsNotRetired: ['peek', MISSING],
+  retiredPrimaryAborts: ['retry', 'lock stays'],
+  newPrimaryIsNotRetired: ['peek', MISSING],
   retiredHasFinished: ['participantMerges', 'record stays'],
 };
 

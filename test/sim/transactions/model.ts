@@ -1,10 +1,10 @@
 /**
- * A small model of transactions across shards (docs/decisions/0116-transactions-across-shards.md) during a hand-over.
+ * A small model of transactions across shards (docs/decisions/0116-transactions-across-shards.md) during a slot migration.
  *
  * A shard is one state machine, since Raft is checked elsewhere; a new leader loses only its lock queue. Any request can be
  * delayed without limit. `prepare` and `decide` are applied at most once, as sessions guarantee; `finish`, `resolve` and `forget`
  * any number of times. A driver can crash or time out at any step, its map can be stale, and `resolve` can come at any time.
- * The hand-over is reduced to seal, commit or abort, and retirement. hand-overs/model.ts checks the copy.
+ * The slot migration is reduced to seal, commit or abort, and retirement. slot-migrations/model.ts checks the copy.
  *
  * A key's value is the number of writes to it. Writes alternately create and delete it, so an even value is an absent key.
  */
@@ -14,30 +14,30 @@ export const RULES = {
   writesWait: 'a write waits for a lock',
   readsWait: 'a read waits for a write lock',
   sharedLocks: 'a read that locks keeps writers out',
-  floor: 'the home refuses a decide after it has answered a resolve',
+  floor: 'the home rejects a decide after it has answered a resolve',
   readsCheckFloor: 'a read that locks ends with a decide',
   commitRecord: 'resolve finds the commit',
-  askHome: 'time alone never releases a lock',
+  askPrimary: 'time alone never releases a lock',
   unknownIsNotAborted: "a driver doesn't abort while its decide may still arrive",
   forgetLast: 'the home forgets a commit only after all participants have finished',
   preparedOnce: 'a prepare is applied at most once',
   newSequence: 'each attempt has a new sequence number',
   participantsResolve: 'a participant resolves the locks of a dead driver',
-  homeFinishes: "the home completes a dead driver's commit",
+  primaryFinishes: "the home completes a dead driver's commit",
   validate: 'a read without locks checks that its keys have not changed',
   validateLocks: 'a read without locks checks that its keys are not locked',
   validateAbsence: 'a key that was created and deleted again has changed',
   validateOwner: 'a shard validates only keys that it still serves',
   firstAttemptFails: "a parallel attempt doesn't wait",
   ascendingOrder: 'an attempt that waits goes by ascending shard id',
-  homeIsHighest: 'the home has the highest id',
+  primaryIsHighest: 'the home has the highest id',
   holdersPass: "a transaction doesn't queue in a shard where it has locks",
   sealWaits: 'a seal waits for all locks',
-  sealRefuses: 'a shard refuses to prepare or decide for keys that it has sealed',
+  sealRejects: 'a shard refuses to prepare or decide for keys that it has sealed',
   retireWithoutRecords: 'a merged home is retired only without commit records',
   retireCheckAfterSeal: 'the janitor looks for commit records in a state after the seal',
-  retiredHomeAborts: 'a part whose home was retired is aborted',
-  newHomeIsNotRetired: "a home that is newer than the node's map doesn't count as retired",
+  retiredPrimaryAborts: 'a part whose home was retired is aborted',
+  newPrimaryIsNotRetired: "a home that is newer than the node's map doesn't count as retired",
   retiredHasFinished: 'a retired participant counts as finished',
 } as const;
 export type Rule = keyof typeof RULES;
@@ -55,24 +55,24 @@ export interface Scenario {
   readonly owners: readonly number[];
   readonly transactions: readonly Transaction[];
   /** A split if `to` has no keys yet, and a merge if the source has no other key. */
-  readonly handOver?: { readonly key: number; readonly to: number };
+  readonly slotMigration?: { readonly key: number; readonly to: number };
 }
 
 export interface Verdict extends SearchResult {
-  /** Whether all writes and the hand-over commit on some path. */
+  /** Whether all writes and the slot migration commit on some path. */
   readonly canSucceed: boolean;
 }
 
 /** One attempt of a transaction, as its requests describe it. */
 interface Attempt {
-  readonly driver: number;
+  readonly coordinator: number;
   readonly sequence: number;
   /** The driver's map. */
   readonly owners: readonly number[];
   readonly isOrdered: boolean;
-  /** The home shard is last. */
+  /** The primary shard is last. */
   readonly shards: readonly number[];
-  readonly home: number;
+  readonly primary: number;
   /** Identifies the driver and the sequence number. */
   readonly id: string;
 }
@@ -102,13 +102,13 @@ interface Driver {
 }
 
 interface State {
-  readonly drivers: readonly Driver[];
+  readonly coordinators: readonly Driver[];
   readonly inFlight: readonly Request[];
   /** The lock queues of all leaders, in arrival order. A null element is the seal. */
   readonly queue: readonly (Request | null)[];
   /** The requests that hold locks. */
   readonly parts: readonly Request[];
-  /** The home shards' commit records. */
+  /** The primary shards' commit records. */
   readonly records: readonly Attempt[];
   readonly floors: readonly number[];
   /** The ids for which a `finish` with that outcome was ever sent. */
@@ -130,7 +130,7 @@ export function checkModel(scenario: Scenario, without: Rule | null = null): Ver
   const values = scenario.owners.map(() => 0);
   const result = searchStates<State>({
     initial: {
-      drivers: scenario.transactions.map(({ attempts = 1 }) => idleDriver(attempts, 0)),
+      coordinators: scenario.transactions.map(({ attempts = 1 }) => idleDriver(attempts, 0)),
       inFlight: [],
       queue: [],
       parts: [],
@@ -139,7 +139,7 @@ export function checkModel(scenario: Scenario, without: Rule | null = null): Ver
       commitsSent: [],
       abortsSent: [],
       values,
-      phase: scenario.handOver === undefined ? 'aborted' : 'copying',
+      phase: scenario.slotMigration === undefined ? 'aborted' : 'copying',
       sawNoRecords: false,
       moments: [values],
       violation: null,
@@ -167,9 +167,9 @@ function whatIsStuck({ queue, parts, records }: State): string | null {
 }
 
 function keyOf(state: State): string {
-  const { drivers, inFlight, queue, parts, records } = state;
+  const { coordinators, inFlight, queue, parts, records } = state;
   let key = `${state.phase}${+state.sawNoRecords}${state.violation}${state.floors.join('')}${state.values.join('')}`;
-  for (const { attempt, attemptsLeft, sequence, round, seen, startedAt } of drivers) {
+  for (const { attempt, attemptsLeft, sequence, round, seen, startedAt } of coordinators) {
     key += `|${attemptsLeft}${sequence}`;
     if (attempt !== null) key += `${nameOf(attempt)}${round}${seen.join('')}${startedAt}`;
   }
@@ -215,9 +215,10 @@ class Model {
     private readonly scenario: Scenario,
     private readonly without: Rule | null,
   ) {
-    const { owners, handOver } = scenario;
-    this.source = handOver === undefined ? -1 : owners[handOver.key]!;
-    this.newOwners = handOver === undefined ? owners : replaced(owners, handOver.key, handOver.to);
+    const { owners, slotMigration } = scenario;
+    this.source = slotMigration === undefined ? -1 : owners[slotMigration.key]!;
+    this.newOwners =
+      slotMigration === undefined ? owners : replaced(owners, slotMigration.key, slotMigration.to);
   }
 
   /** A command on one key can come at any time, so every key that can be read must have its latest committed value. */
@@ -233,32 +234,33 @@ class Model {
   }
 
   successors(state: State, emit: Emit): void {
-    for (let driver = 0; driver < state.drivers.length; driver++) this.drive(state, driver, emit);
+    for (let coordinator = 0; coordinator < state.coordinators.length; coordinator++)
+      this.drive(state, coordinator, emit);
     for (const request of state.inFlight) {
       const inFlight = state.inFlight.filter((other) => other !== request);
       emit(request.name, this.arrive({ ...state, inFlight }, request));
     }
     this.leaders(state, emit);
     for (const part of state.parts) this.participant(state, part, emit);
-    for (const record of state.records) this.home(state, record, emit);
-    this.handOver(state, emit);
+    for (const record of state.records) this.primary(state, record, emit);
+    this.slotMigration(state, emit);
   }
 
   private has(rule: Rule): boolean {
     return rule !== this.without;
   }
 
-  private kindOf({ driver }: Attempt): Transaction['kind'] {
-    return this.scenario.transactions[driver]!.kind;
+  private kindOf({ coordinator }: Attempt): Transaction['kind'] {
+    return this.scenario.transactions[coordinator]!.kind;
   }
 
   // ---- drivers ---------------------------------------------------------------------------------------------------
 
   private drive(state: State, index: number, emit: Emit): void {
-    const { attempt, attemptsLeft, round, sequence } = state.drivers[index]!;
+    const { attempt, attemptsLeft, round, sequence } = state.coordinators[index]!;
     if (attempt !== null) {
-      const drivers = replaced(state.drivers, index, idleDriver(0, 0));
-      emit(`the driver of ${attempt.id} crashes`, { ...state, drivers }, true);
+      const coordinators = replaced(state.coordinators, index, idleDriver(0, 0));
+      emit(`the driver of ${attempt.id} crashes`, { ...state, coordinators }, true);
       // After a decide, a timeout is OUTCOMEUNKNOWN, and has the same effect as a crash.
       if (this.roundsOf(attempt)[round]![0] !== 'decide' || !this.has('unknownIsNotAborted'))
         emit(`${attempt.id} times out`, this.abort(state, attempt), true);
@@ -276,38 +278,38 @@ class Model {
   }
 
   private attemptOf(
-    driver: number,
+    coordinator: number,
     sequence: number,
     owners: readonly number[],
     isOrdered: boolean,
   ): Attempt {
-    const byKey = [...new Set(this.scenario.transactions[driver]!.keys.map((key) => owners[key]!))];
-    const home = this.has('homeIsHighest') ? Math.max(...byKey) : byKey.at(-1)!;
-    const others = byKey.filter((shard) => shard !== home);
+    const byKey = [...new Set(this.scenario.transactions[coordinator]!.keys.map((key) => owners[key]!))];
+    const primary = this.has('primaryIsHighest') ? Math.max(...byKey) : byKey.at(-1)!;
+    const others = byKey.filter((shard) => shard !== primary);
     if (this.has('ascendingOrder')) others.sort((a, b) => a - b);
-    const id = `T${driver}.${sequence}`;
-    return { driver, sequence, owners, isOrdered, shards: [...others, home], home, id };
+    const id = `T${coordinator}.${sequence}`;
+    return { coordinator, sequence, owners, isOrdered, shards: [...others, primary], primary, id };
   }
 
   /** A round's requests are sent together, once the previous round has its replies. */
   private roundsOf(attempt: Attempt): (readonly [Op, readonly number[]])[] {
-    const { shards, home, isOrdered } = attempt;
+    const { shards, primary, isOrdered } = attempt;
     const kind = this.kindOf(attempt);
     if (kind === 'peek') return (['get', 'validate'] as const).map((op) => [op, shards]);
     const others = shards.slice(0, -1);
-    if (others.length === 0) return [['decide', [home]]];
+    if (others.length === 0) return [['decide', [primary]]];
     const [op, first] = kind === 'exchange' ? (['lock', shards] as const) : (['prepare', others] as const);
     const rounds: (readonly [Op, readonly number[]])[] = isOrdered
       ? first.map((shard) => [op, [shard]])
       : [[op, first]];
     if (kind === 'exchange') rounds.push(['prepare', others]);
-    return [...rounds, ['decide', [home]]];
+    return [...rounds, ['decide', [primary]]];
   }
 
   private begin(state: State, attempt: Attempt): State {
     return this.send(state, {
       attempt,
-      attemptsLeft: state.drivers[attempt.driver]!.attemptsLeft - 1,
+      attemptsLeft: state.coordinators[attempt.coordinator]!.attemptsLeft - 1,
       sequence: attempt.sequence,
       round: 0,
       seen: state.values.map(() => -1),
@@ -315,34 +317,34 @@ class Model {
     });
   }
 
-  private send(state: State, driver: Driver): State {
-    const attempt = driver.attempt!;
-    const [op, shards] = this.roundsOf(attempt)[driver.round]!;
+  private send(state: State, coordinator: Driver): State {
+    const attempt = coordinator.attempt!;
+    const [op, shards] = this.roundsOf(attempt)[coordinator.round]!;
     const requests = shards.map((shard) => {
-      const keys = this.scenario.transactions[attempt.driver]!.keys.filter(
+      const keys = this.scenario.transactions[attempt.coordinator]!.keys.filter(
         (key) => attempt.owners[key] === shard,
       );
       return { op, shard, attempt, keys, name: `${op} ${nameOf(attempt)} at ${shard}` };
     });
-    const drivers = replaced(state.drivers, attempt.driver, driver);
-    return { ...state, drivers, inFlight: [...state.inFlight, ...requests] };
+    const coordinators = replaced(state.coordinators, attempt.coordinator, coordinator);
+    return { ...state, coordinators, inFlight: [...state.inFlight, ...requests] };
   }
 
   /** A slow reply needs no step of its own, because the requests that follow it can be delayed instead. */
   private reply(state: State, { attempt, keys, op }: Request, values: readonly number[]): State {
-    const before = state.drivers[attempt.driver]!;
+    const before = state.coordinators[attempt.coordinator]!;
     if (before.attempt !== attempt) return state;
     const seen = before.seen.map((value, key) => (value < 0 && keys.includes(key) ? values[key]! : value));
-    const driver = { ...before, seen };
+    const coordinator = { ...before, seen };
     if ([...state.inFlight, ...state.queue].some((other) => other?.attempt === attempt && other.op === op))
-      return { ...state, drivers: replaced(state.drivers, attempt.driver, driver) };
-    if (driver.round + 1 < this.roundsOf(attempt).length)
-      return this.send(state, { ...driver, round: driver.round + 1 });
+      return { ...state, coordinators: replaced(state.coordinators, attempt.coordinator, coordinator) };
+    if (coordinator.round + 1 < this.roundsOf(attempt).length)
+      return this.send(state, { ...coordinator, round: coordinator.round + 1 });
 
     // A write must have seen the values just before its commit. A read may have seen the values at any moment since it
     // began.
     const moments = this.isRead(attempt)
-      ? state.moments.slice(driver.startedAt)
+      ? state.moments.slice(coordinator.startedAt)
       : state.moments.slice(-2, -1);
     const isSame = (a: number, b: number): boolean =>
       a === b || (this.isRead(attempt) && a % 2 === 0 && b % 2 === 0);
@@ -350,20 +352,24 @@ class Model {
       seen.every((value, key) => value < 0 || isSame(value, moment[key]!)),
     );
     const violation = isRight ? state.violation : 'not serializable';
-    const drivers = replaced(state.drivers, attempt.driver, idleDriver(0, 0));
+    const coordinators = replaced(state.coordinators, attempt.coordinator, idleDriver(0, 0));
     const abortsSent = this.isRead(attempt) ? including(state.abortsSent, attempt.id) : state.abortsSent;
     const writes = this.scenario.transactions.filter(({ kind }) => kind === 'write' || kind === 'exchange');
     this.canSucceed ||= state.moments.length > writes.length && (this.source < 0 || this.hasMoved(state));
-    return { ...state, drivers, abortsSent, violation };
+    return { ...state, coordinators, abortsSent, violation };
   }
 
   /** The attempt's other requests stay in flight, so a prepare can arrive after its finish. */
   private abort(state: State, attempt: Attempt, floor = 0): State {
-    const driver = state.drivers[attempt.driver]!;
-    if (driver.attempt !== attempt) return state;
-    const sequence = driver.attemptsLeft > 0 ? Math.max(driver.sequence, floor) : 0;
-    const drivers = replaced(state.drivers, attempt.driver, idleDriver(driver.attemptsLeft, sequence));
-    return { ...state, drivers, abortsSent: including(state.abortsSent, attempt.id) };
+    const coordinator = state.coordinators[attempt.coordinator]!;
+    if (coordinator.attempt !== attempt) return state;
+    const sequence = coordinator.attemptsLeft > 0 ? Math.max(coordinator.sequence, floor) : 0;
+    const coordinators = replaced(
+      state.coordinators,
+      attempt.coordinator,
+      idleDriver(coordinator.attemptsLeft, sequence),
+    );
+    return { ...state, coordinators, abortsSent: including(state.abortsSent, attempt.id) };
   }
 
   private isRead(attempt: Attempt): boolean {
@@ -375,7 +381,7 @@ class Model {
   private arrive(state: State, request: Request): State {
     const { op, attempt, shard, keys } = request;
     const isServed = keys.every((key) => this.serverOf(state, key) === shard);
-    const mayIgnoreSeal = op === 'validate' ? !this.has('validateOwner') : !this.has('sealRefuses');
+    const mayIgnoreSeal = op === 'validate' ? !this.has('validateOwner') : !this.has('sealRejects');
     if (!isServed && !mayIgnoreSeal) return this.abort(state, attempt);
     if (op === 'get') return this.reply(state, request, state.values);
     if (op === 'validate') {
@@ -393,7 +399,7 @@ class Model {
 
   private isUnchanged(state: State, { attempt, shard }: Request, key: number): boolean {
     if (this.has('validateLocks') && this.isWriteLocked(state, shard, key)) return false;
-    const seen = state.drivers[attempt.driver]!.seen[key];
+    const seen = state.coordinators[attempt.coordinator]!.seen[key];
     const value = state.values[key]!;
     if (seen === undefined || value === seen || !this.has('validate')) return true;
     return !this.has('validateAbsence') && seen % 2 === 0 && value % 2 === 0;
@@ -442,14 +448,14 @@ class Model {
     const checksFloor = !isAlone && this.has(this.isRead(attempt) ? 'readsCheckFloor' : 'floor');
     if (checksFloor && attempt.sequence <= floor) return this.abort(state, attempt, floor);
     if (this.isRead(attempt)) return this.reply(state, request, state.values);
-    const moment = incremented(state.moments.at(-1)!, this.scenario.transactions[attempt.driver]!.keys);
+    const moment = incremented(state.moments.at(-1)!, this.scenario.transactions[attempt.coordinator]!.keys);
     const committed = {
       ...this.withoutPart(state, request),
       values: this.written(state, shard, keys),
       moments: [...state.moments, moment],
       records: isAlone ? state.records : [...state.records, attempt],
     };
-    const isHeard = state.drivers[attempt.driver]!.attempt === attempt;
+    const isHeard = state.coordinators[attempt.coordinator]!.attempt === attempt;
     const commitsSent = isHeard ? including(state.commitsSent, attempt.id) : state.commitsSent;
     return this.reply({ ...committed, commitsSent }, request, state.values);
   }
@@ -484,7 +490,7 @@ class Model {
 
   private participant(state: State, part: Request, emit: Emit): void {
     const { attempt, shard } = part;
-    const { id, home } = attempt;
+    const { id, primary } = attempt;
     const unlocked = this.withoutPart(state, part);
     if (state.commitsSent.includes(id)) {
       const values = part.op === 'prepare' ? this.written(state, shard, part.keys) : state.values;
@@ -493,8 +499,8 @@ class Model {
     if (state.abortsSent.includes(id)) emit(`finish ${id} at ${shard}: abort`, unlocked);
     if (!this.has('participantsResolve')) return;
 
-    const isDriven = state.drivers[attempt.driver]!.attempt?.id === id;
-    const answer = (step: string, outcome: 'commitsSent' | 'abortsSent', floors = state.floors): void => {
+    const isDriven = state.coordinators[attempt.coordinator]!.attempt?.id === id;
+    const reply = (step: string, outcome: 'commitsSent' | 'abortsSent', floors = state.floors): void => {
       if (state[outcome].includes(id) && floors === state.floors) return;
       emit(
         `resolve ${id}: ${step}`,
@@ -502,53 +508,54 @@ class Model {
         isDriven,
       );
     };
-    if (!this.has('askHome')) answer('timed out', 'abortsSent');
-    if (!this.has('newHomeIsNotRetired') && !this.scenario.owners.includes(home))
-      answer("the home isn't in the map", 'abortsSent');
-    if (this.isRetired(state, home)) {
-      if (this.has('retiredHomeAborts')) answer('the home is retired', 'abortsSent');
+    if (!this.has('askPrimary')) reply('timed out', 'abortsSent');
+    if (!this.has('newPrimaryIsNotRetired') && !this.scenario.owners.includes(primary))
+      reply("the home isn't in the map", 'abortsSent');
+    if (this.isRetired(state, primary)) {
+      if (this.has('retiredPrimaryAborts')) reply('the home is retired', 'abortsSent');
     } else if (this.has('commitRecord') && state.records.some((record) => record.id === id))
-      answer('committed', 'commitsSent');
-    else if (state.floors[home]! >= attempt.sequence) answer('aborted', 'abortsSent');
-    else answer('aborted', 'abortsSent', replaced(state.floors, home, attempt.sequence));
+      reply('committed', 'commitsSent');
+    else if (state.floors[primary]! >= attempt.sequence) reply('aborted', 'abortsSent');
+    else reply('aborted', 'abortsSent', replaced(state.floors, primary, attempt.sequence));
   }
 
-  private home(state: State, record: Attempt, emit: Emit): void {
-    const { id, shards, home, sequence } = record;
+  private primary(state: State, record: Attempt, emit: Emit): void {
+    const { id, shards, primary, sequence } = record;
     if (!state.commitsSent.includes(id)) {
       const commitsSent = including(state.commitsSent, id);
-      if (this.has('homeFinishes')) emit(`the home sends finish for ${id}`, { ...state, commitsSent });
+      if (this.has('primaryFinishes')) emit(`the home sends finish for ${id}`, { ...state, commitsSent });
       return;
     }
     if (this.has('forgetLast') && state.parts.some((part) => part.attempt.id === id)) return;
     if (!this.has('retiredHasFinished') && shards.some((shard) => this.isRetired(state, shard))) return;
     const forgotten = { ...state, records: state.records.filter((other) => other !== record) };
     // If the home doesn't finish the transaction, this step requires a driver that doesn't crash.
-    emit(`forget ${id}`, forgotten, !this.has('homeFinishes'));
-    const floors = replaced(state.floors, home, Math.max(state.floors[home]!, sequence));
+    emit(`forget ${id}`, forgotten, !this.has('primaryFinishes'));
+    const floors = replaced(state.floors, primary, Math.max(state.floors[primary]!, sequence));
     const abortsSent = including(state.abortsSent, id);
     emit(`forget ${id}, and then a late resolve`, { ...forgotten, floors, abortsSent }, true);
   }
 
-  // ---- the hand-over ---------------------------------------------------------------------------------------------
+  // ---- the slot migration ---------------------------------------------------------------------------------------------
 
-  private handOver(state: State, emit: Emit): void {
+  private slotMigration(state: State, emit: Emit): void {
     const { phase, queue, records, sawNoRecords } = state;
     if (phase === 'copying' && !queue.includes(null)) {
       if (this.hasLocks(state)) emit('the seal waits', { ...state, queue: [...queue, null] });
       else emit('seal', { ...state, phase: 'sealed' });
     }
     if (phase === 'sealed') {
-      emit('the hand-over commits', { ...state, phase: 'committed' });
-      emit('the hand-over aborts', { ...state, phase: 'aborted' }, true);
+      emit('the slot migration commits', { ...state, phase: 'committed' });
+      emit('the slot migration aborts', { ...state, phase: 'aborted' }, true);
     }
     if (this.source < 0 || this.newOwners.includes(this.source)) return;
     const mayLook = phase === 'committed' || !this.has('retireCheckAfterSeal');
-    const hasRecords = this.has('retireWithoutRecords') && records.some(({ home }) => home === this.source);
+    const hasRecords =
+      this.has('retireWithoutRecords') && records.some(({ primary }) => primary === this.source);
     if (mayLook && !hasRecords && !sawNoRecords)
       emit('the janitor sees no commit records', { ...state, sawNoRecords: true });
     if (phase === 'committed' && sawNoRecords) {
-      const others = records.filter(({ home }) => home !== this.source);
+      const others = records.filter(({ primary }) => primary !== this.source);
       emit(`shard ${this.source} is retired`, { ...state, phase: 'retired', records: others });
     }
   }
@@ -567,7 +574,7 @@ class Model {
 
   /** Returns the shard that serves the key, or -1 while the key is sealed. */
   private serverOf(state: State, key: number): number {
-    if (state.phase === 'sealed' && key === this.scenario.handOver?.key) return -1;
+    if (state.phase === 'sealed' && key === this.scenario.slotMigration?.key) return -1;
     return (this.hasMoved(state) ? this.newOwners : this.scenario.owners)[key]!;
   }
 }

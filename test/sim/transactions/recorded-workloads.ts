@@ -10,7 +10,7 @@ import { nowNs, UnexpectedReply, type ClientWorld } from '../clients/clients.js'
 import { show } from '../clients/resp-call.js';
 import { TransactionViolation } from '../clients/transaction-client.js';
 import { interpretReply, Workload as KeyWorkload, type Request as KeyRequest } from '../clients/workload.js';
-import { itemsOf, multi, script, type Answer, type Request, type Round, type Workload } from './client.js';
+import { itemsOf, multi, script, type Reply, type Request, type Round, type Workload } from './client.js';
 
 const ACTIVE_LISTS = 5;
 const APPENDS_PER_LIST = 20;
@@ -53,8 +53,8 @@ export class ListAppendWorkload implements Workload {
   /** Reads a copy, such as a restored backup, that must show a moment between these two times. */
   *auditCopy(callNs: number, atNs: number): Round {
     const planned = this.readAll();
-    const [answer] = yield [requestOf(planned)];
-    this.history.push({ ...recordOf(planned, { ...answer!, atNs }), callNs, label: 'copy' });
+    const [response] = yield [requestOf(planned)];
+    this.history.push({ ...recordOf(planned, { ...response!, atNs }), callNs, label: 'copy' });
   }
 
   check(): void {
@@ -95,16 +95,16 @@ export class ListAppendWorkload implements Workload {
 
   private *send(pipeline: readonly Planned[]): Round<boolean> {
     const callNs = nowNs(this.world.loop);
-    const answers = yield pipeline.map(requestOf);
+    const replies = yield pipeline.map(requestOf);
     const first = this.history.length;
     for (const [i, planned] of pipeline.entries()) {
       // A connection's commands keep their order if they have a key in common (RR1 in docs/internals/spec.md).
       const sharesKey = ({ steps }: Planned): boolean =>
         steps.some((a) => planned.steps.some((b) => a.key === b.key));
       const after = pipeline.slice(0, i).flatMap((earlier, k) => (sharesKey(earlier) ? [first + k] : []));
-      this.history.push({ ...recordOf(planned, answers[i]!), callNs, after, label: planned.form });
+      this.history.push({ ...recordOf(planned, replies[i]!), callNs, after, label: planned.form });
     }
-    return answers.every(({ status }) => status === 'ok');
+    return replies.every(({ status }) => status === 'ok');
   }
 }
 
@@ -120,19 +120,16 @@ function requestOf({ steps, form }: Planned): Request {
   ];
 }
 
-function recordOf(
-  { steps, form }: Planned,
-  { status, reply, atNs }: Answer,
-): Omit<ListTransaction, 'callNs'> {
+function recordOf({ steps, form }: Planned, { status, reply, atNs }: Reply): Omit<ListTransaction, 'callNs'> {
   if (reply === undefined) return { steps, status, returnNs: null };
   const replies = form === 'command' ? [reply] : itemsOf(reply);
-  const answered = steps.map((step, i): ListStep => {
+  const replied = steps.map((step, i): ListStep => {
     const own = replies[i];
     if (step.op === 'read') return { ...step, elements: itemsOf(own).map(show) };
     if (own?.kind !== 'int') throw new UnexpectedReply(`RPUSH was answered by ${JSON.stringify(own)}`);
     return { ...step, length: own.value };
   });
-  return { steps: answered, status, returnNs: atNs };
+  return { steps: replied, status, returnNs: atNs };
 }
 
 /**
@@ -158,8 +155,8 @@ export class SharedKeysWorkload implements Workload {
       operations.set(key, [request, { client, op, key, value, expected: null, ttlMs, ...times }]);
     }
     const all = [...operations.values()];
-    const [answer] = yield [multi(...all.map(([{ parts }]) => parts))];
-    const { status, reply, atNs } = answer!;
+    const [response] = yield [multi(...all.map(([{ parts }]) => parts))];
+    const { status, reply, atNs } = response!;
     for (const [i, [request, operation]] of all.entries()) {
       const outcome =
         reply === undefined ? { status, output: null } : interpretReply(request, itemsOf(reply)[i]!);
@@ -172,7 +169,7 @@ export class SharedKeysWorkload implements Workload {
 
   /** The run reads these keys at its end. */
   *audit(): Round<boolean> {
-    const [answer] = yield [[['PING']]];
-    return answer?.status === 'ok';
+    const [response] = yield [[['PING']]];
+    return response?.status === 'ok';
   }
 }

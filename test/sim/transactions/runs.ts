@@ -26,12 +26,19 @@ export const TRANSACTION_RUNS = {
   },
   /** Shards split and merge all the time. */
   moving: {
-    faults: ['hand_over', 'hand_over', 'hand_over', 'hand_over', 'strike_hand_over', 'transfer'],
+    faults: [
+      'slot_migration',
+      'slot_migration',
+      'slot_migration',
+      'slot_migration',
+      'strike_slot_migration',
+      'transfer',
+    ],
     swarm: { ...BUSY, faultsPerSecond: 5 },
   },
   /** Parts pause, exceed their budgets, and use keys that are on disk or under rules. */
   hostile: {
-    faults: ['crash', 'long_crash', 'transfer', 'hand_over'],
+    faults: ['crash', 'long_crash', 'transfer', 'slot_migration'],
     swarm: { ...BUSY, faultsPerSecond: 1, hasHostileClients: true, hasRules: true, hasTier: true },
   },
   /** Locked keys are candidates for eviction. */

@@ -9,7 +9,7 @@ import { Op } from '../../../src/kv/index.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { commandsOf, submitTo } from '../faults/late-commands.js';
-import { merging } from '../hand-overs/requests.js';
+import { merging } from '../slot-migrations/requests.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { multi, script, type Request } from './client.js';
@@ -46,8 +46,8 @@ class TransactionWorld extends CacheWorld {
   }
 
   /** Sends the request, and runs until the first replica has applied this step. Returns a function that waits for the replies. */
-  sendUntil(driver: Machine, request: Request, step: (typeof STEPS)[number]): () => string[] {
-    const replies = sendRedis(this, driver, request);
+  sendUntil(coordinator: Machine, request: Request, step: (typeof STEPS)[number]): () => string[] {
+    const replies = sendRedis(this, coordinator, request);
     const isDecided = (): boolean => (this.checkers.owners.of(HOME)?.commitRecords ?? 0) > 0;
     this.stepUntil('prepared', 1_000, () => this.isLocked);
     if (step !== 'prepared') this.stepUntil('decided', 1_000, isDecided);
@@ -59,7 +59,7 @@ class TransactionWorld extends CacheWorld {
    * In a five-node cluster, moves replicas so that the participant shares only one node with the other shards. Returns
    * each side's remaining nodes.
    */
-  separate(): { participantOnly: Machine[]; homeOnly: Machine[] } {
+  separate(): { participantOnly: Machine[]; primaryOnly: Machine[] } {
     const nodesOf = (group: number): number[] => this.shard(group).replicas.map(({ node }) => node);
     this.set('rebalance', 'manual');
     this.settle(({ shards }) => shards[0]?.replicas.length === 5);
@@ -76,7 +76,7 @@ class TransactionWorld extends CacheWorld {
       }
     }
     const machinesOf = (nodes: number[]): Machine[] => nodes.map((node) => this.machineOf(node));
-    return { participantOnly: machinesOf(own), homeOnly: machinesOf(others) };
+    return { participantOnly: machinesOf(own), primaryOnly: machinesOf(others) };
   }
 
   untilFinished(msMax = 30_000): void {
@@ -101,32 +101,32 @@ class TransactionWorld extends CacheWorld {
   }
 }
 
-function driverDies(seed: number): void {
+function coordinatorDies(seed: number): void {
   const world = new TransactionWorld(seed);
   // The driver's node may also be the leader of either shard.
-  const drivers = [() => world.bystander, () => world.leaderOf(PARTICIPANT), () => world.leaderOf(HOME)];
+  const coordinators = [() => world.bystander, () => world.leaderOf(PARTICIPANT), () => world.leaderOf(HOME)];
   let count = 0;
   for (const request of BOTH_FORMS) {
     for (const step of STEPS) {
-      for (const choose of drivers) {
-        const driver = choose();
-        world.sendUntil(driver, request, step);
-        world.cluster.crash(driver, 'kill');
+      for (const choose of coordinators) {
+        const coordinator = choose();
+        world.sendUntil(coordinator, request, step);
+        world.cluster.crash(coordinator, 'kill');
         world.run(RESOLVED_MS);
         for (const shard of [PARTICIPANT, HOME])
           assert.equal(world.checkers.owners.of(shard)?.preparedParts, 0);
         if (step !== 'prepared') count++;
         assert.deepEqual(world.counts(), [count, count]);
         world.untilFinished();
-        world.restart(driver);
+        world.restart(coordinator);
       }
     }
   }
 }
 
-function homeLosesMajority(seed: number): void {
+function primaryLosesMajority(seed: number): void {
   const world = new TransactionWorld(seed, 5);
-  const lost = world.separate().homeOnly;
+  const lost = world.separate().primaryOnly;
   world.sendUntil(lost[0]!, INCREMENT, 'decided');
   for (const machine of lost) world.cluster.crash(machine, 'kill');
   world.run(60_000);
@@ -142,11 +142,11 @@ function homeLosesMajority(seed: number): void {
 
 function othersPass(seed: number): void {
   const world = new TransactionWorld(seed);
-  const driver = world.bystander;
-  world.sendUntil(driver, INCREMENT, 'decided');
-  world.cluster.pause(driver);
+  const coordinator = world.bystander;
+  world.sendUntil(coordinator, INCREMENT, 'decided');
+  world.cluster.pause(coordinator);
   // Send both through the leader's own node and through nodes that forward.
-  const nodes = world.cluster.machines.filter((machine) => machine !== driver);
+  const nodes = world.cluster.machines.filter((machine) => machine !== coordinator);
   const waiting = nodes.map((via) =>
     sendRedis(world, via, [
       ['GET', A],
@@ -167,7 +167,7 @@ function othersPass(seed: number): void {
   assert.equal(askRedis(world, nodes[0]!, ['GET', NEAR_A]), 'xx');
 }
 
-function homeMerges(seed: number): void {
+function primaryMerges(seed: number): void {
   const world = new TransactionWorld(seed, 5);
   const lost = world.separate().participantOnly;
   world.set('shards.retireAfterMs', '100ms');
@@ -185,12 +185,12 @@ function homeMerges(seed: number): void {
 function participantMerges(seed: number): void {
   const world = new TransactionWorld(seed);
   world.set('shards.retireAfterMs', '100ms');
-  const driver = world.bystander;
-  world.sendUntil(driver, INCREMENT, 'decided');
-  world.cluster.crash(driver, 'kill');
-  world.cluster.start(driver);
+  const coordinator = world.bystander;
+  world.sendUntil(coordinator, INCREMENT, 'decided');
+  world.cluster.crash(coordinator, 'kill');
+  world.cluster.start(coordinator);
   world.until('a coordinator', 5_000, () => (world.look() === null ? 'none' : null));
-  const plan = world.beginHandOver(merging(2, PARTICIPANT));
+  const plan = world.beginSlotMigration(merging(2, PARTICIPANT));
   assert.ok(world.isLocked);
   assert.equal(world.finish(plan).state, 'done');
   world.untilFinished();
@@ -203,11 +203,11 @@ function resolveRacesDecide(seed: number): void {
     const outcomes = new Set<boolean>();
     let count = 0;
     for (let pauseMs = 1_300; pauseMs < 2_100; pauseMs += 100) {
-      const driver = world.bystander;
-      const replies = world.sendUntil(driver, request, 'prepared');
-      world.cluster.pause(driver);
+      const coordinator = world.bystander;
+      const replies = world.sendUntil(coordinator, request, 'prepared');
+      world.cluster.pause(coordinator);
       world.run(pauseMs);
-      world.cluster.resume(driver);
+      world.cluster.resume(coordinator);
       const reply = must(replies().at(-1), 'reply');
       world.untilFinished();
       const counts = world.counts();
@@ -245,12 +245,16 @@ function latePrepare(seed: number): void {
 function finishDespite(seed: number, name: string, value: string): void {
   const world = new TransactionWorld(seed);
   const via = world.leaderOf(PARTICIPANT);
-  const driver = world.bystander;
+  const coordinator = world.bystander;
   askRedis(world, via, ['SET', NEAR_A, 'x'.repeat(2_000)]);
   askRedis(world, via, ['SET', A, 'old', 'PX', '300']);
-  world.sendUntil(driver, multi(['APPEND', A, 'y'.repeat(2_000)], ['PERSIST', A], ['INCR', C]), 'decided');
-  world.cluster.crash(driver, 'kill');
-  world.cluster.start(driver);
+  world.sendUntil(
+    coordinator,
+    multi(['APPEND', A, 'y'.repeat(2_000)], ['PERSIST', A], ['INCR', C]),
+    'decided',
+  );
+  world.cluster.crash(coordinator, 'kill');
+  world.cluster.start(coordinator);
   world.run(200);
   world.cluster.set(name, value, () => undefined);
   world.run(1_000);
@@ -300,14 +304,14 @@ function oppositeOrders(seed: number): void {
 
 async function readsAfterCommit(seed: number): Promise<void> {
   const world = new TransactionWorld(seed);
-  const driver = world.bystander;
-  const others = world.cluster.machines.filter((machine) => machine !== driver);
+  const coordinator = world.bystander;
+  const others = world.cluster.machines.filter((machine) => machine !== coordinator);
   const cache = await world.play(() =>
     world.connect({ endpoints: others.map(({ settings }) => settings.grpc) }),
   );
   await world.play(() => Promise.all([cache.set(A, 'old'), cache.set(C, 'old')]));
-  world.sendUntil(driver, multi(['DEL', A], ['DEL', C]), 'decided');
-  world.cluster.crash(driver, 'kill');
+  world.sendUntil(coordinator, multi(['DEL', A], ['DEL', C]), 'decided');
+  world.cluster.crash(coordinator, 'kill');
   assert.equal(askRedis(world, others[0]!, ['GET', C]), '(nil)');
   assert.ok(world.isLocked);
   const reads = [
@@ -324,13 +328,13 @@ async function readsAfterCommit(seed: number): Promise<void> {
 }
 
 /** Each waiting transaction could take the lock in turn, and keep it until it is resolved. */
-function driverDiesWithWaiters(seed: number): void {
+function coordinatorDiesWithWaiters(seed: number): void {
   const world = new TransactionWorld(seed);
-  const driver = world.bystander;
-  for (let i = 0; i < 8; i++) sendRedis(world, driver, INCREMENT);
+  const coordinator = world.bystander;
+  for (let i = 0; i < 8; i++) sendRedis(world, coordinator, INCREMENT);
   const via = world.leaderOf(PARTICIPANT);
   world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(HOME)?.commitRecords ?? 0) > 0);
-  world.cluster.crash(driver, 'kill');
+  world.cluster.crash(coordinator, 'kill');
   world.run(100);
   const startMs = world.loop.now();
   assert.equal(sendRedis(world, via, INCREMENT)().at(-1), '[2 2]');
@@ -352,29 +356,30 @@ function slowNetwork(seed: number): void {
   );
 }
 
-function driverStops(seed: number): void {
+function coordinatorStops(seed: number): void {
   const world = new TransactionWorld(seed);
   for (const request of BOTH_FORMS) {
-    const driver = world.bystander;
-    for (let i = 0; i < 4; i++) sendRedis(world, driver, Array.from({ length: 20 }, () => request).flat());
+    const coordinator = world.bystander;
+    for (let i = 0; i < 4; i++)
+      sendRedis(world, coordinator, Array.from({ length: 20 }, () => request).flat());
     world.stepUntil('prepared', 1_000, () => world.isLocked);
     let hasStopped = false;
-    world.cluster.stop(driver, () => (hasStopped = true));
+    world.cluster.stop(coordinator, () => (hasStopped = true));
     world.stepUntil('stopped', 30_000, () => hasStopped);
     world.run(100);
     assert.ok(!world.isLocked);
-    world.restart(driver);
+    world.restart(coordinator);
   }
 }
 
 export const TRANSACTION_SCENARIOS = {
-  driverDiesWithWaiters,
+  coordinatorDiesWithWaiters,
   slowNetwork,
-  driverStops,
-  driverDies,
-  homeLosesMajority,
+  coordinatorStops,
+  coordinatorDies,
+  primaryLosesMajority,
   othersPass,
-  homeMerges,
+  primaryMerges,
   participantMerges,
   resolveRacesDecide,
   latePrepare,

@@ -18,7 +18,8 @@ import {
   type Prng,
 } from '../../../src/base/index.js';
 import type { Kv, KvOptions } from '../../../src/kv/index.js';
-import type { Node, NodePorts, NodeStatus } from '../../../src/node/api.js';
+import type { Node, NodePorts } from '../../../src/node/api.js';
+import type { NodeStatus } from '../../../src/membership/node-status.js';
 import type {
   ControlClient,
   ControlFailure,

@@ -145,8 +145,8 @@ class ServerCall implements MessageStream, StreamHandler {
 
   /** The simulated SDK sends no credentials, so authentication completes immediately. */
   private open(kind: number, request: Uint8Array): void {
-    this.handlers.logIn(this.caller, '', ({ refusal, cache }) => {
-      if (refusal !== null) return this.end(refusal);
+    this.handlers.logIn(this.caller, '', ({ rejection, cache }) => {
+      if (rejection !== null) return this.end(rejection);
       this.stream.write(frame(Kind.opened, EMPTY_BYTES));
       if (kind === Kind.shardMap) this.handler = cache.watchShardMap(request, this);
       else this.handler = kind === Kind.pipeline ? cache.pipeline(this) : cache.watch(this);

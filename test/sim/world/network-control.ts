@@ -95,11 +95,11 @@ export class SimControl implements RpcServer, ControlClient {
   ): void {
     const { loop, counters } = this.wire;
     const body = structuredClone(request);
-    let answered = false;
+    let replied = false;
     counters.controlCalls++;
     const finish = (failure: ControlFailure | null, response: ControlMethods[M]['response'] | null): void => {
-      if (answered) return;
-      answered = true;
+      if (replied) return;
+      replied = true;
       loop.note(`control ${this.owner} ${method} ${failure === null ? 'ok' : failure.code}`);
       done(failure, response);
     };
@@ -111,7 +111,7 @@ export class SimControl implements RpcServer, ControlClient {
     loop.schedule(WORLD, this.delay(), () => {
       const listener = this.listenerAt(address);
       if (listener === null || loop.isDead(listener.owner)) {
-        loop.schedule(this.owner, this.delay(), () => finish(unavailable(`${address}: refused`), null));
+        loop.schedule(this.owner, this.delay(), () => finish(unavailable(`${address}: rejected`), null));
         return;
       }
       const serve = (): void => {

@@ -6,7 +6,7 @@ import { addressInUse, type SimListener, type SimWire } from './network-wire.js'
 import { FakeCaller } from '../../support/access.js';
 import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
 
-type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
+type Handle = (request: HttpRequest, reply: (response: HttpResponse) => void) => void;
 
 class HttpListener implements SimListener {
   readonly kind = 'http';
@@ -49,16 +49,16 @@ export class SimHttp implements HttpListeners {
   get(address: string, target: string, done: (response: HttpResponse | null) => void): void {
     const [path = '', query = ''] = target.split('?');
     const { loop } = this.wire;
-    let answered = false;
-    const answer = (response: HttpResponse | null): void => {
-      if (answered) return;
-      answered = true;
+    let replied = false;
+    const reply = (response: HttpResponse | null): void => {
+      if (replied) return;
+      replied = true;
       loop.schedule(this.owner, this.wire.drawDelay(this.prng), () => done(response));
     };
     loop.schedule(WORLD, this.wire.drawDelay(this.prng), () => {
       const listener = this.wire.listenerAt(address);
-      if (!(listener instanceof HttpListener) || loop.isDead(listener.owner)) answer(null);
-      else listener.handle(fakeHttpRequest({ path, query, caller: new FakeCaller('127.0.0.1:1') }), answer);
+      if (!(listener instanceof HttpListener) || loop.isDead(listener.owner)) reply(null);
+      else listener.handle(fakeHttpRequest({ path, query, caller: new FakeCaller('127.0.0.1:1') }), reply);
     });
   }
 }

@@ -56,7 +56,7 @@ class Direction {
   lastAtMs = 0;
   queuedBytes = 0;
   /** A send was rejected, so the sender is notified when there is capacity. */
-  refused = false;
+  rejected = false;
   lastReceivedAtMs = 0;
   /** How long the sender has been paused. */
   silentMs = 0;
@@ -218,7 +218,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     const direction = connection.from(end);
     const limit = QUEUE_BYTES_MAX[channel];
     if (direction.queuedBytes > 0 && direction.queuedBytes + frame.length > limit) {
-      direction.refused = true;
+      direction.rejected = true;
       return false;
     }
     this.wire.counters.framesSent++;
@@ -332,14 +332,14 @@ export class SimPeers implements PeerNetwork, SimListener {
 
   private maybeDrain(connection: Connection, direction: Direction): void {
     const { peers, node, channel } = direction.from;
-    if (!direction.refused || connection.broken) return;
+    if (!direction.rejected || connection.broken) return;
     const { loop } = this.wire;
     if (loop.isPaused(peers.owner)) {
       loop.hold(peers.owner, () => this.maybeDrain(connection, direction));
       return;
     }
     if (direction.queuedBytes > QUEUE_BYTES_MAX[channel] / 2) return;
-    direction.refused = false;
+    direction.rejected = false;
     peers.living()?.onDrain(node, channel);
   }
 
@@ -405,12 +405,12 @@ export class SimPeers implements PeerNetwork, SimListener {
       loop.schedule(this.owner, this.wire.options.dialTimeoutMs, () => {
         if (end.dialing && end.attempts === attempts && end.connection === null) this.dialFailed(end);
       });
-    } else if (listener instanceof SimPeers && listener.living()) listener.answer(end, hello);
+    } else if (listener instanceof SimPeers && listener.living()) listener.reply(end, hello);
     else this.later(() => this.dialFailed(end, true));
   }
 
   /** Validates the hello on the listening side, and opens the link. */
-  private answer(dialer: End, bytes: Uint8Array): void {
+  private reply(dialer: End, bytes: Uint8Array): void {
     if (dialer.connection !== null || dialer.peers.living() === null) {
       dialer.dialing = false; // its other dial, or ours, was faster
       return;
@@ -418,15 +418,15 @@ export class SimPeers implements PeerNetwork, SimListener {
     const hello = decodeHello(bytes);
     const verdict = this.myGuard.checkHello(hello);
     const welcome = encodeWelcome(new ByteWriter(), this.myGuard.welcome(verdict)).slice();
-    if (verdict.kind === 'refused') {
-      this.wire.counters.handshakesRefused++;
-      this.wire.loop.note(`refused ${hello.identity.nodeId} ${verdict.reason}`);
+    if (verdict.kind === 'rejected') {
+      this.wire.counters.handshakesRejected++;
+      this.wire.loop.note(`rejected ${hello.identity.nodeId} ${verdict.reason}`);
       const address = dialer.peers.addresses.get(dialer.node) ?? '';
       dialer.peers.later(() => {
         dialer.peers.dialFailed(dialer);
         if (dialer.peers.myGuard.isOtherNode(dialer.node, decodeWelcome(welcome)))
           dialer.peers.living()?.onOtherNode?.(this.myGuard.self, address);
-        dialer.peers.living()?.onRefused?.(dialer.node, verdict.reason);
+        dialer.peers.living()?.onRejected?.(dialer.node, verdict.reason);
       });
       return;
     }
@@ -460,8 +460,8 @@ export class SimPeers implements PeerNetwork, SimListener {
     if (end.connection !== connection || connection.broken || this.handlers === null) return;
     end.dialing = false;
     const verdict = this.myGuard.checkWelcome(end.node, welcome);
-    if (verdict.kind === 'refused') {
-      this.wire.counters.handshakesRefused++;
+    if (verdict.kind === 'rejected') {
+      this.wire.counters.handshakesRejected++;
       this.breakLink(connection, this.delay());
       return;
     }

@@ -56,7 +56,7 @@ export class SimNetworkCounters {
   bytesDelivered = 0;
   linksUp = 0;
   linksBroken = 0;
-  handshakesRefused = 0;
+  handshakesRejected = 0;
   /** Frames from a node process that has exited. */
   framesStale = 0;
   streamsOpened = 0;

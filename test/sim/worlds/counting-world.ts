@@ -11,12 +11,12 @@ export class CountingWorld extends PlainWorld {
   bytesOut = 0;
   /** The number of commands for shards that the receiving node doesn't lead. */
   forwarded = 0;
-  private answers = 0;
+  private responses = 0;
   private readonly replies = new RespReplies();
   private readonly stream = this.network.connectStream(this.loop.owner(), this.cluster.addresses[0] ?? '', {
     onData: (bytes) => {
       this.bytesOut += bytes.length;
-      this.answers += this.replies.push(bytes).length;
+      this.responses += this.replies.push(bytes).length;
     },
     onDrain: () => undefined,
     onClose: () => undefined,
@@ -24,12 +24,12 @@ export class CountingWorld extends PlainWorld {
 
   /** Sends a command to the first node, and waits for the reply. */
   call(...words: string[]): void {
-    const wanted = this.answers + 1;
+    const wanted = this.responses + 1;
     const bytes = encodeRequest(words);
     this.bytesIn += bytes.length;
     if (!this.isLedByFirst(words[1] ?? '')) this.forwarded++;
     this.stream.write(bytes);
-    this.until('answered', 5000, () => (this.answers === wanted ? null : 'no answer'));
+    this.until('answered', 5000, () => (this.responses === wanted ? null : 'no answer'));
   }
 
   /** Counter values and histogram counts, summed across all nodes. */

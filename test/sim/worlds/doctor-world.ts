@@ -6,7 +6,7 @@ import { authorizationOf } from '../../../src/adapters/grpc/channels.js';
 import { Counter, type MetricsRegistry } from '../../../src/base/index.js';
 import type { Finding, FindingKind } from '../../../src/operations/findings/finding.js';
 import type { CliDeps } from '../../../src/cli/index.js';
-import type { NodeStatus } from '../../../src/node/api.js';
+import type { NodeStatus } from '../../../src/membership/node-status.js';
 import type { ControlClient, ControlMethod } from '../../../src/ports/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
@@ -164,7 +164,7 @@ export class DoctorWorld extends PlainWorld {
         );
         return;
       }
-      this.outside.call(address, method, request, deadlineMs, (...answer) => finish(() => done(...answer)));
+      this.outside.call(address, method, request, deadlineMs, (...reply) => finish(() => done(...reply)));
     },
   };
 

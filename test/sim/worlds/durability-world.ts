@@ -48,10 +48,10 @@ export type Place = keyof typeof FLIPS;
 export const PLACES = Object.keys(FLIPS) as Place[];
 
 /**
- * `harmless` means that the node detected nothing and didn't need the corrupt data. `refused` means that the node
+ * `harmless` means that the node detected nothing and didn't need the corrupt data. `rejected` means that the node
  * refused to start and was replaced.
  */
-export type FlipOutcome = 'detected' | 'refused' | 'harmless';
+export type FlipOutcome = 'detected' | 'rejected' | 'harmless';
 const SIGNS_OF_DAMAGE: readonly Mark[] = [
   'suspect_found',
   'fell_silent',
@@ -123,7 +123,7 @@ export class DurabilityWorld extends PlainWorld {
     assert.deepEqual(this.replicasOf(others), before, 'a replica on an intact disk was replaced');
     if (!victim.isLeftOut) return isFlipped ? (this.signsOfDamage > signs ? 'detected' : 'harmless') : null;
     this.replace(victim);
-    return 'refused';
+    return 'rejected';
   }
 
   private get machines(): Machine[] {
@@ -199,8 +199,8 @@ export class DurabilityWorld extends PlainWorld {
     const { cluster } = this;
     const added = cluster.add(gone);
     this.until('joined', TIMEOUT_MS, () => (cluster.status(added)?.nodeId ? null : 'no node id'));
-    const answer = this.manage({ action: 'remove', node: gone.nodeId });
-    assert.ok(typeof answer !== 'string' && answer.plan !== null, JSON.stringify(answer));
+    const reply = this.manage({ action: 'remove', node: gone.nodeId });
+    assert.ok(typeof reply !== 'string' && reply.plan !== null, JSON.stringify(reply));
     this.settle(({ nodes }) => nodes.find(({ id }) => id === gone.nodeId)?.state === 'removed');
     this.heal();
   }

@@ -83,7 +83,7 @@ class SimKeyring extends Keyring {
         if (!isProven) this.network.unprovenCalls.add(method);
         if (this.isAccepted(address, isProven))
           controlClient.call(address, method, request, deadlineMs, done);
-        else timers.after(1, () => done({ code: 'UNAVAILABLE', message: `${address} refuses` }, null));
+        else timers.after(1, () => done({ code: 'UNAVAILABLE', message: `${address} rejects` }, null));
       };
     return { call: callWith(false), authenticated: { call: callWith(true) } };
   }

@@ -1,7 +1,7 @@
 /** Helpers for tests in which a planted bug halts the replicas of one of two shards. */
 import { expect } from 'vitest';
 import { must } from '../../../src/base/index.js';
-import type { ReplicaStatus } from '../../../src/node/api.js';
+import type { ReplicaStatus } from '../../../src/membership/node-status.js';
 import type { PoisonedKey } from '../bugs/poisoned-key.js';
 import { askRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
@@ -61,7 +61,7 @@ export function skip(
   { index, position }: { index: number; position: number },
   ...withoutNodes: number[]
 ) {
-  let answer: string | null = null;
+  let reply: string | null = null;
   const request = {
     action: 'skip',
     group: SHARD,
@@ -75,10 +75,10 @@ export function skip(
     world.cluster.machines.find(({ life }) => life !== null),
     'a machine',
   );
-  world.cluster.call(machine, 'manage', request, (failure) => (answer = failure?.message ?? 'skipped'));
+  world.cluster.call(machine, 'manage', request, (failure) => (reply = failure?.message ?? 'skipped'));
   return (): string => {
-    world.until('answered', WAIT_MS, () => (answer === null ? 'no answer' : null));
-    return must<string>(answer, 'an answer');
+    world.until('answered', WAIT_MS, () => (reply === null ? 'no answer' : null));
+    return must<string>(reply, 'an answer');
   };
 }
 

@@ -11,8 +11,8 @@ import type { AdminRequest, ClusterResponse, ManageResponse, ShardInfo } from '.
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { SafetyCheckers } from '../checks/checkers.js';
-import { currentStep, type Step } from '../hand-overs/steps.js';
-import { merging, movingSlots, splitting } from '../hand-overs/requests.js';
+import { currentStep, type Step } from '../slot-migrations/steps.js';
+import { merging, movingSlots, splitting } from '../slot-migrations/requests.js';
 import { nodeUnderTest } from './node-under-test.js';
 import { Orphans } from '../checks/orphans.js';
 import { SimCluster, type ClusterOptions, type CreateSimNode, type Machine } from '../world/cluster.js';
@@ -129,14 +129,14 @@ export class PlainWorld {
 
   /** Returns the response, or the rejection message. */
   manage(adminRequest: AdminRequest, isDryRun = false): ManageResponse | string {
-    let answer: ManageResponse | string = 'no answer';
+    let reply: ManageResponse | string = 'no answer';
     const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
     const request = { ...adminRequest, dryRun: isDryRun, forwarded: false };
     this.cluster.call(machine, 'manage', request, (failure, response) => {
-      answer = response ?? `${failure?.code ?? ''}: ${failure?.message ?? ''}`;
+      reply = response ?? `${failure?.code ?? ''}: ${failure?.message ?? ''}`;
     });
     this.run(200);
-    return answer;
+    return reply;
   }
 
   /**
@@ -147,11 +147,12 @@ export class PlainWorld {
   }
 
   /**
-   * Starts a hand-over, and returns its plan's id as soon as the meta group has the plan. Throws if the request is
+   * Starts a slot migration, and returns its plan's id as soon as the meta group has the plan. Throws if the request is
    * rejected.
    */
-  beginHandOver(adminRequest: AdminRequest): number {
-    const newest = (): number => this.checkers.truth.state?.plans.findLast((plan) => plan.handOver)?.id ?? 0;
+  beginSlotMigration(adminRequest: AdminRequest): number {
+    const newest = (): number =>
+      this.checkers.truth.state?.plans.findLast((plan) => plan.slotMigration)?.id ?? 0;
     const before = newest();
     const request = { ...adminRequest, dryRun: false, forwarded: false };
     let problem: string | null = null;
@@ -168,7 +169,7 @@ export class PlainWorld {
     return plan();
   }
 
-  /** Runs until the hand-over has just reached this step. */
+  /** Runs until the slot migration has just reached this step. */
   stepTo(step: Step): void {
     this.stepUntil(`the step ${step}`, SETTLED_MS, () => currentStep(this.checkers) === step);
   }
@@ -178,22 +179,22 @@ export class PlainWorld {
    * the slot.
    */
   split(group: number, at = 0): number {
-    return this.handOver(splitting(group, at));
+    return this.slotMigration(splitting(group, at));
   }
 
   /** Hands all slots of `source` to its neighbor `group`. */
   merge(group: number, source: number): void {
-    this.handOver(merging(group, source));
+    this.slotMigration(merging(group, source));
   }
 
   moveSlots(firstSlot: number, lastSlot: number, to: number): void {
-    this.handOver(movingSlots(firstSlot, lastSlot, to));
+    this.slotMigration(movingSlots(firstSlot, lastSlot, to));
   }
 
-  private handOver(adminRequest: AdminRequest): number {
-    const { state, handOver } = this.finish(this.beginHandOver(adminRequest));
+  private slotMigration(adminRequest: AdminRequest): number {
+    const { state, slotMigration } = this.finish(this.beginSlotMigration(adminRequest));
     assert.equal(state, 'done');
-    return must(handOver, 'hand-over').target;
+    return must(slotMigration, 'slot-migration').target;
   }
 
   /** Runs one event at a time, so that the test continues right after the event that met the condition. */
@@ -228,13 +229,13 @@ export class PlainWorld {
 
   /** Checks that no write was rejected, lost or applied twice. */
   checkWriters(): void {
-    for (const { answers, errors } of this.writers) {
+    for (const { replies, errors } of this.writers) {
       assert.deepEqual(errors, []);
       assert.deepEqual(
-        answers,
-        answers.map((_, i) => i + 1),
+        replies,
+        replies.map((_, i) => i + 1),
       );
-      assert.ok(answers.length > 100, `only ${answers.length} writes were answered`);
+      assert.ok(replies.length > 100, `only ${replies.length} writes were answered`);
     }
   }
 
@@ -254,23 +255,23 @@ export class PlainWorld {
   ask(...commands: string[][]): string[] {
     const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
     const replies = new RespReplies();
-    const answers: string[] = [];
+    const responses: string[] = [];
     const address = machine.settings.resp[0]?.address ?? '';
     const stream = this.network.connectStream(this.loop.owner(), address, {
-      onData: (bytes) => void answers.push(...replies.push(bytes).map((reply) => JSON.stringify(reply))),
+      onData: (bytes) => void responses.push(...replies.push(bytes).map((reply) => JSON.stringify(reply))),
       onDrain: () => undefined,
       onClose: () => undefined,
     });
     for (const command of commands) stream.write(encodeRequest(command));
-    this.until('answered', 10_000, () => (answers.length === commands.length ? null : 'no answer'));
-    return answers;
+    this.until('answered', 10_000, () => (responses.length === commands.length ? null : 'no answer'));
+    return responses;
   }
 
   /** Writes the keys PREFIX0, PREFIX1 and so on, and returns their names. */
   fill(prefix: string, count: number, valueBytes = 10): string[] {
     const keys = Array.from({ length: count }, (_, i) => `${prefix}${i}`);
-    const [answer = ''] = this.ask(['MSET', ...keys.flatMap((key) => [key, key.padEnd(valueBytes, '.')])]);
-    if (!answer.includes('OK')) throw new Error(answer);
+    const [reply = ''] = this.ask(['MSET', ...keys.flatMap((key) => [key, key.padEnd(valueBytes, '.')])]);
+    if (!reply.includes('OK')) throw new Error(reply);
     return keys;
   }
 

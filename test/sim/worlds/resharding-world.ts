@@ -1,4 +1,4 @@
-/** A simulated cluster with backups, and helpers for hand-overs that need many keys or certain nodes. */
+/** A simulated cluster with backups, and helpers for slot migrations that need many keys or certain nodes. */
 import type { MetaState } from '../../../src/meta/index.js';
 import { BackupWorld } from './backup-world.js';
 
@@ -31,7 +31,7 @@ export class ReshardingWorld extends BackupWorld {
 
   /** Starts moving the upper half of shard 1 to a new shard on these nodes. */
   beginSplitTo(nodes: readonly number[]): number {
-    return this.beginHandOver({ action: 'split', group: 1, at: 8192, parts: 0, nodes, force: true });
+    return this.beginSlotMigration({ action: 'split', group: 1, at: 8192, parts: 0, nodes, force: true });
   }
 
   /** Writes many keys, a hundred per command, and returns their names. */

@@ -31,7 +31,7 @@ export class Upgrade {
   private readonly lives = new Map<string, number>();
   /** State machines of both older and newer builds. */
   readonly kvs: { readonly kv: Kv; readonly isNewer: boolean }[] = [];
-  refusals = 0;
+  rejections = 0;
   finishes = 0;
 
   /** A machine switches to the newer build at its first or second restart. */
@@ -49,7 +49,7 @@ export class Upgrade {
           { action: 'finish' },
           CALL_MS,
           (failure, response) => {
-            if (failure?.code === 'UNSUPPORTED_VERSION') this.refusals++;
+            if (failure?.code === 'UNSUPPORTED_VERSION') this.rejections++;
             if (response !== null) this.finishes++;
             if (response === null && asks < ASKS_MAX) ports.timers.after(FINISH_EVERY_MS, finish);
           },

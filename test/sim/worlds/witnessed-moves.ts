@@ -3,7 +3,7 @@
  * and no read may be older than an earlier reply.
  */
 import { expect } from 'vitest';
-import type { ReplicaStatus } from '../../../src/node/api.js';
+import type { ReplicaStatus } from '../../../src/membership/node-status.js';
 import type { ByteStream, ClusterResponse, AdminRequest } from '../../../src/ports/index.js';
 import type { PlainWorld } from './plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
@@ -112,9 +112,9 @@ export function endsOf(world: PlainWorld, isFromLeader = true): Ends {
 export function begin(world: PlainWorld, adminRequest: AdminRequest): number {
   let id = 0;
   const request = { ...adminRequest, dryRun: false, forwarded: false };
-  world.cluster.call(world.leaderOf(0), 'manage', request, (failure, answer) => {
-    expect([failure, answer?.plan?.state]).toEqual([null, 'running']);
-    id = answer?.plan?.id ?? 0;
+  world.cluster.call(world.leaderOf(0), 'manage', request, (failure, reply) => {
+    expect([failure, reply?.plan?.state]).toEqual([null, 'running']);
+    id = reply?.plan?.id ?? 0;
   });
   world.stepUntil('the plan has begun', 5_000, () => id > 0);
   return id;

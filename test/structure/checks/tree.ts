@@ -15,7 +15,7 @@ export interface CheckResult {
 export type StructureCheck = (tree: string) => CheckResult | Promise<CheckResult>;
 
 /** Returns all of a tree's problems, or an empty list if there are none. */
-export async function judge(check: StructureCheck, tree: string): Promise<readonly string[]> {
+export async function runCheck(check: StructureCheck, tree: string): Promise<readonly string[]> {
   const { files, problems } = await check(tree);
   return files > 0 ? problems : ['no file was checked', ...problems];
 }

@@ -24,10 +24,10 @@ export class Counter {
   private async run(): Promise<void> {
     while (!this.isStopped && this.wrong === null) {
       const sinceMs = performance.now();
-      const answer = await this.increment().catch((error: unknown) => String(error));
+      const reply = await this.increment().catch((error: unknown) => String(error));
       this.worstMs = Math.max(this.worstMs, performance.now() - sinceMs);
-      if (answer === this.count + 1) this.count++;
-      else this.wrong = `${JSON.stringify(answer)} after ${this.count}`;
+      if (reply === this.count + 1) this.count++;
+      else this.wrong = `${JSON.stringify(reply)} after ${this.count}`;
       await sleep(THINK_MS);
     }
   }

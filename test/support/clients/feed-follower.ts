@@ -10,7 +10,7 @@ import type { SnapshotSource } from '../../../src/ports/index.js';
 import {
   FeedCopy,
   FeedViolation,
-  hasHandOver,
+  hasSlotMigration,
   itemsIn,
   type Items,
 } from '../../../chaos/clients/feed-copy.js';
@@ -58,7 +58,7 @@ export class FeedFollower {
     switch (reply.kind) {
       case 'changes':
       case 'end':
-        if (hasHandOver(out.view())) this.resync(reader);
+        if (hasSlotMigration(out.view())) this.resync(reader);
         else
           copy.take(reply, out.buffer, 0, out.length, (hash, version, into) =>
             reader.itemOf(hash, version, into),

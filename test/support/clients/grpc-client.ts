@@ -158,12 +158,12 @@ export async function reflectedServices(address: string): Promise<string[]> {
   const call = (
     client as unknown as { serverReflectionInfo(): ClientDuplexStream<object, object> }
   ).serverReflectionInfo();
-  const answer = new Promise<Fields>((resolve, reject) => {
+  const reply = new Promise<Fields>((resolve, reject) => {
     call.once('data', resolve);
     call.once('error', reject);
   });
   call.write({ listServices: '' });
-  const { listServicesResponse } = (await answer) as {
+  const { listServicesResponse } = (await reply) as {
     listServicesResponse: { service: { name: string }[] };
   };
   call.end();

@@ -33,7 +33,7 @@ export interface Operation {
   readonly responses: Readonly<Record<string, Described>>;
 }
 
-export interface Answer<T> {
+export interface Reply<T> {
   readonly status: number;
   readonly headers: Headers;
   /** Parsed JSON, bytes, or server-sent events. */
@@ -75,7 +75,7 @@ export class OpenApiClient {
   async call<T = Record<string, unknown>>(
     id: string,
     { body, ...given }: Record<string, unknown> = {},
-  ): Promise<Answer<T>> {
+  ): Promise<Reply<T>> {
     const operation = this.operations.find(({ operationId }) => operationId === id);
     if (operation === undefined) throw new Error(`the document has no operation ${id}`);
     const headers = new Headers(this.authorization === '' ? {} : { authorization: this.authorization });

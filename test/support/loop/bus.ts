@@ -1,5 +1,5 @@
 /** Nodes that have only a cluster bus and in-memory links, for testing the bus and the code that uses it. */
-import { ClusterBus } from '../../../src/gateway/index.js';
+import { ClusterBus } from '../../../src/bus/cluster-bus.js';
 import { MetricsRegistry, type NodeId } from '../../../src/base/index.js';
 import { decodeForwardFrame, type ForwardVisitor } from '../../../src/codec/index.js';
 import { MemoryPeers } from './peers.js';

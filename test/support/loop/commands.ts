@@ -123,8 +123,8 @@ export function describeCommand(bytes: Uint8Array, start = 0, end = bytes.length
 
 /** Stands in for a client connection, or any other component that submits commands to a replica. */
 export class RecordingSink implements ResultSink {
-  readonly unanswered = new PendingCounts();
-  /** All outcomes in order of arrival, such as `1: ok` or `2 refused NOT_LEADER 0: get a`. */
+  readonly pending = new PendingCounts();
+  /** All outcomes in order of arrival, such as `1: ok` or `2 rejected NOT_LEADER 0: get a`. */
   readonly lines: string[] = [];
   /** Set by a test around calls that must not reply synchronously. */
   quiet = false;
@@ -134,7 +134,7 @@ export class RecordingSink implements ResultSink {
     this.add(`${token}: ${describeResult(bytes, start, end)}`);
   }
 
-  onRefused(
+  onRejected(
     token: number,
     reason: ErrorReason,
     leaderNode: number,
@@ -142,7 +142,7 @@ export class RecordingSink implements ResultSink {
     start: number,
     end: number,
   ): void {
-    this.add(`${token} refused ${reason} ${leaderNode}: ${describeCommand(command, start, end)}`);
+    this.add(`${token} rejected ${reason} ${leaderNode}: ${describeCommand(command, start, end)}`);
   }
 
   private add(line: string): void {

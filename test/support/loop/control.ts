@@ -11,7 +11,7 @@ import type {
   Instance,
 } from '../../../src/ports/index.js';
 import { KNOWN_VERSIONS, type NodeAddresses, type VersionRange } from '../../../src/base/index.js';
-import { AddressProblems } from '../../../src/node/cluster/addresses.js';
+import { AddressProblems } from '../../../src/membership/addresses.js';
 import { UninitializedNode, type OwnCluster } from '../../../src/node/start/bootstrap.js';
 import {
   applyMetaCommand,
@@ -85,13 +85,13 @@ export interface Membership {
   readonly state: MetaState;
 }
 
-/** A server that waits to join a cluster, and then responds like src/node/administration/control-service.ts. */
+/** A server that waits to join a cluster, and then responds like src/node/listeners/control-service.ts. */
 export class TestServer {
   readonly self: Instance;
   readonly waiting: UninitializedNode;
   member: Membership | null = null;
   becoming: Membership | null = null;
-  readonly refusals: string[] = [];
+  readonly rejections: string[] = [];
   readonly problems: AddressProblems;
   /** How long it takes to become a member durably. */
   becomeMs = 5;
@@ -109,7 +109,7 @@ export class TestServer {
     this.problems = new AddressProblems(net.world.clock, quietLogger);
     this.waiting = new UninitializedNode({
       ownCluster,
-      refusalToBootstrap: null,
+      rejectionToBootstrap: null,
       firstUsers: null,
       self: this.self,
       join: join.map((other) => makeInstance(other).addresses.grpc),
@@ -128,7 +128,7 @@ export class TestServer {
           done();
         });
       },
-      refused: (_code, message) => void this.refusals.push(message),
+      rejected: (_code, message) => void this.rejections.push(message),
     });
     net.serve(this.self.addresses, (method, request, reply) => this.handle(method, request, reply as never));
     this.waiting.start();
@@ -185,9 +185,9 @@ export class TestServer {
       return;
     }
     const { clusterId } = this.member;
-    const { state, nodeId, refusal } = applyMetaCommand(this.member.state, encodeRegister(from));
-    if (refusal !== undefined) {
-      reply({ code: 'UNSUPPORTED_VERSION', message: refusal }, null);
+    const { state, nodeId, rejection } = applyMetaCommand(this.member.state, encodeRegister(from));
+    if (rejection !== undefined) {
+      reply({ code: 'UNSUPPORTED_VERSION', message: rejection }, null);
       return;
     }
     this.member = { ...this.member, state };

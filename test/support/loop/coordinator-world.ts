@@ -33,7 +33,7 @@ export class FakedCoordinatorWorld {
     retireAfterMs: 0,
   };
   /** The nodes' response to an order. */
-  answer: (order: Order) => OrderResponse | ControlFailure = () => ({
+  reply: (order: Order) => OrderResponse | ControlFailure = () => ({
     code: 'UNAVAILABLE',
     message: 'nobody is asked here',
   });
@@ -50,9 +50,9 @@ export class FakedCoordinatorWorld {
     settings: () => this.settings,
     propose: (command, done) => {
       const commit = (): void => {
-        const { state, planId, refusal, code } = applyMetaCommand(this.state, command, 0);
+        const { state, planId, rejection, code } = applyMetaCommand(this.state, command, 0);
         this.state = state;
-        done(refusal === undefined ? null : { code: code ?? 'REFUSED', message: refusal }, planId ?? 0);
+        done(rejection === undefined ? null : { code: code ?? 'REJECTED', message: rejection }, planId ?? 0);
       };
       if (this.held === null) commit();
       else this.held.push(commit);
@@ -60,9 +60,9 @@ export class FakedCoordinatorWorld {
     order: (_node, order, done) => {
       this.orders.push(order);
       const reply = (): void => {
-        const answer = this.answer(order);
-        if ('code' in answer) done(answer, null);
-        else done(null, answer);
+        const reply = this.reply(order);
+        if ('code' in reply) done(reply, null);
+        else done(null, reply);
       };
       if (this.isSlow(order)) this.late.push(reply);
       else reply();
@@ -89,8 +89,8 @@ export class FakedCoordinatorWorld {
   }
 
   apply(command: Uint8Array): void {
-    const { state, refusal } = applyMetaCommand(this.state, command, 0);
-    if (refusal !== undefined) throw new Error(refusal);
+    const { state, rejection } = applyMetaCommand(this.state, command, 0);
+    if (rejection !== undefined) throw new Error(rejection);
     this.state = state;
   }
 

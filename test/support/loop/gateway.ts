@@ -129,14 +129,14 @@ export class FakeReplica {
   }
 
   /** Completes the oldest command with this result. */
-  answer(...result: readonly number[]): void {
+  reply(...result: readonly number[]): void {
     const { sink, token } = this.next();
     sink.onResult(token, Uint8Array.from([0xee, ...result, 0xee]), 1, 1 + result.length);
   }
 
   /** Completes the oldest command, a `resolve`, by reporting that the write never ran. */
   notApplied(): void {
-    this.answer(Tag.error, KvError.notApplied);
+    this.reply(Tag.error, KvError.notApplied);
   }
 
   /** Fails the oldest command with an error that isn't a rejection. */
@@ -148,11 +148,11 @@ export class FakeReplica {
   }
 
   /** Rejects the oldest command without running it. */
-  refuse(reason: ErrorReason = 'NOT_LEADER', leader: NodeId = 0): void {
+  reject(reason: ErrorReason = 'NOT_LEADER', leader: NodeId = 0): void {
     const { sink, token, bytes } = this.next();
     const padded = new Uint8Array(bytes.length + 2);
     padded.set(bytes, 1);
-    sink.onRefused(token, reason, leader, padded, 1, 1 + bytes.length);
+    sink.onRejected(token, reason, leader, padded, 1, 1 + bytes.length);
     padded.fill(0xee);
   }
 }
@@ -165,7 +165,7 @@ export class GatewayNode {
   readonly server: ForwardServer;
   readonly relays: Relays;
   map: ShardMap;
-  refusal: ErrorReason | null = null;
+  rejection: ErrorReason | null = null;
   isRestoring = false;
 
   constructor(
@@ -209,9 +209,9 @@ export class GatewayNode {
       },
       metrics,
       firstBatch: 0,
-      driverId: id,
+      coordinatorId: id,
       inflightBytesMax,
-      writeRefusal: () => this.refusal,
+      writeRejection: () => this.rejection,
       readOnlyReason: () => null,
       isRestoring: () => this.isRestoring,
       sessions: new SessionGrants(id, world.entropy, () => clock.wallMs()),
@@ -223,7 +223,7 @@ export class GatewayNode {
       isRestoring: () => this.isRestoring,
       mapVersion: () => this.map.version,
       leaderOf: (group) => this.replicas.get(group)?.leaderNode ?? this.hints.nodeOf(group),
-      writeRefusal: () => this.refusal,
+      writeRejection: () => this.rejection,
     });
     this.nowMs = () => clock.monoMs();
     const gossip = { onMapVersion: () => undefined } as unknown as ForwardFramesDeps['gossip'];

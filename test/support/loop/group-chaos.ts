@@ -65,7 +65,7 @@ class Connection {
     private readonly node: TestNode,
     readonly number: number,
   ) {
-    this.sink.onLine = (line) => this.onAnswer(line);
+    this.sink.onLine = (line) => this.onReply(line);
   }
 
   get(key: string): void {
@@ -119,15 +119,15 @@ class Connection {
     return this.position++;
   }
 
-  private onAnswer(line: string): void {
-    const [, token, refused, text] = /^(\d+)(?:( refused).*|: (.*))$/.exec(line) ?? [];
+  private onReply(line: string): void {
+    const [, token, rejected, text] = /^(\d+)(?:( rejected).*|: (.*))$/.exec(line) ?? [];
     const pending = this.pending.get(Number(token));
     if (pending === undefined) throw new GroupViolation('one answer each', `unasked: ${line}`);
     this.pending.delete(Number(token));
     if (pending.isRead) this.reads--;
     const { operation, isRead } = pending;
     const { history, nowNs } = this.chaos;
-    if (refused !== undefined) history.end(operation, 'fail', null, nowNs);
+    if (rejected !== undefined) history.end(operation, 'fail', null, nowNs);
     else if (text === 'OUTCOME_UNKNOWN') history.end(operation, 'unknown', null, nowNs);
     else if (isRead && text === 'nil') history.end(operation, 'ok', null, nowNs);
     else if (isRead && text?.startsWith('"')) history.end(operation, 'ok', text.slice(1, -1), nowNs);

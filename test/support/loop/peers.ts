@@ -67,9 +67,12 @@ export class MemoryPeers {
         const bytes = frame.slice();
         if (this.remember) this.frames.push({ from: node, to, channel, bytes });
         const cut = this.cuts.get(pair) ?? 0;
-        const lane = `${to} ${channel}`;
-        const atMs = Math.max(this.loop.now() + this.latencyMs(node, to, channel), lastAtMs.get(lane) ?? 0);
-        lastAtMs.set(lane, atMs);
+        const queueId = `${to} ${channel}`;
+        const atMs = Math.max(
+          this.loop.now() + this.latencyMs(node, to, channel),
+          lastAtMs.get(queueId) ?? 0,
+        );
+        lastAtMs.set(queueId, atMs);
         this.loop.schedule(0, atMs - this.loop.now(), () => {
           if ((this.cuts.get(pair) ?? 0) !== cut) return;
           const padded = bytes.slice();

@@ -97,8 +97,8 @@ export class MemoryLogStore implements LogStore {
     this.lost.clear();
   }
 
-  refuseLostReplica(group: number, replica: number): void {
-    this.lost.refuse(group, replica);
+  rejectLostReplica(group: number, replica: number): void {
+    this.lost.reject(group, replica);
   }
 
   append(group: number, entries: readonly Entry[]): void {

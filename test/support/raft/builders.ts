@@ -110,7 +110,7 @@ const DEFAULTS: {
   read_round: { type: 'read_round', round: 1 },
   read_round_response: { type: 'read_round_response', round: 1, promised: false },
   read_request: { type: 'read_request', context: 1 },
-  read_answer: { type: 'read_answer', context: 1, index: 1, ok: true },
+  read_reply: { type: 'read_reply', context: 1, index: 1, ok: true },
   timeout_now: { type: 'timeout_now' },
   removed: { type: 'removed' },
   suspect: { type: 'suspect' },

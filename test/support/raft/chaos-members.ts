@@ -22,7 +22,7 @@ const MEMBERS_MAX = 6;
 const IDS_MAX = 24;
 
 export class ChaosMembers {
-  readonly counts = { changes: 0, joints: 0, refused: 0, removed: 0 };
+  readonly counts = { changes: 0, joints: 0, rejected: 0, removed: 0 };
   private readonly seenJoint = new Set<number>();
   /** Changes that a leader accepted, by the entry's index and term. */
   private readonly accepted = new Map<string, MembershipChange>();
@@ -43,7 +43,7 @@ export class ChaosMembers {
       if (raft?.role !== 'leader') continue;
       const change = this.draw(raft.configuration);
       const result = raft.proposeChange(change);
-      if (result.kind === 'refused') this.counts.refused++;
+      if (result.kind === 'rejected') this.counts.rejected++;
       else {
         this.counts.changes++;
         this.accepted.set(`${result.index}@${result.term}`, change);

@@ -48,7 +48,7 @@ export class RaftScript {
       case 'read':
         return this.read(a, b);
       case 'transfer':
-        return this.world.raft(a).transferLeader(b) ? '' : 'refused';
+        return this.world.raft(a).transferLeader(b) ? '' : 'rejected';
       case 'change':
         return this.change(a, args.slice(1));
       case 'create':
@@ -172,7 +172,7 @@ export class RaftScript {
       remove: named('-'),
     });
     if (result.kind === 'appended') return `appended ${result.index}@${result.term}`;
-    return `refused: ${result.reason}: ${result.problem}`;
+    return `rejected: ${result.reason}: ${result.problem}`;
   }
 
   private read(id: number, context: number): string {

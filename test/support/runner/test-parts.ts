@@ -22,7 +22,7 @@ export const TEST_PARTS = {
   processes: ['integration/'],
   libraries: ['libraries/'],
   'random-runs': ['sim/random-runs/'],
-  'hand-overs': ['sim/hand-overs/'],
+  'slot-migrations': ['sim/slot-migrations/'],
   transactions: ['sim/transactions/'],
   sim: ['sim/'],
   unit: [''],

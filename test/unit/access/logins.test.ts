@@ -6,7 +6,7 @@ import { authorizationOf } from '../../../src/adapters/index.js';
 import type { CacheServer, OperationGuard } from '../../../src/api/index.js';
 import { encodeUtf8, MetricsRegistry } from '../../../src/base/index.js';
 import { commandNamed, isRedisName } from '../../../src/kv/index.js';
-import { CallLogins, LOGINS_MAX } from '../../../src/node/access/call-logins.js';
+import { CallLogins, LOGINS_MAX } from '../../../src/admin/access/call-logins.js';
 import type { CallHandlers } from '../../../src/ports/index.js';
 import {
   createAccess,
@@ -214,7 +214,7 @@ it('a connection that is full of logins drops the least recently used one withou
   const guards = Array.from({ length: LOGINS_MAX }, (_, i) => proxy.call('ann', i + 1).guard);
   guards[0]?.streams.add(() => undefined);
   proxy.call('ann', 2);
-  expect(proxy.call('bob').refusal).toBeNull();
+  expect(proxy.call('bob').rejection).toBeNull();
   expect(guards.flatMap(({ ended }, i) => (ended === null ? [] : [i, ended.reason]))).toEqual([
     2,
     'QUOTA_EXCEEDED',
@@ -227,7 +227,7 @@ it('a user cannot lock others out of a shared connection by opening a stream wit
   const { guard } = proxy.call('bob');
   guard.streams.add(() => undefined);
   for (let i = 1; i <= LOGINS_MAX; i++) proxy.call('ann', i).guard.streams.add(() => undefined);
-  expect([proxy.call('bob', 2).refusal, guard.ended]).toEqual([null, null]);
+  expect([proxy.call('bob', 2).rejection, guard.ended]).toEqual([null, null]);
 });
 
 it('scans and watches are audited if their prefix overlaps that of a rule, and so are the calls of a backup', () => {

@@ -5,7 +5,7 @@ import { ACTIONS, type AccessControl, type Login } from '../../../src/access/ind
 import { RECENT_DELETIONS_MAX, RecentDeletions } from '../../../src/access/recent-deletions.js';
 import { OPEN_DEFAULT_USER } from '../../../src/access/user-table.js';
 import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
-import { permissionFor } from '../../../src/node/access/call-permissions.js';
+import { permissionFor } from '../../../src/admin/access/call-permissions.js';
 import { GrpcHarness, utf8 } from '../api/grpc/grpc-harness.js';
 import { multibulk, RespHarness } from '../api/resp/resp-harness.js';
 

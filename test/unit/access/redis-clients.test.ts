@@ -230,10 +230,10 @@ describe('quotas', () => {
   it('requests beyond the rate are rejected and not applied, for this user alone', () => {
     const server = new Server();
     const client = server.app('role=writer requests=10');
-    const refusals = server
+    const rejections = server
       .ask(client, multibulk('INCR', 'n').repeat(25))
       .match(/-TRYAGAIN user app .* 10 requests per second/g);
-    expect(refusals).toHaveLength(15);
+    expect(rejections).toHaveLength(15);
     expect(server.say(server.admin, 'INCR n')).toBe(':11\r\n');
     expect(server.say(client, 'INCR n')).toBe(':12\r\n');
   });
@@ -331,8 +331,8 @@ it('the audit trail records actions, rejections and selected commands with their
   const commands =
     'SET a value,INCR a,GET c,GET b,GET b,GET b,GET b,GET d,MULTI,DEL a,EXEC,EVAL return{err="VALUE"} 1 c,AUTH app secret2';
   for (const command of commands.split(',')) server.say(client, command);
-  const { admin, data, access: refused } = server.auditFiles.lines;
-  const access = [...data, ...refused];
+  const { admin, data, access: rejected } = server.auditFiles.lines;
+  const access = [...data, ...rejected];
   expect(admin.map(({ action }) => action)).toEqual(['config|set', 'monitor', 'acl|setuser']);
   expect(access[0]).toEqual({
     correlationId: expect.stringMatching(/^[0-9a-f]{32}$/) as unknown,

@@ -34,7 +34,7 @@ function listen(
       bodyMsMax,
     }).listen(
       address,
-      (request, answer) => {
+      (request, reply) => {
         const { path } = request;
         const status = path === '/missing' ? 404 : 200;
         steps.push(`begin ${path}`);
@@ -48,11 +48,11 @@ function listen(
         if (path === '/piece')
           return request.readPiece(1024, (piece) => {
             steps.push(piece === null ? 'broken' : 'piece');
-            answer({ status: 409, contentType: 'text/plain', body: 'enough' });
+            reply({ status: 409, contentType: 'text/plain', body: 'enough' });
           });
         setImmediate(() => {
           steps.push(`answer ${path}`);
-          answer({
+          reply({
             status,
             contentType: 'text/plain',
             body: path === '/large' ? LARGE : `you asked ${path} ü`,

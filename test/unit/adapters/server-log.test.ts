@@ -102,8 +102,8 @@ describe('the log', () => {
 
   it('in human-readable format uses one line for any fields, and colors only on a terminal', () => {
     const log = new Log({ format: 'text' });
-    log.logger.warn('refused', { user: 'a\n\x1b[2J\x9b', count: 2 });
-    expect(log.text()).toMatch(/^\S+Z WARN {2}node +refused user="a\\n\\u001b\[2J\\u009b" count=2\n$/);
+    log.logger.warn('rejected', { user: 'a\n\x1b[2J\x9b', count: 2 });
+    expect(log.text()).toMatch(/^\S+Z WARN {2}node +rejected user="a\\n\\u001b\[2J\\u009b" count=2\n$/);
     expect(textOfLine({ level: 'error' }, true)).toContain('\x1b[31mERROR\x1b[0m');
   });
 });

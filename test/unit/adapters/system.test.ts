@@ -135,10 +135,10 @@ describe('the reason for a failed start', () => {
   it('is found by code, through causes', () => {
     expect(fatalReasonOf(coded('EADDRINUSE'))).toBe('port_in_use');
     expect(fatalReasonOf(coded('EACCES', { syscall: 'listen' }))).toBe('port_in_use');
-    expect(fatalReasonOf(coded('EACCES', { syscall: 'open' }))).toBe('refused');
-    expect(fatalReasonOf(coded('LOCKED'))).toBe('refused');
-    expect(fatalReasonOf(new QuorateError('WRONG_CLUSTER', 'x'))).toBe('refused');
-    expect(fatalReasonOf(coded('CORRUPT'))).toBe('refused');
+    expect(fatalReasonOf(coded('EACCES', { syscall: 'open' }))).toBe('rejected');
+    expect(fatalReasonOf(coded('LOCKED'))).toBe('rejected');
+    expect(fatalReasonOf(new QuorateError('WRONG_CLUSTER', 'x'))).toBe('rejected');
+    expect(fatalReasonOf(coded('CORRUPT'))).toBe('rejected');
     expect(fatalReasonOf(coded('ENOSPC'))).toBe('disk');
     expect(fatalReasonOf(coded('ESTALE', { syscall: 'open', path: 'FORMAT' }))).toBe('disk');
     expect(fatalReasonOf(new Error('wrapped', { cause: coded('EADDRINUSE') }))).toBe('port_in_use');

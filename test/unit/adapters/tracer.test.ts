@@ -112,19 +112,19 @@ describe('the export', () => {
     send(1000, SAMPLED);
     for (let i = 0; i < 3; i++) {
       time.advance(1_000);
-      exports[i]?.done('refused');
+      exports[i]?.done('rejected');
       expect(exports).toHaveLength(i + 1);
     }
-    expect([warnings, counted('trace_spans_total')]).toEqual([[{ problem: 'refused' }], [0, 768]]);
+    expect([warnings, counted('trace_spans_total')]).toEqual([[{ problem: 'rejected' }], [0, 768]]);
   });
 
-  it.each([true, false])('lets a node stop, whether the collector answers or not (%s)', (answers) => {
+  it.each([true, false])('lets a node stop, whether the collector answers or not (%s)', (replies) => {
     const { time, tracer, send, exports } = setUp();
     let flushedCount = 0;
     send(1, SAMPLED);
     tracer.flush(() => flushedCount++);
-    if (answers) exports[0]?.done(null);
-    expect(flushedCount).toBe(Number(answers));
+    if (replies) exports[0]?.done(null);
+    expect(flushedCount).toBe(Number(replies));
     time.advance(1_000);
     expect([exports.length, flushedCount]).toEqual([1, 1]);
   });

@@ -16,7 +16,7 @@ class Sender implements PartialInput {
   receivedBytes = 0;
   isBlockedByNode = false;
   mayRead = true;
-  isRefused = false;
+  isRejected = false;
   private held = 0;
 
   constructor(private readonly budget: InputBudget) {}
@@ -37,8 +37,8 @@ class Sender implements PartialInput {
     this.mayRead = true;
   }
 
-  refuseInput(): void {
-    this.isRefused = true;
+  rejectInput(): void {
+    this.isRejected = true;
   }
 }
 
@@ -72,9 +72,9 @@ it('E151 a client that sends too slowly while others wait is rejected, but one t
   blocked.isBlockedByNode = true;
   expect(waiting.send(2 * MIB)).toBe(false);
   check();
-  expect(silent.isRefused).toBe(false); // its speed is only known from the second check on
+  expect(silent.isRejected).toBe(false); // its speed is only known from the second check on
   check();
-  expect([silent.isRefused, blocked.isRefused, waiting.isRefused]).toEqual([true, false, false]);
+  expect([silent.isRejected, blocked.isRejected, waiting.isRejected]).toEqual([true, false, false]);
   expect(waiting.mayRead).toBe(true);
   expect(budget.bytes).toBe(3 * MIB);
 });
@@ -98,7 +98,7 @@ it('E151 no client is rejected while there is free budget, however slow it is', 
   const sender = new Sender(budget);
   sender.send(BYTES_MAX);
   for (let i = 0; i < 5; i++) check();
-  expect(sender.isRefused).toBe(false);
+  expect(sender.isRejected).toBe(false);
 });
 
 it('E151 an active client does not wait until all silent clients ahead of it are rejected', () => {
@@ -110,5 +110,5 @@ it('E151 an active client does not wait until all silent clients ahead of it are
   for (let i = 0; i < 2; i++) check();
   for (let i = 0; i < 20; i++) expect(honest.send(MIB)).toBe(true);
   honest.finish();
-  expect(honest.isRefused).toBe(false);
+  expect(honest.isRejected).toBe(false);
 });

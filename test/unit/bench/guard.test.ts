@@ -36,26 +36,26 @@ const BASE = resultsOf([
   [100, 1000],
   [200, 500],
 ]);
-const judge = (...ours: Round[]): RowVerdict => checkRow(ROW, resultsOf(ours), BASE, 3, BOUNDS);
+const check = (...ours: Round[]): RowVerdict => checkRow(ROW, resultsOf(ours), BASE, 3, BOUNDS);
 
 describe('the guard', () => {
   it('passes a checkout within the bounds, even if one round was noisy', () => {
-    expect(exitCodeOf([judge([110, 900], [300, 300], [220, 450])])).toBe(0);
+    expect(exitCodeOf([check([110, 900], [300, 300], [220, 450])])).toBe(0);
   });
 
   it('fails a checkout that needs more CPU time, at the same rate', () => {
-    const verdict = judge([120, 1000], [120, 1000], [240, 500]);
-    expect(exitCodeOf([judge([100, 1000], [100, 1000], [200, 500]), verdict])).toBe(1);
+    const verdict = check([120, 1000], [120, 1000], [240, 500]);
+    expect(exitCodeOf([check([100, 1000], [100, 1000], [200, 500]), verdict])).toBe(1);
     expect(describeVerdicts([verdict])).toMatch(/1\.20 x .* FAILED: more than 1\.15 x the CPU time/);
   });
 
   it('fails a checkout that waits more, with the same CPU time', () => {
-    expect(judge([100, 700], [100, 700], [200, 350]).problem).toBe('less than 0.75 x the rate');
+    expect(check([100, 700], [100, 700], [200, 350]).problem).toBe('less than 0.75 x the rate');
   });
 
   it('fails when a row was not measured in most rounds, or there is no row', () => {
-    expect(judge([100, 1000], null, null).problem).toBe('measured in 1 of 3 rounds; a node has ended');
-    expect(exitCodeOf([judge(null, null, null)])).toBe(1);
+    expect(check([100, 1000], null, null).problem).toBe('measured in 1 of 3 rounds; a node has ended');
+    expect(exitCodeOf([check(null, null, null)])).toBe(1);
     expect(exitCodeOf([])).toBe(1);
   });
 });

@@ -17,9 +17,9 @@ it('packets are dropped only while the fault is active', async (context) => {
   const { port } = server.address() as net.AddressInfo;
   const end = await losePackets(port, 1);
   const client = net.connect(port, '127.0.0.1');
-  const answered = once(client, 'data');
+  const replied = once(client, 'data');
   await sleep(300);
   expect(client.bytesRead).toBe(0);
   await end();
-  expect(String((await answered)[0])).toBe('here');
+  expect(String((await replied)[0])).toBe('here');
 });

@@ -7,7 +7,7 @@ import { secondsOf } from '../../../chaos/report/seconds.js';
 import { groupsServing, replicaNodesOf, plansOf, leadershipsOf } from '../../../chaos/report/run-events.js';
 import { pausesOf, summaryOf } from '../../../chaos/report/summary.js';
 import { ownerOf, rangesOf, shardsWithSlots, slotOf, tagsOf } from '../../../chaos/slot-ranges.js';
-import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-answers.js';
+import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-replies.js';
 import type { HistoryOp, HistoryStatus, RecordedOperation } from '../../../chaos/history/history-record.js';
 import { madeUpReport } from './made-up-report.js';
 
@@ -132,7 +132,7 @@ test('every shard has its own tag, or one for each half if it may split', () => 
   expect(owners(true)).toEqual(ids.flatMap((id) => [id, id]));
 });
 
-test('a slot depends on both shards and the meta group only around its hand-over', () => {
+test('a slot depends on both shards and the meta group only around its slot migration', () => {
   const cluster = makeCluster();
   const moved = {
     ...cluster,

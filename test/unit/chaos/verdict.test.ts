@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import { checkDisks, type DiskContents } from '../../../chaos/verdict/check-disks.js';
 import { checkFeeds } from '../../../chaos/verdict/check-feeds.js';
-import { checkHandOvers } from '../../../chaos/verdict/check-hand-overs.js';
+import { checkSlotMigrations } from '../../../chaos/verdict/check-slot-migrations.js';
 import { checkKeys } from '../../../chaos/verdict/check-keys.js';
 import { checkNear } from '../../../chaos/verdict/check-near.js';
 import { checkWatch } from '../../../chaos/verdict/check-watch.js';
@@ -13,14 +13,14 @@ import { findZombies } from '../../../chaos/verdict/check-zombies.js';
 import { checkAvailability, longestOfOneFault } from '../../../chaos/verdict/check-availability.js';
 import { checkEnough } from '../../../chaos/verdict/check-enough.js';
 import { checkTier } from '../../../chaos/verdict/check-tier.js';
-import { checkCourse, checkEvictions, checkPlans } from '../../../chaos/verdict/judge.js';
+import { checkCourse, checkEvictions, checkPlans } from '../../../chaos/verdict/check-run.js';
 import {
   History,
   type HistoryOp,
   type HistoryStatus,
   type HistoryValue,
 } from '../../../chaos/history/history-record.js';
-import { makePlan } from '../../support/clients/cluster-answers.js';
+import { makePlan } from '../../support/clients/cluster-replies.js';
 
 const EXPIRY = { earlyMs: 600, lateMs: 10_000 };
 const WATCHED = { nearHits: 100, events: 10 };
@@ -348,11 +348,11 @@ test('the longest single-fault outage is one with no other active fault and most
   expect(longestOfOneFault(shards, [])).toBe(null);
 });
 
-test('a run in which every hand-over was aborted is rejected', () => {
+test('a run in which every slot migration was aborted is rejected', () => {
   const plan = { id: 1, kind: 'split', node: 0, state: 'aborted', shards: [1, 2], fromMs: 0, untilMs: 1 };
   const plans = Array.from({ length: 6 }, () => plan);
-  expect(checkHandOvers(plans, []).problems).toEqual(['all 6 hand-overs were aborted']);
-  expect(checkHandOvers([...plans, { ...plan, state: 'done' }], []).problems).toEqual([]);
+  expect(checkSlotMigrations(plans, []).problems).toEqual(['all 6 slot migrations were aborted']);
+  expect(checkSlotMigrations([...plans, { ...plan, state: 'done' }], []).problems).toEqual([]);
 });
 
 test('a fault that never ended and any other error during the run are problems', () => {

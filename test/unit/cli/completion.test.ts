@@ -7,7 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
-import { FakeCluster } from '../../support/clients/cluster-answers.js';
+import { FakeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 import { skipWithout } from '../../support/platforms/features.js';
 

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 
 import type { ConfigRequest } from '../../../src/ports/index.js';
-import { FakeCluster } from '../../support/clients/cluster-answers.js';
+import { FakeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 
 /** A cluster with three replicas per shard, which records the requested changes. */
@@ -11,7 +11,7 @@ class Copies {
 
   constructor(private readonly isDefault = true) {}
 
-  async run(words: string, answer?: string): Promise<RanCommand> {
+  async run(words: string, reply?: string): Promise<RanCommand> {
     const cluster = new FakeCluster(({ request }) => {
       const asked = request as ConfigRequest;
       if (asked.action !== 'get') this.changes.push(asked);
@@ -19,7 +19,7 @@ class Copies {
       const row = { name: asked.name, value, isDefault: this.isDefault, accepts: '', help: '' };
       return { settings: [row], state: new Uint8Array() };
     });
-    const ask = answer === undefined ? null : (): Promise<string> => Promise.resolve(answer);
+    const ask = reply === undefined ? null : (): Promise<string> => Promise.resolve(reply);
     return runCommand(['config', ...words.split(' ')], cluster, { ask });
   }
 }

@@ -27,7 +27,7 @@ import {
 } from '../../../src/cli/commands/dev/data-directory.js';
 import { checkPorts, decideShape, planNodes } from '../../../src/cli/commands/dev/plan.js';
 import type { DevOptions } from '../../../src/cli/commands/dev/plan.js';
-import { FakeCluster } from '../../support/clients/cluster-answers.js';
+import { FakeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 import { skipWithout } from '../../support/platforms/features.js';
 
@@ -55,7 +55,7 @@ describe('the shape', () => {
   it('rejects counts that differ from the stored ones', () => {
     expect(decideShape({ nodes: 5 }, SHAPE, 'd')).toMatchObject({
       ok: false,
-      kind: 'refused',
+      kind: 'rejected',
       problem: expect.stringContaining('--nodes 5'),
     });
   });

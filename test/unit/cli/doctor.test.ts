@@ -7,7 +7,7 @@ import { MetricsPage } from '../../../src/operations/metrics-page.js';
 import { leaseSettings } from '../../../src/node/status.js';
 import type { NodeInfo, StatusResponse } from '../../../src/ports/index.js';
 import { nodeSettingsSchema } from '../../../src/settings/index.js';
-import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-answers.js';
+import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
 const SOUND_PAGE = 'quorate_disk_free_bytes 1000\nquorate_disk_reserve_bytes 100\n';

@@ -7,7 +7,7 @@ import { ALERTS } from '../../../scripts/docs/alerts.js';
 import { addCommands, COMMANDS } from '../../../src/cli/command-list.js';
 import { flattenCommands, type CommandNode } from '../../../src/cli/commands/completion.js';
 import { examplesOf } from '../../../src/cli/runtime/command-setup.js';
-import { FakeCluster } from '../../support/clients/cluster-answers.js';
+import { FakeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
 const OPERATIONS_PAGES = readdirSync('docs/operations')

@@ -7,7 +7,7 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { loadSettings } from '../../../src/settings/index.js';
-import { FakeCluster } from '../../support/clients/cluster-answers.js';
+import { FakeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 
 const NOBODY = new FakeCluster(() => expect.unreachable('no cluster is asked'));
@@ -28,13 +28,13 @@ function wordsOfServers(text: string): string[][] {
   return lines.map((line) => (line[1] ?? '').replace(/\s+#.*$/, '').split(/\s+/));
 }
 
-async function refusalsOf(commands: readonly string[][]): Promise<string[]> {
-  const refusals: string[] = [];
+async function rejectionsOf(commands: readonly string[][]): Promise<string[]> {
+  const rejections: string[] = [];
   for (const words of commands) {
     const ran = await runCommand([...words, '--print-config'], NOBODY);
-    if (ran.code !== 0) refusals.push(`${words.join(' ')}: ${ran.err}`);
+    if (ran.code !== 0) rejections.push(`${words.join(' ')}: ${ran.err}`);
   }
-  return refusals;
+  return rejections;
 }
 
 function check(text: string): Promise<RanCommand> {
@@ -49,8 +49,8 @@ it('every line that starts a node has settings that are accepted', async () => {
   const helped = wordsOfServers((await runCommand(['server', '--help'], NOBODY)).out);
   expect(written.length).toBeGreaterThan(8);
   expect(helped.length).toBeGreaterThan(4);
-  expect(await refusalsOf([...written, ...helped])).toEqual([]);
-  expect(await refusalsOf([['server', '--grpc', '10.0.0.4:7600']])).toEqual([
+  expect(await rejectionsOf([...written, ...helped])).toEqual([]);
+  expect(await rejectionsOf([['server', '--grpc', '10.0.0.4:7600']])).toEqual([
     expect.stringContaining('--insecure'),
   ]);
 });

@@ -11,7 +11,7 @@ import {
   makeMove,
   makePlan,
   type Asked,
-} from '../../support/clients/cluster-answers.js';
+} from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
 const GONE: ControlFailure = { code: 'UNAVAILABLE', message: 'gone' };
@@ -100,14 +100,14 @@ describe('plan requests', () => {
   });
 
   it('passes on a rejection with exit code 3', async () => {
-    const refusal = { code: 'REFUSED', message: '2 nodes would be left for 3 replicas' };
+    const rejection = { code: 'REJECTED', message: '2 nodes would be left for 3 replicas' };
     const { code, out, err } = await runCommand(
       ['node', 'remove', '3', '--yes'],
-      new FakeCluster(() => refusal),
+      new FakeCluster(() => rejection),
     );
     expect([code, out]).toEqual([3, '']);
     expect(err).toMatch(
-      /^quorate: 2 nodes would be left for 3 replicas \(REFUSED\)\n {2}next: nothing was changed/,
+      /^quorate: 2 nodes would be left for 3 replicas \(REJECTED\)\n {2}next: nothing was changed/,
     );
   });
 });
@@ -131,9 +131,9 @@ describe('danger', () => {
       questions.push(question);
       return Promise.resolve(questions.length === 1 ? 'no' : 'Y');
     };
-    const refused = await runCommand(words, cluster, { ask });
-    expect([refused.code, refused.out]).toEqual([3, '']);
-    expect(refused.err).toMatch(/1 move[^]*not confirmed, so nothing was changed/);
+    const rejected = await runCommand(words, cluster, { ask });
+    expect([rejected.code, rejected.out]).toEqual([3, '']);
+    expect(rejected.err).toMatch(/1 move[^]*not confirmed, so nothing was changed/);
     expect(cluster.planRequests).toMatchObject([{ dryRun: true }]);
     expect((await runCommand(words, cluster, { ask })).code).toBe(0);
     expect(cluster.planRequests).toMatchObject([{ dryRun: true }, { dryRun: true }, { dryRun: false }]);

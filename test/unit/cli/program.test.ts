@@ -13,13 +13,13 @@ interface Ran extends RanCommand {
 
 async function run(
   words: string[],
-  answer: { failure?: ControlFailure; response?: unknown } = {},
+  reply: { failure?: ControlFailure; response?: unknown } = {},
 ): Promise<Ran> {
   const ran = { calls: [] as Ran['calls'], servers: [] as ServerRequest[] };
   const control: ControlClient = {
     call(address, method, request, deadlineMs, done) {
       ran.calls.push({ address, method, request, deadlineMs });
-      queueMicrotask(() => done(answer.failure ?? null, (answer.response ?? null) as never));
+      queueMicrotask(() => done(reply.failure ?? null, (reply.response ?? null) as never));
     },
   };
   const deps = {

@@ -25,9 +25,9 @@ function run(words: string, tookMs: number, more: Partial<Tty> = {}): Promise<Ra
   const control: ControlClient = {
     call(_address, method, request, _deadlineMs, done) {
       const { group } = request as { group: number };
-      const answers = { status: SHARDS, init: FOUNDED } as Partial<Record<typeof method, object>>;
-      const answer = answers[method] ?? { group, index: 7, differsFrom: 0, replicas: [] };
-      void sleep(method === 'status' ? 0 : tookMs).then(() => done(null, answer as never));
+      const replies = { status: SHARDS, init: FOUNDED } as Partial<Record<typeof method, object>>;
+      const reply = replies[method] ?? { group, index: 7, differsFrom: 0, replicas: [] };
+      void sleep(method === 'status' ? 0 : tookMs).then(() => done(null, reply as never));
     },
   };
   return runCommand(words.split(' '), control, { monoMs: () => nowMs, sleep, ...more });

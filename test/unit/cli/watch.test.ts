@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import { describeLoads, loadOf } from '../../../src/cli/commands/top.js';
 import { MetricsPage } from '../../../src/operations/metrics-page.js';
-import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-answers.js';
+import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
 /** A reader that closes after this many refreshes. */

@@ -58,7 +58,7 @@ describe('any-replica reads', () => {
   it("go to the leader when a replica can't meet the bound", async () => {
     const world = new ClientWorld();
     const client = await world.client();
-    for (const id of [2, 3]) world.cluster.node(id).refuse = () => ({ reason: 'TOO_STALE' });
+    for (const id of [2, 3]) world.cluster.node(id).reject = () => ({ reason: 'TOO_STALE' });
     const read = outcomeOf(client.get(KEY, { consistency: 'stale', maxStaleness: 100 }));
     await world.run(100);
     expect(read.state).toBe('ok');

@@ -59,7 +59,7 @@ describe('a multi-key call', () => {
     const ignore = (): void => undefined;
     const call = new BatchCall(
       { keys, callOf: (index) => deleteCall(keys[index] as string) },
-      { timeoutMs: 1000, isForAll: false, answeredAt: 0 },
+      { timeoutMs: 1000, isForAll: false, repliedAt: 0 },
       {
         ...{ clock: { monoMs: () => 0, wallMs: () => 0 }, timers: { after: () => ignore, soon: ignore } },
         ...{
@@ -203,7 +203,7 @@ describe('a multi-key call', () => {
     // Responses take a millisecond, so requests made in the same millisecond are in flight together.
     let asked = 0;
     let askedMax = 0;
-    world.cluster.node(1).refuse = () => {
+    world.cluster.node(1).reject = () => {
       askedMax = Math.max(askedMax, ++asked);
       return null;
     };
@@ -220,7 +220,7 @@ describe('a multi-key call', () => {
 describe('the error of a multi-key call', () => {
   it("takes only a few log lines, and has each item's result", async () => {
     const { world, client } = await oneShard();
-    world.cluster.node(1).refuse = ({ key }) => {
+    world.cluster.node(1).reject = ({ key }) => {
       if (key.endsWith('7')) return { reason: 'TOO_LARGE' };
       return key.endsWith('3') ? { reason: 'OUTCOME_UNKNOWN' } : null;
     };
@@ -231,8 +231,8 @@ describe('the error of a multi-key call', () => {
     expect(error.message).toBe(
       [
         '1000 of 5000 items failed',
-        '  500 OUTCOME_UNKNOWN ("key:3", "key:13", "key:23", …): refused: OUTCOME_UNKNOWN',
-        '  500 TOO_LARGE ("key:7", "key:17", "key:27", …): refused: TOO_LARGE',
+        '  500 OUTCOME_UNKNOWN ("key:3", "key:13", "key:23", …): rejected: OUTCOME_UNKNOWN',
+        '  500 TOO_LARGE ("key:7", "key:17", "key:27", …): rejected: TOO_LARGE',
       ].join('\n'),
     );
     expect(error.results).toHaveLength(5000);

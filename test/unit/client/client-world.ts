@@ -39,12 +39,12 @@ export interface SeenOperation {
   readonly maxStalenessMs: number;
   /** The session as SESSION/SEQUENCE, or empty if there is none. */
   readonly session: string;
-  readonly lowestUnanswered: number;
+  readonly lowestPending: number;
   readonly shard: number;
   readonly isResolve: boolean;
 }
 
-export interface Refusal {
+export interface Rejection {
   readonly reason: ErrorReason;
   readonly leaderNode?: number;
   readonly retryAfterMs?: number;
@@ -87,7 +87,7 @@ export class FakeNode {
   /** `write` reports that the stream is full. */
   isFull = false;
   mapVersion = 0;
-  refuse: (operation: SeenOperation) => Refusal | null = () => null;
+  reject: (operation: SeenOperation) => Rejection | null = () => null;
   hints: { shard: number; node: number; term: number }[] = [];
   readonly seen: SeenOperation[] = [];
   messages = 0;
@@ -126,7 +126,7 @@ export class FakeNode {
         consistency: reader.header.consistency,
         maxStalenessMs: reader.header.maxStalenessMs,
         session: reader.sequence === 0 ? '' : `${reader.header.session}/${reader.sequence}`,
-        lowestUnanswered: reader.lowestUnanswered,
+        lowestPending: reader.lowestPending,
         shard: reader.shard,
         isResolve: reader.isResolve,
       });
@@ -135,15 +135,15 @@ export class FakeNode {
     if (this.isSilent) return;
     const grants = reader.header.wantSession && this.cluster.grants;
     if (reader.header.wantSession && reader.count === 0) this.messages--;
-    const answer = (): void => this.answer(stream, operations, grants);
-    if (this.holds) this.held.push(answer);
-    else answer();
+    const reply = (): void => this.reply(stream, operations, grants);
+    if (this.holds) this.held.push(reply);
+    else reply();
   }
 
   /** Runs the held operations and stops holding new ones. */
   release(): void {
     this.holds = false;
-    for (const answer of this.held.splice(0)) answer();
+    for (const reply of this.held.splice(0)) reply();
   }
 
   breakStreams(): void {
@@ -163,16 +163,25 @@ export class FakeNode {
     for (const stream of this.streams) stream.tell((handler) => handler.onDrain());
   }
 
-  private answer(stream: FakeStream, operations: readonly SeenOperation[], grants: boolean): void {
+  private reply(stream: FakeStream, operations: readonly SeenOperation[], grants: boolean): void {
     const writer = new PipelineResponseWriter();
     writer.begin();
     for (const operation of operations) {
-      const refusal = this.refuse(operation);
-      if (refusal === null) this.cluster.applyOnce(writer, operation);
+      const rejection = this.reject(operation);
+      if (rejection === null) this.cluster.applyOnce(writer, operation);
       else {
-        const { number } = ERROR_REASONS[refusal.reason];
-        const { leaderNode = 0, retryAfterMs = 0 } = refusal;
-        writer.error(operation.id, number, `refused: ${refusal.reason}`, 1, leaderNode, '', 0, retryAfterMs);
+        const { number } = ERROR_REASONS[rejection.reason];
+        const { leaderNode = 0, retryAfterMs = 0 } = rejection;
+        writer.error(
+          operation.id,
+          number,
+          `rejected: ${rejection.reason}`,
+          1,
+          leaderNode,
+          '',
+          0,
+          retryAfterMs,
+        );
       }
     }
     for (const { shard, node, term } of this.hints) writer.hint(shard, node, term);
@@ -190,14 +199,14 @@ export class FakeCluster {
   private version = 0;
   /** Additional node addresses that aren't in the map. */
   readonly outsideAddresses = new Map<string, FakeNode>();
-  /** Whether a connection to an address in the map succeeds, is refused, or hangs. */
-  advertised: 'reachable' | 'refused' | 'lost' = 'reachable';
+  /** Whether a connection to an address in the map succeeds, is rejected, or hangs. */
+  advertised: 'reachable' | 'rejected' | 'lost' = 'reachable';
   /** Whether sessions are granted. */
   grants = true;
   lifetimeMs = 600_000;
   granted = 0;
   /** Functions that replay earlier responses, by session and sequence number. */
-  private readonly answered = new Map<string, (writer: PipelineResponseWriter, id: number) => void>();
+  private readonly replied = new Map<string, (writer: PipelineResponseWriter, id: number) => void>();
 
   constructor(
     readonly world: LoopWorld,
@@ -250,14 +259,14 @@ export class FakeCluster {
 
   /** Like a shard, replays the response to an operation that is retried in its session. */
   applyOnce(writer: PipelineResponseWriter, operation: SeenOperation): void {
-    const known = this.answered.get(operation.session);
+    const known = this.replied.get(operation.session);
     if (known !== undefined) return known(writer, operation.id);
     if (operation.isResolve)
       return writer.error(operation.id, ERROR_REASONS.NOT_APPLIED.number, '', 1, 0, '', 0, 0);
     const { result } = writer;
     if (operation.session !== '') {
       writer.result = (_id, ...rest): void => {
-        this.answered.set(operation.session, (later, id) => later.result(id, ...rest));
+        this.replied.set(operation.session, (later, id) => later.result(id, ...rest));
         result.call(writer, operation.id, ...rest);
       };
     }

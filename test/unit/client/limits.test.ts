@@ -131,12 +131,12 @@ describe('limits', () => {
 
   it('are the same after a hundred thousand calls', async () => {
     const { world, client } = await oneShard();
-    let answered = 0;
+    let replied = 0;
     for (let round = 0; round < 20; round++) {
-      for (let i = 0; i < 5000; i++) void client.get(`k${i}`).then(() => answered++);
+      for (let i = 0; i < 5000; i++) void client.get(`k${i}`).then(() => replied++);
       await world.run(20);
     }
-    expect([answered, client.pendingCount]).toEqual([100_000, 0]);
+    expect([replied, client.pendingCount]).toEqual([100_000, 0]);
   });
 });
 

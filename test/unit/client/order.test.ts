@@ -17,12 +17,12 @@ describe('order', () => {
   it('later operations on a shard wait behind a rejected one', async () => {
     const world = await oneShard();
     const client = await world.client();
-    let refused = 0;
-    world.cluster.node(1).refuse = ({ value }) =>
-      value === '1' && refused++ < 2 ? { reason: 'OVERLOADED' } : null;
+    let rejected = 0;
+    world.cluster.node(1).reject = ({ value }) =>
+      value === '1' && rejected++ < 2 ? { reason: 'OVERLOADED' } : null;
     const first = outcomeOf(client.set('k', '1'));
     await world.run(5);
-    expect(refused).toBe(1);
+    expect(rejected).toBe(1);
     const second = outcomeOf(client.set('k', '2'));
     await world.run(1000);
     expect([first.state, second.state]).toEqual(['ok', 'ok']);
@@ -32,9 +32,9 @@ describe('order', () => {
   it('a rejected write is not retried after a later write to its key was answered', async () => {
     const world = await oneShard();
     const client = await world.client();
-    let refused = 0;
-    world.cluster.node(1).refuse = ({ value }) =>
-      value === '1' && refused++ === 0 ? { reason: 'OVERLOADED' } : null;
+    let rejected = 0;
+    world.cluster.node(1).reject = ({ value }) =>
+      value === '1' && rejected++ === 0 ? { reason: 'OVERLOADED' } : null;
     const first = outcomeOf(client.set('k', '1'));
     const other = outcomeOf(client.set('other', '1'));
     const second = outcomeOf(client.set('k', '2'));
@@ -46,9 +46,9 @@ describe('order', () => {
   it('a rejected write is not retried after a transaction that has it as its second key', async () => {
     const world = await oneShard();
     const client = await world.client();
-    let refused = 0;
-    world.cluster.node(1).refuse = ({ key }) =>
-      key === 'b' && refused++ === 0 ? { reason: 'OVERLOADED' } : null;
+    let rejected = 0;
+    world.cluster.node(1).reject = ({ key }) =>
+      key === 'b' && rejected++ === 0 ? { reason: 'OVERLOADED' } : null;
     const first = outcomeOf(client.set('b', '1'));
     outcomeOf(client.transaction((tx) => ['a', 'b'].forEach((key) => tx.set(key, '2'))));
     for (let i = 0; i < 10; i++) await Promise.resolve();
@@ -60,8 +60,8 @@ describe('order', () => {
     const world = await oneShard();
     const client = await world.client();
     const node = world.cluster.node(1);
-    let refused = 0;
-    node.refuse = ({ key }) => (key === 'a' && refused++ === 0 ? { reason: 'OVERLOADED' } : null);
+    let rejected = 0;
+    node.reject = ({ key }) => (key === 'a' && rejected++ === 0 ? { reason: 'OVERLOADED' } : null);
     node.holds = true;
     outcomeOf(client.set('held', '1'));
     await world.run(5);
@@ -70,7 +70,7 @@ describe('order', () => {
     await world.run(5);
     const second = outcomeOf(client.set('b', '2'));
     await world.run(200);
-    expect([first.state, second.state, refused]).toEqual(['pending', 'pending', 1]);
+    expect([first.state, second.state, rejected]).toEqual(['pending', 'pending', 1]);
     node.release();
     await world.run(20);
     expect([first.state, second.state]).toEqual(['ok', 'ok']);
@@ -80,9 +80,9 @@ describe('order', () => {
   it('a rejected write to another key is retried', async () => {
     const world = await oneShard();
     const client = await world.client();
-    let refused = 0;
-    world.cluster.node(1).refuse = ({ key }) =>
-      key === 'a' && refused++ === 0 ? { reason: 'OVERLOADED' } : null;
+    let rejected = 0;
+    world.cluster.node(1).reject = ({ key }) =>
+      key === 'a' && rejected++ === 0 ? { reason: 'OVERLOADED' } : null;
     const first = outcomeOf(client.set('a', '1'));
     const second = outcomeOf(client.set('b', '2'));
     await world.run(1000);
@@ -121,7 +121,7 @@ describe('order', () => {
           'OUTCOME_UNKNOWN',
         ];
         for (const node of world.cluster.nodes) {
-          node.refuse = () =>
+          node.reject = () =>
             prng.chance(0.2) ? { reason: prng.pick(reasons), leaderNode: prng.below(4) } : null;
         }
         const writes: Outcome<Written>[][] = [[], [], []];

@@ -16,7 +16,7 @@ function seenOfAll(world: ClientWorld): number {
 }
 
 /** Rejects the first `times` operations with `reason`. */
-function refuseFirst(times: number, reason: ErrorReason, leaderNode = 0) {
+function rejectFirst(times: number, reason: ErrorReason, leaderNode = 0) {
   let left = times;
   return () => (left-- > 0 ? { reason, leaderNode } : null);
 }
@@ -26,9 +26,9 @@ describe('definite rejections', () => {
     'E69 %s is retried until it is accepted, and is applied once',
     async (reason) => {
       const { world, client } = await oneShard();
-      world.cluster.node(1).refuse = refuseFirst(3, reason);
-      world.cluster.node(2).refuse = world.cluster.node(1).refuse;
-      world.cluster.node(3).refuse = world.cluster.node(1).refuse;
+      world.cluster.node(1).reject = rejectFirst(3, reason);
+      world.cluster.node(2).reject = world.cluster.node(1).reject;
+      world.cluster.node(3).reject = world.cluster.node(1).reject;
       const outcome = outcomeOf(client.increment('n', 5));
       await world.run(3000);
       expect([outcome.state, outcome.value]).toEqual(['ok', 5]);
@@ -39,7 +39,7 @@ describe('definite rejections', () => {
 
   it('follows a redirect immediately', async () => {
     const { world, client } = await oneShard();
-    world.cluster.node(1).refuse = () => ({ reason: 'NOT_LEADER', leaderNode: 2 });
+    world.cluster.node(1).reject = () => ({ reason: 'NOT_LEADER', leaderNode: 2 });
     const outcome = outcomeOf(client.set('k', 'v'));
     await world.run(8);
     expect(outcome.state).toBe('ok');
@@ -51,9 +51,9 @@ describe('definite rejections', () => {
 
   it('waits as long as the server asks', async () => {
     const { world, client } = await oneShard();
-    let refused = 0;
-    world.cluster.node(1).refuse = () =>
-      refused++ === 0 ? { reason: 'OVERLOADED', retryAfterMs: 700 } : null;
+    let rejected = 0;
+    world.cluster.node(1).reject = () =>
+      rejected++ === 0 ? { reason: 'OVERLOADED', retryAfterMs: 700 } : null;
     const outcome = outcomeOf(client.set('k', 'v'));
     await world.run(690);
     expect([outcome.state, world.cluster.node(1).seen.length]).toEqual(['pending', 1]);
@@ -63,7 +63,7 @@ describe('definite rejections', () => {
 
   it('backs off between attempts', async () => {
     const { world, client } = await oneShard();
-    world.cluster.node(1).refuse = () => ({ reason: 'OVERLOADED' });
+    world.cluster.node(1).reject = () => ({ reason: 'OVERLOADED' });
     outcomeOf(client.set('k', 'v'));
     await world.run(500);
     const early = seenOfAll(world);
@@ -76,7 +76,7 @@ describe('definite rejections', () => {
 
   it('fails at the deadline with a DEADLINE_EXCEEDED that names the last rejection', async () => {
     const { world, client } = await oneShard();
-    world.cluster.node(1).refuse = () => ({ reason: 'DISK_FULL' });
+    world.cluster.node(1).reject = () => ({ reason: 'DISK_FULL' });
     const outcome = outcomeOf(client.set('k', 'v', { deadline: '1s' }));
     await world.run(1010);
     expect(outcome.code).toBe('DEADLINE_EXCEEDED');
@@ -90,7 +90,7 @@ describe('definite rejections', () => {
     '%s is reported immediately',
     async (reason) => {
       const { world, client } = await oneShard();
-      world.cluster.node(1).refuse = () => ({ reason });
+      world.cluster.node(1).reject = () => ({ reason });
       const outcome = outcomeOf(client.increment('k'));
       await world.run(10);
       expect(outcome.code).toBe(reason);
@@ -105,7 +105,7 @@ describe('unknown outcomes', () => {
     'E69 a write that was answered with %s is not sent again',
     async (reason) => {
       const { world, client } = await oneShard();
-      world.cluster.node(1).refuse = () => ({ reason });
+      world.cluster.node(1).reject = () => ({ reason });
       const outcomes = [
         outcomeOf(client.increment('n')),
         outcomeOf(client.compareAndSet('c', 0, 'v')),

@@ -181,7 +181,7 @@ describe('when the advertised addresses are unreachable', () => {
   const ENDPOINT = 'localhost:7600';
 
   it.each([
-    ['refused', 20],
+    ['rejected', 20],
     ['lost', 150],
   ] as const)('E161 the endpoint that was given serves every shard (%s)', async (advertised, withinMs) => {
     const world = new ClientWorld();
@@ -208,7 +208,7 @@ describe('when the advertised addresses are unreachable', () => {
   it('E161 operations of a key keep their order when the leader can be reached again', async () => {
     const world = new ClientWorld();
     world.cluster.outsideAddresses.set(ENDPOINT, world.cluster.node(1));
-    world.cluster.advertised = 'refused';
+    world.cluster.advertised = 'rejected';
     const client = await world.client({ endpoints: [ENDPOINT] });
     const key = keyOf(2);
     const outcomes = [];

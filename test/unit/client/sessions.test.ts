@@ -44,7 +44,7 @@ describe('a write in a session', () => {
   it('E69 is retried with backoff while the server reports an unknown outcome', async () => {
     const { world, client } = await oneShard();
     let times = 0;
-    world.cluster.node(1).refuse = () => (times++ < 4 ? { reason: 'OUTCOME_UNKNOWN' } : null);
+    world.cluster.node(1).reject = () => (times++ < 4 ? { reason: 'OUTCOME_UNKNOWN' } : null);
     const outcome = outcomeOf(client.compareAndSet('c', 0, 'v'));
     await world.run(3000);
     expect(outcome.value).toEqual({ applied: true, version: 1 });
@@ -66,7 +66,7 @@ describe('a write in a session', () => {
   it('E69 is OUTCOME_UNKNOWN if its deadline passes while it is in doubt, despite later rejections', async () => {
     const { world, client } = await oneShard();
     let times = 0;
-    world.cluster.node(1).refuse = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : 'DISK_FULL' });
+    world.cluster.node(1).reject = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : 'DISK_FULL' });
     const outcome = outcomeOf(client.increment('n', 1, { deadline: '1s' }));
     await world.run(1100);
     expect(outcome.code).toBe('OUTCOME_UNKNOWN');
@@ -85,7 +85,7 @@ describe('a write in a session', () => {
     async (reason, told) => {
       const { world, client } = await oneShard();
       let times = 0;
-      world.cluster.node(1).refuse = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : reason });
+      world.cluster.node(1).reject = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : reason });
       const outcome = outcomeOf(client.increment('n'));
       await world.run(3000);
       expect(outcome.code).toBe(told);
@@ -100,7 +100,7 @@ describe('a write in a session', () => {
       await world.run(50);
     }
     const { seen } = world.cluster.node(1);
-    expect(seen.map(({ session, lowestUnanswered }) => [session, lowestUnanswered])).toEqual([
+    expect(seen.map(({ session, lowestPending }) => [session, lowestPending])).toEqual([
       ['1/1', 1],
       ['1/2', 1],
       ['1/3', 3],
@@ -132,7 +132,7 @@ describe('a write in a session', () => {
     const { world, client } = await oneShard();
     outcomeOf(client.set('warm', 'up'));
     await world.run(10);
-    world.cluster.node(1).refuse = ({ value }) =>
+    world.cluster.node(1).reject = ({ value }) =>
       value === '1' ? { reason: 'OVERLOADED' } : value === '2' ? { reason: 'OUTCOME_UNKNOWN' } : null;
     const outcomes = [
       outcomeOf(client.set('n', '1')),
@@ -140,7 +140,7 @@ describe('a write in a session', () => {
       outcomeOf(client.set('n', '2')),
     ];
     await world.run(5);
-    world.cluster.node(1).refuse = () => null;
+    world.cluster.node(1).reject = () => null;
     await world.run(2000);
     expect(outcomes.map(({ state, code }) => code ?? state)).toEqual(['OVERLOADED', 'ok', 'ok']);
     expect(world.cluster.applied.map(({ value }) => value)).toEqual(['up', '1', '2']);
@@ -148,7 +148,7 @@ describe('a write in a session', () => {
 
   it('is reported as sent if it is canceled while in doubt', async () => {
     const { world, client } = await oneShard();
-    world.cluster.node(1).refuse = () => ({ reason: 'OUTCOME_UNKNOWN' });
+    world.cluster.node(1).reject = () => ({ reason: 'OUTCOME_UNKNOWN' });
     const abort = new AbortController();
     const outcome = outcomeOf(client.increment('n', 1, { signal: abort.signal }));
     await world.run(30);
@@ -184,7 +184,7 @@ describe('the session', () => {
 
   it('E109 is silently skipped if it expired before the first attempt', async () => {
     const { world, client } = await oneShard();
-    world.cluster.node(1).refuse = ({ session }) => (session === '' ? null : { reason: 'SESSION_EXPIRED' });
+    world.cluster.node(1).reject = ({ session }) => (session === '' ? null : { reason: 'SESSION_EXPIRED' });
     const outcome = outcomeOf(client.increment('n'));
     await world.run(500);
     expect(outcome.value).toBe(1);
@@ -197,7 +197,7 @@ describe('the session', () => {
       const { world, client } = await oneShard();
       outcomeOf(client.set('warm', 'up'));
       await world.run(50);
-      world.cluster.node(1).refuse = ({ value }) => (value === '1' ? { reason } : null);
+      world.cluster.node(1).reject = ({ value }) => (value === '1' ? { reason } : null);
       const outcomes = [outcomeOf(client.set('k', '1')), outcomeOf(client.set('k', '2'))];
       await world.run(500);
       expect(outcomes.map(({ state, code }) => code ?? state)).toEqual(['UNAVAILABLE', 'ok']);
@@ -209,7 +209,7 @@ describe('the session', () => {
     const world = new ClientWorld();
     world.cluster.map = world.cluster.mapOf(1, 1, [1, 2]);
     const client = await world.client({ sessions: true });
-    world.cluster.node(1).refuse = ({ session }) => (session === '' ? null : { reason: 'SESSIONS_FULL' });
+    world.cluster.node(1).reject = ({ session }) => (session === '' ? null : { reason: 'SESSIONS_FULL' });
     const writeToBoth = async (): Promise<void> => {
       const outcomes = ['b', 'a'].map((key) => outcomeOf(client.increment(key)));
       await world.run(500);
@@ -217,7 +217,7 @@ describe('the session', () => {
     };
     await writeToBoth();
     await writeToBoth();
-    world.cluster.node(1).refuse = () => null;
+    world.cluster.node(1).reject = () => null;
     await world.run(5000);
     await writeToBoth();
     const inSession = (node: number) => world.cluster.node(node).seen.map(({ session }) => session !== '');
@@ -266,7 +266,7 @@ describe('the session', () => {
       const { world, client } = await oneShard();
       const { cluster } = world;
       let times = 0;
-      cluster.node(1).refuse = (operation) => {
+      cluster.node(1).reject = (operation) => {
         if (operation.isResolve) return null;
         if (times++ > 0) return { reason: 'STALE_MAP' };
         if (isApplied) cluster.applyOnce(new PipelineResponseWriter(), operation);

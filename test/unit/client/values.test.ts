@@ -231,7 +231,7 @@ describe('results', () => {
 
   it('of multi-key calls are kept when some items fail', async () => {
     const { world, client } = await oneShard();
-    world.cluster.node(1).refuse = ({ key }) =>
+    world.cluster.node(1).reject = ({ key }) =>
       key === 'bad' ? { reason: 'TOO_LARGE' } : key === 'lost' ? { reason: 'OUTCOME_UNKNOWN' } : null;
     const error: unknown = await after(
       world,

@@ -33,7 +33,7 @@ const HEADER: RequestHeader = {
   deadlineMs: 5000,
   session: 2 ** 40,
   sequence: 3,
-  lowestUnanswered: 2,
+  lowestPending: 2,
   consistency: 1,
   mapVersion: 12,
   traceParent: '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01',

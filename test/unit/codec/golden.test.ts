@@ -70,7 +70,7 @@ const MEMORY: MemoryReport = {
       budgetBytes: 2 ** 34,
       budgetItems: 8,
       queueBytes: 5,
-      strayBytes: 6,
+      orphanedBytes: 6,
       evictableBytes: 4,
       isUnderPressure: true,
     },
@@ -143,8 +143,8 @@ function encodeAll(): Record<string, string> {
     map: hex(encodeMap(w, 3, Uint8Array.of(1, 2))),
     hello: hex(encodeHello(w, guard.hello('bulk', 2))),
     welcome: hex(encodeWelcome(w, guard.welcome({ kind: 'accepted', isNewStart: true }))),
-    welcomeRefused: hex(
-      encodeWelcome(w, guard.welcome({ kind: 'refused', reason: 'UNAVAILABLE', text: 'not now' })),
+    welcomeRejected: hex(
+      encodeWelcome(w, guard.welcome({ kind: 'rejected', reason: 'UNAVAILABLE', text: 'not now' })),
     ),
     memory: hex(encodeMemoryReport(w, MEMORY)),
     touches: hex(encodeAccessStats(w, 3, Uint32Array.of(1, 2 ** 32 - 1))),
@@ -183,9 +183,9 @@ describe('version 1 on the wire', () => {
     expect(heard).toEqual(QUIET_MESSAGES);
     BULK_FRAMES.forEach((frame, i) => expect(decodeBulkFrame(fromGolden(`bulk${i}`))).toEqual(frame));
     expect(decodeHello(fromGolden('hello'))).toMatchObject({ channel: 'bulk', wanted: 2 });
-    expect(decodeWelcome(fromGolden('welcome'))).toMatchObject({ refused: null, version: 2 });
-    expect(decodeWelcome(fromGolden('welcomeRefused'))).toMatchObject({
-      refused: 'UNAVAILABLE',
+    expect(decodeWelcome(fromGolden('welcome'))).toMatchObject({ rejected: null, version: 2 });
+    expect(decodeWelcome(fromGolden('welcomeRejected'))).toMatchObject({
+      rejected: 'UNAVAILABLE',
       text: 'not now',
       versions: { min: 1, max: 2 },
     });

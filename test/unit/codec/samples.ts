@@ -61,8 +61,8 @@ export const MESSAGES: readonly Message[] = [
 export const READ_MESSAGES: readonly Message[] = [
   { ...envelope, type: 'read_round_response', round: 2 ** 33, promised: true },
   { ...envelope, type: 'read_request', context: 2 ** 51 },
-  { ...envelope, type: 'read_answer', context: 2 ** 51, index: 17, ok: true },
-  { ...envelope, type: 'read_answer', context: 2 ** 51, index: 0, ok: false },
+  { ...envelope, type: 'read_reply', context: 2 ** 51, index: 17, ok: true },
+  { ...envelope, type: 'read_reply', context: 2 ** 51, index: 0, ok: false },
 ];
 
 /** The fields added for quiescence: a frame's leadership endings, and heartbeat flags. */

@@ -2,29 +2,29 @@
 import { expect, it } from 'vitest';
 
 import { ByteWriter, NO_SLOTS } from '../../../src/base/index.js';
-import { HandOverDriver } from '../../../src/coordinator/hand-overs/hand-over-driver.js';
+import { SlotMigrationDriver } from '../../../src/coordinator/slot-migrations/slot-migration-driver.js';
 import type { CoordinatorPorts } from '../../../src/coordinator/index.js';
 import { createKv, encodeSetOwnership, ENTRY_VERSION } from '../../../src/kv/index.js';
 import {
   applyMetaCommand,
   encodeAdoptShards,
-  encodeBeginHandOver,
-  encodeHandOverStep,
+  encodeBeginSlotMigration,
+  encodeSlotMigrationStep,
   encodeMetaRecovered,
   encodePlanAction,
   isOwnershipUnconfirmed,
-  openHandOver,
+  openSlotMigration,
   ownershipOf,
   VERSION_GAP,
-  type HandOverPlan,
-  type HandOverStep,
+  type SlotMigrationPlan,
+  type SlotMigrationStep,
   type MetaState,
 } from '../../../src/meta/index.js';
 import { makeState } from '../../support/loop/meta.js';
 
 const apply = (state: MetaState, command: Uint8Array): MetaState => applyMetaCommand(state, command).state;
-const step = (state: MetaState, name: HandOverStep): MetaState =>
-  apply(state, encodeHandOverStep(openHandOver(state) as HandOverPlan, name));
+const step = (state: MetaState, name: SlotMigrationStep): MetaState =>
+  apply(state, encodeSlotMigrationStep(openSlotMigration(state) as SlotMigrationPlan, name));
 const recovered = (state: MetaState): MetaState =>
   apply(state, encodeMetaRecovered(state, { ...state.metaGroup, configurationVersion: VERSION_GAP }));
 const slotsOf = ({ shards }: MetaState): number[][] =>
@@ -33,7 +33,7 @@ const slotsOf = ({ shards }: MetaState): number[][] =>
 const founded = makeState(3, 2);
 const slots = { firstSlot: 8192, lastSlot: 16_383 };
 const copying = step(
-  apply(founded, encodeBeginHandOver({ kind: 'merge', note: '', source: 2, target: 1, slots })),
+  apply(founded, encodeBeginSlotMigration({ kind: 'merge', note: '', source: 2, target: 1, slots })),
   'start',
 );
 const committed = step(copying, 'commit');
@@ -61,13 +61,13 @@ function poll(state: MetaState, applied: readonly (MetaState | null)[]): MetaSta
   };
   const propose: CoordinatorPorts['propose'] = (command) => void (state = apply(state, command));
   const ports = { askShard, propose, isAlive: () => true, after: () => undefined };
-  new HandOverDriver(ports as unknown as CoordinatorPorts).poll(state, 0);
+  new SlotMigrationDriver(ports as unknown as CoordinatorPorts).poll(state, 0);
   return state;
 }
 
 it('a commit that only a shard knows of is repeated, and cannot be aborted', () => {
   const stale = recovered(copying);
-  expect(applyMetaCommand(stale, encodePlanAction(1, 'abort')).refusal).toMatch(
+  expect(applyMetaCommand(stale, encodePlanAction(1, 'abort')).rejection).toMatch(
     /may have already handed over/,
   );
   const repeated = poll(stale, [null, committed]);
@@ -84,8 +84,11 @@ it('nothing changes while a shard does not answer, or has keys that no plan expl
 it('an older map supplies a lost commit, but only until the shards have confirmed the recovered one', () => {
   const stale = recovered(founded);
   const adopted = apply(stale, encodeAdoptShards(committed));
-  expect([slotsOf(adopted), openHandOver(adopted)]).toEqual([slotsOf(committed), openHandOver(committed)]);
-  // Scan cursors use this counter to detect a hand-over.
+  expect([slotsOf(adopted), openSlotMigration(adopted)]).toEqual([
+    slotsOf(committed),
+    openSlotMigration(committed),
+  ]);
+  // Scan cursors use this counter to detect a slot migration.
   expect(adopted.routingChanges).toBe(1);
 
   // Both shards are in an attempt that the map doesn't know about. New epochs end that attempt.

@@ -211,12 +211,12 @@ describe('memory shares', () => {
   });
 });
 
-describe('shares during a hand-over', () => {
+describe('shares during a slot migration', () => {
   const LIMIT = 64 * MIB * USABLE;
 
   /** Shard 1 hands keys to shard 2 on the same three nodes. A cache fills whatever budget it has. */
-  class HandOver extends Cluster {
-    strays = 0;
+  class SlotMigration extends Cluster {
+    orphans = 0;
     declare copy: Copy;
 
     constructor(
@@ -236,13 +236,13 @@ describe('shares during a hand-over', () => {
       for (let round = 0; round < 20; round++) {
         this.divide();
         for (const { id, firstSlot, lastSlot } of this.shards) {
-          const strayBytes = id === 2 ? this.strays : 0;
+          const orphanedBytes = id === 2 ? this.orphans : 0;
           const isCache = this.own === 'cache' && firstSlot <= lastSlot;
-          const own = isCache ? this.share(id) - strayBytes : Number(this.own[id - 1]) || 0;
-          this.use(id, own + strayBytes);
+          const own = isCache ? this.share(id) - orphanedBytes : Number(this.own[id - 1]) || 0;
+          this.use(id, own + orphanedBytes);
           const use = this.uses.get(id) as ShardUse;
-          expect(use.charge).toBe(own + strayBytes);
-          this.uses.set(id, { ...use, strayBytes, evictableBytes: isCache ? own : 0 });
+          expect(use.charge).toBe(own + orphanedBytes);
+          this.uses.set(id, { ...use, orphanedBytes, evictableBytes: isCache ? own : 0 });
         }
         const { bytesMax = 0 } = this.limits.get(1) ?? {};
         if (bytesMax > 0) expect(this.committed(1)).toBeLessThanOrEqual(bytesMax * USABLE + 1);
@@ -251,7 +251,7 @@ describe('shares during a hand-over', () => {
   }
 
   it('give a single shard all memory, and a new one only what the old one has given up', () => {
-    const cluster = new HandOver('split', [34 * MIB]);
+    const cluster = new SlotMigration('split', [34 * MIB]);
     expect(cluster.share(1)).toBe(LIMIT);
     expect(whyCopyDoesNotFit(cluster)).toBeNull();
     cluster.divide();
@@ -264,13 +264,13 @@ describe('shares during a hand-over', () => {
   });
 
   it('make a full cache evict for the copy, and no more than that', () => {
-    const split = new HandOver('split', 'cache');
+    const split = new SlotMigration('split', 'cache');
     expect(whyCopyDoesNotFit(split)).toBeNull();
     split.settle();
     expect(isCopyGranted(split)).toBe(true);
     expect(split.share(1) / LIMIT).toBeCloseTo(2 / 3, 1);
 
-    const merge = new HandOver('merge', 'cache');
+    const merge = new SlotMigration('merge', 'cache');
     merge.settle();
     expect(isCopyGranted(merge)).toBe(true);
     expect(merge.share(1) / LIMIT).toBeGreaterThan(0.2);
@@ -278,7 +278,7 @@ describe('shares during a hand-over', () => {
   });
 
   it('reject a copy that would make a cache evict more than allowed', () => {
-    const split = new HandOver('split', 'cache');
+    const split = new SlotMigration('split', 'cache');
     const withRatio = (ratio: number): string | null =>
       whyCopyDoesNotFit(Object.assign(split, { copy: { ...split.copy, ratio, evictedRatioMax: 0.1 } }));
     expect(withRatio(0.5)).toMatch(
@@ -288,7 +288,7 @@ describe('shares during a hand-over', () => {
   });
 
   it('let a cache grow during the copy, as long as both fit', () => {
-    const cluster = new HandOver('split', 'cache');
+    const cluster = new SlotMigration('split', 'cache');
     const first = { ...(cluster.uses.get(1) as ShardUse), charge: MIB, evictableBytes: MIB };
     cluster.copy = { ...cluster.copy, firstUses: new Map([[1, first]]) };
     cluster.settle();
@@ -317,23 +317,25 @@ describe('shares during a hand-over', () => {
   });
 
   it('follow a copy that is larger than expected', () => {
-    const cluster = new HandOver('split', [24 * MIB]);
+    const cluster = new SlotMigration('split', [24 * MIB]);
     cluster.copy = { ...cluster.copy, ratio: 0.01 };
-    for (cluster.settle(); cluster.strays < 24 * MIB; cluster.settle())
-      cluster.strays = Math.min(24 * MIB, Math.floor(cluster.share(2) * (31 / 32)));
+    for (cluster.settle(); cluster.orphans < 24 * MIB; cluster.settle())
+      cluster.orphans = Math.min(24 * MIB, Math.floor(cluster.share(2) * (31 / 32)));
     expect(whyCopyDoesNotFit(cluster)).toBeNull();
   });
 
   it('reject a copy that would take memory from keys that cannot be evicted', () => {
-    expect(whyCopyDoesNotFit(new HandOver('split', [40 * MIB]))).toBe(
+    expect(whyCopyDoesNotFit(new SlotMigration('split', [40 * MIB]))).toBe(
       'node 1 needs about 20.0 MiB for a second copy of the moving keys, but has capacity for only 12.7 MiB; ' +
         'raise memory.max, move fewer slots, or put the target on other nodes',
     );
   });
 
   it('reject a merge that exceeds the shard size limit, even without memory.max', () => {
-    expect(whyCopyDoesNotFit(new HandOver('merge', [2048 * MIB, 1600 * MIB], 0))).toMatch(/at most 3.5 GiB/);
-    const fitting = new HandOver('merge', [2048 * MIB, 1024 * MIB], 0);
+    expect(whyCopyDoesNotFit(new SlotMigration('merge', [2048 * MIB, 1600 * MIB], 0))).toMatch(
+      /at most 3.5 GiB/,
+    );
+    const fitting = new SlotMigration('merge', [2048 * MIB, 1024 * MIB], 0);
     expect([whyCopyDoesNotFit(fitting), isCopyGranted(fitting)]).toEqual([null, true]);
   });
 

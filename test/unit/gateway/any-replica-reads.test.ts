@@ -33,7 +33,7 @@ test('E8 reads that any replica may serve stay on a node with a replica; other r
   w.node(2).replica(1).ok();
   w.run(10);
   expect(sink.lines).toEqual(['1: ok', '2: ok', '3: ok']);
-  expect(sink.unanswered.total).toBe(0);
+  expect(sink.pending.total).toBe(0);
 });
 
 test('reads go to the leader if no local replica can serve them', () => {
@@ -70,7 +70,7 @@ test('a read that the local replica can’t serve goes to the leader once, along
   here.submit(other, 1, setCommand('b', '1'));
   read(here, sink, 1, Consistency.follower);
   w.run(10);
-  here.replica(1).refuse('NOT_LEADER', 2);
+  here.replica(1).reject('NOT_LEADER', 2);
   w.run(10);
   const leader = w.node(2).replica(1);
   expect(leader.texts()).toEqual(['set b=1', 'get a']);
@@ -85,7 +85,7 @@ test('a read waits while no leader is known, and fails by its deadline', () => {
   here.replica(1).leaderNode = 0;
   here.hints.update(1, 2, 1, 0);
   read(here, sink, 1, Consistency.follower, 200);
-  here.replica(1).refuse('NOT_LEADER', 0);
+  here.replica(1).reject('NOT_LEADER', 0);
   w.run(150);
   w.lead(1, 2, 3);
   here.gateway.poll();
@@ -98,7 +98,7 @@ test('a read waits while no leader is known, and fails by its deadline', () => {
 test('TOO_STALE is returned to the caller, and so is a timeout at the local replica', () => {
   const { w, here, sink } = world();
   read(here, sink, 1, readFlags(Consistency.stale, 500));
-  here.replica(1).refuse('TOO_STALE', 0);
+  here.replica(1).reject('TOO_STALE', 0);
   read(here, sink, 2, readFlags(Consistency.stale, 500), 100);
   w.run(200);
   expect(sink.lines).toEqual(['1: TOO_STALE', '2: DEADLINE_EXCEEDED']);

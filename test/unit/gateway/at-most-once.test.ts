@@ -74,7 +74,7 @@ describe.each([
   it('a write that was rejected before the append is sent to the next leader, once', () => {
     const s = scene(leader);
     s.w.lead(1, 3, 2);
-    s.w.node(leader).replica(1).refuse('NOT_LEADER', 3);
+    s.w.node(leader).replica(1).reject('NOT_LEADER', 3);
     s.w.run(200);
     expect(s.handed()).toBe(2);
     s.w.node(3).replica(1).ok();
@@ -97,7 +97,7 @@ test('E69 a forwarded write that was rejected is retried without the node’s se
   const s = scene(2);
   expect(sessionOf(s.handedBytes())).not.toBeNull();
   s.w.lead(1, 1, 2);
-  s.w.node(2).replica(1).refuse('NOT_LEADER', 1);
+  s.w.node(2).replica(1).reject('NOT_LEADER', 1);
   s.w.run(200);
   expect(s.handed()).toBe(2);
   expect(sessionOf(s.handedBytes())).toBeNull();
@@ -146,7 +146,7 @@ describe('E69 E117 a forwarded write', () => {
     (_, lose) => {
       const s = scene(2);
       lose(s);
-      moved(s).refuse('OUT_OF_MEMORY');
+      moved(s).reject('OUT_OF_MEMORY');
       s.w.run(FOR_EVER_MS);
       expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
     },
@@ -197,7 +197,7 @@ describe('E69 E117 a forwarded write', () => {
 
   it('whose session has expired gets a new one, timestamped with the shard’s time', () => {
     const s = scene(2);
-    s.w.node(2).replica(1).answer(Tag.error, KvError.sessionExpired, 0, 0, 0, 0, 0, 1, 0, 0);
+    s.w.node(2).replica(1).reply(Tag.error, KvError.sessionExpired, 0, 0, 0, 0, 0, 1, 0, 0);
     s.w.run(200);
     expect(sessionOf(s.handedBytes())).toMatch(/\/65536\/1$/);
     s.w.node(2).replica(1).ok();
@@ -210,7 +210,7 @@ describe('E69 E117 a forwarded write', () => {
     const identity = sessionOf(s.handedBytes())?.replace(/\/1$/, '');
     const leader = s.w.node(2);
     s.w.lead(2, 2, 1);
-    leader.replica(1).answer(Tag.error, KvError.sessionsFull);
+    leader.replica(1).reply(Tag.error, KvError.sessionsFull);
     s.w.run(200);
     leader.replica(1).ok();
     const sessionOn = (shard: number, slot: number): unknown => {
@@ -229,7 +229,7 @@ describe('E69 E117 a forwarded write', () => {
   it('whose session expired before the retry has an unknown outcome', () => {
     const s = scene(2);
     s.w.peers.cut(1, 2);
-    moved(s).answer(Tag.error, KvError.sessionExpired);
+    moved(s).reply(Tag.error, KvError.sessionExpired);
     s.w.run(FOR_EVER_MS);
     expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
     expect(s.handed()).toBe(2);
@@ -238,7 +238,7 @@ describe('E69 E117 a forwarded write', () => {
   it('reports which replies its connection still needs, so that no others are kept', () => {
     const s = scene(2);
     const lowest = (): number =>
-      new SessionFieldsSlot().read(new ByteReader(s.handedBytes(), 4)).lowestUnanswered;
+      new SessionFieldsSlot().read(new ByteReader(s.handedBytes(), 4)).lowestPending;
     expect(lowest()).toBe(1);
     s.w.node(1).submit(new RecordingSink(), 2, WRITE, 5000);
     s.w.run(10);

@@ -10,14 +10,14 @@ function set(key: string, value: number | string): Uint8Array {
 }
 
 /** The decoded replies and hints that node `from` sent. */
-function answersOf(w: GatewayWorld, from: number): { id: number; text: string; hint: number }[] {
-  const answers: { id: number; text: string; hint: number }[] = [];
+function repliesOf(w: GatewayWorld, from: number): { id: number; text: string; hint: number }[] {
+  const replies: { id: number; text: string; hint: number }[] = [];
   const visitor: ForwardVisitor = {
     onRequests: () => undefined,
     onRequest: () => undefined,
     onResponses: () => undefined,
     onResponse: (id, bytes, start, end) => {
-      answers.push({ id, text: describeResult(bytes, start, end), hint: bytes[end - 1] as number });
+      replies.push({ id, text: describeResult(bytes, start, end), hint: bytes[end - 1] as number });
     },
     onGossip: () => undefined,
     onGossipGroup: () => undefined,
@@ -34,7 +34,7 @@ function answersOf(w: GatewayWorld, from: number): { id: number; text: string; h
     onMap: () => undefined,
   };
   for (const frame of w.peers.frames) if (frame.from === from) decodeForwardFrame(frame.bytes, visitor);
-  return answers;
+  return replies;
 }
 
 function requestTo(
@@ -123,7 +123,7 @@ test('E71 a command rejected in the middle of a pipeline is retried, and the oth
   const leader = w.node(2).replica(1);
   leader.ok();
   leader.ok();
-  leader.refuse('NOT_LEADER', 0);
+  leader.reject('NOT_LEADER', 0);
   w.run(100);
   expect(leader.texts()).toEqual(['set a=2']);
   leader.ok();
@@ -135,10 +135,10 @@ test('E70 a forwarded command for a shard that is led elsewhere is rejected with
   const w = new GatewayWorld(3);
   w.lead(1, 3, 1);
   requestTo(w, 2, 1, 1, 1000, set('a', 1));
-  expect(answersOf(w, 2)).toEqual([{ id: 5, text: 'NOT_LEADER', hint: 3 }]);
+  expect(repliesOf(w, 2)).toEqual([{ id: 5, text: 'NOT_LEADER', hint: 3 }]);
   w.node(2).replicas.delete(1);
   requestTo(w, 2, 1, 1, 1000, set('a', 1));
-  expect(answersOf(w, 2)[1]).toEqual({ id: 5, text: 'SHARD_NOT_LOCAL', hint: 3 });
+  expect(repliesOf(w, 2)[1]).toEqual({ id: 5, text: 'SHARD_NOT_LOCAL', hint: 3 });
   expect(w.peers.frames.filter((frame) => frame.from === 2 && frame.to !== 1)).toEqual([]);
   expect(w.node(3).replica(1).handed).toEqual([]);
 });
@@ -170,7 +170,7 @@ test('E70 a request that has too many hops, has expired or isn’t a command is 
   requestTo(w, 2, 1, 4, 1000, set('a', 1));
   requestTo(w, 2, 1, 1, 0, set('a', 1));
   requestTo(w, 2, 1, 1, 1000, new Uint8Array([64, 0, 0]));
-  expect(answersOf(w, 2).map((answer) => answer.text)).toEqual([
+  expect(repliesOf(w, 2).map((reply) => reply.text)).toEqual([
     'TOO_MANY_HOPS',
     'DEADLINE_EXCEEDED',
     'INVALID_ARGUMENT',
@@ -182,7 +182,7 @@ test('E70 a request that has too many hops, has expired or isn’t a command is 
 test('a node with a nearly full disk rejects forwarded writes, but not reads', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
-  w.node(2).refusal = 'DISK_FULL';
+  w.node(2).rejection = 'DISK_FULL';
   const sink = new RecordingSink();
   w.node(1).submit(sink, 1, getCommand('a'));
   w.node(1).submit(sink, 2, set('a', 1));
@@ -343,7 +343,7 @@ test('a stopped forward server rejects new commands, and still returns its repli
   w.lead(1, 2, 1);
   w.node(2).server.stop();
   requestTo(w, 2, 1, 1, 1000, set('a', 1));
-  expect(answersOf(w, 2).map((answer) => answer.text)).toEqual(['UNAVAILABLE']);
+  expect(repliesOf(w, 2).map((reply) => reply.text)).toEqual(['UNAVAILABLE']);
   expect(w.node(2).replica(1).handed).toEqual([]);
 });
 

@@ -25,13 +25,13 @@ test('E107 rejected commands go to the new leader in their original order, befor
   expect(old.texts()).toEqual(['set a=1', 'get a', 'set a=3']);
   w.lead(1, 3, 2);
   node.submit(sink, 4, set(4));
-  old.refuse('NOT_LEADER', 3);
-  old.refuse('NOT_LEADER', 3);
+  old.reject('NOT_LEADER', 3);
+  old.reject('NOT_LEADER', 3);
   w.run(50);
   // One command is still pending at the old leader, so nothing is sent until it's answered.
   expect(w.node(3).replica(1).texts()).toEqual([]);
   node.submit(sink, 5, getCommand('a'));
-  old.refuse('NOT_LEADER', 3);
+  old.reject('NOT_LEADER', 3);
   w.run(50);
   const { handed } = w.node(3).replica(1);
   expect(handed.map((h) => h.text)).toEqual(['set a=1', 'get a', 'set a=3', 'set a=4', 'get a']);
@@ -48,10 +48,10 @@ test('E20 commands that the old leader rejected go to the new one right after it
   node.submit(sink, 2, set(2));
   w.run(10);
   const old = w.node(2).replica(1);
-  old.refuse('NOT_LEADER', 3);
+  old.reject('NOT_LEADER', 3);
   w.run(30);
   w.lead(1, 3, 2);
-  old.refuse('NOT_LEADER', 3);
+  old.reject('NOT_LEADER', 3);
   // The gateway's timer has just fired, and fires again in 10 ms.
   w.run(5);
   expect(w.node(3).replica(1).texts()).toEqual(['set a=1', 'set a=2']);
@@ -83,7 +83,7 @@ test('E107 a rejected command is not retried if a later command has overtaken it
   leader.ok();
   w.run(10);
   if (first !== undefined) leader.handed.push(first);
-  leader.refuse('NOT_LEADER', 0);
+  leader.reject('NOT_LEADER', 0);
   w.run(200);
   expect(sink.lines).toEqual(['2: ok', '1: UNAVAILABLE']);
   expect(leader.texts()).toEqual([]);
@@ -97,7 +97,7 @@ test('E107 a rejected command is not retried even if the later command’s reply
   w.run(10);
   const leader = w.node(2).replica(1);
   // The leader rejects a command during a transfer, the transfer fails, and the next command is accepted.
-  leader.refuse('NOT_LEADER', 0);
+  leader.reject('NOT_LEADER', 0);
   leader.ok();
   w.run(200);
   // Running the first command now would overwrite the newer value.
@@ -111,12 +111,12 @@ test('E107 a rejected command is not run after a later one whose outcome is unkn
   node.submit(sink, 1, set(1));
   node.submit(sink, 2, set(2));
   w.run(10);
-  w.node(2).replica(1).refuse('NOT_LEADER', 0);
+  w.node(2).replica(1).reject('NOT_LEADER', 0);
   w.run(5);
   w.peers.cut(1, 2); // the second may have run
   w.lead(1, 3, 2);
   w.run(200);
-  w.node(3).replica(1).refuse('OVERLOADED');
+  w.node(3).replica(1).reject('OVERLOADED');
   w.run(200);
   expect(w.node(3).replica(1).texts()).toEqual([]);
   expect(sink.lines.sort()).toEqual(['1: UNAVAILABLE', '2: OUTCOME_UNKNOWN']);
@@ -127,7 +127,7 @@ test.each([
   [
     'the leader rejected the read, and the write has an unknown outcome',
     (w: GatewayWorld) => {
-      w.node(2).replica(1).refuse('NOT_LEADER', 0);
+      w.node(2).replica(1).reject('NOT_LEADER', 0);
       w.node(2).replica(1).fail('OUTCOME_UNKNOWN');
     },
   ],
@@ -178,8 +178,8 @@ test('E107 commands that the local replica rejects follow the leadership to anot
   node.submit(sink, 1, set(1));
   node.submit(sink, 2, set(2));
   w.lead(1, 2, 2);
-  node.replica(1).refuse('NOT_LEADER', 2);
-  node.replica(1).refuse('NOT_LEADER', 2);
+  node.replica(1).reject('NOT_LEADER', 2);
+  node.replica(1).reject('NOT_LEADER', 2);
   node.submit(sink, 3, set(3));
   w.run(100);
   expect(w.node(2).replica(1).texts()).toEqual(['set a=1', 'set a=2', 'set a=3']);
@@ -192,7 +192,7 @@ test('other shards continue while one is being rerouted', () => {
   node.submit(sink, 1, set(1));
   w.run(10);
   w.lead(1, 0, 2);
-  w.node(2).replica(1).refuse('NOT_LEADER', 0);
+  w.node(2).replica(1).reject('NOT_LEADER', 0);
   w.run(20);
   node.submit(sink, 2, set(2), 5000, 16383);
   expect(node.replica(2).texts()).toEqual(['set a=2']);
@@ -203,18 +203,18 @@ test('a leader that rejects a command is retried later, not immediately', () => 
   const node = w.node(1);
   node.submit(sink, 1, set(1));
   w.run(10);
-  let refused = 0;
+  let rejected = 0;
   const stubborn = w.node(2).replica(1);
-  stubborn.refuse('NOT_LEADER', 0);
+  stubborn.reject('NOT_LEADER', 0);
   for (let i = 0; i < 100; i++) {
     w.run(1);
     if (stubborn.handed.length > 0) {
-      refused++;
-      stubborn.refuse('NOT_LEADER', 0);
+      rejected++;
+      stubborn.reject('NOT_LEADER', 0);
     }
   }
-  expect(refused).toBeGreaterThanOrEqual(1);
-  expect(refused).toBeLessThan(8);
+  expect(rejected).toBeGreaterThanOrEqual(1);
+  expect(rejected).toBeLessThan(8);
   w.run(50);
   stubborn.ok();
   w.run(10);

@@ -18,11 +18,11 @@ test('a command goes to the local leader, and its reply goes to its sink', () =>
   node.submit(sink, 7, getCommand('b'));
   node.submit(sink, 8, setCommand('a', '1'));
   expect(node.replica(1).texts()).toEqual(['get b', 'set a=1']);
-  expect([sink.unanswered.ordered, sink.unanswered.reads]).toEqual([1, 1]);
+  expect([sink.pending.ordered, sink.pending.reads]).toEqual([1, 1]);
   node.replica(1).ok();
   node.replica(1).ok();
   expect(sink.lines).toEqual(['7: ok', '8: ok']);
-  expect([sink.unanswered.ordered, sink.unanswered.reads]).toEqual([0, 0]);
+  expect([sink.pending.ordered, sink.pending.reads]).toEqual([0, 0]);
 });
 
 test('a read that follows its sink’s pending writes goes through the log, and a write that follows reads is flagged', () => {
@@ -94,7 +94,7 @@ test('E63 with the disk nearly full, writes are rejected and reads continue', ()
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
-  node.refusal = 'DISK_FULL';
+  node.rejection = 'DISK_FULL';
   const sink = new RecordingSink();
   node.submit(sink, 1, setCommand('a', '1'));
   node.submit(sink, 2, getCommand('a'));
@@ -108,7 +108,7 @@ test('with the disk nearly full a read across shards can take locks', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
-  node.refusal = 'DISK_FULL';
+  node.rejection = 'DISK_FULL';
   for (const flags of [PartFlag.read, 0])
     for (const make of [step.prepare, step.decide])
       node.gateway.askShard(1, make(1, [], flags), () => undefined);
@@ -116,11 +116,11 @@ test('with the disk nearly full a read across shards can take locks', () => {
   expect(node.replica(1).texts()).toEqual([`op ${Op.prepare}`, `op ${Op.decide}`]);
 });
 
-test('with the disk nearly full a hand-over can end, and a merged shard can be retired', () => {
+test('with the disk nearly full a slot migration can end, and a merged shard can be retired', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
-  node.refusal = 'DISK_FULL';
+  node.rejection = 'DISK_FULL';
   const command = new ByteWriter();
   encodeSetOwnership(command, initialOwnership(NO_SLOTS));
   node.gateway.askShard(1, command.view(), () => undefined);
@@ -153,7 +153,7 @@ test('E99 an unanswered write that was sent has an unknown outcome, while a read
   w.run(300 + SWEEP_MS);
   expect(sink.take().sort()).toEqual(['1: OUTCOME_UNKNOWN', '2: DEADLINE_EXCEEDED']);
   node.replica(1).ok();
-  node.replica(1).refuse();
+  node.replica(1).reject();
   w.run(1000);
   expect(sink.lines).toEqual([]);
 });
@@ -178,7 +178,7 @@ test('rejections that a retry on another node can’t fix are returned to the ca
   for (const reason of ['OVERLOADED', 'INVALID_ARGUMENT', 'DISK_FULL', 'TOO_LARGE'] as const) {
     const sink = new RecordingSink();
     node.submit(sink, 1, setCommand('a', '1'));
-    node.replica(1).refuse(reason);
+    node.replica(1).reject(reason);
     w.run(20);
     expect(sink.lines).toEqual([`1: ${reason}`]);
   }
@@ -225,7 +225,7 @@ test('a forgotten sink gets no more replies, and its capacity is released', () =
   node.submit(other, 2, getCommand('a'));
   expect(node.gateway.hasRoom).toBe(false);
   node.gateway.forget(sink);
-  expect([room, sink.unanswered.ordered, node.gateway.hasRoom]).toEqual([1, 0, true]);
+  expect([room, sink.pending.ordered, node.gateway.hasRoom]).toEqual([1, 0, true]);
   node.replica(1).ok();
   node.replica(1).ok();
   w.run(6000);

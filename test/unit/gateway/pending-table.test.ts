@@ -9,7 +9,7 @@ test('an added command is held, and its columns are read back', () => {
   const table = new PendingTable();
   const sink = new RecordingSink();
   const handle = table.add(sink, 77, 5, WRITE, 1234.5, 9, 100);
-  const slot = table.rowOf(handle);
+  const slot = table.indexOf(handle);
   expect(slot).toBeGreaterThanOrEqual(0);
   expect(table.handleOf(slot)).toBe(handle);
   expect(table.sinkOf(slot)).toBe(sink);
@@ -26,13 +26,13 @@ test('an answered command’s handle is invalid, even after its slot is reused',
   const table = new PendingTable();
   const sink = new RecordingSink();
   const first = table.add(sink, 1, 1, WRITE, 0, 1, 1);
-  table.free(table.rowOf(first));
-  expect(table.rowOf(first)).toBe(-1);
+  table.free(table.indexOf(first));
+  expect(table.indexOf(first)).toBe(-1);
   const second = table.add(sink, 2, 1, WRITE, 0, 2, 1);
   expect(second).not.toBe(first);
-  expect(table.rowOf(second)).toBeGreaterThanOrEqual(0);
-  expect(table.rowOf(first)).toBe(-1);
-  expect(table.tokenOf(table.rowOf(second))).toBe(2);
+  expect(table.indexOf(second)).toBeGreaterThanOrEqual(0);
+  expect(table.indexOf(first)).toBe(-1);
+  expect(table.tokenOf(table.indexOf(second))).toBe(2);
 });
 
 test('a handle stays a safe integer however often its slot was used', () => {
@@ -43,15 +43,15 @@ test('a handle stays a safe integer however often its slot was used', () => {
     const handle = table.add(sink, i, 1, 0, 0, i, 1);
     if (!Number.isSafeInteger(handle) || seen.has(handle)) throw new Error(`handle ${handle} at use ${i}`);
     seen.add(handle);
-    table.free(table.rowOf(handle));
+    table.free(table.indexOf(handle));
   }
-  expect(table.rows).toBe(1);
+  expect(table.indexEnd).toBe(1);
 });
 
 test('handles that were never given out find nothing', () => {
   const table = new PendingTable();
-  expect(table.rowOf(0)).toBe(-1);
-  expect(table.rowOf(123_456_789)).toBe(-1);
+  expect(table.indexOf(0)).toBe(-1);
+  expect(table.indexOf(123_456_789)).toBe(-1);
 });
 
 test('keeps the counters of sinks, of commands and of bytes', () => {
@@ -61,20 +61,18 @@ test('keeps the counters of sinks, of commands and of bytes', () => {
   const write = table.add(a, 1, 1, WRITE, 0, 1, 10);
   const read = table.add(a, 2, 1, 0, 0, 2, 20);
   table.add(b, 3, 1, 0, 0, 3, 30);
-  expect([a.unanswered.ordered, a.unanswered.reads, b.unanswered.ordered, b.unanswered.reads]).toEqual([
-    1, 1, 0, 1,
-  ]);
+  expect([a.pending.ordered, a.pending.reads, b.pending.ordered, b.pending.reads]).toEqual([1, 1, 0, 1]);
   expect([table.count, table.bytes]).toEqual([3, 60]);
-  table.setSent(table.rowOf(write), 2);
-  table.free(table.rowOf(write));
-  table.free(table.rowOf(read));
-  expect([a.unanswered.ordered, a.unanswered.reads, b.unanswered.reads]).toEqual([0, 0, 1]);
+  table.setSent(table.indexOf(write), 2);
+  table.free(table.indexOf(write));
+  table.free(table.indexOf(read));
+  expect([a.pending.ordered, a.pending.reads, b.pending.reads]).toEqual([0, 0, 1]);
   expect([table.count, table.bytes]).toEqual([1, 30]);
 });
 
 test('freeing twice is an internal error', () => {
   const table = new PendingTable();
-  const slot = table.rowOf(table.add(new RecordingSink(), 1, 1, WRITE, 0, 1, 1));
+  const slot = table.indexOf(table.add(new RecordingSink(), 1, 1, WRITE, 0, 1, 1));
   table.free(slot);
   expect(() => table.free(slot)).toThrow('twice');
 });
@@ -86,12 +84,12 @@ test('grows beyond its first size and keeps everything', () => {
     table.add(sink, i, i % 7, i % 2 === 0 ? WRITE : 0, i, i, 1),
   );
   for (const [i, handle] of handles.entries()) {
-    const slot = table.rowOf(handle);
+    const slot = table.indexOf(handle);
     if (table.tokenOf(slot) !== i || table.shardOf(slot) !== i % 7 || table.isWrite(slot) !== (i % 2 === 0)) {
       throw new Error(`command ${i} changed when the table grew`);
     }
   }
-  expect([sink.unanswered.ordered, sink.unanswered.reads]).toEqual([2500, 2500]);
+  expect([sink.pending.ordered, sink.pending.reads]).toEqual([2500, 2500]);
   expect(table.full).toBe(false);
 });
 
@@ -99,14 +97,14 @@ test('a read that goes through the log counts as a write of its sink until it is
   const table = new PendingTable();
   const sink = new RecordingSink();
   const handles = Array.from({ length: 3000 }, (_, i) => table.add(sink, i, 1, 0, 0, i, 1));
-  for (const handle of handles) table.setReadInLog(table.rowOf(handle));
-  table.setReadInLog(table.rowOf(handles[0] as number));
-  expect([sink.unanswered.reads, sink.unanswered.ordered]).toEqual([0, 3000]);
-  expect(table.isWrite(table.rowOf(handles[2999] as number))).toBe(false);
-  for (const handle of handles) table.free(table.rowOf(handle));
-  expect([sink.unanswered.reads, sink.unanswered.ordered]).toEqual([0, 0]);
+  for (const handle of handles) table.setReadInLog(table.indexOf(handle));
+  table.setReadInLog(table.indexOf(handles[0] as number));
+  expect([sink.pending.reads, sink.pending.ordered]).toEqual([0, 3000]);
+  expect(table.isWrite(table.indexOf(handles[2999] as number))).toBe(false);
+  for (const handle of handles) table.free(table.indexOf(handle));
+  expect([sink.pending.reads, sink.pending.ordered]).toEqual([0, 0]);
   table.add(sink, 1, 1, 0, 0, 1, 1);
-  expect([sink.unanswered.reads, sink.unanswered.ordered]).toEqual([1, 0]);
+  expect([sink.pending.reads, sink.pending.ordered]).toEqual([1, 0]);
 });
 
 test('each sink keeps its own list of slots, regardless of frees and table growth', () => {
@@ -117,13 +115,13 @@ test('each sink keeps its own list of slots, regardless of frees and table growt
     table.add(other, i, 1, 0, 0, i, 1);
     handles.push(table.add(mine, i, 1, WRITE, 0, i, 1));
   }
-  for (let i = 0; i < handles.length; i += 3) table.free(table.rowOf(handles[i] as number));
+  for (let i = 0; i < handles.length; i += 3) table.free(table.indexOf(handles[i] as number));
   const seen: number[] = [];
-  for (let slot = mine.unanswered.firstRow; slot >= 0; slot = mine.unanswered.firstRow) {
+  for (let slot = mine.pending.firstIndex; slot >= 0; slot = mine.pending.firstIndex) {
     expect(table.sinkOf(slot)).toBe(mine);
     seen.push(table.tokenOf(slot));
     table.free(slot);
   }
   expect(seen).toHaveLength(2000);
-  expect([mine.unanswered.total, other.unanswered.total, table.count]).toEqual([0, 3000, 3000]);
+  expect([mine.pending.total, other.pending.total, table.count]).toEqual([0, 3000, 3000]);
 });

@@ -10,7 +10,7 @@ import {
   type Ownership,
   type SlotRange,
 } from '../../../src/base/index.js';
-import { isRefusalFor } from '../../../src/group/commands.js';
+import { isRejectionFor } from '../../../src/group/commands.js';
 import {
   appendCommand,
   beginNestedCommands,
@@ -111,7 +111,7 @@ class World extends GatewayWorld {
   runNext(shard: number): void {
     const { bytes, sink, token } = this.node(1).replica(shard).handed.shift() ?? expect.unreachable();
     const result = this.apply(shard, bytes);
-    if (isRefusalFor(sink, result, 0)) sink.onRefused(token, 'STALE_MAP', 0, bytes, 0, bytes.length);
+    if (isRejectionFor(sink, result, 0)) sink.onRejected(token, 'STALE_MAP', 0, bytes, 0, bytes.length);
     else sink.onResult(token, result, 0, result.length);
   }
 
@@ -303,7 +303,7 @@ test('a write of which only a part was applied has an unknown outcome', () => {
     for (const shard of [1, 2]) while (w.node(1).replica(shard).handed.length > 0) w.runNext(shard);
     w.run(0.01);
   }
-  w.node(1).replica(2).refuse('OUT_OF_MEMORY');
+  w.node(1).replica(2).reject('OUT_OF_MEMORY');
   w.serve();
   expect(c.results).toEqual(['!OUTCOME_UNKNOWN 0', 'OK']);
 });
@@ -326,7 +326,7 @@ test.each([
       for (const shard of [1, 2]) while (w.node(1).replica(shard).handed.length > 0) w.runNext(shard);
       w.run(0.01);
     }
-    if (reason !== null) target.refuse(reason);
+    if (reason !== null) target.reject(reason);
     w.serve();
     const rejected: unknown = expect.stringMatching(error);
     expect(c.results[1]).toEqual([[rejected, '$job'], '$job', rejected]);

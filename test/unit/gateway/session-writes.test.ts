@@ -35,7 +35,7 @@ test('in a shard that the node leads, only commands that take elements get a ses
   w.run(100);
   w.node(3)
     .replica(1)
-    .answer(...ELEMENT);
+    .reply(...ELEMENT);
   w.run(10);
   expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN', '2: "a"']);
 });
@@ -52,9 +52,9 @@ test.each([
     loseLeader(w, 60_000);
     expect(sink.lines).toEqual([]);
     const next = w.node(3).replica(1);
-    next.refuse('OVERLOADED');
+    next.reject('OVERLOADED');
     w.run(100);
-    next.answer(...result);
+    next.reply(...result);
     w.run(100);
     expect([sink.lines, next.texts()]).toEqual([[line], []]);
   },
@@ -82,7 +82,7 @@ test.each([KvError.repliesFull, KvError.sessionsFull])(
       const [attempt] = leader.handed;
       if (attempt === undefined) continue;
       expect(sessionOf(attempt.bytes)).not.toBeNull();
-      leader.answer(Tag.error, error);
+      leader.reply(Tag.error, error);
       attempts++;
     }
     expect(sink.lines).toEqual(['1: SESSIONS_FULL']);
@@ -96,7 +96,7 @@ test('E206 a pop waits while the session has too many unanswered writes', () => 
   for (let token = 0; token <= NODE_SESSION_WINDOW; token++) node.submit(sink, token, POP);
   w.run(100);
   expect(leader.handed).toHaveLength(NODE_SESSION_WINDOW);
-  while (leader.handed.length > 0) leader.answer(Tag.nil);
+  while (leader.handed.length > 0) leader.reply(Tag.nil);
   w.run(10);
   expect(leader.texts()).toEqual(['lpop b']);
 });
@@ -106,23 +106,23 @@ test('E204 elements taken by an abandoned pop are put back, with retries until t
   node.submit(sink, 1, POP);
   w.run(10);
   node.gateway.forget(sink);
-  leader.answer(...ELEMENT);
+  leader.reply(...ELEMENT);
   w.run(10);
-  leader.refuse('DISK_FULL');
+  leader.reject('DISK_FULL');
   w.run(100);
-  expect([leader.texts(), node.gateway.hasUnsettledPops]).toEqual([[`op ${Op.putBack}`], true]);
-  leader.answer(Tag.int, 0, 0, 0, 0, 0, 0, 0, 1);
+  expect([leader.texts(), node.gateway.hasUnacknowledgedPops]).toEqual([[`op ${Op.requeue}`], true]);
+  leader.reply(Tag.int, 0, 0, 0, 0, 0, 0, 0, 1);
   w.run(10_000);
-  expect([sink.lines, leader.texts(), node.gateway.hasUnsettledPops]).toEqual([[], [], false]);
+  expect([sink.lines, leader.texts(), node.gateway.hasUnacknowledgedPops]).toEqual([[], [], false]);
 });
 
 test.each([1, 2])('E204 elements are put back while the disk of node %i is nearly full', (fullNode) => {
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);
   w.run(10);
-  w.node(fullNode).refusal = 'DISK_FULL';
+  w.node(fullNode).rejection = 'DISK_FULL';
   node.gateway.forget(sink);
-  leader.answer(...ELEMENT);
+  leader.reply(...ELEMENT);
   w.run(100);
-  expect(leader.texts()).toEqual([`op ${Op.putBack}`]);
+  expect(leader.texts()).toEqual([`op ${Op.requeue}`]);
 });

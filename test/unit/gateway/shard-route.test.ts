@@ -14,9 +14,9 @@ function resume(route: ShardRoute): number[] {
 test('rejected commands go first in their original order, followed by held commands', () => {
   const route = new ShardRoute(1);
   route.hold(40, 4, BYTES, 1, 2);
-  route.holdRefused(20, 2, BYTES, 1, 3);
+  route.holdRejected(20, 2, BYTES, 1, 3);
   route.hold(50, 5, BYTES, 1, 4);
-  route.holdRefused(10, 1, BYTES, 1, 1);
+  route.holdRejected(10, 1, BYTES, 1, 1);
   expect(route.waiting).toBe(4);
   const commands = route.resume(all);
   expect(commands.map(({ handle }) => handle)).toEqual([10, 20, 40, 50]);
@@ -37,8 +37,8 @@ test('commands that could not be sent return to the front, but a later rejection
   for (let i = 2; i <= 4; i++) route.hold(i, i, BYTES, 0, 1);
   const waiting = route.resume(all);
   route.hold(5, 5, BYTES, 0, 1);
-  route.putBack(waiting.slice(1));
-  route.holdRefused(1, 1, BYTES, 0, 1);
+  route.requeue(waiting.slice(1));
+  route.holdRejected(1, 1, BYTES, 0, 1);
   expect(resume(route)).toEqual([1, 3, 4, 5]);
 });
 
@@ -92,9 +92,9 @@ test('a target that rejected a command is avoided for a while, unless the leader
   const route = new ShardRoute(1);
   route.turnTo(2, 0);
   route.onSent();
-  route.onRefused(3, 100);
+  route.onRejected(3, 100);
   expect([route.targetFor(2, 124), route.targetFor(4, 124), route.targetFor(2, 125)]).toEqual([3, 4, 2]);
-  route.onRefused(2, 200);
+  route.onRejected(2, 200);
   expect(route.targetFor(2, 210)).toBe(0);
 });
 
@@ -104,8 +104,8 @@ test('the first few consecutive reroutes happen immediately, and later ones wait
   for (let i = 0; i < 5; i++) {
     route.turnTo(2, 0);
     route.onSent();
-    route.onRefused(0, i);
-    route.holdRefused(1, 1, BYTES, 0, 1);
+    route.onRejected(0, i);
+    route.holdRejected(1, 1, BYTES, 0, 1);
     quick.push(route.isStepDue);
     resume(route);
   }
@@ -153,7 +153,7 @@ class RandomRun {
   private submit(sink: RecordingSink): void {
     const sequence = ++lastSequence;
     const command = { handle: sequence, sequence, sink };
-    sink.unanswered.add(1, true);
+    sink.pending.add(1, true);
     this.commands.set(command.handle, command);
     if (this.send(command)) return;
     this.route.hold(command.handle, sequence, BYTES, 0, 0);
@@ -172,20 +172,20 @@ class RandomRun {
     const { handle, sequence, sink } = command;
     if (!this.commands.has(handle)) return; // abandoned, and never ran
     if (node !== this.leader) {
-      this.route.onRefused(this.prng.chance(0.5) ? this.leader : 0, this.nowMs);
-      this.route.holdRefused(handle, sequence, BYTES, 0, 0);
+      this.route.onRejected(this.prng.chance(0.5) ? this.leader : 0, this.nowMs);
+      this.route.holdRejected(handle, sequence, BYTES, 0, 0);
       return;
     }
     (this.ran.get(sink) as number[]).push(sequence);
     this.route.onRan();
     this.route.onMayHaveRun(sink, sequence);
     this.route.onSettled();
-    this.answer(command);
+    this.reply(command);
   }
 
-  private answer({ handle, sink }: Sent): void {
+  private reply({ handle, sink }: Sent): void {
     this.commands.delete(handle);
-    sink.unanswered.remove(1, true);
+    sink.pending.remove(1, true);
   }
 
   private step(): void {
@@ -194,7 +194,7 @@ class RandomRun {
     if (next === 'give_up') {
       for (const command of (this.wires.get(route.target) as Sent[]).splice(0)) {
         route.onMayHaveRun(command.sink, command.sequence);
-        this.answer(command);
+        this.reply(command);
       }
       route.onGivenUp();
     }
@@ -202,12 +202,12 @@ class RandomRun {
     const commands = route.resume(({ handle, sequence }) => {
       const command = this.commands.get(handle) as Sent;
       const isSuperseded = route.isSuperseded(command.sink, sequence);
-      if (isSuperseded) this.answer(command);
+      if (isSuperseded) this.reply(command);
       return !isSuperseded;
     });
     const blocked = commands.findIndex(({ handle }) => !this.send(this.commands.get(handle) as Sent));
     if (blocked < 0) return;
-    route.putBack(commands.slice(blocked));
+    route.requeue(commands.slice(blocked));
     route.beginReroute(nowMs);
   }
 }

@@ -39,8 +39,8 @@ function requests(t: ReplicaUnderTest): Extract<Message, { type: 'read_request' 
   return t.host.sent.flatMap((message) => (message.type === 'read_request' ? [message] : []));
 }
 
-function answer(t: ReplicaUnderTest, index: number, context = requests(t).at(-1)?.context ?? 0): void {
-  t.step('read_answer', { from: 3, term: 1, context, index, ok: true });
+function reply(t: ReplicaUnderTest, index: number, context = requests(t).at(-1)?.context ?? 0): void {
+  t.step('read_reply', { from: 3, term: 1, context, index, ok: true });
   t.settle();
 }
 
@@ -51,7 +51,7 @@ test('E8 a follower read waits until the leader’s read index is applied locall
   read(t, sink, 2, 'b', Consistency.follower);
   t.settle();
   expect(requests(t)).toMatchObject([{ to: 3, term: 1 }]); // all reads of a turn share one request
-  answer(t, 3);
+  reply(t, 3);
   expect(sink.take()).toEqual([]);
   t.step('heartbeat', { from: 3, term: 1, commit: 3 });
   t.settle();
@@ -65,7 +65,7 @@ test('E8 a follower read is rejected when the leader is gone, so that it can be 
   t.settle();
   t.step('heartbeat', { from: 2, term: 2, commit: 3 });
   t.settle();
-  expect(sink.take()).toEqual(['1 refused NOT_LEADER 2: get a']);
+  expect(sink.take()).toEqual(['1 rejected NOT_LEADER 2: get a']);
 });
 
 test('E105 a follower passes a read on if it finds an item that has expired only according to the follower’s clock', () => {
@@ -77,8 +77,8 @@ test('E105 a follower passes a read on if it finds an item that has expired only
   t.world.run(100);
   read(t, sink, 1, 'e', Consistency.follower);
   t.settle();
-  answer(t, 4);
-  expect(sink.take()).toEqual(['1 refused NOT_LEADER 3: get e']);
+  reply(t, 4);
+  expect(sink.take()).toEqual(['1 rejected NOT_LEADER 3: get e']);
 });
 
 test('the first stale read requests a read index, which later reads reuse until it is too old', () => {
@@ -88,7 +88,7 @@ test('the first stale read requests a read index, which later reads reuse until 
   t.settle();
   expect(requests(t)).toHaveLength(1);
   t.world.run(30); // the age is measured from the request, not from the response
-  answer(t, 2);
+  reply(t, 2);
   expect(sink.take()).toEqual(['1: "1"']);
   t.world.run(20);
   read(t, sink, 2, 'a', readFlags(Consistency.stale, 100));
@@ -106,7 +106,7 @@ test('the first stale read requests a read index, which later reads reuse until 
   read(t, sink, 4, 'a', readFlags(Consistency.stale, 100));
   t.settle();
   expect(sink.take()).toEqual([]);
-  answer(t, 3);
+  reply(t, 3);
   t.step('heartbeat', { from: 3, term: 1, commit: 3 });
   t.settle();
   expect(sink.take()).toEqual(['4: "2"']);
@@ -117,7 +117,7 @@ test('a stale read waits until the known index is applied here', () => {
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.follower);
   t.settle();
-  answer(t, 3);
+  reply(t, 3);
   read(t, sink, 2, 'a', readFlags(Consistency.stale, 1000));
   t.settle();
   expect(sink.take()).toEqual([]);
@@ -131,12 +131,12 @@ test('E8 a stale read uses the newest applied index instead of waiting for a new
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.follower);
   t.settle();
-  answer(t, 2);
+  reply(t, 2);
   expect(sink.take()).toEqual(['1: "1"']);
   t.world.run(20);
   read(t, sink, 2, 'a', Consistency.follower);
   t.settle();
-  answer(t, 3); // these entries aren't committed locally
+  reply(t, 3); // these entries aren't committed locally
   read(t, sink, 3, 'a', readFlags(Consistency.stale, 100));
   t.settle();
   expect(sink.take()).toEqual(['3: "1"']);
@@ -161,22 +161,22 @@ test('E8 reads that wait for entries that never arrive are rejected, so that the
   };
   read(t, sink, 1, 'a', Consistency.follower);
   t.settle();
-  answer(t, 3);
+  reply(t, 3);
   read(t, sink, 2, 'a', readFlags(Consistency.stale, 5000));
   t.settle();
   t.world.run(10);
   read(t, sink, 3, 'a', readFlags(Consistency.stale, 1));
   t.settle();
-  answer(t, 3);
+  reply(t, 3);
   t.world.run(APPLY_WAIT_MS_MAX - 10);
   tick();
   expect(sink.take()).toEqual([]);
   t.world.run(5);
   tick();
-  expect(sink.take()).toEqual(['1 refused NOT_LEADER 3: get a', '2 refused TOO_STALE 3: get a']);
+  expect(sink.take()).toEqual(['1 rejected NOT_LEADER 3: get a', '2 rejected TOO_STALE 3: get a']);
   t.world.run(10);
   tick();
-  expect(sink.take()).toEqual(['3 refused TOO_STALE 3: get a']);
+  expect(sink.take()).toEqual(['3 rejected TOO_STALE 3: get a']);
   expect(t.replica.hasOpenReads).toBe(false);
 });
 
@@ -187,11 +187,11 @@ test('a stale read is rejected as too stale if there is no leader, or the leader
   t.settle();
   for (let tick = 0; tick < 10; tick++) t.replica.tick(true);
   t.settle();
-  expect(sink.take()).toEqual(['1 refused TOO_STALE 0: get a']);
+  expect(sink.take()).toEqual(['1 rejected TOO_STALE 0: get a']);
   const lonely = new ReplicaUnderTest(VOTERS);
   read(lonely, sink, 2, 'a', readFlags(Consistency.stale, 50));
   lonely.settle();
-  expect(sink.take()).toEqual(['2 refused TOO_STALE 0: get a']);
+  expect(sink.take()).toEqual(['2 rejected TOO_STALE 0: get a']);
 });
 
 test('a stale read evaluates TTLs as of when the replica was up to date: they keep running, but never expire early', () => {
@@ -202,14 +202,14 @@ test('a stale read evaluates TTLs as of when the replica was up to date: they ke
   t.settle();
   read(t, sink, 1, 'e', Consistency.follower);
   t.settle();
-  answer(t, 4);
+  reply(t, 4);
   t.world.run(100);
   // The item existed 100 ms ago and has expired since, but only a leader can confirm that.
   read(t, sink, 2, 'e', readFlags(Consistency.stale, 1000));
   read(t, sink, 3, 'e', Consistency.follower);
   t.settle();
-  answer(t, 4);
-  expect(sink.take()).toEqual(['1: "1"', '2: "1"', '3 refused NOT_LEADER 3: get e']);
+  reply(t, 4);
+  expect(sink.take()).toEqual(['1: "1"', '2: "1"', '3 rejected NOT_LEADER 3: get e']);
 });
 
 // ---- leases ----------------------------------------------------------------------------------------------------------
@@ -393,7 +393,7 @@ test('E7 a leader that was replaced while it was paused serves no reads under it
   t.replica.requestReadIndexes(); // the read has its index, but hasn't run yet
   t.step('heartbeat', { from: 3, term: t.replica.raft.term + 1, commit: 0 });
   t.settle();
-  expect(sink.take()).toEqual(['1 refused NOT_LEADER 3: get a']);
+  expect(sink.take()).toEqual(['1 rejected NOT_LEADER 3: get a']);
 });
 
 test('E7 reads need a quorum during a leadership transfer', () => {

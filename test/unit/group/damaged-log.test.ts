@@ -58,6 +58,6 @@ test('E62 a corrupt record found at runtime stops its replica, but not the node'
   const command = setCommand('a', 'b');
   replica.submitWrite(command, 0, command.length, sink, 1);
   replica.propose();
-  expect(sink.lines).toEqual(['1 refused UNAVAILABLE 0: set a=b']);
+  expect(sink.lines).toEqual(['1 rejected UNAVAILABLE 0: set a=b']);
   expect(replica.appliedIndex).toBe(0);
 });

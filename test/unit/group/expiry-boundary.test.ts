@@ -49,12 +49,12 @@ test('E91 concurrent GET, EXISTS, TTL, MGET, TYPE and SCAN always agree, and DBS
     sink.take();
     reads.forEach((command, i) => read(t, sink, i, command));
     t.settle();
-    const answers = sink
+    const replies = sink
       .take()
       .sort((a, b) => Number(a.split(':')[0]) - Number(b.split(':')[0]))
       .map((line) => line.replace(/^\d+: /, ''));
-    const isGone = answers[0] === 'nil';
-    expect(answers).toEqual(isGone ? gone : there);
+    const isGone = replies[0] === 'nil';
+    expect(replies).toEqual(isGone ? gone : there);
     if (wasGone) expect(isGone).toBe(true); // lazy expiry and reaping must give one consistent history
     wasGone = isGone;
     seen.add(isGone);

@@ -137,7 +137,7 @@ test('a write that waits for a read continues when the read is rejected', () => 
   t.settle();
   t.step('heartbeat', { from: 2, term: t.replica.raft.term + 1, commit: t.replica.raft.commit });
   t.settle();
-  expect(sink.lines).toEqual(['1 refused NOT_LEADER 2: get a', '2: ok']);
+  expect(sink.lines).toEqual(['1 rejected NOT_LEADER 2: get a', '2: ok']);
 });
 
 test('E27 a rolled-back write is rejected, and never gets the reply of the entry that replaced it', () => {
@@ -155,7 +155,7 @@ test('E27 a rolled-back write is rejected, and never gets the reply of the entry
   expect(sink.lines).toEqual([]);
   t.step('heartbeat', { from: 2, term: term + 1, commit: lastIndex + 1 });
   t.settle();
-  expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set a=1']);
+  expect(sink.lines).toEqual(['1 rejected NOT_LEADER 0: set a=1']);
 });
 
 test('E27 a rolled-back write is also answered when an empty entry replaces it', () => {
@@ -174,7 +174,7 @@ test('E27 a rolled-back write is also answered when an empty entry replaces it',
     entries,
   });
   t.settle();
-  expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set a=1']);
+  expect(sink.lines).toEqual(['1 rejected NOT_LEADER 0: set a=1']);
 });
 
 test('a write that was appended and survives a change of leader is answered with its own result', () => {
@@ -205,7 +205,7 @@ test('losing leadership rejects commands that were not appended, and keeps waiti
   read(t, sink, 3, 'c');
   t.step('heartbeat', { from: 3, term: t.replica.raft.term + 1, commit: 0 });
   t.replica.processReady();
-  expect(sink.lines.sort()).toEqual(['2 refused NOT_LEADER 3: set b=2', '3 refused NOT_LEADER 3: get c']);
+  expect(sink.lines.sort()).toEqual(['2 rejected NOT_LEADER 3: set b=2', '3 rejected NOT_LEADER 3: get c']);
 });
 
 test('E6 a deposed leader serves no read that it started as the leader', () => {
@@ -216,7 +216,7 @@ test('E6 a deposed leader serves no read that it started as the leader', () => {
   const old = t.host.sent.find((m) => m.type === 'read_round');
   t.step('heartbeat', { from: 3, term: t.replica.raft.term + 1, commit: 0 });
   t.settle();
-  expect(sink.take()).toEqual(['1 refused NOT_LEADER 3: get a']);
+  expect(sink.take()).toEqual(['1 rejected NOT_LEADER 3: get a']);
   if (old?.type !== 'read_round') throw new Error('no round');
   t.step('read_round_response', { from: 2, term: old.term, round: old.round });
   t.settle();
@@ -235,9 +235,9 @@ test('stopping answers every command exactly once, with an accurate outcome', ()
   const lines = sink.take().sort();
   expect(lines.map((line) => line.replace(/ \d+:/, ':'))).toEqual([
     '1: OUTCOME_UNKNOWN',
-    '2 refused UNAVAILABLE: get a',
-    '3 refused UNAVAILABLE: set b=3',
-    '4 refused UNAVAILABLE: get b',
+    '2 rejected UNAVAILABLE: get a',
+    '3 rejected UNAVAILABLE: set b=3',
+    '4 rejected UNAVAILABLE: get b',
   ]);
   t.host.persist();
   expect(sink.lines).toEqual([]);
@@ -259,7 +259,7 @@ test('stopping answers a read that is waiting for a time entry', () => {
   expect(sink.take()).toEqual(['1: ok']);
   t.replica.stop();
   expect(sink.lines).toHaveLength(1);
-  expect(sink.lines[0]).toMatch(/^2 refused UNAVAILABLE \d: get a$/);
+  expect(sink.lines[0]).toMatch(/^2 rejected UNAVAILABLE \d: get a$/);
 });
 
 test('E65 messages are still sent while the local disk hangs', () => {

@@ -235,9 +235,9 @@ test('a non-leader rejects writes and reads, and returns the commands intact', (
   read(t, sink, 3, 'c');
   t.settle();
   expect(sink.lines.sort()).toEqual([
-    '1 refused NOT_LEADER 0: set a=1',
-    '2 refused NOT_LEADER 0: set b=2',
-    '3 refused NOT_LEADER 0: get c',
+    '1 rejected NOT_LEADER 0: set a=1',
+    '2 rejected NOT_LEADER 0: set b=2',
+    '3 rejected NOT_LEADER 0: get c',
   ]);
   expect(t.entries()).toEqual([]);
 });
@@ -251,7 +251,7 @@ test('a rejection names the leader’s node', () => {
   write(t, sink, 1, setCommand('a', '1'));
   read(t, sink, 2, 'a');
   t.settle();
-  expect(sink.lines.sort()).toEqual(['1 refused NOT_LEADER 3: set a=1', '2 refused NOT_LEADER 3: get a']);
+  expect(sink.lines.sort()).toEqual(['1 rejected NOT_LEADER 3: set a=1', '2 rejected NOT_LEADER 3: get a']);
 });
 
 test('E31 writes above the limit on uncommitted bytes are rejected with OVERLOADED, and later writes are accepted again', () => {
@@ -263,11 +263,11 @@ test('E31 writes above the limit on uncommitted bytes are rejected with OVERLOAD
     t.host.persist();
   }
   expect(sink.lines.length).toBeGreaterThan(0);
-  for (const line of sink.lines) expect(line).toMatch(/^\d+ refused OVERLOADED/);
-  const refused = sink.take().length;
+  for (const line of sink.lines) expect(line).toMatch(/^\d+ rejected OVERLOADED/);
+  const rejected = sink.take().length;
   t.acknowledge();
   t.settle();
-  expect(sink.take()).toHaveLength(10 - refused);
+  expect(sink.take()).toHaveLength(10 - rejected);
   write(t, sink, 99, setCommand('a', 'y'));
   t.turn();
   t.host.persist();
@@ -307,7 +307,7 @@ test('E32 while apply lags far behind commit, new writes are rejected instead of
   expect(t.replica.raft.commit - t.replica.appliedIndex).toBe(5001);
   expect(sink.take()).toEqual([]);
   commit(-1);
-  expect(sink.take()).toEqual(['-1 refused OVERLOADED 1: set a=-1']);
+  expect(sink.take()).toEqual(['-1 rejected OVERLOADED 1: set a=-1']);
   t.settle();
   expect(sink.take()).toHaveLength(5001);
   commit(-2);
@@ -373,7 +373,7 @@ test('a batch of reads with large replies runs in order over several turns, and 
     },
   ).lead();
   const tokens: number[] = [];
-  const sink = { onResult: (token: number) => tokens.push(token), onRefused: () => undefined };
+  const sink = { onResult: (token: number) => tokens.push(token), onRejected: () => undefined };
   for (let i = 0; i < 4; i++) t.replica.submitRead(getCommand('a'), 0, getCommand('a').length, sink, i);
   t.replica.requestReadIndexes();
   t.replica.processReady();
@@ -397,8 +397,8 @@ test('when the node stops, the remaining reads of a partly executed batch are re
   expect(t.replica.applyCommitted(t.world.clock.monoMs())).toBe(true);
   expect(sink.take()).toHaveLength(1);
   t.replica.stop();
-  expect(sink.take().map((line) => line.slice(0, 22))).toEqual([
-    '11 refused UNAVAILABLE',
-    '12 refused UNAVAILABLE',
+  expect(sink.take().map((line) => line.slice(0, 23))).toEqual([
+    '11 rejected UNAVAILABLE',
+    '12 rejected UNAVAILABLE',
   ]);
 });

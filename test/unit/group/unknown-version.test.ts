@@ -29,7 +29,7 @@ function raise(): Uint8Array {
 it('E125 the node exits at the version raise, and applies no later entry', () => {
   const kv = older();
   const under = new ReplicaUnderTest([1], {}, kv).lead();
-  const sink = { onResult: () => undefined, onRefused: () => undefined };
+  const sink = { onResult: () => undefined, onRejected: () => undefined };
   const write = (command: Uint8Array): void => {
     under.replica.submitWrite(command, 0, command.length, sink, 0);
   };
@@ -39,7 +39,7 @@ it('E125 the node exits at the version raise, and applies no later entry', () =>
   const { appliedIndex } = under.replica;
   write(raise());
   expect(() => under.settle()).toThrow(
-    `fatal refused: group 1, entry ${appliedIndex + 1}: the log of a shard has cluster version 8, but this build supports 7`,
+    `fatal rejected: group 1, entry ${appliedIndex + 1}: the log of a shard has cluster version 8, but this build supports 7`,
   );
   write(cmd.set('a', 'after'));
   under.settle();

@@ -45,7 +45,7 @@ class ClockHosts extends TestHosts {
     return this.node(id);
   }
 
-  answer(node: TestNode, command: Uint8Array, isRead: boolean): string {
+  reply(node: TestNode, command: Uint8Array, isRead: boolean): string {
     const sink = new RecordingSink();
     const replica = node.replica(1);
     if (isRead) replica.submitRead(command, 0, command.length, sink, 1);
@@ -95,17 +95,17 @@ describe('a clock that jumps', () => {
   test('E88 backward never revives an item, or extends an earlier TTL', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(1);
-    expect(hosts.answer(leader, setCommand('short', 'v', 200), false)).toBe('1: ok');
-    expect(hosts.answer(leader, setCommand('long', 'v', 2000), false)).toBe('1: ok');
+    expect(hosts.reply(leader, setCommand('short', 'v', 200), false)).toBe('1: ok');
+    expect(hosts.reply(leader, setCommand('long', 'v', 2000), false)).toBe('1: ok');
     hosts.pass(400);
-    expect(hosts.answer(leader, getCommand('short'), true)).toBe('1: nil');
+    expect(hosts.reply(leader, getCommand('short'), true)).toBe('1: nil');
     leader.clock.wallOffsetMs = -3_600_000;
     hosts.pass(200);
-    expect(hosts.answer(hosts.leading() as TestNode, getCommand('short'), true)).toBe('1: nil');
-    expect(hosts.answer(hosts.leading() as TestNode, getCommand('long'), true)).toBe('1: "v"');
+    expect(hosts.reply(hosts.leading() as TestNode, getCommand('short'), true)).toBe('1: nil');
+    expect(hosts.reply(hosts.leading() as TestNode, getCommand('long'), true)).toBe('1: "v"');
     // Two seconds minus the 600 ms already elapsed, at 90% speed, plus the offset between the clocks.
     hosts.pass(1600 + CLOCK_OFFSET_MAX_MS);
-    expect(hosts.answer(hosts.leading() as TestNode, getCommand('long'), true)).toBe('1: nil');
+    expect(hosts.reply(hosts.leading() as TestNode, getCommand('long'), true)).toBe('1: nil');
   });
 
   test('forward is followed if all clocks jump', () => {
@@ -209,7 +209,7 @@ test('E88 E105 across leader changes, expired keys stay expired, and a key’s l
     [3, 1],
   ] as const) {
     const before = hosts.leadBy(from);
-    expect(hosts.answer(before, setCommand('k', 'v', 3000), false)).toBe('1: ok');
+    expect(hosts.reply(before, setCommand('k', 'v', 3000), false)).toBe('1: ok');
     const setAtMs = honest.monoMs();
     hosts.leadBy(to);
     let goneAtMs = 0;
@@ -221,7 +221,7 @@ test('E88 E105 across leader changes, expired keys stay expired, and a key’s l
         hosts.world.run(20);
         continue;
       }
-      const isGone = hosts.answer(leading, getCommand('k'), true) === '1: nil';
+      const isGone = hosts.reply(leading, getCommand('k'), true) === '1: nil';
       if (isGone) goneAtMs ||= honest.monoMs();
       // An expired key stays expired under the next leader.
       else expect(goneAtMs).toBe(0);

@@ -12,16 +12,16 @@ const VALUE = new Uint8Array(100_000);
 const WRITES_AT_ONCE = 50;
 
 /** Each answered write is followed by another one. */
-function flood(node: TestNode): { answered: number } {
+function flood(node: TestNode): { replied: number } {
   const command = setCommand('hot', VALUE);
-  const count = { answered: 0 };
+  const count = { replied: 0 };
   const submit = (): void => node.replica(HOT).submitWrite(command, 0, command.length, sink, 1);
   const sink: CommandSink = {
     onResult: () => {
-      count.answered++;
+      count.replied++;
       submit();
     },
-    onRefused: (_, reason) => expect.unreachable(`refused: ${reason}`),
+    onRejected: (_, reason) => expect.unreachable(`rejected: ${reason}`),
   };
   for (let i = 0; i < WRITES_AT_ONCE; i++) submit();
   return count;
@@ -36,10 +36,10 @@ test('E85 a group that floods its node does not block other groups’ reads and 
   for (const group of OTHERS) hosts.leader(group);
   const count = flood(node);
   hosts.world.run(100);
-  expect(count.answered).toBeGreaterThan(WRITES_AT_ONCE);
+  expect(count.replied).toBeGreaterThan(WRITES_AT_ONCE);
   for (let round = 0; round < 20; round++) {
     const sink = new RecordingSink();
-    const before = count.answered;
+    const before = count.replied;
     for (const group of OTHERS) {
       const [write, read] = [setCommand('a', String(round)), getCommand('a')];
       node.replica(group).submitWrite(write, 0, write.length, sink, group);
@@ -48,6 +48,6 @@ test('E85 a group that floods its node does not block other groups’ reads and 
     // Wait for the write in flight, the hot group's turn, and their own write.
     hosts.world.run(3 * FLUSH_MS);
     expect(sink.lines.length).toBe(2 * OTHERS.length);
-    expect(count.answered).toBeGreaterThan(before);
+    expect(count.replied).toBeGreaterThan(before);
   }
 });

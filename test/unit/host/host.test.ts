@@ -72,7 +72,7 @@ test('E108 when two groups’ rounds share a frame, only the group whose peer is
   read(leader, sink, 1, 'a', 1);
   read(leader, sink, 2, 'a', 2);
   hosts.world.until(() => sink.lines.length === 2, 'both reads have ended');
-  expect(sink.lines.sort()).toEqual(['1 refused NOT_LEADER 0: get a', '2: nil']);
+  expect(sink.lines.sort()).toEqual(['1 rejected NOT_LEADER 0: get a', '2: nil']);
   const frame = hosts.peers.frames.find((sent) => sent.from === leader.id && sent.to === peer.id);
   const rounds: number[] = [];
   decodeRaftFrame(frame?.bytes ?? new Uint8Array(0), {
@@ -137,12 +137,12 @@ test('the majority continues when the leader is partitioned; the old leader ackn
   expect(old.replica(1).serves).toBe(false);
   expect(lost.lines.filter((line) => line.startsWith('1:'))).toEqual([]);
   expect(lost.lines.filter((line) => line.startsWith('2'))).toEqual([
-    expect.stringMatching(/^2 refused NOT_LEADER/),
+    expect.stringMatching(/^2 rejected NOT_LEADER/),
   ]);
   hosts.peers.healAll();
   write(hosts.leader(1), sink, 4, 'b');
   hosts.world.until(() => hosts.agree(1) && lost.lines.length === 2, 'the old leader caught up');
-  expect(lost.lines).toContainEqual(expect.stringMatching(/^1 refused NOT_LEADER/));
+  expect(lost.lines).toContainEqual(expect.stringMatching(/^1 rejected NOT_LEADER/));
   expect(old.machines.get(1)?.itemCount).toBe(2);
 });
 
@@ -354,7 +354,7 @@ test('stopping a host answers waiting commands, and the host sends nothing after
   write(leader, sink, 2, 'b');
   leader.host.stop();
   expect(sink.lines).toHaveLength(2);
-  expect(sink.lines[0]).toMatch(/^(1: OUTCOME_UNKNOWN|2 refused UNAVAILABLE)/);
+  expect(sink.lines[0]).toMatch(/^(1: OUTCOME_UNKNOWN|2 rejected UNAVAILABLE)/);
   hosts.peers.frames.length = 0;
   hosts.world.run(1000);
   expect(hosts.peers.frames.filter((frame) => frame.from === leader.id)).toEqual([]);

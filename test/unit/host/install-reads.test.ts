@@ -58,11 +58,11 @@ test.each([
   }
   expect(replica.snapshotsInstalled).toBeGreaterThan(0);
   hosts.world.until(() => sink.lines.length === token, 'every read has its answer');
-  const answers = sink.lines.filter((line) => !line.includes('refused'));
-  expect(answers.filter((line) => !line.endsWith(': "1"'))).toEqual([]);
-  expect(answers.length).toBeGreaterThan(1000);
+  const replies = sink.lines.filter((line) => !line.includes('rejected'));
+  expect(replies.filter((line) => !line.endsWith(': "1"'))).toEqual([]);
+  expect(replies.length).toBeGreaterThan(1000);
   // Reads that were pending when the installation began are sent to the leader.
-  const refused = sink.lines.filter((line) => line.includes('refused'));
-  expect(refused.length).toBeGreaterThan(0);
-  expect(refused.filter((line) => !/refused (NOT_LEADER|TOO_STALE)/.test(line))).toEqual([]);
+  const rejected = sink.lines.filter((line) => line.includes('rejected'));
+  expect(rejected.length).toBeGreaterThan(0);
+  expect(rejected.filter((line) => !/rejected (NOT_LEADER|TOO_STALE)/.test(line))).toEqual([]);
 });

@@ -13,21 +13,21 @@ function racing(messages: number): NearestPeer {
   return peer;
 }
 
-function answer(peer: NearestPeer, from: number, group: number, round: number): number {
+function reply(peer: NearestPeer, from: number, group: number, round: number): number {
   peer.onReceived(from, group, makeMessage('read_round_response', { round }));
   return peer.node;
 }
 
 test('a node with few reads asks all voters', () => {
-  expect(answer(racing(BUSY_ROUND_MESSAGES - 1), 2, 1, 100)).toBe(0);
+  expect(reply(racing(BUSY_ROUND_MESSAGES - 1), 2, 1, 100)).toBe(0);
 });
 
 test('the first node to answer the first round of a tick is the nearest until the next tick', () => {
   const peer = racing(BUSY_ROUND_MESSAGES);
-  expect(answer(peer, 2, 1, 99)).toBe(0);
-  expect(answer(peer, 2, 7, 100)).toBe(0);
-  expect(answer(peer, 3, 1, 100)).toBe(3);
-  expect(answer(peer, 2, 1, 100)).toBe(3);
+  expect(reply(peer, 2, 1, 99)).toBe(0);
+  expect(reply(peer, 2, 7, 100)).toBe(0);
+  expect(reply(peer, 3, 1, 100)).toBe(3);
+  expect(reply(peer, 2, 1, 100)).toBe(3);
   peer.tick();
   expect(peer.node).toBe(0);
 });

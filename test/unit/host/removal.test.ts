@@ -50,7 +50,7 @@ test('E84 a removed replica answers waiting commands, and then gets no ticks or 
   expect(calls).toBeGreaterThan(0);
   write(leader, sink, 2);
   host.removeReplica(1);
-  expect(sink.lines).toEqual(['1: ok', `2 refused UNAVAILABLE ${leader.id}: set a=2`]);
+  expect(sink.lines).toEqual(['1: ok', `2 rejected UNAVAILABLE ${leader.id}: set a=2`]);
   hosts.world.run(50); // work that was already scheduled for this turn
   [calls, hosts.peers.frames.length] = [0, 0];
   // The other replicas continue without it. Their messages to it are dropped.

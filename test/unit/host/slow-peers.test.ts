@@ -101,7 +101,7 @@ describe('a misbehaving snapshot sender', () => {
     hosts: TestHosts;
     node: TestNode;
     send: (frame: BulkFrame) => void;
-    answers: () => BulkFrame[];
+    replies: () => BulkFrame[];
   } {
     const hosts = new TestHosts(3, { remember: true });
     hosts.addGroup(1);
@@ -114,7 +114,7 @@ describe('a misbehaving snapshot sender', () => {
         node.host.onBulkFrame(2, encodeBulkFrame(w, frame));
         hosts.world.run(5);
       },
-      answers: () =>
+      replies: () =>
         hosts.peers.frames
           .splice(0)
           .filter((f) => f.channel === 'bulk' && f.from === 1)
@@ -130,37 +130,37 @@ describe('a misbehaving snapshot sender', () => {
 
   it('E54 lost, repeated, reordered or excess chunks abort the transfer; the next one resumes or restarts', () => {
     for (const wrong of [chunk(1, 20_000, 10_000), chunk(1, 0, 10_000), chunk(1, 10_000, bytes)]) {
-      const { send, answers, node } = receiver();
+      const { send, replies, node } = receiver();
       send(offerOf(1));
-      expect(answers()).toEqual([{ kind: 'resume', transfer: 1, offset: 0 }]);
+      expect(replies()).toEqual([{ kind: 'resume', transfer: 1, offset: 0 }]);
       send(chunk(1, 0, 10_000));
-      expect(answers()).toEqual([{ kind: 'ack', transfer: 1, nextOffset: 10_000 }]);
+      expect(replies()).toEqual([{ kind: 'ack', transfer: 1, nextOffset: 10_000 }]);
       send(wrong);
-      expect(answers()).toMatchObject([{ kind: 'done', ok: false }]);
+      expect(replies()).toMatchObject([{ kind: 'done', ok: false }]);
       send(chunk(1, 10_000, 10_000));
-      expect(answers()).toMatchObject([{ kind: 'done', ok: false, reason: 'unknown transfer' }]);
+      expect(replies()).toMatchObject([{ kind: 'done', ok: false, reason: 'unknown transfer' }]);
       send(offerOf(2));
-      expect(answers()).toEqual([{ kind: 'resume', transfer: 2, offset: 10_000 }]);
+      expect(replies()).toEqual([{ kind: 'resume', transfer: 2, offset: 10_000 }]);
       send(offerOf(3, 51)); // another file
-      expect(answers()).toEqual([{ kind: 'resume', transfer: 3, offset: 0 }]);
+      expect(replies()).toEqual([{ kind: 'resume', transfer: 3, offset: 0 }]);
       expect(node.host.receiving(1)).toMatchObject({ index: 51, receivedBytes: 0, totalBytes: bytes });
       expect(node.fatals).toEqual([]);
     }
   });
 
   it('E54 a complete but corrupt file is discarded, and none of it is loaded', () => {
-    const { send, answers, node, hosts } = receiver();
+    const { send, replies, node, hosts } = receiver();
     send(offerOf(1));
     for (let at = 0; at < bytes; at += 100_000) send(chunk(1, at, 100_000));
-    expect(answers().at(-1)).toMatchObject({ kind: 'done', ok: false });
+    expect(replies().at(-1)).toMatchObject({ kind: 'done', ok: false });
     send(offerOf(2));
-    expect(answers()).toEqual([{ kind: 'resume', transfer: 2, offset: 0 }]);
+    expect(replies()).toEqual([{ kind: 'resume', transfer: 2, offset: 0 }]);
     hosts.world.run(100);
     expect([node.replica(1).appliedIndex, node.replica(1).snapshotsInstalled]).toEqual([0, 0]);
   });
 
   it('E54 an offer from an old leader is rejected', () => {
-    const { send, answers, node } = receiver();
+    const { send, replies, node } = receiver();
     node.replica(1).raft.step({
       type: 'heartbeat',
       from: 3,
@@ -171,20 +171,20 @@ describe('a misbehaving snapshot sender', () => {
       quiesce: false,
     });
     send(offerOf(1));
-    expect(answers()).toMatchObject([
+    expect(replies()).toMatchObject([
       { kind: 'done', ok: false, reason: expect.stringContaining('term 10') },
     ]);
   });
 
   it('E59 a silent sender loses its slot after a while, and the received data is kept', () => {
-    const { send, answers, node, hosts } = receiver();
+    const { send, replies, node, hosts } = receiver();
     hosts.start();
     send(offerOf(1));
     send(chunk(1, 0, 10_000));
     hosts.world.run(20_000);
     expect(node.host.receiving(1)).toBeNull();
-    answers();
+    replies();
     send(offerOf(2));
-    expect(answers().find((frame) => frame.kind === 'resume')).toMatchObject({ offset: 10_000 });
+    expect(replies().find((frame) => frame.kind === 'resume')).toMatchObject({ offset: 10_000 });
   });
 });

@@ -294,9 +294,9 @@ test('E63 a snapshot that would fill the disk is rejected, and accepted once the
   expect(scene.bulkBytes()).toBe(0);
   const offers = hosts.peers.frames.filter((f) => f.channel === 'bulk' && f.to === away.id).length;
   expect(offers).toBeLessThan(30); // retries back off
-  expect(scene.stream()?.refusal).toBe('');
+  expect(scene.stream()?.rejection).toBe('');
   hosts.world.run(170_000);
-  expect(scene.stream()?.refusal).toMatch(/^not enough disk space for \d+ bytes/);
+  expect(scene.stream()?.rejection).toMatch(/^not enough disk space for \d+ bytes/);
   hosts.freeBytes = () => Infinity;
   hosts.world.until(() => away.replica(1).snapshotsInstalled > 0, 'a snapshot is installed');
   hosts.world.until(() => hosts.agree(1), 'all agree');

@@ -10,7 +10,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { ByteReader, ENTRY_HEADER_BYTES, toHex, withWallClock } from '../../../src/base/index.js';
 import {
-  appendPutBack,
+  appendRequeue,
   beginCommand,
   createKv,
   DATA_COMMAND_LIST,
@@ -18,7 +18,7 @@ import {
   encodeRaiseVersion,
   encodeRedeliver,
   encodeSetReadOnly,
-  encodeSettle,
+  encodeAcknowledge,
   encodeSkipVersions,
   encodeStoreScript,
   HeaderFlag,
@@ -158,8 +158,8 @@ function scripts(): Uint8Array[] {
  */
 function sessions(): Uint8Array[] {
   const grant = { session: 2 ** 52 + 3, grantedMs: NOW_MS - 5, lifetimeMs: 600_000 };
-  const inSession = (sequence: number, lowestUnanswered: number, command: Uint8Array): Uint8Array =>
-    cmd.inSession(command, { ...grant, sequence, lowestUnanswered });
+  const inSession = (sequence: number, lowestPending: number, command: Uint8Array): Uint8Array =>
+    cmd.inSession(command, { ...grant, sequence, lowestPending });
   const increment = call('incr', 'n');
   const raise = encoded((w) => encodeRaiseVersion(w, 8));
   return [
@@ -178,8 +178,8 @@ function sessions(): Uint8Array[] {
     encodeEntry(NOW_MS + 2000, [
       inSession(5, 2, Uint8Array.of(Op.resolve, 0, 0, 0)),
       inSession(8, 2, Uint8Array.of(Op.resolve, 0, 0, 0)),
-      encoded((w) => encodeSettle(w, grant.session, 3, [4])),
-      inSession(9, 3, Uint8Array.of(Op.putBack, 0, 0, 0)),
+      encoded((w) => encodeAcknowledge(w, grant.session, 3, [4])),
+      inSession(9, 3, Uint8Array.of(Op.requeue, 0, 0, 0)),
       encoded((w) => encodeRedeliver(w, grant.session, 1)),
     ]),
   ];
@@ -192,10 +192,10 @@ function sessions(): Uint8Array[] {
 function pops(): Uint8Array[] {
   const pop = (sequence: number, session = 77): Uint8Array =>
     ofNode(call('lpop', 'q', 2), sequence, { session, grantedMs: NOW_MS });
-  const putBack = encoded((w) => {
-    beginCommand(w, Op.putBack);
-    appendPutBack(w, 77, 2, fromHex(''));
-    appendPutBack(w, 77, 9, fromHex('000300017a0000000131000000016d'));
+  const requeue = encoded((w) => {
+    beginCommand(w, Op.requeue);
+    appendRequeue(w, 77, 2, fromHex(''));
+    appendRequeue(w, 77, 9, fromHex('000300017a0000000131000000016d'));
   });
   return [
     encodeEntry(NOW_MS, [
@@ -203,7 +203,7 @@ function pops(): Uint8Array[] {
       call('rpush', 'q', ...'a b c d e f g h i'.split(' ')),
     ]),
     encodeEntry(NOW_MS + 1000, [pop(1), pop(2), pop(3), pop(1, 78)]),
-    encodeEntry(NOW_MS + 2000, [encoded((w) => encodeSettle(w, 77, 2, [1])), putBack]),
+    encodeEntry(NOW_MS + 2000, [encoded((w) => encodeAcknowledge(w, 77, 2, [1])), requeue]),
     encodeEntry(NOW_MS + 3000, [encoded((w) => encodeRedeliver(w, 77, 3)), call('lrange', 'q', 0, -1)]),
   ];
 }
@@ -229,8 +229,8 @@ function readOnly(): Uint8Array[] {
 
 /** One part is finished and one stays prepared. One commit is forgotten and one stays. */
 function acrossShards(): Uint8Array[] {
-  const copy = step.withGuests({ guest: 'value' }, ['b'], call('rename', 'guest', 'b'));
-  const compare = step.withGuests({ guest: 'value' }, ['b'], call('lcs', 'guest', 'b'));
+  const copy = step.withRemoteKeys({ guest: 'value' }, ['b'], call('rename', 'guest', 'b'));
+  const compare = step.withRemoteKeys({ guest: 'value' }, ['b'], call('lcs', 'guest', 'b'));
   return [
     encodeEntry(NOW_MS, [
       step.prepare(1, calls('rpush list x y, export-key list 100')),
@@ -331,7 +331,7 @@ test('the golden files have a request of every op', () => {
   );
   const own = Object.keys(LOGS).flatMap((name) => golden[name as keyof typeof LOGS].entries);
   // These reads are never in an entry.
-  const { readBatch, routeStatus } = readGolden('hand-over-v1.json') as Record<
+  const { readBatch, routeStatus } = readGolden('slot-migration-v1.json') as Record<
     'readBatch' | 'routeStatus',
     string
   >;

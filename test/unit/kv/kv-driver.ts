@@ -172,7 +172,7 @@ export const cmd = {
         session: 77,
         grantedMs: 1_000_000,
         lifetimeMs: 600_000,
-        lowestUnanswered: 1,
+        lowestPending: 1,
         ...fields,
       }),
     ),

@@ -5,7 +5,7 @@ import { slotOfKey } from '../../../src/base/index.js';
 import { cmd, KvDriver, toBytes } from './kv-driver.js';
 
 const LAST_SLOT = 8191;
-const REFUSED = '!STALE_MAP 0';
+const REJECTED = '!STALE_MAP 0';
 
 function keysWhere(isOwn: boolean): string[] {
   const names = Array.from({ length: 40 }, (_, i) => `key-${i}`);
@@ -30,7 +30,7 @@ test("E83 a shard rejects a write to another shard's key at apply time, and noth
       [strange, 'lost'],
     ]),
   ];
-  expect(d.apply(...commands)).toEqual(commands.map(() => REFUSED));
+  expect(d.apply(...commands)).toEqual(commands.map(() => REJECTED));
   expect([d.kv.lastVersion, d.kv.itemCount]).toEqual([before, 1]);
   expect(d.run(cmd.many('mget', [own, ownToo]))).toEqual(['$kept', null]);
 });
@@ -39,5 +39,5 @@ test('E83 a shard also rejects a read of such a key, because its absence here me
   const d = new KvDriver({ firstSlot: 0, lastSlot: LAST_SLOT });
   expect(d.read(cmd.get(own))).toBe(null);
   for (const command of [cmd.get(strange), cmd.many('mget', [own, strange]), cmd.many('exists', [strange])])
-    expect(d.read(command)).toBe(REFUSED);
+    expect(d.read(command)).toBe(REJECTED);
 });

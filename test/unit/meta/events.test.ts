@@ -14,7 +14,7 @@ import {
   MetaMachine,
   type NewEvent,
 } from '../../../src/meta/index.js';
-import { selectEvents } from '../../../src/node/monitor/event-log.js';
+import { selectEvents } from '../../../src/monitor/event-log.js';
 import { makeState } from '../../support/loop/meta.js';
 
 const GOLDEN = JSON.parse(readFileSync(new URL('../../golden/events-v1.json', import.meta.url), 'utf8')) as {

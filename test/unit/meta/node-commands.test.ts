@@ -51,9 +51,9 @@ it('E121 an older start, and a second start with the same number, are rejected w
   for (const profile of [{ bootNumber: 6 }, { bootNumber: 7, nonce: 'y' }]) {
     const outcome = register(state, 2, profile);
     expect(outcome).toMatchObject({ state, code: 'OLD_DATA_DIRECTORY' });
-    expect(outcome.refusal).toMatch(/directory is an old or duplicate copy of node 2's/);
+    expect(outcome.rejection).toMatch(/directory is an old or duplicate copy of node 2's/);
   }
-  expect(register(state, 2, { bootNumber: 8, nonce: 'y' }).refusal).toBeUndefined();
+  expect(register(state, 2, { bootNumber: 8, nonce: 'y' }).rejection).toBeUndefined();
 });
 
 it('a removed node stays removed, even if it reports years later', () => {
@@ -80,15 +80,15 @@ it('E144 a node without replicas can be forgotten, unlike the first node, a node
   const { state: after } = forget(4);
   expect(after.nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
   expect([after.profiles, after.nextNodeId, after.mapVersion]).toEqual([[], 5, state.mapVersion + 1]);
-  expect(forget(4, 2)).toMatchObject({ state, refusal: 'node 4 has restarted' });
+  expect(forget(4, 2)).toMatchObject({ state, rejection: 'node 4 has restarted' });
   expect(forget(3)).toMatchObject({
     state,
-    refusal: expect.stringMatching(/has a replica of group/) as string,
+    rejection: expect.stringMatching(/has a replica of group/) as string,
   });
   expect(forget(1)).toMatchObject({
     state,
-    refusal: "node 1 can't be dropped from the member list because it is the bootstrap node",
+    rejection: "node 1 can't be dropped from the member list because it is the bootstrap node",
   });
-  expect(forget(9).refusal).toMatch(/there is no node 9/);
+  expect(forget(9).rejection).toMatch(/there is no node 9/);
   expect(register(after, 7, { bootNumber: 2, nonce: 'y' }).nodeId).toBe(5);
 });

@@ -25,15 +25,15 @@ const START = makeState(4);
 const SHARD = START.shards[0]?.id ?? 0;
 
 function must(state: MetaState, command: Uint8Array): MetaState {
-  const { state: after, refusal } = applyMetaCommand(state, command, 500);
-  expect(refusal).toBeUndefined();
+  const { state: after, rejection } = applyMetaCommand(state, command, 500);
+  expect(rejection).toBeUndefined();
   return after;
 }
 
-function refusalOf(state: MetaState, command: Uint8Array): string {
+function rejectionOf(state: MetaState, command: Uint8Array): string {
   const outcome = applyMetaCommand(state, command, 500);
   expect(outcome.state).toBe(state);
-  return outcome.refusal ?? 'not refused';
+  return outcome.rejection ?? 'not rejected';
 }
 
 function planOf(state: MetaState, id = 1): Plan {
@@ -75,7 +75,7 @@ describe('plans', () => {
       ['cleaning', 'done', []],
     ];
     for (const [from, to, replicas] of steps) {
-      expect(refusalOf(state, advance(to, 'done'))).toMatch(/can't go from|not refused/);
+      expect(rejectionOf(state, advance(to, 'done'))).toMatch(/can't go from|not rejected/);
       state = must(state, advance(from, to, replicas));
     }
     expect(planOf(state).moves[0]).toMatchObject({ phase: 'done', sinceMs: 500, add: [{ replica: 5 }] });
@@ -87,14 +87,14 @@ describe('plans', () => {
 
   it('a group is changed by one plan at a time, and a second request is told which one', () => {
     const { state } = begin(START);
-    expect(begin(state).refusal).toBe(`shard ${SHARD} is already being changed by plan 1`);
+    expect(begin(state).rejection).toBe(`shard ${SHARD} is already being changed by plan 1`);
     expect(begin(state).state).toBe(state);
   });
 
   it('are rejected if they name an unknown replica or node, or a replica that already exists', () => {
     const good = moveOf(START);
     const problem = (change: Partial<NewMove>): string =>
-      begin(START, { moves: [{ ...good, ...change }] }).refusal ?? 'none';
+      begin(START, { moves: [{ ...good, ...change }] }).rejection ?? 'none';
     expect(problem({ group: 99 })).toBe('there is no shard 99');
     expect(problem({ add: [{ node: 77, replica: 0 }] })).toBe('there is no node 77');
     const there = START.shards[0]?.replicas[1]?.node ?? 0;
@@ -108,10 +108,10 @@ describe('plans', () => {
   it('when paused neither begin nor switch over, and continue when resumed', () => {
     let { state } = begin(START);
     state = must(state, encodePlanAction(1, 'pause'));
-    expect(refusalOf(state, advance('planned', 'adding', [4]))).toBe('plan 1 is paused');
+    expect(rejectionOf(state, advance('planned', 'adding', [4]))).toBe('plan 1 is paused');
     state = must(must(state, encodePlanAction(1, 'resume')), advance('planned', 'adding', [4]));
     state = must(must(state, advance('adding', 'catching_up')), encodePlanAction(1, 'pause'));
-    expect(refusalOf(state, advance('catching_up', 'switching'))).toBe('plan 1 is paused');
+    expect(rejectionOf(state, advance('catching_up', 'switching'))).toBe('plan 1 is paused');
   });
 
   it('when aborted are undone before the switch-over, and completed after it', () => {
@@ -127,13 +127,13 @@ describe('plans', () => {
     step(2, 'catching_up', 'switching');
     state = must(state, encodePlanAction(1, 'abort'));
     expect(planOf(state).moves.map(({ phase }) => phase)).toEqual(['aborted', 'aborting', 'switching']);
-    expect(refusalOf(state, encodePlanAction(1, 'end'))).toMatch(/isn't finished/);
+    expect(rejectionOf(state, encodePlanAction(1, 'end'))).toMatch(/isn't finished/);
     step(1, 'aborting', 'aborted');
     step(2, 'switching', 'cleaning');
     step(2, 'cleaning', 'done');
     state = must(state, encodePlanAction(1, 'end'));
     expect(planOf(state).state).toBe('aborted');
-    expect(refusalOf(state, encodePlanAction(1, 'pause'))).toBe('plan 1 is already aborted');
+    expect(rejectionOf(state, encodePlanAction(1, 'pause'))).toBe('plan 1 is already aborted');
   });
 
   it('are kept after they finish only if they are among the most recent', () => {
@@ -154,17 +154,17 @@ describe('nodes that are drained', () => {
     const { state, planId } = drain(START, 2);
     expect(state.nodes.map((node) => node.state)).toEqual(['up', 'draining', 'up', 'up']);
     expect(drain(state, 2)).toEqual({ state, nodeId: 0, planId });
-    expect(begin(state, { moves: [{ ...moveOf(START), add: [{ node: 2, replica: 0 }] }] }).refusal).toBe(
+    expect(begin(state, { moves: [{ ...moveOf(START), add: [{ node: 2, replica: 0 }] }] }).rejection).toBe(
       "node 2 is draining, so it can't get replicas",
     );
   });
 
   it('are rejected if too few nodes would remain, or if they don’t exist', () => {
     const { state } = drain(START, 2);
-    expect(drain(state, 3).refusal).toMatch(/without node 3, there would be 2 nodes for 3 replicas/);
-    expect(drain(must(state, encodeSetting('replicas', '2')), 3).refusal).toBeUndefined();
-    expect(drain(START, 9).refusal).toBe("there is no node 9; the cluster's nodes are 1, 2, 3, 4");
-    expect(drain(makeState(1, 4, 1), 1).refusal).toMatch(/there would be 0 nodes/);
+    expect(drain(state, 3).rejection).toMatch(/without node 3, there would be 2 nodes for 3 replicas/);
+    expect(drain(must(state, encodeSetting('replicas', '2')), 3).rejection).toBeUndefined();
+    expect(drain(START, 9).rejection).toBe("there is no node 9; the cluster's nodes are 1, 2, 3, 4");
+    expect(drain(makeState(1, 4, 1), 1).rejection).toMatch(/there would be 0 nodes/);
   });
 
   it('are active again when the drain is undone or its plan aborted', () => {
@@ -177,7 +177,7 @@ describe('nodes that are drained', () => {
 
   it('are removed at the end of the plan, once they have no replica', () => {
     let { state } = drain(START, 4, 'remove');
-    expect(refusalOf(state, encodePlanAction(1, 'end'))).toMatch(/node 4 still has a replica of group/);
+    expect(rejectionOf(state, encodePlanAction(1, 'end'))).toMatch(/node 4 still has a replica of group/);
     for (;;) {
       const group = groupOn(state, 4);
       if (group === null) break;
@@ -187,7 +187,7 @@ describe('nodes that are drained', () => {
     }
     state = must(state, encodePlanAction(1, 'end'));
     expect(state.nodes[3]?.state).toBe('removed');
-    expect(refusalOf(state, encodeAdmit(4))).toMatch(/can't come back under the same id/);
+    expect(rejectionOf(state, encodeAdmit(4))).toMatch(/can't come back under the same id/);
   });
 });
 

@@ -65,12 +65,12 @@ test('E124 a recovery ends the shard’s other plans, and requesting it again ch
   expect(recoveryFrom(state, SHARD.id, left.replica)?.id).toBe(2);
   expect(recoveryFrom(state, SHARD.id, other.replica)).toBeNull();
   const elsewhere = recover(state, other.node);
-  expect([elsewhere.state, elsewhere.refusal]).toEqual([
+  expect([elsewhere.state, elsewhere.rejection]).toEqual([
     state,
     `shard ${SHARD.id} is already being recovered from node ${left.node}; to cancel that, run quorate plan abort 2`,
   ]);
-  expect(recover(START, 99).refusal).toBe(`node 99 has no replica of shard ${SHARD.id}`);
-  expect(begin(START, 'recover', { group: 0, add: [{ node: 1, replica: 0 }] }).refusal).toMatch(
+  expect(recover(START, 99).rejection).toBe(`node 99 has no replica of shard ${SHARD.id}`);
+  expect(begin(START, 'recover', { group: 0, add: [{ node: 1, replica: 0 }] }).rejection).toMatch(
     /exactly one existing shard/,
   );
 });

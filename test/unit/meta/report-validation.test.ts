@@ -17,8 +17,8 @@ const { configurationVersion, highestId, replicas } = SHARD;
 const NEXT: GroupMembers = { configurationVersion: configurationVersion + 1, highestId, replicas };
 
 function report(members: GroupMembers, state = STATE): string {
-  const { refusal } = applyMetaCommand(state, encodeReport(1, members));
-  return refusal ?? 'taken';
+  const { rejection } = applyMetaCommand(state, encodeReport(1, members));
+  return rejection ?? 'taken';
 }
 
 test('E131 a possible configuration is accepted: the next version, a later one after missed reports, a recovery', () => {

@@ -35,14 +35,14 @@ describe('raising the cluster version', () => {
   it('E125 is rejected, naming the nodes, until every node supports the version', () => {
     let state = cluster(BOTH, OLD, OLD);
     expect(upgradeTarget(state)).toBe(2);
-    const refused = applyMetaCommand(state, encodeRaise(2));
-    expect(refused.state).toBe(state);
-    expect(refused.refusal).toMatch(
+    const rejected = applyMetaCommand(state, encodeRaise(2));
+    expect(rejected.state).toBe(state);
+    expect(rejected.rejection).toMatch(
       /node 2 \(127.0.0.1:7602\) supports 1, node 3 \(127.0.0.1:7603\) supports 1/,
     );
     state = reports(reports(state, 2, BOTH).state, 3, BOTH).state;
     const raised = applyMetaCommand(state, encodeRaise(2));
-    expect(raised.refusal).toBeUndefined();
+    expect(raised.rejection).toBeUndefined();
     expect(raised.state).toEqual({ ...state, clusterVersion: 2, mapVersion: state.mapVersion + 1 });
     expect(decodeMetaState(encodeMetaState(raised.state))).toEqual(raised.state);
   });
@@ -50,15 +50,15 @@ describe('raising the cluster version', () => {
   it('may be repeated, and never lowers it', () => {
     const state = applyMetaCommand(cluster(BOTH, BOTH, BOTH), encodeRaise(2)).state;
     expect(applyMetaCommand(state, encodeRaise(2))).toEqual({ state, nodeId: 0 });
-    expect(applyMetaCommand(state, encodeRaise(1)).refusal).toMatch(
+    expect(applyMetaCommand(state, encodeRaise(1)).rejection).toMatch(
       /is at version 2 and can't be downgraded/,
     );
-    expect(applyMetaCommand(state, encodeRaise(3)).refusal).toMatch(/node 1 .* supports 1 to 2/);
+    expect(applyMetaCommand(state, encodeRaise(3)).rejection).toMatch(/node 1 .* supports 1 to 2/);
   });
 
   it('ignores removed nodes, and counts nodes that no longer support the version', () => {
     const state = cluster(BOTH, OLD, { min: 3, max: 9 });
-    expect(applyMetaCommand(state, encodeRaise(2)).refusal).toMatch(/node 2.*node 3 .* supports 3 to 9/);
+    expect(applyMetaCommand(state, encodeRaise(2)).rejection).toMatch(/node 2.*node 3 .* supports 3 to 9/);
     const nodes = state.nodes.map((node) => (node.id === 1 ? node : { ...node, state: 'removed' as const }));
     expect(applyMetaCommand({ ...state, nodes }, encodeRaise(2)).state.clusterVersion).toBe(2);
     expect(upgradeTarget({ ...state, nodes })).toBe(2);
@@ -81,15 +81,15 @@ describe('a node’s report of its versions', () => {
     const state = applyMetaCommand(cluster(BOTH, BOTH, BOTH), encodeRaise(2)).state;
     const joins = applyMetaCommand(state, makeRegistration('late', 9, OLD));
     expect(joins.state).toBe(state);
-    expect(joins.refusal).toMatch(
+    expect(joins.rejection).toMatch(
       /at version 2, but the new node at 127.0.0.1:7609 supports 1; start it with a build that/,
     );
     const back = reports(state, 3, OLD);
     expect(back.state).toBe(state);
-    expect(back.refusal).toMatch(
+    expect(back.rejection).toMatch(
       /node 3 \(127.0.0.1:7603\) supports 1; start it with a build that supports version 2/,
     );
-    expect(reports(cluster(OLD), 1, NEW).refusal).toMatch(/must be upgraded to version 2 first/);
+    expect(reports(cluster(OLD), 1, NEW).rejection).toMatch(/must be upgraded to version 2 first/);
   });
 
   it('E125 and a raise are ordered by the log, so in either order every node supports the version', () => {

@@ -172,10 +172,10 @@ test('E118 two inits among four servers create at most one cluster, whatever mes
 test('a claimed server rejects another bootstrap node until the claim is released', () => {
   const { all } = servers(1);
   const { waiting } = at(all, 1);
-  const answers: string[] = [];
+  const replies: string[] = [];
   const found = (step: 'claim' | 'release', initiator: number): void => {
     const request = { step, initiator: makeInstance(initiator), nodeId: 0, state: new Uint8Array(0) };
-    waiting.onBootstrap(request, (_, response) => answers.push(response?.accepted === true ? 'yes' : 'no'));
+    waiting.onBootstrap(request, (_, response) => replies.push(response?.accepted === true ? 'yes' : 'no'));
   };
   found('claim', 5);
   found('claim', 6);
@@ -184,24 +184,24 @@ test('a claimed server rejects another bootstrap node until the claim is release
   found('claim', 6);
   found('release', 5);
   found('claim', 6);
-  expect(answers).toEqual(['yes', 'no', 'yes', 'yes', 'no', 'yes', 'yes']);
+  expect(replies).toEqual(['yes', 'no', 'yes', 'yes', 'no', 'yes', 'yes']);
 });
 
 test('a claim whose bootstrap node died is forgotten after 15 s', () => {
   const { all, world } = servers(1);
   const { waiting } = at(all, 1);
-  const answers: boolean[] = [];
+  const replies: boolean[] = [];
   const claim = (initiator: number): void =>
     waiting.onBootstrap(
       { step: 'claim', initiator: makeInstance(initiator), nodeId: 0, state: new Uint8Array(0) },
-      (_, response) => answers.push(response?.accepted === true),
+      (_, response) => replies.push(response?.accepted === true),
     );
   claim(5);
   world.run(14_000);
   claim(6);
   world.run(2000);
   claim(6);
-  expect(answers).toEqual([true, false, true]);
+  expect(replies).toEqual([true, false, true]);
 });
 
 test('E118 a bootstrap node that has decided, and is about to be a member, accepts no other claim', () => {
@@ -211,28 +211,28 @@ test('E118 a bootstrap node that has decided, and is about to be a member, accep
   server.init({ replicas: 1, waitMs: 0, allowFewer: true });
   world.until(() => server.becoming !== null, 'it decided');
   expect(server.member).toBeNull();
-  const answers: boolean[] = [];
+  const replies: boolean[] = [];
   server.waiting.onBootstrap(
     { step: 'claim', initiator: makeInstance(0, 'a-lower-instance'), nodeId: 0, state: new Uint8Array(0) },
-    (_, response) => answers.push(response?.accepted === true),
+    (_, response) => replies.push(response?.accepted === true),
   );
-  expect(answers).toEqual([false]);
+  expect(replies).toEqual([false]);
 });
 
 test('a bootstrap node that has not decided yields to another bootstrap attempt', () => {
   const { all } = servers(1);
   const server = at(all, 1);
   const outcome = server.init({ replicas: 3, waitMs: 5000 });
-  const answers: boolean[] = [];
+  const replies: boolean[] = [];
   const claim = (initiator: ReturnType<typeof makeInstance>): void =>
     server.waiting.onBootstrap(
       { step: 'claim', initiator, nodeId: 0, state: new Uint8Array(0) },
-      (_, response) => answers.push(response?.accepted === true),
+      (_, response) => replies.push(response?.accepted === true),
     );
   claim(makeInstance(9, 'z-higher'));
   expect(outcome).toEqual([]);
   claim(makeInstance(9, 'a-lower'));
-  expect(answers).toEqual([false, true]);
+  expect(replies).toEqual([false, true]);
   expect(outcome).toEqual([expect.stringContaining('127.0.0.1:7609')]);
 });
 
@@ -340,8 +340,8 @@ test('E125 a server with an older build that finds a cluster is rejected, and ex
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
   const late = new TestServer(net, 4, [2], undefined, { min: 7, max: 7 });
-  world.until(() => late.refusals.length > 0, 'it is refused');
-  expect(late.refusals[0]).toMatch(
+  world.until(() => late.rejections.length > 0, 'it is rejected');
+  expect(late.rejections[0]).toMatch(
     /the cluster is at version 8, but the new node at .*:7604 supports 7; start it with a build/,
   );
   expect([late.member, at(all, 2).member?.state.nodes.length]).toEqual([null, 3]);

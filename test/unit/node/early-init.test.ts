@@ -13,14 +13,14 @@ it('creates the cluster with the first call that reaches the server', () => {
   if (machine === undefined) throw new Error('no machine');
   machine.disk.slowSyncFactor = 100;
   const request = { shards: 2, replicas: 3, waitMs: 5_000, allowFewer: false };
-  const refusals: string[] = [];
+  const rejections: string[] = [];
   const init = (): void =>
     cluster.call(machine, 'init', request, (failure) => {
       if (failure === null) return;
-      refusals.push(failure.message);
+      rejections.push(failure.message);
       loop.schedule(WORLD, 1, init);
     });
   init();
   world.until('founded', 60_000, () => (cluster.ready ? null : 'not ready'));
-  expect(refusals.filter((refusal) => !refusal.endsWith(': refused'))).toEqual([]);
+  expect(rejections.filter((rejection) => !rejection.endsWith(': rejected'))).toEqual([]);
 });

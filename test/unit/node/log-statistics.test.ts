@@ -2,7 +2,7 @@
 import { expect, it, vi } from 'vitest';
 
 import { MetricsRegistry } from '../../../src/base/index.js';
-import { LogStatistics } from '../../../src/node/monitor/load-history.js';
+import { LogStatistics } from '../../../src/monitor/load-history.js';
 import { silentLogger } from '../../support/silent-logger.js';
 
 it('every five minutes, one line sums up the load', () => {

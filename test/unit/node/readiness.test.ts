@@ -1,7 +1,8 @@
 /** The readiness check is strict while a node starts, and afterward tolerates a few unavailable shards. */
 import { beforeEach, expect, it } from 'vitest';
 import { META_GROUP, MetricsRegistry } from '../../../src/base/index.js';
-import { nameGroups, Readiness } from '../../../src/node/readiness.js';
+import { Readiness } from '../../../src/node/readiness.js';
+import { nameGroups } from '../../../src/membership/group-names.js';
 import { makeState } from '../../support/loop/meta.js';
 
 const SURE_MS = 10_000;

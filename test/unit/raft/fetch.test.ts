@@ -45,16 +45,16 @@ test('a follower that needs fetched entries gets few at a time, since all groups
   raft.step(makeMessage('append_response', { term: 2, index: 8, reject: true, hintIndex: 3, hintTerm: 1 }));
   settle(raft);
   acknowledge(raft, 2, 3);
-  const answer = (index: number): void => {
+  const reply = (index: number): void => {
     const [fetch] = settle(raft).flatMap((ready) => ready.fetches);
     expect(fetch).toMatchObject({ lo: index, purpose: 2 });
     raft.onFetched(fetch?.id ?? 0, log.slice(index - 1, index));
   };
-  answer(4);
-  answer(5);
+  reply(4);
+  reply(5);
   expect(settle(raft).flatMap((ready) => ready.fetches)).toEqual([]);
   acknowledge(raft, 2, 4);
-  answer(6);
+  reply(6);
 });
 
 test('each follower has one fetch at a time, which is repeated if it stays unanswered', () => {

@@ -125,7 +125,7 @@ test('lost offers and lost answers are repeated with the next heartbeat', () => 
 
 test('a follower agrees only if its log ends at the offered index, in the leader’s term, and is applied', () => {
   const offer = (commit: number): Message => makeMessage('heartbeat', { term: 2, commit, quiesce: true });
-  const answer = (raft: Raft, commit: number): boolean => {
+  const reply = (raft: Raft, commit: number): boolean => {
     raft.step(offer(commit));
     const response = sent(raft).find((message) => message.type === 'heartbeat_response');
     return response?.type === 'heartbeat_response' && response.quiesced;
@@ -137,13 +137,13 @@ test('a follower agrees only if its log ends at the offered index, in the leader
     });
 
   const whole = follower([1, 2], 2);
-  expect(answer(whole, 2)).toBe(true);
+  expect(reply(whole, 2)).toBe(true);
   expect(whole.quiesced).toBe(true);
-  expect(answer(follower([1, 2], 1), 2)).toBe(false);
-  expect(answer(follower([1, 2, 2], 2), 2)).toBe(false);
-  expect(answer(follower([1], 1), 1)).toBe(false);
+  expect(reply(follower([1, 2], 1), 2)).toBe(false);
+  expect(reply(follower([1, 2, 2], 2), 2)).toBe(false);
+  expect(reply(follower([1], 1), 1)).toBe(false);
   // These entries are from another leader, so a matching index proves nothing.
-  expect(answer(follower([1, 1], 2), 2)).toBe(false);
+  expect(reply(follower([1, 1], 2), 2)).toBe(false);
 });
 
 test('a dead follower does not keep the group awake; a live one that lags does', () => {

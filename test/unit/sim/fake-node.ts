@@ -5,7 +5,8 @@
  */
 import { rejectUninitialized } from '../../../src/api/index.js';
 import { Prng } from '../../../src/base/index.js';
-import type { Node, NodePorts, NodeStatus } from '../../../src/node/api.js';
+import type { Node, NodePorts } from '../../../src/node/api.js';
+import type { NodeStatus } from '../../../src/membership/node-status.js';
 import type { ByteStream, CloseListener, ControlMethods } from '../../../src/ports/index.js';
 import type { Configuration } from '../../../src/raft/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';

@@ -129,7 +129,7 @@ const VERSIONED_BAD: Record<string, HistoryLine[]> = {
     op('touch', 2, 3, { output: 1, ttl_ms: 1000 }),
     cas(4, 5, 1, { output: 1, version: 3 }),
   ],
-  'refused although nothing came between': [
+  'rejected although nothing came between': [
     put(0, 1, 'a', { version: 1 }),
     cas(2, 3, 1, { output: 0, version: 1 }),
   ],

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { InvariantError } from '../../../src/base/index.js';
 import { MUTANTS } from '../../sim/mutants/list.js';
 import { editsOf, plant } from '../../sim/mutants/mutant.js';
-import { judgeNodeRun, judgeThrown } from '../../sim/mutants/verdict.js';
+import { checkNodeRun, checkThrown } from '../../sim/mutants/verdict.js';
 import { RaftViolation } from '../../support/raft/violation.js';
 import { unknownNames } from '../../support/unknown-names.js';
 
@@ -65,20 +65,20 @@ describe('plant', () => {
 
 describe('a catch', () => {
   it('is a report from a named checker', () => {
-    expect(judgeNodeRun('SafetyViolation: S1: replicas 1 and 2 both lead')?.checker).toBe(
+    expect(checkNodeRun('SafetyViolation: S1: replicas 1 and 2 both lead')?.checker).toBe(
       'one leader a term',
     );
-    expect(judgeNodeRun('HistoryViolation: key a: no order explains\nlines')?.checker).toBe(
+    expect(checkNodeRun('HistoryViolation: key a: no order explains\nlines')?.checker).toBe(
       'linearizability',
     );
-    expect(judgeThrown(new RaftViolation('log matching', 'two logs differ'))?.checker).toBe('log matching');
+    expect(checkThrown(new RaftViolation('log matching', 'two logs differ'))?.checker).toBe('log matching');
   });
 
   it('is not an assertion, a node crash, a timeout or an abandoned search', () => {
-    expect(judgeNodeRun('InvariantError: commit 7 beyond the log\n    at x')).toBe(null);
-    expect(judgeNodeRun('NodeFailure: node 2 ended: disk')).toBe(null);
-    expect(judgeNodeRun('LivenessFailure: after 30000 ms without faults: 2 leaders')).toBe(null);
-    expect(judgeNodeRun('HistoryViolation: key a: undecided after 2000000 steps')).toBe(null);
-    expect(judgeThrown(new InvariantError('entry 7 is committed'))).toBe(null);
+    expect(checkNodeRun('InvariantError: commit 7 beyond the log\n    at x')).toBe(null);
+    expect(checkNodeRun('NodeFailure: node 2 ended: disk')).toBe(null);
+    expect(checkNodeRun('LivenessFailure: after 30000 ms without faults: 2 leaders')).toBe(null);
+    expect(checkNodeRun('HistoryViolation: key a: undecided after 2000000 steps')).toBe(null);
+    expect(checkThrown(new InvariantError('entry 7 is committed'))).toBe(null);
   });
 });

@@ -37,8 +37,8 @@ for (const name of ['register-many-unknown', 'expiring-many-unknown']) {
     for (let i = 0; i + 1 < reads.length; i++) {
       const [a, b] = [reads[i] as number, reads[i + 1] as number];
       const told = [...lines];
-      told[a] = { ...(lines[a] as HistoryLine), ...answer(lines[b] as HistoryLine) };
-      told[b] = { ...(lines[b] as HistoryLine), ...answer(lines[a] as HistoryLine) };
+      told[a] = { ...(lines[a] as HistoryLine), ...reply(lines[b] as HistoryLine) };
+      told[b] = { ...(lines[b] as HistoryLine), ...reply(lines[a] as HistoryLine) };
       kinds[checkKey(told, { bounds: BOUNDS, stepsMax: STEPS_MAX }).kind]++;
     }
     expect(kinds.undecided).toBe(0);
@@ -46,6 +46,6 @@ for (const name of ['register-many-unknown', 'expiring-many-unknown']) {
   });
 }
 
-function answer({ output, version }: HistoryLine): Pick<HistoryLine, 'output' | 'version'> {
+function reply({ output, version }: HistoryLine): Pick<HistoryLine, 'output' | 'version'> {
   return version === undefined ? { output } : { output, version };
 }

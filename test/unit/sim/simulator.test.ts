@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { Batch, describeRun, MARKS_AFTER_MS, OPERATIONS_TARGET } from '../../sim/random-runs/batch.js';
-import { DAMAGE_KINDS, FAULT_KINDS, HAND_OVER_KINDS } from '../../sim/faults/fault-plan.js';
+import { DAMAGE_KINDS, FAULT_KINDS, SLOT_MIGRATION_KINDS } from '../../sim/faults/fault-plan.js';
 import { REQUIRED_MARKS } from '../../sim/checks/marks.js';
 import { runSimulation, type RunReport } from '../../sim/random-runs/run.js';
 import { SdkCounters } from '../../sim/clients/sdk-client.js';
@@ -22,7 +22,7 @@ const SWARM = {
   memory: null,
 };
 const FAULTS = FAULT_KINDS.filter(
-  (kind) => !['clock_jump', 'change_addresses', ...DAMAGE_KINDS, ...HAND_OVER_KINDS].includes(kind),
+  (kind) => !['clock_jump', 'change_addresses', ...DAMAGE_KINDS, ...SLOT_MIGRATION_KINDS].includes(kind),
 );
 
 /** The subtlest lie, about expiring values, is caught in one of three runs. */
@@ -59,7 +59,7 @@ for (const lie of LIES) {
 
 test('a whole batch without a single snapshot fails, a small one does not', () => {
   const others = { elections: 1, crashes: 1, partitions: 1, checkpoints: 1, clientCuts: 1, transactions: 1 };
-  const sdk = Object.assign(new SdkCounters(), { ok: 1, refused: 1, unknown: 1, cancelled: 0 });
+  const sdk = Object.assign(new SdkCounters(), { ok: 1, rejected: 1, unknown: 1, cancelled: 0 });
   const walks = { walks: 1, walksAcrossElections: 1 };
   const report = { ...run(1), ...others, ...walks, transactionsAborted: 1, snapshots: 0, sdk };
   const batch = new Batch();

@@ -25,7 +25,7 @@ export async function openStore(target: string): Promise<DirectoryStore | S3Stor
 function explainMissingPackage(error: Error & { code?: string }): never {
   if (error.code !== 'ERR_MODULE_NOT_FOUND' || !error.message.includes(`'${S3_PACKAGE}'`)) throw error;
   throw new QuorateError(
-    'REFUSED',
+    'REJECTED',
     `S3 support needs the optional package ${S3_PACKAGE}, which isn't installed`,
     {
       next:

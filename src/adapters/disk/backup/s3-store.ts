@@ -38,7 +38,7 @@ const PAUSE_MS_MAX = 10_000;
 const LOCATION = 'region';
 /** Matches the system error codes and AWS SDK error names that are worth a retry. */
 const TRANSIENT =
-  /^(ECONN(RESET|REFUSED|ABORTED)|EPIPE|ETIMEDOUT|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|ERR_STREAM_PREMATURE_CLOSE|TimeoutError|RequestTimeout|BadDigest|IncompleteBody)$/;
+  /^(ECONN(RESET|REJECTED|ABORTED)|EPIPE|ETIMEDOUT|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|ERR_STREAM_PREMATURE_CLOSE|TimeoutError|RequestTimeout|BadDigest|IncompleteBody)$/;
 const TRANSIENT_STATUSES: readonly number[] = [408, 429, 500, 502, 503, 504];
 
 export class S3Store {
@@ -56,7 +56,7 @@ export class S3Store {
    * Whether the store has ever responded. Until it has, a failure is more likely a wrong address than an outage, so it
    * is reported immediately.
    */
-  private hasAnswered = false;
+  private hasReplied = false;
 
   private constructor(
     url: string,
@@ -185,7 +185,7 @@ export class S3Store {
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(PAUSE_MS_MAX, 2 * pauseMs)) {
       try {
         const result = await step();
-        this.hasAnswered = true;
+        this.hasReplied = true;
         return result;
       } catch (error) {
         const {
@@ -194,10 +194,10 @@ export class S3Store {
           $metadata,
         } = error as NodeJS.ErrnoException & { $metadata?: { httpStatusCode?: number } };
         const status = $metadata?.httpStatusCode ?? 0;
-        this.hasAnswered ||= status !== 0;
+        this.hasReplied ||= status !== 0;
         const isTransient =
           TRANSIENT.test(code) || TRANSIENT.test(name) || TRANSIENT_STATUSES.includes(status);
-        if (!isTransient || !this.hasAnswered || performance.now() >= endMs) throw error;
+        if (!isTransient || !this.hasReplied || performance.now() >= endMs) throw error;
       }
       await sleep(pauseMs);
     }

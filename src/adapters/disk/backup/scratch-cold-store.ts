@@ -83,7 +83,7 @@ export class ScratchColdStore implements ColdStore {
 
   private fail(what: string): never {
     throw new QuorateError(
-      'REFUSED',
+      'REJECTED',
       `can't use the temporary file for cold keys in ${this.directory}: ${what}`,
       {
         next: "free up enough space there for one shard's cold keys; on the command line, TMPDIR selects the directory",

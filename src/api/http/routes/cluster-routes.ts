@@ -156,14 +156,13 @@ function repeat(
 ): void {
   let sent = '';
   const send = async (): Promise<void> => {
-    const answer = await orFailure(read());
-    const json = toJson(QuorateError.is(answer) ? { error: errorOf(answer) } : answer);
+    const reply = await orFailure(read());
+    const json = toJson(QuorateError.is(reply) ? { error: errorOf(reply) } : reply);
     if (json !== sent) events.send(name, json);
     sent = json;
-    if (QuorateError.is(answer) && answer.code === 'UNAUTHENTICATED') events.end();
+    if (QuorateError.is(reply) && reply.code === 'UNAUTHENTICATED') events.end();
     // Don't repeat a denied request, which would flood the audit trail.
-    else if (!QuorateError.is(answer) || answer.code !== 'PERMISSION_DENIED')
-      timers.after(intervalMs(), round);
+    else if (!QuorateError.is(reply) || reply.code !== 'PERMISSION_DENIED') timers.after(intervalMs(), round);
   };
   const round = (): void => {
     if (events.isClosed) return;
@@ -235,15 +234,15 @@ export class RecentFindings {
     const recent = this.byPermissions.get(permissions);
     const shared = recent !== undefined && clock.monoMs() < recent.untilMs ? await recent.shared : null;
     if (shared !== null) return shared;
-    let isRefused = false;
-    const own = this.findingsOf(sourcesFor(caller, () => (isRefused = true))).then((findings) => ({
+    let isRejected = false;
+    const own = this.findingsOf(sourcesFor(caller, () => (isRejected = true))).then((findings) => ({
       findings,
     }));
     const examination = {
       untilMs: Infinity,
       shared: own
         .then(
-          (findings) => (isRefused ? null : findings),
+          (findings) => (isRejected ? null : findings),
           () => null,
         )
         .finally(() => (examination.untilMs = clock.monoMs() + FINDINGS_KEPT_MS)),
@@ -254,15 +253,16 @@ export class RecentFindings {
 }
 
 /**
- * Returns the sources from which the doctor reads its facts. They call `onRefused` if a call fails because the caller
+ * Returns the sources from which the doctor reads its facts. They call `onRejected` if a call fails because the caller
  * disconnected or exceeded its quota. The findings may then be wrong.
  */
-function sourcesFor({ deps, session }: Caller, onRefused: () => void): FactSources {
+function sourcesFor({ deps, session }: Caller, onRejected: () => void): FactSources {
   const { timers } = deps;
   return {
     call: (method, request) =>
       callControl(timers, session.control(0), method, request).catch((error: unknown) => {
-        if (QuorateError.is(error) && ['UNAUTHENTICATED', 'QUOTA_EXCEEDED'].includes(error.code)) onRefused();
+        if (QuorateError.is(error) && ['UNAUTHENTICATED', 'QUOTA_EXCEEDED'].includes(error.code))
+          onRejected();
         throw error;
       }),
     statusOf: ({ id }) => callControl(timers, deps.controlAt(id), 'status', {}),

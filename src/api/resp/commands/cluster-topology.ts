@@ -8,7 +8,7 @@
  */
 import { type NodeId, type SlotRange } from '../../../base/index.js';
 import { splitAddress, type RespRouting } from '../../../settings/index.js';
-import type { ClusterDirectory } from '../../../gateway/index.js';
+import type { ClusterDirectory } from '../../../topology/index.js';
 import { respAddressOf } from '../listener-routing.js';
 
 export interface ListedNode {

@@ -44,8 +44,8 @@ import { HASH_END, KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/mul
 // or database in one shard) changes.
 //
 // A Redis Cluster listener (routing mode `moved`) scans only the shards that its node leads, because a cluster client
-// scans each node separately. A hand-over (a transfer of keys between shards) may move keys to a node that the client
-// has already scanned. So after a hand-over, the scan restarts and covers all shards.
+// scans each node separately. A slot migration (a transfer of keys between shards) may move keys to a node that the client
+// has already scanned. So after a slot migration, the scan restarts and covers all shards.
 
 function runScan(c: CommandContext): void {
   const options = scanOptionsOf(c.args);
@@ -219,7 +219,7 @@ class AllKeysScan extends SlotsScan {
     writeBulk(this.found, bytes, start, end);
     this.foundCount++;
     const fits = this.foundCount <= KEYS_COUNT_MAX && this.found.length <= Math.min(KEYS_BYTES_MAX, bytesMax);
-    return fits || this.isOneStep || this.refuse(TOO_MANY_KEYS);
+    return fits || this.isOneStep || this.reject(TOO_MANY_KEYS);
   }
 
   protected writeReply(w: ByteWriter): void {
@@ -282,7 +282,7 @@ class RandomKeyScan extends MultiShardScan {
     return shard.firstSlot;
   }
 
-  protected takeAnswer(_cursor: number, reader: ByteReader): boolean {
+  protected takeReply(_cursor: number, reader: ByteReader): boolean {
     const tag = reader.u8();
     if (tag === Tag.nil) return this.askedShards < this.shards.length || this.restartIfKeysMoved();
     assert(tag === Tag.bytes, `a random key with tag ${tag}`);
@@ -294,7 +294,7 @@ class RandomKeyScan extends MultiShardScan {
   }
 
   /**
-   * Called after all shards were found empty. Restarts and returns true if there has been a hand-over, which may have
+   * Called after all shards were found empty. Restarts and returns true if there has been a slot migration, which may have
    * moved keys to a shard that was already queried.
    */
   private restartIfKeysMoved(): boolean {
@@ -306,8 +306,8 @@ class RandomKeyScan extends MultiShardScan {
     return this.shards.length > 0;
   }
 
-  protected takeRefusal(_cursor: number, error: number): boolean {
-    return this.refuseAs(error);
+  protected takeRejection(_cursor: number, error: number): boolean {
+    return this.rejectAs(error);
   }
 
   protected writeReply(w: ByteWriter, version: RespVersion): void {

@@ -133,16 +133,16 @@ function runPublish(c: CommandContext, kind: 'channel' | 'shardChannel'): void {
   if (args.end(1) - args.start(1) > KEY_BYTES_MAX)
     return c.replyError(`ERR channel is longer than ${KEY_BYTES_MAX} bytes`);
   if (messages.subscriptions.isOverloaded) return c.replyError(`${OVERLOADED}; nothing was published`);
-  if (c.hasUnansweredWrites()) {
+  if (c.hasPendingWrites()) {
     const [channel, message] = [copyOf(args, 1), copyOf(args, 2)];
-    return c.replyLater((answer) => {
-      const count = messages.publish(kind, channel, message, (later) => answer(intResult(later)));
-      if (count !== DELIVERED_LATER) answer(intResult(count));
+    return c.replyLater((respond) => {
+      const count = messages.publish(kind, channel, message, (later) => respond(intResult(later)));
+      if (count !== DELIVERED_LATER) respond(intResult(count));
     });
   }
   let reply: (result: Uint8Array) => void;
   const count = messages.publish(kind, viewOf(args, 1), viewOf(args, 2), (later) => reply(intResult(later)));
-  if (count === DELIVERED_LATER) return c.replyLater((answer) => (reply = answer));
+  if (count === DELIVERED_LATER) return c.replyLater((respond) => (reply = respond));
   writeInt(c.beginReply(), count);
   c.endReply(Outcome.ok);
 }
@@ -205,7 +205,7 @@ function runSubscriberCounts(c: CommandContext, kind: SubscriptionKind): void {
   const { args, server } = c;
   const names = namesOf(args, 2);
   if (names.some(({ length }) => length > MAPPED_NAME_BYTES_MAX)) return c.replyError(CHANNEL_TOO_LONG);
-  c.replyLater((answer) =>
+  c.replyLater((respond) =>
     server.messages.countSubscribers(c.routing.scope, kind, names, (counts) => {
       const w = new ByteWriter(256);
       putArray(w, names.length * 2);
@@ -213,7 +213,7 @@ function runSubscriberCounts(c: CommandContext, kind: SubscriptionKind): void {
         putBytes(w, bytesOfName(name));
         putInt(w, counts.get(name) ?? 0);
       }
-      answer(w.view());
+      respond(w.view());
     }),
   );
 }

@@ -56,7 +56,7 @@ class WatchScan extends MultiShardScan {
     return this.gateway.placements.slotOf(this.database, key);
   }
 
-  protected takeAnswer(cursor: number, reader: ByteReader): boolean {
+  protected takeReply(cursor: number, reader: ByteReader): boolean {
     const version = reader.u8() === Tag.nil ? 0 : reader.u64();
     const key = this.keyAt(cursor);
     this.watched.add(this.database, version, key);
@@ -65,8 +65,8 @@ class WatchScan extends MultiShardScan {
     return next < this.keys.length;
   }
 
-  protected takeRefusal(_cursor: number, error: number): boolean {
-    return this.refuseAs(error);
+  protected takeRejection(_cursor: number, error: number): boolean {
+    return this.rejectAs(error);
   }
 
   protected writeReply(w: ByteWriter): void {

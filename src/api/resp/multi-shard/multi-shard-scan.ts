@@ -42,7 +42,7 @@ export abstract class MultiShardScan implements MultiShardCommand {
   private failure: ErrorReason | null = null;
   private detail = '';
   /** The text of the error that ended the command, or ''. */
-  private refusal = '';
+  private rejection = '';
 
   constructor(readonly cursorCount: number) {
     assert(cursorCount > 0, 'a scan without a cursor');
@@ -67,10 +67,10 @@ export abstract class MultiShardScan implements MultiShardCommand {
   abstract encodeQuery(cursor: number, w: ByteWriter): Slot;
 
   /** Handles a query's result. Returns true if the cursor has another query to send. */
-  protected abstract takeAnswer(cursor: number, reader: ByteReader, bytesMax: number): boolean;
+  protected abstract takeReply(cursor: number, reader: ByteReader, bytesMax: number): boolean;
 
   /** Handles an error from the state machine. Returns true if the cursor has another query to send. */
-  protected abstract takeRefusal(cursor: number, error: number): boolean;
+  protected abstract takeRejection(cursor: number, error: number): boolean;
 
   /** Appends the reply of a scan that did not fail. */
   protected abstract writeReply(w: ByteWriter, version: RespVersion): void;
@@ -93,8 +93,8 @@ export abstract class MultiShardScan implements MultiShardCommand {
       writeError(w, failureText(this.failure, this.detail));
       return outcomeOf(this.failure);
     }
-    if (this.refusal !== '') {
-      writeError(w, this.refusal);
+    if (this.rejection !== '') {
+      writeError(w, this.rejection);
       return Outcome.error;
     }
     this.writeReply(w, version);
@@ -102,24 +102,24 @@ export abstract class MultiShardScan implements MultiShardCommand {
   }
 
   /** Ends the scan with this error. */
-  protected refuse(text: string): false {
-    if (this.refusal === '') this.refusal = text;
+  protected reject(text: string): false {
+    if (this.rejection === '') this.rejection = text;
     this.drop();
     return false;
   }
 
   /** Ends the scan with an error from the state machine. */
-  protected refuseAs(error: number): false {
-    return this.refuse(kvErrorText(error, ''));
+  protected rejectAs(error: number): false {
+    return this.reject(kvErrorText(error, ''));
   }
 
   private takeAny(cursor: number, reader: ByteReader, bytesMax: number): boolean {
     const tag = reader.u8();
     if (tag === Tag.failed) return this.fail(reader);
-    if (this.failure !== null || this.refusal !== '') return false;
-    if (tag === Tag.error) return this.takeRefusal(cursor, reader.u8());
+    if (this.failure !== null || this.rejection !== '') return false;
+    if (tag === Tag.error) return this.takeRejection(cursor, reader.u8());
     reader.position--;
-    return this.takeAnswer(cursor, reader, bytesMax);
+    return this.takeReply(cursor, reader, bytesMax);
   }
 
   private fail(reader: ByteReader): false {
@@ -211,8 +211,8 @@ export abstract class KeyScan extends MultiShardScan {
    */
   protected abstract onRangeEnd(cursor: number): boolean;
 
-  protected takeAnswer(cursor: number, reader: ByteReader, bytesMax: number): boolean {
-    if (reader.remaining > bytesMax) return this.takeRefusal(cursor, KvError.tooLarge);
+  protected takeReply(cursor: number, reader: ByteReader, bytesMax: number): boolean {
+    if (reader.remaining > bytesMax) return this.takeRejection(cursor, KvError.tooLarge);
     const head = readPageHead(reader);
     const { nextHash, lastSlot } = head;
     const { firstSlot, hash } = this.rangeAt(cursor);
@@ -230,9 +230,9 @@ export abstract class KeyScan extends MultiShardScan {
     return isLast ? this.onRangeEnd(cursor) : this.onPage(cursor);
   }
 
-  protected takeRefusal(cursor: number, error: number): boolean {
+  protected takeRejection(cursor: number, error: number): boolean {
     const pageKeys = this.pageKeysAt(cursor);
-    if (error !== KvError.tooLarge || pageKeys === 1) return this.refuseAs(error);
+    if (error !== KvError.tooLarge || pageKeys === 1) return this.rejectAs(error);
     this.limitPage(cursor, Math.ceil(pageKeys / SMALLER_PAGE_DIVISOR));
     return true;
   }
@@ -268,7 +268,7 @@ export abstract class SlotsScan extends KeyScan {
     if (placementsDigest !== (this.placementsDigest ??= placementsDigest)) {
       this.placementsDigest = null;
       this.drop();
-      if (++this.restarts > RESTARTS_MAX) this.refuse('TRYAGAIN the key placements are changing');
+      if (++this.restarts > RESTARTS_MAX) this.reject('TRYAGAIN the key placements are changing');
       this.open = this.restarts > RESTARTS_MAX ? [] : this.allRanges();
       return false;
     }

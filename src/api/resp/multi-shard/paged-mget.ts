@@ -112,7 +112,7 @@ export class PagedMget implements Arguments {
     }
     if (!this.hasBegun) writeArray(w, this.keyCount);
     const before = w.length;
-    if (page.isTooLarge) writeError(w, page.refusalText);
+    if (page.isTooLarge) writeError(w, page.rejectionText);
     else page.encodeElements(w, version, this.command.name, encoder);
     this.values += encoder.values;
     this.nulls += encoder.nulls;

@@ -52,7 +52,7 @@ export class ScatterGather implements MultiShardCommand {
   /** The worst failure of a part so far. */
   failure: ErrorReason | null = null;
   private detail = '';
-  private refusal: number | null = null;
+  private rejection: number | null = null;
   /** The text that came with `KvError.other`. */
   private errorText = '';
   private readonly arrays: Uint8Array[] = [];
@@ -88,16 +88,16 @@ export class ScatterGather implements MultiShardCommand {
 
   /** Whether the only problem is that the values are too large to buffer for one reply. */
   get isTooLarge(): boolean {
-    return this.failure === null && this.refusal === KvError.tooLarge;
+    return this.failure === null && this.rejection === KvError.tooLarge;
   }
 
   /** Whether any part ended with an error, not counting a result that was too large. */
   get hasFailed(): boolean {
-    return this.failure !== null || (this.refusal !== null && this.refusal !== KvError.tooLarge);
+    return this.failure !== null || (this.rejection !== null && this.rejection !== KvError.tooLarge);
   }
 
-  get refusalText(): string {
-    return this.refusal === null ? '' : this.errorText || kvErrorText(this.refusal, '');
+  get rejectionText(): string {
+    return this.rejection === null ? '' : this.errorText || kvErrorText(this.rejection, '');
   }
 
   takeResult(part: number, reader: ByteReader, bytesMax: number): boolean {
@@ -106,7 +106,7 @@ export class ScatterGather implements MultiShardCommand {
     const start = reader.position;
     const tag = reader.u8();
     if (tag === Tag.failed) this.takeFailure(reader);
-    else if (tag === Tag.error) this.takeRefusal(reader);
+    else if (tag === Tag.error) this.takeRejection(reader);
     else {
       this.applied = true;
       if (this.join === 'sum') {
@@ -124,9 +124,9 @@ export class ScatterGather implements MultiShardCommand {
     assert(this.remaining === 0, `${this.remaining} parts of ${name} are missing`);
     encoder.values = encoder.nulls = 0;
     if (this.failure !== null) return this.encodeFailure(w, encoder, this.failure);
-    if (this.refusal !== null && !(this.keepsValues && this.arrays.length > 0)) {
-      if (this.isWrite && this.applied) return this.encodePartly(w, encoder, this.refusalText);
-      writeErrorBytes(w, this.refusalText);
+    if (this.rejection !== null && !(this.keepsValues && this.arrays.length > 0)) {
+      if (this.isWrite && this.applied) return this.encodePartly(w, encoder, this.rejectionText);
+      writeErrorBytes(w, this.rejectionText);
       return Outcome.error;
     }
     if (this.join === 'sum') writeInt(w, this.sum);
@@ -137,8 +137,8 @@ export class ScatterGather implements MultiShardCommand {
 
   private keep(part: number, bytes: Uint8Array, start: number, end: number, bytesMax: number): void {
     this.resultBytes += end - start;
-    if (this.keptBytes + end - start > bytesMax) this.refusal ??= KvError.tooLarge;
-    if (this.keepsValues || (this.refusal === null && this.failure === null)) {
+    if (this.keptBytes + end - start > bytesMax) this.rejection ??= KvError.tooLarge;
+    if (this.keepsValues || (this.rejection === null && this.failure === null)) {
       this.arrays[part] = copyBytes(bytes, start, end);
       this.keptBytes += end - start;
     } else {
@@ -147,10 +147,10 @@ export class ScatterGather implements MultiShardCommand {
     }
   }
 
-  private takeRefusal(reader: ByteReader): void {
-    if (this.refusal !== null) return;
-    this.refusal = reader.u8();
-    if (this.refusal === KvError.other) this.errorText = readErrorText(reader);
+  private takeRejection(reader: ByteReader): void {
+    if (this.rejection !== null) return;
+    this.rejection = reader.u8();
+    if (this.rejection === KvError.other) this.errorText = readErrorText(reader);
   }
 
   private takeFailure(reader: ByteReader): void {
@@ -188,7 +188,7 @@ export class ScatterGather implements MultiShardCommand {
     const order = this.partOfKey as Int32Array;
     for (let key = 0; key < order.length; key++) {
       const reader = readers[order[key] as number];
-      if (reader === undefined) writeErrorBytes(w, this.refusalText);
+      if (reader === undefined) writeErrorBytes(w, this.rejectionText);
       else encoder.encodeOne(w, reader, version, name);
     }
   }

@@ -21,14 +21,8 @@ import {
   type NodeId,
 } from '../../../base/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
-import {
-  BusTopic,
-  Interest,
-  SCRATCH_BYTES_KEPT_MAX,
-  type BusListener,
-  type Interests,
-  type MessageBus,
-} from '../../../gateway/index.js';
+import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
+import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from '../../../bus/index.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
 import type { ClientState } from '../client-state.js';
 import type { Scope } from '../listener-routing.js';
@@ -47,7 +41,7 @@ const SWEEP_MS = 500;
 /** A request stops waiting for responses after this many sweeps. A sweep runs every `SWEEP_MS`. */
 const SWEEPS_MAX = 4;
 /** The size limit of one node's list of subscriptions. */
-const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
+const REPLY_BYTES_MAX = 4 * 1024 * 1024;
 /** The fixed cost of listing one name, in units of work (sliced-work.ts). */
 const NAME_UNITS = 128;
 /** The bytes that each name adds to a listing's size, on top of its own length. */
@@ -62,7 +56,7 @@ const IDLE_SWEEPS = 20;
  * How many bytes of published messages another node may leave unacknowledged. Beyond this limit, messages to that node
  * are dropped. Otherwise a slow node would fill the link, which commands also use.
  */
-const UNANSWERED_BYTES_MAX = 4 * 1024 * 1024;
+const PENDING_BYTES_MAX = 4 * 1024 * 1024;
 
 /** A request to several nodes whose responses are combined. */
 interface Request {
@@ -87,7 +81,7 @@ export class ClusterMessages implements BusListener {
   private readonly requests = new Map<number, Request>();
   private lastRequest = 0;
   /** The size of each node's unacknowledged requests. */
-  private readonly unansweredBytes = new Map<NodeId, number>();
+  private readonly pendingBytes = new Map<NodeId, number>();
   private cancelSweep: CancelTimer | null = null;
   private idleSweeps = 0;
   private w = new ByteWriter(256);
@@ -150,7 +144,7 @@ export class ClusterMessages implements BusListener {
     if (here === DELIVERED_LATER) missing++;
     else count = here;
     const wanting = this.interests.nodesWanting(Interest.messages);
-    const isSlow = (node: NodeId): boolean => (this.unansweredBytes.get(node) ?? 0) > UNANSWERED_BYTES_MAX;
+    const isSlow = (node: NodeId): boolean => (this.pendingBytes.get(node) ?? 0) > PENDING_BYTES_MAX;
     const nodes = wanting.some(isSlow) ? wanting.filter((node) => !isSlow(node)) : wanting;
     this.lost.inc(wanting.length - nodes.length);
     if (nodes.length === 0) return missing === 0 ? count : DELIVERED_LATER;
@@ -188,19 +182,19 @@ export class ClusterMessages implements BusListener {
 
   /** Lists the names with subscribers, or only those that match `glob`. */
   listNames(scope: Scope, kind: SubscriptionKind, glob: Glob | null, done: (listing: Listing) => void): void {
-    const answers: Uint8Array[] = [];
-    const take = (r: ByteReader): void => void answers.push(r.bytes(r.remaining));
+    const replies: Uint8Array[] = [];
+    const take = (r: ByteReader): void => void replies.push(r.bytes(r.remaining));
     this.query(scope, kind, null, take, () => {
       if (this.listings.isFull) return done('overloaded');
-      const bytes = answers.reduce((sum, { length }) => sum + length, 0);
-      this.listings.add(this.collect(this.allNames(kind, answers), glob, done), bytes);
+      const bytes = replies.reduce((sum, { length }) => sum + length, 0);
+      this.listings.add(this.collect(this.allNames(kind, replies), glob, done), bytes);
     });
   }
 
-  private *allNames(kind: SubscriptionKind, answers: readonly Uint8Array[]): Generator<string> {
+  private *allNames(kind: SubscriptionKind, replies: readonly Uint8Array[]): Generator<string> {
     yield* this.subscriptions.names(kind);
-    for (const answer of answers) {
-      for (const r = new ByteReader(answer); r.remaining > 0; r.u32()) yield readName(r);
+    for (const reply of replies) {
+      for (const r = new ByteReader(reply); r.remaining > 0; r.u32()) yield readName(r);
     }
   }
 
@@ -250,7 +244,7 @@ export class ClusterMessages implements BusListener {
     const number = r.u32();
     if (topic === BusTopic.publish) this.onPublish(from, number, r);
     else if (topic === BusTopic.subscriptionsQuery) this.onQuery(from, number, r);
-    else this.onAnswer(from, number, r);
+    else this.onReply(from, number, r);
   }
 
   onGap(from: NodeId): void {
@@ -264,14 +258,14 @@ export class ClusterMessages implements BusListener {
   private onPublish(from: NodeId, number: number, r: ByteReader): void {
     const kind = KINDS[r.u8()] === 'shardChannel' ? 'shardChannel' : 'channel';
     const channel = r.view(r.u32());
-    const answer = (count: number): void => {
+    const reply = (count: number): void => {
       if (number === 0) return;
       const w = this.beginMessage(number);
       w.u32(count);
       this.bus.send(from, BusTopic.receivers, w.buffer, 0, w.length);
     };
-    const count = this.subscriptions.deliver(kind, channel, r.view(r.remaining), answer);
-    if (count !== DELIVERED_LATER) answer(count);
+    const count = this.subscriptions.deliver(kind, channel, r.view(r.remaining), reply);
+    if (count !== DELIVERED_LATER) reply(count);
   }
 
   /** An overloaded node doesn't respond, and the requester eventually times out. */
@@ -281,14 +275,14 @@ export class ClusterMessages implements BusListener {
     const asksForNames = r.u8() === 1;
     const asked = r.bytes(r.remaining);
     const names = asksForNames ? namesIn(asked) : this.allNames(kind, []);
-    this.listings.add(this.answerQuery(from, number, kind, names), asked.length);
+    this.listings.add(this.handleQuery(from, number, kind, names), asked.length);
   }
 
-  private *answerQuery(from: NodeId, number: number, kind: SubscriptionKind, names: Iterable<string>): Job {
+  private *handleQuery(from: NodeId, number: number, kind: SubscriptionKind, names: Iterable<string>): Job {
     const w = new ByteWriter(256);
     w.u32(number);
     for (const name of names) {
-      if (w.length > ANSWER_BYTES_MAX) break;
+      if (w.length > REPLY_BYTES_MAX) break;
       const count = this.subscriptions.subscriberCount(kind, name);
       if (count > 0) {
         putName(w, name);
@@ -300,7 +294,7 @@ export class ClusterMessages implements BusListener {
     this.bus.send(from, BusTopic.subscriptions, w.buffer, 0, w.length);
   }
 
-  private onAnswer(from: NodeId, number: number, r: ByteReader): void {
+  private onReply(from: NodeId, number: number, r: ByteReader): void {
     const request = this.requests.get(number);
     if (request === undefined || !this.endWait(request, from)) return;
     request.take(r);
@@ -320,7 +314,7 @@ export class ClusterMessages implements BusListener {
     // Request number 0 is reserved for messages that need no response.
     this.lastRequest = (this.lastRequest % 0xffffffff) + 1;
     this.requests.set(this.lastRequest, { waitsFor: new Set(nodes), bytes, sweeps: 0, take, done });
-    for (const node of nodes) this.unansweredBytes.set(node, (this.unansweredBytes.get(node) ?? 0) + bytes);
+    for (const node of nodes) this.pendingBytes.set(node, (this.pendingBytes.get(node) ?? 0) + bytes);
     this.scheduleSweep();
     return this.lastRequest;
   }
@@ -340,7 +334,7 @@ export class ClusterMessages implements BusListener {
   /** Returns false if the request wasn't waiting for the node's response. */
   private endWait(request: Request, node: NodeId): boolean {
     if (!request.waitsFor.delete(node)) return false;
-    this.unansweredBytes.set(node, (this.unansweredBytes.get(node) ?? 0) - request.bytes);
+    this.pendingBytes.set(node, (this.pendingBytes.get(node) ?? 0) - request.bytes);
     return true;
   }
 

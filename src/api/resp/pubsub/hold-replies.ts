@@ -14,8 +14,8 @@ export function holdReplies(c: CommandContext, start: (done: () => void) => bool
     release();
   };
   if (start(done)) return;
-  c.replyLater((answer) => {
-    release = () => answer(EMPTY_BYTES);
+  c.replyLater((reply) => {
+    release = () => reply(EMPTY_BYTES);
     if (isOver) release();
   });
 }

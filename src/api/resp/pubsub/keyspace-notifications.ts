@@ -13,7 +13,7 @@ import { ByteReader, ByteWriter, encodeUtf8, type GroupId } from '../../../base/
 import { EVENT_CLASSES, EventKind, EventName } from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { wantsKeyspaceEvents } from '../../../settings/index.js';
-import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
+import type { KeyChangeListener, KeyChanges } from '../../../bus/index.js';
 import { JobQueue, type Job } from './sliced-work.js';
 import type { Subscriptions } from './subscriptions.js';
 

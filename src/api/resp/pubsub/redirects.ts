@@ -12,11 +12,11 @@
  */
 import { ByteReader, ByteWriter, type NodeId } from '../../../base/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../../gateway/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../../bus/index.js';
 import { nodeOfClient, type ClientConnection } from '../client-state.js';
 import { pushInvalidation, type Redirect } from './tracking-client.js';
 
-const ANSWER_MS_MAX = 2_000;
+const REPLY_MS_MAX = 2_000;
 
 export interface RedirectsDeps {
   readonly bus: MessageBus;
@@ -54,7 +54,7 @@ export class Redirects implements BusListener {
       search.waiters.push(done);
       return false;
     }
-    const cancelTimeout = timers.after(ANSWER_MS_MAX, () => this.endSearch(id));
+    const cancelTimeout = timers.after(REPLY_MS_MAX, () => this.endSearch(id));
     this.searches.set(id, { waiters: [done], cancelTimeout });
     bus.send(nodeOfClient(id), BusTopic.redirectWanted, beginMessage(id).view());
     return false;

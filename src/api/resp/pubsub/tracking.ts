@@ -8,9 +8,8 @@
  * would take too much work in one event loop turn.
  */
 import { ByteWriter, type MetricsRegistry } from '../../../base/index.js';
-import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
-import type { Command } from '../../../kv/index.js';
-import { EventKind, firstKeyAt, lastKeyAt, type Arguments } from '../../../kv/index.js';
+import type { KeyChangeListener, KeyChanges } from '../../../bus/index.js';
+import { EventKind, firstKeyAt, lastKeyAt, type Arguments, type Command } from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { MAPPED_NAME_BYTES_MAX, TRACKED_KEYS_BYTES_MAX } from '../limits.js';
 import { TurnBudget, unitsToSend } from './sliced-work.js';

@@ -106,12 +106,12 @@ export class ClientTransaction implements KeptInput {
   }
 
   /** Queues a command. Returns an error text if there is no space for it, and otherwise ''. */
-  add(row: number, args: Arguments, bytesMax: number): string {
+  add(commandIndex: number, args: Arguments, bytesMax: number): string {
     // As in Redis, commands after a rejected one still get QUEUED, although they won't run.
     if (this.isFailed) return '';
     const { commands } = this;
     if (commands.length >= QUEUED_COMMANDS_MAX) return TOO_MANY;
-    commands.add(row, args);
+    commands.add(commandIndex, args);
     return commands.size > bytesMax ? TOO_LONG : '';
   }
 
@@ -175,11 +175,11 @@ export class QueuedCommands implements Arguments {
     return this.argumentsAt + readU32(this.w.buffer, this.position + ENDS_AT + 4 * index);
   }
 
-  /** Adds a command. `row` is its row in the command table. */
-  add(row: number, args: Arguments): void {
+  /** Adds a command. `commandIndex` is its row in the command table. */
+  add(commandIndex: number, args: Arguments): void {
     const { w } = this;
     const { count } = args;
-    w.u16(row);
+    w.u16(commandIndex);
     w.u32(count);
     let end = 0;
     for (let i = 0; i < count; i++) {

@@ -125,7 +125,7 @@ export class LateCommands extends QueuedContext implements CommandContext {
     this.reply.setStep(index, isTooLarge ? new FinishedReply(TOO_LARGE, step.versionAfter) : step);
   }
 
-  replyLater(start: (answer: (result: Uint8Array) => void) => void): void {
+  replyLater(start: (reply: (result: Uint8Array) => void) => void): void {
     const { spec } = this.running;
     const { version } = this.client;
     const write = this.openReply(false);
@@ -160,11 +160,11 @@ export class LateCommands extends QueuedContext implements CommandContext {
   }
 
   submit(): void {
-    this.refuse();
+    this.reject();
   }
 
   beginScatterGather(): void {
-    this.refuse();
+    this.reject();
   }
 
   submitPart(): void {
@@ -172,14 +172,14 @@ export class LateCommands extends QueuedContext implements CommandContext {
   }
 
   startScan(): void {
-    this.refuse();
+    this.reject();
   }
 
   /**
    * Rejects a late command that turns out to need shards. CLUSTER subcommands may query shards even though they have no
    * keys.
    */
-  private refuse(): void {
+  private reject(): void {
     this.replyError('ERR this command cannot be used in a transaction; run it outside of MULTI');
   }
 }

@@ -94,7 +94,7 @@ export abstract class QueuedContext extends DirectReplies {
   }
 
   /** Always returns false. If any queued command may depend on earlier writes, EXEC has already waited for them. */
-  hasUnansweredWrites(): boolean {
+  hasPendingWrites(): boolean {
     return false;
   }
 

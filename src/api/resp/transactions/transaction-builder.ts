@@ -26,7 +26,7 @@ import {
 import { ACROSS_SHARDS, addKeys, SEVERAL_SLOTS } from '../../command-checks.js';
 import type { CommandSpec } from '../command-context.js';
 import { ShardAccess, type CommandContext } from '../command-context.js';
-import { dispatch, scriptRefusalOf } from '../dispatch.js';
+import { dispatch, scriptRejectionOf } from '../dispatch.js';
 import type { QueryingCommand } from '../multi-shard/multi-shard-command.js';
 import { ScatterGather } from '../multi-shard/scatter-gather.js';
 import type { WatchedKeys } from './client-transaction.js';
@@ -61,10 +61,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** Whether EXEC must reply as if a watched key had changed. There are no parts then. */
   isAborted = false;
   /** Why the transaction can't run, or '' if it can. */
-  refusal = '';
+  rejection = '';
 
   /** The index in `server.commands` of the command that is being added. */
-  private row = 0;
+  private commandIndex = 0;
   private watched: WatchedKeys | null = null;
   /**
    * The first key's slot. On a listener for Redis Cluster clients (`moved` mode), all other keys must have the same
@@ -96,7 +96,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.watched = watched;
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands);
-    this.refusal = '';
+    this.rejection = '';
     this.needsLog = this.isAborted = false;
     this.slot = NO_SLOT;
     this.partCount = this.encodedBytes = this.replyElements = 0;
@@ -109,7 +109,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   }
 
   /**
-   * Builds as much as the turn allows, and returns whether it has finished. If so, either `refusal` is set, or the
+   * Builds as much as the turn allows, and returns whether it has finished. If so, either `rejection` is set, or the
    * parts are ready to send and `reply` is waiting for their results. There are no parts if no command needs a shard.
    */
   build(): boolean {
@@ -121,8 +121,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       this.client.database = this.database;
       this.begin(this.caller);
     }
-    if (this.client.user === null || this.client.transaction.isFailed) this.refusal = PERMISSIONS_CHANGED;
-    for (; this.commandsLeft > 0 && this.refusal === ''; this.commandsLeft--) {
+    if (this.client.user === null || this.client.transaction.isFailed) this.rejection = PERMISSIONS_CHANGED;
+    for (; this.commandsLeft > 0 && this.rejection === ''; this.commandsLeft--) {
       if (turns.isWorkDone) return false;
       const bytesBefore = this.encodedBytes;
       this.addCommand(args.moveToNext());
@@ -131,7 +131,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       // limit. The connection is then closed, and its queued commands are gone.
       if (this.client.isClosed) return false;
     }
-    if (this.refusal === SEVERAL_SHARDS || this.refusal === SEVERAL_SLOTS) this.rejectSeparateKeys();
+    if (this.rejection === SEVERAL_SHARDS || this.rejection === SEVERAL_SLOTS) this.rejectSeparateKeys();
     this.finish();
     this.endTransaction();
     return true;
@@ -143,7 +143,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
    */
   private rejectSeparateKeys(): void {
     this.isAborted = this.watched !== null && this.watched.routingVersion !== this.routingVersion;
-    this.refusal = this.isAborted ? '' : `${this.refusal}. ${this.placementHint()}`;
+    this.rejection = this.isAborted ? '' : `${this.rejection}. ${this.placementHint()}`;
     this.partCount = 0;
   }
 
@@ -162,7 +162,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       }
       if (spec.access === ShardAccess.none) continue;
       const command = spec.command.resolve(args);
-      if (command.keys.length === 0 && this.refusal === SEVERAL_SHARDS)
+      if (command.keys.length === 0 && this.rejection === SEVERAL_SHARDS)
         return `Run '${spec.name}' outside the transaction, because it uses all shards`;
       // Placing the whole database also covers the keys that there is no time to look at.
       if ((budget -= args.count) < 0) hint.addDatabase(database);
@@ -173,13 +173,13 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   /** Ends the client's transaction now, or after the shards have responded if there is more to do then. */
   private endTransaction(): void {
-    const { client, database, refusal, reply } = this;
+    const { client, database, rejection, reply } = this;
     if (client.tracking !== null) client.tracking.caching = null;
     const isLarge = this.replyElements > SMALL_REPLY_ELEMENTS_MAX;
     const late = this.late ?? (isLarge ? new LateCommands(this.server, this.caller, reply) : null);
     this.isBlocking = late !== null || this.watched !== null || client.database !== database;
-    if (refusal !== '') client.database = database;
-    if (refusal !== '' || !this.isBlocking) return client.transaction.end();
+    if (rejection !== '') client.database = database;
+    if (rejection !== '' || !this.isBlocking) return client.transaction.end();
     reply.onDecided = (hasRun) => {
       if (hasRun && late !== null) return late.run();
       if (!hasRun) client.database = database;
@@ -187,13 +187,13 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     };
   }
 
-  private addCommand(row: number): void {
+  private addCommand(commandIndex: number): void {
     const { reply, args, server } = this;
-    this.row = row;
+    this.commandIndex = commandIndex;
     const { spec } = this;
     // Scripts may have been disabled since the command was queued.
-    this.refusal = scriptRefusalOf(spec, args, server);
-    if (this.refusal !== '') return;
+    this.rejection = scriptRejectionOf(spec, args, server);
+    if (this.rejection !== '') return;
     this.replyElements += args.count >> 1;
     const runsInPlace = spec.node?.selectsDatabase ?? spec.node?.usesScriptStore;
     if (spec.access === ShardAccess.none && !runsInPlace) {
@@ -229,13 +229,13 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   }
 
   private get spec(): CommandSpec {
-    return this.server.commands[this.row] as CommandSpec;
+    return this.server.commands[this.commandIndex] as CommandSpec;
   }
 
   // Commands for shards.
 
   submit(slot: Slot, keys: number): void {
-    this.reply.addResult(this.addToPart(slot, keys), this.row);
+    this.reply.addResult(this.addToPart(slot, keys), this.commandIndex);
   }
 
   sendThroughLog(): void {
@@ -279,7 +279,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   override replyLimitError(text: string): void {
     // A later command may delete the data that this one would have returned.
-    if (this.client.transaction.mayWrite) this.refusal = text;
+    if (this.client.transaction.mayWrite) this.rejection = text;
     else this.replyError(text);
   }
 
@@ -300,12 +300,12 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     putDatabase(scratch.buffer, 0, this.client.database);
     if (keys > 0 && this.routing.mode === 'moved') {
       if (this.slot === NO_SLOT) this.slot = slot;
-      else if (this.slot !== slot) this.refusal = SEVERAL_SLOTS;
+      else if (this.slot !== slot) this.rejection = SEVERAL_SLOTS;
     }
     const number = this.partAt(slot);
     this.replyElements++;
     this.encodedBytes += scratch.length;
-    if (this.encodedBytes > this.server.limits.commandBytesMax) this.refusal = TOO_LARGE;
+    if (this.encodedBytes > this.server.limits.commandBytesMax) this.rejection = TOO_LARGE;
     else (this.parts[number] as TransactionPart).add(scratch, slot);
     return number;
   }
@@ -322,12 +322,12 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const { parts, partCount, watched } = this;
     const shard = this.shardOf(slot);
     for (let i = 0; i < partCount; i++) if ((parts[i] as TransactionPart).shard === shard) return i;
-    if (shard < 0) this.refusal = failureText('SHARD_LEADER_UNKNOWN', '');
+    if (shard < 0) this.rejection = failureText('SHARD_LEADER_UNKNOWN', '');
     if (partCount > 0 && this.routing.isAtomic) {
       (parts[0] as TransactionPart).slot = ACROSS_SHARDS;
       return 0;
     }
-    if (partCount > 0 && watched !== null) this.refusal = SEVERAL_SHARDS;
+    if (partCount > 0 && watched !== null) this.rejection = SEVERAL_SHARDS;
     const part = (parts[partCount] ??= new TransactionPart());
     part.begin(shard, slot, watched);
     return this.partCount++;

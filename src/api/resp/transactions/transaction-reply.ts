@@ -51,11 +51,11 @@ export class TransactionReply implements MultiShardCommand {
   onDecided: ((hasRun: boolean) => void) | null = null;
   /**
    * Both arrays have one element per queued command. `parts` says which part of the transaction has the command's
-   * result, and `rows` gives the command's index in `specs`. Both elements are SPECIAL unless the reply is exactly one
+   * result, and `commandIndexes` gives the command's index in `specs`. Both elements are SPECIAL unless the reply is exactly one
    * result from a shard.
    */
   private readonly parts: number[] = [];
-  private readonly rows: number[] = [];
+  private readonly commandIndexes: number[] = [];
   /**
    * The steps that produce the replies marked as SPECIAL, by command index. The map is created on demand, because most
    * transactions have none.
@@ -73,7 +73,7 @@ export class TransactionReply implements MultiShardCommand {
   private isAborted = false;
   private failure: ErrorReason | null = null;
   private detail = '';
-  private refusal: number | null = null;
+  private rejection: number | null = null;
   /** The text that came with `KvError.other`. */
   private errorText = '';
   /** The elements that `encodeAhead` has encoded. */
@@ -93,9 +93,9 @@ export class TransactionReply implements MultiShardCommand {
   }
 
   /** Adds a command whose reply is the next result of a part. */
-  addResult(part: number, row: number): void {
+  addResult(part: number, commandIndex: number): void {
     this.parts.push(part);
-    this.rows.push(row);
+    this.commandIndexes.push(commandIndex);
   }
 
   /** Adds a command with any other kind of reply. Pass null if `setStep` will provide the step later. */
@@ -145,7 +145,7 @@ export class TransactionReply implements MultiShardCommand {
     const start = reader.position;
     const tag = reader.u8();
     if (tag === Tag.failed) this.takeFailure(part, reader);
-    else if (tag === Tag.error) this.takeRefusal(part, reader, start);
+    else if (tag === Tag.error) this.takeRejection(part, reader, start);
     else if (tag === Tag.nil) this.isAborted = true;
     else if (tag === Tag.array) this.keep(part, reader, start, bytesMax);
     if (this.remaining > 0) return false;
@@ -157,7 +157,7 @@ export class TransactionReply implements MultiShardCommand {
 
   /** Whether each command gets its own reply. */
   private get hasRun(): boolean {
-    return this.failure === null && (this.refusal === null || this.hasWritten) && !this.isAborted;
+    return this.failure === null && (this.rejection === null || this.hasWritten) && !this.isAborted;
   }
 
   /** Keeps a part's result. The last result needs no copy if the reply is written immediately. */
@@ -165,7 +165,7 @@ export class TransactionReply implements MultiShardCommand {
     const size = reader.end - start;
     this.hasWritten ||= this.writes[part] as boolean;
     if (this.keptBytes + size > bytesMax) {
-      this.refusal ??= KvError.transactionTooLarge;
+      this.rejection ??= KvError.transactionTooLarge;
       this.results.length = this.keptBytes = 0;
     } else if (this.remaining === 0 && this.onDecided === null) {
       this.results[part] = new ByteReader(reader.buffer, start + RESULTS_AT, reader.end);
@@ -175,15 +175,15 @@ export class TransactionReply implements MultiShardCommand {
     }
   }
 
-  private takeRefusal(part: number, reader: ByteReader, start: number): void {
+  private takeRejection(part: number, reader: ByteReader, start: number): void {
     // In case another part is applied, give each of this part's commands the error as its result.
     const errors = new ByteWriter();
     for (let left = this.resultCounts[part] ?? 0; left > 0; left--)
       errors.bytes(reader.buffer, start, reader.end);
     this.results[part] = new ByteReader(errors.view());
-    if (this.refusal !== null) return;
-    this.refusal = reader.u8();
-    if (this.refusal === KvError.other) this.errorText = readErrorText(reader);
+    if (this.rejection !== null) return;
+    this.rejection = reader.u8();
+    if (this.rejection === KvError.other) this.errorText = readErrorText(reader);
   }
 
   private takeFailure(part: number, reader: ByteReader): void {
@@ -191,7 +191,7 @@ export class TransactionReply implements MultiShardCommand {
     if (this.writes.length > 1 && this.isWrite && PART_REJECTIONS.includes(reason)) {
       const error = new ByteWriter();
       putErrorText(error, failureText(reason, ''));
-      return this.takeRefusal(part, new ByteReader(error.view(), 1), 0);
+      return this.takeRejection(part, new ByteReader(error.view(), 1), 0);
     }
     const worst = this.failure === null ? reason : worseFailure(this.failure, reason);
     if (worst !== this.failure) this.detail = reader.string16();
@@ -202,7 +202,7 @@ export class TransactionReply implements MultiShardCommand {
     assert(this.remaining === 0, `${this.remaining} parts of ${name} are missing`);
     encoder.values = encoder.nulls = 0;
     if (this.failure !== null) return this.encodeFailure(w, encoder, this.failure);
-    if (this.refusal !== null && !this.hasWritten) return this.encodeRefusal(w, encoder, this.refusal);
+    if (this.rejection !== null && !this.hasWritten) return this.encodeRejection(w, encoder, this.rejection);
     if (this.isAborted) {
       writeNullArray(w, version);
       return Outcome.ok;
@@ -238,8 +238,8 @@ export class TransactionReply implements MultiShardCommand {
     return outcomeOf(failure);
   }
 
-  private encodeRefusal(w: ByteWriter, encoder: ResultEncoder, refusal: number): Outcome {
-    if (this.errorText === '') return encoder.encodeError(w, refusal, 'exec');
+  private encodeRejection(w: ByteWriter, encoder: ResultEncoder, rejection: number): Outcome {
+    if (this.errorText === '') return encoder.encodeError(w, rejection, 'exec');
     writeErrorBytes(w, this.errorText);
     return Outcome.error;
   }
@@ -255,7 +255,7 @@ export class TransactionReply implements MultiShardCommand {
       step.write(w, version, this.results, encoder);
       if (step instanceof FinishedReply) this.version = step.versionAfter;
     } else {
-      const { name, cache } = this.specs[this.rows[index] as number] as CommandSpec;
+      const { name, cache } = this.specs[this.commandIndexes[index] as number] as CommandSpec;
       encoder.encodeOne(w, this.results[part] as ByteReader, version, name);
       // Only reads count as hits and misses.
       if (cache !== 'get') return;

@@ -49,7 +49,7 @@ import {
   type ClusterShape,
   type DevOptions,
   type PlannedNode,
-  type Refusal,
+  type Rejection,
 } from './plan.js';
 
 const POLL_MS = 100;
@@ -75,13 +75,13 @@ export async function runLocalCluster(options: DevOptions, deps: CliDeps): Promi
 
 type Prepared =
   | { readonly shape: ClusterShape; readonly nodes: readonly PlannedNode[] }
-  | (Refusal & { readonly exitCode: number });
+  | (Rejection & { readonly exitCode: number });
 
 /** Checks everything that can be checked before a process is started or a file changed. */
 async function prepare(options: DevOptions, platform: Platform): Promise<Prepared> {
   const directory = inspectDirectory(options.data);
   if (directory.kind === 'foreign') {
-    return { problem: directory.problem, next: OTHER_DIRECTORY, exitCode: EXIT_CODES.refused };
+    return { problem: directory.problem, next: OTHER_DIRECTORY, exitCode: EXIT_CODES.rejected };
   }
   const runningPid = await findUser(options.data, platform);
   if (runningPid !== 0) {
@@ -89,7 +89,7 @@ async function prepare(options: DevOptions, platform: Platform): Promise<Prepare
     return {
       problem,
       next: `stop the cluster that is running there, or ${OTHER_DIRECTORY}`,
-      exitCode: EXIT_CODES.refused,
+      exitCode: EXIT_CODES.rejected,
     };
   }
   const stored =
@@ -254,11 +254,11 @@ class LocalCluster {
   ): Promise<readonly StatusResponse[] | null> {
     for (;;) {
       if (this.phase !== 'starting') return null;
-      const answers = await Promise.all(this.nodes.map((node) => this.statusOf(node)));
-      const statuses = answers.filter((status) => status !== null);
-      const waiting = answers.findIndex((status) => status === null || !isReady(status));
+      const replies = await Promise.all(this.nodes.map((node) => this.statusOf(node)));
+      const statuses = replies.filter((status) => status !== null);
+      const waiting = replies.findIndex((status) => status === null || !isReady(status));
       if (waiting < 0) return statuses;
-      const missing = answers[waiting]?.missing.join('; ') ?? 'no response yet';
+      const missing = replies[waiting]?.missing.join('; ') ?? 'no response yet';
       this.printProgress(`waiting for node ${waiting + 1} ${what}${missing === '' ? '' : `: ${missing}`}`);
       await sleep(POLL_MS);
     }
@@ -459,7 +459,7 @@ function watchParent(onGone: () => void): () => void {
 }
 
 /** Describes the first port that is in use, or returns null if all ports are free. */
-async function findPortInUse(nodes: readonly PlannedNode[]): Promise<Refusal | null> {
+async function findPortInUse(nodes: readonly PlannedNode[]): Promise<Rejection | null> {
   for (const node of nodes) {
     for (const listener of DEV_LISTENERS) {
       const port = node.ports[listener];

@@ -42,14 +42,14 @@ const DEFAULT_SHARDS = 1;
 const DEFAULT_REPLICAS = 3;
 
 /** Why a cluster can't be started, and what to do about it. */
-export interface Refusal {
+export interface Rejection {
   readonly problem: string;
   readonly next: string;
 }
 
 export type ShapeResult =
   | { readonly ok: true; readonly shape: ClusterShape }
-  | ({ readonly ok: false; readonly kind: 'usage' | 'refused' } & Refusal);
+  | ({ readonly ok: false; readonly kind: 'usage' | 'rejected' } & Rejection);
 
 /** Returns the stored shape, unless the command line contradicts it. If none is stored, uses the flags and defaults. */
 export function decideShape(
@@ -64,7 +64,7 @@ export function decideShape(
           `${data} contains a cluster with --nodes ${stored.nodes} --shards ${stored.shards} --replicas ${stored.replicas}, ` +
           `which conflicts with --${key} ${asked[key]}`;
         const next = `omit --${key}, choose a different directory with --data DIR, or delete the existing cluster with --fresh`;
-        return { ok: false, kind: 'refused', problem, next };
+        return { ok: false, kind: 'rejected', problem, next };
       }
     }
     return { ok: true, shape: stored };
@@ -96,7 +96,7 @@ export function planNodes(options: DevOptions, nodeCount: number): PlannedNode[]
 }
 
 /** Detects two listeners on the same port, or a port that is out of range. Returns null if there is no problem. */
-export function checkPorts(nodes: readonly PlannedNode[]): Refusal | null {
+export function checkPorts(nodes: readonly PlannedNode[]): Rejection | null {
   const owners = new Map<number, string>();
   for (const node of nodes) {
     for (const listener of DEV_LISTENERS) {

@@ -10,10 +10,10 @@ export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 export interface RequestHeader {
   /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. */
   readonly deadlineMs: number;
-  /** These three fields make a write safe to retry. Reads don't need them. - `session` is the ID from OpenSession, or 0 for no session. - `sequence` numbers the session's writes, starting at 1. A retry uses the same number. - `lowest_unanswered` is the lowest sequence on the same shard whose result the client is still waiting for. In a batch or a Pipeline, leave the last two at 0 and set them in each Operation instead. */
+  /** These three fields make a write safe to retry. Reads don't need them. - `session` is the ID from OpenSession, or 0 for no session. - `sequence` numbers the session's writes, starting at 1. A retry uses the same number. - `lowest_pending` is the lowest sequence on the same shard whose result the client is still waiting for. In a batch or a Pipeline, leave the last two at 0 and set them in each Operation instead. */
   readonly session: number;
   readonly sequence: number;
-  readonly lowestUnanswered: number;
+  readonly lowestPending: number;
   /** Applies to reads. An unknown value is rejected with INVALID_ARGUMENT. */
   readonly consistency: number;
   /** The version of the shard map that the client used for routing, or 0. It helps the node detect an outdated map in operations that set `shard`. */
@@ -31,18 +31,18 @@ export interface RequestHeader {
   readonly clusterId: string;
   /** Required with `session`. Copy it from the Session. */
   readonly sessionRoutingVersion: number;
-  /** Pipeline only, with `session`. Tells the shard `release_shard` that the client has the results of all writes below the sequence `release_below`, as `lowest_unanswered` in the next write would. Send it after large results if no write follows, because the space for stored results is shared. It has no result, and is ignored unless this stream has returned a write's value from that shard since the last release. */
+  /** Pipeline only, with `session`. Tells the shard `release_shard` that the client has the results of all writes below the sequence `release_below`, as `lowest_pending` in the next write would. Send it after large results if no write follows, because the space for stored results is shared. It has no result, and is ignored unless this stream has returned a write's value from that shard since the last release. */
   readonly releaseShard: number;
   readonly releaseBelow: number;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestUnanswered: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0 }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0 }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
       case 2: m.session = r.expect(tag, 0).uint64(); return;
       case 3: m.sequence = r.expect(tag, 0).uint64(); return;
-      case 4: m.lowestUnanswered = r.expect(tag, 0).uint64(); return;
+      case 4: m.lowestPending = r.expect(tag, 0).uint64(); return;
       case 5: m.consistency = r.expect(tag, 0).uint32(); return;
       case 6: m.mapVersion = r.expect(tag, 0).uint64(); return;
       case 7: m.traceParent = r.expect(tag, 2).text(); return;
@@ -61,7 +61,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeUint32(w, 1, m.deadlineMs);
     pb.writeUint64(w, 2, m.session);
     pb.writeUint64(w, 3, m.sequence);
-    pb.writeUint64(w, 4, m.lowestUnanswered);
+    pb.writeUint64(w, 4, m.lowestPending);
     pb.writeUint32(w, 5, m.consistency);
     pb.writeUint64(w, 6, m.mapVersion);
     pb.writeString(w, 7, m.traceParent);
@@ -128,7 +128,7 @@ export type ExpiryWhen = (typeof ExpiryWhen)[keyof typeof ExpiryWhen];
 export const CacheSetCondition = { none: 0, ifAbsent: 1, ifPresent: 2 } as const;
 export type CacheSetCondition = (typeof CacheSetCondition)[keyof typeof CacheSetCondition];
 
-export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestUnanswered: 96, shard: 136, resolve: 144, fieldMax: 18 } as const;
+export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestPending: 96, shard: 136, resolve: 144, fieldMax: 18 } as const;
 export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15, call: 16 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
@@ -315,7 +315,7 @@ export interface ScanOperation {
   readonly endSlot: number;
   /** If set, the page doesn't extend past this cursor. */
   readonly endCursor: number;
-  /** If set, the page has no keys. It lists the unsettled pops of the shard that owns `first_slot` instead, for the keys with this database and prefix. */
+  /** If set, the page has no keys. It lists the unacknowledged pops of the shard that owns `first_slot` instead, for the keys with this database and prefix. */
   readonly listsPops: boolean;
 }
 export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.messageType({
@@ -575,12 +575,12 @@ export interface ShardChangesMessage {
   readonly resync: boolean;
   readonly probe: number;
   /** True if watched keys moved to or from this shard just before `position`. No changes are missing, unless `resync` is also set. One response has consecutive ShardChanges for all the shards that the keys left or entered. Store their positions together. */
-  readonly handedOver: boolean;
+  readonly migrated: boolean;
   /** True if the shard no longer has any watched keys. Discard its position. */
   readonly ended: boolean;
 }
 export const SHARD_CHANGES_MESSAGE: pb.MessageType<ShardChangesMessage> = /* @__PURE__ */ pb.messageType({
-  create: (): ShardChangesMessage => ({ shard: 0, events: [], position: POSITION_MESSAGE.create(), resync: false, probe: 0, handedOver: false, ended: false }),
+  create: (): ShardChangesMessage => ({ shard: 0, events: [], position: POSITION_MESSAGE.create(), resync: false, probe: 0, migrated: false, ended: false }),
   readField(m: pb.Draft<ShardChangesMessage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.shard = r.expect(tag, 0).uint32(); return;
@@ -588,7 +588,7 @@ export const SHARD_CHANGES_MESSAGE: pb.MessageType<ShardChangesMessage> = /* @__
       case 3: m.position = pb.readMessage(r, tag, POSITION_MESSAGE, m.position); return;
       case 4: m.resync = r.expect(tag, 0).bool(); return;
       case 5: m.probe = r.expect(tag, 0).uint64(); return;
-      case 6: m.handedOver = r.expect(tag, 0).bool(); return;
+      case 6: m.migrated = r.expect(tag, 0).bool(); return;
       case 7: m.ended = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
@@ -599,7 +599,7 @@ export const SHARD_CHANGES_MESSAGE: pb.MessageType<ShardChangesMessage> = /* @__
     pb.writeMessage(w, 3, POSITION_MESSAGE, m.position, false);
     pb.writeBool(w, 4, m.resync);
     pb.writeUint64(w, 5, m.probe);
-    pb.writeBool(w, 6, m.handedOver);
+    pb.writeBool(w, 6, m.migrated);
     pb.writeBool(w, 7, m.ended);
   },
 });
@@ -1192,7 +1192,7 @@ export const MAP_SHARD_MESSAGE: pb.MessageType<MapShardMessage> = /* @__PURE__ *
 });
 
 /** Why a request failed. See docs/reference/grpc.md for each reason's meaning and whether you can retry. */
-export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialized: 13, alreadyInitialized: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, severalShards: 50, restoring: 55, badBackup: 56, readOnly: 57 } as const;
+export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialized: 13, alreadyInitialized: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, rejected: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, severalShards: 50, restoring: 55, badBackup: 56, readOnly: 57 } as const;
 export type Reason = (typeof Reason)[keyof typeof Reason];
 
 export interface ErrorMessage {

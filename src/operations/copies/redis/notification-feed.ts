@@ -111,7 +111,7 @@ export class NotificationFeed implements ServerFeed {
     this.isScanDue ||= mirror.target.isExclusive ? isKeyspaceChanged : isReplaced;
     // With `--merge`, a scan would overwrite what clients have written to the target, probably for nothing.
     if (isKeyspaceChanged && !this.isScanDue)
-      mirror.target.tally.setWarning(
+      mirror.target.counts.setWarning(
         'hidden changes',
         `CONFIG or DEBUG was run on ${this.deps.address}, so some of its changes may not have been reported; if so, import again`,
       );
@@ -135,7 +135,7 @@ export class NotificationFeed implements ServerFeed {
 
   private onReply(reply: Reply): void {
     const { deps, ping } = this;
-    if (reply instanceof ErrorReply) throw this.subscriber.refusal('PSUBSCRIBE or PING', reply);
+    if (reply instanceof ErrorReply) throw this.subscriber.rejection('PSUBSCRIBE or PING', reply);
     const [kind, , channel, message] = listOf(reply) as readonly Buffer[];
     if (textOf(kind) === 'pong' && ping !== null) {
       if (ping.isAfterWrites && !this.isProven)

@@ -110,7 +110,7 @@ export class RedisConnection {
   /** Rejects if the reply is an error. */
   async call(...command: RedisCommand): Promise<Reply> {
     const [reply = null] = await this.pipeline([command]);
-    if (reply instanceof ErrorReply) throw this.refusal(String(command[0]), reply);
+    if (reply instanceof ErrorReply) throw this.rejection(String(command[0]), reply);
     return reply;
   }
 
@@ -118,7 +118,7 @@ export class RedisConnection {
   async callIfAllowed(...command: RedisCommand): Promise<Reply | undefined> {
     const [reply = null] = await this.pipeline([command]);
     if (!(reply instanceof ErrorReply)) return reply;
-    if (TRANSIENT.test(reply.text)) throw this.refusal(String(command[0]), reply);
+    if (TRANSIENT.test(reply.text)) throw this.rejection(String(command[0]), reply);
     return undefined;
   }
 
@@ -133,7 +133,7 @@ export class RedisConnection {
   }
 
   /** Builds the error for a command that the server rejected. */
-  refusal(command: string, { text }: ErrorReply): QuorateError {
+  rejection(command: string, { text }: ErrorReply): QuorateError {
     const message = `${this.address} rejected ${command}: ${lineOf(text)}`;
     if (command === 'AUTH' || text.startsWith('NOAUTH')) {
       return new QuorateError('UNAUTHENTICATED', message, {

@@ -7,7 +7,7 @@ import { QuorateError } from '../../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../../base/index.js';
 import { MalformedRdb, RdbReader } from '../../../base/rdb/index.js';
 import { clockOffsetOf, COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
-import type { SourceEntry } from '../tally.js';
+import type { SourceEntry } from '../copy-counts.js';
 import { onTargetClock, type KeyPage, type Target } from '../target.js';
 import {
   ErrorReply,
@@ -199,7 +199,7 @@ export class RedisServers {
       const redirect = error && REDIRECT.exec(error.text)?.[2];
       if (error === undefined) {
         if (typeof expiry !== 'number' || (value !== null && !Buffer.isBuffer(value)))
-          throw connection.refusal(command, new ErrorReply('the reply is not a value with its expiry'));
+          throw connection.rejection(command, new ErrorReply('the reply is not a value with its expiry'));
         const expiresAtMs = expiry < 0 ? 0 : hasExpireTime ? expiry : nowMs + expiry;
         const entry = { database, key, value: expiry === -2 ? null : value, expiresAtMs };
         entries.push(
@@ -213,7 +213,7 @@ export class RedisServers {
         return this.readAt(address, database, keys, redirects, command);
       } else if (error === value && command === 'DUMP' && NOT_ALLOWED.test(error.text))
         entries.push([{ database, key, value: null, expiresAtMs: 0, type: 'unknown', problem: NO_DUMP }]);
-      else throw connection.refusal(error === value ? command : 'PTTL', error);
+      else throw connection.rejection(error === value ? command : 'PTTL', error);
     }
     if (others.length > 0) entries.push(await this.readAt(address, database, others, redirects, 'DUMP'));
     return entries.flat();
@@ -283,12 +283,12 @@ async function inDatabase(
   const [selected] = replies;
   if (!(selected instanceof ErrorReply)) return replies.slice(1, -1);
   if (NO_SUCH_DATABASE.test(selected.text)) return null;
-  throw connection.refusal('SELECT', selected);
+  throw connection.rejection('SELECT', selected);
 }
 
 /**
  * Scans a server's keys. A key that exists throughout the scan is yielded at least once. If the scan can't be verified
- * as complete, a warning is added to the copy's results (`target.tally`).
+ * as complete, a warning is added to the copy's results (`target.counts`).
  */
 export async function* scanKeys(connection: RedisConnection, target: Target): AsyncGenerator<KeyPage> {
   for (const database of await databasesOf(connection, target)) {
@@ -298,18 +298,18 @@ export async function* scanKeys(connection: RedisConnection, target: Target): As
       const [reply] = (await inDatabase(connection, database, [['SCAN', cursor, 'COUNT', SCAN_COUNT]])) ?? [
         ['0', []],
       ];
-      if (reply instanceof ErrorReply) throw connection.refusal('SCAN', reply);
+      if (reply instanceof ErrorReply) throw connection.rejection('SCAN', reply);
       const [next, page] = listOf(reply);
       const keys = listOf(page);
       cursor = textOf(next);
       if (cursor === '' || !keys.every((key) => Buffer.isBuffer(key)))
-        throw connection.refusal('SCAN', new ErrorReply('the reply is not a page of keys'));
+        throw connection.rejection('SCAN', new ErrorReply('the reply is not a page of keys'));
       seen += keys.length;
       yield { database, keys };
     } while (cursor !== '0');
     const doubt = doubtOf(seen, before, await censusOf(connection, database));
     const place = `database ${database} of ${connection.address}`;
-    target.tally.setWarning(place, doubt && `keys may be missing from ${place}: ${doubt}`);
+    target.counts.setWarning(place, doubt && `keys may be missing from ${place}: ${doubt}`);
   }
 }
 
@@ -328,14 +328,14 @@ async function databasesOf(connection: RedisConnection, target: Target): Promise
       ['SELECT', '0'],
     ]);
     if (selected instanceof ErrorReply) {
-      if (TRANSIENT.test(selected.text)) throw connection.refusal('SELECT', selected);
+      if (TRANSIENT.test(selected.text)) throw connection.rejection('SELECT', selected);
       if (!NO_SUCH_DATABASE.test(selected.text) && listed.length === 0 && target.wants(database))
         doubt = `${connection.address} rejects SELECT and lists no databases, so only database 0 was read`;
       break;
     }
     if (size !== 0) databases.add(database);
   }
-  target.tally.setWarning(`databases of ${connection.address}`, doubt);
+  target.counts.setWarning(`databases of ${connection.address}`, doubt);
   return [...databases].filter((database) => target.wants(database));
 }
 

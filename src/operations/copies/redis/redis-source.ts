@@ -8,7 +8,7 @@ import { QuorateError } from '../../../base/errors/index.js';
 import { lineOf } from '../../bytes-text.js';
 import { reportLibraries, reportTo } from '../file-entries.js';
 import type { Mirror, SourceProgress, Source } from '../mirror.js';
-import type { SourceEntry } from '../tally.js';
+import type { SourceEntry } from '../copy-counts.js';
 import { ALL_SLOTS, type KeyPage } from '../target.js';
 import { RedisServers, scanKeys } from './redis-servers.js';
 import { NotificationFeed } from './notification-feed.js';
@@ -58,7 +58,7 @@ export class RedisSource implements Source {
     this.seeds = [options.address];
   }
 
-  /** Fails if a server is unreachable, refuses the login, or may be missing data, as an out-of-sync replica may. */
+  /** Fails if a server is unreachable, rejects the login, or may be missing data, as an out-of-sync replica may. */
   async verify(): Promise<void> {
     const ended = new AbortController();
     try {
@@ -76,14 +76,14 @@ export class RedisSource implements Source {
     const reportProblems = (): void => {
       const { upstream } = servers;
       const doubt = `the source is a replica of ${upstream} and may be missing the latest writes; follow the primary instead`;
-      mirror.target.tally.setWarning('replica', upstream !== null && this.options.follows ? doubt : null);
-      reportLibraries(servers.functionLibraries, reportTo(this.deps.note, mirror.target.tally));
+      mirror.target.counts.setWarning('replica', upstream !== null && this.options.follows ? doubt : null);
+      reportLibraries(servers.functionLibraries, reportTo(this.deps.note, mirror.target.counts));
     };
     reportProblems();
     // Resume from `position` only if it lists the current primaries. A primary that has since disappeared may have had
     // changes that were never read.
     const isSameShape = Object.keys(position ?? {}).join() === servers.primaries.join();
-    const hasCopied = mirror.target.tally.keys > 0;
+    const hasCopied = mirror.target.counts.keys > 0;
     const follow = async (address: string): Promise<never> => {
       const from = isSameShape ? ((position as Positions)[address] ?? null) : null;
       const feed = await this.openFeed(this.depsOf(address, servers, mirror, signal, hasCopied), from);
@@ -128,10 +128,10 @@ export class RedisSource implements Source {
     if (method !== 'scan') {
       const feed = await ReplicationFeed.open(deps, from);
       if (!(feed instanceof ErrorReply)) return feed;
-      const refusal = `${deps.address} cannot be read with PSYNC (${lineOf(feed.text)})`;
+      const rejection = `${deps.address} cannot be read with PSYNC (${lineOf(feed.text)})`;
       if (method === 'psync')
-        throw new QuorateError('PERMISSION_DENIED', refusal, { next: 'use --method scan' });
-      deps.note(`${refusal}: using SCAN${follows ? ' and keyspace notifications' : ''}`);
+        throw new QuorateError('PERMISSION_DENIED', rejection, { next: 'use --method scan' });
+      deps.note(`${rejection}: using SCAN${follows ? ' and keyspace notifications' : ''}`);
     }
     if (follows) return NotificationFeed.open(deps);
     deps.servers.needsStableSlots = true;
@@ -158,7 +158,7 @@ export class RedisSource implements Source {
       ...{ address, servers, mirror, signal, note },
       prune: () => {
         if (!mirror.prune(ALL_SLOTS) && hasCopied)
-          mirror.target.tally.setWarning(
+          mirror.target.counts.setWarning(
             'deleted keys',
             `${address} may have deleted keys without reporting which ones; with --merge, they stay in the cluster`,
           );

@@ -37,7 +37,7 @@ export class ReplicationFeed implements ServerFeed {
   private constructor(
     private readonly deps: ServerFeedDeps,
     private readonly connection: RedisConnection,
-    private readonly answer: readonly string[],
+    private readonly reply: readonly string[],
     private readonly from: ReplicationPosition | null,
   ) {
     ({
@@ -61,10 +61,10 @@ export class ReplicationFeed implements ServerFeed {
     // Valkey 9 sends its snapshot only to a replica that supports its format.
     await connection.pipeline([['REPLCONF', 'version', '9.1.0']]);
     connection.send([['PSYNC', from?.id ?? '?', String(from === null ? -1 : from.offset + 1)]]);
-    const answer = await connection.line();
-    if (TRANSIENT.test(answer.slice(1))) throw connection.refusal('PSYNC', new ErrorReply(answer.slice(1)));
-    if (!/^\+(FULLRESYNC|CONTINUE)/.test(answer)) return new ErrorReply(answer.slice(1));
-    return new ReplicationFeed(deps, connection, answer.split(' '), from);
+    const reply = await connection.line();
+    if (TRANSIENT.test(reply.slice(1))) throw connection.rejection('PSYNC', new ErrorReply(reply.slice(1)));
+    if (!/^\+(FULLRESYNC|CONTINUE)/.test(reply)) return new ErrorReply(reply.slice(1));
+    return new ReplicationFeed(deps, connection, reply.split(' '), from);
   }
 
   get position(): ReplicationPosition {
@@ -73,7 +73,7 @@ export class ReplicationFeed implements ServerFeed {
 
   async run(): Promise<never> {
     const { connection, deps } = this;
-    const [kind, id = this.id, offset] = this.answer;
+    const [kind, id = this.id, offset] = this.reply;
     this.id = id;
     if (kind === '+FULLRESYNC') {
       if (this.from !== null)
@@ -135,7 +135,7 @@ export class ReplicationFeed implements ServerFeed {
   private async loadSnapshot(): Promise<void> {
     const { connection, deps } = this;
     const head = await connection.line();
-    if (!head.startsWith('$')) throw connection.refusal('PSYNC', new ErrorReply(head.slice(1)));
+    if (!head.startsWith('$')) throw connection.rejection('PSYNC', new ErrorReply(head.slice(1)));
     const reader = new RdbReader(COPIED_VALUE_BYTES_MAX);
     try {
       // Read the next entries while the previous ones are being written.
@@ -166,7 +166,7 @@ export class ReplicationFeed implements ServerFeed {
     this.database = reader.streamDatabase;
     reportSnapshot(
       reader,
-      reportTo((line) => deps.note(line), deps.mirror.target.tally),
+      reportTo((line) => deps.note(line), deps.mirror.target.counts),
     );
   }
 }

@@ -50,7 +50,7 @@ it('has a call for everything that an administrator does', async () => {
   const seen: { method: string; request: unknown }[] = [];
   await listen((method, request, reply) => {
     seen.push({ method, request });
-    reply({ code: 'REFUSED', message: 'not now' }, null);
+    reply({ code: 'REJECTED', message: 'not now' }, null);
   });
   for (const [name, request] of CALLS) {
     expect(await client?.admin(name, request), name).toMatchObject({

@@ -74,8 +74,8 @@ describe('the control calls', () => {
         const request = filled(method.requestType.type as Descriptor, variant);
         const asked = method.requestSerialize(request);
         expect(hex(rpc.request.encode(rpc.request.decode(asked)))).toBe(hex(asked));
-        const answered = method.responseSerialize(filled(method.responseType.type as Descriptor, variant));
-        expect(hex(rpc.response.encode(rpc.response.decode(answered)))).toBe(hex(answered));
+        const replied = method.responseSerialize(filled(method.responseType.type as Descriptor, variant));
+        expect(hex(rpc.response.encode(rpc.response.decode(replied)))).toBe(hex(replied));
       }
     },
   );

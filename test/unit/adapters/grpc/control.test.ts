@@ -136,7 +136,7 @@ const SAMPLES: {
   transactions: {
     request: { forwarded: true },
     response: {
-      stuck: [{ shard: 1, home: 2, ageMs: 3, isWholeShard: true, keyCount: 4, keys: [Uint8Array.of(5)] }],
+      stuck: [{ shard: 1, primary: 2, ageMs: 3, isWholeShard: true, keyCount: 4, keys: [Uint8Array.of(5)] }],
       contended: [{ key: Uint8Array.of(6), isHidden: true, shard: 7, conflicts: 8 }],
       ...{ stuckTotal: 9, conflicts: 10, windowMs: 11, silentNodes: [2] },
     },
@@ -190,7 +190,7 @@ const SAMPLES: {
           ownership: Uint8Array.of(1),
           prepared: ['1-2'],
           commits: ['3-4'],
-          homes: [4],
+          primaries: [4],
           hasForeignPops: true,
         },
       ],
@@ -218,7 +218,7 @@ const SAMPLES: {
   backupKeep: { request: { reader: 'b', logs: [{ shard: 3, after: 2 ** 33 }] }, response: {} },
   archiveProgress: { request: { id: 'b@1', target: '/b', cutMs: 2 ** 41 }, response: {} },
   backupDone: { request: { id: 'b', target: '/b', beganMs: 2 ** 41, everyMs: 1000 }, response: {} },
-  holdHandOvers: {
+  holdSlotMigrations: {
     request: { action: 'renew', id: 'r' },
     response: { runningPlan: 3, mapVersion: 2 ** 40 },
   },
@@ -345,7 +345,7 @@ const SAMPLES: {
           entriesBehind: 5,
           sentBytes: 2 ** 40,
           totalBytes: 2 ** 41,
-          refusal: 'no room',
+          rejection: 'no room',
         },
       ],
       pausedMs: 12,
@@ -443,7 +443,7 @@ const SAMPLES: {
   },
   writeCheckpoint: {
     request: { group: 3, replica: 4, waitMs: 500 },
-    response: { outcome: 'refused', index: 0, bytes: 0, tookMs: 3, detail: 'suspect' },
+    response: { outcome: 'rejected', index: 0, bytes: 0, tookMs: 3, detail: 'suspect' },
   },
   status: {
     request: {},
@@ -618,7 +618,7 @@ describe('control over gRPC', () => {
   });
 
   it('E156 reports why no node is reachable at an address', async () => {
-    const web = http.createServer((_, answer) => answer.end('hello'));
+    const web = http.createServer((_, reply) => reply.end('hello'));
     const closing = net.createServer((socket) => socket.destroy());
     const [webPort, closingPort] = [await portOf(web), await portOf(closing)];
     const failures = [];
@@ -684,8 +684,8 @@ describe('control over gRPC', () => {
     // This server accepts connections and never responds, so no request was sent that could have taken effect.
     const silent = net.createServer((socket) => void sockets.push(socket));
     await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve));
-    const unanswered = `127.0.0.1:${(silent.address() as net.AddressInfo).port}`;
-    const { failure } = await call(unanswered, 'config', SAMPLES.config.request, 300);
+    const waiting = `127.0.0.1:${(silent.address() as net.AddressInfo).port}`;
+    const { failure } = await call(waiting, 'config', SAMPLES.config.request, 300);
     expect(failure?.code).toBe('UNAVAILABLE');
     for (const socket of sockets) socket.destroy();
     await new Promise((resolve) => silent.close(resolve));

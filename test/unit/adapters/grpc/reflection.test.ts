@@ -12,7 +12,7 @@ it('grpcurl describes every service, and calls methods with the field names of t
   const requests: object[] = [];
   const handlers = onlyControl((_method, request, reply) => {
     requests.push(request);
-    reply({ code: 'REFUSED', message: 'not now' }, null);
+    reply({ code: 'REJECTED', message: 'not now' }, null);
   });
   const address = await new Promise<string>((resolve) =>
     grpcServer().listen('127.0.0.1:0', { ...handlers, needsLogin: () => true }, (_error, bound, close) => {

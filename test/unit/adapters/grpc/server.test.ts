@@ -50,9 +50,9 @@ function cacheThat(respond: () => Uint8Array | null, streams: MessageStream[] = 
     };
   };
   return {
-    unary: (_method, _request, _deadlineMs, answer) => {
+    unary: (_method, _request, _deadlineMs, reply) => {
       const response = respond();
-      if (response !== null) answer(null, response);
+      if (response !== null) reply(null, response);
       return () => undefined;
     },
     pipeline: open,
@@ -213,13 +213,13 @@ describe('the gRPC listener', () => {
     const world = await listen(cacheThat(() => null));
     const socket = await connect(world.port);
     const bytes = encodeUtf8('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
-    const answered = new Promise((resolve) => socket.once('data', resolve));
+    const replied = new Promise((resolve) => socket.once('data', resolve));
     for (const byte of bytes) {
       socket.write(Uint8Array.of(byte));
       await new Promise((resolve) => setImmediate(resolve));
     }
     socket.write(Uint8Array.of(0, 0, 0, 4, 0, 0, 0, 0, 0)); // empty settings
-    await answered;
+    await replied;
     expect(counter(world.metrics, 'connections_cut_off_total', 'protocol')).toBe(0);
   });
 
@@ -285,11 +285,11 @@ describe('the gRPC listener', () => {
     const client = session(world.port, { maxSessionMemory: 1000 });
     const message = framed(new Uint8Array(8 * MIB));
     const silent = openCall(client, 'Set');
-    const refused = statusOf(silent);
+    const rejected = statusOf(silent);
     silent.write(message.subarray(0, 6 * MIB));
     await expect.poll(() => budget.bytes).toBe(6 * MIB - 5);
     const calls = Array.from({ length: 10 }, () => openCall(client, 'Set'));
-    const answers = calls.map(statusOf);
+    const replies = calls.map(statusOf);
     for (const call of calls) call.end(message);
     await expect.poll(() => checks.length).toBe(1);
     const fine = openCall(client, 'Get');
@@ -300,8 +300,8 @@ describe('the gRPC listener', () => {
       await expect.poll(() => checks.length).toBe(1);
       checks.shift()?.();
     }
-    expect(await refused).toBe(STATUS_RESOURCE_EXHAUSTED);
-    expect(await Promise.all(answers)).toEqual(calls.map(() => '0'));
+    expect(await rejected).toBe(STATUS_RESOURCE_EXHAUSTED);
+    expect(await Promise.all(replies)).toEqual(calls.map(() => '0'));
     expect(budget.bytes).toBe(0);
   });
 
@@ -331,9 +331,9 @@ describe('the gRPC listener', () => {
     const deadlinesMs: number[] = [];
     const world = await listen({
       ...cacheThat(() => null),
-      unary: (_method, _request, deadlineMs, answer) => {
+      unary: (_method, _request, deadlineMs, reply) => {
         deadlinesMs.push(deadlineMs);
-        answer(null, new Uint8Array(0));
+        reply(null, new Uint8Array(0));
         return () => undefined;
       },
     });
@@ -401,7 +401,7 @@ it('L12 a client that sends much while its password is checked waits for a windo
   const logIn: typeof give = (...given) => {
     if (waiting === null) return give(...given);
     if (waiting.push(() => give(...given)) < CALLS) return;
-    for (const answer of waiting) setImmediate(answer);
+    for (const reply of waiting) setImmediate(reply);
     waiting = null;
   };
   const address = await new Promise<string>((resolve) =>

@@ -9,7 +9,7 @@ it.each(['identity', 'gzip'] as const)(
   'a large control message with the compression %s is not decoded',
   async (compression) => {
     const handlers = onlyControl((_method, _request, reply) =>
-      reply({ code: 'REFUSED', message: 'decoded' }, null),
+      reply({ code: 'REJECTED', message: 'decoded' }, null),
     );
     let close = (done: () => void): void => done();
     const address = await new Promise<string>((resolve) =>

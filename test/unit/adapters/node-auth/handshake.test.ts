@@ -24,7 +24,7 @@ function sides(dialer: Server, listener: Server, how: Partial<Dial> = {}): [Side
 }
 
 function nameOf(outcome: Outcome | null): string {
-  return outcome?.kind === 'refused' ? outcome.reason : (outcome?.kind ?? 'waits');
+  return outcome?.kind === 'rejected' ? outcome.reason : (outcome?.kind ?? 'waits');
 }
 
 function flipped(bytes: Uint8Array, at: number): Uint8Array {
@@ -120,16 +120,16 @@ test('a dump of an authenticator shows no key', () => {
 });
 
 test('a rejection counts toward a recovery only if it may come from a cluster member', () => {
-  const refusalsBy = (listener: Server): string[] => {
+  const rejectionsBy = (listener: Server): string[] => {
     const own = authenticatorOf(MEMBER);
     shakeHands(
       (send) => own.dial({ address: ADDRESS, isFetch: false, isCertified: false }, send),
       sides({}, listener)[1],
     );
-    return own.refusalsByMembers();
+    return own.rejectionsByMembers();
   };
-  expect(refusalsBy({ secret: secretOf(2) })).toHaveLength(1);
-  expect([...refusalsBy({}), ...refusalsBy({ secret: secretOf(2, 'agreed', 'd') })]).toEqual([]);
+  expect(rejectionsBy({ secret: secretOf(2) })).toHaveLength(1);
+  expect([...rejectionsBy({}), ...rejectionsBy({ secret: secretOf(2, 'agreed', 'd') })]).toEqual([]);
 });
 
 test('the handshake, a token and the file match their pinned bytes, and any corruption of the file is detected', () => {

@@ -56,7 +56,7 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
     onEnded: (code) => void acts.push(`ended ${code}`),
   });
   supervisor.start();
-  const socket = { destroy: () => acts.push('refuse') } as unknown as Socket;
+  const socket = { destroy: () => acts.push('reject') } as unknown as Socket;
   return {
     supervisor,
     told,
@@ -84,7 +84,7 @@ describe('a supervisor', () => {
     server.become('listening', 1, 2);
     server.connect(1);
     server.become('listening', 3);
-    expect(server.after()).toBe('start 2, start 3, refuse, started');
+    expect(server.after()).toBe('start 2, start 3, reject, started');
   });
 
   it('passes connections to ready processes in turn, and HTTP always to the same one', () => {
@@ -122,10 +122,10 @@ describe('a supervisor', () => {
 
   it("waits for a directory that its predecessor's processes hold, but not forever", () => {
     const server = supervise([1, 2]);
-    server.end(1, EXIT_CODES.refused);
+    server.end(1, EXIT_CODES.rejected);
     expect(server.after(40_000)).toBe('start 1, start 1');
-    server.end(1, EXIT_CODES.refused);
-    expect(server.after()).toContain(`ended ${EXIT_CODES.refused}`);
+    server.end(1, EXIT_CODES.rejected);
+    expect(server.after()).toContain(`ended ${EXIT_CODES.rejected}`);
   });
 
   it('deletes only the directories of processes that were leaving, and restarts those that are needed again', () => {

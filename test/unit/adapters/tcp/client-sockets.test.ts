@@ -33,8 +33,8 @@ it('E149 a socket beyond the limit gets the reason and is closed immediately; cl
   const { admit } = createWorld(8);
   const first = admit('resp');
   for (let i = 0; i < 6; i++) expect(admit('resp').admitted).toBe(true);
-  const refused = admit('resp');
-  expect([refused.admitted, refused.socket.did]).toEqual([false, ['1', 'destroy']]);
+  const rejected = admit('resp');
+  expect([rejected.admitted, rejected.socket.did]).toEqual([false, ['1', 'destroy']]);
   first.socket.emit('close');
   expect(admit('resp').admitted).toBe(true);
 });

@@ -105,11 +105,11 @@ describe('bytes from unknown peers', () => {
 
   it('E100 garbage after a good handshake closes that connection only', async () => {
     const a = await peer(1);
-    const answer = await connectRaw(
+    const reply = await connectRaw(
       a.address,
       concat(hello(3, 'raft'), piece(PieceKind.whole, new Uint8Array(5)), new Uint8Array(64).fill(0xab)),
     );
-    expect(answer.length).toBeGreaterThan(0);
+    expect(reply.length).toBeGreaterThan(0);
     expect(a.frames).toEqual([5]);
     const again = await connectRaw(a.address, concat(hello(3, 'raft'), hello(3, 'raft')));
     expect(again.length).toBeGreaterThan(0);
@@ -290,7 +290,7 @@ it('E157 looks the name of a peer up with each dial', async (context) => {
   const lookup = vi.spyOn(dns, 'lookup').mockImplementation(((
     _host: string,
     options: { all?: boolean },
-    done: (...answer: unknown[]) => void,
+    done: (...reply: unknown[]) => void,
   ) => {
     const address = leadsTo;
     leadsTo = '127.0.0.1';

@@ -25,13 +25,13 @@ describe('a client that half-closes', () => {
     );
     await realWorld.until('listening', () => bound !== '');
     const socket = connect({ ...parseAddress(bound), allowHalfOpen: true });
-    let answer = '';
+    let reply = '';
     let ended = false;
-    socket.on('data', (bytes) => (answer += bytes.toString()));
+    socket.on('data', (bytes) => (reply += bytes.toString()));
     socket.on('end', () => (ended = true));
     socket.end('PING\r\n');
     await realWorld.until('the end', () => ended && closes === 1);
-    expect(answer).toBe('PONG');
+    expect(reply).toBe('PONG');
     let closed = false;
     close(() => (closed = true));
     await realWorld.until('closed', () => closed);

@@ -63,7 +63,7 @@ function listen(options: Partial<TlsAcceptorOptions>): Promise<string> {
 }
 
 /** Resolves with the reply to a request, or '' if the connection closes without a reply. */
-function answerOn(socket: Socket): Promise<string> {
+function replyOn(socket: Socket): Promise<string> {
   return new Promise((resolve) => {
     socket.on('error', () => undefined);
     socket.on('data', (bytes) => {
@@ -76,23 +76,23 @@ function answerOn(socket: Socket): Promise<string> {
 }
 
 function askTls(address: string, options: ConnectionOptions = {}): Promise<string> {
-  return answerOn(connectTls({ ...parseAddress(address), ca: authority.cert, ...options }));
+  return replyOn(connectTls({ ...parseAddress(address), ca: authority.cert, ...options }));
 }
 
 function askPlain(address: string): Promise<string> {
-  return answerOn(connectTcp(parseAddress(address)));
+  return replyOn(connectTcp(parseAddress(address)));
 }
 
 describe('a listener with TLS', () => {
   it("E177 sends a plaintext client an error in the client's protocol", async () => {
-    const address = await listen({ refusal: '-ERR use TLS\r\n' });
+    const address = await listen({ rejection: '-ERR use TLS\r\n' });
     expect(await askTls(address)).toBe('served');
     expect(await askPlain(address)).toBe('-ERR use TLS\r\n');
     expect(warnings).toEqual(["it doesn't use TLS"]);
   });
 
   it('closes the connection of a rejected plaintext client that keeps sending', async () => {
-    const address = await listen({ refusal: '-ERR use TLS\r\n' });
+    const address = await listen({ rejection: '-ERR use TLS\r\n' });
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
     const socket = connectTcp({ ...parseAddress(address), allowHalfOpen: true });
     onTestFinished(() => {
@@ -128,7 +128,7 @@ describe('a listener with TLS', () => {
         protect: (serve) => acceptor.protect(serve),
       }).listen(
         '127.0.0.1:0',
-        (_, answer) => answer({ status: 503, contentType: 'text/plain', body: 'stalled' }),
+        (_, reply) => reply({ status: 503, contentType: 'text/plain', body: 'stalled' }),
         (_, bound, closer) => {
           close = closer;
           resolve(bound);
@@ -138,8 +138,8 @@ describe('a listener with TLS', () => {
     const socket = connectTcp(parseAddress(address));
     for (const path of ['/healthz', '/readyz?verbose', '/healthz/../metrics'])
       socket.write(`GET ${path} HTTP/1.1\r\nhost: n1\r\n\r\n`);
-    const answers = (await socket.toArray()).join('');
-    expect(answers.match(/(?<=HTTP\/1\.1 )\d+/g)).toEqual(['503', '503', '400']);
+    const replies = (await socket.toArray()).join('');
+    expect(replies.match(/(?<=HTTP\/1\.1 )\d+/g)).toEqual(['503', '503', '400']);
     expect(warnings).toEqual([]);
   });
 

@@ -128,7 +128,7 @@ describe('batches', () => {
   it.each<Partial<RequestHeader>>([
     { session: 1 },
     { sequence: 1 },
-    { lowestUnanswered: 1 },
+    { lowestPending: 1 },
     { consistency: 9 },
   ])('a batch with %j in its header is rejected as a whole', (header) => {
     const harness = new GrpcHarness();
@@ -147,18 +147,18 @@ describe('batches', () => {
 
   it('E99 a canceled batch leaves nothing behind', () => {
     const harness = new GrpcHarness();
-    let answers = 0;
+    let replies = 0;
     const cancel = harness.handler.unary(
       'BatchWrite',
       batch((w) => KEYS.forEach((key, i) => put(w, i, key, 'v'))),
       Infinity,
-      () => answers++,
+      () => replies++,
     );
     expect(harness.server.pendingCount).toBe(KEYS.length);
     cancel();
     expect(harness.server.pendingCount).toBe(0);
     harness.settle();
-    expect(answers).toBe(0);
+    expect(replies).toBe(0);
   });
 });
 

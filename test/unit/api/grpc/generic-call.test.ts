@@ -106,7 +106,7 @@ describe('every command with keys', () => {
   );
   const commandOf = (line: readonly string[]): kv.Command | undefined => {
     const args = argumentsOf(line);
-    const command = kv.COMMANDS[kv.findRow(args)]?.resolve(args);
+    const command = kv.COMMANDS[kv.findCommandIndex(args)]?.resolve(args);
     return COMMANDS.find((each) => each === command);
   };
   /** A call never blocks, so a blocking command is compared with its form in a transaction. */

@@ -202,17 +202,17 @@ export class GrpcHarness {
     method: CacheUnaryMethod,
     request: Uint8Array,
     deadlineMs = Infinity,
-  ): { failure: CacheFailure | null; response: Uint8Array; answers: number; cancel: () => void } {
+  ): { failure: CacheFailure | null; response: Uint8Array; replies: number; cancel: () => void } {
     const outcome = {
       failure: null as CacheFailure | null,
       response: new Uint8Array(0) as Uint8Array,
-      answers: 0,
+      replies: 0,
       cancel: () => undefined as void,
     };
     outcome.cancel = this.handler.unary(method, request, deadlineMs, (failure, response) => {
       outcome.failure = failure;
       outcome.response = response ?? new Uint8Array(0);
-      outcome.answers++;
+      outcome.replies++;
     });
     this.settle();
     return outcome;

@@ -99,7 +99,7 @@ test('a session ends when keys move, except for writes that name their shard', (
   expect([single(7), increment(harness)]).toEqual([undefined, 2]);
 });
 
-test('E225 a clear is rejected if the client or the node has missed a hand-over', () => {
+test('E225 a clear is rejected if the client or the node has missed a slot migration', () => {
   const harness = new GrpcHarness();
   const clear = (mapVersion: number): string | undefined =>
     run(harness, (w) => (w.inShard(4, false), w.ofShard(1, KEY, OperationKind.clear, EMPTY_BYTES)), {

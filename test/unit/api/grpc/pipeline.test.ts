@@ -138,7 +138,7 @@ describe('a pipeline', () => {
     [{ sessionGrantedMs: 4 }, 'session, session_granted_ms and session_lifetime_ms must be given together'],
     [{ sequence: 1 }, 'in a batch or a Pipeline, set the sequence in each operation instead of the header'],
     [
-      { lowestUnanswered: 1 },
+      { lowestPending: 1 },
       'in a batch or a Pipeline, set the sequence in each operation instead of the header',
     ],
     [{ consistency: 9 }, 'unknown consistency level'],

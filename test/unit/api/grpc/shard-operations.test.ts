@@ -92,7 +92,7 @@ describe('a transaction', () => {
   it('changes nothing if a comparison fails, or it is rejected', () => {
     const harness = new GrpcHarness({ commandBytesMax: 1000, valueBytesMax: 600 });
     expect(run(harness, transaction([set(A)], [{ key: B, version: 1 }]))).toEqual({});
-    const refused = [
+    const rejected = [
       { key: A, transaction: { operations: [set(A), set(utf8('b'))], isBatch: true } },
       transaction([set(A), { key: utf8('b'), compareAndDelete: { expectedVersion: 1 } }]),
       transaction([set(A), transaction([])]),
@@ -101,7 +101,7 @@ describe('a transaction', () => {
       transaction([set(A), set(B, 'x'.repeat(601))]),
       transaction([set(A, 'x'.repeat(600)), set(B, 'x'.repeat(600))]),
     ];
-    expect(refused.map((one) => reasonOf(run(harness, one)))).toEqual([
+    expect(rejected.map((one) => reasonOf(run(harness, one)))).toEqual([
       ...Array<string>(5).fill('INVALID_ARGUMENT'),
       'TOO_LARGE',
       'TOO_LARGE',

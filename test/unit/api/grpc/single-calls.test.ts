@@ -226,10 +226,10 @@ describe('single calls', () => {
   it.each<Partial<RequestHeader>>([
     { session: 1 },
     { sequence: 1 },
-    { lowestUnanswered: 1 },
+    { lowestPending: 1 },
     { sessionGrantedMs: 1 },
     { session: 1, sessionGrantedMs: 1, sessionLifetimeMs: 1 },
-    { session: 1, sessionGrantedMs: 1, sessionLifetimeMs: 1, sequence: 1, lowestUnanswered: 2 },
+    { session: 1, sessionGrantedMs: 1, sessionLifetimeMs: 1, sequence: 1, lowestPending: 2 },
   ])('reject the incomplete session header %j', (header) => {
     const harness = new GrpcHarness();
     const request = UNARY_REQUESTS.Set.encode({ header: header as RequestHeader, key: utf8('k') });
@@ -286,8 +286,8 @@ describe('single calls', () => {
   it('answer a malformed request once, and run none of it', () => {
     const harness = new GrpcHarness();
     for (const method of ['Get', 'Set', 'BatchGet', 'BatchWrite', 'Increment'] as const) {
-      const { failure, answers } = harness.call(method, Uint8Array.of(0x0a, 0x7f, 1));
-      expect([method, failure?.code, answers]).toEqual([method, 'INVALID_ARGUMENT', 1]);
+      const { failure, replies } = harness.call(method, Uint8Array.of(0x0a, 0x7f, 1));
+      expect([method, failure?.code, replies]).toEqual([method, 'INVALID_ARGUMENT', 1]);
     }
     expect(harness.gateway.submitted).toBe(0);
     expect(harness.server.pendingCount).toBe(0);
@@ -341,16 +341,16 @@ describe('single calls', () => {
 
   it('E99 leak nothing when canceled, although their write may still take effect', () => {
     const harness = new GrpcHarness();
-    let answers = 0;
+    let replies = 0;
     const request = UNARY_REQUESTS.Set.encode({ key: utf8('k'), value: utf8('v') });
-    const cancel = harness.handler.unary('Set', request, Infinity, () => answers++);
+    const cancel = harness.handler.unary('Set', request, Infinity, () => replies++);
     expect([harness.server.pendingCount, harness.gauge('requests_pending', 'grpc')]).toEqual([1, 1]);
     cancel();
     cancel();
     expect(harness.gateway.forgotten.size).toBe(1);
     expect([harness.server.pendingCount, harness.gauge('requests_pending', 'grpc')]).toEqual([0, 0]);
     harness.settle();
-    expect(answers).toBe(0);
+    expect(replies).toBe(0);
     expect(get(harness, 'k')).toMatchObject({ value: 'v' }); // the gateway's state machine had already applied the write
   });
 

@@ -1,6 +1,6 @@
 /**
- * A watch over real feeds, while keys move at random. Shards apply each hand-over in any order, the node's map lags, and the client
- * resumes from its positions. test/sim/hand-overs/watches.test.ts has whole clusters.
+ * A watch over real feeds, while keys move at random. Shards apply each slot migration in any order, the node's map lags, and the client
+ * resumes from its positions. test/sim/slot-migrations/watches.test.ts has whole clusters.
  */
 import { expect, test } from 'vitest';
 
@@ -61,14 +61,14 @@ class Cluster {
   private placements: KeyPlacements = NO_PLACEMENTS;
   private routingVersion = 0;
   private lastId = 0;
-  private steps = this.handOver();
+  private steps = this.slotMigration();
 
   constructor(private readonly prng: Prng) {
     this.addShard({ firstSlot: 0, lastSlot: SLOT_COUNT - 1 });
     this.publish();
   }
 
-  /** The write leaves no item behind, so a hand-over has nothing to copy. */
+  /** The write leaves no item behind, so a slot migration has nothing to copy. */
   write(key: string): void {
     const bytes = encodeUtf8(key);
     for (const { kv } of this.shards.values()) {
@@ -80,20 +80,20 @@ class Cluster {
     }
   }
 
-  /** Returns whether a hand-over has just ended. */
+  /** Returns whether a slot migration has just ended. */
   step(): boolean {
     if (this.steps.next().done !== true) return false;
-    this.steps = this.handOver();
+    this.steps = this.slotMigration();
     return true;
   }
 
-  /** Call this only between hand-overs. */
+  /** Call this only between slot migrations. */
   retire(): void {
     for (const { id, slots } of this.shards.values()) if (!hasSlots(slots)) this.shards.delete(id);
     this.publish();
   }
 
-  private *handOver(): Generator<void> {
+  private *slotMigration(): Generator<void> {
     const { next, placements } = this.plan();
     const keysOf = (shard: Shard): OwnedKeys => ({ ...shard.slots, placements: this.placements });
     const shuffled = (): Shard[] => this.prng.shuffle([...next.keys()]);
@@ -111,7 +111,8 @@ class Cluster {
     }
     yield;
     const versionFloor = Math.max(...[...next.keys()].map(({ kv }) => kv.lastVersion));
-    for (const { kv } of next.keys()) Object.assign(kv.state.handOver, { isPrepared: true, versionFloor });
+    for (const { kv } of next.keys())
+      Object.assign(kv.state.slotMigration, { isPrepared: true, versionFloor });
     if (this.prng.chance(0.8)) {
       for (const [shard, slots] of next) shard.slots = slots;
       this.placements = placements;
@@ -238,7 +239,7 @@ class Watcher {
       kv.read(command.buffer, 0, command.length, 1000, out);
       this.shards.onResult(shard, decodeChanges(out.buffer, 0, out.length), shard.probe);
     }
-    this.shards.followHandOvers();
+    this.shards.followSlotMigrations();
     const { shards = [], probe = 0 } = this.shards.takeResponse() ?? {};
     for (const changes of shards) this.onChanges(changes);
     if (probe !== 0) this.expectComplete(probe, KEYS);
@@ -249,7 +250,7 @@ class Watcher {
     this.read(this.due.size === 0 ? undefined : prng.pick([...this.due]));
   }
 
-  /** Call this only between hand-overs. */
+  /** Call this only between slot migrations. */
   catchUp(): void {
     while (this.mapVersion < this.cluster.maps.length - 1) this.takeNextMap();
     const probe = this.probe();
@@ -296,10 +297,10 @@ function play(seed: number, losesHistory: boolean): number {
     return new Watcher(cluster, { ...filter, withValues: false }, keys);
   });
   const readChance = prng.pick([0.02, 0.3, 1]);
-  for (let handOvers = 0; handOvers < 12;) {
+  for (let slotMigrations = 0; slotMigrations < 12;) {
     cluster.write(prng.pick(KEYS));
     if (prng.chance(0.3) && cluster.step()) {
-      handOvers++;
+      slotMigrations++;
       if (!losesHistory && prng.chance(0.2)) {
         for (const watcher of watchers) watcher.catchUp();
         cluster.retire();

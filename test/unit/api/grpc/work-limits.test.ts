@@ -12,13 +12,13 @@ const LARGE = UNARY_REQUESTS.BatchGet.encode({
 
 it('large batches wait for later turns, in order, and one that is canceled meanwhile never runs', () => {
   const harness = new GrpcHarness();
-  const answered: number[] = [];
+  const replied: number[] = [];
   const cancels = [0, 1, 2, 3, 4, 5].map((i) =>
     harness.handler.unary(
       'BatchGet',
       LARGE,
       Infinity,
-      (failure) => void answered.push(failure === null ? i : -1),
+      (failure) => void replied.push(failure === null ? i : -1),
     ),
   );
   expect(harness.gateway.submitted).toBe(2);
@@ -26,7 +26,7 @@ it('large batches wait for later turns, in order, and one that is canceled meanw
   harness.time.runTurn();
   expect(harness.gateway.submitted).toBe(4);
   harness.settle();
-  expect(answered).toEqual([0, 1, 2, 4, 5]);
+  expect(replied).toEqual([0, 1, 2, 4, 5]);
 });
 
 it('many streams together start a bounded number of operations in one turn', () => {

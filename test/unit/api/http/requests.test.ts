@@ -7,13 +7,13 @@ import type { Login } from '../../../../src/access/index.js';
 import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../src/api/http/bytes-text.js';
 import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
 import type { ApiExposure, HttpApiDeps } from '../../../../src/api/http/index.js';
-import { clientRefusal, hostRefusal, originRefusal } from '../../../../src/api/http/request-guard.js';
+import { clientRejection, hostRejection, originRejection } from '../../../../src/api/http/request-guard.js';
 import { readJson, readQuery } from '../../../../src/api/http/request-values.js';
 import { base64, binary, flag, integer, list, object } from '../../../../src/api/http/route.js';
 import { adminRoutes } from '../../../../src/api/http/routes/admin-routes.js';
 import { FINDINGS_KEPT_MS, RecentFindings } from '../../../../src/api/http/routes/cluster-routes.js';
 import type { Caller } from '../../../../src/api/http/node-calls.js';
-import { permissionFor } from '../../../../src/node/access/call-permissions.js';
+import { permissionFor } from '../../../../src/admin/access/call-permissions.js';
 import type { FactSources } from '../../../../src/operations/doctor.js';
 import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.js';
 import { FakeCaller } from '../../../support/access.js';
@@ -46,7 +46,7 @@ describe('the guard', () => {
     ['127.0.0.1:5', {}, { mode: 'off' }, false],
     ['10.0.0.9:5', {}, { mode: 'on' }, true],
   ])('G2 a client at %s with %o and %o (served: %s)', (address, headers, exposure, isServed) => {
-    expect(clientRefusal(from(address, headers), { ...LOCAL, ...exposure }) === '').toBe(isServed);
+    expect(clientRejection(from(address, headers), { ...LOCAL, ...exposure }) === '').toBe(isServed);
   });
 
   it.each<[Record<string, string>, boolean]>([
@@ -61,7 +61,9 @@ describe('the guard', () => {
     [{ 'sec-fetch-site': 'cross-site' }, false],
     [{ 'sec-fetch-site': 'same-origin', origin: 'https://proxy.example' }, true],
   ])('G3 a request with %o (served: %s)', (headers, isServed) => {
-    expect(originRefusal(from('127.0.0.1:5', { host: 'n1:7700', ...headers }), LOCAL) === '').toBe(isServed);
+    expect(originRejection(from('127.0.0.1:5', { host: 'n1:7700', ...headers }), LOCAL) === '').toBe(
+      isServed,
+    );
   });
 
   it.each<[string, Login['proof']['kind'], boolean]>([
@@ -72,7 +74,7 @@ describe('the guard', () => {
     ['evil.example', 'recovery', false],
     ['cache.example', 'token', true],
   ])('G3 the host %s with the credential %s (served: %s)', (host, kind, isServed) => {
-    expect(hostRefusal(from('127.0.0.1:5', { host }), { proof: { kind } } as Login, LOCAL) === '').toBe(
+    expect(hostRejection(from('127.0.0.1:5', { host }), { proof: { kind } } as Login, LOCAL) === '').toBe(
       isServed,
     );
   });
@@ -81,7 +83,7 @@ describe('the guard', () => {
 it('G3 changes log levels on POST, but not on GET', async () => {
   const deps = { permissionFor, timers: { soon: (run: () => void) => run() } } as unknown as HttpApiDeps;
   const asked: unknown[] = [];
-  const control = (_method: string, request: object, reply: (...answer: unknown[]) => void): void => {
+  const control = (_method: string, request: object, reply: (...reply: unknown[]) => void): void => {
     asked.push(request);
     reply(null, { levels: [] });
   };
@@ -176,7 +178,7 @@ it('queries a thousand nodes once for all clients, a few at a time, and names th
     members: () => Array.from({ length: 1000 }, (_, i) => ({ id: i + 1 })),
     controlAt:
       (node: number) =>
-      (_method: string, { samples }: NodeLoadRequest, reply: (...answer: unknown[]) => void) => {
+      (_method: string, { samples }: NodeLoadRequest, reply: (...reply: unknown[]) => void) => {
         calls.all++;
         calls.openMax = Math.max(calls.openMax, ++calls.open);
         queueMicrotask(() => {
@@ -210,7 +212,7 @@ it('shares one cluster check among callers with the same permissions, unless it 
   };
   const deps = { clock: { monoMs: () => nowMs }, timers: { soon: setImmediate } };
   const callerWith = (permissions: object, failure: object | null = null): Caller => {
-    const control = (_method: string, _request: object, reply: (...answer: unknown[]) => void): void =>
+    const control = (_method: string, _request: object, reply: (...reply: unknown[]) => void): void =>
       reply(failure, {});
     return {
       deps,

@@ -57,9 +57,9 @@ test.each([
   const h = new Harness();
   const client = h.client(command);
   h.pass(20_000);
-  expect([client.text, h.blocked, h.waitQueues.ticketCount > 0]).toEqual(['', 1, true]);
+  expect([client.text, h.blocked, h.waitQueues.waiterCount > 0]).toEqual(['', 1, true]);
   h.call(push);
-  expect([client.text, h.blocked, h.waitQueues.ticketCount]).toEqual([reply, 0, 0]);
+  expect([client.text, h.blocked, h.waitQueues.waiterCount]).toEqual([reply, 0, 0]);
   h.call('FLUSHALL', push);
   expect(h.client(command).text).toBe(reply);
 });
@@ -293,7 +293,7 @@ test('E204 a client that half-closes is unblocked immediately, and its later com
   client.handler?.onEnd?.();
   expect([h.blocked, client.text, client.ended]).toEqual([0, '', true]);
   expect(h.call('RPUSH q x', 'EXISTS {q}2 k')).toBe(':1\r\n:0\r\n');
-  expect(h.waitQueues.ticketCount).toBe(0);
+  expect(h.waitQueues.waiterCount).toBe(0);
 });
 
 test.each(['OVERLOADED', 'SHARD_LEADER_UNKNOWN', 'SESSIONS_FULL', 'RESTORING', 'DISK_FULL'] as const)(
@@ -387,16 +387,16 @@ test('E276 the keys of a blocked command are limited, and the oldest commands gi
   expect(h.input.bytes).toBeLessThanOrEqual(INPUT_BYTES_MAX / 2);
   for (const client of clients) client.destroy();
   h.settle();
-  expect([h.input.bytes, h.waitQueues.ticketCount]).toEqual([0, 0]);
+  expect([h.input.bytes, h.waitQueues.waiterCount]).toEqual([0, 0]);
 });
 
-test('a client whose ticket is too large to park is served by polling', () => {
+test('a client whose waiter is too large to park is served by polling', () => {
   const h = new Harness();
   const client = h.connect();
   const keys = Array.from({ length: 5 }, (_, i) => `{q}${i}`.padEnd(60_000, '.'));
   h.ask(client, multibulk('BLPOP', ...keys, 'q', '0'));
   h.call('RPUSH q x');
-  expect([client.text, h.waitQueues.ticketCount]).toEqual(['', 0]);
+  expect([client.text, h.waitQueues.waiterCount]).toEqual(['', 0]);
   h.pass(250);
   expect(client.text).toBe(pair('q', 'x'));
 });

@@ -95,7 +95,7 @@ describe('many keys over shards, on a fast listener', () => {
     for (const { shard } of harness.gateway.shards())
       harness.gateway.failing.set(shard, { reason: 'DISK_FULL', message: '' });
     expect(harness.ask(harness.connect(true, 'forward', true), 'FLUSHALL\r\n')).toBe(
-      '-MISCONF the disk is nearly full, writes are refused; nothing was applied\r\n',
+      '-MISCONF the disk is nearly full, writes are rejected; nothing was applied\r\n',
     );
   });
 

@@ -2,7 +2,7 @@
  * A cluster bus for RESP server tests. It carries messages between several nodes' harnesses, and the test delivers
  * them.
  */
-import type { BusListener, MessageBus } from '../../../../src/gateway/index.js';
+import type { BusListener, MessageBus } from '../../../../src/bus/cluster-bus.js';
 import { copyBytes, type NodeId } from '../../../../src/base/index.js';
 
 export class FakeBuses {

@@ -1,5 +1,5 @@
 /** A cluster's directory for tests: its nodes have both kinds of listeners, and the test sets the leaders. */
-import type { ClusterDirectory } from '../../../../src/gateway/gateway-port.js';
+import type { ClusterDirectory } from '../../../../src/topology/index.js';
 import type { NodeAddresses, SlotRange } from '../../../../src/base/index.js';
 import { EMPTY_SHARD_MAP, ShardMap, slotRanges } from '../../../../src/topology/index.js';
 

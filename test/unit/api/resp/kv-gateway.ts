@@ -28,7 +28,7 @@ import {
 } from '../../../../src/kv/index.js';
 import { slotRanges } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
-import type { LeaderReplica } from '../../../../src/gateway/waiting/wait-queues.js';
+import type { LeaderReplica } from '../../../../src/gateway/blocking/wait-queues.js';
 import type { Timers } from '../../../../src/ports/index.js';
 import { hashWithoutLinks } from '../../kv/kv-driver.js';
 import { DirectTransactions } from '../../../support/direct-transactions.js';
@@ -38,7 +38,7 @@ interface Waiting {
   readonly sink: ResultSink;
   readonly token: number;
   readonly result: Uint8Array;
-  /** Determines how the command counts in `sink.unanswered`. */
+  /** Determines how the command counts in `sink.pending`. */
   readonly isOrdered: boolean;
 }
 
@@ -137,8 +137,8 @@ export class KvGateway implements CommandGateway {
     this.deadlines.push(deadline);
     const result = this.resultOf(shard, bytes.slice(start, end));
     const asked = isWriteOp(bytes[start] as number) ? CommandFlag.write : flags;
-    const isOrdered = isInLog(sink.unanswered.withOrder(asked, shard));
-    sink.unanswered.add(shard, isOrdered);
+    const isOrdered = isInLog(sink.pending.withOrder(asked, shard));
+    sink.pending.add(shard, isOrdered);
     this.waiting.push({ shard, sink, token, result, isOrdered });
   }
 
@@ -159,7 +159,7 @@ export class KvGateway implements CommandGateway {
       sink.scriptOf?.(digest),
     );
     const isOrdered = isWriteOp(request[0] as number);
-    sink.unanswered.add(1, isOrdered);
+    sink.pending.add(1, isOrdered);
     this.waiting.push({ shard: 1, sink, token, result, isOrdered });
   }
 
@@ -173,7 +173,7 @@ export class KvGateway implements CommandGateway {
 
   forget(sink: ResultSink): void {
     this.forgotten.add(sink);
-    for (const w of this.waiting) if (w.sink === sink) sink.unanswered.remove(w.shard, w.isOrdered);
+    for (const w of this.waiting) if (w.sink === sink) sink.pending.remove(w.shard, w.isOrdered);
     this.waiting = this.waiting.filter((w) => w.sink !== sink);
   }
 
@@ -206,7 +206,7 @@ export class KvGateway implements CommandGateway {
     // Offset within the buffer, to catch a sink that ignores `start`.
     const padded = new Uint8Array(next.result.length + 8).fill(0xee);
     padded.set(next.result, 4);
-    next.sink.unanswered.remove(next.shard, next.isOrdered);
+    next.sink.pending.remove(next.shard, next.isOrdered);
     next.sink.onResult(next.token, padded, 4, 4 + next.result.length, pop);
     padded.fill(0xee);
   }

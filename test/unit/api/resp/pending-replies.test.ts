@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { ByteWriter, InvariantError, Prng } from '../../../../src/base/index.js';
 import { PendingReplies } from '../../../../src/api/resp/pending-replies.js';
 
-function answer(pending: PendingReplies, out: ByteWriter, sequence: number, text: string): void {
+function reply(pending: PendingReplies, out: ByteWriter, sequence: number, text: string): void {
   const isHead = pending.isFirst(sequence);
   const w = isHead ? out : pending.beginEarlyReply(sequence);
   w.utf8(text);
@@ -26,10 +26,10 @@ describe('pending replies', () => {
         expected += text;
       } else {
         const [next] = waiting.splice(random.below(Math.min(waiting.length, 40)), 1);
-        if (next) answer(pending, out, next.sequence, next.text);
+        if (next) reply(pending, out, next.sequence, next.text);
       }
     }
-    for (const { sequence, text } of waiting) answer(pending, out, sequence, text);
+    for (const { sequence, text } of waiting) reply(pending, out, sequence, text);
     expect(Buffer.from(out.view()).toString()).toBe(expected);
     expect([pending.count, pending.earlyBytes, pending.commandBytes]).toEqual([0, 0, 0]);
   });
@@ -41,9 +41,9 @@ describe('pending replies', () => {
     let previous = pending.push(0, 2, 0, 0, 0);
     for (let i = 0; i < 5_000; i++) {
       const next = pending.push(0, 2, 0, 0, 0);
-      answer(pending, out, next, 'y'.repeat(1000)); // held: the one before it is still waiting
+      reply(pending, out, next, 'y'.repeat(1000)); // held: the one before it is still waiting
       const after = pending.push(0, 2, 0, 0, 0);
-      answer(pending, out, previous, 'z');
+      reply(pending, out, previous, 'z');
       previous = after;
       arenaMax = Math.max(arenaMax, pending.early.buffer.length);
       out.reset();
@@ -55,7 +55,7 @@ describe('pending replies', () => {
     const pending = new PendingReplies();
     const out = new ByteWriter();
     const sequences = Array.from({ length: 5_000 }, () => pending.push(0, 3, 0, 0, 0));
-    for (const sequence of sequences.reverse()) answer(pending, out, sequence, 'x'.repeat(100));
+    for (const sequence of sequences.reverse()) reply(pending, out, sequence, 'x'.repeat(100));
     expect(out.length).toBe(500_000);
     expect(pending.early.buffer.length).toBeLessThan(1024);
   });
@@ -65,9 +65,9 @@ describe('pending replies', () => {
     const out = new ByteWriter();
     const first = pending.push(0, 2, 0, 0, 0);
     const second = pending.push(0, 2, 0, 0, 0);
-    answer(pending, out, second, 'b');
-    expect(() => pending.rowOf(second)).toThrow(InvariantError);
-    answer(pending, out, first, 'a');
-    expect(() => pending.rowOf(first)).toThrow(InvariantError);
+    reply(pending, out, second, 'b');
+    expect(() => pending.commandIndexOf(second)).toThrow(InvariantError);
+    reply(pending, out, first, 'a');
+    expect(() => pending.commandIndexOf(first)).toThrow(InvariantError);
   });
 });

@@ -140,7 +140,7 @@ test('a placed database is like one Redis, and the others stay spread', () => {
   expect(ask('SELECT 0; MSET a 1 b 1; RENAME a b')).toMatch(/^\+OK\|\+OK\|-CROSSSLOT/);
 });
 
-test('E218 a cluster client is not redirected for a placed key, and its write lands in the home shard', () => {
+test('E218 a cluster client is not redirected for a placed key, and its write lands in the primary shard', () => {
   const { ask, harness, gateway } = placed([BULL], 'moved');
   for (let shard = 1; shard <= 16; shard++) harness.directory.leaders.set(shard, 2);
   expect(ask('SET a 1')).toMatch(/^-MOVED/);

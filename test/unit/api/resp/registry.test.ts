@@ -113,15 +113,15 @@ function propose(shard: KvDriver, request: Uint8Array): Shown {
   type Deps = ConstructorParameters<typeof WriteAdmission>;
   const replica = { machine: shard.kv, appliedIndex: 0 } as unknown as Deps[0];
   const host = { clock: { monoMs: () => 0 } } as unknown as Deps[1];
-  let refusal = '';
+  let rejection = '';
   const sink = {
     onResult: () => undefined,
-    onRefused: (_token: number, reason: ErrorReason) => void (refusal = `!${reason}`),
+    onRejected: (_token: number, reason: ErrorReason) => void (rejection = `!${reason}`),
   };
   const builder = new WriteBatchBuilder();
   builder.add(request, 0, request.length, 0, sink, 0);
   const [batch] = new WriteAdmission(replica, host).admit([builder.close(NOW_MS)], NOW_MS);
-  return batch === undefined ? refusal : (shard.applyEntry(batch.data)[0] as Shown);
+  return batch === undefined ? rejection : (shard.applyEntry(batch.data)[0] as Shown);
 }
 
 // Helpers for keys.
@@ -278,12 +278,12 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
       const hash = hashWithoutLinks(shard.kv);
       for (const at of declaredKeys(example)) {
         const foreign = withWord(example, at, OTHER_KEY);
-        const refused = { reply: '!STALE_MAP 0', hash };
-        expect(outcomeOf(shard, requestOf(foreign)), nameOf(foreign)).toEqual(refused);
+        const rejected = { reply: '!STALE_MAP 0', hash };
+        expect(outcomeOf(shard, requestOf(foreign)), nameOf(foreign)).toEqual(rejected);
         expect(
           outcomeOf(shard, cmd.transaction([cmd.set('k', 'new'), requestOf(foreign)])),
           nameOf(foreign),
-        ).toEqual(refused);
+        ).toEqual(rejected);
         if (!isForScripts(command)) continue;
         const { reply, ...after } = outcomeOf(
           shard,
@@ -356,7 +356,7 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
       });
       const alone = isForScripts(command)
         ? outcomeOf(shardFor(example), requestOf(example))
-        : { reply: '-refused', hash: before };
+        : { reply: '-rejected', hash: before };
       const { reply, hash } = outcomeOf(shard, inScript(CALL, example));
       expect([isError(reply), hash], nameOf(example)).toEqual([isError(alone.reply), alone.hash]);
     }

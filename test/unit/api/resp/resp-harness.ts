@@ -28,14 +28,9 @@ import {
   type RespServer,
 } from '../../../../src/api/resp/index.js';
 import { clientIdOf } from '../../../../src/api/resp/client-state.js';
-import {
-  Interests,
-  KeyChanges,
-  KeyChangeStreams,
-  TicketBus,
-  Tickets,
-  WaitQueues,
-} from '../../../../src/gateway/index.js';
+import { WaiterBus, Waiters, WaitQueues } from '../../../../src/gateway/index.js';
+import { Interests } from '../../../../src/bus/cluster-bus.js';
+import { KeyChanges, KeyChangeStreams } from '../../../../src/bus/key-changes.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { compiledScripts } from '../../../support/script-engine.js';
 import { FakeBuses, type FakeBus } from './fake-bus.js';
@@ -318,17 +313,17 @@ export class RespHarness {
         done(null);
       });
     const { nodeId } = this.directory;
-    const ticketBus = new TicketBus(bus, nodeId, this.time);
+    const waiterBus = new WaiterBus(bus, nodeId, this.time);
     this.waitQueues = new WaitQueues({
       nodeId,
-      bus: ticketBus,
+      bus: waiterBus,
       clock: this.time,
       timers: this.time,
       replica: (shard) => gateway.replica(shard, nodeId, this.time),
     });
     this.server = createRespServer({
-      tickets: new Tickets({
-        bus: ticketBus,
+      waiters: new Waiters({
+        bus: waiterBus,
         directory: { leaderOf: () => nodeId, onChange: () => undefined },
         bootNumber: 1,
       }),

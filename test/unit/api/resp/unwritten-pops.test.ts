@@ -18,8 +18,8 @@ function setUp(element = 'job', takes = true, limits: Partial<RespLimits> = {}) 
     harness.send(client, lines.map((line) => multibulk(...line.split(' '))).join(''));
   const deliver = (name: string, position = 0): void => {
     const pop = {
-      settle: () => fates.push(`${name} settled`),
-      putBack: () => fates.push(`${name} put back`),
+      acknowledge: () => fates.push(`${name} settled`),
+      requeue: () => fates.push(`${name} put back`),
     };
     harness.gateway.deliver(position, pop);
     harness.time.runTurn();
@@ -118,7 +118,10 @@ test('E204 a pop is put back if the close is reported right after its result, in
   Object.assign(harness.time, { afterEvent: (run: () => void) => void jobs.push(run) });
   send('LPOP a');
   while (harness.time.runTurn());
-  harness.gateway.deliver(0, { settle: () => fates.push('settled'), putBack: () => fates.push('put back') });
+  harness.gateway.deliver(0, {
+    acknowledge: () => fates.push('settled'),
+    requeue: () => fates.push('put back'),
+  });
   expect(jobs).toHaveLength(1);
   jobs[0]?.();
   client.closed();

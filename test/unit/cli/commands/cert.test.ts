@@ -8,7 +8,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { readCertificateFiles } from '../../../../src/adapters/tls/certificate-files.js';
-import { FakeCluster } from '../../../support/clients/cluster-answers.js';
+import { FakeCluster } from '../../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
 import { systemHas } from '../../../support/platforms/features.js';
 

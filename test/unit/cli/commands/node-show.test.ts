@@ -6,17 +6,17 @@ import { runCommand, type RanCommand } from '../../../support/clients/command-li
 
 const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: 'h:3', respMoved: 'h:5', http: 'h:4' };
 
-interface Answer {
+interface Reply {
   readonly failure?: ControlFailure;
   readonly response?: unknown;
 }
 
-/** `answer` is either one response for all addresses, or a response per address. */
-function run(words: string[], answer: Answer | Readonly<Record<string, Answer>>): Promise<RanCommand> {
+/** `reply` is either one response for all addresses, or a response per address. */
+function run(words: string[], reply: Reply | Readonly<Record<string, Reply>>): Promise<RanCommand> {
   const control: ControlClient = {
     call(address, method, _request, _deadlineMs, done) {
       expect(method).toBe('status');
-      const own = (address in answer ? (answer as Record<string, Answer>)[address] : answer) as Answer;
+      const own = (address in reply ? (reply as Record<string, Reply>)[address] : reply) as Reply;
       queueMicrotask(() => done(own.failure ?? null, (own.response ?? null) as never));
     },
   };
@@ -109,12 +109,12 @@ describe('node show', () => {
         { id: 2, grpc: 'h:9' },
       ],
     });
-    const answers = {
+    const replies = {
       'h:1': { response: { ...response, json } },
       'h:9': { response: { ...response, nodeId: 2 } },
     };
-    expect((await run(['node', 'show', '2', '--endpoint', 'h:1'], answers)).out).toContain('node     2\n');
-    const unknown = await run(['node', 'show', '3', '--endpoint', 'h:1'], answers);
+    expect((await run(['node', 'show', '2', '--endpoint', 'h:1'], replies)).out).toContain('node     2\n');
+    const unknown = await run(['node', 'show', '3', '--endpoint', 'h:1'], replies);
     expect([unknown.code, unknown.err]).toEqual([2, expect.stringContaining('no node 3; known nodes: 1, 2')]);
   });
 });

@@ -8,7 +8,7 @@ import {
   makeMove,
   makeNode,
   makePlan,
-} from '../../../support/clients/cluster-answers.js';
+} from '../../../support/clients/cluster-replies.js';
 import { runCommand, type RanCommand } from '../../../support/clients/command-line.js';
 
 function run(words: string[], cluster: Partial<ClusterResponse> = {}): Promise<RanCommand> {

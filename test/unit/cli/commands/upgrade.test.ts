@@ -20,7 +20,7 @@ const NEW = { min: 1, max: 2 };
 async function run(
   words: string[],
   known: readonly VersionRange[],
-  refusal?: ControlFailure,
+  rejection?: ControlFailure,
   statusOf: (address: string) => object | null = () => ({}),
 ): Promise<Ran> {
   const asked: { address: string; action: string; deadlineMs: number }[] = [];
@@ -30,16 +30,16 @@ async function run(
       if (method === 'status') {
         const status = statusOf(address);
         const silence: ControlFailure = { code: 'UNAVAILABLE', message: 'no answer' };
-        const answer = { nodeId: Number(address.at(-1)), json: JSON.stringify(status) };
+        const reply = { nodeId: Number(address.at(-1)), json: JSON.stringify(status) };
         queueMicrotask(() =>
-          done(status === null ? silence : null, status === null ? null : (answer as never)),
+          done(status === null ? silence : null, status === null ? null : (reply as never)),
         );
         return;
       }
       expect(method).toBe('upgrade');
       const { action } = request as UpgradeRequest;
       asked.push({ address, action, deadlineMs });
-      const failure = action === 'finish' ? (refusal ?? null) : null;
+      const failure = action === 'finish' ? (rejection ?? null) : null;
       const response = {
         clusterVersion: action === 'finish' ? target : 1,
         target,

@@ -19,7 +19,7 @@ interface Ended {
 function atTerminal(
   lines: string,
   environment: Readonly<Record<string, string>> = {},
-  answers: readonly (readonly [string, string])[] = [],
+  replies: readonly (readonly [string, string])[] = [],
 ): Promise<Ended> {
   const program = `import { ttyOfProcess } from './src/cli/runtime/tty.ts'; const tty = ttyOfProcess(); ${lines}`;
   const command = `stty rows ${ROWS} cols ${COLUMNS}; exec "$NODE" --import tsx --input-type=module -e "$PROGRAM"`;
@@ -34,16 +34,16 @@ function atTerminal(
       ...environment,
     },
   });
-  const open = [...answers];
+  const open = [...replies];
   let seen = '';
   let from = 0;
   child.stdout.on('data', (bytes: Buffer) => {
     seen += bytes.toString();
-    const [question, answer] = open[0] ?? [];
+    const [question, reply] = open[0] ?? [];
     if (question === undefined || !seen.includes(question, from)) return;
     from = seen.length;
     open.shift();
-    child.stdin.write(answer);
+    child.stdin.write(reply);
   });
   return new Promise((resolve) => child.once('close', (code) => resolve({ code, seen })));
 }

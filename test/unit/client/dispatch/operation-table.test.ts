@@ -17,7 +17,7 @@ const operation: ClientOperation = {
   delta: 0,
   withMeta: false,
   consistency: 0,
-  onAnswer: () => undefined,
+  onReply: () => undefined,
   onFailure: () => undefined,
 };
 
@@ -32,7 +32,7 @@ describe('ids', () => {
       if (table.idOf(slot) === firstId) throw new Error(`again after ${i}`);
       table.release(slot, 0);
     }
-    expect(table.rowOf(firstId)).toBe(-1);
+    expect(table.indexOf(firstId)).toBe(-1);
   });
 
   it('fit in 32 bits and find their slot, even with the maximum number of operations', () => {
@@ -41,7 +41,7 @@ describe('ids', () => {
     expect(new Set(slots).size).toBe(131_072);
     for (const slot of slots) {
       const id = table.idOf(slot);
-      if (id > 0xffffffff || table.rowOf(id) !== slot) throw new Error(`id ${id} of ${slot}`);
+      if (id > 0xffffffff || table.indexOf(id) !== slot) throw new Error(`id ${id} of ${slot}`);
     }
     expect([table.count, table.bytes]).toEqual([131_072, 131_072]);
     const visited: number[] = [];
@@ -54,14 +54,14 @@ describe('ids', () => {
     const slot = table.add(operation, 0, 1, 0);
     const id = table.idOf(slot);
     table.renew(slot);
-    expect([table.rowOf(id), table.rowOf(table.idOf(slot))]).toEqual([-1, slot]);
+    expect([table.indexOf(id), table.indexOf(table.idOf(slot))]).toEqual([-1, slot]);
   });
 });
 
 describe('lists', () => {
   it('stay in call order as slots are allocated and freed', () => {
     const table = new OperationTable();
-    const list = createList(Place.refused);
+    const list = createList(Place.rejected);
     const prng = new Prng(7);
     const inside: number[] = [];
     const outside = Array.from({ length: 200 }, () => table.add(operation, 0, 1, 0));

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { EMPTY_BYTES, encodeUtf8, Prng, QuorateError, type ErrorReason } from '../../../../src/base/index.js';
 import { Consistency, OperationKind } from '../../../../src/codec/cache/index.js';
 import type { ClientOperation } from '../../../../src/client/connections/operation.js';
-import { NO_ROW } from '../../../../src/client/dispatch/operation-table.js';
+import { NO_INDEX } from '../../../../src/client/dispatch/operation-table.js';
 import { ShardQueues, type ShardQueue } from '../../../../src/client/dispatch/shard-queues.js';
 
 type Kind = 'get' | 'set' | 'transaction' | 'clear' | 'scan';
@@ -21,7 +21,7 @@ function operation(kind: Kind, key: string, fields: Partial<ClientOperation> = {
     delta: 0,
     withMeta: false,
     consistency: Consistency.linearizable,
-    onAnswer: () => undefined,
+    onReply: () => undefined,
     onFailure: () => undefined,
     ...fields,
   };
@@ -43,9 +43,9 @@ class Client {
   }
 
   call(kind: Kind, key: string, fields: Partial<ClientOperation> = {}): number {
-    const row = this.queues.add(operation(kind, key, fields), this.now + DEADLINE, null);
-    this.names.set(row, `${kind} ${key}`);
-    return row;
+    const pendingIndex = this.queues.add(operation(kind, key, fields), this.now + DEADLINE, null);
+    this.names.set(pendingIndex, `${kind} ${key}`);
+    return pendingIndex;
   }
 
   /** Sends all eligible operations to this stream. Returns their names, and the names of those that failed first. */
@@ -54,17 +54,21 @@ class Client {
     const sent: string[] = [];
     for (const queue of queues.takeReady()) {
       if (queues.sendableAt(queue, this.now) > this.now || !queues.begin(queue, stream)) continue;
-      for (let row = queues.next(queue); row !== NO_ROW; row = queues.next(queue)) {
-        const name = this.names.get(row) as string;
-        const failure = queues.failureBeforeSending(row, this.now);
+      for (
+        let pendingIndex = queues.next(queue);
+        pendingIndex !== NO_INDEX;
+        pendingIndex = queues.next(queue)
+      ) {
+        const name = this.names.get(pendingIndex) as string;
+        const failure = queues.failureBeforeSending(pendingIndex, this.now);
         if (failure !== null) {
           sent.push(`${name}: ${failure.code}`);
-          queues.release(row);
+          queues.release(pendingIndex);
           continue;
         }
-        expect(queues.enterSession(row, this.now)).toBe('done');
-        queues.onSent(row, this.now);
-        sent.push(queues.isResolve(row) ? `resolve ${name}` : name);
+        expect(queues.enterSession(pendingIndex, this.now)).toBe('done');
+        queues.onSent(pendingIndex, this.now);
+        sent.push(queues.isResolve(pendingIndex) ? `resolve ${name}` : name);
       }
     }
     return sent;
@@ -81,8 +85,8 @@ class Client {
     this.queues.remap((slot) => (slot < this.splitSlot ? 1 : 2), undefined, this.now);
   }
 
-  refuse(row: number, reason: ErrorReason = 'OVERLOADED'): QuorateError | null {
-    return this.queues.onRefused(row, reason, new QuorateError(reason, 'refused'), this.now);
+  reject(pendingIndex: number, reason: ErrorReason = 'OVERLOADED'): QuorateError | null {
+    return this.queues.onRejected(pendingIndex, reason, new QuorateError(reason, 'rejected'), this.now);
   }
 }
 
@@ -100,14 +104,17 @@ describe('streams', () => {
   it('deliver results only for their own operations', () => {
     const client = new Client();
     const { queues } = client;
-    const row = client.call('get', 'a');
-    const id = queues.table.idOf(row);
-    expect(queues.sentOn('one', id)).toBe(NO_ROW);
+    const pendingIndex = client.call('get', 'a');
+    const id = queues.table.idOf(pendingIndex);
+    expect(queues.sentOn('one', id)).toBe(NO_INDEX);
     client.send('one');
-    expect([queues.sentOn('one', id), queues.sentOn('two', id)]).toEqual([row, NO_ROW]);
-    client.refuse(row);
+    expect([queues.sentOn('one', id), queues.sentOn('two', id)]).toEqual([pendingIndex, NO_INDEX]);
+    client.reject(pendingIndex);
     client.send('one');
-    expect([queues.sentOn('one', id), queues.sentOn('one', queues.table.idOf(row))]).toEqual([NO_ROW, row]);
+    expect([queues.sentOn('one', id), queues.sentOn('one', queues.table.idOf(pendingIndex))]).toEqual([
+      NO_INDEX,
+      pendingIndex,
+    ]);
   });
 });
 
@@ -117,7 +124,7 @@ describe('rejected operations', () => {
     const { queues } = client;
     const [a, b] = [client.call('set', 'a'), client.call('set', 'b')];
     client.send('one');
-    expect(client.refuse(a)).toBeNull();
+    expect(client.reject(a)).toBeNull();
     client.call('set', 'c');
     expect(client.send('one')).toEqual([]);
     queues.release(b);
@@ -131,11 +138,11 @@ describe('rejected operations', () => {
   it("wait for their queue's backoff", () => {
     const client = new Client();
     const { queues } = client;
-    const row = client.call('set', 'a');
+    const pendingIndex = client.call('set', 'a');
     client.send('one');
-    client.refuse(row);
-    const queue = queues.queueOf(row);
-    expect([queues.countRefusal(queue), queues.countRefusal(queue)]).toEqual([1, 0]);
+    client.reject(pendingIndex);
+    const queue = queues.queueOf(pendingIndex);
+    expect([queues.countRejection(queue), queues.countRejection(queue)]).toEqual([1, 0]);
     queue.pausedUntil = 50;
     expect([queues.sendableAt(queue, 49), queues.sendableAt(queue, 50)]).toEqual([50, 0]);
   });
@@ -148,8 +155,8 @@ describe('rejected operations', () => {
       client.call('get', 'a'),
     ];
     client.send('one');
-    client.refuse(first);
-    client.refuse(other);
+    client.reject(first);
+    client.reject(other);
     client.queues.release(second);
     expect(client.send('one')).toEqual(['set a: OVERLOADED', 'set b']);
   });
@@ -169,7 +176,7 @@ describe('rejected operations', () => {
     });
     client.send('one');
     const last = rows.pop() as number;
-    for (const row of rows) client.refuse(row);
+    for (const pendingIndex of rows) client.reject(pendingIndex);
     client.queues.release(last);
     expect(client.send('one').join(', ')).toBe(repeated);
   });
@@ -177,16 +184,16 @@ describe('rejected operations', () => {
   it('are found behind a transaction that was superseded on another key, and not by an earlier one', () => {
     const client = new Client();
     const withB = { otherKeys: [encodeUtf8('b')] };
-    const refused = [client.call('set', 'a'), client.call('transaction', 'a', withB)];
-    const answered = [
+    const rejected = [client.call('set', 'a'), client.call('transaction', 'a', withB)];
+    const replied = [
       client.call('get', 'b'),
       client.call('get', 'a'),
       client.call('transaction', 'c', withB),
     ];
-    refused.push(client.call('set', 'b'), client.call('transaction', 'd', withB));
+    rejected.push(client.call('set', 'b'), client.call('transaction', 'd', withB));
     client.send('one');
-    for (const row of refused) client.refuse(row);
-    for (const row of answered) client.queues.release(row);
+    for (const pendingIndex of rejected) client.reject(pendingIndex);
+    for (const pendingIndex of replied) client.queues.release(pendingIndex);
     expect(client.send('one')).toEqual([
       'set a: OVERLOADED',
       'transaction a: OVERLOADED',
@@ -197,9 +204,9 @@ describe('rejected operations', () => {
 
   it('fail when a retry cannot help', () => {
     const client = new Client();
-    const row = client.call('set', 'a');
+    const pendingIndex = client.call('set', 'a');
     client.send('one');
-    expect(client.refuse(row, 'TOO_LARGE')).toMatchObject({ code: 'TOO_LARGE' });
+    expect(client.reject(pendingIndex, 'TOO_LARGE')).toMatchObject({ code: 'TOO_LARGE' });
   });
 
   it('fail when their deadline has passed', () => {
@@ -225,14 +232,14 @@ describe('lost operations', () => {
   it('keep their place in the session, and are in doubt from then on', () => {
     const client = new Client(true);
     const { queues } = client;
-    const row = client.call('set', 'a');
+    const pendingIndex = client.call('set', 'a');
     client.send('one');
-    const sequence = queues.table.sequenceOf(row);
-    expect([sequence, queues.lowestUnansweredOf(row)]).toEqual([1, 1]);
-    expect(queues.onLost(row, 'one', 'gone')).toBe(true);
+    const sequence = queues.table.sequenceOf(pendingIndex);
+    expect([sequence, queues.lowestPendingOf(pendingIndex)]).toEqual([1, 1]);
+    expect(queues.onLost(pendingIndex, 'one', 'gone')).toBe(true);
     expect(client.send('two')).toEqual(['set a']);
-    expect(queues.table.sequenceOf(row)).toBe(sequence);
-    expect(client.refuse(row, 'TOO_LARGE')).toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+    expect(queues.table.sequenceOf(pendingIndex)).toBe(sequence);
+    expect(client.reject(pendingIndex, 'TOO_LARGE')).toMatchObject({ code: 'OUTCOME_UNKNOWN' });
   });
 });
 
@@ -245,7 +252,7 @@ describe('any-replica reads', () => {
     const [leaderQueue, queue] = [queues.queueOf(write), queues.queueOf(read)];
     expect([queue.leaderQueue, leaderQueue.replicaQueue]).toEqual([leaderQueue, queue]);
     client.send('one');
-    expect(client.refuse(read, 'TOO_STALE')).toBeNull();
+    expect(client.reject(read, 'TOO_STALE')).toBeNull();
     expect(queues.queueOf(read)).toBe(leaderQueue);
     expect(client.send('one')).toEqual([]);
     queues.release(write);
@@ -281,16 +288,16 @@ describe('slots that move', () => {
     const [applied, lost] = [client.call('set', 'a'), client.call('set', 'c')];
     client.send('one');
     const sequence = queues.table.sequenceOf(lost);
-    for (const row of [applied, lost]) queues.onLost(row, 'one', 'gone');
+    for (const pendingIndex of [applied, lost]) queues.onLost(pendingIndex, 'one', 'gone');
     const later = client.call('get', 'a');
     client.splitAt(5000);
     expect(client.send('one')).toEqual(['resolve set a', 'resolve set c']);
     queues.release(applied);
     // Only a response from the shard itself resolves the doubt.
-    expect(client.refuse(lost, 'STALE_MAP')).toBeNull();
+    expect(client.reject(lost, 'STALE_MAP')).toBeNull();
     client.remap();
     expect([client.send('one'), queues.queueOf(later).shard]).toEqual([['resolve set c'], 1]);
-    expect(client.refuse(lost, 'NOT_APPLIED')).toBeNull();
+    expect(client.reject(lost, 'NOT_APPLIED')).toBeNull();
     client.remap();
     expect([client.send('two'), queues.queueOf(lost).shard]).toEqual([['set c'], 2]);
     expect(queues.table.sequenceOf(lost)).toBeGreaterThan(sequence);
@@ -316,7 +323,7 @@ describe('slots that move', () => {
     client.call('get', 'a');
     expect(client.send('one')).toEqual(['set b', 'set a']);
     client.queues.release(staying);
-    client.refuse(first, 'STALE_MAP');
+    client.reject(first, 'STALE_MAP');
     expect(client.send('one')).toEqual(['set a']);
     client.queues.release(first);
     expect(client.send('one')).toEqual(['set a', 'get a']);
@@ -362,7 +369,7 @@ it('a barrier holds back later operations, and waits for the replies to earlier 
   client.call('set', 'b');
   client.call('clear', 'c', { barrier });
   expect(client.send('one')).toEqual(['set a']);
-  client.refuse(earlier, 'STALE_MAP');
+  client.reject(earlier, 'STALE_MAP');
   expect(client.send('one')).toEqual(['set a']);
   client.queues.release(earlier);
   expect(client.send('one')).toEqual(['clear c']);
@@ -371,7 +378,7 @@ it('a barrier holds back later operations, and waits for the replies to earlier 
 });
 
 interface InFlight {
-  readonly row: number;
+  readonly pendingIndex: number;
   readonly id: number;
   readonly call: number;
   readonly sequence: number;
@@ -416,7 +423,7 @@ class RandomRun {
     for (const queue of client.queues.takeReady()) this.send(queue, prng.pick(['one', 'two']));
     for (const [stream, wire] of this.wires) {
       if (isBusy && prng.chance(0.03)) this.lose(stream, wire);
-      else if (wire.length > 0 && prng.chance(0.6)) this.answer(stream, wire.shift() as InFlight, isBusy);
+      else if (wire.length > 0 && prng.chance(0.6)) this.reply(stream, wire.shift() as InFlight, isBusy);
     }
     if (this.stray.length > 0 && prng.chance(0.2)) this.apply(this.stray.shift() as InFlight);
   }
@@ -424,18 +431,27 @@ class RandomRun {
   private send(queue: ShardQueue<string>, stream: string): void {
     const { queues, now } = this.client;
     if (queues.sendableAt(queue, now) > now || !queues.begin(queue, stream)) return;
-    for (let row = queues.next(queue); row !== NO_ROW; row = queues.next(queue)) {
-      if (queues.failureBeforeSending(row, now) !== null) {
-        queues.release(row);
+    for (
+      let pendingIndex = queues.next(queue);
+      pendingIndex !== NO_INDEX;
+      pendingIndex = queues.next(queue)
+    ) {
+      if (queues.failureBeforeSending(pendingIndex, now) !== null) {
+        queues.release(pendingIndex);
         this.failed++;
         continue;
       }
-      queues.enterSession(row, now);
-      queues.onSent(row);
+      queues.enterSession(pendingIndex, now);
+      queues.onSent(pendingIndex);
       const { table } = queues;
-      const call = this.callOfRow.get(row) as number;
+      const call = this.callOfRow.get(pendingIndex) as number;
       const wire = this.wires.get(stream) as InFlight[];
-      wire.push({ row, id: table.idOf(row), call, sequence: table.sequenceOf(row) });
+      wire.push({
+        pendingIndex,
+        id: table.idOf(pendingIndex),
+        call,
+        sequence: table.sequenceOf(pendingIndex),
+      });
     }
   }
 
@@ -445,22 +461,22 @@ class RandomRun {
     this.order.push(call);
   }
 
-  private answer(stream: string, inFlight: InFlight, mayRefuse: boolean): void {
+  private reply(stream: string, inFlight: InFlight, mayReject: boolean): void {
     const { queues } = this.client;
-    if (queues.sentOn(stream, inFlight.id) !== inFlight.row) throw new Error('a result for nobody');
-    if (mayRefuse && this.prng.chance(0.3)) {
-      expect(this.client.refuse(inFlight.row)).toBeNull();
+    if (queues.sentOn(stream, inFlight.id) !== inFlight.pendingIndex) throw new Error('a result for nobody');
+    if (mayReject && this.prng.chance(0.3)) {
+      expect(this.client.reject(inFlight.pendingIndex)).toBeNull();
       return;
     }
     this.apply(inFlight);
     this.succeeded.add(inFlight.call);
-    queues.release(inFlight.row);
+    queues.release(inFlight.pendingIndex);
   }
 
   private lose(stream: string, wire: InFlight[]): void {
     for (const inFlight of wire.splice(0)) {
       this.stray.push(inFlight);
-      expect(this.client.queues.onLost(inFlight.row, stream, 'gone')).toBe(true);
+      expect(this.client.queues.onLost(inFlight.pendingIndex, stream, 'gone')).toBe(true);
     }
   }
 }

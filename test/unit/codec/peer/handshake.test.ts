@@ -31,7 +31,7 @@ describe('the handshake', () => {
     expect(verdict).toEqual({ kind: 'accepted', isNewStart: true });
     const welcome = decodeWelcome(encodeWelcome(w, guard.welcome(verdict)));
     expect(welcome).toEqual({
-      refused: null,
+      rejected: null,
       text: '',
       versions: KNOWN_VERSIONS,
       version: KNOWN_VERSIONS.min,
@@ -42,7 +42,7 @@ describe('the handshake', () => {
 
   it('E24 rejects another cluster, naming both ids', () => {
     const verdict = new HandshakeGuard(one).checkHello(helloOf({ ...two, clusterId: 'beta' }));
-    expect(verdict).toMatchObject({ kind: 'refused', reason: 'WRONG_CLUSTER' });
+    expect(verdict).toMatchObject({ kind: 'rejected', reason: 'WRONG_CLUSTER' });
     expect(JSON.stringify(verdict)).toMatch(/beta.*alpha/);
   });
 
@@ -101,7 +101,7 @@ describe('the handshake', () => {
     const guard = new HandshakeGuard(one, undefined, undefined, () => speaks);
     guard.checkHello(helloOf(two));
     const later = { ...two, bootNumber: 6, nonce: 'later' };
-    expect(guard.checkHello(helloOf(later))).toMatchObject({ kind: 'refused', reason: 'UNAVAILABLE' });
+    expect(guard.checkHello(helloOf(later))).toMatchObject({ kind: 'rejected', reason: 'UNAVAILABLE' });
     expect(guard.checkHello(helloOf(two)), 'the one that speaks').toMatchObject({ kind: 'accepted' });
     guard.setRegisteredStart(2, later);
     expect(guard.checkHello(helloOf(later))).toMatchObject({ kind: 'accepted', isNewStart: true });
@@ -126,7 +126,7 @@ describe('the handshake', () => {
     guard.checkHello(helloOf(two));
     expect(guard.setRegisteredStart(2, 'removed')).toBe(true);
     const verdict = guard.checkHello(helloOf({ ...two, bootNumber: 99 }));
-    expect(verdict).toMatchObject({ kind: 'refused', reason: 'NODE_REMOVED' });
+    expect(verdict).toMatchObject({ kind: 'rejected', reason: 'NODE_REMOVED' });
     const welcome = decodeWelcome(encodeWelcome(new ByteWriter(), guard.welcome(verdict)).slice());
     expect(new HandshakeGuard(two).checkWelcome(1, welcome)).toMatchObject({ reason: 'NODE_REMOVED' });
   });
@@ -135,7 +135,7 @@ describe('the handshake', () => {
     const guard = new HandshakeGuard(one);
     const kindOf = (nodeId: number): string => guard.checkHello(helloOf({ ...two, nodeId })).kind;
     for (let nodeId = 2; nodeId < 258; nodeId++) expect(kindOf(nodeId)).toBe('accepted');
-    expect([kindOf(258), kindOf(2)]).toEqual(['refused', 'accepted']);
+    expect([kindOf(258), kindOf(2)]).toEqual(['rejected', 'accepted']);
     guard.setRegisteredStart(258, { bootNumber: two.bootNumber, nonce: two.nonce });
     expect(kindOf(258)).toBe('accepted');
   });
@@ -157,13 +157,13 @@ describe('the handshake', () => {
       /node 2 supports cluster version 1 to 3, but node 1 is at version 4; start node 2 with a build/;
     newer.raise(4);
     newer.raise(3); // the version never decreases
-    const refused = newer.checkHello(older().hello('raft', 1));
-    expect(refused).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
-    const told = older().checkWelcome(1, newer.welcome(refused));
+    const rejected = newer.checkHello(older().hello('raft', 1));
+    expect(rejected).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
+    const told = older().checkWelcome(1, newer.welcome(rejected));
     expect(told).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
     // The older side also rejects the link, whichever side connects.
-    const judged = older().checkHello(newer.hello('raft', 2));
-    expect(judged).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
+    const checked = older().checkHello(newer.hello('raft', 2));
+    expect(checked).toMatchObject({ reason: 'UNSUPPORTED_VERSION', text: expect.stringMatching(text) });
     const welcome = older().welcome({ kind: 'accepted', isNewStart: true });
     expect(newer.checkWelcome(2, welcome)).toMatchObject({ text: expect.stringMatching(text) });
     // A newer build must not join while the cluster version is below its minimum.

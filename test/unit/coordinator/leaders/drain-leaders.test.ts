@@ -26,7 +26,7 @@ function drain(state: MetaState, kind: 'drain' | 'remove' = 'drain'): void {
   for (const { id, replicas } of [{ id: 0, ...state.metaGroup }, ...state.shards])
     if (replicas.some(({ node }) => node === LEAVING)) faked.leaders.set(id, LEAVING);
   const granted = planToLeave(state, coordinator.factsAt(0), LEAVING, kind);
-  if (!('plan' in granted)) throw new Error(granted.refusal.message);
+  if (!('plan' in granted)) throw new Error(granted.rejection.message);
   faked.apply(encodeBeginPlan(must(granted.plan, 'a plan')));
 }
 

@@ -1,12 +1,12 @@
 /** Plans and moves count as started once the meta group has accepted them, however often it rejected them before. */
 import { expect, it } from 'vitest';
 import { MetricsRegistry, type Counter } from '../../../../src/base/index.js';
-import { Coordinator, type CoordinatorPorts, type Refusal } from '../../../../src/coordinator/index.js';
+import { Coordinator, type CoordinatorPorts, type Rejection } from '../../../../src/coordinator/index.js';
 import { applyMetaCommand, type NewPlan } from '../../../../src/meta/index.js';
 import { makeState } from '../../../support/loop/meta.js';
 import { quietLogger } from '../../../support/loop/world.js';
 
-const NOT_NOW: Refusal = { code: 'OVERLOADED', message: 'not now' };
+const NOT_NOW: Rejection = { code: 'OVERLOADED', message: 'not now' };
 
 it('a plan and a move that the meta group rejected at first are counted once', () => {
   const metrics = new MetricsRegistry();
@@ -16,7 +16,7 @@ it('a plan and a move that the meta group rejected at first are counted once', (
   };
   /** Four nodes; node 4 lacks replicas of some shards. */
   let state = makeState(4);
-  let isRefusing = true;
+  let isRejecting = true;
   const world: CoordinatorPorts = {
     state: () => state,
     settings: () => ({
@@ -28,7 +28,7 @@ it('a plan and a move that the meta group rejected at first are counted once', (
       retireAfterMs: 0,
     }),
     propose: (command, done) => {
-      if (isRefusing) return done(NOT_NOW, 0);
+      if (isRejecting) return done(NOT_NOW, 0);
       const outcome = applyMetaCommand(state, command, 0);
       ({ state } = outcome);
       done(null, outcome.planId ?? 0);
@@ -61,16 +61,16 @@ it('a plan and a move that the meta group rejected at first are counted once', (
 
   coordinator.begin(plan, () => undefined);
   expect(count('rebalance_total')).toBe(0);
-  isRefusing = false;
+  isRejecting = false;
   coordinator.begin(plan, () => undefined);
   expect(count('rebalance_total')).toBe(1);
 
-  isRefusing = true;
+  isRejecting = true;
   const poll = (nowMs: number): void => coordinator.poll(nowMs, () => nowMs);
   poll(0);
   poll(1000);
   expect(count('migration_total')).toBe(0);
-  isRefusing = false;
+  isRejecting = false;
   for (const nowMs of [2000, 2100, 2200]) poll(nowMs);
   expect(state.plans[0]?.moves[0]?.phase).toBe('adding');
   expect(count('migration_total')).toBe(1);

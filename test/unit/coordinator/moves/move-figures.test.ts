@@ -21,7 +21,7 @@ function withLearner(faked: FakedCoordinatorWorld, group: GroupId, node: NodeId)
     highestId: replica,
     replicas: [...shard.replicas, { replica, node, isLearner: true }],
   };
-  const progress = { isReplicating: true, entriesBehind: LAG, sentBytes: 0, totalBytes: 0, refusal: '' };
+  const progress = { isReplicating: true, entriesBehind: LAG, sentBytes: 0, totalBytes: 0, rejection: '' };
   return { members, isJoint: false, leader: 0, learners: [{ replica, ...progress }], pausedMs: 0 };
 }
 
@@ -39,7 +39,7 @@ test('a waiting move has not started, and a finished move has no lag', () => {
   }));
   faked.begin({ kind: 'rebalance', moves });
   let isSecondAway = true;
-  faked.answer = ({ group }) =>
+  faked.reply = ({ group }) =>
     group === second && isSecondAway
       ? { code: 'UNAVAILABLE', message: 'not now' }
       : withLearner(faked, group, 4);

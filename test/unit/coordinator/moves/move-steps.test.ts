@@ -33,7 +33,7 @@ function seen(members: readonly Member[], change: Partial<OrderResponse> = {}): 
         entriesBehind: 3,
         sentBytes: 0,
         totalBytes: 0,
-        refusal: '',
+        rejection: '',
       })),
     pausedMs: 0,
     ...change,
@@ -42,7 +42,7 @@ function seen(members: readonly Member[], change: Partial<OrderResponse> = {}): 
 
 /** The catch-up progress of replica 4. */
 function catchingUp(change: Partial<CatchUp>): CatchUp {
-  const none = { entriesBehind: 0, sentBytes: 0, totalBytes: 0, refusal: '' };
+  const none = { entriesBehind: 0, sentBytes: 0, totalBytes: 0, rejection: '' };
   return { replica: 4, isReplicating: true, ...none, ...change };
 }
 
@@ -195,8 +195,8 @@ describe('a move', () => {
   });
 
   it('is aborted with the reason when its target rejects the data', () => {
-    const refusal = 'no room for 9 bytes';
-    const full = seen(withLearner, { learners: [catchingUp({ isReplicating: false, refusal })] });
+    const rejection = 'no room for 9 bytes';
+    const full = seen(withLearner, { learners: [catchingUp({ isReplicating: false, rejection })] });
     expect(nextStep(move('catching_up'), facts(full))).toMatchObject({
       to: 'aborting',
       note: 'node 4 rejected the data: no room for 9 bytes',

@@ -15,7 +15,7 @@ let coordinator: Coordinator;
 let nowMs: number;
 /** When the group was ordered to transfer its leadership. */
 let triedAtMs: number[];
-let refusal: ControlFailure;
+let rejection: ControlFailure;
 
 function run(ms: number): void {
   for (const endMs = nowMs + ms; nowMs < endMs; nowMs += POLL_MS) coordinator.poll(nowMs, () => nowMs);
@@ -25,7 +25,7 @@ function run(ms: number): void {
 beforeEach(() => {
   faked = new FakedCoordinatorWorld(makeState(4));
   coordinator = new Coordinator(faked.world, faked.metrics);
-  [nowMs, triedAtMs, refusal] = [0, [], TOO_SLOW];
+  [nowMs, triedAtMs, rejection] = [0, [], TOO_SLOW];
   const shard = must(faked.state.shards[0], 'a shard');
   const from = must(shard.replicas[0], 'a leader');
   const to = must(
@@ -55,9 +55,9 @@ beforeEach(() => {
     learners: [],
     pausedMs: 0,
   };
-  faked.answer = ({ action }) => {
+  faked.reply = ({ action }) => {
     if (action === 'transfer_leader') triedAtMs.push(nowMs);
-    return action === 'transfer_leader' ? refusal : seen;
+    return action === 'transfer_leader' ? rejection : seen;
   };
 });
 
@@ -82,10 +82,10 @@ it('a failed transfer counts as a pause only when writes had to wait', () => {
     const family = faked.metrics.list().find(({ name }) => name === 'write_blocked_during_migration_total');
     return (family?.cells[0]?.cell as Counter).value;
   };
-  refusal = { code: 'UNAVAILABLE', message: 'nobody is close enough' };
+  rejection = { code: 'UNAVAILABLE', message: 'nobody is close enough' };
   run(10_000);
   expect([triedAtMs.length > 1, pauses()]).toEqual([true, 0]);
-  refusal = TOO_SLOW;
+  rejection = TOO_SLOW;
   triedAtMs = [];
   run(60_000);
   expect(pauses()).toBe(triedAtMs.length);

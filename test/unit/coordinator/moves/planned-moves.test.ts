@@ -78,7 +78,7 @@ it('a move whose target is drained before it began is aborted as well', () => {
 it('a repair continues on another node when its target dies, while the plan’s other moves keep running', () => {
   const { faked, pollUntil } = makeWorld(makeState(5, 10));
   faked.settings = { ...faked.settings, repairAfterMs: 1000 };
-  faked.answer = () => ({ code: 'UNAVAILABLE', message: 'not now' });
+  faked.reply = () => ({ code: 'UNAVAILABLE', message: 'not now' });
   faked.dead.add(1);
   pollUntil(6000);
   const waiting = must(
@@ -133,13 +133,13 @@ it('a node that rejected a shard’s data gets no replicas for a while', () => {
   const openMoves = (): Move[] =>
     faked.state.plans.flatMap(({ moves }) => moves).filter((move) => !isMoveFinished(move));
   faked.dead.add(1);
-  faked.answer = () => ({ code: 'UNAVAILABLE', message: 'not now' });
+  faked.reply = () => ({ code: 'UNAVAILABLE', message: 'not now' });
   pollUntil(6000);
-  const refused = must(
+  const rejected = must(
     openMoves().find(({ phase }) => phase === 'adding'),
     'a move that has begun',
   );
-  const placement = must(refused.add[0], 'a target');
+  const placement = must(rejected.add[0], 'a target');
   expect(openMoves().filter(({ add }) => add[0]?.node === placement.node).length).toBeGreaterThan(1);
   const learner = {
     replica: placement.replica,
@@ -148,18 +148,18 @@ it('a node that rejected a shard’s data gets no replicas for a while', () => {
     sentBytes: 0,
     totalBytes: 9,
   };
-  faked.answer = ({ group }) => {
+  faked.reply = ({ group }) => {
     const phase = openMoves().find((move) => move.group === group)?.phase;
-    if (group !== refused.group) return { code: 'UNAVAILABLE', message: 'not now' };
+    if (group !== rejected.group) return { code: 'UNAVAILABLE', message: 'not now' };
     if (phase === 'aborting') return NOBODY;
     const members = { configurationVersion: 9, highestId: 9, replicas: [{ ...placement, isLearner: true }] };
-    return { ...NOBODY, members, learners: [{ ...learner, refusal: 'no room' }] };
+    return { ...NOBODY, members, learners: [{ ...learner, rejection: 'no room' }] };
   };
   pollUntil(60_000);
-  expect(faked.moves(1).find(({ group }) => group === refused.group)).toMatchObject({
+  expect(faked.moves(1).find(({ group }) => group === rejected.group)).toMatchObject({
     phase: 'aborted',
     note: `node ${placement.node} rejected the data: no room`,
   });
-  expect(openMoves().map(({ group }) => group)).toContain(refused.group);
+  expect(openMoves().map(({ group }) => group)).toContain(rejected.group);
   expect(openMoves().flatMap(({ add }) => add.map(({ node }) => node))).not.toContain(placement.node);
 });

@@ -22,9 +22,9 @@ function labelled(...labels: string[][]): MetaState {
   return { ...state, nodes: [...state.nodes, { ...first, id: 4 }], profiles: labels.map(profile) };
 }
 
-function refusal(state: MetaState, from: number): string {
+function rejection(state: MetaState, from: number): string {
   const granted = planToMigrate(state, FACTS, 1, from, 4);
-  return 'refusal' in granted ? granted.refusal.message : '';
+  return 'rejection' in granted ? granted.rejection.message : '';
 }
 
 test('a manual move that would put two replicas on one host is rejected', () => {
@@ -34,10 +34,10 @@ test('a manual move that would put two replicas on one host is rejected', () => 
     ['zone=a', 'host=3'],
     ['zone=a', 'host=1'],
   );
-  expect(refusal(state, 3)).toBe(
+  expect(rejection(state, 3)).toBe(
     'node 4 and node 1, which has a replica, are both in zone=a, host=1, so they could fail together',
   );
-  expect(refusal(state, 1)).toBe('');
+  expect(rejection(state, 1)).toBe('');
 });
 
 test('a manual move that would put two replicas in one zone is rejected, and hosts in different zones count as different', () => {
@@ -47,19 +47,19 @@ test('a manual move that would put two replicas in one zone is rejected, and hos
     ['zone=c', 'host=1'],
     ['zone=a', 'host=9'],
   );
-  expect(refusal(state, 3)).toMatch(/are both in zone=a, so they could fail together/);
-  expect(refusal(state, 1)).toBe('');
+  expect(rejection(state, 3)).toMatch(/are both in zone=a, so they could fail together/);
+  expect(rejection(state, 1)).toBe('');
   const other = labelled(
     ['zone=a', 'host=1'],
     ['zone=b', 'host=2'],
     ['zone=c', 'host=3'],
     ['zone=d', 'host=1'],
   );
-  expect(refusal(other, 2)).toBe('');
+  expect(rejection(other, 2)).toBe('');
 });
 
 test('labels do not block a move if two replicas already share a failure domain', () => {
   const crowded = labelled(['zone=a'], ['zone=a'], ['zone=a'], ['zone=a']);
-  expect(refusal(crowded, 1)).toBe('');
-  expect(refusal(labelled(), 1)).toBe('');
+  expect(rejection(crowded, 1)).toBe('');
+  expect(rejection(labelled(), 1)).toBe('');
 });

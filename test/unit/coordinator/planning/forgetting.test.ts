@@ -18,7 +18,7 @@ function withJoined(...instances: number[]): MetaState {
 /** The nodes that remain after the coordinator has polled often enough, given how long each node has been down. */
 function leftOf(before: MetaState, awayMs: Readonly<Record<number, number>>): number[] {
   let state = before;
-  const propose = (command: Uint8Array, done: (refusal: null, plan: number) => void): void => {
+  const propose = (command: Uint8Array, done: (rejection: null, plan: number) => void): void => {
     state = applyMetaCommand(state, command).state;
     done(null, 0);
   };

@@ -18,11 +18,11 @@ function report(change: Partial<ReplicaReport> = {}): ReplicaReport {
 
 function ask(
   replica: number,
-  answers: Readonly<Record<number, ReplicaReport>>,
+  replies: Readonly<Record<number, ReplicaReport>>,
   group = SHARD?.id ?? 0,
 ): string {
-  const granted = planToRecover(STATE, group, replica, (_, id) => answers[id] ?? null);
-  if ('refusal' in granted) return granted.refusal.message;
+  const granted = planToRecover(STATE, group, replica, (_, id) => replies[id] ?? null);
+  if ('rejection' in granted) return granted.rejection.message;
   return `${granted.plan?.note ?? ''}\n${(granted.losses ?? []).join('\n')}`;
 }
 

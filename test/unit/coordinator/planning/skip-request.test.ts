@@ -33,7 +33,9 @@ function decide(reports: readonly (ReplicaReport | null)[], givenUp: readonly nu
     { group, ...PLACE, withoutNodes },
     (node) => reports[replicas.findIndex((replica) => replica.node === node)] ?? null,
   );
-  return 'refusal' in decision ? decision.refusal.message : `abandons ${decision.request?.abandoned.length}`;
+  return 'rejection' in decision
+    ? decision.rejection.message
+    : `abandons ${decision.request?.abandoned.length}`;
 }
 
 it('a request can be skipped when every replica halted at it or before it', () => {
@@ -73,7 +75,7 @@ it('the meta group rejects a skip if a node has registered since the survey', ()
   const restarted = { ...node, profile: { ...node.profile, bootNumber: 2, nonce: 'second start' } };
   const { state } = applyMetaCommand(STATE, encodeRegister(restarted));
   const outcome = applyMetaCommand(state, encodeSkipRequest(STATE.mapVersion, REQUEST));
-  expect(outcome.refusal).toContain('try again');
+  expect(outcome.rejection).toContain('try again');
   expect(outcome.state).toBe(state);
 });
 

@@ -79,14 +79,14 @@ test('rejecting returns the exact commands, and leaves confirmed reads alone', (
   confirm(reads, confirmed, 9);
   asked(reads, sink, 2, 3);
   add(reads, sink, 4);
-  reads.refuseUnconfirmed('NOT_LEADER', 2);
+  reads.rejectUnconfirmed('NOT_LEADER', 2);
   expect(sink.take()).toEqual([
-    '2 refused NOT_LEADER 2: get k2',
-    '3 refused NOT_LEADER 2: get k3',
-    '4 refused NOT_LEADER 2: get k4',
+    '2 rejected NOT_LEADER 2: get k2',
+    '3 rejected NOT_LEADER 2: get k3',
+    '4 rejected NOT_LEADER 2: get k4',
   ]);
   expect(reads.hasAny).toBe(true);
-  reads.refuseConfirmed('UNAVAILABLE', 0);
-  expect(sink.take()).toEqual(['1 refused UNAVAILABLE 0: get k1']);
+  reads.rejectConfirmed('UNAVAILABLE', 0);
+  expect(sink.take()).toEqual(['1 rejected UNAVAILABLE 0: get k1']);
   expect(reads.hasAny).toBe(false);
 });

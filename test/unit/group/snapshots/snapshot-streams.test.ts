@@ -52,7 +52,7 @@ test('a busy receiver never counts as a permanent rejection, but a receiver with
   const { replica, world } = t;
   const { streams } = replica.checkpoints;
   let transfer = 0;
-  const refuse = (reason: string): void => {
+  const reject = (reason: string): void => {
     for (let i = 0; i < 40; i++) {
       transfer++;
       must(streams.senderOf(transfer), 'a stream').onFrame({ kind: 'done', transfer, ok: false, reason });
@@ -61,10 +61,10 @@ test('a busy receiver never counts as a permanent rejection, but a receiver with
       world.run(10);
     }
   };
-  refuse(BUSY_REASONS.tooMany);
-  expect(streams.status()).toMatchObject([{ refusal: '' }]);
-  refuse('no room');
-  expect(streams.status()).toMatchObject([{ refusal: 'no room' }]);
+  reject(BUSY_REASONS.tooMany);
+  expect(streams.status()).toMatchObject([{ rejection: '' }]);
+  reject('no room');
+  expect(streams.status()).toMatchObject([{ rejection: 'no room' }]);
 });
 
 test('a checkpoint that is far behind is not sent; a new one is written first, once', () => {

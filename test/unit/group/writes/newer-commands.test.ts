@@ -49,7 +49,7 @@ it.each([
   const sink = {
     onResult: (token: number, bytes: Uint8Array, start: number, end: number) =>
       void (results[token] = showResult(new ByteReader(bytes, start, end))),
-    onRefused: () => expect.unreachable(),
+    onRejected: () => expect.unreachable(),
   };
   for (const [token, command] of [cmd.incrby('n', 1n), newer, cmd.incrby('n', 1n)].entries())
     under.replica.submitWrite(command, 0, command.length, sink, token);

@@ -35,7 +35,7 @@ test('E27 if another entry is committed at the index, the commands are rejected 
   const proposals = new Proposals();
   proposals.add(5, 2, batchOf(sink, 1, 2), 100);
   expect(proposals.peek(5, 3)).toBeNull();
-  expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set k=1', '2 refused NOT_LEADER 0: set k=2']);
+  expect(sink.lines).toEqual(['1 rejected NOT_LEADER 0: set k=1', '2 rejected NOT_LEADER 0: set k=2']);
   expect(proposals.length).toBe(0);
 });
 
@@ -51,7 +51,7 @@ test('E27 a committed entry of a later term rules out old proposals, also at hig
   proposals.take(5);
   expect(sink.lines).toEqual([]);
   expect(proposals.peek(6, 4)).toBe(again);
-  expect(sink.lines).toEqual(['2 refused NOT_LEADER 0: set k=2', '3 refused NOT_LEADER 0: set k=3']);
+  expect(sink.lines).toEqual(['2 rejected NOT_LEADER 0: set k=2', '3 rejected NOT_LEADER 0: set k=3']);
 });
 
 test('E27 an entry that was overwritten here gets its result if another leader commits it after all', () => {
@@ -63,14 +63,14 @@ test('E27 an entry that was overwritten here gets its result if another leader c
   expect(proposals.peek(5, 2)).toBe(first);
   proposals.take(5);
   expect(proposals.peek(6, 5)).toBeNull();
-  expect(sink.lines).toEqual(['2 refused NOT_LEADER 0: set k=2']);
+  expect(sink.lines).toEqual(['2 rejected NOT_LEADER 0: set k=2']);
 });
 
 test('E27 when a snapshot skips an index, only that index’s waiters get an unknown outcome', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   for (const index of [5, 6, 7]) proposals.add(index, 2, batchOf(sink, index), 0);
-  proposals.answerUpTo(6);
+  proposals.replyUpTo(6);
   expect(sink.lines).toEqual(['5: OUTCOME_UNKNOWN', '6: OUTCOME_UNKNOWN']);
   expect(proposals.peek(7, 2)).not.toBeNull();
 });
@@ -83,8 +83,8 @@ test('stopping answers every waiter once', () => {
     expect(proposals.peek(index, 1)).not.toBeNull();
     proposals.take(index);
   }
-  proposals.answerAll('stopping');
-  proposals.answerAll('stopping');
+  proposals.replyToAll('stopping');
+  proposals.replyToAll('stopping');
   expect(sink.lines).toHaveLength(100);
   expect(sink.lines[0]).toBe('201: OUTCOME_UNKNOWN');
 });

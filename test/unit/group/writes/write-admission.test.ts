@@ -65,7 +65,7 @@ class Shard {
 
   /** Replies and rejections since the last call, without the returned commands. */
   told(): string[] {
-    return this.sink.take().map((line) => line.replace(/^(\d+) refused (\w+) .*$/s, '$1: refused $2'));
+    return this.sink.take().map((line) => line.replace(/^(\d+) rejected (\w+) .*$/s, '$1: rejected $2'));
   }
 
   settle(): void {
@@ -170,8 +170,8 @@ describe('a shard at its budget', () => {
     shard.settle();
     expect(shard.told().sort()).toEqual([
       '1: ok',
-      '2: refused OUT_OF_MEMORY',
-      '3: refused OUT_OF_MEMORY',
+      '2: rejected OUT_OF_MEMORY',
+      '3: rejected OUT_OF_MEMORY',
       '4: ok',
     ]);
   });
@@ -267,7 +267,7 @@ describe('a write that does not fit', () => {
     shard.t.world.run(ADMISSION_WAIT_MS);
     shard.t.replica.tick(false);
     shard.t.settle();
-    expect(shard.told()).toEqual(['2: refused OUT_OF_MEMORY']);
+    expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY']);
     shard.settle();
     expect(shard.told()).toEqual(['0: ok', '1: ok', '3: 1']);
   });
@@ -278,7 +278,7 @@ describe('a write that does not fit', () => {
     shard.set(1, 'zz');
     shard.write(2, delCommand(key(0)));
     shard.settle();
-    expect(shard.told()).toEqual(['1: refused OUT_OF_MEMORY', '2: 1']);
+    expect(shard.told()).toEqual(['1: rejected OUT_OF_MEMORY', '2: 1']);
     shard.set(3, 'zz');
     shard.settle();
     expect(shard.told()).toEqual(['3: ok']);
@@ -303,7 +303,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['1: ok']);
     shard.set(2, 'zz', 'v'.repeat(2 * ITEM_BYTES - 17));
     shard.settle();
-    expect(shard.told()).toEqual(['2: refused TOO_LARGE']);
+    expect(shard.told()).toEqual(['2: rejected TOO_LARGE']);
     expect(shard.t.kv.itemCount).toBe(1);
   });
 
@@ -311,9 +311,9 @@ describe('a write that does not fit', () => {
     const shard = new Shard(ITEM_BYTES, 'lfu', 0, [1, 2, 3]);
     for (let i = 0; i < 5000; i++) shard.set(i, 'aa');
     shard.t.turn();
-    const refused = shard.told();
-    expect(refused.length).toBeGreaterThan(800);
-    expect(refused.every((line) => line.endsWith('refused OUT_OF_MEMORY'))).toBe(true);
+    const rejected = shard.told();
+    expect(rejected.length).toBeGreaterThan(800);
+    expect(rejected.every((line) => line.endsWith('rejected OUT_OF_MEMORY'))).toBe(true);
   });
 });
 
@@ -325,7 +325,7 @@ test('losing leadership rejects the waiting writes', () => {
   expect(shard.sink.lines).toEqual([]);
   shard.t.step('heartbeat', { from: 2, term: shard.t.replica.raft.term + 1 });
   shard.t.settle();
-  expect(shard.told()).toEqual(['1: refused NOT_LEADER']);
+  expect(shard.told()).toEqual(['1: rejected NOT_LEADER']);
   expect(shard.t.replica.hasClientWork).toBe(false);
 });
 
@@ -379,7 +379,7 @@ describe('a shard without a budget', () => {
     shard.set(2, 'zz');
     shard.write(3, delCommand('aa'));
     shard.settle();
-    expect(shard.told()).toEqual(['2: refused OUT_OF_MEMORY', expect.stringMatching(/^3/)]);
+    expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY', expect.stringMatching(/^3/)]);
     expect(shard.t.kv.itemCount).toBe(2);
   });
 
@@ -439,7 +439,7 @@ describe('a command that needs no memory and is its connection’s only pending 
     shard.t.world.run(ADMISSION_WAIT_MS);
     shard.t.replica.tick(false);
     shard.t.settle();
-    expect(shard.told()).toEqual(['2: refused OUT_OF_MEMORY']);
+    expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY']);
     shard.settle();
     expect(shard.told()).toEqual(['0: ok', '1: ok', '3: 1']);
   });
@@ -495,7 +495,7 @@ describe('while a checkpoint retains overwritten values', () => {
     shard.write(1000, delCommand('key1'));
     shard.tickFor(ADMISSION_WAIT_MS);
     const told = shard.told();
-    expect(told.filter((line) => line.endsWith('refused OUT_OF_MEMORY')).length).toBeGreaterThan(0);
+    expect(told.filter((line) => line.endsWith('rejected OUT_OF_MEMORY')).length).toBeGreaterThan(0);
     expect(told.at(-1)).toBe('1000: 1');
     source.release?.();
     shard.set(1, 'key2');

@@ -3,7 +3,7 @@ import { ByteReader, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
 import {
   ENTRY_BYTES_MAX,
   ENTRY_COMMANDS_MAX,
-  refuseBatch,
+  rejectBatch,
   WriteBatchBuilder,
 } from '../../../../src/group/writes/write-batch.js';
 import { RecordingSink, setCommand } from '../../../support/loop/commands.js';
@@ -98,11 +98,11 @@ test('a rejected batch returns each sink’s own bytes, in order', () => {
     const command = setCommand('k', value);
     builder.add(command, 0, command.length, 0, sink, token);
   }
-  refuseBatch(builder.close(1), 'NOT_LEADER', 4);
-  expect(a.lines).toEqual(['1 refused NOT_LEADER 4: set k=one', '3 refused NOT_LEADER 4: set k=three']);
-  expect(b.lines).toEqual(['2 refused NOT_LEADER 4: set k=']);
+  rejectBatch(builder.close(1), 'NOT_LEADER', 4);
+  expect(a.lines).toEqual(['1 rejected NOT_LEADER 4: set k=one', '3 rejected NOT_LEADER 4: set k=three']);
+  expect(b.lines).toEqual(['2 rejected NOT_LEADER 4: set k=']);
 });
 
 test('rejecting an empty batch (a time entry) sends no replies', () => {
-  refuseBatch(new WriteBatchBuilder().close(1), 'NOT_LEADER', 0);
+  rejectBatch(new WriteBatchBuilder().close(1), 'NOT_LEADER', 0);
 });

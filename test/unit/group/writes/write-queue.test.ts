@@ -50,7 +50,7 @@ test('E20 writes that arrive during a transfer are held, and then rejected with 
   const entries = t.entries().length;
   t.step('heartbeat', { from: 2, term: t.replica.raft.term + 1, commit: t.replica.raft.commit });
   t.settle();
-  expect(sink.lines).toEqual(['1 refused NOT_LEADER 2: set a=1', '2 refused NOT_LEADER 2: set a=2']);
+  expect(sink.lines).toEqual(['1 rejected NOT_LEADER 2: set a=1', '2 rejected NOT_LEADER 2: set a=2']);
   expect(t.entries().length).toBe(entries);
   expect(t.replica.accepts).toBe(false);
 });
@@ -62,7 +62,7 @@ test('E20 a vote for the target ends the hold, without naming a leader', () => {
   const { lastIndex, term } = t.replica.raft;
   t.step('vote', { from: 2, term: term + 1, lastIndex, lastTerm: term, pre: false, transfer: true });
   t.settle();
-  expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set a=1']);
+  expect(sink.lines).toEqual(['1 rejected NOT_LEADER 0: set a=1']);
 });
 
 test('E20 held writes are proposed in order if the target did not take over', () => {
@@ -111,7 +111,7 @@ test('E20 held writes are bounded: above the limit all are rejected until the tr
   expect(t.replica.accepts).toBe(false);
   write(t, sink, 1);
   t.settle();
-  expect(sink.take()).toEqual(['1 refused NOT_LEADER 1: set a=1']);
+  expect(sink.take()).toEqual(['1 rejected NOT_LEADER 1: set a=1']);
   wait(t, 100);
   expect(t.replica.accepts).toBe(true);
   write(t, sink, 2);
@@ -127,7 +127,7 @@ test('E20 no write is held beyond the time limit, even by a leader that cannot c
   wait(t, HOLD_MS_MAX);
   expect(sink.lines).toEqual([]);
   wait(t, 20);
-  expect(sink.lines).toEqual(['1 refused NOT_LEADER 1: set a=1']);
+  expect(sink.lines).toEqual(['1 rejected NOT_LEADER 1: set a=1']);
 
   const alone = new ReplicaUnderTest(IDS, PATIENT);
   alone.replica.raft.campaign();
@@ -137,7 +137,7 @@ test('E20 no write is held beyond the time limit, even by a leader that cannot c
   const other = new RecordingSink();
   write(alone, other, 1);
   wait(alone, HOLD_MS_MAX + 20);
-  expect(other.lines).toEqual(['1 refused NOT_LEADER 1: set a=1']);
+  expect(other.lines).toEqual(['1 rejected NOT_LEADER 1: set a=1']);
   expect(alone.replica.accepts).toBe(false);
   expect(alone.entries()).toHaveLength(1);
 });
@@ -147,26 +147,26 @@ test('a stopping node rejects held writes as definitely not executed', () => {
   write(t, sink, 1);
   t.settle();
   t.replica.stop();
-  expect(sink.lines).toEqual(['1 refused UNAVAILABLE 1: set a=1']);
+  expect(sink.lines).toEqual(['1 rejected UNAVAILABLE 1: set a=1']);
 });
 
 test('a command too large for a link is rejected before the append, and its neighbors are applied', () => {
   expect(FRAME_BYTES_MAX - APPENDED_ENTRY_BYTES_MAX).toBeGreaterThanOrEqual(4 * 1024 * 1024);
   const t = new ReplicaUnderTest([1]).lead();
   const sink = new RecordingSink();
-  const refusals: string[] = [];
+  const rejections: string[] = [];
   const ofLarge: CommandSink = {
     onResult: () => undefined,
-    onRefused: (_token, reason) => void refusals.push(reason),
+    onRejected: (_token, reason) => void rejections.push(reason),
   };
   const large = new Uint8Array(APPENDED_ENTRY_BYTES_MAX);
   large.set(setCommand('a', 'x'));
   write(t, sink, 1);
   t.replica.submitWrite(large, 0, large.length, ofLarge, 2);
   write(t, sink, 3);
-  expect(refusals).toEqual([]);
+  expect(rejections).toEqual([]);
   t.settle();
-  expect(refusals).toEqual(['TOO_LARGE']);
+  expect(rejections).toEqual(['TOO_LARGE']);
   expect(sink.lines).toEqual(['1: ok', '3: ok']);
   expect(t.entries().every((data) => data.length < 1024)).toBe(true);
 });

@@ -16,17 +16,17 @@ function recovered(): Uint8Array {
 
 /** An INCR of the key in a session that was granted at `grantedMs`. */
 function incr(session: number, grantedMs: number, sequence = 1): Uint8Array {
-  const fields = { session, grantedMs, lifetimeMs: 600_000, sequence, lowestUnanswered: 1 };
+  const fields = { session, grantedMs, lifetimeMs: 600_000, sequence, lowestPending: 1 };
   return cmd.inSession(cmd.incrby('n', 1n), fields);
 }
 
 /** Returns the result's bytes. */
 function apply(kv: Kv, index: number, term: number, nowMs: number, command: Uint8Array): number[] {
-  let answer: number[] = [];
+  let reply: number[] = [];
   kv.apply(index, term, encodeEntry(nowMs, [command]), {
-    onResult: (_, bytes, start, end) => void (answer = [...bytes.slice(start, end)]),
+    onResult: (_, bytes, start, end) => void (reply = [...bytes.slice(start, end)]),
   });
-  return answer;
+  return reply;
 }
 
 function copyOf(kv: Kv): Kv {

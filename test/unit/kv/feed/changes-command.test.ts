@@ -75,18 +75,18 @@ it('resumes from before the window only if there was no change or election in be
   expect(statuses).toEqual([ChangesStatus.end, ChangesStatus.gone, ChangesStatus.gone, ChangesStatus.gone]);
 });
 
-it('has no position among the versions that a hand-over skipped, and keeps the events since the last 64 hand-overs', () => {
+it('has no position among the versions that a slot migration skipped, and keeps the events since the last 64 slot migrations', () => {
   const kv = shardWith('a');
   const { feed } = kv;
   const keys = { firstSlot: 0, lastSlot: 1, placements: NO_PLACEMENTS };
-  const handOver = (i: number): void =>
-    feed.recordHandOver(100 * i, { attempt: i, epoch: i + 1, before: keys, after: keys });
+  const slotMigration = (i: number): void =>
+    feed.recordSlotMigration(100 * i, { attempt: i, epoch: i + 1, before: keys, after: keys });
   const statusAt = (version: number): number => {
     const { result } = read(kv, { index: 1, term: 2, version });
     return decodeChanges(result, 0, result.length).status;
   };
-  for (let i = 1; i <= 64; i++) handOver(i);
-  const [gone, stopped] = [ChangesStatus.gone, ChangesStatus.handOver];
+  for (let i = 1; i <= 64; i++) slotMigration(i);
+  const [gone, stopped] = [ChangesStatus.gone, ChangesStatus.slotMigration];
   expect([1, 2, 99, 100, 101, 6399, 6400].map(statusAt)).toEqual([
     stopped,
     gone,
@@ -96,7 +96,7 @@ it('has no position among the versions that a hand-over skipped, and keeps the e
     gone,
     ChangesStatus.end,
   ]);
-  handOver(65);
+  slotMigration(65);
   expect([feed.oldest.version, feed.eventCount, statusAt(1), statusAt(100)]).toEqual([
     100,
     64,

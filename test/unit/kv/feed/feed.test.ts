@@ -8,7 +8,7 @@ import {
   FeedEvents,
   Item,
   NO_FEED,
-  type FeedAnswer,
+  type FeedResult,
   type FeedLimits,
   type FeedPosition,
   type Kv,
@@ -18,22 +18,22 @@ import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom } from '../kv-
 const KIND_NAMES = Object.fromEntries(Object.entries(EventKind).map(([name, kind]) => [kind, name]));
 const FEED: FeedLimits = { bytesMax: 64 * 1024, eventsMax: 1000 };
 
-function read(kv: Kv, from: FeedPosition, bytesMax = 1 << 20): { answer: FeedAnswer; told: string[] } {
+function read(kv: Kv, from: FeedPosition, bytesMax = 1 << 20): { reply: FeedResult; told: string[] } {
   const out = new ByteWriter();
-  const answer = kv.feed.read(from, bytesMax, out);
+  const reply = kv.feed.read(from, bytesMax, out);
   const events = new FeedEvents().reset(out.buffer, 0, out.length);
   const told: string[] = [];
   while (events.next()) {
     const key = latin1(events.keyBytes.subarray(events.keyStart, events.keyEnd));
     told.push(`${events.version} ${KIND_NAMES[events.kind]} ${key}`.trimEnd());
   }
-  return { answer, told };
+  return { reply, told };
 }
 
 /** All events after a position. */
 function toldSince(kv: Kv, from: FeedPosition): string[] {
-  const { answer, told } = read(kv, from);
-  expect(answer.kind).toBe(told.length > 0 ? 'changes' : 'end');
+  const { reply, told } = read(kv, from);
+  expect(reply.kind).toBe(told.length > 0 ? 'changes' : 'end');
   return told;
 }
 
@@ -145,13 +145,13 @@ describe('positions', () => {
     const seen: string[] = [];
     const wholes: boolean[] = [];
     for (;;) {
-      const { answer, told } = read(d.kv, from, oneEvent);
-      if (answer.kind === 'end') break;
-      if (answer.kind !== 'changes') throw new Error(answer.kind);
+      const { reply, told } = read(d.kv, from, oneEvent);
+      if (reply.kind === 'end') break;
+      if (reply.kind !== 'changes') throw new Error(reply.kind);
       expect(told).toHaveLength(1);
       seen.push(...told);
-      wholes.push(answer.isWhole);
-      from = answer.next;
+      wholes.push(reply.isWhole);
+      from = reply.next;
       expect(from.index).toBe(Math.ceil(from.version / 3));
     }
     expect(seen).toEqual(toldSince(d.kv, FEED_START));
@@ -199,7 +199,7 @@ describe('positions', () => {
     d.apply();
     d.kv.apply(3, 1, new Uint8Array(0), null);
     d.kv.feed.advance(4, 2); // a membership change
-    expect(read(d.kv, before).answer).toEqual({ kind: 'end', next: { index: 4, term: 2, version: 1 } });
+    expect(read(d.kv, before).reply).toEqual({ kind: 'end', next: { index: 4, term: 2, version: 1 } });
     d.kv.apply(5, 2, encodeEntry(d.nowMs, [cmd.set('b', '2')]), null);
     for (const [index, term] of [
       [1, 1],
@@ -218,7 +218,7 @@ describe('positions', () => {
     const other = loadedFrom(chunksOf(d.kv));
     other.feed.restartAt(5, 1);
     expect(other.feed.oldest).toEqual(at);
-    expect(read(other, { index: 4, term: 1, version: 4 }).answer).toEqual({
+    expect(read(other, { index: 4, term: 1, version: 4 }).reply).toEqual({
       kind: 'too_old',
       oldest: at,
       newest: at,
@@ -235,13 +235,13 @@ describe('the window', () => {
     const d = new KvDriver({ feed: { bytesMax: 1 << 20, eventsMax: 10 } });
     for (let i = 1; i <= 25; i++) d.apply(cmd.set('a', `${i}`));
     expect(d.kv.feed.oldest).toEqual({ index: 15, term: 1, version: 15 });
-    expect(read(d.kv, { index: 14, term: 1, version: 14 }).answer).toEqual({
+    expect(read(d.kv, { index: 14, term: 1, version: 14 }).reply).toEqual({
       kind: 'too_old',
       oldest: { index: 15, term: 1, version: 15 },
       newest: { index: 25, term: 1, version: 25 },
     });
     expect(toldSince(d.kv, { index: 15, term: 1, version: 15 })).toHaveLength(10);
-    expect(read(d.kv, FEED_START).answer.kind).toBe('too_old');
+    expect(read(d.kv, FEED_START).reply.kind).toBe('too_old');
   });
 
   test('can begin inside an entry', () => {
@@ -249,8 +249,8 @@ describe('the window', () => {
     const keys = Array.from({ length: 15 }, (_, i) => `k${i}`);
     d.apply(...keys.map((key) => cmd.set(key, 'v')));
     expect(d.kv.feed.oldest).toEqual({ index: 1, term: 1, version: 5 });
-    expect(read(d.kv, FEED_START).answer.kind).toBe('too_old');
-    expect(read(d.kv, { index: 1, term: 1, version: 4 }).answer.kind).toBe('too_old');
+    expect(read(d.kv, FEED_START).reply.kind).toBe('too_old');
+    expect(read(d.kv, { index: 1, term: 1, version: 4 }).reply.kind).toBe('too_old');
     expect(toldSince(d.kv, { index: 1, term: 1, version: 5 })).toHaveLength(10);
     expect(toldSince(d.kv, { index: 1, term: 1, version: 14 })).toEqual(['15 set k14']);
   });
@@ -275,7 +275,7 @@ describe('the window', () => {
     d.apply(cmd.set('a', '1'));
     const before = d.kv.feed.newest;
     d.apply(cmd.set('b', '2'), cmd.set('k'.repeat(5000), 'v'), cmd.set('c', '3'));
-    expect(read(d.kv, before).answer.kind).toBe('too_old');
+    expect(read(d.kv, before).reply.kind).toBe('too_old');
     expect(d.kv.feed.oldest).toEqual({ index: 2, term: 1, version: 3 });
     expect(toldSince(d.kv, d.kv.feed.oldest)).toEqual(['4 set c']);
   });
@@ -284,8 +284,8 @@ describe('the window', () => {
     const d = new KvDriver({ feed: NO_FEED });
     d.apply(cmd.set('a', '1'), cmd.set('b', '2'));
     expect(d.kv.feed.memoryBytes).toBe(0);
-    expect(read(d.kv, FEED_START).answer.kind).toBe('too_old');
-    expect(read(d.kv, d.kv.feed.newest).answer.kind).toBe('end');
+    expect(read(d.kv, FEED_START).reply.kind).toBe('too_old');
+    expect(read(d.kv, d.kv.feed.newest).reply.kind).toBe('end');
   });
 
   test('changes of term do not accumulate without writes', () => {
@@ -293,14 +293,14 @@ describe('the window', () => {
     d.apply(cmd.set('a', '1'));
     const before = d.kv.feed.newest;
     for (let term = 2; term <= 60; term++) d.kv.apply(term, term, new Uint8Array(0), null);
-    expect(read(d.kv, before).answer.kind).toBe('end');
+    expect(read(d.kv, before).reply.kind).toBe('end');
     for (let term = 61; term <= 300; term++) d.kv.apply(term, term, new Uint8Array(0), null);
-    expect(read(d.kv, before).answer.kind).toBe('too_old');
+    expect(read(d.kv, before).reply.kind).toBe('too_old');
     const { oldest } = d.kv.feed;
     expect(oldest.term).toBe(oldest.index);
     expect(300 - oldest.index).toBeGreaterThanOrEqual(60);
     expect(300 - oldest.index).toBeLessThan(70);
-    expect(read(d.kv, oldest).answer.kind).toBe('end');
+    expect(read(d.kv, oldest).reply.kind).toBe('end');
   });
 
   test('an index far after the oldest event empties it', () => {
@@ -310,10 +310,10 @@ describe('the window', () => {
     d.kv.apply(2 ** 32 - 1, 1, encodeEntry(d.nowMs, [cmd.set('b', '2')]), null);
     expect(toldSince(d.kv, before)).toEqual(['2 set b']);
     d.kv.apply(2 ** 33, 1, encodeEntry(d.nowMs, [cmd.set('c', '3')]), null);
-    expect(read(d.kv, before).answer.kind).toBe('too_old');
-    const { answer, told } = read(d.kv, d.kv.feed.oldest);
+    expect(read(d.kv, before).reply.kind).toBe('too_old');
+    const { reply, told } = read(d.kv, d.kv.feed.oldest);
     expect(told).toEqual(['3 set c']);
-    expect(answer).toMatchObject({ next: { index: 2 ** 33 } });
+    expect(reply).toMatchObject({ next: { index: 2 ** 33 } });
   });
 
   test('its memory is freed when its state machine is closed', () => {

@@ -1,7 +1,7 @@
 /** Sessions keep whole replies in a bounded store, which can't stay full (docs/decisions/0106-kept-replies.md). */
 import { expect, test } from 'vitest';
 import { ByteReader, Prng } from '../../../../src/base/index.js';
-import { encodeSettle } from '../../../../src/kv/index.js';
+import { encodeAcknowledge } from '../../../../src/kv/index.js';
 import { LONG_REPLY_BYTES_MAX, LONG_REPLY_KEPT_MS, SESSIONS_MAX } from '../../../../src/kv/sessions.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { call, chunksOf, cmd, encodeEntry, loadedFrom } from '../kv-driver.js';
@@ -48,16 +48,16 @@ test('long and short replies stay intact while they are added out of order, rele
   const d = new RuleDriver();
   const prng = new Prng(1);
   const kept = new Map<number, unknown>();
-  let lowestUnanswered = 1;
+  let lowestPending = 1;
   for (let round = 0; round < 200; round++) {
     for (const sequence of prng.shuffle([1, 2, 3].map((i) => 3 * round + i))) {
       d.run(cmd.set('k', String(sequence).repeat(prng.pick([1, 20, 300]))));
-      kept.set(sequence, d.run(ofNode(cmd.getDel('k'), sequence, { lowestUnanswered })));
+      kept.set(sequence, d.run(ofNode(cmd.getDel('k'), sequence, { lowestPending })));
     }
-    lowestUnanswered = Math.min(3 * round + 3, lowestUnanswered + prng.below(7));
+    lowestPending = Math.min(3 * round + 3, lowestPending + prng.below(7));
     if (round % 50 === 49) d.kv = loadedFrom(chunksOf(d.kv));
-    const asked = prng.between(lowestUnanswered, 3 * round + 3);
-    expect(d.run(ofNode(RESOLVE, asked, { lowestUnanswered }))).toBe(kept.get(asked));
+    const asked = prng.between(lowestPending, 3 * round + 3);
+    expect(d.run(ofNode(RESOLVE, asked, { lowestPending }))).toBe(kept.get(asked));
   }
 });
 
@@ -86,8 +86,8 @@ test('E206 while the store is full, pops are rejected and remove nothing, until 
   const add = ofNode(cmd.incrByFloat('n', '1e40'), 4);
   expect(d.run(add)).toHaveLength(42);
   expect(d.run(add)).toHaveLength(42);
-  d.run(encoded((w) => encodeSettle(w, 77, 2, [])));
-  expect(d.run(ofNode(cmd.getDel('k'), 5, { lowestUnanswered: 5 }))).toBe(`$${TEXT}`);
+  d.run(encoded((w) => encodeAcknowledge(w, 77, 2, [])));
+  expect(d.run(ofNode(cmd.getDel('k'), 5, { lowestPending: 5 }))).toBe(`$${TEXT}`);
 });
 
 test('E206 a silent session that fills the store blocks no other session, and loses its replies after a minute', () => {
@@ -125,7 +125,7 @@ test("E288 a node's pops that were sent before it saw a rejection are rejected t
   const pop = cmd.getDel('k');
   expect(d.run(ofNode(pop, 2))).toBe('-repliesFull');
   d.kv = loadedFrom(chunksOf(d.kv));
-  expect(d.run(ofNode(pop, 3, { lowestUnanswered: 2 }))).toBe('-repliesFull');
-  expect(d.run(ofNode(RESOLVE, 2, { lowestUnanswered: 2 }))).toBe('-repliesFull');
-  expect(d.run(ofNode(pop, 4, { lowestUnanswered: 4 }))).toBe(`$${TEXT}`);
+  expect(d.run(ofNode(pop, 3, { lowestPending: 2 }))).toBe('-repliesFull');
+  expect(d.run(ofNode(RESOLVE, 2, { lowestPending: 2 }))).toBe('-repliesFull');
+  expect(d.run(ofNode(pop, 4, { lowestPending: 4 }))).toBe(`$${TEXT}`);
 });

@@ -6,8 +6,8 @@ import { SESSION_WINDOW } from '../../../../src/kv/index.js';
 import { KEPT_REPLIES_MAX, Sessions, SESSIONS_MAX } from '../../../../src/kv/sessions.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, applyTo, encodeEntry } from '../kv-driver.js';
 
-const incr = (sequence: number, lowestUnanswered = 1, key = 'n'): Uint8Array =>
-  cmd.inSession(cmd.incrby(key, 1n), { sequence, lowestUnanswered });
+const incr = (sequence: number, lowestPending = 1, key = 'n'): Uint8Array =>
+  cmd.inSession(cmd.incrby(key, 1n), { sequence, lowestPending });
 const value = (d: KvDriver, key = 'n'): unknown => d.read(cmd.get(key));
 const figures = (d: KvDriver): { sessions: number; sessionDuplicates: number } => {
   const { sessions, sessionDuplicates } = d.kv.figures();
@@ -96,16 +96,16 @@ describe('sequences', () => {
     const d = new KvDriver();
     d.run(incr(1));
     d.run(incr(5, 4));
-    expect(d.run(incr(1))).toBe('-sequenceAnswered');
-    expect(d.run(incr(3))).toBe('-sequenceAnswered');
+    expect(d.run(incr(1))).toBe('-sequenceAcknowledged');
+    expect(d.run(incr(3))).toBe('-sequenceAcknowledged');
     expect(d.run(incr(4))).toBe(3n);
     expect(value(d)).toBe('$3');
   });
 
   it.each([
     ['no session', { session: 0, sequence: 1 }],
-    ['no sequence', { sequence: 0, lowestUnanswered: 0 }],
-    ['a lowest unanswered sequence above their own', { sequence: 3, lowestUnanswered: 4 }],
+    ['no sequence', { sequence: 0, lowestPending: 0 }],
+    ['a lowest unanswered sequence above their own', { sequence: 3, lowestPending: 4 }],
   ])('with %s are malformed', (_what, fields) => {
     const d = new KvDriver();
     expect(d.run(cmd.inSession(cmd.incrby('n', 1n), fields))).toBe('-malformed');
@@ -206,9 +206,7 @@ describe('limits of a shard', () => {
     }
     const next = cmd.inSession(cmd.set('k', 'v'), { session: sessions + 1, sequence: 1 });
     expect(d.run(next)).toBe('-sessionsFull');
-    d.run(
-      cmd.inSession(cmd.set('k', 'v'), { session: 1, sequence: SESSION_WINDOW + 1, lowestUnanswered: 9 }),
-    );
+    d.run(cmd.inSession(cmd.set('k', 'v'), { session: 1, sequence: SESSION_WINDOW + 1, lowestPending: 9 }));
     expect(d.run(next)).toBe('OK');
   });
 });
@@ -218,8 +216,8 @@ describe('a snapshot', () => {
     const d = new KvDriver();
     for (let session = 1; session <= 300; session++) {
       for (let sequence = 1; sequence <= 1 + (session % 40); sequence++) {
-        const lowestUnanswered = Math.max(1, sequence - (session % 9));
-        d.run(cmd.inSession(cmd.incrby(`n${session % 7}`, 1n), { session, sequence, lowestUnanswered }));
+        const lowestPending = Math.max(1, sequence - (session % 9));
+        d.run(cmd.inSession(cmd.incrby(`n${session % 7}`, 1n), { session, sequence, lowestPending }));
       }
     }
     return d;
@@ -227,7 +225,7 @@ describe('a snapshot', () => {
 
   it('E57: contains the sessions: a write that is retried after a restore is not applied twice', () => {
     const d = busy();
-    const last = cmd.inSession(cmd.incrby('n4', 1n), { session: 39, sequence: 40, lowestUnanswered: 37 });
+    const last = cmd.inSession(cmd.incrby('n4', 1n), { session: 39, sequence: 40, lowestPending: 37 });
     const reply = d.run(last);
     const restored = loadedFrom(chunksOf(d.kv));
     expect(restored.stateHash()).toBe(d.kv.stateHash());
@@ -270,8 +268,8 @@ describe('the slots for replies', () => {
     const w = new ByteWriter();
     for (let session = 1; session <= count; session++) {
       for (let sequence = 1; sequence <= SESSION_WINDOW + 1; sequence++) {
-        const lowestUnanswered = sequence > SESSION_WINDOW ? sequence : 1;
-        putSessionFields(w, 0, { session, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestUnanswered });
+        const lowestPending = sequence > SESSION_WINDOW ? sequence : 1;
+        putSessionFields(w, 0, { session, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestPending });
         expect(sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), 1, w)).toBe(true);
         sessions.keep(w.buffer, 0, 1);
       }
@@ -295,18 +293,18 @@ describe('the slots for replies', () => {
 it('a session that has just written is rejected after a recovery', () => {
   const [sessions, w] = [new Sessions(), new ByteWriter()];
   const admit = (sequence: number): boolean => {
-    putSessionFields(w, 0, { session: 7, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestUnanswered: 1 });
+    putSessionFields(w, 0, { session: 7, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestPending: 1 });
     return sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), 1, w);
   };
   expect([admit(1), admit(2)]).toEqual([true, true]);
-  sessions.refuseUpTo(1);
+  sessions.rejectUpTo(1);
   expect(admit(3)).toBe(false);
 });
 
 it('the number of a session that was dropped can be used again', () => {
   const [sessions, w] = [new Sessions(), new ByteWriter()];
   const admit = (grantedMs: number): boolean => {
-    putSessionFields(w, 0, { session: 7, grantedMs, lifetimeMs: 1000, sequence: 1, lowestUnanswered: 1 });
+    putSessionFields(w, 0, { session: 7, grantedMs, lifetimeMs: 1000, sequence: 1, lowestPending: 1 });
     return sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), grantedMs, w);
   };
   expect([admit(1), admit(1)]).toEqual([true, true]);

@@ -2,15 +2,15 @@
 import { expect, test } from 'vitest';
 import { EMPTY_BYTES, encodeUtf8, must, NO_PLACEMENTS, slotOfKey } from '../../../../src/base/index.js';
 import {
-  appendPutBack,
+  appendRequeue,
   beginCommand,
   DATA_COMMAND_LIST,
   encodeRedeliver,
   encodeSetBudget,
-  encodeSettle,
+  encodeAcknowledge,
   Op,
   Tag,
-  readPutBackResult,
+  readRequeueResult,
   undoOf,
   type Kv,
 } from '../../../../src/kv/index.js';
@@ -29,18 +29,19 @@ function request(line: string): Uint8Array {
   return call(name, ...args);
 }
 
-function putBack(sequence: number, undo: Uint8Array = EMPTY_BYTES): Uint8Array {
+function requeue(sequence: number, undo: Uint8Array = EMPTY_BYTES): Uint8Array {
   return encoded((w) => {
-    beginCommand(w, Op.putBack);
-    appendPutBack(w, 77, sequence, undo);
+    beginCommand(w, Op.requeue);
+    appendRequeue(w, 77, sequence, undo);
   });
 }
 
-function redeliver(d: RuleDriver, heardAt = d.kv.unsettledPops.get(77)?.heardAt ?? 0): unknown {
+function redeliver(d: RuleDriver, heardAt = d.kv.unacknowledgedPops.get(77)?.heardAt ?? 0): unknown {
   return d.run(encoded((w) => encodeRedeliver(w, 77, heardAt)));
 }
 
-const settle = (...sequences: number[]): Uint8Array => encoded((w) => encodeSettle(w, 77, 1, sequences));
+const acknowledge = (...sequences: number[]): Uint8Array =>
+  encoded((w) => encodeAcknowledge(w, 77, 1, sequences));
 
 const LIST = ['rpush q a b c d', 'lrange q 0 -1'] as const;
 const SET = ['sadd q 1 2 3 4', 'smembers q'] as const;
@@ -58,7 +59,7 @@ const POPS = [
 ] as [pop: string, fill: string, show: string][];
 
 test('the commands that can be undone are the plain pops', () => {
-  const marked = DATA_COMMAND_LIST.filter(({ definition }) => definition?.putBack !== undefined);
+  const marked = DATA_COMMAND_LIST.filter(({ definition }) => definition?.requeue !== undefined);
   expect(new Set(marked.map(({ name }) => name))).toEqual(new Set(POPS.map(([pop]) => pop.split(' ')[0])));
 });
 
@@ -70,11 +71,11 @@ test.each(POPS)('E204 E205 %s is undone exactly, in its database', (pop, fill, s
   const before = contents();
   const result = resultOf(d, ofNode(inDatabase(pop), 1));
   expect(contents()).not.toEqual(before);
-  expect(d.run(putBack(1, undoOf(inDatabase(pop), result)))).toBe(1n);
+  expect(d.run(requeue(1, undoOf(inDatabase(pop), result)))).toBe(1n);
   expect(contents()).toEqual(before);
 
   d.setRules(REDELIVERS);
-  expect(resultOf(d, ofNode(inDatabase(pop), 2))[0]).toBe(Tag.unsettled);
+  expect(resultOf(d, ofNode(inDatabase(pop), 2))[0]).toBe(Tag.unacknowledged);
   expect(redeliver(d)).toBe(1n);
   expect(contents()).toEqual(before);
 });
@@ -86,10 +87,10 @@ test('E204 elements are put back despite a full prefix, a full shard or the work
   });
   const elements = Array.from({ length: 3000 }, (_, i) => `element ${i}`);
   d.run(cmd.many('rpush', ['q', ...elements]));
-  expect(resultOf(d, ofNode(request('lpop q 2999'), 1))[0]).toBe(Tag.unsettled);
+  expect(resultOf(d, ofNode(request('lpop q 2999'), 1))[0]).toBe(Tag.unacknowledged);
   d.setRules({ q: { redeliver: true, bytesMax: 1, eviction: 'never' } });
   d.run(encoded((w) => encodeSetBudget(w, { version: 1, bytesMax: 1, itemsMax: 0 })));
-  expect(d.run(putBack(1))).toBe(1n);
+  expect(d.run(requeue(1))).toBe(1n);
   expect(d.read(request('lrange q 0 -1'))).toEqual(elements.map((element) => `$${element}`));
   expect(d.run(request('set q2 v'))).toBe('-prefixFull');
 });
@@ -104,17 +105,17 @@ test('E204 a newer score, and a key of another type, are left alone', () => {
   expect([d.read(request('zcount q 5 5')), d.read(cmd.get('q2'))]).toEqual([1n, '$text']);
 });
 
-test('E205 unsettled pops return in order, once, even after a checkpoint, and the node then finds them not applied', () => {
+test('E205 unacknowledged pops return in order, once, even after a checkpoint, and the node then finds them not applied', () => {
   const d = new RuleDriver(REDELIVERS);
   d.run(request(LIST[0]));
   for (const sequence of [1, 2, 3]) resultOf(d, ofNode(request('lpop q'), sequence));
-  expect(d.run(settle(2, 9))).toBe(1n);
+  expect(d.run(acknowledge(2, 9))).toBe(1n);
   const hash = d.kv.stateHash();
   const chunks = chunksOf(d.kv);
   expect(() => loadedFrom(chunks.filter(([kind]) => kind !== 21))).toThrow('sessions are not those');
   d.kv = loadedFrom(chunks);
   expect(d.kv.stateHash()).toBe(hash);
-  expect([redeliver(d), redeliver(d), d.run(putBack(1)), d.run(settle(3))]).toEqual([2n, 0n, 0n, 0n]);
+  expect([redeliver(d), redeliver(d), d.run(requeue(1)), d.run(acknowledge(3))]).toEqual([2n, 0n, 0n, 0n]);
   expect([d.run(ofNode(RESOLVE, 1)), d.run(ofNode(request('lpop q'), 3))]).toEqual([
     '-notApplied',
     '-notApplied',
@@ -126,8 +127,8 @@ test('E205 a node that was active meanwhile keeps its pops, and they outlive its
   const d = new RuleDriver(REDELIVERS);
   d.run(request(LIST[0]));
   resultOf(d, ofNode(request('lpop q'), 1));
-  const heardAt = d.kv.unsettledPops.get(77)?.heardAt;
-  d.run(settle());
+  const heardAt = d.kv.unacknowledgedPops.get(77)?.heardAt;
+  d.run(acknowledge());
   expect(redeliver(d, heardAt)).toBe(0n);
   d.nowMs += 3_600_000;
   expect(redeliver(d)).toBe(1n);
@@ -148,13 +149,13 @@ test('E205 only a plain pop of a node that took something from a key with the ru
   ];
   others.forEach((command, i) => resultOf(d, ofNode(command, i + 1)));
   d.run(cmd.inSession(request('lpop q'), { session: 5, sequence: 1 }));
-  expect(d.kv.unsettledPops.size).toBe(0);
+  expect(d.kv.unacknowledgedPops.size).toBe(0);
   resultOf(d, ofNode(request('lpop q:inherits'), 99));
-  expect(d.kv.unsettledPops.size).toBe(1);
+  expect(d.kv.unacknowledgedPops.size).toBe(1);
 });
 
 test.each(['sealed', 'handed over'])(
-  'a shard does not touch a key that is %s, and keeps its unsettled pops',
+  'a shard does not touch a key that is %s, and keeps its unacknowledged pops',
   (how) => {
     const d = new RuleDriver(REDELIVERS);
     d.apply(request(LIST[0]), request('rpush stays a b'));
@@ -168,28 +169,28 @@ test.each(['sealed', 'handed over'])(
     const { lastVersion } = state;
 
     const plain = encoded((w) => {
-      beginCommand(w, Op.putBack);
+      beginCommand(w, Op.requeue);
       const element = encoded((result) => putBytes(result, encodeUtf8('x'), 0, 1));
       for (const key of ['stays', 'q', 'stays'])
-        appendPutBack(w, 77, 9, undoOf(request(`lpop ${key}`), element));
+        appendRequeue(w, 77, 9, undoOf(request(`lpop ${key}`), element));
     });
     const result = resultOf(d, plain);
-    expect(readPutBackResult(result, 0, result.length, 3)).toEqual({ doneCount: 1, undoneCount: 1 });
-    expect([d.run(putBack(3)), d.run(putBack(3)), redeliver(d), redeliver(d)]).toEqual([1n, 0n, 2n, 0n]);
+    expect(readRequeueResult(result, 0, result.length, 3)).toEqual({ doneCount: 1, undoneCount: 1 });
+    expect([d.run(requeue(3)), d.run(requeue(3)), redeliver(d), redeliver(d)]).toEqual([1n, 0n, 2n, 0n]);
     expect(state.lastVersion).toBe(lastVersion + 1);
 
     const hash = d.kv.stateHash();
     d.kv = loadedFrom(chunksOf(d.kv));
-    const { undos, strandedCount } = must(d.kv.unsettledPops.get(77), 'pops');
+    const { undos, strandedCount } = must(d.kv.unacknowledgedPops.get(77), 'pops');
     expect([d.kv.stateHash(), [...undos.keys()], strandedCount]).toEqual([hash, [3, 2, 1], 3]);
-    expect([d.run(settle(1, 2, 3)), d.kv.unsettledPops.size]).toEqual([3n, 0]);
+    expect([d.run(acknowledge(1, 2, 3)), d.kv.unacknowledgedPops.size]).toEqual([3n, 0]);
   },
 );
 
 test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])(
   'the undo %j is malformed',
   (undo) => {
-    expect(new RuleDriver().run(putBack(1, Uint8Array.from(undo)))).toBe('-malformed');
+    expect(new RuleDriver().run(requeue(1, Uint8Array.from(undo)))).toBe('-malformed');
   },
 );
 
@@ -204,8 +205,8 @@ test('E261 a rebuilt shard undoes all pops in order, even if they are large or s
   const next = { firstSlot: 0, lastSlot: 0, placements: NO_PLACEMENTS };
   state.setOwnership({ ...state.ownership, epoch: 1, next });
   state.seal();
-  expect([d.run(putBack(4)), d.run(putBack(3))]).toEqual([1n, 1n]);
-  expect([d.kv.unsettledPops.get(77)?.strandedCount, d.kv.hasForeignPops]).toEqual([2, false]);
-  expect([...d.kv.undoUnsettledPops()].length).toBeGreaterThan(0);
+  expect([d.run(requeue(4)), d.run(requeue(3))]).toEqual([1n, 1n]);
+  expect([d.kv.unacknowledgedPops.get(77)?.strandedCount, d.kv.hasForeignPops]).toEqual([2, false]);
+  expect([...d.kv.undoUnacknowledgedPops()].length).toBeGreaterThan(0);
   expect(resultOf(d, request(LIST[1]))).toEqual(before);
 });

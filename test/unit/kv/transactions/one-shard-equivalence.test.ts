@@ -12,7 +12,7 @@ import {
   beginTransaction,
   createKv,
   finishTransaction,
-  GUEST_BYTES_MAX,
+  REMOTE_KEY_BYTES_MAX,
   isWriteOp,
   type Kv,
 } from '../../../../src/kv/index.js';
@@ -211,7 +211,8 @@ test('XREADGROUP reads streams that are too large to be copied between shards', 
   const large = 'x'.repeat(1024 * 1024);
   for (const key of ['a', 'b']) {
     run('xadd', key, '1-1', 'f', key);
-    for (let bytes = 0; bytes <= GUEST_BYTES_MAX; bytes += large.length) run('xadd', key, '*', 'f', large);
+    for (let bytes = 0; bytes <= REMOTE_KEY_BYTES_MAX; bytes += large.length)
+      run('xadd', key, '*', 'f', large);
     run('xgroup|create', 'CREATE', key, 'g', '0');
   }
   const reply = run(...'xreadgroup GROUP g me COUNT 1 STREAMS a b > >'.split(' '));

@@ -4,7 +4,7 @@ import {
   beginCommand,
   beginDecide,
   beginPrepare,
-  beginWithGuests,
+  beginWithRemoteKeys,
   encodeFinish,
   encodeForget,
   encodeImportKey,
@@ -20,7 +20,7 @@ function requestOf(begin: (w: ByteWriter) => void, part: readonly Uint8Array[] =
   return w.take();
 }
 
-const idOf = (sequence: number): { driver: number; sequence: number } => ({ driver: 7, sequence });
+const idOf = (sequence: number): { coordinator: number; sequence: number } => ({ coordinator: 7, sequence });
 
 export const step = {
   prepare: (sequence: number, part: readonly Uint8Array[], flags = 0): Uint8Array =>
@@ -34,15 +34,19 @@ export const step = {
   read: (part: readonly Uint8Array[]): Uint8Array => requestOf((w) => beginCommand(w, Op.readPart), part),
   validate: (stamp: Uint8Array): Uint8Array => Uint8Array.of(Op.validate, 0, 0, 0, ...stamp),
   /** The guests are strings without an expiry. */
-  withGuests(guests: Record<string, string>, ownKeys: readonly string[], request: Uint8Array): Uint8Array {
-    const imports = Object.entries(guests).map(([key, value]) =>
+  withRemoteKeys(
+    remoteKeys: Record<string, string>,
+    ownKeys: readonly string[],
+    request: Uint8Array,
+  ): Uint8Array {
+    const imports = Object.entries(remoteKeys).map(([key, value]) =>
       requestOf((w) =>
         encodeImportKey(w, 0, Buffer.from(key), Buffer.from(`\x01${'\0'.repeat(16)}${value}`)),
       ),
     );
     const keys = ownKeys.map((key) => ({ database: 0, bytes: Buffer.from(key) }));
     return requestOf((w) => {
-      beginWithGuests(
+      beginWithRemoteKeys(
         w,
         !isWriteOp(request[0] as number),
         requestOf(() => undefined, imports),

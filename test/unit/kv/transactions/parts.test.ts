@@ -121,17 +121,17 @@ test('a prepared part has its memory reserved', () => {
 });
 
 test('whichever of resolve and decide comes first settles the outcome', () => {
-  const home = newShard();
-  expect(home.apply(step.decide(5, [call('incr', 'n')]), step.resolve(5))).toEqual([[1n], 1n]);
-  expect(home.apply(step.resolve(8), step.decide(8, [call('incr', 'n')]), step.resolve(8))).toEqual([
+  const primary = newShard();
+  expect(primary.apply(step.decide(5, [call('incr', 'n')]), step.resolve(5))).toEqual([[1n], 1n]);
+  expect(primary.apply(step.resolve(8), step.decide(8, [call('incr', 'n')]), step.resolve(8))).toEqual([
     0n,
     8n,
     0n,
   ]);
   // The floor doesn't touch earlier commits.
-  expect(home.apply(step.resolve(5), step.decide(9, [call('incr', 'n')]))).toEqual([1n, [2n]]);
-  home.apply(step.forget(5), step.forget(9));
-  expect(home.kv.transactions.commits.size).toBe(0);
+  expect(primary.apply(step.resolve(5), step.decide(9, [call('incr', 'n')]))).toEqual([1n, [2n]]);
+  primary.apply(step.forget(5), step.forget(9));
+  expect(primary.kv.transactions.commits.size).toBe(0);
 });
 
 test('a read is valid until one of its keys changes, expires or is locked', () => {
@@ -153,17 +153,17 @@ test('a script with guests may use only its declared keys', () => {
   const shard = newShard();
   const script = evalCommand("redis.call('SET', KEYS[1], 1) return redis.call('GET', 'other')", [
     'own',
-    'guest',
+    'remoteKey',
   ]);
-  expect(String(shard.run(step.decide(1, [step.withGuests({ guest: 'v' }, ['own'], script)])))).toContain(
-    'only use the keys that it declares',
-  );
+  expect(
+    String(shard.run(step.decide(1, [step.withRemoteKeys({ remoteKey: 'v' }, ['own'], script)]))),
+  ).toContain('only use the keys that it declares');
   expect(shard.read(call('dbsize'))).toBe(0n);
 });
 
 test('corrupt steps neither throw nor make replicas diverge', () => {
   const prng = new Prng(1);
-  const moved = step.withGuests({ guest: 'value' }, ['list'], call('rename', 'list', 'guest'));
+  const moved = step.withRemoteKeys({ remoteKey: 'value' }, ['list'], call('rename', 'list', 'remoteKey'));
   const samples = [
     step.prepare(1, [
       call('rpush', 'list', 'a', 'b'),
@@ -176,7 +176,7 @@ test('corrupt steps neither throw nor make replicas diverge', () => {
       evalCommand("return redis.call('GET', KEYS[1])", ['n']),
     ]),
     step.decide(1, []),
-    step.read([step.withGuests({ guest: 'value' }, ['n'], call('lcs', 'n', 'guest'))]),
+    step.read([step.withRemoteKeys({ remoteKey: 'value' }, ['n'], call('lcs', 'n', 'remoteKey'))]),
     step.validate(new Uint8Array(25)),
     ...[step.finish(1), step.finish(1, false), step.forget(1), step.forget(2), step.resolve(1)],
   ];

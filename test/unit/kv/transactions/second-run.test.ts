@@ -6,7 +6,7 @@ import {
   beginReceive,
   encodeSetOwnership,
   encodeSetReadOnly,
-  Tally,
+  KeyCounts,
   WRITER_DATABASE,
 } from '../../../../src/kv/index.js';
 import { evalCommand } from '../../../support/script-engine.js';
@@ -24,12 +24,12 @@ test('a part from the exempt writer is applied although the cluster has become w
   expect(shard.read(cmd.get('a'))).toBe('$1');
 });
 
-test('a part whose script met a key of another shard is not prepared, so a hand-over of that key changes nothing', () => {
+test('a part whose script met a key of another shard is not prepared, so a slot migration of that key changes nothing', () => {
   const own = { firstSlot: 0, lastSlot: 8191, placements: NO_PLACEMENTS };
   const shard = new RuleDriver({}, own);
   const part = [cmd.set('b', '1'), evalCommand("redis.pcall('GET', 'a')", ['b'])];
   expect(shard.run(step.prepare(1, part))).toMatch(/^-ERR .*non local key/);
-  const summary = { lastVersion: 0, timestampMs: 0, clockUs: 0, tally: new Tally(), links: [] };
+  const summary = { lastVersion: 0, timestampMs: 0, clockUs: 0, keyCounts: new KeyCounts(), links: [] };
   shard.apply(
     encoded((w) => encodeSetOwnership(w, { ...own, epoch: 1, next: { ...own, lastSlot: 16_383 } })),
     encoded((w) => beginReceive(w, 1, 0, summary)),

@@ -11,7 +11,7 @@ import {
   encodeMetaRecovered,
   MetaMachine,
 } from '../../../../src/meta/index.js';
-import { successorOf } from '../../../../src/node/replicas/replica-replacement.js';
+import { successorOf } from '../../../../src/replicas/replica-replacement.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import type { StateMachine } from '../../../../src/ports/index.js';
 import { encodeEntry } from '../../kv/kv-driver.js';
@@ -63,7 +63,7 @@ it('this build writes the pinned bytes', () => {
     replicas: [{ replica: AT.replica, node: AT.node, isLearner: false }],
   };
   const known = encodeMetaRecovered(MEMBERSHIP.state, members);
-  // Another node has the map of a hand-over that this replica missed.
+  // Another node has the map of a slot migration that this replica missed.
   const { mapVersion, shards } = MEMBERSHIP.state;
   const epoch = mapVersion + 1;
   const older = {

@@ -11,7 +11,7 @@ import type { StateMachine } from '../../../../src/ports/index.js';
 import {
   decodeMembership,
   decodeNumber,
-  decodeRefusal,
+  decodeRejection,
   decodeText,
   mergeHints,
   VALUE_BOOT,
@@ -19,8 +19,8 @@ import {
   VALUE_HINTS,
   VALUE_INSTANCE,
   VALUE_MEMBER,
-  VALUE_REFUSAL,
-} from '../../../../src/node/cluster/node-identity.js';
+  VALUE_REJECTION,
+} from '../../../../src/membership/node-identity.js';
 import { LeaderHints } from '../../../../src/topology/index.js';
 import {
   BOOT_NUMBER,
@@ -29,7 +29,7 @@ import {
   makeMetaSamples,
   makeSamples,
   MEMBERSHIP,
-  REFUSAL,
+  REJECTION,
   resultsOf,
   snapshotOf,
   type Sample,
@@ -106,7 +106,7 @@ describe('bytes of the meta group, and more node values', () => {
 
   it('are readable: node values', () => {
     expect(decodeMembership(only(VALUE_MEMBER, goldenMeta))).toEqual(MEMBERSHIP);
-    expect(decodeRefusal(only(VALUE_REFUSAL, goldenMeta))).toEqual(REFUSAL);
+    expect(decodeRejection(only(VALUE_REJECTION, goldenMeta))).toEqual(REJECTION);
     expect(decodeNumber(only(VALUE_FENCE, goldenMeta))).toBe(BOOT_NUMBER);
     const hints = new LeaderHints();
     mergeHints(hints, only(VALUE_HINTS, goldenMeta));

@@ -43,15 +43,15 @@ import {
   encodeHints,
   encodeMembership,
   encodeNumber,
-  encodeRefusal,
+  encodeRejection,
   encodeText,
   VALUE_BOOT,
   VALUE_FENCE,
   VALUE_HINTS,
   VALUE_INSTANCE,
   VALUE_MEMBER,
-  VALUE_REFUSAL,
-} from '../../../../src/node/cluster/node-identity.js';
+  VALUE_REJECTION,
+} from '../../../../src/membership/node-identity.js';
 import { LeaderHints } from '../../../../src/topology/index.js';
 import { cmd, encodeEntry } from '../../kv/kv-driver.js';
 
@@ -99,7 +99,7 @@ export const META_STATE: MetaState = {
 
 export const MEMBERSHIP = { clusterId: 'cluster-a', nodeId: 2, state: META_STATE };
 export const BOOT_NUMBER = 2 ** 34 + 1;
-export const REFUSAL = new QuorateError('NODE_REMOVED', 'node 3 was removed');
+export const REJECTION = new QuorateError('NODE_REMOVED', 'node 3 was removed');
 
 function addresses(host: string): MetaState['nodes'][number]['addresses'] {
   return { grpc: `${host}:1`, peer: `${host}:2`, resp: `${host}:3`, respMoved: `${host}:4`, http: '' };
@@ -250,7 +250,7 @@ export function makeMetaSamples(): Record<string, Sample> {
     'meta snapshot': snapshotOf(meta),
     'meta state hash': meta.stateHash(),
     [VALUE_MEMBER]: hex(encodeMembership(MEMBERSHIP)),
-    [VALUE_REFUSAL]: hex(encodeRefusal(REFUSAL)),
+    [VALUE_REJECTION]: hex(encodeRejection(REJECTION)),
     [VALUE_HINTS]: hex(encodeHints(hints)),
     [VALUE_FENCE]: hex(encodeNumber(BOOT_NUMBER)),
   };

@@ -34,39 +34,39 @@ const ALL = [
 
 it('adds up each node’s counts, and answers all callers that asked in the meantime', () => {
   const { buses, surveys } = threeNodes();
-  const answers: (readonly DatabaseFacts[])[] = [];
-  surveys[0]?.ask((found) => answers.push(found));
-  surveys[0]?.ask((found) => answers.push(found));
+  const replies: (readonly DatabaseFacts[])[] = [];
+  surveys[0]?.ask((found) => replies.push(found));
+  surveys[0]?.ask((found) => replies.push(found));
   while (buses.deliver());
-  expect(answers).toEqual([ALL, ALL]);
+  expect(replies).toEqual([ALL, ALL]);
   expect(buses.sent).toHaveLength(4);
 });
 
-it('asks again if nodes counted on different sides of a hand-over', () => {
+it('asks again if nodes counted on different sides of a slot migration', () => {
   const routings = [1, 1, 9];
   const { buses, time, surveys } = threeNodes(routings);
-  const answers: (readonly DatabaseFacts[])[] = [];
-  surveys[0]?.ask((found) => answers.push(found));
+  const replies: (readonly DatabaseFacts[])[] = [];
+  surveys[0]?.ask((found) => replies.push(found));
   while (buses.deliver());
-  expect(answers).toEqual([]);
+  expect(replies).toEqual([]);
   routings.fill(9);
   time.advance(20);
   while (buses.deliver());
-  expect(answers).toEqual([ALL]);
+  expect(replies).toEqual([ALL]);
 });
 
 it('does not wait long for a node that is silent', () => {
   const { buses, time, surveys } = threeNodes();
-  const answers: (readonly DatabaseFacts[])[] = [];
-  surveys[0]?.ask((found) => answers.push(found));
+  const replies: (readonly DatabaseFacts[])[] = [];
+  surveys[0]?.ask((found) => replies.push(found));
   buses.cut(3);
   while (buses.deliver());
-  expect(answers).toEqual([]);
+  expect(replies).toEqual([]);
   time.advance(200);
-  expect(answers).toEqual([[{ database: 0, keys: 3, expires: 2, averageTtlMs: 1500 }]]);
-  surveys[0]?.ask((found) => answers.push(found));
+  expect(replies).toEqual([[{ database: 0, keys: 3, expires: 2, averageTtlMs: 1500 }]]);
+  surveys[0]?.ask((found) => replies.push(found));
   while (buses.deliver());
-  expect(answers).toHaveLength(2);
+  expect(replies).toHaveLength(2);
 });
 
 it('its messages are those of the golden file', () => {

@@ -94,7 +94,7 @@ test('E46 a learner that never answered does not become a voter, so the quorum i
   leader.campaign();
   cluster.settle();
   expect(leader.proposeChange({ expectedVersion: 1, promote: [3] })).toMatchObject({
-    kind: 'refused',
+    kind: 'rejected',
     reason: 'learner_behind',
   });
   expect(leader.proposeChange({ expectedVersion: 1, addLearners: [{ replica: 4, node: 4 }] }).kind).toBe(

@@ -36,7 +36,7 @@ test('E8 a follower requests the read index from its leader', () => {
   const raft = makeLed();
   const request = ask(raft, 7);
   expect(request).toMatchObject({ to: 3, term: 1 });
-  raft.step(makeMessage('read_answer', { from: 3, context: request.context, index: 12, ok: true }));
+  raft.step(makeMessage('read_reply', { from: 3, context: request.context, index: 12, ok: true }));
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 7, index: 12 }]);
 });
 
@@ -46,7 +46,7 @@ test('E8 a learner can request a read index, too', () => {
   raft.step(makeMessage('heartbeat', { from: 3 }));
   settle(raft);
   const { context } = ask(raft, 4);
-  raft.step(makeMessage('read_answer', { from: 3, context, index: 2, ok: true }));
+  raft.step(makeMessage('read_reply', { from: 3, context, index: 2, ok: true }));
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 4, index: 2 }]);
 });
 
@@ -59,33 +59,33 @@ test('E8 the leader answers after a round that began after the request, with its
   const rounds = sent(raft).filter((message) => message.type === 'read_round');
   expect(rounds.map((message) => message.to)).toEqual([2, 3]);
   raft.step(makeMessage('read_round_response', { from: 2, round: 1 }));
-  expect(sent(raft)).toMatchObject([{ type: 'read_answer', to: 3, context: 99, index: 1, ok: true }]);
+  expect(sent(raft)).toMatchObject([{ type: 'read_reply', to: 3, context: 99, index: 1, ok: true }]);
 });
 
 test('E2 followers’ requests count toward the leader’s limit, and are rejected above it', () => {
   const raft = makeLeader(IDS, [], { pendingReadsMax: 3 });
   for (let context = 0; context < 5; context++) raft.step(makeMessage('read_request', { from: 3, context }));
-  const answers = sent(raft).filter((message) => message.type === 'read_answer');
-  expect(answers).toMatchObject([
+  const replies = sent(raft).filter((message) => message.type === 'read_reply');
+  expect(replies).toMatchObject([
     { context: 3, ok: false },
     { context: 4, ok: false },
   ]);
   const asker = makeLed();
   const { context } = ask(asker, 1);
-  asker.step(makeMessage('read_answer', { from: 3, context, index: 0, ok: false }));
+  asker.step(makeMessage('read_reply', { from: 3, context, index: 0, ok: false }));
   expect(outcomes(asker)).toEqual([{ kind: 'aborted', context: 1, leader: 3 }]);
 });
 
 test('E3 a response is used once, and only for the attempt that requested it', () => {
   const raft = makeLed();
   const first = ask(raft, 1);
-  const answer = makeMessage('read_answer', { from: 3, context: first.context, index: 5, ok: true });
-  raft.step(answer);
+  const reply = makeMessage('read_reply', { from: 3, context: first.context, index: 5, ok: true });
+  raft.step(reply);
   expect(outcomes(raft)).toHaveLength(1);
   // Retry the read and replay the old response, whose index predates the retry.
   const second = ask(raft, 1);
   expect(second.context).not.toBe(first.context);
-  raft.step(answer);
+  raft.step(reply);
   expect(outcomes(raft)).toEqual([]);
 });
 
@@ -108,7 +108,7 @@ test('E6 E8 requests are aborted when their leader changes: another term, anothe
     const { context } = ask(raft, 1);
     happen(raft);
     expect(outcomes(raft)).toEqual([{ kind: 'aborted', context: 1, leader }]);
-    raft.step(makeMessage('read_answer', { from: 3, context, index: 9, ok: true }));
+    raft.step(makeMessage('read_reply', { from: 3, context, index: 9, ok: true }));
     expect(outcomes(raft)).toEqual([]);
   }
 });

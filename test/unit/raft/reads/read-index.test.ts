@@ -186,7 +186,7 @@ test('E9 reads at a leader that leaves the group are aborted, also those of foll
     { kind: 'aborted', context: 1, leader: 0 },
     { kind: 'aborted', context: 2, leader: 0 },
   ]);
-  expect(readys.flatMap((ready) => ready.messages).map(({ type }) => type)).not.toContain('read_answer');
+  expect(readys.flatMap((ready) => ready.messages).map(({ type }) => type)).not.toContain('read_reply');
 });
 
 test('E9 E7 a lease is invalidated when the configuration changes', () => {

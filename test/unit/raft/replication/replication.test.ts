@@ -180,9 +180,9 @@ test('E34 a rejected proposal changes nothing', () => {
   for (const raft of [follower, leader]) {
     settle(raft);
     const before = raft.status();
-    const refused = raft === follower ? 'not_leader' : 'overloaded';
-    expect(raft.propose(encodeUtf8('y'))).toMatchObject({ kind: 'dropped', reason: refused });
-    expect(raft.readIndex(2)).toMatchObject({ kind: 'dropped', reason: refused });
+    const rejected = raft === follower ? 'not_leader' : 'overloaded';
+    expect(raft.propose(encodeUtf8('y'))).toMatchObject({ kind: 'dropped', reason: rejected });
+    expect(raft.readIndex(2)).toMatchObject({ kind: 'dropped', reason: rejected });
     expect(raft.transferLeader(raft.id)).toBe(false);
     expect(raft.transferLeader(77)).toBe(false);
     expect(raft.status()).toEqual(before);

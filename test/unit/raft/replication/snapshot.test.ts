@@ -61,16 +61,16 @@ test('an acknowledgement may come before the stream’s end is known', () => {
 test('while the receiver installs a snapshot, a rejected probe triggers another snapshot only after a timeout', () => {
   const raft = makeStreaming();
   raft.onSnapshotSent(2, 6, true);
-  const refuse = (): number[] => {
+  const reject = (): number[] => {
     raft.step(makeMessage('heartbeat_response', { term: 2 }));
     expect(sent(raft)).toMatchObject([{ type: 'append', to: 2, prevIndex: 6 }]);
     raft.step(makeMessage('append_response', { term: 2, index: 6, reject: true, hintIndex: 0, hintTerm: 0 }));
     return settle(raft).flatMap((ready) => ready.snapshotsWanted);
   };
-  expect(refuse()).toEqual([]);
+  expect(reject()).toEqual([]);
   for (let i = 0; i < 10; i++) raft.tick(true);
   settle(raft);
-  expect(refuse()).toEqual([2]);
+  expect(reject()).toEqual([2]);
 });
 
 test('a failed snapshot stream is requested again after a heartbeat', () => {

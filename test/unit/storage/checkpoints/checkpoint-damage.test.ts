@@ -1,7 +1,7 @@
 /**
  * Checkpoint files with every kind of corruption, at every section boundary. Each must be rejected with an error code,
  * release the partly built state without finishing it, and appear in the log and metrics. Fallback is tested in
- * unit/node/replicas/checkpoint-fallback.
+ * unit/replicas/checkpoint-fallback.
  */
 import { describe, expect, it } from 'vitest';
 import { lz4Compressor } from '../../../../src/adapters/disk/lz4.js';
@@ -74,14 +74,14 @@ describe('a corrupt or wrong checkpoint file', () => {
     const { world, store } = openNode();
     const file = makeFile(world, store);
     expect(load(world, store)).toEqual({ pushed: 4, finished: 1, dropped: 0, code: 'loaded' });
-    let refused = 0;
+    let rejected = 0;
     for (const { what, bytes, code } of wrongFiles(file)) {
       put(world, bytes);
       const outcome = load(world, store);
       expect(outcome.code, what).toMatch(code);
       expect([outcome.finished, outcome.dropped], what).toEqual([0, 1]);
-      refused++;
-      expect(world.counter('snapshots_failed_total'), what).toBe(refused);
+      rejected++;
+      expect(world.counter('snapshots_failed_total'), what).toBe(rejected);
       const line = world.lines.at(-1);
       expect([line?.event, line?.fields['code'], line?.fields['index']], what).toEqual([
         'checkpoint failed',
@@ -89,7 +89,7 @@ describe('a corrupt or wrong checkpoint file', () => {
         100,
       ]);
     }
-    expect(refused).toBeGreaterThan(100);
+    expect(rejected).toBeGreaterThan(100);
     put(world, file);
     expect(load(world, store).code).toBe('loaded');
   });

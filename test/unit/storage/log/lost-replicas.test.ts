@@ -13,21 +13,21 @@ const golden = JSON.parse(
 test('a log that never lost a batch knows all replicas that it ever had', () => {
   const lost = LostReplicas.from(undefined);
   expect(lost.has(7, 1)).toBe(false);
-  expect(lost.refuse(7, 1)).toBe(false);
+  expect(lost.reject(7, 1)).toBe(false);
   expect(lost.has(7, 1)).toBe(false);
 });
 
 test('after a loss, any replica may have existed here until one in its group was rejected; higher ids are then new', () => {
   const lost = LostReplicas.afterNewLoss();
   expect([lost.has(7, 5), lost.has(0, 1)]).toEqual([true, true]);
-  expect([lost.refuse(7, 5), lost.refuse(7, 5), lost.refuse(7, 4)]).toEqual([true, false, false]);
+  expect([lost.reject(7, 5), lost.reject(7, 5), lost.reject(7, 4)]).toEqual([true, false, false]);
   expect([lost.has(7, 5), lost.has(7, 6), lost.has(0, 1)]).toEqual([true, false, true]);
 });
 
 test('is encoded as in the golden file, and gives the same answers when decoded', () => {
   const lost = LostReplicas.afterNewLoss();
-  lost.refuse(0, 3);
-  lost.refuse(7, 5);
+  lost.reject(0, 3);
+  lost.reject(7, 5);
   expect(Buffer.from(lost.encode()).toString('hex')).toBe(golden[VALUE_LOST]);
   const again = LostReplicas.from(Uint8Array.from(Buffer.from(golden[VALUE_LOST] ?? '', 'hex')));
   expect([again.has(0, 3), again.has(0, 4), again.has(7, 5), again.has(7, 6), again.has(1, 99)]).toEqual([

@@ -214,7 +214,7 @@ describe('recovery outcomes', () => {
     damageBatch(world, 13);
     const again = world.reopen('kill');
     expect([again.mayHaveLost(9, 3), again.mayHaveLost(9, 4)]).toEqual([true, true]);
-    again.refuseLostReplica(9, 3);
+    again.rejectLostReplica(9, 3);
     world.flush(again);
     const third = world.reopen();
     expect([third.mayHaveLost(9, 3), third.mayHaveLost(9, 4), third.mayHaveLost(8, 1)]).toEqual([

@@ -16,7 +16,7 @@ import {
   argumentsFrom,
   CATEGORIES,
   COMMANDS,
-  findRow,
+  findCommandIndex,
   isWord,
   NOT_AN_INTEGER,
   Outcome,
@@ -175,7 +175,7 @@ function runDryRun(c: CommandContext): void {
   const principal = c.server.access.principal(textOf(args, 2));
   if (principal === undefined) return c.replyErrorBytes(`ERR User '${textOf(args, 2)}' not found`);
   const tried = argumentsFrom(args, 3);
-  const command = COMMANDS[findRow(tried)]?.resolve(tried);
+  const command = COMMANDS[findCommandIndex(tried)]?.resolve(tried);
   if (command === undefined) return c.replyErrorBytes(`ERR Command '${textOf(args, 3)}' not found`);
   if (!command.fitsArity(tried.count)) return c.replyError(wrongArityText(command.name));
   const verdict = command.check(principal.permissions, tried);

@@ -4,7 +4,7 @@ import type { Command } from '../../../../kv/index.js';
 import {
   argumentsFrom,
   COMMANDS,
-  findRow,
+  findCommandIndex,
   firstKeyAt,
   isWord,
   lastKeyAt,
@@ -108,15 +108,15 @@ function filterOf(args: Arguments): ((command: Command) => boolean) | null {
 /** COMMAND and COMMAND INFO describe the commands listed from argument 2 onward, or all commands. */
 function runInfo(c: CommandContext): void {
   const { version } = c.client;
-  const rows = c.server.commands;
+  const commands = c.server.commands;
   const w = c.beginReply();
   if (c.args.count <= 2) {
-    writeArray(w, rows.length);
-    for (const { command, subcommands } of rows) writeInfo(w, version, command, subcommands);
+    writeArray(w, commands.length);
+    for (const { command, subcommands } of commands) writeInfo(w, version, command, subcommands);
   } else {
     writeArray(w, c.args.count - 2);
     for (let at = 2; at < c.args.count; at++)
-      writeNamedInfo(w, version, textOf(c.args, at).toLowerCase(), rows);
+      writeNamedInfo(w, version, textOf(c.args, at).toLowerCase(), commands);
   }
   c.endReply(Outcome.ok);
 }
@@ -125,13 +125,13 @@ function writeNamedInfo(
   w: ByteWriter,
   version: RespVersion,
   name: string,
-  rows: readonly CommandSpec[],
+  commands: readonly CommandSpec[],
 ): void {
   const [container] = name.split('|');
-  const row = rows.find((candidate) => candidate.name === container);
-  const subcommand = row?.subcommands.find((each) => each.name === name);
+  const spec = commands.find((candidate) => candidate.name === container);
+  const subcommand = spec?.subcommands.find((each) => each.name === name);
   if (subcommand !== undefined) writeInfo(w, version, subcommand, []);
-  else if (row?.name === name) writeInfo(w, version, row.command, row.subcommands);
+  else if (spec?.name === name) writeInfo(w, version, spec.command, spec.subcommands);
   else writeNull(w, version);
 }
 
@@ -221,11 +221,14 @@ function writeSearch(
 
 function runDocs(c: CommandContext): void {
   const { args, server } = c;
-  const named = Array.from({ length: args.count - 2 }, (_, i) => server.commands[findRow(args, i + 2)]);
-  const rows = args.count > 2 ? named.filter((row) => row !== undefined) : server.commands;
+  const named = Array.from(
+    { length: args.count - 2 },
+    (_, i) => server.commands[findCommandIndex(args, i + 2)],
+  );
+  const commands = args.count > 2 ? named.filter((spec) => spec !== undefined) : server.commands;
   const w = c.beginReply();
-  writeMap(w, c.client.version, rows.length);
-  for (const { name, docs } of rows) {
+  writeMap(w, c.client.version, commands.length);
+  for (const { name, docs } of commands) {
     const { summary = '', since = '', group = '', complexity = 'O(1)' } = docs;
     writeBulkText(w, name);
     writeMap(w, c.client.version, 4);
@@ -239,7 +242,7 @@ function runDocs(c: CommandContext): void {
 
 function runGetKeys(c: CommandContext, withFlags: boolean): void {
   const args = argumentsFrom(c.args, ASKED_AT);
-  const command = COMMANDS[findRow(args)]?.resolve(args);
+  const command = COMMANDS[findCommandIndex(args)]?.resolve(args);
   if (command === undefined) return c.replyError('ERR Invalid command specified');
   if (command.keySpecs.length === 0) return c.replyError('ERR The command has no key arguments');
   if (!command.fitsArity(args.count))

@@ -67,8 +67,8 @@ function runGraph(c: CommandContext): void {
   const highest = Math.max(...samples.map(({ ms }) => ms));
   const lowest = Math.min(...samples.map(({ ms }) => ms));
   const lines = [`${event} - high ${highest} ms, low ${lowest} ms (all time high ${series.msMax} ms)`];
-  for (let row = GRAPH_HEIGHT; row > 0; row--) {
-    const bars = samples.map(({ ms }) => (ms * GRAPH_HEIGHT > highest * (row - 1) ? '#' : ' '));
+  for (let commandIndex = GRAPH_HEIGHT; commandIndex > 0; commandIndex--) {
+    const bars = samples.map(({ ms }) => (ms * GRAPH_HEIGHT > highest * (commandIndex - 1) ? '#' : ' '));
     lines.push(bars.join(''));
   }
   writeVerbatim(c.beginReply(), c.client.version, `${lines.join('\n')}\n`);
@@ -110,14 +110,14 @@ function runHistogram(c: CommandContext): void {
   const { version } = c.client;
   writeMap(w, version, shown.length);
   for (const figures of shown) {
-    const rows = histogramOf(figures);
+    const buckets = histogramOf(figures);
     writeBulkText(w, figures.name);
     writeMap(w, version, 2);
     writeBulkText(w, 'calls');
     writeInt(w, figures.calls);
     writeBulkText(w, 'histogram_usec');
-    writeMap(w, version, rows.length);
-    for (const [bound, calls] of rows) {
+    writeMap(w, version, buckets.length);
+    for (const [bound, calls] of buckets) {
       writeInt(w, bound);
       writeInt(w, calls);
     }
@@ -127,13 +127,13 @@ function runHistogram(c: CommandContext): void {
 
 /** Returns cumulative counts, omitting empty buckets. */
 function histogramOf({ counts }: CommandStats): (readonly [bound: number, count: number])[] {
-  const rows: [number, number][] = [];
+  const buckets: [number, number][] = [];
   let sum = 0;
   for (const [at, calls] of counts.entries()) {
     sum += calls;
-    if (calls > 0) rows.push([BOUNDS_MICROS[at] ?? BEYOND_MICROS, sum]);
+    if (calls > 0) buckets.push([BOUNDS_MICROS[at] ?? BEYOND_MICROS, sum]);
   }
-  return rows;
+  return buckets;
 }
 
 const SUBCOMMANDS: readonly Subcommand[] = [

@@ -3,7 +3,12 @@
  * the command table is consistent and uses Redis' names.
  */
 import { describe, expect, it } from 'vitest';
-import { COMMANDS, DATA_COMMAND_LIST, findRow, isRedisCommand } from '../../../../../src/kv/index.js';
+import {
+  COMMANDS,
+  DATA_COMMAND_LIST,
+  findCommandIndex,
+  isRedisCommand,
+} from '../../../../../src/kv/index.js';
 import { COMMAND_TABLE } from '../../../../../src/api/resp/commands/command-table.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
@@ -13,7 +18,12 @@ const MIB = 1024 * 1024;
 describe('the table', () => {
   it('finds every command by its name in any case, and no other', () => {
     const find = (name: string): number =>
-      findRow({ bytes: new TextEncoder().encode(name), count: 1, start: () => 0, end: () => name.length });
+      findCommandIndex({
+        bytes: new TextEncoder().encode(name),
+        count: 1,
+        start: () => 0,
+        end: () => name.length,
+      });
     COMMANDS.forEach(({ name }, row) => {
       expect([find(name), find(name.toUpperCase())]).toEqual([row, row]);
       expect(find(`${name}?`)).toBe(-1);

@@ -249,9 +249,9 @@ describe('SCAN', () => {
     const key = 'k'.repeat(1024);
     put(harness, client, [key]);
     expect(scan(harness, client, '0', 'MATCH', key).keys).toEqual([key]);
-    const refusal = '-ERR pattern is longer than 1024 bytes\r\n';
-    expect(harness.ask(client, multibulk('SCAN', '0', 'MATCH', `${key}*`))).toBe(refusal);
-    expect(harness.ask(client, multibulk('KEYS', `${key}*`))).toBe(refusal);
+    const rejection = '-ERR pattern is longer than 1024 bytes\r\n';
+    expect(harness.ask(client, multibulk('SCAN', '0', 'MATCH', `${key}*`))).toBe(rejection);
+    expect(harness.ask(client, multibulk('KEYS', `${key}*`))).toBe(rejection);
   });
 
   it('it fails while the shard map is not known', () => {
@@ -293,7 +293,7 @@ describe('SCAN through a listener that redirects', () => {
     expect([...first.keys, ...rest].sort()).toEqual([...whole].sort());
   });
 
-  it('E224 covers all shards after a hand-over, which may have taken keys to a node that was scanned already', () => {
+  it('E224 covers all shards after a slot migration, which may have taken keys to a node that was scanned already', () => {
     const harness = new RespHarness({}, new KvGateway(6));
     const [plain, cluster] = [harness.connect(), harness.connect(true, 'moved')];
     const keys = names('k', 600);

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { BusTopic } from '../../../../../src/gateway/index.js';
+import { BusTopic } from '../../../../../src/bus/cluster-bus.js';
 import { multibulk } from '../resp-harness.js';
 import { HarnessCluster, newsOf } from './harness-cluster.js';
 

@@ -304,9 +304,9 @@ describe('with keys in several shards, on a fast listener', () => {
   it('E182 is rejected before anything is applied when keys are watched', () => {
     const harness = new RespHarness();
     const client = harness.connect(true, 'forward', true);
-    const refusal = /\|-CROSSSLOT [^|]*nothing was applied[^|]*hash tag[^|]*quorate place [^|]*\|$/;
-    expect(ask(harness, client, 'WATCH a', 'MULTI', 'SET a 1', 'SET b 1', 'EXEC')).toMatch(refusal);
-    expect(ask(harness, client, 'WATCH a b', 'MULTI', 'SET a 1', 'EXEC')).toMatch(refusal);
+    const rejection = /\|-CROSSSLOT [^|]*nothing was applied[^|]*hash tag[^|]*quorate place [^|]*\|$/;
+    expect(ask(harness, client, 'WATCH a', 'MULTI', 'SET a 1', 'SET b 1', 'EXEC')).toMatch(rejection);
+    expect(ask(harness, client, 'WATCH a b', 'MULTI', 'SET a 1', 'EXEC')).toMatch(rejection);
     expect(ask(harness, client, 'MGET a b')).toBe('*2|$-1|$-1|');
     expect(ask(harness, client, 'WATCH {x}a', 'MULTI', 'SET {x}a 1', 'SET {x}b 1', 'EXEC')).toMatch(
       /\*2\|\+OK\|\+OK\|$/,

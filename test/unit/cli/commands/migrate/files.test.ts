@@ -9,10 +9,10 @@ import { entriesOf } from '../../../../../src/operations/copies/file-entries.js'
 import { ExportWriter } from '../../../../../src/operations/copies/json-lines.js';
 import { StateFile } from '../../../../../src/operations/follow.js';
 import { checkEntries } from '../../../../../src/operations/import.js';
-import type { SourceEntry } from '../../../../../src/operations/copies/tally.js';
+import type { SourceEntry } from '../../../../../src/operations/copies/copy-counts.js';
 import { slotOfKey } from '../../../../../src/base/index.js';
 import { RdbReader } from '../../../../../src/base/rdb/index.js';
-import { FakeCluster } from '../../../../support/clients/cluster-answers.js';
+import { FakeCluster } from '../../../../support/clients/cluster-replies.js';
 import { describeKeys, stateOf } from '../../../../support/clients/cluster-keys.js';
 import { runCommand } from '../../../../support/clients/command-line.js';
 

@@ -35,7 +35,7 @@ async function openFeed(calls: Record<string, number> = {}, isExclusive = true) 
     mirror: {
       onGroupsChanged,
       isScanning: false,
-      target: { isExclusive, tally: { setWarning } },
+      target: { isExclusive, counts: { setWarning } },
       untilNotFull: () => Promise.resolve(),
     },
     note: () => undefined,

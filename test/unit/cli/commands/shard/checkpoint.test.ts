@@ -19,7 +19,7 @@ function row(replica: number, outcome: CheckpointOutcomeName): CheckpointRow {
     index: isThere ? 77 : 0,
     bytes: isThere ? 4096 : 0,
     tookMs: 12,
-    detail: outcome === 'refused' ? 'the replica is suspect: a gap' : '',
+    detail: outcome === 'rejected' ? 'the replica is suspect: a gap' : '',
   };
 }
 
@@ -61,11 +61,11 @@ describe('shard checkpoint', () => {
     expect(out).toMatch(/3 +13 +learner +empty +- +- +-/);
   });
 
-  it.each(['refused', 'unreachable'] as const)('exits with 1 when a replica is %s', async (outcome) => {
+  it.each(['rejected', 'unreachable'] as const)('exits with 1 when a replica is %s', async (outcome) => {
     const { code, out } = await run(['1'], ['written', outcome]);
     expect(code).toBe(1);
     expect(out).toContain('shard 1: 1 of 2 replicas\n');
-    expect(out.includes('the replica is suspect: a gap')).toBe(outcome === 'refused');
+    expect(out.includes('the replica is suspect: a gap')).toBe(outcome === 'rejected');
   });
 
   it('with all requests every shard that the node knows, and prints JSON', async () => {

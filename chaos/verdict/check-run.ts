@@ -1,0 +1,171 @@
+/** Runs a separate checker for each property that a chaos run must verify. */
+import type { PlanInfo } from '../../src/ports/index.js';
+import type { Evidence } from '../evidence.js';
+import { expiryBounds } from '../expiry-bounds.js';
+import { groupsServing, isEnded, plansOf } from '../report/run-events.js';
+import { slotOf } from '../slot-ranges.js';
+import type { WatchFindings } from '../clients/key-watcher.js';
+import { isSlotMigrationFault } from '../cluster/slot-migrations.js';
+import { memoryMaxBytes } from '../cluster/servers.js';
+import { firstFew, type Check } from './check.js';
+import { clientWorkloads } from '../clients/workloads.js';
+import { checkAppends } from './check-appends.js';
+import { checkBackups } from './check-backups.js';
+import { checkBank } from './check-bank.js';
+import { checkDisks } from './check-disks.js';
+import { checkEnough, watchedCounts } from './check-enough.js';
+import { checkFeeds } from './check-feeds.js';
+import { checkSlotMigrations } from './check-slot-migrations.js';
+import { checkKeys } from './check-keys.js';
+import { checkLocks } from './check-locks.js';
+import { checkNear } from './check-near.js';
+import { NETWORK_FAULTS } from '../faults.js';
+import { checkQueues } from './check-queues.js';
+import { checkHandles, checkMemory } from './check-resources.js';
+import { checkSets } from './check-sets.js';
+import { checkTier } from './check-tier.js';
+import { checkWatch } from './check-watch.js';
+
+/**
+ * Runs the checks. A check is omitted if its evidence couldn't be collected. `checkCourse` then fails and explains why.
+ */
+export function checkRun(run: Evidence): Check[] {
+  const { history, durationMs, lastReads, feeds, zombies, differences, cluster, disks, watch, options } = run;
+  const checks = [
+    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, watchedCounts(run)),
+    checkKeys(withEvictions(run), expiryBounds(run.faults)),
+    checkNear(run.near),
+  ];
+  if (run.keyWatch !== null) checks.push(checkWatchOf(run.keyWatch, run));
+  if (lastReads !== null && options.workloads.includes('set'))
+    checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
+  if (run.locks !== null) checks.push(checkLocks(run.locks));
+  if (run.bank !== null) checks.push(checkBank(run.bank));
+  if (run.appends !== null) checks.push(checkAppends(run.appends));
+  const canNodesDie = options.faults.some((fault) => !NETWORK_FAULTS.includes(fault));
+  if (run.queues !== null) checks.push(checkQueues(run.queues, canNodesDie));
+  if (options.evicts) checks.push(checkEvictions(run));
+  if (run.metrics) checks.push(checkTier(run.metrics));
+  if (feeds !== null) checks.push(checkFeeds(feeds));
+  if (run.backups !== null) {
+    const { operations } = withEvictions(run);
+    const hasBank = options.workloads.includes('bank');
+    checks.push(checkBackups({ operations, hasBank, appends: run.appends }, run.backups));
+  }
+  if (zombies !== null) checks.push(checkZombies(zombies));
+  if (differences !== null) checks.push(checkReplicas(differences));
+  if (cluster !== null) checks.push(checkPlans(cluster.plans));
+  if (options.faults.some(isSlotMigrationFault))
+    checks.push(checkSlotMigrations(plansOf(watch.samples), run.faults));
+  if (cluster !== null && disks !== null) checks.push(checkDisks(cluster.shards, disks));
+  checks.push(
+    checkMemory(watch.usage, memoryMaxBytes(options)),
+    checkHandles(watch.usage, run.sockets),
+    checkCourse(run),
+  );
+  return checks;
+}
+
+export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
+  "disks, memory, handles: they need the nodes' data directories and processes",
+  "near: tags of near caches are kept outside the run's key prefix",
+  "bank, serializable: their keys are outside the run's key prefix",
+  'locks: other clients may have transactions in progress',
+  'queues, backups, tier, evictions, feeds: they need a cluster that is set up for them',
+];
+
+/** Keys in an existing cluster may expire a second early, because its machines' clocks may differ or be changed. */
+const OUTSIDE_EXPIRY = { ...expiryBounds([]), earlyMs: (): number => 1_000 };
+
+/** The checks that are possible against an existing cluster. */
+export function checkFromOutside(run: Evidence): Check[] {
+  const { history, durationMs, lastReads, zombies, differences, cluster, options } = run;
+  const counts = { ...watchedCounts(run), nearHits: null };
+  const checks = [
+    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, counts),
+    checkKeys(history, OUTSIDE_EXPIRY),
+  ];
+  if (run.keyWatch !== null) checks.push(checkWatchOf(run.keyWatch, run));
+  if (lastReads !== null && options.workloads.includes('set'))
+    checks.push(checkSets(lastReads.added, lastReads.found));
+  if (zombies !== null) checks.push(checkZombies(zombies));
+  if (differences !== null) checks.push(checkReplicas(differences));
+  if (cluster !== null) checks.push(checkPlans(cluster.plans));
+  const holds = `all ${run.faults.length} faults ended, and the run's keys are deleted`;
+  return [...checks, { ...checkCourse(run), holds }];
+}
+
+function checkWatchOf(findings: WatchFindings, { watch }: Pick<Evidence, 'watch'>): Check {
+  return checkWatch(findings, (key, span) =>
+    groupsServing(slotOf(key), watch.samples, span).filter((id) => id > 0),
+  );
+}
+
+/** An eviction is checked like an acknowledged deletion. */
+function withEvictions({
+  history,
+  evictions,
+}: Pick<Evidence, 'history' | 'evictions'>): Pick<Evidence['history'], 'operations' | 'acknowledged'> {
+  return {
+    operations: [...history.operations, ...evictions],
+    acknowledged: history.acknowledged + evictions.length,
+  };
+}
+
+/** Incorrect evictions show up in the key histories. This checks that the run had any evictions at all. */
+export function checkEvictions({ evictions }: Pick<Evidence, 'evictions'>): Check {
+  return {
+    name: 'evictions',
+    holds: `the nodes evicted ${evictions.length} items that clients had written`,
+    problems: evictions.length === 0 ? ['nothing was evicted'] : [],
+  };
+}
+
+function evictedKeys({ evictions }: Pick<Evidence, 'evictions'>): ReadonlySet<string> {
+  return new Set(evictions.map(({ asked }) => asked.key));
+}
+
+function checkZombies(zombies: readonly string[]): Check {
+  return {
+    name: 'zombies',
+    holds:
+      'soon after the faults ended, each shard has one leader, no node runs a removed replica, and the meta group agrees',
+    problems: firstFew(zombies),
+  };
+}
+
+function checkReplicas(differences: readonly string[]): Check {
+  return {
+    name: 'replicas',
+    holds: 'all replicas of each shard hold the same data',
+    problems: firstFew(differences),
+  };
+}
+
+export function checkPlans(plans: readonly PlanInfo[]): Check {
+  const open = plans.filter((plan) => !isEnded(plan));
+  return {
+    name: 'plans',
+    holds: 'every coordinator plan has finished',
+    problems: firstFew(open.map(({ id, kind, state, note }) => `plan ${id} (${kind}) is ${state}: ${note}`)),
+  };
+}
+
+/**
+ * Checks that the run had no errors and that every fault ended. A fault has no end time if it failed partway, for
+ * example because a node didn't come back.
+ */
+export function checkCourse({ faults, errors }: Pick<Evidence, 'faults' | 'errors'>): Check {
+  const endless = faults.filter(({ untilMs }) => untilMs === 0);
+  return {
+    name: 'course',
+    holds: `all ${faults.length} faults ended, and every node came back`,
+    problems: firstFew([
+      ...endless.map(
+        ({ kind, node, fromMs }) =>
+          `${kind} of node ${node}, which started at ${Math.round(fromMs / 1000)} s, never ended`,
+      ),
+      ...errors,
+    ]),
+  };
+}

@@ -1,0 +1,51 @@
+/**
+ * Runs backup and restore commands on a local replica. They bypass the gateway, which rejects clients during a restore.
+ */
+import { encodeRouteStatus, Tag } from '../../kv/index.js';
+import { ByteReader, ByteWriter, Consistency, reasonFromNumber, type ErrorReason } from '../../base/index.js';
+import { readFlags, type CommandSink, type Replica } from '../../group/index.js';
+import type { ControlFailure, Timers } from '../../ports/index.js';
+
+const REJECTIONS: Partial<Record<ErrorReason, string>> = {
+  OUT_OF_MEMORY: 'is out of memory',
+  TOO_LARGE: "doesn't have enough memory for these keys",
+};
+
+/** `result` is valid only during the call. */
+type Done = (failure: ControlFailure | null, result: ByteReader | null) => void;
+
+/**
+ * Calls `done` once the replica has applied every previously acknowledged write. Never calls it in the middle of
+ * applying an entry.
+ */
+export function catchUp(
+  replica: Replica,
+  timers: Timers,
+  done: (failure: ControlFailure | null) => void,
+): void {
+  const w = new ByteWriter(8);
+  // This read has no key, so it never waits for a lock.
+  encodeRouteStatus(w);
+  const sink: CommandSink = {
+    ...sinkFor(replica, (failure) => timers.soon(() => done(failure))),
+    onResult: () => timers.soon(() => done(null)),
+  };
+  const consistency = replica.accepts ? Consistency.quorum : Consistency.follower;
+  replica.submitRead(w.buffer, 0, w.length, sink, 0, readFlags(consistency));
+}
+
+export function write(replica: Replica, command: ByteWriter, done: Done): void {
+  replica.submitWrite(command.buffer, 0, command.length, sinkFor(replica, done), 0);
+}
+
+function sinkFor({ group }: Replica, done: Done): CommandSink {
+  return {
+    onResult: (_token, bytes, start, end) => {
+      if (bytes[start] !== Tag.failed) return done(null, new ByteReader(bytes, start, end));
+      const r = new ByteReader(bytes, start + 1, end);
+      done({ code: reasonFromNumber(r.u8()), message: `shard ${group}: ${r.string16()}` }, null);
+    },
+    onRejected: (_token, code) =>
+      done({ code, message: `shard ${group} ${REJECTIONS[code] ?? 'rejected the command'}` }, null),
+  };
+}

@@ -1,0 +1,414 @@
+/**
+ * The cluster bus carries small, best-effort messages between nodes. Messages to one node arrive in order and at most
+ * once, and lost messages aren't resent (docs/decisions/0043-messages-between-clients.md).
+ *
+ * All messages from one event loop turn go out in one frame per node. Frames are numbered, so a receiver can detect
+ * that it missed some because the link broke, a queue was full or the sender restarted. It then calls `onGap`.
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  type Counter,
+  type MetricsRegistry,
+  type NodeId,
+} from '../base/index.js';
+import { BusFrameWriter } from '../codec/index.js';
+import type { CancelTimer, PeerNetwork, Timers } from '../ports/index.js';
+
+/** Message topics. The numbers are sent on the wire, and must never be reused. */
+export const BusTopic = {
+  // `Interests`
+  interests: 1,
+  interestsKnown: 2,
+  // api/resp/script-store.ts
+  script: 16,
+  scriptWanted: 17,
+  scriptUnknown: 18,
+  scriptsFlushed: 19,
+  // api/resp/pubsub/cluster-messages.ts
+  publish: 3,
+  receivers: 4,
+  subscriptionsQuery: 5,
+  subscriptions: 6,
+  // key-changes.ts
+  keyChangesFrom: 7,
+  keyChanges: 8,
+  // node/listeners/info.ts
+  databasesQuery: 9,
+  databases: 10,
+  // api/resp/cluster-clients.ts
+  clientsRequest: 20,
+  clientsReply: 21,
+  // api/resp/pubsub/redirects.ts
+  redirectWanted: 22,
+  redirectState: 23,
+  invalidation: 24,
+  // api/resp/monitor-feed.ts
+  monitorLine: 25,
+  // gateway/blocking/waiter-messages.ts
+  waiterPark: 26,
+  waiterLeave: 27,
+  waiterUpdate: 28,
+} as const;
+export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
+
+/** A frame that reaches this size is sent without waiting for the end of the turn. */
+const FRAME_BYTES_ENOUGH = 64 * 1024;
+/**
+ * A node's first frame number is `bootNumber` times this value, so that the frame numbers before and after a restart
+ * are far apart. The value is odd, so its multiples cover the whole 32-bit range.
+ */
+const NUMBERS_PER_START = 0x9e3779b1;
+
+/** A component that receives the messages of some topics. */
+export interface BusListener {
+  /** `bytes[start, end)` is valid during the call. */
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void;
+  /** Messages from the given node were, or may have been, lost. */
+  onGap?(from: NodeId): void;
+  /** Messages to the given node were dropped, because its link is full or down. */
+  onDropped?(to: NodeId): void;
+  /** Messages can now be sent to the given node. Earlier messages may have been lost. */
+  onLinkUp?(node: NodeId): void;
+  /** The given node is unreachable for now. `onGap` has already been called. */
+  onLinkDown?(node: NodeId): void;
+}
+
+/** The part of the bus that other components use. */
+export type MessageBus = Pick<ClusterBus, 'listen' | 'linked' | 'isUp' | 'send'>;
+
+export interface ClusterBusDeps {
+  readonly peers: Pick<PeerNetwork, 'send'>;
+  readonly timers: Timers;
+  /** All other nodes of the cluster. */
+  readonly nodes: () => readonly NodeId[];
+  /** Increases each time this node starts. */
+  readonly bootNumber: number;
+  readonly metrics: MetricsRegistry;
+}
+
+/** The outgoing messages for one node. */
+interface Outbox {
+  readonly writer: BusFrameWriter;
+  /** Number of the next frame. */
+  number: number;
+  isOpen: boolean;
+  /** A frame may have been lost. The receiver can't detect the gap until another frame is sent. */
+  hasUnreportedLoss: boolean;
+}
+
+export class ClusterBus {
+  private readonly listeners = new Set<BusListener>();
+  /** A newer build may send topics that this build doesn't recognize. Those have no listener. */
+  private readonly byTopic = new Map<number, BusListener>();
+  private readonly outboxes = new Map<NodeId, Outbox>();
+  private readonly up = new Set<NodeId>();
+  /** The expected number of each sender's next frame. */
+  private readonly expected = new Map<NodeId, number>();
+  private isFlushScheduled = false;
+  private isStopped = false;
+  private readonly sent: Counter;
+  private readonly dropped: Counter;
+  private readonly gaps: Counter;
+
+  constructor(private readonly deps: ClusterBusDeps) {
+    const { metrics } = deps;
+    this.sent = metrics.counter(
+      'bus_messages_sent_total',
+      'Messages sent to other nodes over the cluster bus',
+    );
+    this.dropped = metrics.counter(
+      'bus_messages_dropped_total',
+      'Cluster bus messages dropped because the link to a node was full or down',
+    );
+    this.gaps = metrics.counter(
+      'bus_gaps_total',
+      'Times that cluster bus messages from another node were lost or may have been lost',
+    );
+  }
+
+  /** Subscribes `listener` to these topics. Each topic has one listener. */
+  listen(topics: readonly BusTopic[], listener: BusListener): void {
+    this.listeners.add(listener);
+    for (const topic of topics) this.byTopic.set(topic, listener);
+  }
+
+  /** Whether messages can be sent to the given node. */
+  isUp(node: NodeId): boolean {
+    return this.up.has(node);
+  }
+
+  /** The nodes to which messages can be sent. */
+  linked(): NodeId[] {
+    return this.deps.nodes().filter((node) => this.isUp(node));
+  }
+
+  /** Sends a copy of `bytes[start, end)`. The message is lost if the node is unreachable or reads too slowly. */
+  send(to: NodeId, topic: BusTopic, bytes: Uint8Array, start = 0, end = bytes.length): void {
+    if (this.isStopped) return;
+    const outbox = this.outboxOf(to);
+    if (!outbox.isOpen) {
+      outbox.isOpen = true;
+      outbox.writer.begin(outbox.number);
+      this.scheduleFlush();
+    }
+    outbox.writer.add(topic, bytes, start, end);
+    if (outbox.writer.bytes >= FRAME_BYTES_ENOUGH) this.flushOutbox(to, outbox);
+  }
+
+  /** Sends a message to all other nodes. */
+  sendToAll(topic: BusTopic, bytes: Uint8Array, start = 0, end = bytes.length): void {
+    for (const node of this.deps.nodes()) this.send(node, topic, bytes, start, end);
+  }
+
+  // Incoming frames.
+
+  onFrame(from: NodeId, number: number): void {
+    const expected = this.expected.get(from);
+    this.expected.set(from, (number + 1) >>> 0);
+    if (expected !== number) this.reportGap(from);
+  }
+
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    this.byTopic.get(topic)?.onMessage(from, topic, bytes, start, end);
+  }
+
+  // Link events.
+
+  onLinkUp(node: NodeId): void {
+    this.up.add(node);
+    // Send a frame right away, so that the node can detect whether it missed any.
+    this.outboxOf(node).hasUnreportedLoss = true;
+    this.reportLosses();
+    for (const listener of this.listeners) listener.onLinkUp?.(node);
+  }
+
+  onLinkDown(node: NodeId): void {
+    if (!this.up.delete(node)) return;
+    this.reportGap(node);
+    for (const listener of this.listeners) listener.onLinkDown?.(node);
+  }
+
+  /** Drops the state of nodes that left the cluster, and lets the remaining nodes detect any dropped frames. */
+  poll(): void {
+    const nodes = new Set(this.deps.nodes());
+    for (const node of this.outboxes.keys()) {
+      if (nodes.has(node)) continue;
+      this.outboxes.delete(node);
+      this.expected.delete(node);
+    }
+    this.reportLosses();
+  }
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  private reportGap(node: NodeId): void {
+    this.gaps.inc();
+    for (const listener of this.listeners) listener.onGap?.(node);
+  }
+
+  private reportLosses(): void {
+    if (this.isStopped) return;
+    for (const [node, outbox] of this.outboxes) {
+      if (!outbox.hasUnreportedLoss || outbox.isOpen || !this.up.has(node)) continue;
+      outbox.writer.begin(outbox.number);
+      this.flushOutbox(node, outbox);
+    }
+  }
+
+  private outboxOf(node: NodeId): Outbox {
+    let outbox = this.outboxes.get(node);
+    if (outbox === undefined) {
+      // Frames from before and after a restart must not look like one continuous sequence.
+      const number = Math.imul(this.deps.bootNumber, NUMBERS_PER_START) >>> 0;
+      outbox = { writer: new BusFrameWriter(), number, isOpen: false, hasUnreportedLoss: false };
+      this.outboxes.set(node, outbox);
+    }
+    return outbox;
+  }
+
+  private scheduleFlush(): void {
+    if (this.isFlushScheduled) return;
+    this.isFlushScheduled = true;
+    this.deps.timers.soon(() => {
+      this.isFlushScheduled = false;
+      for (const [node, outbox] of this.outboxes) if (outbox.isOpen) this.flushOutbox(node, outbox);
+    });
+  }
+
+  private flushOutbox(node: NodeId, outbox: Outbox): void {
+    outbox.isOpen = false;
+    const { count } = outbox.writer;
+    const isSent = !this.isStopped && this.deps.peers.send(node, 'forward', outbox.writer.finish());
+    outbox.number = (outbox.number + 1) >>> 0;
+    outbox.hasUnreportedLoss = !isSent;
+    (isSent ? this.sent : this.dropped).inc(count);
+    if (!isSent && count > 0) for (const listener of this.listeners) listener.onDropped?.(node);
+  }
+}
+
+/** The kinds of messages that a node can request. The values are bit flags in a byte that is sent on the wire. */
+export const Interest = {
+  /** Messages that clients publish. */
+  messages: 1,
+  /** Key changes in any shard. */
+  keyChanges: 2,
+  /** The commands of all Redis clients, for MONITOR. */
+  commands: 4,
+} as const;
+export type Interest = (typeof Interest)[keyof typeof Interest];
+
+const RETRY_MS = 250;
+/** After this many retries, `Interests.add` calls `done` even if some node hasn't acknowledged the interest. */
+const WAIT_TRIES_MAX = 4;
+
+interface Waiter {
+  tries: number;
+  readonly done: () => void;
+}
+
+/**
+ * Tracks which messages each node wants. Published messages aren't sent to a node without subscribers, and a shard's
+ * leader reads its change feed only while some node wants key changes.
+ *
+ *   interests        u32 number | u8 interests      sent to all other nodes whenever a node's interests change
+ *   interestsKnown   u32 number                     the acknowledgment
+ *
+ * A node keeps resending its interests until every other node has acknowledged them. The node confirms a client's
+ * subscription only after those acknowledgments, or after `WAIT_TRIES_MAX` retries. So by then, all reachable nodes are
+ * normally sending their messages to this node.
+ */
+export class Interests implements BusListener {
+  private own = 0;
+  private number = 0;
+  private readonly interestsOf = new Map<NodeId, number>();
+  /** The number of the latest update that each node has acknowledged. */
+  private readonly knownBy = new Map<NodeId, number>();
+  private waiters: Waiter[] = [];
+  private cancelRetry: CancelTimer | null = null;
+  private readonly changeListeners: (() => void)[] = [];
+  /** Caches which nodes have each interest. Cleared after every change. */
+  private readonly wantedBy = new Map<Interest, readonly NodeId[]>();
+  private readonly w = new ByteWriter(8);
+  private readonly reader = new ByteReader(EMPTY_BYTES);
+
+  constructor(
+    private readonly bus: MessageBus,
+    private readonly timers: Timers,
+  ) {
+    bus.listen([BusTopic.interests, BusTopic.interestsKnown], this);
+  }
+
+  /** Calls `listener` whenever any node's interests change, before the change is acknowledged. */
+  onChange(listener: () => void): void {
+    this.changeListeners.push(listener);
+  }
+
+  /** The other reachable nodes that have this interest. */
+  nodesWanting(interest: Interest): readonly NodeId[] {
+    let nodes = this.wantedBy.get(interest);
+    if (nodes === undefined) {
+      nodes = this.bus.linked().filter((node) => ((this.interestsOf.get(node) ?? 0) & interest) !== 0);
+      this.wantedBy.set(interest, nodes);
+    }
+    return nodes;
+  }
+
+  has(interest: Interest): boolean {
+    return (this.own & interest) !== 0;
+  }
+
+  /** Whether this node has the interest, and all other reachable nodes have acknowledged it. */
+  isKnown(interest: Interest): boolean {
+    return this.has(interest) && this.isKnownByAll;
+  }
+
+  /**
+   * Adds an interest. Returns true if all other nodes have already acknowledged it. Otherwise calls `done` once they
+   * have, or after `WAIT_TRIES_MAX` retries.
+   */
+  add(interest: Interest, done: () => void): boolean {
+    if (!this.has(interest)) this.change(this.own | interest);
+    if (this.isKnown(interest)) return true;
+    this.waiters.push({ tries: 0, done });
+    return false;
+  }
+
+  remove(interest: Interest): void {
+    if (this.has(interest)) this.change(this.own & ~interest);
+  }
+
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    const r = this.reader.reset(bytes, start, end);
+    const number = r.u32();
+    if (topic === BusTopic.interestsKnown) {
+      this.knownBy.set(from, number);
+      this.settle();
+      return;
+    }
+    this.interestsOf.set(from, r.u8());
+    this.changed();
+    this.w.reset();
+    this.w.u32(number);
+    this.bus.send(from, BusTopic.interestsKnown, this.w.buffer, 0, this.w.length);
+  }
+
+  onLinkUp(node: NodeId): void {
+    this.knownBy.delete(node);
+    this.sendInterests(node);
+    this.changed();
+  }
+
+  onLinkDown(): void {
+    this.changed();
+    this.settle();
+  }
+
+  private change(own: number): void {
+    this.own = own;
+    this.number = (this.number + 1) >>> 0;
+    this.changed();
+    for (const node of this.bus.linked()) this.sendInterests(node);
+  }
+
+  private changed(): void {
+    this.wantedBy.clear();
+    for (const listener of this.changeListeners) listener();
+  }
+
+  private sendInterests(node: NodeId): void {
+    this.w.reset();
+    this.w.u32(this.number);
+    this.w.u8(this.own);
+    this.bus.send(node, BusTopic.interests, this.w.buffer, 0, this.w.length);
+    this.cancelRetry ??= this.timers.after(RETRY_MS, () => this.retry());
+  }
+
+  private retry(): void {
+    this.cancelRetry = null;
+    for (const node of this.bus.linked()) if (!this.isKnownBy(node)) this.sendInterests(node);
+    for (const waiter of this.waiters) waiter.tries++;
+    this.settle();
+  }
+
+  private get isKnownByAll(): boolean {
+    return this.bus.linked().every((node) => this.isKnownBy(node));
+  }
+
+  private isKnownBy(node: NodeId): boolean {
+    return this.knownBy.get(node) === this.number;
+  }
+
+  /** Calls the waiters that are finished or have timed out. */
+  private settle(): void {
+    if (this.waiters.length === 0) return;
+    const isKnown = this.isKnownByAll;
+    const isOver = ({ tries }: Waiter): boolean => isKnown || tries >= WAIT_TRIES_MAX;
+    const over = this.waiters.filter(isOver);
+    this.waiters = this.waiters.filter((waiter) => !isOver(waiter));
+    for (const { done } of over) done();
+  }
+}

@@ -1,0 +1,367 @@
+/**
+ * Key changes on the cluster bus. `KeyChangeStreams` sends the changes of the shards that this node leads, and
+ * `KeyChanges` receives the changes of all shards.
+ */
+import { ByteReader, ByteWriter, EMPTY_BYTES, hasSlots, type GroupId, type NodeId } from '../base/index.js';
+import type { FeedReader, Replica } from '../group/index.js';
+import { EventKind, FeedEvents, type EventName, type FeedPosition } from '../kv/index.js';
+import type { CancelTimer, Timers } from '../ports/index.js';
+import type { ClusterDirectory } from '../topology/index.js';
+import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
+
+const CHECK_MS = 1_000;
+/** Once nothing on this node needs changes anymore, the node withdraws its interest after this many checks. */
+const IDLE_CHECKS = 10;
+
+export interface KeyChangeListener {
+  /** The key is `bytes[start, end)`, valid during the call. */
+  onKeyChange(
+    kind: EventKind,
+    database: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    name: EventName,
+  ): void;
+  /** Marks the end of one shard's batch of changes. `isLedHere` is true if the shard's leader is on this node. */
+  onKeyChangesEnd?(shard: GroupId, isLedHere: boolean): void;
+  /** Changes were missed, or may have been. */
+  onChangesLost?(): void;
+}
+
+export interface KeyChangesDeps {
+  readonly bus: MessageBus;
+  readonly interests: Interests;
+  readonly directory: Pick<ClusterDirectory, 'nodeId' | 'map' | 'leaderOf'>;
+  readonly timers: Timers;
+  /** Whether anything has been received from the given node recently. */
+  readonly isHeard: (node: NodeId) => boolean;
+}
+
+/**
+ * Receives the key changes of all shards, for keyspace notifications, near caches and watches. Each shard's leader
+ * sends them (`KeyChangeStreams`) for as long as this node is interested.
+ *
+ *   keyChangesFrom   u32 shard | u64 from | u64 newest    starts a stream: the changes after version `from` follow
+ *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 database | u16 length | key)…
+ *
+ * A shard's changes have consecutive versions that are the same on every replica. A change that arrives from two
+ * leaders is therefore reported only once, and a missing change is detected. In that case `onChangesLost` is called,
+ * and any key may have changed. The version skips ahead only at a slot migration event, which marks a transfer of keys
+ * between shards. That event carries its u64 version in the key field, and isn't passed to listeners.
+ */
+export class KeyChanges implements BusListener {
+  private readonly listeners: KeyChangeListener[] = [];
+  private readonly users = new Set<KeyChangeListener>();
+  /** The version of the last change that was reported for each shard. */
+  private readonly versions = new Map<GroupId, number>();
+  /**
+   * The highest ID among the shards that had slots when this node started listening. A shard with a higher ID got
+   * its slots later, so all of its changes are reported, starting with the first.
+   */
+  private lastOldShard = Infinity;
+  private readonly reader = new ByteReader(EMPTY_BYTES);
+  private cancelCheck: CancelTimer | null = null;
+  private idleChecks = 0;
+
+  constructor(private readonly deps: KeyChangesDeps) {
+    deps.bus.listen([BusTopic.keyChangesFrom, BusTopic.keyChanges], this);
+  }
+
+  /** Registers a listener. It receives changes only while this node is interested in them (see `want`). */
+  listen(listener: KeyChangeListener): void {
+    this.listeners.push(listener);
+  }
+
+  /**
+   * Registers `user`'s interest in changes. Returns true if all reachable leaders have already acknowledged the
+   * interest. Otherwise calls `done` once they have.
+   */
+  want(user: KeyChangeListener, done: () => void): boolean {
+    const { shards } = this.deps.directory.map();
+    if (this.cancelCheck === null)
+      this.lastOldShard = shards.length === 0 ? Infinity : Math.max(...shards.map(({ id }) => id));
+    this.users.add(user);
+    this.idleChecks = 0;
+    this.cancelCheck ??= this.deps.timers.after(CHECK_MS, () => this.check());
+    return this.deps.interests.add(Interest.keyChanges, done);
+  }
+
+  release(user: KeyChangeListener): void {
+    this.users.delete(user);
+  }
+
+  onMessage(_from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    this.take(topic, bytes, start, end, false);
+  }
+
+  /** Handles a message from a shard's leader, which may be on this node. */
+  take(topic: number, bytes: Uint8Array, start: number, end: number, isLedHere = true): void {
+    if (!this.deps.interests.has(Interest.keyChanges)) return;
+    const r = this.reader.reset(bytes, start, end);
+    const shard = r.u32();
+    const from = r.u64();
+    if (topic === BusTopic.keyChangesFrom) this.onStart(shard, from, r.u64());
+    else this.onChanges(shard, from, r, isLedHere);
+  }
+
+  /** Messages from a node were lost, possibly including changes of the shards that it leads. */
+  onGap(): void {
+    this.reportLoss();
+  }
+
+  private lastVersionOf(shard: GroupId): number | undefined {
+    return this.versions.get(shard) ?? (shard > this.lastOldShard ? 0 : undefined);
+  }
+
+  private onStart(shard: GroupId, from: number, newest: number): void {
+    const last = this.lastVersionOf(shard);
+    if (last !== undefined && from <= last && last <= newest) return;
+    // The stream doesn't continue from the last reported change. Either changes were missed, or the shard lost its
+    // latest changes in a recovery (`newest` < `last`), or this node has just started listening. A node that has just
+    // started skips the changes up to `newest`.
+    this.versions.set(shard, last === undefined ? newest : from);
+    this.reportLoss();
+  }
+
+  private onChanges(shard: GroupId, from: number, r: ByteReader, isLedHere: boolean): void {
+    const last = this.lastVersionOf(shard) ?? -1;
+    if (last < from) this.reportLoss();
+    let version = from;
+    while (r.remaining > 0) {
+      const kind = r.u8() as EventKind;
+      const name = r.u8() as EventName;
+      const database = r.u8();
+      const length = r.u16();
+      const start = r.position;
+      r.skip(length);
+      const isSlotMigration = kind === EventKind.slotMigration;
+      version = isSlotMigration ? new ByteReader(r.buffer, start, start + length).u64() : version + 1;
+      if (isSlotMigration || version <= last) continue;
+      for (const listener of this.listeners) {
+        listener.onKeyChange(kind, database, r.buffer, start, start + length, name);
+      }
+    }
+    if (version > last) this.versions.set(shard, version);
+    for (const listener of this.listeners) listener.onKeyChangesEnd?.(shard, isLedHere);
+  }
+
+  private reportLoss(): void {
+    if (!this.deps.interests.has(Interest.keyChanges)) return;
+    for (const listener of this.listeners) listener.onChangesLost?.();
+  }
+
+  private check(): void {
+    this.cancelCheck = null;
+    const { interests, timers } = this.deps;
+    this.idleChecks = this.users.size > 0 ? 0 : this.idleChecks + 1;
+    if (this.idleChecks >= IDLE_CHECKS) {
+      interests.remove(Interest.keyChanges);
+      this.versions.clear();
+      return;
+    }
+    // Changes can go missing without `onGap` being called. If the link to a leader breaks, commands are relayed through
+    // another node, but changes aren't. Also, a stalled leader keeps its links open but sends no changes.
+    if (this.users.size > 0 && this.mayMissChanges) this.reportLoss();
+    this.cancelCheck = timers.after(CHECK_MS, () => this.check());
+  }
+
+  /** Whether some shard's latest changes may be missing, because its leader is unknown or can't reach this node. */
+  private get mayMissChanges(): boolean {
+    const { bus, directory, isHeard } = this.deps;
+    return directory.map().allShards.some((shard) => {
+      const { id } = shard;
+      // Skip a shard that a split is still filling, because it has no changes yet. A shard that was merged into another
+      // has no slots either, but isn't skipped, because its last changes may still be unsent.
+      if (!hasSlots(shard) && (this.versions.get(id) ?? 0) === 0) return false;
+      const leader = directory.leaderOf(id);
+      return leader === 0 || (leader !== directory.nodeId && !(bus.isUp(leader) && isHeard(leader)));
+    });
+  }
+}
+
+const VERSION_BYTES = 8;
+/** How many recent changes a new leader resends. */
+const REPEATED_MAX = 1_000;
+/** How much is read from one shard before other shards get a turn. */
+const READ_BYTES_MAX = 64 * 1024;
+
+export interface KeyChangeStreamsDeps {
+  readonly bus: MessageBus;
+  readonly interests: Interests;
+  readonly timers: Timers;
+  /** Receives the changes locally if this node is interested in them too. */
+  readonly changes: Pick<KeyChanges, 'take'>;
+  readonly replicas: () => Iterable<Pick<Replica, 'group' | 'serves' | 'feed'>>;
+}
+
+interface Stream {
+  readonly group: GroupId;
+  readonly reader: FeedReader;
+  position: FeedPosition;
+  /** True if there may be changes after `position`. */
+  isDue: boolean;
+}
+
+/**
+ * Sends the changes of the shards that this node leads to the nodes that want them. If no node does, the shards' change
+ * feeds aren't read.
+ *
+ * A new leader starts by resending changes that the previous leader has probably sent already, and receivers drop the
+ * duplicates by version. Nothing is lost when leadership moves or a leader is killed, unless a very large number of
+ * keys changed just before.
+ */
+export class KeyChangeStreams {
+  private readonly streams = new Map<GroupId, Stream>();
+  /** The nodes that have been sent each stream's starting position. 0 stands for this node. */
+  private receivers = new Set<NodeId>();
+  private isScheduled = false;
+  private isStopped = false;
+  private readonly events = new FeedEvents();
+  private readonly read = new ByteWriter(1024);
+  private readonly w = new ByteWriter(1024);
+
+  constructor(private readonly deps: KeyChangeStreamsDeps) {
+    deps.interests.onChange(() => this.update());
+  }
+
+  /** The number of shards whose changes are being read. */
+  get openCount(): number {
+    return this.streams.size;
+  }
+
+  /** Call this when the set of interested nodes or the set of shards that this node leads has changed. */
+  update(): void {
+    if (this.isStopped) return;
+    const { interests, replicas } = this.deps;
+    const wanting = new Set(interests.nodesWanting(Interest.keyChanges));
+    if (interests.has(Interest.keyChanges)) wanting.add(0);
+    const led = new Set<GroupId>();
+    if (wanting.size > 0) {
+      for (const replica of replicas()) {
+        if (replica.serves && (this.streams.has(replica.group) || this.open(replica))) led.add(replica.group);
+      }
+    }
+    for (const stream of this.streams.values()) if (!led.has(stream.group)) this.close(stream);
+    const { receivers } = this;
+    this.receivers = wanting;
+    for (const node of wanting) {
+      if (receivers.has(node)) continue;
+      for (const stream of this.streams.values()) {
+        this.sendStart(stream, stream.reader.newest?.version ?? stream.position.version, [node]);
+      }
+    }
+  }
+
+  poll(): void {
+    this.update();
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    for (const stream of this.streams.values()) this.close(stream);
+  }
+
+  private open(replica: Pick<Replica, 'group' | 'feed'>): boolean {
+    const { group } = replica;
+    const reader = replica.feed.open(() => this.onMore(group));
+    if (reader === null) return false;
+    const position = reader.recent(REPEATED_MAX);
+    const newest = reader.newest;
+    if (position === null || newest === null) {
+      reader.close();
+      return false;
+    }
+    const stream = { group, reader, position, isDue: true };
+    this.streams.set(group, stream);
+    this.sendStart(stream, newest.version, this.receivers);
+    this.schedule();
+    return true;
+  }
+
+  private close(stream: Stream): void {
+    stream.reader.close();
+    this.streams.delete(stream.group);
+  }
+
+  private onMore(group: GroupId): void {
+    const stream = this.streams.get(group);
+    if (stream === undefined) return;
+    stream.isDue = true;
+    this.schedule();
+  }
+
+  private schedule(): void {
+    if (this.isScheduled) return;
+    this.isScheduled = true;
+    this.deps.timers.soon(() => {
+      this.isScheduled = false;
+      for (const stream of this.streams.values()) if (stream.isDue) this.sendNext(stream);
+    });
+  }
+
+  private sendNext(stream: Stream): void {
+    const { read } = this;
+    read.reset();
+    const from = stream.position.version;
+    const reply = stream.reader.read(stream.position, READ_BYTES_MAX, read);
+    stream.isDue = false;
+    switch (reply.kind) {
+      case 'changes':
+        stream.position = reply.next;
+        stream.isDue = true;
+        this.schedule();
+        return this.sendChanges(stream.group, from);
+      case 'end':
+        stream.position = reply.next;
+        return;
+      case 'too_old':
+      case 'other_history':
+        // The receivers will detect that changes are missing.
+        stream.position = reply.newest;
+        stream.isDue = true;
+        this.schedule();
+        return this.sendStart(stream, reply.newest.version, this.receivers);
+      case 'ahead':
+      case 'unavailable':
+    }
+  }
+
+  /** Notifies the nodes that the changes after the stream's position will follow. */
+  private sendStart(stream: Stream, newest: number, nodes: Iterable<NodeId>): void {
+    this.w.reset();
+    this.w.u32(stream.group);
+    this.w.u64(stream.position.version);
+    this.w.u64(newest);
+    this.send(BusTopic.keyChangesFrom, nodes);
+  }
+
+  private sendChanges(group: GroupId, from: number): void {
+    const { w, read } = this;
+    w.reset();
+    w.u32(group);
+    w.u64(from);
+    const events = this.events.reset(read.buffer, 0, read.length);
+    while (events.next()) {
+      w.u8(events.kind);
+      w.u8(events.name);
+      w.u8(events.database);
+      if (events.kind === EventKind.slotMigration) {
+        w.u16(VERSION_BYTES);
+        w.u64(events.version);
+        continue;
+      }
+      w.u16(events.keyEnd - events.keyStart);
+      w.bytes(events.keyBytes, events.keyStart, events.keyEnd);
+    }
+    this.send(BusTopic.keyChanges, this.receivers);
+  }
+
+  private send(topic: BusTopic, nodes: Iterable<NodeId>): void {
+    const { bus, changes } = this.deps;
+    for (const node of nodes) {
+      if (node === 0) changes.take(topic, this.w.buffer, 0, this.w.length);
+      else bus.send(node, topic, this.w.buffer, 0, this.w.length);
+    }
+  }
+}

@@ -1,0 +1,492 @@
+/**
+ * One attempt at a slot migration (docs/decisions/0110-slot-migration.md), from the first batch until all shards are prepared to
+ * commit. A slot migration moves keys from source shards to target shards, and is recorded in the meta group as a *plan*.
+ *
+ *   1. Send each shard its ownership (the keys that it owns now and will own next). Send the targets their settings.
+ *   2. Copy in rounds, as far as the targets' memory allows.
+ *   3. Seal the sources, which stops commands on the moving keys, and copy the last changes.
+ *   4. Prepare all shards, and check that the counts of keys sent and received (the tallies) match.
+ *
+ * A round reads a batch from some of the sources, and writes its records to their targets. Each shard has one command
+ * in flight, which is retried until it has a result. An attempt is never resumed: after any failure, the next attempt
+ * starts from the beginning.
+ */
+import {
+  ByteWriter,
+  containsKeys,
+  hasSlot,
+  must,
+  type GroupId,
+  type KeyPlacements,
+  type MapVersion,
+  type MonoMs,
+  type OwnedKeys,
+  type Ownership,
+} from '../../base/index.js';
+import {
+  BatchState,
+  beginReceive,
+  encodeReadBatch,
+  encodeSeal,
+  encodeSetOwnership,
+  forEachRecord,
+  NO_LINKS,
+  readBatch,
+  readOwnershipStatus,
+  readReceipt,
+  Receipt,
+  Tag,
+  KeyCounts,
+  type Batch,
+  type Summary,
+} from '../../kv/index.js';
+import {
+  openSlotMigration,
+  ownershipOf,
+  takesPart,
+  shardWithId,
+  type SlotMigrationPlan,
+  type MetaState,
+} from '../../meta/index.js';
+import type { CoordinatorPorts, ShardSettings } from '../ports.js';
+
+/**
+ * The copy's pace while clients are changing the copied keys (busy), and while they aren't (idle). `copyBytes` is the
+ * size of the newly copied keys in one batch. It is small so that the target's clients don't wait behind large log
+ * entries. Each round is followed by a pause of `restRatio` times its duration, so a loaded cluster copies more slowly.
+ */
+const BUSY_PACE = { copyBytes: 32 * 1024, restRatio: 3 };
+const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
+/** The sources count as idle when none of the copied keys has changed for this long. */
+const IDLE_AFTER_MS = 1000;
+/**
+ * If rounds are slow, batches grow up to this size, so that the copy still reaches a fraction (`LEAST_SPEED_RATIO`) of
+ * its speed limit.
+ */
+const COPY_BYTES_MAX = 512 * 1024;
+const LEAST_SPEED_RATIO = 1 / 32;
+/** At a low speed limit, batches are smaller, so that the copy runs steadily. */
+const ROUNDS_PER_SECOND = 50;
+/** The number of sources read per round before sealing. */
+const SOURCES_AT_ONCE = 8;
+/** How often a copy fetches changes while it is paused or throttled. */
+const PAUSED_ROUND_MS = 100;
+/** The sources are sealed after this time even if changes arrive faster than they are copied. */
+const CATCH_UP_MS_MAX = 10_000;
+/** The plan is aborted if a target has been out of memory for this long. */
+const FULL_MS_MAX = 30_000;
+/**
+ * The plan is aborted if the shards were sealed for this long without success, because every further attempt would
+ * block their clients again.
+ */
+export const SEALED_MS_MAX = 32_000;
+/** A command's timeout doubles each time it expires, because a batch may contain a 64 MiB value. */
+const WAIT_MS = 2000;
+const WAIT_MS_MAX = 16_000;
+const RETRY_MS = 10;
+const RETRY_MS_MAX = 250;
+/** Batches are joined into one command up to this size. */
+const RECEIVE_BYTES = 2 * 1024 * 1024;
+
+export interface SlotMigrationProgress {
+  readonly plan: number;
+  /** The number of keys copied in this attempt, and the bytes copied, which include later changes to those keys. */
+  keys: number;
+  bytes: number;
+  /** The fraction of the sources that has been scanned, from 0 to 1. */
+  ratio: number;
+  /** The time from sealing until the targets have applied the commit. 0 until then. */
+  pausedMs: number;
+}
+
+/**
+ * `commit` means that every shard is prepared, `attempt` means try again, and `abort` means that retrying wouldn't
+ * help.
+ */
+export type AttemptEnd = (step: 'commit' | 'attempt' | 'abort', note: string) => void;
+
+interface Participant {
+  readonly id: GroupId;
+  readonly ownership: Ownership;
+  readonly next: OwnedKeys;
+  readonly isSource: boolean;
+  readonly isTarget: boolean;
+  /** For a source: its last batch, without the records. */
+  last: Omit<Batch, 'records'> | null;
+  /** For a target: this round's records, and the number of commands that it has received. */
+  records: Uint8Array[];
+  receivedCount: number;
+  /** For a target: the `ShardSettings.key` of the settings that it has applied. */
+  settingsKey?: string;
+}
+
+export class Attempt {
+  readonly epoch: MapVersion;
+  readonly progress: SlotMigrationProgress;
+  /** When the first source was asked to seal, or null before that. */
+  sealedAtMs: MonoMs | null = null;
+  private isOver = false;
+  private readonly shards: readonly Participant[];
+  private readonly sources: readonly Participant[];
+  readonly targets: readonly Participant[];
+  private readonly placements: KeyPlacements;
+  /**
+   * Whether linked keys, which transactions or scripts have used together, may end up in different shards. This is
+   * always allowed when the operator changes a placement (a rule that keeps certain keys in one shard), because
+   * placements define which keys belong together.
+   */
+  private readonly maySeparate: boolean;
+  private nextSource = 0;
+  private copiedAtMs: MonoMs | null = null;
+  private hadRoomAtMs: MonoMs | null = null;
+  private changedAtMs: MonoMs | null = null;
+  /** The last round that was allowed to copy new keys. */
+  private lastCopy = { beganAtMs: 0, bytes: 0 };
+
+  /**
+   * @param sealedMsMax If the shards aren't prepared after being sealed for this long, the attempt is abandoned, which
+   *   unseals them.
+   */
+  constructor(
+    private readonly ports: CoordinatorPorts,
+    state: MetaState,
+    { id, kind, slotMigration }: SlotMigrationPlan,
+    private readonly sealedMsMax: number,
+    private readonly onEnd: AttemptEnd,
+  ) {
+    this.epoch = slotMigration.epoch;
+    this.maySeparate = slotMigration.isForced || kind === 'place';
+    this.progress = { plan: id, keys: 0, bytes: 0, ratio: 0, pausedMs: 0 };
+    this.shards = state.shards
+      .filter((shard) => takesPart(slotMigration, shard))
+      .map((shard) => {
+        const ownership = ownershipOf(state, shard);
+        const next = must(ownership.next, 'the next keys of a shard in an attempt');
+        const roles = { isSource: !containsKeys(next, ownership), isTarget: !containsKeys(ownership, next) };
+        return { id: shard.id, ownership, next, ...roles, last: null, records: [], receivedCount: 0 };
+      });
+    this.sources = this.shards.filter(({ isSource }) => isSource);
+    this.targets = this.shards.filter(({ isTarget }) => isTarget);
+    this.placements = must(this.shards[0], 'a shard in an attempt').next.placements;
+  }
+
+  /**
+   * Starts by sending each shard its ownership. If an earlier attempt sealed the shard, this unseals it. The first
+   * round then waits for `restMs`, so that the commands that were blocked can run.
+   */
+  start(delayMs: number, restMs: number): void {
+    this.after(delayMs, () =>
+      forAll(
+        this.shards,
+        (shard, done) => this.sendOwnership(shard, done),
+        () =>
+          this.sendSettings(() =>
+            restMs === 0 ? this.copyRound() : this.after(restMs, () => this.copyRound()),
+          ),
+      ),
+    );
+  }
+
+  /** Stops sending commands, without calling `onEnd`. */
+  cancel(): void {
+    this.isOver = true;
+  }
+
+  private end(...[step, note]: Parameters<AttemptEnd>): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.onEnd(step, note);
+  }
+
+  // ---- the steps
+
+  private sendOwnership({ id, ownership }: Participant, done: () => void): void {
+    const w = new ByteWriter(256);
+    encodeSetOwnership(w, ownership);
+    this.send(id, w, (result) => {
+      if (readOwnershipStatus(result)?.epoch !== this.epoch) return false;
+      done();
+      return true;
+    });
+  }
+
+  /** The targets that don't have all of the cluster's current settings, each with the settings to send. */
+  private missingSettings(): { readonly target: Participant; readonly settings: ShardSettings }[] {
+    const state = this.ports.state();
+    return this.targets.flatMap((target) => {
+      const shard = state === null ? undefined : shardWithId(state, target.id);
+      if (state === null || shard === undefined) return [];
+      const settings = this.ports.settingsOfShard(state, shard);
+      return settings.key === target.settingsKey ? [] : [{ target, settings }];
+    });
+  }
+
+  private sendSettings(done: () => void): void {
+    const sendOne = (id: GroupId, command: Uint8Array, next: () => void): void => {
+      const w = new ByteWriter(command.length);
+      w.bytes(command);
+      this.send(id, w, ([tag]) => {
+        if (tag === Tag.failed || tag === Tag.error) return false;
+        next();
+        return true;
+      });
+    };
+    forAll(
+      this.missingSettings(),
+      ({ target, settings }, next) => {
+        target.settingsKey = settings.key;
+        forAll(settings.commands, (command, sent) => sendOne(target.id, command, sent), next);
+      },
+      done,
+    );
+  }
+
+  private copyRound(isThrottled = false): void {
+    const { ports, sources } = this;
+    const beganAtMs = ports.monoMs();
+    const state = ports.state();
+    const isRunning = state !== null && openSlotMigration(state)?.state === 'running';
+    // A lack of memory pauses only the copying of new keys. Changes to keys that were already copied are never held
+    // back.
+    const lacksMemory =
+      this.copiedAtMs === null && !ports.copyMemory.hasRoom(this.progress.keys, this.progress.bytes);
+    if (this.hadRoomAtMs === null || !(isRunning && lacksMemory)) this.hadRoomAtMs = beganAtMs;
+    if (beganAtMs - this.hadRoomAtMs >= FULL_MS_MAX)
+      return this.end(
+        'abort',
+        'the target shard has no memory for the keys; its nodes must be up and have memory to spare',
+      );
+    const isPaused = !isRunning || lacksMemory;
+    const round = Array.from(
+      { length: Math.min(SOURCES_AT_ONCE, sources.length) },
+      () => sources[this.nextSource++ % sources.length] as Participant,
+    );
+    const pace = beganAtMs - (this.changedAtMs ??= beganAtMs) < IDLE_AFTER_MS ? BUSY_PACE : IDLE_PACE;
+    const { copyBytesPerSecondMax } = ports.settings();
+    const roundMs = this.lastCopy.bytes === 0 ? 0 : beganAtMs - this.lastCopy.beganAtMs;
+    const leastBytes = Math.min(COPY_BYTES_MAX, (copyBytesPerSecondMax * LEAST_SPEED_RATIO * roundMs) / 1000);
+    const copyBytes = Math.ceil(
+      Math.min(Math.max(pace.copyBytes, leastBytes), copyBytesPerSecondMax / ROUNDS_PER_SECOND),
+    );
+    this.readAll(round, isPaused || isThrottled ? 0 : copyBytes, () =>
+      this.writeAll(() => {
+        const nowMs = ports.monoMs();
+        const least = Math.min(...sources.map(({ last }) => last?.state ?? BatchState.copying));
+        this.copiedAtMs = isPaused || least === BatchState.copying ? null : (this.copiedAtMs ?? nowMs);
+        if (
+          this.copiedAtMs !== null &&
+          (least > BatchState.behind || nowMs - this.copiedAtMs >= CATCH_UP_MS_MAX)
+        )
+          return this.sendSettings(() => this.seal());
+        const tookMs = nowMs - beganAtMs;
+        const bytes = round.reduce((sum, { last }) => sum + (last?.copiedBytes ?? 0), 0);
+        if (!isThrottled) this.lastCopy = { beganAtMs, bytes };
+        const { lastCopy } = this;
+        const throttledMs =
+          lastCopy.beganAtMs + (1000 * lastCopy.bytes) / ports.settings().copyBytesPerSecondMax - nowMs;
+        const isBehind = this.copiedAtMs !== null;
+        const restMs = isPaused
+          ? PAUSED_ROUND_MS
+          : isBehind
+            ? 0
+            : Math.min(PAUSED_ROUND_MS, pace.restRatio * tookMs);
+        // Keep reading changes during a long throttle, because a source abandons the copy if it isn't read regularly.
+        if (throttledMs > 2 * PAUSED_ROUND_MS) this.after(PAUSED_ROUND_MS, () => this.copyRound(true));
+        else this.after(Math.max(restMs, throttledMs), () => this.copyRound());
+      }),
+    );
+  }
+
+  private seal(): void {
+    this.sealedAtMs = this.ports.monoMs();
+    const { sealedMsMax } = this;
+    const step = sealedMsMax < SEALED_MS_MAX ? 'attempt' : 'abort';
+    this.after(sealedMsMax, () => this.end(step, `the last step took longer than ${sealedMsMax} ms`));
+    const w = new ByteWriter(16);
+    encodeSeal(w, this.epoch, this.maySeparate);
+    forAll(
+      this.sources,
+      (source, done) => this.write(source, w, done),
+      () => this.sealedRound(),
+    );
+  }
+
+  private sealedRound(): void {
+    const incomplete = (): Participant[] =>
+      this.sources.filter(({ last }) => last?.state !== BatchState.complete);
+    this.readAll(incomplete(), IDLE_PACE.copyBytes, () => {
+      if (incomplete().length === 0 && this.targets.every(({ records }) => bytesOf(records) <= RECEIVE_BYTES))
+        this.prepare();
+      else this.writeAll(() => this.sealedRound());
+    });
+  }
+
+  private prepare(): void {
+    const summaries = this.sources.map(({ last }) => must(last?.summary, "a source's summary"));
+    const sent = summaries.reduce((sum, { keyCounts }) => sum.add(keyCounts), new KeyCounts());
+    const received = new KeyCounts();
+    const floor = {
+      lastVersion: Math.max(0, ...summaries.map(({ lastVersion }) => lastVersion)),
+      timestampMs: Math.max(0, ...summaries.map(({ timestampMs }) => timestampMs)),
+      clockUs: Math.max(0, ...summaries.map(({ clockUs }) => clockUs)),
+    };
+    const { list: links } = NO_LINKS.with(
+      summaries.flatMap((summary) => summary.links),
+      floor.timestampMs,
+    );
+    const prepareShard = (shard: Participant, done: () => void): void => {
+      const keyCounts = shard.last?.summary?.keyCounts ?? new KeyCounts();
+      const last = shard.isTarget
+        ? { ...floor, keyCounts, links }
+        : { lastVersion: 0, timestampMs: 0, clockUs: 0, keyCounts, links: [] };
+      this.receive(shard, shard.records.splice(0), last, (orphans) => {
+        received.add(orphans);
+        done();
+      });
+    };
+    forAll(this.shards, prepareShard, () => {
+      if (this.missingSettings().length > 0) return this.end('attempt', "the cluster's settings changed");
+      if (received.equals(sent)) return this.end('commit', '');
+      const fields = { plan: this.progress.plan, sentKeys: sent.keyCount, receivedKeys: received.keyCount };
+      this.ports.logger.error("a slot migration's copy differs from its source", fields);
+      this.end('attempt', 'the copy differed from its source');
+    });
+  }
+
+  // ---- batches
+
+  private readAll(sources: readonly Participant[], copyBytesMax: number, done: () => void): void {
+    forAll(sources, (source, next) => this.read(source, copyBytesMax, next), done);
+  }
+
+  private read(source: Participant, copyBytesMax: number, done: () => void): void {
+    const { progress, sources } = this;
+    const w = new ByteWriter(32);
+    encodeReadBatch(w, this.epoch, source.last?.token ?? 0, copyBytesMax);
+    this.send(source.id, w, (result) => {
+      const batch = readBatch(result);
+      if (batch === null) {
+        if (result[0] !== Tag.nil) return false;
+        this.end(
+          'attempt',
+          `shard ${source.id} changed its leader, or one of its databases was flushed or swapped`,
+        );
+        return true;
+      }
+      const { records, ...last } = batch;
+      source.last = last;
+      if (records.length > batch.copiedBytes) this.changedAtMs = this.ports.monoMs();
+      progress.keys += batch.copiedKeys;
+      progress.bytes += records.length;
+      progress.ratio = sources.reduce((sum, each) => sum + (each.last?.ratio ?? 0), 0) / sources.length;
+      this.distribute(records);
+      done();
+      return true;
+    });
+  }
+
+  private distribute(records: Uint8Array): void {
+    const { targets, placements } = this;
+    if (records.length === 0) return;
+    if (targets.length === 1) return void targets[0]?.records.push(records);
+    forEachRecord(records, (start, end, database, keyStart, keyEnd) => {
+      const slot = placements.slotOf(database, records, keyStart, keyEnd);
+      targets.find(({ next }) => hasSlot(next, slot))?.records.push(records.subarray(start, end));
+    });
+  }
+
+  private writeAll(done: () => void): void {
+    const writeTarget = (target: Participant, next: () => void): void => {
+      const { records } = target;
+      if (records.length === 0) return next();
+      let count = 1;
+      for (let bytes = bytesOf(records.slice(0, 1)); count < records.length; count++)
+        if ((bytes += (records[count] as Uint8Array).length) > RECEIVE_BYTES) break;
+      this.receive(target, records.splice(0, count), null, () => writeTarget(target, next));
+    };
+    forAll(this.targets, writeTarget, done);
+  }
+
+  // ---- commands
+
+  private receive(
+    shard: Participant,
+    records: readonly Uint8Array[],
+    last: Summary | null,
+    done: (orphans: KeyCounts) => void,
+  ): void {
+    const w = new ByteWriter(256 + bytesOf(records));
+    beginReceive(w, this.epoch, shard.receivedCount++, last);
+    for (const part of records) w.bytes(part);
+    this.write(shard, w, done);
+  }
+
+  private write({ id }: Participant, command: ByteWriter, done: (orphans: KeyCounts) => void): void {
+    let fullSinceMs: MonoMs | null = null;
+    this.send(id, command, (result) => {
+      const receipt = readReceipt(result);
+      if (receipt === Receipt.done || receipt instanceof KeyCounts)
+        done(receipt === Receipt.done ? new KeyCounts() : receipt);
+      else if (receipt === Receipt.broken) this.end('attempt', `shard ${id} lost part of the copy`);
+      else if (receipt === Receipt.linked) this.end('abort', linkedNote(id));
+      else if (receipt !== Receipt.full) return false;
+      else if (this.ports.monoMs() - (fullSinceMs ??= this.ports.monoMs()) < FULL_MS_MAX) return false;
+      else this.end('abort', `shard ${id} has no memory for the keys`);
+      return true;
+    });
+  }
+
+  /** Resends the command with exponential backoff until `accept` returns true for its result. */
+  private send(
+    shard: GroupId,
+    command: ByteWriter,
+    accept: (result: Uint8Array) => boolean,
+    retryMs = RETRY_MS,
+    waitMs = WAIT_MS,
+  ): void {
+    const { ports } = this;
+    const deadlineMs = ports.monoMs() + waitMs;
+    const onResult = (result: Uint8Array): void => {
+      if (this.isOver || accept(result)) return;
+      const nextRetryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
+      const nextWaitMs = ports.monoMs() < deadlineMs ? waitMs : Math.min(2 * waitMs, WAIT_MS_MAX);
+      this.after(retryMs, () => this.send(shard, command, accept, nextRetryMs, nextWaitMs));
+    };
+    ports.askShard(shard, command.view(), onResult, waitMs);
+  }
+
+  private after(delayMs: number, run: () => void): void {
+    this.ports.after(delayMs, () => {
+      if (!this.isOver) run();
+    });
+  }
+}
+
+/**
+ * Explains that an attempt failed because of linked keys. The text names no key prefix, because it also goes into the
+ * event log.
+ */
+function linkedNote(shard: GroupId): string {
+  return (
+    `transactions or scripts have started using keys of shard ${shard} together; ` +
+    `quorate shard split ${shard} --dry-run shows how to place them, and --force separates them`
+  );
+}
+
+function bytesOf(records: readonly Uint8Array[]): number {
+  return records.reduce((sum, { length }) => sum + length, 0);
+}
+
+/** Runs `step` for all items concurrently, and calls `done` after all have called back. */
+export function forAll<T>(
+  items: readonly T[],
+  step: (item: T, done: () => void) => void,
+  done: () => void,
+): void {
+  let left = items.length + 1;
+  const onDone = (): void => {
+    if (--left === 0) done();
+  };
+  for (const item of items) step(item, onDone);
+  onDone();
+}

@@ -1,0 +1,62 @@
+/**
+ * The messages between a node with blocked clients and the leaders of their shards
+ * (docs/decisions/0107-blocking-commands.md).
+ *
+ *   waiterPark    u32 waiter | u32 shard | u8 database | u64 rank | u32 count | value argument…
+ *   waiterLeave   u32 waiter
+ *   waiterUpdate  u32 waiter | u8 update | u64 rank | u32 index of a key
+ *
+ * A waiter represents a blocked client (waiters.ts). Parking a waiter registers it with the shard's leader, which keeps
+ * the waiters in line, lowest rank first. A new waiter has rank 0 until the leader assigns one. The arguments are those
+ * of the `readiness` read, which checks whether the client can be served.
+ */
+import { copyBytes, type ByteWriter, type NodeId } from '../../base/index.js';
+import type { Timers } from '../../ports/index.js';
+import type { BusListener, BusTopic, MessageBus } from '../../bus/index.js';
+
+/**
+ * The values of the `update` byte. The numbers are sent on the wire, and must never be reused. After any value except
+ * `parked`, the waiter is no longer waiting in line on the leader.
+ */
+export const WaiterUpdate = {
+  parked: 0,
+  /** The key has elements available. */
+  ready: 1,
+  /** The key's stream or group is gone. */
+  failed: 2,
+  /** The node doesn't lead the shard, or can't hold more waiters. */
+  rejected: 3,
+} as const;
+export type WaiterUpdate = (typeof WaiterUpdate)[keyof typeof WaiterUpdate];
+
+/** A parked waiter is renewed at this interval. */
+export const WAITER_RENEWAL_MS = 5000;
+/** A waiter with longer arguments isn't parked, and its client polls instead. */
+export const WAITER_BYTES_MAX = 256 * 1024;
+
+/** A wrapper around the cluster bus that can also send messages to the local node. */
+export class WaiterBus {
+  private readonly listeners = new Map<BusTopic, BusListener>();
+
+  constructor(
+    private readonly bus: MessageBus,
+    private readonly nodeId: NodeId,
+    private readonly timers: Timers,
+  ) {}
+
+  listen(topics: readonly BusTopic[], listener: BusListener): void {
+    this.bus.listen(topics, listener);
+    for (const topic of topics) this.listeners.set(topic, listener);
+  }
+
+  reaches(node: NodeId): boolean {
+    return node === this.nodeId || this.bus.isUp(node);
+  }
+
+  /** Copies the message. It is never delivered during this call. */
+  send(to: NodeId, topic: BusTopic, { buffer, length }: ByteWriter): void {
+    if (to !== this.nodeId) return this.bus.send(to, topic, buffer, 0, length);
+    const bytes = copyBytes(buffer, 0, length);
+    this.timers.soon(() => this.listeners.get(topic)?.onMessage(to, topic, bytes, 0, length));
+  }
+}

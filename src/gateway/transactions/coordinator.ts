@@ -1,0 +1,457 @@
+/**
+ * Drives the cross-shard transactions of this node's clients (docs/decisions/0116-transactions-across-shards.md). The
+ * driver makes one attempt at a transaction. Retrying it, and keeping the connection's commands in order, is left to
+ * rerouting/rerouter.ts. The shard that records a transaction's outcome is called its home. The driver locks keys with
+ * `prepare` requests, and then commits by sending `decide` to the home.
+ *
+ * Invariant: the driver aborts a transaction only before it has sent `decide`, or when the home definitely hasn't
+ * committed. In every other case, the participants determine the outcome themselves (resolver.ts).
+ */
+import {
+  appendCommand,
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  ERROR_REASONS,
+  type ErrorReason,
+  type GroupId,
+  type MonoMs,
+} from '../../base/index.js';
+import {
+  beginCommand,
+  beginDecide,
+  beginPrepare,
+  encodeFinish,
+  encodeForget,
+  isLockedResult,
+  KvError,
+  Op,
+  PartFlag,
+  putFailed,
+  putRoutingEpoch,
+  RESULT_BYTES_MAX,
+  Tag,
+  type PartHead,
+  type TransactionId,
+} from '../../kv/index.js';
+import type { Clock, Span, Timers } from '../../ports/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
+import { isDefiniteFailure, PendingCounts, type ResultSink } from '../pending-commands.js';
+import { elementsOf } from '../division.js';
+import { Latches, type Latch } from './latches.js';
+import type { Round } from './plans.js';
+
+/**
+ * The timeout of two requests: `finish`, which tells a participant the outcome, and `forget`, which drops the home's
+ * commit record. If they time out, the shards' leaders complete them (resolver.ts).
+ */
+export const FINISH_MS = 2000;
+/**
+ * How long an ordered attempt (see `Attempt.isOrdered`) may keep locking shards one by one after taking its first lock.
+ * After this time, it prepares all remaining shards in parallel. Without this limit, the first shard's leader might
+ * consider the transaction abandoned, and have it aborted (resolver.ts).
+ */
+const ORDERED_MS_MAX = 750;
+/** How long a transaction waits for this node's earlier transactions on the same keys before it starts anyway. */
+const LATCH_WAIT_MS_MAX = 500;
+/** Commit records are dropped in batches, this often. */
+const FORGET_MS = 20;
+const BYTES_HEAD_BYTES = 5;
+const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
+
+/** Sends a request to the given shard, without ever rerouting it. */
+export type SubmitStep = (
+  shard: GroupId,
+  request: Uint8Array,
+  deadline: MonoMs,
+  sink: ResultSink,
+  token: number,
+  flags: number,
+  span?: Span | null,
+) => void;
+
+export interface TransactionCoordinatorDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly submit: SubmitStep;
+  readonly metrics: GatewayMetrics;
+  /** See `TransactionId.coordinator`. */
+  readonly coordinatorId: number;
+}
+
+export interface Attempt {
+  readonly plan: Round;
+  /** The map that the plan is based on. */
+  readonly map: ShardMap;
+  /** For each shard of the plan, the tag that lets it detect a request routed with an old map (see `putRoutingEpoch`). */
+  readonly tags: ReadonlyMap<GroupId, number>;
+  readonly isRead: boolean;
+  /**
+   * True if an earlier attempt had a conflict. This attempt then takes its locks in shard order, and waits for them.
+   */
+  readonly isOrdered: boolean;
+  readonly deadline: MonoMs;
+  /** See `CommandGateway.submit`. */
+  readonly flags: number;
+  /** The parent span of the steps, if the request is traced. */
+  readonly span?: Span | null;
+}
+
+/**
+ * How an attempt ended. With any kind except `done`, nothing was applied.
+ * - `done`: `result` is the request's result, which may be OUTCOME_UNKNOWN.
+ * - `failed`: `result` is the error.
+ * - `conflict`: a retry may succeed.
+ * - `stale`: `shard` no longer serves the request's keys.
+ */
+export type Outcome =
+  | { readonly kind: 'done' | 'failed'; readonly result: Uint8Array }
+  | { readonly kind: 'conflict' }
+  | { readonly kind: 'stale'; readonly shard: GroupId };
+
+const CONFLICT: Outcome = { kind: 'conflict' };
+
+interface Step {
+  readonly shard: GroupId;
+  readonly request: Uint8Array;
+  readonly flags: number;
+}
+
+/** Yields requests to send in parallel, and receives their results. */
+type Steps<T> = Generator<readonly Step[], T, readonly Uint8Array[]>;
+
+/** One shard's share of a round of requests (plans.ts). `indexes` refers to `Round.pieces`. */
+interface Part {
+  readonly shard: GroupId;
+  readonly indexes: number[];
+}
+
+/** An attempt that takes locks. */
+interface Transaction {
+  readonly id: TransactionId;
+  /** The shards that may have locks. */
+  readonly locked: Set<GroupId>;
+  readonly latch: Latch | null;
+}
+
+export class TransactionCoordinator {
+  private readonly latches: Latches;
+  private lastSequence = 0;
+  /** The commits that all participants have finished, by primary shard. */
+  private readonly finished = new Map<GroupId, TransactionId[]>();
+
+  constructor(private readonly deps: TransactionCoordinatorDeps) {
+    this.latches = new Latches(deps.timers);
+  }
+
+  /** `done` is never called from inside this call. */
+  run(attempt: Attempt, done: (outcome: Outcome) => void): void {
+    const { deps } = this;
+    const onOutcome = (outcome: Outcome): void => {
+      deps.metrics.transactions[labelOf(outcome, attempt.isRead)].inc();
+      done(outcome);
+    };
+    const start = (latch: Latch | null): void => {
+      const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt, latch);
+      new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
+    };
+    // Queuing behind this node's other transactions (latches.ts) avoids the abort that happens when parallel `prepare`
+    // requests run into a lock. A transaction on two shards doesn't need to queue. It sends only one `prepare`, because
+    // the home gets its commands with `decide`, and a single `prepare` waits for locks instead of being rejected.
+    if (attempt.isRead || attempt.tags.size <= 2) return start(null);
+    const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
+    this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);
+  }
+
+  private nextId(): TransactionId {
+    this.lastSequence = Math.max(this.lastSequence + 1, Math.floor(this.deps.clock.wallMs()) * 1000);
+    return { coordinator: this.deps.coordinatorId, sequence: this.lastSequence };
+  }
+
+  private *commit(attempt: Attempt, latch: Latch | null): Steps<Outcome> {
+    const { map, isRead } = attempt;
+    const { clock } = this.deps;
+    const id = this.nextId();
+    const primary = (partsOf(attempt.plan, map).at(-1) as Part).shard;
+    const transaction: Transaction = { id, locked: new Set(), latch };
+    for (let round = attempt.plan, tags = attempt.tags; ; tags = new Map()) {
+      const isFirst = round === attempt.plan;
+      const flags =
+        (isRead ? PartFlag.read : 0) |
+        (isFirst ? 0 : PartFlag.holdsLocks) |
+        (round.drains === true ? PartFlag.drains : 0);
+      const head = { id, flags, mapVersion: map.version };
+      const parts = partsOf(round, map);
+      const last = round.next === undefined && parts.at(-1)?.shard === primary ? parts.pop() : undefined;
+      const results: Uint8Array[] = [];
+
+      for (let lockedAtMs = Infinity; parts.length > 0; lockedAtMs = Math.min(lockedAtMs, clock.monoMs())) {
+        const isInOrder = attempt.isOrdered && clock.monoMs() - lockedAtMs < ORDERED_MS_MAX;
+        const waits = isFirst && (isInOrder || parts.length === 1);
+        const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
+        const together = parts.splice(0, waits ? 1 : parts.length);
+        const replies = yield together.map((part) =>
+          stepOf(part, round, tags, 0, (w) => beginPrepare(w, prepareHead, primary)),
+        );
+        for (const [at, { shard }] of together.entries())
+          if (mayHaveRun(replies[at] as Uint8Array)) transaction.locked.add(shard);
+        const failure = collect(together, replies, results, round, waits);
+        if (failure !== null) return this.abort(transaction, failure);
+      }
+      if (round.next !== undefined) {
+        round = round.next(results);
+        continue;
+      }
+      const part = last ?? { shard: primary, indexes: [] };
+      return yield* this.decide(head, part, round, results, transaction, tags, isRead ? 0 : attempt.flags);
+    }
+  }
+
+  private *decide(
+    head: PartHead,
+    part: Part,
+    round: Round,
+    results: Uint8Array[],
+    transaction: Transaction,
+    tags: Attempt['tags'],
+    flags: number,
+  ): Steps<Outcome> {
+    const isRead = (head.flags & PartFlag.read) !== 0;
+    const others = [...transaction.locked].filter((shard) => shard !== part.shard);
+    // A read needs no commit record, because its locks are released whatever the outcome.
+    const [reply] = (yield [
+      stepOf(part, round, tags, flags, (w) => beginDecide(w, head, isRead ? [] : others)),
+    ]) as [Uint8Array];
+    if (reply[0] === Tag.int) {
+      this.lastSequence = Math.max(this.lastSequence, new ByteReader(reply, 1).u64());
+      return this.abort(transaction, CONFLICT);
+    }
+    if (!isRead && reply[0] !== Tag.array && mayHaveRun(reply)) {
+      this.unlatch(transaction);
+      return { kind: 'done', result: reply };
+    }
+    const failure = collect([part], [reply], results, round, true, Infinity);
+    if (failure !== null) return this.abort(transaction, failure);
+    this.finish(transaction, others, true, isRead ? null : part.shard);
+    return { kind: 'done', result: joined(round, results) };
+  }
+
+  private abort(transaction: Transaction, outcome: Outcome): Outcome {
+    this.finish(transaction, [...transaction.locked], false, null);
+    return outcome;
+  }
+
+  /**
+   * Sends the outcome to these shards in the background. Once they have all applied it, `primary` may drop its commit
+   * record.
+   */
+  private finish(
+    transaction: Transaction,
+    shards: readonly GroupId[],
+    isCommitted: boolean,
+    primary: GroupId | null,
+  ): void {
+    if (shards.length === 0) return this.unlatch(transaction);
+    const { id } = transaction;
+    const { clock, submit } = this.deps;
+    const w = new ByteWriter(32);
+    encodeFinish(w, id, isCommitted);
+    let missing = shards.length;
+    let isFinished = true;
+    const sink: ResultSink = {
+      pending: new PendingCounts(),
+      onResult: (_token, bytes, start) => {
+        isFinished &&= bytes[start] === Tag.ok;
+        if (--missing > 0) return;
+        if (isFinished && primary !== null) this.forgetSoon(primary, id);
+        this.unlatch(transaction);
+      },
+    };
+    for (const shard of shards) submit(shard, w.view(), clock.monoMs() + FINISH_MS, sink, 0, 0);
+  }
+
+  private unlatch({ latch }: Transaction): void {
+    if (latch !== null) this.latches.release(latch);
+  }
+
+  forgetSoon(primary: GroupId, id: TransactionId): void {
+    const { finished } = this;
+    if (finished.size === 0) this.deps.timers.after(FORGET_MS, this.forgetAll);
+    const ids = finished.get(primary);
+    if (ids === undefined) finished.set(primary, [id]);
+    else ids.push(id);
+  }
+
+  private readonly forgetAll = (): void => {
+    const { clock, submit } = this.deps;
+    for (const [primary, ids] of this.finished) {
+      const w = new ByteWriter(64);
+      encodeForget(w, ids);
+      submit(
+        primary,
+        w.view(),
+        clock.monoMs() + FINISH_MS,
+        { pending: new PendingCounts(), onResult: () => undefined },
+        0,
+        0,
+      );
+    }
+    this.finished.clear();
+  };
+}
+
+/** Reads without locks, and then checks that no key has changed since it was first read. */
+function* read({ plan, map, tags, flags }: Attempt): Steps<Outcome> {
+  let validations: Step[] | null = null;
+  for (let round = plan; ;) {
+    const parts = partsOf(round, map);
+    const results: Uint8Array[] = [];
+    const pairs =
+      parts.length === 0
+        ? []
+        : yield parts.map((part) => stepOf(part, round, tags, flags, (w) => beginCommand(w, Op.readPart)));
+    const elements = pairs.map((pair) => (pair[0] === Tag.array ? elementsOf(pair) : [pair]));
+    const failure = collect(
+      parts,
+      elements.map(([result]) => result as Uint8Array),
+      results,
+      round,
+      true,
+    );
+    if (failure !== null) return failure;
+    validations ??= parts.map(({ shard }, at) => {
+      const w = new ByteWriter(64);
+      beginCommand(w, Op.validate);
+      putRoutingEpoch(w.buffer, 0, tags.get(shard) ?? 0);
+      w.bytes((elements[at]?.[1] as Uint8Array).subarray(BYTES_HEAD_BYTES));
+      return { shard, request: w.view(), flags };
+    });
+    if (round.next !== undefined) {
+      round = round.next(results);
+      continue;
+    }
+    for (const [at, reply] of (yield validations).entries()) {
+      if (reply[0] !== Tag.int) return failureOf(reply, (validations[at] as Step).shard, round, true);
+      if (reply.at(-1) === 0) return CONFLICT;
+    }
+    return { kind: 'done', result: joined(round, results) };
+  }
+}
+
+/** Returns the parts in ascending shard order. */
+function partsOf({ pieces }: Round, map: ShardMap): Part[] {
+  const parts = new Map<GroupId, Part>();
+  pieces.forEach(({ slot }, index) => {
+    const shard = map.shardIdOfSlot(slot);
+    const part = parts.get(shard);
+    if (part === undefined) parts.set(shard, { shard, indexes: [index] });
+    else part.indexes.push(index);
+  });
+  return [...parts.values()].sort((a, b) => a.shard - b.shard);
+}
+
+function stepOf(
+  { shard, indexes }: Part,
+  { pieces }: Round,
+  tags: Attempt['tags'],
+  flags: number,
+  begin: (w: ByteWriter) => void,
+): Step {
+  const w = new ByteWriter(64);
+  begin(w);
+  putRoutingEpoch(w.buffer, 0, tags.get(shard) ?? 0);
+  for (const index of indexes) {
+    const { request } = pieces[index] as Round['pieces'][number];
+    appendCommand(w, request, 0, request.length);
+  }
+  return { shard, request: w.view(), flags };
+}
+
+/** Stores the results of the parts' pieces in `results`. Returns the failure if there is one, and otherwise null. */
+function collect(
+  parts: readonly Part[],
+  replies: readonly Uint8Array[],
+  results: Uint8Array[],
+  round: Round,
+  hasWaited: boolean,
+  bytesMax = RESULT_BYTES_MAX,
+): Outcome | null {
+  let failure: Outcome | null = null;
+  for (const [at, { shard, indexes }] of parts.entries()) {
+    const reply = replies[at] as Uint8Array;
+    if (reply[0] === Tag.array)
+      elementsOf(reply).forEach((result, i) => (results[indexes[i] as number] = result));
+    else if (failure === null || failure.kind === 'conflict')
+      failure = failureOf(reply, shard, round, hasWaited);
+  }
+  const isTooLarge = results.reduce((sum, { length }) => sum + length, 0) > bytesMax;
+  return failure ?? (isTooLarge ? { kind: 'failed', result: TOO_LARGE } : null);
+}
+
+/**
+ * Interprets the response to a step that commits nothing. Even if that step's outcome is unknown, the transaction
+ * definitely didn't commit.
+ */
+function failureOf(reply: Uint8Array, shard: GroupId, round: Round, hasWaited: boolean): Outcome {
+  if (hasReason(reply, 'STALE_MAP')) return { kind: 'stale', shard };
+  if (reply[0] === Tag.int || (isLockedResult(reply, 0) && !hasWaited)) return CONFLICT;
+  if (reply[0] === Tag.nil) return { kind: 'failed', result: round.ifChanged ?? reply };
+  if (!mayHaveRun(reply) || hasReason(reply, 'INTERNAL')) return { kind: 'failed', result: reply };
+  const w = new ByteWriter(128);
+  putFailed(w, 'UNAVAILABLE', `shard ${shard} did not respond, so the transaction was aborted`, 0);
+  return { kind: 'failed', result: w.view() };
+}
+
+function hasReason([tag, number]: Uint8Array, reason: ErrorReason): boolean {
+  return tag === Tag.failed && number === ERROR_REASONS[reason].number;
+}
+
+/** Whether a step with this response may have changed its shard. */
+function mayHaveRun(reply: Uint8Array): boolean {
+  const [tag, error] = reply;
+  if (tag === Tag.failed) return !isDefiniteFailure(reply, 0);
+  return (
+    tag === Tag.array ||
+    (tag === Tag.error && (error === KvError.replyNotKept || error === KvError.sequenceAcknowledged))
+  );
+}
+
+function joined({ join }: Round, results: readonly Uint8Array[]): Uint8Array {
+  return join?.(results) ?? (results[0] as Uint8Array);
+}
+
+function labelOf(outcome: Outcome, isRead: boolean): AttemptOutcome {
+  if (outcome.kind === 'done')
+    return isRead ? 'read' : outcome.result[0] === Tag.failed ? 'unknown' : 'committed';
+  return outcome.kind === 'failed' ? 'aborted' : outcome.kind === 'stale' ? 'rerouted' : 'conflict';
+}
+
+/** Sends the steps of one attempt. Each step's token is its index. */
+class StepRunner implements ResultSink {
+  readonly pending = new PendingCounts();
+  private replies: Uint8Array[] = [];
+  private missing = 0;
+
+  constructor(
+    private readonly steps: Steps<Outcome>,
+    private readonly attempt: Attempt,
+    private readonly submit: SubmitStep,
+    private readonly done: (outcome: Outcome) => void,
+  ) {}
+
+  advance(replies: readonly Uint8Array[]): void {
+    const next = this.steps.next(replies);
+    if (next.done === true) return this.done(next.value);
+    this.replies = [];
+    this.missing = next.value.length;
+    next.value.forEach(({ shard, request, flags }, at) =>
+      this.submit(shard, request, this.attempt.deadline, this, at, flags, this.attempt.span),
+    );
+  }
+
+  onResult(at: number, bytes: Uint8Array, start: number, end: number): void {
+    this.replies[at] = copyBytes(bytes, start, end);
+    if (--this.missing === 0) this.advance(this.replies);
+  }
+}

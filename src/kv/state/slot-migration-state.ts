@@ -1,0 +1,127 @@
+/**
+ * A shard's replicated state for a slot migration, which moves keys between shards and may take several attempts
+ * (docs/decisions/0110-slot-migration.md). The state records whether the shard is sealed, what it has received, and its
+ * strays. A stray is a key that the shard stores but doesn't own.
+ *
+ *   u8 flags | u8 routingEpoch | u64 receivedCount | u64 versionFloor | tally strays | tally outgoing
+ *   | u8 dropDatabase | [u8 stripeBits | u64 position]
+ */
+import type { ByteReader, ByteWriter } from '../../base/index.js';
+import { DATABASE_COUNT, FIRST_ROUTING_EPOCH, malformed } from '../encoding/command-encoding.js';
+import { KeyCounts } from '../encoding/slot-migration-encoding.js';
+import { HashWalk, STRIPE_BITS_MAX } from '../table/hash-walk.js';
+
+const FLAGS = ['isSealed', 'isPrepared', 'isBroken', 'isDropping', 'areOrphansUncounted'] as const;
+const HAS_WALK = 1 << FLAGS.length;
+
+export class SlotMigrationState {
+  /** Changes whenever the shard starts or stops serving some keys. It persists after the slot migration. */
+  routingEpoch = FIRST_ROUTING_EPOCH;
+  /** While sealed, the shard rejects commands on the moving keys, and whole-shard commands such as FLUSHDB. */
+  isSealed = false;
+  /** The shard has received everything, so the attempt may commit. A prepared shard is also sealed. */
+  isPrepared = false;
+  /** The received data is incomplete, so the attempt can't commit. */
+  isBroken = false;
+  /** The number of `receive` commands applied in this attempt. */
+  receivedCount = 0;
+  /**
+   * The highest item version that any source shard has used. After a commit, this shard's versions continue above it.
+   */
+  versionFloor = 0;
+  orphans = new KeyCounts();
+  /** The keys that become strays if the attempt commits. Known once the shard is prepared. */
+  outgoing = new KeyCounts();
+
+  /** The shard has leftover strays, which its leader removes incrementally. */
+  isDropping = false;
+  /**
+   * The shard lost ownership of keys while `isPrepared` was false, which happens only after `shard recover`. It may
+   * have more strays than `orphans` counts.
+   */
+  areOrphansUncounted = false;
+  dropDatabase = 0;
+  /** The progress of dropping strays in `dropDatabase`. Null until the first step in that database. */
+  dropWalk: HashWalk | null = null;
+
+  /** Whether a slot migration currently affects the shard. This is false for nearly all of a shard's life. */
+  get isActive(): boolean {
+    return this.isSealed || this.isBroken || this.isDropping || this.receivedCount > 0;
+  }
+
+  get mayHaveOrphans(): boolean {
+    return this.isDropping || this.receivedCount > 0;
+  }
+
+  advanceRoutingEpoch(): void {
+    this.routingEpoch = this.routingEpoch === 0xff ? FIRST_ROUTING_EPOCH + 1 : this.routingEpoch + 1;
+  }
+
+  /** Finishes the attempt. Any strays will be dropped. */
+  endAttempt(): void {
+    this.isSealed = this.isPrepared = this.isBroken = false;
+    this.receivedCount = this.versionFloor = 0;
+    this.outgoing = new KeyCounts();
+    this.restartDropping();
+  }
+
+  restartDropping(): void {
+    this.isDropping = this.areOrphansUncounted || this.orphans.keyCount > 0;
+    this.dropDatabase = 0;
+    this.dropWalk = null;
+    if (!this.isDropping) this.orphans = new KeyCounts();
+  }
+
+  /**
+   * Called when a database is emptied. Returns an undo function. If the database held keys that the slot migration has
+   * received, this method sets `isBroken`. The undo function doesn't reset that flag.
+   */
+  onCleared(database: number): () => void {
+    const { keys } = this.orphans;
+    const count = this.orphans.keysIn(database);
+    this.isBroken ||= count > 0 && !this.isDropping;
+    keys[database] = 0;
+    return () => void (keys[database] = count);
+  }
+
+  onSwapped(a: number, b: number): void {
+    const { orphans } = this;
+    this.isBroken ||= orphans.keysIn(a) + orphans.keysIn(b) > 0 && !this.isDropping;
+    [orphans.keys[a], orphans.keys[b]] = [orphans.keysIn(b), orphans.keysIn(a)];
+    this.dropDatabase = 0;
+    this.dropWalk = null;
+  }
+
+  encode(w: ByteWriter): void {
+    const { dropWalk } = this;
+    w.u8(FLAGS.reduce((bits, name, i) => bits | (this[name] ? 1 << i : 0), dropWalk === null ? 0 : HAS_WALK));
+    w.u8(this.routingEpoch);
+    w.u64(this.receivedCount);
+    w.u64(this.versionFloor);
+    this.orphans.encode(w);
+    this.outgoing.encode(w);
+    w.u8(this.dropDatabase);
+    if (dropWalk === null) return;
+    w.u8(dropWalk.stripeBits);
+    w.u64(dropWalk.position);
+  }
+
+  /** Fills a new object from a snapshot. Throws `ShortBytesError`. */
+  load(r: ByteReader): void {
+    const bits = r.u8();
+    FLAGS.forEach((name, i) => (this[name] = (bits & (1 << i)) !== 0));
+    this.routingEpoch = r.u8();
+    this.receivedCount = r.u64();
+    this.versionFloor = r.u64();
+    this.orphans = KeyCounts.read(r);
+    this.outgoing = KeyCounts.read(r);
+    this.dropDatabase = r.u8();
+    this.dropWalk = (bits & HAS_WALK) === 0 ? null : new HashWalk(r.u8(), r.u64());
+    if (
+      this.routingEpoch === 0 ||
+      this.dropDatabase >= DATABASE_COUNT ||
+      (this.dropWalk?.stripeBits ?? 0) > STRIPE_BITS_MAX
+    )
+      throw malformed('state of a slot migration');
+  }
+}

@@ -1,0 +1,221 @@
+/**
+ * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). One shard runs
+ * the request, on a scratch state that holds all of the request's keys. The keys that belong to other shards are called
+ * *guests*. Large collections are shared with the scratch state instead of being copied. Afterward, the shard stores
+ * its own changed keys, and returns the changed guests in the result. Each changed key gets one event in the change
+ * feed.
+ */
+import { appendCommand, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
+import { CommandContext, type KeyGuard } from '../commands/command-context.js';
+import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
+import { rejectOverLimit } from '../encoding/arguments.js';
+import { DATABASE_COUNT, malformed, readKey } from '../encoding/command-encoding.js';
+import { OUT_OF_MEMORY, putArray, putBytes } from '../encoding/result.js';
+import { REMOTE_KEY_BYTES_MAX, keyIdOf } from '../encoding/transaction-encoding.js';
+import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
+import { EventKind, EventName } from '../feed/feed-events.js';
+import { ChangeFeed, NO_FEED } from '../feed/feed.js';
+import { ShardState } from '../state/shard-state.js';
+import type { Item } from '../table/item.js';
+import type { Pausable } from '../work-budget.js';
+import { TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
+
+const ONLY_DECLARED_KEYS =
+  'ERR a script whose keys are in several shards can only use the keys that it declares';
+/** The cost of setting up the scratch state. */
+const SCRATCH_STEPS = 2000;
+
+interface ScratchKey {
+  readonly database: number;
+  readonly name: Uint8Array;
+  readonly isRemoteKey: boolean;
+  /** `expiry` if only the expiry has changed, and null if nothing has changed. */
+  change: 'value' | 'expiry' | null;
+  event: EventName;
+}
+
+/** Tracks the scratch state's keys. It observes their changes by acting as that state's change feed. */
+class ScratchKeys extends ChangeFeed implements KeyGuard {
+  readonly keys = new Map<string, ScratchKey>();
+  /**
+   * Which keys are being loaded into the scratch state, or null once loading has finished. During loading, every key
+   * that is looked up in the scratch state is added to `keys`.
+   */
+  loads: 'remote' | 'own' | null = 'remote';
+  private readonly hint = new PlacementHint();
+
+  constructor(private readonly state: ShardState) {
+    super(NO_FEED);
+  }
+
+  onKey(bytes: Uint8Array, start: number, end: number): void {
+    const { database } = this.state;
+    const id = keyIdOf(database, bytes, start, end);
+    if (this.keys.has(id)) return;
+    if (this.loads === null) {
+      const hint = this.hint.copy().add(database, bytes, start, end);
+      rejectOverLimit(`${ONLY_DECLARED_KEYS}, so declare this key if you can. ${hint.text()}`);
+    }
+    this.hint.add(database, bytes, start, end);
+    const name = bytes.subarray(start, end);
+    this.keys.set(id, {
+      database,
+      name,
+      isRemoteKey: this.loads === 'remote',
+      change: null,
+      event: EventName.ofKind,
+    });
+  }
+
+  onWholeShard(): void {
+    rejectOverLimit(`${ONLY_DECLARED_KEYS}. ${this.hint.copy().addDatabase(this.state.database).text()}`);
+  }
+
+  override record(
+    kind: EventKind,
+    _version: number,
+    database: number,
+    item: Item,
+    name: EventName = EventName.ofKind,
+  ): void {
+    const key = this.keys.get(keyIdOf(database, item.keyBytes, item.keyStart, item.keyEnd));
+    if (key === undefined || this.loads !== null) return;
+    if (kind === EventKind.expiry) key.change ??= 'expiry';
+    else [key.change, key.event] = ['value', name];
+  }
+}
+
+/** Runs what is at `c.reader`'s position: a single request, or a *part* (a list of requests for one shard). */
+export interface NestedRunners {
+  part(c: CommandContext): Pausable<boolean>;
+  request(c: CommandContext): Pausable<void>;
+}
+
+/**
+ * Runs a request that carries guests (`Op.withRemoteKeys` or `Op.readWithRemoteKeys`). `c.reader` must be at its operands. For
+ * a write, the caller must have created a savepoint.
+ */
+export function* runWithRemoteKeys(c: CommandContext, state: ShardState, run: NestedRunners): Pausable<void> {
+  const { reader, out, isWrite } = c;
+  const { hashSeed, limits, work } = state;
+  work.charge(SCRATCH_STEPS);
+  const scratch = new ShardState(
+    { hashSeed, firstSlot: 0, lastSlot: SLOT_COUNT - 1 },
+    undefined,
+    limits,
+    work,
+  );
+  const keys = new ScratchKeys(scratch);
+  const inner = new CommandContext(scratch, null, c.valueBytesMax);
+  scratch.feed = keys;
+  scratch.clusterVersion = state.clusterVersion;
+  scratch.timestampMs = Math.max(state.timestampMs, c.nowMs);
+  scratch.lastVersion = scratch.timestampMs % 2 ** 32;
+  inner.beginRequest(new ByteWriter(64), scratch.timestampMs);
+  inner.aheadOfWallMs = c.aheadOfWallMs;
+  inner.ownClock = c.clock;
+  inner.salt = c.salt;
+  inner.guard = keys;
+  c.onAbandoned = () => {
+    inner.closeCollections();
+    scratch.dropJournal();
+    scratch.databases.clear();
+    c.onAbandoned = null;
+  };
+  try {
+    inner.reader.reset(reader.view(reader.u32()));
+    if (!(yield* run.part(inner))) throw malformed('remote keys');
+    keys.loads = 'own';
+    for (let left = reader.u32(); left > 0; left--) {
+      shareOwnKey(c, inner);
+      if (c.shouldPause()) yield;
+    }
+    keys.loads = null;
+
+    putArray(out, 2);
+    inner.out = out;
+    inner.isWrite = isWrite;
+    inner.reader.reset(reader.buffer, reader.position, reader.end);
+    yield* run.request(inner);
+    while (!scratch.commit()) yield;
+    inner.closeCollections();
+    const writes = yield* storeChanges(c, inner, keys.keys.values());
+    putBytes(out, writes);
+  } finally {
+    c.onAbandoned?.();
+  }
+}
+
+/** Reads one of the shard's own keys from the request, and gives its item to the scratch state. */
+function shareOwnKey(c: CommandContext, inner: CommandContext): void {
+  const { reader, state } = c;
+  const database = reader.u8();
+  if (database >= DATABASE_COUNT) throw malformed('database of a key');
+  const name = reader.buffer.subarray(readKey(reader), reader.position);
+  inner.state.select(database);
+  inner.findKey(name, 0, name.length);
+  state.select(database, true);
+  if (!c.findKey(name, 0, name.length)) return;
+  if (state.found.forest === null) c.work.allocate(c.foundLength);
+  copyFound(c, inner, name, EventName.ofKind);
+}
+
+/** Copies the item found in `from` to the state of `to`. Both contexts must have just looked up the key. */
+function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, event: EventName): void {
+  const { found } = from.state;
+  const { draft } = to.state;
+  draft.setKey(name, 0, name.length);
+  draft.setValueOf(found);
+  draft.expiryMs = found.expiryMs;
+  try {
+    to.state.putDraft(null, event);
+  } finally {
+    draft.release();
+  }
+}
+
+/** Stores the shard's own changed keys. Returns the requests that write the changed guests in their shards. */
+function* storeChanges(
+  c: CommandContext,
+  inner: CommandContext,
+  keys: Iterable<ScratchKey>,
+): Pausable<Uint8Array> {
+  const writes = new ByteWriter(64);
+  const call = new ByteWriter(64);
+  for (const key of keys) {
+    const { database, name, change } = key;
+    if (change === null) continue;
+    inner.state.select(database, true);
+    const exists = inner.findKey(name, 0, name.length);
+    if (!key.isRemoteKey) storeOwnKey(c, inner, key, exists);
+    else {
+      const hasValue = change === 'value';
+      if (writes.length + (exists && hasValue ? inner.foundLength : 0) > REMOTE_KEY_BYTES_MAX)
+        throw TOO_LARGE_ACROSS_SHARDS;
+      call.reset();
+      encodeImportKey(call, database, name, yield* imageOfFound(inner, exists, hasValue), key.event);
+      appendCommand(writes, call.buffer, 0, call.length);
+    }
+    if (c.shouldPause()) yield;
+  }
+  return writes.view();
+}
+
+function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, exists: boolean): void {
+  const { state } = c;
+  const { name, event } = key;
+  state.select(key.database);
+  const existed = c.findKey(name, 0, name.length);
+  if (!exists) return existed ? state.removeFound(EventKind.deleted, event) : undefined;
+  if (existed && key.change === 'expiry') return state.putFoundWithExpiry(inner.state.found.expiryMs);
+  state.isDraining = inner.state.isDraining;
+  const addedBytes = inner.foundLength - (existed && !state.found.isCold ? c.foundLength : 0);
+  const mayGoToDisk = state.rules.hasTier && inner.state.found.forest === null;
+  if (
+    addedBytes > 0 &&
+    !mayGoToDisk &&
+    !c.hasMemoryFor(addedBytes - (state.isDraining ? DRAIN_OVERDRAFT_BYTES : 0))
+  )
+    throw OUT_OF_MEMORY;
+  copyFound(inner, c, name, event);
+}

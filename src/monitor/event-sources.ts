@@ -1,0 +1,235 @@
+/** Watches this node, the other members and the alerts, and records changes as events. */
+import {
+  META_GROUP,
+  type ErrorReason,
+  type GroupId,
+  type MetricsRegistry,
+  type MonoMs,
+  type NodeId,
+} from '../base/index.js';
+import type { Replica } from '../group/index.js';
+import type { Host } from '../host/index.js';
+import type { ClusterEventKind, EventRecorder } from '../ports/index.js';
+import type { RoleChange } from '../raft/index.js';
+import {
+  leadingMetaReplica,
+  nameGroups,
+  type ClusterView,
+  type MemberLiveness,
+} from '../membership/index.js';
+import { eventListOn } from './event-log.js';
+
+const COLLECT_MS = 1000;
+
+export interface NodeEventsDeps {
+  readonly nodeId: NodeId;
+  readonly host: Pick<Host, 'all'>;
+  readonly events: EventRecorder;
+  readonly writeRejection: () => ErrorReason | null;
+}
+
+/**
+ * Records events about this node: elections, checkpoints and a full disk. Elections and checkpoints are batched for a
+ * second, so that a thousand shards produce one event.
+ */
+export class NodeEvents {
+  private readonly elected = new Set<GroupId>();
+  private readonly checkpointCounts = new WeakMap<Replica, number>();
+  private collectedAtMs: MonoMs = 0;
+  private isDiskFull = false;
+
+  constructor(private readonly deps: NodeEventsDeps) {}
+
+  onRole({ group }: Replica, { role }: RoleChange): void {
+    if (role === 'leader') this.elected.add(group);
+  }
+
+  poll(nowMs: MonoMs): void {
+    if (nowMs - this.collectedAtMs < COLLECT_MS) return;
+    this.collectedAtMs = nowMs;
+    this.recordGroups('election', 'became the leader of', [...this.elected]);
+    this.elected.clear();
+    this.recordGroups('checkpoint', 'wrote a checkpoint of', this.newlyCheckpointed());
+    this.checkDisk();
+  }
+
+  /**
+   * The shards that wrote a checkpoint since the last call. The meta group is skipped, because it stores the events. An
+   * event for each of its checkpoints would add to its log, and so lead to more checkpoints.
+   */
+  private newlyCheckpointed(): GroupId[] {
+    const groups: GroupId[] = [];
+    for (const replica of this.deps.host.all()) {
+      const { written } = replica.checkpoints;
+      if (replica.group === META_GROUP || written === (this.checkpointCounts.get(replica) ?? 0)) continue;
+      this.checkpointCounts.set(replica, written);
+      groups.push(replica.group);
+    }
+    return groups;
+  }
+
+  private recordGroups(kind: ClusterEventKind, did: string, groups: GroupId[]): void {
+    if (groups.length === 0) return;
+    const { nodeId, events } = this.deps;
+    const names = nameGroups(groups.sort((a, b) => a - b)).join(', ');
+    const text = `node ${nodeId} ${did} ${names.replaceAll(/(?<=\d), shard/g, ',')}`;
+    events.record(kind, text, { shard: groups.length === 1 ? (groups[0] as GroupId) : 0 });
+  }
+
+  private checkDisk(): void {
+    const { nodeId, events, writeRejection } = this.deps;
+    const isFull = writeRejection() === 'DISK_FULL';
+    if (isFull === this.isDiskFull) return;
+    this.isDiskFull = isFull;
+    if (isFull) events.record('disk_full', `node ${nodeId}'s disk is full, so the node rejects writes`);
+    else events.record('disk_freed', `node ${nodeId}'s disk has free space again`);
+  }
+}
+
+/**
+ * How long a node must be silent before it is recorded as down. A node that has just started or joined isn't reachable
+ * immediately.
+ */
+const DOWN_AFTER_MS = 2000;
+
+export interface MemberEventsDeps {
+  readonly host: Pick<Host, 'replica'>;
+  readonly view: Pick<ClusterView, 'state'>;
+  readonly liveness: Pick<MemberLiveness, 'silentNodes' | 'isAlive'>;
+  readonly events: EventRecorder;
+  /** Whether another node has announced its shutdown and hasn't restarted since. */
+  readonly isStopping: (node: NodeId) => boolean;
+}
+
+export function stoppingText(node: NodeId): string {
+  return `node ${node} is shutting down`;
+}
+
+/** Runs on the meta group's leader. Records when a node shuts down, stops responding, and responds again. */
+export class MemberEvents {
+  /** The nodes that are recorded as down or shutting down. Null while this node isn't the leader. */
+  private recorded: { readonly down: Set<NodeId>; readonly stopping: Set<NodeId> } | null = null;
+  private silentSinceMs = new Map<NodeId, MonoMs>();
+
+  constructor(private readonly deps: MemberEventsDeps) {}
+
+  poll(nowMs: MonoMs): void {
+    const { host, view, liveness, events, isStopping } = this.deps;
+    if (leadingMetaReplica(host, view) === null) {
+      this.recorded = null;
+      this.silentSinceMs.clear();
+      return;
+    }
+    // A new leader continues from what earlier leaders recorded.
+    const { down, stopping } = (this.recorded ??= {
+      down: this.nodesBetween('node_down', 'node_up'),
+      stopping: this.nodesBetween('node_stopping', 'node_started'),
+    });
+    for (const { id: node } of view.state.nodes) {
+      if (!isStopping(node)) stopping.delete(node);
+      else if (!stopping.has(node)) {
+        stopping.add(node);
+        events.record('node_stopping', stoppingText(node), { node });
+      }
+    }
+    this.silentSinceMs = new Map(
+      liveness.silentNodes().map((id) => [id, this.silentSinceMs.get(id) ?? nowMs]),
+    );
+    for (const [node, sinceMs] of this.silentSinceMs) {
+      if (down.has(node) || nowMs - sinceMs < DOWN_AFTER_MS) continue;
+      down.add(node);
+      events.record('node_down', `node ${node} isn't responding`, { node });
+    }
+    for (const node of down) {
+      if (this.silentSinceMs.has(node)) continue;
+      down.delete(node);
+      // The node is no longer listed as silent, so it has either responded or been removed from the cluster.
+      if (liveness.isAlive(node)) events.record('node_up', `node ${node} is responding again`, { node });
+    }
+  }
+
+  /** The nodes that have a `begin` event with no `end` event after it. */
+  private nodesBetween(begin: ClusterEventKind, end: ClusterEventKind): Set<NodeId> {
+    const nodes = new Set<NodeId>();
+    for (const { kind, node } of eventListOn(this.deps.host)?.all ?? []) {
+      if (kind === begin) nodes.add(node);
+      else if (kind === end) nodes.delete(node);
+    }
+    return nodes;
+  }
+}
+
+const CHECK_MS = 5000;
+
+interface NodeAlert {
+  readonly metric: string;
+  /** Evaluated for each of the metric's values. */
+  readonly isBad: (value: number) => boolean;
+  readonly holdsSeconds: number;
+  readonly means: string;
+}
+
+const alert = (
+  metric: string,
+  holdsSeconds: number,
+  means: string,
+  isBad = (value: number): boolean => value > 0,
+): NodeAlert => ({ metric, isBad, holdsSeconds, means });
+
+// prettier-ignore
+export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
+  QuorateNotReady: alert('ready', 120, "the node isn't ready for clients", (ready) => ready === 0),
+  QuorateShardsUnserved: alert('shard_unserved', 30, 'some shards have no reachable leader'),
+  QuorateOutOfMemory: alert('shards_out_of_memory', 60, 'writes are rejected because memory is full'),
+  QuoratePrefixFull: alert('rule_full_shards', 60, 'writes to a prefix are rejected because it is full'),
+  QuorateShardTooLarge: alert('shards_too_large', 300, "a shard is approaching the size limit and hasn't been split"),
+  QuorateTransactionsStuck: alert('cross_shard_stuck', 30, 'stuck cross-shard transactions keep keys locked'),
+  QuorateLogStalled: alert('log_write_stalled', 15, 'a log write is stalled'),
+  QuorateLogNotSynced: alert('log_sync_disabled', 60, 'a power loss would lose acknowledged writes'),
+  QuorateReplicasSuspect: alert('suspect_replicas', 600, 'suspect replicas have not been replaced'),
+  QuorateShardInconsistent: alert('shard_inconsistent', 600, "a replica is inconsistent and hasn't been rebuilt"),
+  QuorateReplicaHalted: alert('replica_halted', 0, 'a replica failed to apply a log entry'),
+  QuorateFencingStopped: alert('shard_fencing_stopped', 0, 'a replica keeps failing and is no longer being rebuilt'),
+  QuorateReplicaBehind: alert('replication_lag_seconds', 300, 'a replica lags behind a leader on this node', (lag) => lag > 30),
+  QuorateClockSkew: alert('clock_offset_seconds', 300, "the node's clock differs from another node's", (offset) => Math.abs(offset) > 0.25),
+  QuorateCertificateExpiring: alert('tls_certificate_seconds_left', 0, 'a certificate expires within two weeks', (left) => left < 14 * 86_400),
+  QuorateCertificatesUnusable: alert('tls_files_unusable', 60, "the node can't use its new certificates"),
+};
+
+export interface AlertEventsDeps {
+  readonly nodeId: NodeId;
+  readonly metrics: MetricsRegistry;
+  readonly events: EventRecorder;
+}
+
+/**
+ * Records when an alert fires and resolves on this node, even if nobody runs Prometheus. These are the alerts in
+ * deploy/prometheus/alerts.yml that need no metric history, with the same names, thresholds and durations. A full disk
+ * has its own events.
+ */
+export class AlertEvents {
+  private readonly badSinceMs = new Map<string, MonoMs>();
+  private readonly firing = new Set<string>();
+  private checkedAtMs: MonoMs = -Infinity;
+
+  constructor(private readonly deps: AlertEventsDeps) {}
+
+  poll(nowMs: MonoMs): void {
+    if (nowMs - this.checkedAtMs < CHECK_MS) return;
+    this.checkedAtMs = nowMs;
+    const { nodeId, metrics, events } = this.deps;
+    for (const [name, { metric, isBad, holdsSeconds, means }] of Object.entries(NODE_ALERTS)) {
+      if (!metrics.gaugeValues(metric).some(isBad)) {
+        this.badSinceMs.delete(name);
+        if (this.firing.delete(name))
+          events.record('alert_resolved', `${name} on node ${nodeId} is resolved`);
+        continue;
+      }
+      const sinceMs = this.badSinceMs.get(name) ?? nowMs;
+      this.badSinceMs.set(name, sinceMs);
+      if (this.firing.has(name) || nowMs - sinceMs < holdsSeconds * 1000) continue;
+      this.firing.add(name);
+      events.record('alert', `${name} on node ${nodeId}: ${means}`);
+    }
+  }
+}

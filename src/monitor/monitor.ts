@@ -1,0 +1,209 @@
+/**
+ * A node's monitoring service (docs/operations/monitoring.md). It records events, samples keys, and handles the calls
+ * in monitor.proto by querying all nodes. Reads and writes never wait for any of this.
+ */
+import { type GroupId, type MonoMs, type NodeId } from '../base/index.js';
+import type { Replica } from '../group/index.js';
+import type { MetaState } from '../meta/index.js';
+import type { ControlMethods, EventsRequest, TopKeysRequest } from '../ports/index.js';
+import type { RoleChange } from '../raft/index.js';
+import { noLeaderOf, type NodeService, type Replied } from '../membership/index.js';
+import { adviceFor } from './advice.js';
+import { estimateSlotSizes } from './slot-sizes.js';
+import { DiskTrend, KeySampling, NodeStats, type NodeStatsDeps } from './node-stats.js';
+import { BigKeys, TOP_KEYS_MAX, type BigKeysDeps } from './big-keys.js';
+import { joinClients, joinSlotLoads, joinSlowCommands, joinTopKeys, type Replies } from './cluster-stats.js';
+import {
+  AlertEvents,
+  MemberEvents,
+  NodeEvents,
+  stoppingText,
+  type AlertEventsDeps,
+  type MemberEventsDeps,
+  type NodeEventsDeps,
+} from './event-sources.js';
+import { handleEvents, EventSender, type EventReaderDeps, type EventSenderDeps } from './event-log.js';
+import { joinPrefixes, PrefixMeter, type PrefixMeterDeps } from './prefix-stats.js';
+import { linksOf, ShardMeter, type ShardUsageDeps } from './shard-usage.js';
+import { joinTransactions, TransactionWatch, type TransactionWatchDeps } from './transaction-watch.js';
+
+const CALL_MS = 3000;
+
+export type MonitorDeps = EventSenderDeps &
+  EventReaderDeps &
+  NodeEventsDeps &
+  MemberEventsDeps &
+  AlertEventsDeps &
+  BigKeysDeps &
+  PrefixMeterDeps &
+  ShardUsageDeps &
+  TransactionWatchDeps &
+  Omit<NodeStatsDeps, 'sampling' | 'bigKeys' | 'diskTrend' | 'shards' | 'transactions'>;
+
+type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'prefixes' | 'transactions' | 'usage';
+type Request<M extends Surveyed> = ControlMethods[M]['request'];
+type Response<M extends Surveyed> = ControlMethods[M]['response'];
+
+export class Monitor implements NodeService {
+  readonly sender: EventSender;
+  readonly figures: NodeStats;
+  readonly shards: ShardMeter;
+  private readonly nodeEvents: NodeEvents;
+  private readonly sampling: KeySampling;
+  private readonly bigKeys: BigKeys;
+  private readonly prefixMeter: PrefixMeter;
+  private readonly transactionWatch: TransactionWatch;
+  private readonly polled: readonly { poll(nowMs: MonoMs): void }[];
+
+  constructor(private readonly deps: MonitorDeps) {
+    const diskTrend = new DiskTrend(deps.metrics);
+    const sampling = (this.sampling = new KeySampling(deps));
+    const bigKeys = (this.bigKeys = new BigKeys(deps));
+    const shards = (this.shards = new ShardMeter(deps, sampling.sampler));
+    const transactions = (this.transactionWatch = new TransactionWatch(deps));
+    this.figures = new NodeStats({ ...deps, sampling, bigKeys, diskTrend, shards, transactions });
+    this.prefixMeter = new PrefixMeter(deps, sampling);
+    this.nodeEvents = new NodeEvents(deps);
+    this.sender = new EventSender(deps);
+    const watchers = [this.nodeEvents, new MemberEvents(deps), new AlertEvents(deps)];
+    this.polled = [sampling, shards, diskTrend, transactions, ...watchers, this.sender];
+    deps.access.control.onLoginRejected = (user, { protocol, address }) => {
+      const who = user === '' ? 'an unknown user' : `user ${user}`;
+      deps.events.record('login_rejected', `a login by ${who} from ${address} (${protocol}) was rejected`);
+    };
+  }
+
+  onMap(state: MetaState): void {
+    this.sampling.onMap(state);
+    this.prefixMeter.onMap(state);
+  }
+
+  onRole(replica: Replica, change: RoleChange): void {
+    this.nodeEvents.onRole(replica, change);
+  }
+
+  poll(nowMs: MonoMs): void {
+    for (const part of this.polled) part.poll(nowMs);
+  }
+
+  /**
+   * Called when shutdown begins. Sends the node's last events without waiting. The shutdown itself is recorded here
+   * only in a single-node cluster. In a larger one, the meta group's leader records it.
+   */
+  onLeaving(): void {
+    const { nodeId, view, events } = this.deps;
+    if (view.map.nodes.length === 1) events.record('node_stopping', stoppingText(nodeId));
+    this.sender.send();
+  }
+
+  stop(): void {
+    this.bigKeys.stop();
+  }
+
+  events(request: EventsRequest, reply: Replied<'events'>): void {
+    handleEvents(this.deps, request, reply);
+  }
+
+  topKeys({ limit, withBigKeys, forwarded }: TopKeysRequest, reply: Replied<'topKeys'>): void {
+    const request = { limit: TOP_KEYS_MAX, withBigKeys, forwarded: true };
+    const here = (done: (own: Response<'topKeys'>) => void): void => this.figures.topKeys(withBigKeys, done);
+    this.survey('topKeys', forwarded ? null : request, here, (all) =>
+      reply(null, joinTopKeys(all, Math.min(limit || 20, TOP_KEYS_MAX))),
+    );
+  }
+
+  slowCommands(asked: Request<'slowCommands'>, reply: Replied<'slowCommands'>): void {
+    const limit = Math.min(asked.limit || 50, 1000);
+    this.survey(
+      'slowCommands',
+      asked.forwarded ? null : { limit, forwarded: true },
+      (done) => done(this.figures.slowCommands(limit)),
+      (all) => reply(null, joinSlowCommands(all, limit)),
+    );
+  }
+
+  clients(asked: Request<'clients'>, reply: Replied<'clients'>): void {
+    const limit = Math.min(asked.limit || 200, 10_000);
+    this.survey(
+      'clients',
+      asked.forwarded ? null : { limit, forwarded: true },
+      (done) => done(this.figures.clients()),
+      (all) => reply(null, joinClients(all, limit)),
+    );
+  }
+
+  slotLoad({ sinceMs, forwarded }: Request<'slotLoad'>, reply: Replied<'slotLoad'>): void {
+    this.survey(
+      'slotLoad',
+      forwarded ? null : { sinceMs, forwarded: true },
+      (done) => done(this.figures.slotLoad(sinceMs)),
+      (all) => reply(null, joinSlotLoads(all)),
+    );
+  }
+
+  prefixes({ forwarded }: Request<'prefixes'>, reply: Replied<'prefixes'>): void {
+    this.survey(
+      'prefixes',
+      forwarded ? null : { forwarded: true },
+      (done) => done(this.prefixMeter.report()),
+      (all) => reply(null, joinPrefixes(all)),
+    );
+  }
+
+  transactions({ forwarded }: Request<'transactions'>, reply: Replied<'transactions'>): void {
+    this.survey(
+      'transactions',
+      forwarded ? null : { forwarded: true },
+      (done) => done(this.transactionWatch.reply()),
+      (all) => reply(null, joinTransactions(all)),
+    );
+  }
+
+  /**
+   * Reports the size and load of a shard's slots. Only the shard's leader responds, because the other replicas don't
+   * know the load.
+   */
+  slotUsage(group: GroupId, reply: Replied<'slotUsage'>): void {
+    const { host, view } = this.deps;
+    const replica = host.replica(group);
+    if (replica?.serves !== true) return reply(noLeaderOf(group), null);
+    const slots = estimateSlotSizes(replica.machine, view.map.placements);
+    reply(null, { slots, slotUses: this.figures.slotUses(), links: linksOf(replica, this.deps.clock) });
+  }
+
+  advice(reply: Replied<'advice'>): void {
+    this.survey(
+      'usage',
+      { shardsOnly: false },
+      (done) => done(this.figures.usage()),
+      ({ replies, silentNodes }) => reply(null, { ...adviceFor(replies, this.deps.view.state), silentNodes }),
+    );
+  }
+
+  /** Collects this node's response and, unless `request` is null, the responses of all other reachable members. */
+  private survey<M extends Surveyed>(
+    method: M,
+    request: Request<M> | null,
+    here: (done: (own: Response<M>) => void) => void,
+    done: (all: Replies<Response<M>>) => void,
+  ): void {
+    const { nodeId, view, calls, liveness } = this.deps;
+    const replies: Response<M>[] = [];
+    const silentNodes: NodeId[] = [];
+    const others = view.state.nodes.filter(({ id, state }) => id !== nodeId && state !== 'removed');
+    let left = request === null ? 1 : 1 + others.length;
+    const onReply = (node: NodeId, reply: Response<M> | null): void => {
+      if (reply === null) silentNodes.push(node);
+      else if (node === nodeId) replies.unshift(reply);
+      else replies.push(reply);
+      if (--left > 0) return;
+      done({ replies: replies as [Response<M>], silentNodes: silentNodes.sort((a, b) => a - b) });
+    };
+    here((own) => onReply(nodeId, own));
+    if (request === null) return;
+    for (const { id } of others) {
+      if (!liveness.isAlive(id)) onReply(id, null);
+      else calls.ask(id, method, request, CALL_MS, (_, reply) => onReply(id, reply));
+    }
+  }
+}

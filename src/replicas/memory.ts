@@ -1,0 +1,424 @@
+/**
+ * Allocates memory to shards (docs/decisions/0011-budgets.md). Nodes report their limits and usage to the meta group's
+ * leader, which computes each shard's *share* of the memory. The shard's leader then proposes that share as the shard's
+ * *budget* (its memory limit). Every node also applies the cluster's eviction policy to its replicas.
+ *
+ * Reports and reallocations normally run seconds apart. Both run at the next poll instead if a shard is under memory
+ * pressure, or if keys are moving between shards (a slot migration).
+ */
+import {
+  ByteWriter,
+  META_GROUP,
+  type GroupId,
+  type MetricsRegistry,
+  type MonoMs,
+  type NodeId,
+} from '../base/index.js';
+import { encodeMemoryReport, encodeAccessStats, type MemoryReport, type MemoryRow } from '../codec/index.js';
+import {
+  nextShares,
+  shardsByMachine,
+  type NodeLimits,
+  type ShardUse,
+  type ShareInputs,
+} from '../coordinator/index.js';
+import { NO_REPLY, CommandFlag, type Replica, type Machine, type MachineMemory } from '../group/index.js';
+import type { Host } from '../host/index.js';
+import { encodeSetBudget, type EvictionPolicy, type Rule } from '../kv/index.js';
+import {
+  isRetired,
+  openSlotMigration,
+  type MemoryShare,
+  type MetaState,
+  type NewShare,
+} from '../meta/index.js';
+import type { Logger, PeerNetwork } from '../ports/index.js';
+import { clusterSettingsOf, type ClusterSettings } from '../settings/index.js';
+import type { ClusterView } from '../membership/index.js';
+import { SlotMigrationMemory, needsMemory, type SlotMigrationMemoryDeps } from './copy-memory.js';
+
+const REPORT_MS = 5000;
+const ACCESS_STATS_MS = 1000;
+/**
+ * Once per second, a shard's leader sends its followers the key hashes of items that are being read. This limit on the
+ * number of hashes keeps the frame small.
+ */
+const ACCESS_STATS_MAX = 512;
+const DIVIDE_MS = 30_000;
+/** Delay between a change and the next reallocation. It is long enough for a new cluster's first reports to arrive. */
+const SOON_MS = 1000;
+/** Reallocation waits no longer than this for a node that doesn't report. */
+const REPORT_WAIT_MS_MAX = 10_000;
+const RETRY_MS = 2000;
+/**
+ * For this long after a shard ran short of memory, it counts as under pressure and the coordinator reallocates quickly.
+ */
+const PRESSURE_MS = 3000;
+/**
+ * A key placement keeps all keys of a prefix or database in one shard. A shard with placed keys also counts as under
+ * pressure if it has used `PRESSURE_FULL_RATIO` of its budget, and has grown by `PRESSURE_GROWTH_RATIO` of its budget
+ * since its last report.
+ */
+const PRESSURE_FULL_RATIO = 1 / 2;
+const PRESSURE_GROWTH_RATIO = 1 / 16;
+
+export interface MemoryDeps {
+  readonly nodeId: NodeId;
+  readonly host: Host;
+  readonly view: ClusterView;
+  readonly peers: PeerNetwork;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+  readonly leaderOf: (group: GroupId) => NodeId;
+  /** The limits in this node's settings. 0 means no limit. */
+  readonly limits: NodeLimits;
+  /** Gives replicas on different nodes different random sequences. */
+  readonly seed: number;
+  readonly askRatio: SlotMigrationMemoryDeps['askRatio'];
+  readonly proposeShares: (seen: number, shares: readonly NewShare[], done: () => void) => void;
+}
+
+export class Memory {
+  readonly slotMigration: SlotMigrationMemory;
+  private settings: ClusterSettings;
+  private shares: readonly MemoryShare[] = [];
+  private readonly shareOf = new Map<GroupId, MemoryShare>();
+  /** For each group whose budget may differ from its share, when to propose the share next. */
+  private readonly pending = new Map<GroupId, MonoMs>();
+  private readonly w = new ByteWriter(256);
+  private reportedAtMs: MonoMs = -REPORT_MS;
+  private reportedTo: NodeId = 0;
+  private reported = new Map<GroupId, MemoryRow>();
+  /** When each shard led by this node was last seen growing quickly. */
+  private readonly grewAtMs = new WeakMap<Replica, MonoMs>();
+  private accessStatsAtMs: MonoMs = 0;
+
+  /** The nodes' reports. Used only on the meta group's leader. */
+  private readonly limits = new Map<NodeId, NodeLimits>();
+  private readonly uses = new Map<GroupId, ShardUse>();
+  private leadsMetaSinceMs: MonoMs = -1;
+  private divideAtMs: MonoMs = 0;
+  private isDividing = false;
+  private polledAtMs: MonoMs = 0;
+  /** Until this time, every report triggers a reallocation. */
+  private urgentUntilMs: MonoMs = 0;
+  private isDivisionUrgent = false;
+  private isMigratingSlots = false;
+  /** Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several steps. */
+  private migratesSlotsUntilMs: MonoMs = 0;
+
+  constructor(private readonly deps: MemoryDeps) {
+    this.slotMigration = new SlotMigrationMemory({
+      state: () => deps.view.state,
+      inputsOf: (state) => this.inputsOf(state),
+      useOf: (group) => this.uses.get(group),
+      askRatio: deps.askRatio,
+    });
+    this.settings = clusterSettingsOf(deps.view.state);
+    this.onMap(deps.view.state);
+    const { metrics, host } = deps;
+    metrics.gaugeValue(
+      'cache_memory_limit_bytes',
+      "Memory limit for this node's key tables (0 means no limit)",
+      () => this.ownLimits.bytesMax,
+    );
+    metrics.gaugeValue(
+      'cache_overhead_bytes',
+      'Key table memory on this node other than keys and values: index, headers, garbage and access statistics',
+      () => {
+        let sum = 0;
+        for (const { machine } of host.all()) {
+          const { memory } = machine;
+          if (memory !== undefined) sum += memory.memoryBytes - memory.bytes;
+        }
+        return sum;
+      },
+    );
+    metrics.gaugeValue(
+      'cache_pinned_bytes',
+      'Overwritten or deleted data on this node that is kept in memory until the checkpoint in progress has read it',
+      () => {
+        let sum = 0;
+        for (const { machine } of host.all()) sum += machine.memory?.pinnedBytes ?? 0;
+        return sum;
+      },
+    );
+    metrics.gauge('cache_budget_bytes', 'Memory budget of each shard on this node (0 means no limit)', () =>
+      [...host.all()].flatMap(({ group, machine }) =>
+        machine.memory === undefined
+          ? []
+          : [{ labels: { shard: String(group) }, value: machine.memory.budget.bytesMax }],
+      ),
+    );
+  }
+
+  /** The current cluster settings. */
+  get clusterSettings(): ClusterSettings {
+    return this.settings;
+  }
+
+  /** This node's limits, or the cluster's limits if they are lower. */
+  get ownLimits(): NodeLimits {
+    return this.effective(this.deps.limits);
+  }
+
+  /** Sets a state machine's eviction policy. */
+  configure(machine: Replica['machine']): void {
+    machine.memory?.setEviction(this.settings.evictionPolicy, this.deps.seed);
+  }
+
+  onMap(state: MetaState): void {
+    const { evictionPolicy } = this.settings;
+    this.settings = clusterSettingsOf(state);
+    if (this.settings.evictionPolicy !== evictionPolicy) {
+      this.deps.logger.info('eviction policy changed', { policy: this.settings.evictionPolicy });
+      for (const replica of this.deps.host.all()) this.configure(replica.machine);
+    }
+    if (this.shares !== state.shares) {
+      this.shares = state.shares;
+      for (const share of state.shares) {
+        if (this.shareOf.get(share.group)?.version === share.version) continue;
+        this.shareOf.set(share.group, share);
+        this.pending.set(share.group, 0);
+      }
+    }
+    for (const byGroup of [this.shareOf, this.uses])
+      for (const group of byGroup.keys()) if (isRetired(state, group)) byGroup.delete(group);
+    const plan = openSlotMigration(state);
+    this.isMigratingSlots = plan !== undefined && needsMemory(plan);
+    if (this.isMigratingSlots) this.migratesSlotsUntilMs = this.polledAtMs + PRESSURE_MS;
+    this.divideSoon();
+  }
+
+  onRole(replica: Replica): void {
+    if (replica.group === META_GROUP) this.reportedAtMs = -REPORT_MS;
+    else if (replica.raft.role === 'leader' && this.shareOf.has(replica.group))
+      this.pending.set(replica.group, 0);
+  }
+
+  /** The memory used by a shard's items, as reported by its leader, or 0 if there is no report. */
+  chargeOf(group: GroupId): number {
+    return this.uses.get(group)?.charge ?? 0;
+  }
+
+  poll(nowMs: MonoMs): void {
+    this.polledAtMs = nowMs;
+    if (this.isMigratingSlots) this.migratesSlotsUntilMs = nowMs + PRESSURE_MS;
+    const isUrgent = nowMs < this.migratesSlotsUntilMs;
+    if (isUrgent) {
+      this.urgentUntilMs = Math.max(this.urgentUntilMs, this.migratesSlotsUntilMs);
+      for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
+    }
+    for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
+    // Also report when the meta group's leader changes, because a new leader has no reports yet.
+    if (
+      this.hasUpdate(nowMs) ||
+      isUrgent ||
+      nowMs - this.reportedAtMs >= REPORT_MS ||
+      this.deps.leaderOf(META_GROUP) !== this.reportedTo
+    )
+      this.report(nowMs);
+    if (nowMs - this.accessStatsAtMs >= ACCESS_STATS_MS) this.sendAccessStats(nowMs);
+    this.divide(nowMs);
+  }
+
+  // ---- shards led by this node ------------------------------------------------------------------------------------
+
+  /** Keeps proposing the share as the shard's budget until the budget is applied. */
+  private applyShare(group: GroupId, nowMs: MonoMs): void {
+    const share = this.shareOf.get(group);
+    const replica = this.deps.host.replica(group);
+    const memory = replica?.machine.memory;
+    const isDone = share === undefined || memory === undefined || memory.budget.version >= share.version;
+    if (isDone || replica === null || replica.raft.role !== 'leader') {
+      this.pending.delete(group);
+      return;
+    }
+    if (!replica.serves) return;
+    this.pending.set(group, nowMs + RETRY_MS);
+    this.w.reset();
+    encodeSetBudget(this.w, share);
+    replica.submitWrite(this.w.buffer, 0, this.w.length, NO_REPLY, 0, CommandFlag.alone);
+  }
+
+  private sendAccessStats(nowMs: MonoMs): void {
+    this.accessStatsAtMs = nowMs;
+    for (const replica of this.deps.host.all()) {
+      const evictor = replica.machine.memory?.evictor;
+      if (evictor === null || evictor === undefined || !replica.serves || replica.raft.quiesced) continue;
+      const hashes = evictor.takeAccessStats(ACCESS_STATS_MAX);
+      if (hashes.length === 0) continue;
+      const frame = encodeAccessStats(this.w, replica.group, hashes);
+      const { voters, homes } = replica.configuration;
+      for (const { replica: id, node } of homes) {
+        if (node !== this.deps.nodeId && voters.includes(id)) this.deps.peers.send(node, 'forward', frame);
+      }
+    }
+  }
+
+  /**
+   * Receives statistics from a shard's leader about which items are being read, so that this replica doesn't evict
+   * those items if it becomes the leader.
+   */
+  onAccessStats(group: GroupId, hashes: Uint32Array): void {
+    const replica = this.deps.host.replica(group);
+    if (replica !== null && !replica.serves) replica.machine.memory?.evictor?.onAccessStats(hashes);
+  }
+
+  // ---- reports ---------------------------------------------------------------------------------------------------
+
+  /** Whether a shard led by this node has a change that reallocation may be waiting for. */
+  private hasUpdate(nowMs: MonoMs): boolean {
+    let hasUpdate = false;
+    for (const [group, last] of this.reported) {
+      const replica = this.deps.host.replica(group);
+      const memory = replica?.machine.memory;
+      if (replica?.serves !== true || memory === undefined) continue;
+      const { charge, budget } = memory;
+      const isGrowing =
+        memory.hasPlacedKeys &&
+        budget.bytesMax > 0 &&
+        charge >= budget.bytesMax * PRESSURE_FULL_RATIO &&
+        Math.max(charge - last.charge, memory.queueBytes - last.queueBytes) >=
+          budget.bytesMax * PRESSURE_GROWTH_RATIO;
+      const hasLacked = replica.lackedMemoryAtMs > this.reportedAtMs;
+      if (isGrowing) this.grewAtMs.set(replica, nowMs);
+      const hasShrunk = last.budgetBytes > 0 && last.charge > last.budgetBytes && charge < last.charge;
+      hasUpdate ||=
+        isGrowing ||
+        (hasLacked && (!last.isUnderPressure || nowMs - this.reportedAtMs >= SOON_MS)) ||
+        hasShrunk ||
+        budget.version !== last.budgetVersion;
+    }
+    return hasUpdate;
+  }
+
+  private report(nowMs: MonoMs): void {
+    const leader = this.deps.leaderOf(META_GROUP);
+    if (leader === 0) return;
+    this.reportedAtMs = nowMs;
+    this.reportedTo = leader;
+    const rows: MemoryRow[] = [];
+    for (const replica of this.deps.host.all()) {
+      const { memory } = replica.machine;
+      if (memory === undefined || !replica.serves) continue;
+      rows.push({
+        group: replica.group,
+        charge: memory.charge,
+        items: memory.itemCount,
+        budgetVersion: memory.budget.version,
+        budgetBytes: memory.budget.bytesMax,
+        budgetItems: memory.budget.itemsMax,
+        queueBytes: memory.queueBytes,
+        ...partsOfCharge(replica.machine, this.settings.evictionPolicy),
+        isUnderPressure:
+          nowMs - Math.max(this.grewAtMs.get(replica) ?? -Infinity, replica.lackedMemoryAtMs) < PRESSURE_MS,
+      });
+    }
+    this.reported = new Map(rows.map((row) => [row.group, row]));
+    const report: MemoryReport = { node: this.deps.nodeId, ...this.deps.limits, rows };
+    if (leader === this.deps.nodeId) this.onReport(leader, report);
+    else this.deps.peers.send(leader, 'forward', encodeMemoryReport(this.w, report));
+  }
+
+  onReport(from: NodeId, { bytesMax, itemsMax, rows }: MemoryReport): void {
+    const known = this.limits.get(from);
+    if (known?.bytesMax !== bytesMax || known.itemsMax !== itemsMax) this.divideSoon();
+    this.limits.set(from, { bytesMax, itemsMax });
+    for (const row of rows) this.uses.set(row.group, row);
+    if (rows.some(({ isUnderPressure }) => isUnderPressure))
+      this.urgentUntilMs = this.polledAtMs + PRESSURE_MS;
+    this.isDivisionUrgent ||= this.polledAtMs < this.urgentUntilMs;
+  }
+
+  // ---- reallocation, on the meta group's leader -------------------------------------------------------------------
+
+  private divideSoon(): void {
+    this.divideAtMs = Math.min(this.divideAtMs, 0);
+  }
+
+  private divide(nowMs: MonoMs): void {
+    const { host, view } = this.deps;
+    if (host.replica(META_GROUP)?.serves !== true) {
+      if (this.leadsMetaSinceMs >= 0) this.forget();
+      return;
+    }
+    if (this.leadsMetaSinceMs < 0) {
+      this.leadsMetaSinceMs = nowMs;
+      this.divideAtMs = 0;
+    }
+    if (this.divideAtMs === 0) this.divideAtMs = nowMs + SOON_MS;
+    if ((nowMs < this.divideAtMs && !this.isDivisionUrgent) || this.isDividing) return;
+    const { state } = view;
+    const inputs = this.inputsOf(state);
+    if (inputs === null) return;
+    this.divideAtMs = nowMs + DIVIDE_MS;
+    this.isDivisionUrgent = false;
+    const shares = nextShares(this.slotMigration.withCopy(inputs));
+    if (shares.length === 0) return;
+    this.isDividing = true;
+    this.deps.proposeShares(state.mapVersion, shares, () => {
+      this.isDividing = false;
+    });
+  }
+
+  /** Returns null until all nodes have reported or the wait has timed out. */
+  private inputsOf(state: MetaState): ShareInputs | null {
+    const isComplete = this.deps.view.map.nodes.every(({ id }) => this.limits.has(id));
+    const hasWaited =
+      this.leadsMetaSinceMs >= 0 && this.polledAtMs - this.leadsMetaSinceMs >= REPORT_WAIT_MS_MAX;
+    if (!isComplete && !hasWaited) return null;
+    const limits = new Map([...this.limits].map(([node, own]) => [node, this.effective(own)]));
+    return { shards: shardsByMachine(state, limits), shares: state.shares, limits, uses: this.uses };
+  }
+
+  private forget(): void {
+    this.leadsMetaSinceMs = -1;
+    this.slotMigration.forget();
+    this.limits.clear();
+    this.uses.clear();
+  }
+
+  private effective({ bytesMax, itemsMax }: NodeLimits): NodeLimits {
+    const { memoryBytesMax, memoryItemsMax } = this.settings;
+    return { bytesMax: lower(bytesMax, memoryBytesMax), itemsMax: lower(itemsMax, memoryItemsMax) };
+  }
+}
+
+/**
+ * Estimates the memory used by evictable keys and by strays (keys that the shard holds but doesn't own). It assumes
+ * that strays resemble the shard's own keys. A stray can move to disk, but is never evicted.
+ */
+function partsOfCharge(
+  machine: Machine,
+  policy: EvictionPolicy,
+): Pick<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
+  const { charge, itemCount, rules, queueBytes } = machine.memory as MachineMemory;
+  const { items = 0, coldItems = 0 } = machine.figures?.() ?? {};
+  if (charge === 0 || itemCount + coldItems === 0) return { orphanedBytes: 0, evictableBytes: 0 };
+  const ownRatio = Math.min(1, items / (itemCount + coldItems));
+  const expiring = (machine.databaseStats?.() ?? []).reduce((sum, each) => sum + each.expiringItems, 0);
+  const ratioOf = (eviction: EvictionPolicy | Rule['eviction']): number => {
+    if (eviction === 'inherited') return ratioOf(policy);
+    if (eviction === 'volatile') return (ownRatio * expiring) / Math.max(1, items);
+    return eviction === 'none' || eviction === 'never' ? 0 : ownRatio;
+  };
+  const bytesOf = (parent: Rule | null): number =>
+    rules.list.reduce(
+      (left, rule) => (rule.parent === parent ? left - rule.usage.bytesInMemory : left),
+      parent?.usage.bytesInMemory ?? charge,
+    );
+  const evictable = rules.list.reduce(
+    (sum, rule) => sum + bytesOf(rule) * (rule.hasDiskRoom ? 1 : ratioOf(rule.eviction)),
+    bytesOf(null) * ratioOf(policy),
+  );
+  return {
+    orphanedBytes: Math.round(charge * (1 - ownRatio)),
+    evictableBytes: Math.max(0, Math.floor(Math.min(evictable, charge - queueBytes))),
+  };
+}
+
+/** The lower of two limits, where 0 means no limit. */
+function lower(a: number, b: number): number {
+  return a === 0 ? b : b === 0 ? a : Math.min(a, b);
+}

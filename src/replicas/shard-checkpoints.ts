@@ -1,0 +1,145 @@
+/**
+ * Starts checkpoints for reasons other than log size:
+ *
+ *   - On request: for `quorate shard checkpoint`, the receiving node sends `writeCheckpoint` to every replica's node,
+ *     including learners. Each responds once a checkpoint of everything that it had applied is durable.
+ *   - By age: when a replica's newest checkpoint is old and the replica has applied entries since.
+ *   - By gain: when a checkpoint would save much more time at the next restart than it takes to write. The replica
+ *     with the highest ratio of time saved to write time goes first.
+ *
+ * A node writes one checkpoint at a time. If a request times out, its checkpoint is still written.
+ */
+import { META_GROUP, type MonoMs } from '../base/index.js';
+import type { Replica } from '../group/index.js';
+import type { Host } from '../host/index.js';
+import type {
+  CheckpointRequest,
+  CheckpointResponse,
+  CheckpointRow,
+  Clock,
+  ControlFailure,
+  Timers,
+  WriteCheckpointRequest,
+  WriteCheckpointResponse,
+} from '../ports/index.js';
+import type { ClusterView, NodeCalls } from '../membership/index.js';
+
+/** When this node calls another node, it waits this much longer than the timeout that it gave that node. */
+const REPLY_MS = 1000;
+/** The longest time that a request may wait. */
+const TIMEOUT_MS_MAX = 600_000;
+/** Time between checks of checkpoint ages. */
+const AGE_CHECK_MS = 5000;
+
+/**
+ * A checkpoint is started by gain only if the time that it saves at the next restart exceeds this multiple of the time
+ * to write it. The margin is needed because that restart may never happen.
+ */
+const GAIN_MIN = 2;
+/**
+ * The time between one checkpoint by gain and the next, as a multiple of the first one's estimated write time. Such
+ * checkpoints therefore use at most one percent of the node's time.
+ */
+const REST_PER_COST = 100;
+const GAIN_CHECK_MS = 1000;
+
+type Reply<T> = (failure: ControlFailure | null, response: T | null) => void;
+
+export interface ShardCheckpointsDeps {
+  readonly host: Host;
+  readonly view: ClusterView;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly calls: NodeCalls;
+  /** The age at which a checkpoint is due. 0 disables checkpoints by age and by gain. */
+  readonly intervalMs: number;
+}
+
+export class ShardCheckpoints {
+  private nextCheckMs: MonoMs = 0;
+  private pausedUntilMs: MonoMs = 0;
+
+  constructor(private readonly deps: ShardCheckpointsDeps) {}
+
+  poll(nowMs: MonoMs): void {
+    const { host, intervalMs } = this.deps;
+    if (intervalMs === 0) return;
+    if (nowMs >= this.pausedUntilMs && !host.isNodeRestarting) this.writeMostBeneficial(nowMs);
+    if (nowMs < this.nextCheckMs) return;
+    this.nextCheckMs = nowMs + Math.min(AGE_CHECK_MS, intervalMs);
+    for (const replica of host.all()) replica.checkpoints.startIfOlder(intervalMs, nowMs);
+  }
+
+  private writeMostBeneficial(nowMs: MonoMs): void {
+    let best: Replica | null = null;
+    let most = GAIN_MIN;
+    for (const replica of this.deps.host.all()) {
+      const { gain, isWriting } = replica.checkpoints;
+      if (isWriting || gain <= most) continue;
+      most = gain;
+      best = replica;
+    }
+    this.pausedUntilMs = nowMs + Math.max(GAIN_CHECK_MS, REST_PER_COST * (best?.checkpoints.costMs ?? 0));
+    best?.checkpoints.start(true);
+  }
+
+  /** Makes all of a shard's replicas write a checkpoint. */
+  checkpoint({ group, timeoutMs }: CheckpointRequest, done: Reply<CheckpointResponse>): void {
+    const { host, view, calls } = this.deps;
+    const members = view.replicasOf(group);
+    if (group === META_GROUP || members.length === 0)
+      return done({ code: 'INVALID_ARGUMENT', message: `there is no shard ${group}` }, null);
+    const waitMs = Math.min(timeoutMs, TIMEOUT_MS_MAX);
+    const rows: CheckpointRow[] = [];
+    for (const { replica, node, isLearner } of members) {
+      const reply: Reply<WriteCheckpointResponse> = (failure, response) => {
+        rows.push({ replica, node, isLearner, ...(response ?? unreachable(failure)) });
+        if (rows.length < members.length) return;
+        done(null, { group, replicas: rows.sort((a, b) => a.replica - b.replica) });
+      };
+      const request = { group, replica, waitMs };
+      if (node === host.nodeId) this.write(request, reply);
+      else calls.ask(node, 'writeCheckpoint', request, waitMs + REPLY_MS, reply);
+    }
+  }
+
+  /** Makes the local replica write a checkpoint. */
+  write({ group, replica: id, waitMs }: WriteCheckpointRequest, done: Reply<WriteCheckpointResponse>): void {
+    const { host, clock, timers } = this.deps;
+    const replica = host.replica(group);
+    if (replica === null || replica.id !== id) {
+      const message = `replica ${id} of shard ${group} is not on node ${host.nodeId}`;
+      done({ code: 'SHARD_NOT_LOCAL', message }, null);
+      return;
+    }
+    const sinceMs = clock.monoMs();
+    let replied = false;
+    const reply = (outcome: Omit<WriteCheckpointResponse, 'tookMs'>): void => {
+      if (replied) return;
+      replied = true;
+      cancel();
+      done(null, { ...outcome, tookMs: Math.round(clock.monoMs() - sinceMs) });
+    };
+    const cancel = timers.after(Math.min(waitMs, TIMEOUT_MS_MAX), () =>
+      reply({
+        outcome: 'unreachable',
+        ...NOTHING,
+        detail: 'the checkpoint is queued or still being written',
+      }),
+    );
+    replica.checkpoints.request((result) => {
+      if (result.kind === 'rejected') reply({ outcome: 'rejected', ...NOTHING, detail: result.reason });
+      else if (result.kind === 'empty') reply({ outcome: 'empty', ...NOTHING, detail: '' });
+      else {
+        const outcome = result.isNew ? 'written' : 'current';
+        reply({ outcome, index: result.pointer.index, bytes: result.bytes, detail: '' });
+      }
+    });
+  }
+}
+
+const NOTHING = { index: 0, bytes: 0 } as const;
+
+function unreachable(failure: ControlFailure | null): WriteCheckpointResponse {
+  return { outcome: 'unreachable', ...NOTHING, tookMs: 0, detail: failure?.message ?? 'no response' };
+}

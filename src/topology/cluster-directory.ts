@@ -1,0 +1,18 @@
+/** What a node knows about where the shards and their leaders are. */
+import type { GroupId, NodeId, Term } from '../base/index.js';
+import type { ShardMap } from './shard-map.js';
+
+/** Shard leaders and node addresses, for redirects, leader hints and the shard maps sent to clients. */
+export interface ClusterDirectory {
+  readonly nodeId: NodeId;
+  clusterId(): string;
+  map(): ShardMap;
+  /** Returns the shard's known leader, or 0 if unknown. Returns this node only while its replica is serving. */
+  leaderOf(shard: GroupId): NodeId;
+  /** Whether this node has a replica that can serve the shard's `follower` and `stale` reads. */
+  servesAnyReads(shard: GroupId): boolean;
+  /** Returns the leader's term, or 0 if unknown. */
+  leaderTermOf(shard: GroupId): Term;
+  /** Calls `listener` whenever the map or a leader changes. */
+  onChange(listener: () => void): void;
+}

@@ -1,0 +1,95 @@
+/** Popped elements are put back even if their key has moved to another shard (docs/internals/spec.md, Z6). */
+import { expect, test } from 'vitest';
+
+import { must } from '../../../src/base/index.js';
+import { REDELIVER_AFTER_MS } from '../../../src/group/writes/maintenance.js';
+import { askRedis } from '../clients/resp-call.js';
+import { encodeRequest } from '../clients/resp-replies.js';
+import type { Machine } from '../world/cluster.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+import { merging } from './requests.js';
+
+/** The shard that has the key `q`. It is merged into the other shard. */
+const SOURCE = 2;
+const TARGET = 1;
+/** Too large for the socket buffer of a client that doesn't read, so the pop's reply is never fully written. */
+const LARGE = 'x'.repeat(400_000);
+
+function setUp(seed: number, redelivers: boolean) {
+  const world = new PlainWorld(2, seed, { nodes: 5, replicas: 5, network: { idleMs: 1000 } });
+  world.run(2000);
+  world.set('shards.retireAfterMs', '0');
+  if (redelivers) world.set('rule:q*', 'redeliver=true');
+  world.run(2000);
+  const leaders = [0, SOURCE, TARGET].map((group) => world.leaderOf(group));
+  const [via, observer] = world.cluster.machines.filter((each) => !leaders.includes(each)) as [
+    Machine,
+    Machine,
+  ];
+  askRedis(world, via, ['RPUSH', 'q', LARGE, 'b', 'c']);
+  const client = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
+    onData: () => undefined,
+    onDrain: () => undefined,
+    onClose: () => undefined,
+  });
+  client.pause();
+  for (let i = 0; i < 2; i++) client.write(encodeRequest(['LPOP', 'q']));
+  world.run(500);
+  const list = (): string => askRedis(world, observer, ['LRANGE', 'q', '0', '-1']).replaceAll(LARGE, 'a');
+  expect(list()).toBe('[c]');
+  const untilRetired = (): number =>
+    world.until('retired', 60_000, () => (world.cluster.shardIds.includes(SOURCE) ? 'it is there' : null));
+  return { world, via, client, list, untilRetired };
+}
+
+test.each([
+  ['sealed', false],
+  ['sealed', true],
+  ['committed', false],
+  ['committed', true],
+] as const)(
+  'a client disconnects when the slot migration is %s: its elements are put back once (redeliver: %s)',
+  (step, redelivers) => {
+    const { world, client, list, untilRetired } = setUp(1, redelivers);
+    world.beginSlotMigration(merging(TARGET, SOURCE));
+    world.stepTo(step);
+    client.destroy();
+    untilRetired();
+    world.run(2000);
+    expect(list()).toBe('[a b c]');
+  },
+);
+
+test('elements are put back once after their shard was retired, although the new leader dies', () => {
+  const { world, client, list, untilRetired } = setUp(2, false);
+  world.merge(TARGET, SOURCE);
+  untilRetired();
+  const leader = world.leaderOf(TARGET);
+  const kvs = must(leader.life, 'life').kvs;
+  const versions = (): string => kvs.map(({ lastVersion }) => lastVersion).join();
+  const before = versions();
+  client.destroy();
+  world.stepUntil('the put-back', 5000, () => versions() !== before);
+  world.cluster.crash(leader, 'kill');
+  world.run(5000);
+  expect(list()).toBe('[a b c]');
+});
+
+test.each([SOURCE, TARGET])(
+  'a merged shard stays until a dead node’s pops are redelivered, although the leader of shard %i dies',
+  (group) => {
+    const { world, via, list, untilRetired } = setUp(3, true);
+    world.merge(TARGET, SOURCE);
+    world.run(2 * REDELIVER_AFTER_MS);
+    expect(world.cluster.shardIds).toContain(SOURCE);
+    world.cluster.crash(via, 'kill');
+    const isStranded = (): boolean =>
+      must(world.leaderOf(SOURCE).life, 'life').kvs.some(({ unacknowledgedPops }) =>
+        [...unacknowledgedPops.values()].some(({ strandedCount }) => strandedCount > 0),
+      );
+    world.stepUntil('stranded', 2 * REDELIVER_AFTER_MS, isStranded);
+    world.cluster.crash(world.leaderOf(group), 'kill');
+    untilRetired();
+    expect(list()).toBe('[a b c]');
+  },
+);
