@@ -373,8 +373,8 @@ export class Nemesis {
   }
 
   /**
-   * Waits for a random phase of a slot migration. It may then abort the plan, and may inject a fault into the coordinator or
-   * into the leader of the source or target shard.
+   * Waits for a random phase of a slot migration. It may then abort the plan, and may inject a fault into the
+   * coordinator or into the leader of the source or target shard.
    */
   private async disturb(plan: number): Promise<void> {
     const { cluster, prng } = this;

@@ -180,7 +180,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     seenBy: ['queues'],
   },
   'commit-forgotten': {
-    rule: 'a committed transaction completes in all its shards, even if its driver crashes',
+    rule: 'a committed transaction completes in all its shards, even if its coordinator crashes',
     edits: [
       { file: 'gateway/transactions/resolver.js', from: 'finish(lastByte === 1)', to: 'finish(false)' },
       {

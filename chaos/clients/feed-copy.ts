@@ -169,8 +169,8 @@ export class FeedCopy {
 }
 
 /**
- * Whether the events include a slot migration. A copy can't follow one, because keys appear and disappear without events, so
- * the reader must reload the full state.
+ * Whether the events include a slot migration. A copy can't follow one, because keys appear and disappear without
+ * events, so the reader must reload the full state.
  */
 export function hasSlotMigration(events: Uint8Array): boolean {
   for (const event = new FeedEvents().reset(events); event.next();)

@@ -26,8 +26,8 @@ function isWaitingSlotMigration(plan: PlanInfo): boolean {
 }
 
 /**
- * Returns a request for a slot migration that doesn't cut through any of `ranges`, or null if the current shards don't allow
- * this kind of slot migration.
+ * Returns a request for a slot migration that doesn't cut through any of `ranges`, or null if the current shards don't
+ * allow this kind of slot migration.
  */
 export function chooseSlotMigration(
   kind: SlotMigrationFault,

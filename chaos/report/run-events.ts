@@ -48,8 +48,8 @@ export function replicaNodesOf(shard: number, samples: readonly Sample[], atMs: 
 
 /**
  * Returns the groups that a write to a slot may have needed during the span. This is normally just the slot's shard.
- * During a slot migration of the slot, it is the source, the target and the meta group. The samples just before and after
- * the span count too.
+ * During a slot migration of the slot, it is the source, the target and the meta group. The samples just before and
+ * after the span count too.
  */
 export function groupsServing(slot: number, samples: readonly Sample[], { fromMs, untilMs }: Span): number[] {
   const seen = samples.filter(({ cluster }) => cluster !== null);

@@ -1,6 +1,6 @@
 /**
- * Checks that some slot migrations completed. Splits, merges and slot moves may be aborted, but a run that aborts all of
- * them hasn't tested them.
+ * Checks that some slot migrations completed. Splits, merges and slot moves may be aborted, but a run that aborts all
+ * of them hasn't tested them.
  */
 import { isSlotMigrationFault } from '../cluster/slot-migrations.js';
 import { during } from '../report/outages.js';
@@ -9,7 +9,8 @@ import type { PlanSpan } from '../report/run-events.js';
 import type { Check } from './check.js';
 
 /**
- * The harness aborts some plans itself. In a run with at most this many slot migrations, it may abort all of them by chance.
+ * The harness aborts some plans itself. In a run with at most this many slot migrations, it may abort all of them by
+ * chance.
  */
 const ABORTED_MAX = 5;
 

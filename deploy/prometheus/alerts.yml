@@ -38,7 +38,7 @@ groups:
         expr: quorate_rule_full_shards > 0
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: writes to a key prefix are rejected because it has reached its rule's memory limit"
           description: "Next: check the usage with `quorate rules list`, then delete keys with that prefix or raise its limit."
@@ -46,7 +46,7 @@ groups:
         expr: quorate_shards_too_large > 0
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: a shard hasn't been split and will reject writes when it reaches 3.5 GiB"
           description: "Next: run `quorate doctor` to see which shard it is and what prevents the split."
@@ -54,7 +54,7 @@ groups:
         expr: quorate_follow_lag_seconds > 60
         for: 2m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: this cluster is more than a minute behind the source that it follows"
           description: "Next: check that `quorate follow` is running and can reach both clusters; `quorate status` shows the lag."
@@ -62,7 +62,7 @@ groups:
         expr: sum by (node) (increase(quorate_cache_evicted_total[15m])) > 0
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: keys were evicted to free memory"
           description: "Next: add memory if all keys must be kept, or silence this alert if the cluster is only a cache."
@@ -70,7 +70,7 @@ groups:
         expr: sum by (node) (quorate_cache_bytes) + sum by (node) (quorate_cache_overhead_bytes) > 0.9 * (sum by (node) (quorate_cache_memory_limit_bytes) > 0) unless sum by (node) (increase(quorate_cache_evicted_total[1h])) > 0
         for: 10m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: memory use is above 90% of `memory.max` and nothing has been evicted yet, so evictions or rejected writes will start soon"
           description: "Next: find the biggest keys with `quorate top --keys`, then add memory or nodes."
@@ -94,7 +94,7 @@ groups:
         expr: sum by (node) (rate(quorate_cache_get_hits_total[10m])) / (sum by (node) (rate(quorate_cache_get_total[10m])) > 1) < sum by (node) (rate(quorate_cache_get_hits_total[6h])) / sum by (node) (rate(quorate_cache_get_total[6h])) - 0.2
         for: 10m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: the hit rate is 20 percentage points below its average over the last six hours"
           description: "Next: run `quorate doctor` to see which prefix misses, and whether its keys expire or are evicted."
@@ -102,7 +102,7 @@ groups:
         expr: predict_linear(quorate_disk_free_bytes[6h], 86400) < quorate_disk_reserve_bytes
         for: 60m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: at the rate of the last six hours, the disk will fill up and the node will reject writes within a day"
           description: "Next: free up or add disk space; `quorate doctor` shows how much time is left."
@@ -118,7 +118,7 @@ groups:
         expr: quorate_disk_free_bytes < 2 * quorate_disk_reserve_bytes
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: free disk space is less than twice the reserve; the node rejects writes once only the reserve is left"
           description: "Next: free up or add disk space."
@@ -134,7 +134,7 @@ groups:
         expr: histogram_quantile(0.99, sum by (node, le) (rate(quorate_log_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: 99th percentile log write latency is above 100 ms, which also delays the commands in those writes"
           description: "Next: check what else is using the disk; if the disk is failing, empty the node with `quorate node drain`."
@@ -150,7 +150,7 @@ groups:
         expr: quorate_log_sync_disabled == 1
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: `log.sync` is off, so a power loss would lose acknowledged writes"
           description: "Next: restart the node with `--log-sync true`."
@@ -166,7 +166,7 @@ groups:
         expr: quorate_slot_migration_stalled_seconds > 300
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: a split, merge or other slot migration has made no progress for five minutes"
           description: "Next: run `quorate doctor` to find the plan, and `quorate plan show` to see what it is waiting for."
@@ -174,7 +174,7 @@ groups:
         expr: quorate_suspect_replicas > 0
         for: 10m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: replicas may have lost acknowledged writes and haven't been replaced"
           description: "Next: check with `quorate shard list` that their shards have a quorum, which the repair needs."
@@ -182,7 +182,7 @@ groups:
         expr: increase(quorate_replicas_fenced_total[1h]) > 0
         for: 0s
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: a replica was corrupt or inconsistent and is being rebuilt from the other replicas"
           description: "Next: test the machine's memory."
@@ -214,7 +214,7 @@ groups:
         expr: quorate_replication_lag_seconds > 30
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: a replica lags behind its leader, so the shard can tolerate one fewer failure"
           description: "Next: check the disk and load on the replica's node."
@@ -222,7 +222,7 @@ groups:
         expr: sum by (node) (rate(quorate_raft_elections_total[5m])) > 0.2
         for: 15m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: leaders keep changing because nodes are stalling or losing their connections"
           description: "Next: compare the nodes' event loop delay, log write latency and clocks."
@@ -230,7 +230,7 @@ groups:
         expr: sum by (node, reason) (rate(quorate_overloaded_total[5m])) > 0
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: commands are being rejected because a queue is full"
           description: "Next: send fewer commands at a time, add nodes, or review the `limits.*` settings."
@@ -238,7 +238,7 @@ groups:
         expr: quorate_event_loop_delay_seconds{quantile="0.99"} > 0.2
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: 99th percentile event loop delay is above 200 ms, so the node is overloaded or short of CPU"
           description: "Next: give the node more CPU, or add nodes."
@@ -246,7 +246,7 @@ groups:
         expr: abs(quorate_clock_offset_seconds) > 0.25
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: two nodes' clocks differ by more than 250 ms; a node that is off by more than 500 ms stops leading shards"
           description: "Next: fix time synchronization (NTP) on the node whose clock is wrong."
@@ -254,7 +254,7 @@ groups:
         expr: increase(quorate_snapshots_failed_total[30m]) > 1.5
         for: 0s
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: writing, loading, sending or receiving checkpoints failed repeatedly"
           description: "Next: check the node's log for the reason; Raft logs keep growing until checkpoints succeed."
@@ -262,7 +262,7 @@ groups:
         expr: time() - quorate_backup_last_success_timestamp_seconds > quorate_backup_age_limit_seconds and quorate_backup_age_limit_seconds > 0
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: the last completed backup is older than `backup.ageMsMax`"
           description: "Next: run `quorate doctor` to see the backup and its target, and check the output of `quorate backup create` for errors."
@@ -270,7 +270,7 @@ groups:
         expr: time() - quorate_archive_last_cut_timestamp_seconds > quorate_archive_lag_limit_seconds and quorate_archive_lag_limit_seconds > 0
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: the archive's latest restorable point is older than `archive.lagMsMax`"
           description: "Next: check that `quorate backup archive` is running; its output shows whether the target is full or slow."
@@ -278,7 +278,7 @@ groups:
         expr: quorate_tls_certificate_seconds_left < 14 * 86400
         for: 0s
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: a certificate or one of its CAs expires within two weeks, after which new connections will fail"
           description: "Next: replace the certificate files; the node reloads them automatically."
@@ -286,7 +286,7 @@ groups:
         expr: quorate_tls_files_unusable > 0
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: the new certificates are unusable, so the old ones are still in use"
           description: "Next: check the node's log for the files and the reason."
@@ -294,7 +294,7 @@ groups:
         expr: sum by (node) (increase(quorate_audit_lost_total[1h])) > 0
         for: 0s
         labels:
-          severity: waiter
+          severity: ticket
         annotations:
           summary: "{{ $labels.node }}: the audit trail has lost records"
           description: "Next: check the node's log for the reason, then make `audit.directory` writable or record less (`audit.data`)."

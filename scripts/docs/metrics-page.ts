@@ -17,7 +17,7 @@ const ALERT_HEAD = `## Alerts
 
 The Prometheus rules are in \`deploy/prometheus/alerts.yml\`, and a Grafana dashboard is in
 \`deploy/grafana/dashboards/quorate.json\`. Both need a \`node\` label, which your scrape configuration must add (see
-\`deploy/prometheus/prometheus.yml\`). Severity \`page\` needs immediate attention, and \`waiter\` can wait for working
+\`deploy/prometheus/prometheus.yml\`). Severity \`page\` needs immediate attention, and \`ticket\` can wait for working
 hours. [Troubleshooting](../operations/troubleshooting.md#alerts-and-runbooks) has the runbooks.
 `;
 

@@ -1,7 +1,7 @@
 /**
- * Handles split, merge and slot move requests on the coordinator, and describes the resulting slot migrations (transfers of
- * keys between shards). The source shard's leader reports how its keys are distributed over its slots, which determines
- * the split point and the estimates.
+ * Handles split, merge and slot move requests on the coordinator, and describes the resulting slot migrations. The
+ * source shard's leader reports how its keys are distributed over its slots, which determines the split point and the
+ * estimates.
  */
 import {
   containsSlots,
@@ -82,7 +82,7 @@ export function handleSlotMigration(
     const decision = decide(current, weightsOf(usage, source));
     if ('rejection' in decision) return reply(decision.rejection, null);
 
-    const wanted = must(decision.slotMigrations[0], 'slot-migration');
+    const wanted = must(decision.slotMigrations[0], 'slot migration');
     const [first, ...later] = decision.slotMigrations.map((each) => previewOf(current, each, usage));
     const rejections = rejectionsOf(current, decision.slotMigrations, usage);
     const noRoom = deps.whyCopyDoesNotFit(current, wanted, ratioOf(usage, wanted.slots));
@@ -123,7 +123,7 @@ function rejectionsOf(
   slotMigrations: readonly SlotRangeMigration[],
   { links }: SlotUsageResponse,
 ): Rejection[] {
-  const problem = slotMigrationProblem(state, must(slotMigrations[0], 'slot-migration'));
+  const problem = slotMigrationProblem(state, must(slotMigrations[0], 'slot migration'));
   const separation = slotMigrations
     .map((each) => separationOf(state, each, links))
     .find((each) => each !== null);
@@ -131,8 +131,8 @@ function rejectionsOf(
 }
 
 /**
- * Returns the rejection for a slot migration that would separate linked keys (keys that requests use together). Returns null
- * if it separates none, or is forced.
+ * Returns the rejection for a slot migration that would separate linked keys (keys that requests use together). Returns
+ * null if it separates none, or is forced.
  */
 function separationOf(
   state: MetaState,

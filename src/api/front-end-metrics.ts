@@ -1,6 +1,6 @@
 /**
  * The metrics that all client protocols share: request counts and durations per operation, and cache hits, misses, puts
- * and deletes. Each operation is identified by a number, called its row. The counter for an operation and outcome is
+ * and deletes. Each operation is identified by a number, called its index. The counter for an operation and outcome is
  * looked up once, on first use.
  */
 import type { Counter, ErrorReason, Histogram, MetricsRegistry } from '../base/index.js';
@@ -26,7 +26,7 @@ export class FrontEndMetrics {
   readonly bytesOut: Counter;
   readonly hits: Counter;
   readonly misses: Counter;
-  /** Indexed by row and outcome. A flat array would be so sparse that V8 would turn it into a hash table. */
+  /** Indexed by operation and outcome. A flat array would be so sparse that V8 would turn it into a hash table. */
   private readonly requests: (Counter | undefined)[][] = [];
   private readonly durations: (Histogram | undefined)[] = [];
   private readonly gets: Counter;
@@ -39,7 +39,7 @@ export class FrontEndMetrics {
   constructor(
     protected readonly registry: MetricsRegistry,
     private readonly protocol: string,
-    /** Returns a row's `operation` label. Rows are numbered from 0. */
+    /** Returns the `operation` label for an index. Operations are numbered from 0. */
     private readonly nameOf: (commandIndex: number) => string,
   ) {
     this.bytesIn = registry.counter('bytes_in_total', 'Bytes received from clients');
@@ -98,7 +98,7 @@ export class FrontEndMetrics {
     return this.durations.reduce((sum, durations) => sum + (durations?.count ?? 0), 0);
   }
 
-  /** Returns null if no operation of this row has completed. */
+  /** Returns null if no operation with this index has completed. */
   protected totalsOf(commandIndex: number): OperationTotals | null {
     const durations = this.durations[commandIndex];
     if (durations === undefined) return null;

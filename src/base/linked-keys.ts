@@ -114,7 +114,7 @@ export function placeCommandsOf(link: LinkedKeys): string[] {
 const SEPARATION =
   /^transactions or scripts have been using keys with the prefix (\S+) together in shard (\d+),/;
 
-/** Returns the message that explains why a slot migration (a transfer of keys to another shard) is rejected. */
+/** Returns the message that explains why a slot migration is rejected. */
 export function separationText(link: LinkedKeys, shard: GroupId): string {
   return separationWith(describeLink(link), shard, ` with: ${placeCommandsOf(link).join('; ')}`);
 }

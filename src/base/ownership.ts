@@ -1,6 +1,6 @@
 /**
- * Which keys a shard owns, and which it will own if the running slot migration commits (docs/decisions/0110-slot-migration.md). A
- * slot migration is a transfer of keys between shards.
+ * Which keys a shard owns, and which it will own if the running slot migration commits
+ * (docs/decisions/0110-slot-migration.md).
  *
  *   ownership:  u64 epoch | keys | u8 hasNext | [keys]
  *   keys:       slots | placements (key-placements.ts)
@@ -82,8 +82,8 @@ export interface Ownership extends OwnedKeys {
   /** The map version at which this ownership took effect, or 0 for the shard's initial ownership. */
   readonly epoch: MapVersion;
   /**
-   * What the shard will own if the current slot migration attempt commits. Each attempt gives the shard a new `epoch`. Null
-   * if the shard isn't taking part in a slot migration.
+   * What the shard will own if the current slot migration attempt commits. Each attempt gives the shard a new `epoch`.
+   * Null if the shard isn't taking part in a slot migration.
    */
   readonly next: OwnedKeys | null;
 }

@@ -9,8 +9,8 @@
  *   - A shard gets memory only when that memory is known to be free. After a limit is lowered or a replica is added,
  *     other shares shrink first.
  *
- * A slot migration copies keys from source shards to target shards. The targets' nodes must also free memory for that copy
- * (docs/decisions/0115-changing-shards.md).
+ * A slot migration copies keys from source shards to target shards. The targets' nodes must also free memory for that
+ * copy (docs/decisions/0115-changing-shards.md).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
@@ -41,14 +41,14 @@ const FULL_RATIO = 0.9;
 /** A share isn't changed by less than this fraction, unless the node is short of memory. */
 const MOVE_RATIO = 0.1;
 /**
- * During a slot migration, keys that can't be evicted get this fraction of their size as headroom, and shares change in much
- * smaller steps (`SLOT_MIGRATION_MOVE_RATIO`).
+ * During a slot migration, keys that can't be evicted get this fraction of their size as headroom, and shares change in
+ * much smaller steps (`SLOT_MIGRATION_MOVE_RATIO`).
  */
 const HEADROOM_RATIO = 1 / 16;
 const SLOT_MIGRATION_MOVE_RATIO = 1 / 64;
 /**
- * During a slot migration, some shards on a node wait for more memory. If the node's shortfall is at most this fraction of
- * the memory that they wait for, those shards just take what is already free. If the shortfall is larger, the other
+ * During a slot migration, some shards on a node wait for more memory. If the node's shortfall is at most this fraction
+ * of the memory that they wait for, those shards just take what is already free. If the shortfall is larger, the other
  * shards' shares are reduced, even by amounts that would normally be too small to write.
  */
 const LACKING_RATIO = 1 / 8;
@@ -213,9 +213,9 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   for (const [node, groups] of onNode) {
     const limit = limitOn(limits, node, d) ?? 0;
     const neededSum = sumOf(groups.map(needed));
-    // Tolerate a small shortfall during a slot migration. No share can grow while a change to another share on the node is
-    // unconfirmed. If shares were adjusted after every client write, some change would always be unconfirmed, and the
-    // copy's target shard would never get any memory.
+    // Tolerate a small shortfall during a slot migration. No share can grow while a change to another share on the node
+    // is unconfirmed. If shares were adjusted after every client write, some change would always be unconfirmed, and
+    // the copy's target shard would never get any memory.
     const tolerated = isMigratingSlots ? (neededSum - sumOf(groups.map(written))) * LACKING_RATIO : 0;
     if (limit === 0 || neededSum - tolerated <= limit) continue;
     // Small reductions are normally skipped. Write them here, because otherwise the shares would exceed the node's
@@ -348,13 +348,14 @@ function groupsByNode(shards: readonly MetaShard[]): Map<NodeId, GroupId[]> {
   return onNode;
 }
 
-// ---- slot migrations -------------------------------------------------------------------------------------------------
+// ---- slot migrations
+// -------------------------------------------------------------------------------------------------
 
 /** What a shard needs on one node during a slot migration. */
 interface Need {
   /**
-   * The data that the shard holds and can't evict. This includes `orphans` (keys that it stores but doesn't own), unless
-   * they can move to disk.
+   * The data that the shard holds and can't evict. This includes `orphans` (keys that it stores but doesn't own),
+   * unless they can move to disk.
    */
   readonly kept: number;
   readonly orphans: number;

@@ -18,7 +18,7 @@ export interface CoordinatorSettings {
   readonly isRebalancing: boolean;
   /** How long a node may be down before its replicas are rebuilt elsewhere. Infinity means never. */
   readonly repairAfterMs: number;
-  /** The speed limit for the initial copy of a slot migration (a transfer of keys between shards). */
+  /** The speed limit for the initial copy of a slot migration. */
   readonly copyBytesPerSecondMax: number;
   /** How long a merged shard is kept. */
   readonly retireAfterMs: number;

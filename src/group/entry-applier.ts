@@ -241,7 +241,7 @@ export class EntryApplier implements EntryResults {
 
   /**
    * Handles an exception that the state machine threw while applying an entry or copying the last entry's large values.
-   * Fails the entry's unanswered commands.
+   * Fails the entry's pending commands.
    */
   private failure(cause: unknown): MachineFailure {
     if (this.host.isExiting === true) throw cause;

@@ -100,7 +100,7 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
     ),
     redelivered: registry.counter(
       'pops_redelivered_total',
-      "Popped elements put back for redelivery because the client's node stopped responding",
+      "Popped elements requeued for redelivery because the client's node stopped responding",
     ),
     lockWaits: registry.counter(
       'lock_conflicts_total',

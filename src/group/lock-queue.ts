@@ -3,19 +3,19 @@
  * (docs/decisions/0116-transactions-across-shards.md). Only a leader uses this queue, and only while its shard has
  * locks or is about to have some.
  *
- * A *lane* is the sequence of commands from one connection. A transaction's *driver* is the node that coordinates it,
- * and a `prepare` is the driver's request to lock the transaction's keys in one shard.
+ * A *connection queue* is the sequence of commands from one connection. A `prepare` is a transaction coordinator's
+ * request to lock the transaction's keys in one shard.
  *
  * Invariants:
- * - A lane's commands leave the queue in order. Some commands, such as scripts, may use keys that they don't declare.
- *   Such a command is answered before the lane's next command leaves.
+ * - A connection's commands leave the queue in order. Some commands, such as scripts, may use keys that they don't
+ *   declare. Such a command is answered before the connection's next command leaves.
  * - A `prepare` counts as a lock as soon as it leaves the queue. Reads that left before the `prepare` are answered
  *   before the `prepare` is applied.
  * - A `prepare` doesn't overtake a command that is waiting for the same key, unless that command is blocked by a stuck
  *   transaction (see `STUCK_AFTER_MS`).
- * - A `prepare` that waited for a stuck transaction from the same driver is returned to the driver to be resent.
- *   A dead driver won't resend it. Without this rule, that driver's queued transactions would each take the lock and
- *   get stuck.
+ * - A `prepare` that waited for a stuck transaction from the same coordinator is returned to the coordinator to be
+ *   resent. A dead coordinator won't resend it. Without this rule, that coordinator's queued transactions would each
+ *   take the lock and get stuck.
  */
 import { copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
@@ -38,16 +38,16 @@ import type { HostServices } from './host-services.js';
 import type { ReplicaContext } from './replica-context.js';
 
 /**
- * How long a command may wait for a lock. This is longer than it takes to resolve a dead driver's locks, and shorter
- * than a request's default deadline.
+ * How long a command may wait for a lock. This is longer than it takes to resolve a dead coordinator's locks, and
+ * shorter than a request's default deadline.
  */
 export const LOCK_WAIT_MS_MAX = 4000;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
 /**
- * While the shard has locks, a lane's scripts leave the queue one at a time, so a backlog can build up. If a script is
- * queued behind this many commands in its lane, new `prepare` requests must wait. The shard thus becomes free of locks
- * once the existing ones are released, and the lane's commands can then leave together.
+ * While the shard has locks, a connection's scripts leave the queue one at a time, so a backlog can build up. If a
+ * script is queued behind this many commands in its connection queue, new `prepare` requests must wait. The shard thus
+ * becomes free of locks once the existing ones are released, and the connection's commands can then leave together.
  */
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
@@ -56,7 +56,7 @@ const NO_QUEUE = 0;
 const NO_LOCKS: LockSet = { locks: [], isWholeShard: false, isRead: true };
 const WHOLE_SHARD: LockSet = { locks: [], isWholeShard: true, isRead: false };
 const LOCKED = Uint8Array.of(Tag.error, KvError.locked);
-/** The integer reply 0, which makes the driver resend the `prepare`. See `beginPrepare`. */
+/** The integer reply 0, which makes the coordinator resend the `prepare`. See `beginPrepare`. */
 const SEND_AGAIN = Uint8Array.of(Tag.int, 0, 0, 0, 0, 0, 0, 0, 0);
 
 const footprint = new Footprint();
@@ -68,8 +68,8 @@ export type PassCommand = (command: Uint8Array, sink: CommandSink, token: number
 class QueuedCommand implements CommandSink {
   readonly reroutes?: true;
   /**
-   * Set on a `prepare` that waited for a stuck transaction from the same driver. That driver may be dead, so the
-   * `prepare` is returned to it instead of being run.
+   * Set on a `prepare` that waited for a stuck transaction from the same coordinator. That coordinator may be dead, so
+   * the `prepare` is returned to it instead of being run.
    */
   isSuspect = false;
 
@@ -136,7 +136,7 @@ export class LockQueue {
   /** Blocked commands that aren't allowed to wait. They are answered in the next turn. */
   private rejected: QueuedCommand[] = [];
   private readonly inFlight = new Set<QueuedCommand>();
-  /** The number of waiting commands in each blocked lane. */
+  /** The number of waiting commands in each blocked connection queue. */
   private readonly backlogs = new Map<number, number>();
   private readonly claimed = new LockTable();
   private readonly wanted = new LockTable();
@@ -200,8 +200,8 @@ export class LockQueue {
     const { replica } = this;
     const op = bytes[start] as number;
     if (replica.raft.role !== 'leader' || replica.machine.transactions === undefined) return false;
-    // Requests of cross-shard transactions get no lane, so that they never wait behind other commands that happen to
-    // have the same lane number.
+    // Requests of cross-shard transactions get no connection queue, so that they never wait behind other commands that
+    // happen to have the same queue id.
     const queueId = isTransactionOp(op) ? NO_QUEUE : givenQueueId;
     const needs = footprint.read(replica.machine as KeyHasher, bytes, start, end);
     const isUncertain = needs.isUncertain && (op === Op.prepare || this.mayHaveLocks);

@@ -130,7 +130,7 @@ export class ReadBatch {
     this.tokens.push(token);
   }
 
-  /** Whether the batch has an unanswered read for this sink. A sink is the object that receives a read's result. */
+  /** Whether the batch has a pending read for this sink. A sink is the object that receives a read's result. */
   hasSink(sink: CommandSink): boolean {
     return this.sinks.indexOf(sink, this.replied) >= 0;
   }
@@ -311,7 +311,7 @@ export class ReadQueue {
     return at < 0 ? null : (this.confirmed.splice(at, 1)[0] as ReadBatch);
   }
 
-  /** Whether a batch up to this id has unanswered reads. */
+  /** Whether a batch up to this id has pending reads. */
   hasAnyUpTo(barrier: number): boolean {
     if (barrier === 0) return false;
     for (const batch of this.open) if (batch !== null && batch.id <= barrier) return true;
@@ -793,7 +793,7 @@ export class ReadExecutor {
     return this.writes.hasTimeReadOf(sink) || this.reads.hasTimeReadOf(sink);
   }
 
-  /** Whether a batch up to this id (`ReadQueue.barrier`) has unanswered reads. */
+  /** Whether a batch up to this id (`ReadQueue.barrier`) has pending reads. */
   hasPending(barrier: number): boolean {
     if (barrier === 0) return false;
     return this.reads.hasAnyUpTo(barrier) || this.writes.hasTimeReadUpTo(barrier);

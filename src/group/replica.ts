@@ -337,7 +337,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /**
    * Submits a command that goes through the log: a write, or a read that must see its connection's earlier writes. Of
    * the `flags` (commands.ts), only `afterReads` and `alone` are used. `queueId` identifies the connection, or is 0 for
-   * none. Commands with the same lane stay in order if one of them has to wait for a lock.
+   * none. Commands with the same queue id stay in order if one of them has to wait for a lock.
    */
   submitWrite(
     command: Uint8Array,

@@ -181,8 +181,8 @@ export interface Kv extends StateMachine, ValueLengths {
   /** Whether an unacknowledged pop's key now belongs to another shard. */
   readonly hasForeignPops: boolean;
   /**
-   * Returns the elements of all unacknowledged pops to their keys, and yields every few milliseconds. It bypasses the log,
-   * so it is only for a shard that was rebuilt from a backup. No key may be locked.
+   * Returns the elements of all unacknowledged pops to their keys, and yields every few milliseconds. It bypasses the
+   * log, so it is only for a shard that was rebuilt from a backup. No key may be locked.
    */
   undoUnacknowledgedPops(): Generator<unknown, void>;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */

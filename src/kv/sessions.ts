@@ -182,7 +182,9 @@ export class Sessions {
     else this.addReply(session, sequence, NOT_KEPT, 0, NOT_KEPT.length, 0);
   }
 
-  /** Records that the most recently admitted write is an unacknowledged pop: its reply may not have reached the client. */
+  /**
+   * Records that the most recently admitted write is an unacknowledged pop: its reply may not have reached the client.
+   */
   addUnacknowledged(undo: Uint8Array, index: LogIndex): void {
     this.pops.add(this.fields.session, this.fields.sequence, undo, index);
   }

@@ -34,7 +34,7 @@ export class ClusterView {
   readonly reachability = new Reachability();
   /**
    * A state that `update` rejected as incomplete, or null. Such a state comes from a meta group recovery. It lacks some
-   * of the slot migrations (transfers of keys between shards) that the current state records. The next newer state resets
+   * of the slot migrations that the current state records. The next newer state resets
    * this.
    */
   incomplete: MetaState | null = null;

@@ -66,8 +66,8 @@ export interface GossipDeps {
   readonly onHints: () => void;
   /**
    * A meta group that lost its majority may have been recovered from an outdated replica. The current map may then be
-   * missing some slot migrations (key moves between shards). Called when a peer sends a map from before the recovery that
-   * still has those slot migrations.
+   * missing some slot migrations (key moves between shards). Called when a peer sends a map from before the recovery
+   * that still has those slot migrations.
    */
   readonly onLostSlotMigrations: (older: MetaState) => void;
 }

@@ -10,8 +10,8 @@
  *                                              (the shards' memory shares; ignored if the map has changed since)
  *   raise:  u8 8 | u32 to                      (raises the cluster version, if every node supports it)
  *
- * The other commands are in node-commands.ts, plan-commands.ts, slot-migrations.ts, recoveries.ts and events.ts. state.ts
- * describes the encoding of users and skipped requests.
+ * The other commands are in node-commands.ts, plan-commands.ts, slot-migrations.ts, recoveries.ts and events.ts.
+ * state.ts describes the encoding of users and skipped requests.
  *
  * Result: u8 0 | u32 id | [encoded state]                 applied; id is the affected plan or node (0: none), and only
  *                                                         command kinds 1 to 8 return the new state

@@ -1,12 +1,12 @@
 /**
- * A hold blocks slot migrations, which are transfers of keys between shards. A restore from a backup takes a hold while it
- * runs (docs/decisions/0115-changing-shards.md). Each hold is stored as an entry among the settings:
+ * A hold blocks slot migrations, which are transfers of keys between shards. A restore from a backup takes a hold while
+ * it runs (docs/decisions/0115-changing-shards.md). Each hold is stored as an entry among the settings:
  *
  *   hold:PURPOSE:ID = expiration time in Unix milliseconds
  *
  * A hold is in effect for as long as its entry exists, even past its expiration time. That time only tells the meta
- * group's leader when to remove the entry. So if a restore still finds its entry, no slot migration has started since the
- * hold was taken.
+ * group's leader when to remove the entry. So if a restore still finds its entry, no slot migration has started since
+ * the hold was taken.
  */
 import type { WallMs } from '../base/index.js';
 import type { MemoryState } from './settings-and-shares.js';

@@ -15,7 +15,7 @@ import type { MetaShard, MetaState } from './state.js';
 
 export type SlotMigrationPlan = Plan & { readonly slotMigration: SlotMigration };
 
-/** The unfinished slot migration (a transfer of keys between shards), if any. There is at most one. */
+/** The unfinished slot migration, if any. There is at most one. */
 export function openSlotMigration({ plans }: Pick<MetaState, 'plans'>): SlotMigrationPlan | undefined {
   return plans.find(
     (plan): plan is SlotMigrationPlan => plan.slotMigration !== undefined && !isPlanFinished(plan),

@@ -268,14 +268,10 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
         return rejected(
           state,
           'REJECTED',
-          `plan ${id} has already handed over its keys and is only cleaning up`,
+          `plan ${id} has already migrated its keys and is only cleaning up`,
         );
       if (plan.slotMigration !== undefined && isOwnershipUnconfirmed(state))
-        return rejected(
-          state,
-          'REJECTED',
-          `plan ${id} may have already handed over its keys: ${UNCONFIRMED}`,
-        );
+        return rejected(state, 'REJECTED', `plan ${id} may have already migrated its keys: ${UNCONFIRMED}`);
       return { state: abort(state, plan, nowMs), nodeId: 0, planId: id };
     case 'end':
       return end(state, plan, nowMs);
@@ -320,7 +316,8 @@ function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
       return rejected(state, 'REJECTED', `node ${plan.node} still has a replica of group ${group}`);
     after = withNodeState(state, plan.node, 'removed');
   }
-  // Nodes receive plans along with the shard map, so raise the map's version to tell them that the slot migration is over.
+  // Nodes receive plans along with the shard map, so raise the map's version to tell them that the slot migration is
+  // over.
   if (plan.slotMigration !== undefined) after = { ...state, mapVersion: state.mapVersion + 1 };
   const ended: Plan = { ...plan, state: isAborted ? 'aborted' : 'done', endedMs: nowMs };
   return { state: forgetOldest(withPlan(after, ended)), nodeId: 0, planId: plan.id };

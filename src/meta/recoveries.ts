@@ -8,12 +8,12 @@
  *     The meta group itself was recovered from one replica. The operands are its new members and that node's
  *     newest cluster state.
  *   - adoptShards: cluster state
- *     Restores slot migrations (transfers of keys between shards) that the meta group lost in its own recovery. The operand
+ *     Restores slot migrations that the meta group lost in its own recovery. The operand
  *     is an older cluster state that still has those slot migrations.
  *   - confirmOwnership: u64 highest epoch
- *     The coordinator has compared every shard that owns slots with the shard map, and none has applied a slot migration
- *     that the map is missing. The operand identifies that map by its highest epoch. An epoch is the version of a
- *     shard's set of keys, and slot migrations raise it.
+ *     The coordinator has compared every shard that owns slots with the shard map, and none has applied a slot
+ *     migration that the map is missing. The operand identifies that map by its highest epoch. An epoch is the version
+ *     of a shard's set of keys, and slot migrations raise it.
  *
  * Each recovery of the meta group starts a new history of the cluster state. The history's number is in the upper part
  * of the meta group's configuration version. If the meta group was recovered on two nodes independently, the higher
@@ -99,11 +99,12 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
   return { state: after, nodeId: 0 };
 }
 
-// ---- slot migrations missing from the recovered state (docs/decisions/0115-changing-shards.md) -------------------------
+// ---- slot migrations missing from the recovered state (docs/decisions/0115-changing-shards.md)
+// -------------------------
 
 /**
- * A hold blocks slot migrations (holds.ts). This function adds the recovery hold, which lasts until `confirmOwnership`. It
- * removes all other holds, so the running restores that took them fail.
+ * A hold blocks slot migrations (holds.ts). This function adds the recovery hold, which lasts until `confirmOwnership`.
+ * It removes all other holds, so the running restores that took them fail.
  */
 function withRecoveryHold(settings: MetaState['settings']): MetaState['settings'] {
   const others = settings.filter(({ name }) => !name.startsWith(HOLD_PREFIX));
@@ -132,8 +133,8 @@ export function encodeAdoptShards(older: MetaState): Uint8Array {
 }
 
 /**
- * Takes everything that slot migrations change from the older map. For each shard's members, it uses whichever map has the
- * higher configuration version.
+ * Takes everything that slot migrations change from the older map. For each shard's members, it uses whichever map has
+ * the higher configuration version.
  */
 export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
   const older = decodeMetaState(r.bytes(r.remaining));

@@ -1,17 +1,17 @@
 /**
- * The commands that split and merge shards, move slots, and place keys (docs/decisions/0110-slot-migration.md). To place
- * keys is to keep all keys of a prefix or database in one shard. Each command raises the map version, so that every
- * node learns of it. The routing version is the map version at which a key last changed its shard or slot.
+ * The commands that split and merge shards, move slots, and place keys (docs/decisions/0110-slot-migration.md). To
+ * place keys is to keep all keys of a prefix or database in one shard. Each command raises the map version, so that
+ * every node learns of it. The routing version is the map version at which a key last changed its shard or slot.
  *
  *   beginSlotMigration:  u8 kind | string16 note | u64 routing version | wanted (plans.ts)
  *   slotMigrationStep:   u32 plan | u8 step | u64 epoch | string16 note
- *   place:          u64 routing version | placements (base/key-placements.ts)       when no key changes its shard
- *   retire:         u32 shard
+ *   place:               u64 routing version | placements (base/key-placements.ts)       when no key changes its shard
+ *   retire:              u32 shard
  *
- * A slot migration transfers keys between shards, and may take several attempts. Its epoch is raised whenever an attempt
- * starts, commits or is aborted. The coordinator (the meta group's leader) includes the epoch that it saw in each step,
- * and the step is rejected if the epoch has changed. An attempt therefore commits only if no later attempt has started
- * and nobody has aborted it.
+ * A slot migration transfers keys between shards, and may take several attempts. Its epoch is raised whenever an
+ * attempt starts, commits or is aborted. The coordinator (the meta group's leader) includes the epoch that it saw in
+ * each step, and the step is rejected if the epoch has changed. An attempt therefore commits only if no later attempt
+ * has started and nobody has aborted it.
  */
 import {
   areSameSlots,
@@ -169,7 +169,7 @@ function slotsProblem(state: MetaState, kind: string, wanted: WantedSlotMigratio
   if (source === undefined || !hasSlots(source)) return `there is no shard ${wanted.source}`;
   const has = `shard ${source.id} has ${describeSlots(source)}`;
   if (wanted.placements !== null || !hasSlots(slots) || !isSlotRange(slots) || !containsSlots(source, slots))
-    return `${has}, so it can't hand over ${describeSlots(slots)}`;
+    return `${has}, so it can't migrate ${describeSlots(slots)}`;
   if (slots.firstSlot !== source.firstSlot && slots.lastSlot !== source.lastSlot)
     return `a shard's slots must be one range, so only slots at its start or end can move; ${has}`;
   if (areSameSlots(slots, source) !== (kind === 'merge'))
@@ -193,7 +193,7 @@ function busyProblem(state: MetaState): string | null {
   const open = openSlotMigration(state);
   if (open === undefined) return null;
   const next = open.state === 'paused' ? 'it is paused, so resume it' : 'wait for it';
-  return `plan ${open.id} (${open.kind}) is handing over keys, and only one plan can do that at a time; ${next}, or abort it`;
+  return `plan ${open.id} (${open.kind}) is migrating keys, and only one plan can do that at a time; ${next}, or abort it`;
 }
 
 function changedProblem({ routingVersion = 0 }: MetaState, seen: MapVersion): string | null {

@@ -81,7 +81,7 @@ export interface MetaShard extends GroupMembers, SlotRange {
    * never changed.
    */
   readonly initialSlots?: SlotRange;
-  /** When the shard handed over its last slots. */
+  /** When the shard migrated its last slots. */
   readonly mergedAtMs?: WallMs;
   /**
    * The balancer created this shard and may merge it into another. Without this flag, only an operator can remove the

@@ -586,8 +586,8 @@ export class ClusterNode {
       access,
       new LeaderBalance({
         host,
-        // While keys are copied between shards (a slot migration), those shards have no preferred leader, because a leader
-        // change would restart the copy.
+        // While keys are copied between shards (a slot migration), those shards have no preferred leader, because a
+        // leader change would restart the copy.
         preferredLeader: (group) =>
           host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
         pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,

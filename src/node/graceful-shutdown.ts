@@ -41,7 +41,7 @@ const LATER_STEPS_MS = 5000;
 
 /**
  * After a pop such as LPOP, this node tells the shard whether the reply was sent to the client. If it wasn't, the
- * elements are put back. This is how long shutdown waits for the shards to record those outcomes.
+ * elements are requeued. This is how long shutdown waits for the shards to record those outcomes.
  */
 const POPS_MS_MAX = 2000;
 

@@ -51,8 +51,8 @@ export function sentShare(plan: PlanInfo): number {
 }
 
 /**
- * The progress of a slot migration, which transfers keys between shards. `totalBytes` is an estimate, so the fraction stays
- * below 1 until the slot migration is committed.
+ * The progress of a slot migration, which transfers keys between shards. `totalBytes` is an estimate, so the fraction
+ * stays below 1 until the slot migration is committed.
  */
 function copiedShare({ isCommitted, sentBytes, totalBytes }: SlotMigrationInfo): number {
   if (isCommitted) return 1;

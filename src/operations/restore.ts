@@ -293,7 +293,7 @@ async function dryRun(job: Job): Promise<RestoreResult> {
 }
 
 async function restore(job: Job): Promise<RestoreResult> {
-  // The restore puts slot migrations (transfers of keys between shards) on hold. Adding a placement is itself a slot migration,
+  // The restore puts slot migrations on hold. Adding a placement is itself a slot migration,
   // so placements must be restored first.
   if (job.former === null) await restorePlacements(job);
   return SlotMigrationHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold));

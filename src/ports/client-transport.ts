@@ -29,7 +29,7 @@ export interface ClientStreamHandler {
   onMessage(bytes: Uint8Array): void;
   /** The stream can accept messages again after `write` returned false. */
   onDrain(): void;
-  /** The stream has closed. This is the last callback, and runs once. Unanswered messages have an unknown outcome. */
+  /** The stream has closed. This is the last callback, and runs once. Pending messages have an unknown outcome. */
   onEnd(failure: TransportFailure): void;
 }
 

@@ -40,7 +40,7 @@ export interface PeerHandlers {
   onLinkUp(node: NodeId, channel: PeerChannel): void;
   onLinkDown(node: NodeId, channel: PeerChannel): void;
   /**
-   * A connection to the node's address was rejected, which means that its process has exited. This is called once, and
+   * A connection to the node's address was refused, which means that its process has exited. This is called once, and
    * not again until a connection has succeeded. A firewall can also trigger it for a live node.
    */
   onEnded?(node: NodeId): void;

@@ -1,7 +1,7 @@
 /**
- * A slot migration copies keys from a source shard to target shards, which takes extra memory. The code here makes sure that
- * each shard's share of the memory limit allows for the copy, and decides when the copy may continue. It runs on the
- * meta group's leader (docs/decisions/0115-changing-shards.md).
+ * A slot migration copies keys from a source shard to target shards, which takes extra memory. The code here makes sure
+ * that each shard's share of the memory limit allows for the copy, and decides when the copy may continue. It runs on
+ * the meta group's leader (docs/decisions/0115-changing-shards.md).
  */
 import {
   containsKeys,
@@ -52,7 +52,9 @@ interface Sent {
 
 interface Watched {
   readonly plan: number;
-  /** The fraction of the source's data that the slot migration copies (see `Copy`). Null until the source has responded. */
+  /**
+   * The fraction of the source's data that the slot migration copies (see `Copy`). Null until the source has responded.
+   */
   ratio: number | null;
   isAsking: boolean;
   /**
@@ -81,8 +83,8 @@ export class SlotMigrationMemory implements CopyMemory {
   }
 
   /**
-   * Adds the active slot migration to the inputs for computing memory shares. The slot migration is left out until the source
-   * shard has sent a memory report that is newer than the start of the slot migration.
+   * Adds the active slot migration to the inputs for computing memory shares. The slot migration is left out until the
+   * source shard has sent a memory report that is newer than the start of the slot migration.
    */
   withCopy(inputs: ShareInputs): ShareInputs {
     const state = this.deps.state();
@@ -129,8 +131,8 @@ export class SlotMigrationMemory implements CopyMemory {
   }
 
   /**
-   * Returns the reason why the `wanted` slot migration wouldn't fit in memory. `ratio` is the fraction of the source's data
-   * that would move. Returns null if the slot migration fits, or if it is too early to tell.
+   * Returns the reason why the `wanted` slot migration wouldn't fit in memory. `ratio` is the fraction of the source's
+   * data that would move. Returns null if the slot migration fits, or if it is too early to tell.
    */
   whyDoesNotFit(
     state: MetaState,
@@ -208,8 +210,8 @@ export class SlotMigrationMemory implements CopyMemory {
     }
     const { watched } = this;
     if (watched.ratio !== null || watched.isAsking || phase === 'cleaning') return watched;
-    // A slot migration without slots is a placement change, which moves a prefix or database. The amount of data is unknown,
-    // so the ratio is 0. A slot migration of all of the source's slots is a merge, so the ratio is 1.
+    // A slot migration without slots is a placement change, which moves a prefix or database. The amount of data is
+    // unknown, so the ratio is 0. A slot migration of all of the source's slots is a merge, so the ratio is 1.
     if (!hasSlots(slots)) watched.ratio = 0;
     else if (slotCountOf(slots) === slotCountOf(shardWithId(this.deps.state(), source) ?? NO_SLOTS))
       watched.ratio = 1;
@@ -231,7 +233,7 @@ export function needsMemory({ slotMigration: { phase } }: SlotMigrationPlan): bo
 
 /**
  * The shards that need memory for a placement change. During the copy, these are the shards that receive keys. After
- * the commit or abort, any shard may have strays (keys that it holds but doesn't own), so all of them count.
+ * the commit or abort, any shard may have orphaned keys (keys that it holds but doesn't own), so all of them count.
  */
 function targetsOfPlacement(state: MetaState, { slotMigration }: SlotMigrationPlan): GroupId[] {
   return state.shards

@@ -104,7 +104,10 @@ export class Memory {
   private urgentUntilMs: MonoMs = 0;
   private isDivisionUrgent = false;
   private isMigratingSlots = false;
-  /** Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several steps. */
+  /**
+   * Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several
+   * steps.
+   */
   private migratesSlotsUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: MemoryDeps) {
@@ -386,8 +389,8 @@ export class Memory {
 }
 
 /**
- * Estimates the memory used by evictable keys and by strays (keys that the shard holds but doesn't own). It assumes
- * that strays resemble the shard's own keys. A stray can move to disk, but is never evicted.
+ * Estimates the memory used by evictable keys and by orphaned keys (keys that the shard holds but doesn't own). It
+ * assumes that orphaned keys resemble the shard's own keys. An orphaned key can move to disk, but is never evicted.
  */
 function partsOfCharge(
   machine: Machine,

@@ -2,10 +2,10 @@
  * Continuously checks the replicas of the groups that this node leads
  * (docs/decisions/0060-replicas-check-each-other.md). There are two kinds of check. A comparison compares the replicas'
  * state hashes at the same log index. A rehash also makes each replica recompute the hash of its items, to find corrupt
- * memory. A replica that is corrupt or differs from the others is called odd. An odd replica is fenced (taken out of
- * service), and suspect-repair.ts then replaces it.
+ * memory. A replica that is corrupt or differs from the others is called divergent. A divergent replica is fenced
+ * (taken out of service), and suspect-repair.ts then replaces it.
  *
- * Invariants: at most one comparison and one rehash run at a time, on different groups. A check that finds no odd
+ * Invariants: at most one comparison and one rehash run at a time, on different groups. A check that finds no divergent
  * replica doesn't wake a quiesced group (an idle group that has stopped its heartbeats).
  */
 import {
@@ -63,7 +63,7 @@ export class ReplicaChecks {
   /** For each kind of check: when this node last checked each group, and the group that is being checked now. */
   private readonly checkedAtMs = { compare: new Map<GroupId, MonoMs>(), rehash: new Map<GroupId, MonoMs>() };
   private readonly running: Record<CheckKind, GroupId | null> = { compare: null, rehash: null };
-  /** Groups in which this node found an odd replica. A group is removed once a check finds all replicas equal. */
+  /** Groups in which this node found a divergent replica. A group is removed once a check finds all replicas equal. */
   private readonly inconsistent = new Set<GroupId>();
   /** Groups in which a replica didn't report a hash during the last rehash. */
   private readonly incomplete = new Set<GroupId>();
@@ -121,7 +121,7 @@ export class ReplicaChecks {
     this.isStopped = true;
   }
 
-  /** Handles `Fence`, which the group's leader sends when it finds that the local replica is odd. */
+  /** Handles `Fence`, which the group's leader sends when it finds that the local replica is divergent. */
   fence(request: FenceRequest, reply: Replied<'fence'>): void {
     const replica = this.deps.host.replica(request.group);
     const isTarget =
@@ -292,7 +292,7 @@ export class ReplicaChecks {
   }
 
   /**
-   * Transfers leadership from an odd leader to a healthy voter. `own` is the leader's state if the leader must be
+   * Transfers leadership from a divergent leader to a healthy voter. `own` is the leader's state if the leader must be
    * fenced afterward, and null otherwise.
    */
   private stepAside(leader: Replica, soundVoters: readonly number[], own: ReplicaState | null): void {
@@ -336,9 +336,9 @@ export class ReplicaChecks {
   }
 }
 
-// ---- odd replicas -----------------------------------------------------------------------------------------------
+// ---- divergent replicas -----------------------------------------------------------------------------------------
 //
-// Uses the responses from a group's replicas to decide which of them are odd, and whether one can be fenced
+// Uses the responses from a group's replicas to decide which of them are divergent, and whether one can be fenced
 // (docs/decisions/0060-replicas-check-each-other.md). Pure.
 //
 // Invariant: a replica is fenced only if a healthy voter remains and the remaining voters are a majority.
@@ -353,10 +353,12 @@ export interface ReplicaState {
 }
 
 export interface Comparison {
-  /** Replicas that are corrupt or whose state differs from the healthy replicas. If none is healthy, all are odd. */
+  /**
+   * Replicas that are corrupt or whose state differs from the healthy replicas. If none is healthy, all are divergent.
+   */
   readonly divergent: readonly ReplicaState[];
   readonly soundVoters: readonly ReplicaId[];
-  /** The odd replica to fence now. Null if there is none or the group can't spare it. */
+  /** The divergent replica to fence now. Null if there is none or the group can't spare it. */
   readonly toFence: ReplicaState | null;
 }
 

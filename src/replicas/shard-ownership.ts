@@ -1,8 +1,8 @@
 /**
- * A node's part in slot migrations, which move keys between shards (docs/decisions/0110-slot-migration.md). The node tells each
- * shard that it leads which keys the shard map now assigns to that shard. It then has the shard delete its strays (keys
- * that the shard no longer owns). Neither step needs the coordinator, so a coordinator crash can't leave a shard
- * blocked in the middle of a slot migration.
+ * A node's part in slot migrations, which move keys between shards (docs/decisions/0110-slot-migration.md). The node
+ * tells each shard that it leads which keys the shard map now assigns to that shard. It then has the shard delete its
+ * orphaned keys (keys that the shard no longer owns). Neither step needs the coordinator, so a coordinator crash can't
+ * leave a shard blocked in the middle of a slot migration.
  */
 import { ByteWriter, type MonoMs } from '../base/index.js';
 import { CommandFlag, type Replica } from '../group/index.js';
@@ -16,8 +16,8 @@ import type { ClusterView } from '../membership/index.js';
 const REST_RATIO = 3;
 const REST_MS_MAX = 50;
 /**
- * Strays are kept for this long after a shard's ownership changes, so that deleting them doesn't delay the requests
- * that were waiting for the change.
+ * Orphaned keys are kept for this long after a shard's ownership changes, so that deleting them doesn't delay the
+ * requests that were waiting for the change.
  */
 const DROP_DELAY_MS = 250;
 

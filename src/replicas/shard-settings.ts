@@ -214,9 +214,9 @@ type ShardSlots = SlotRange & { readonly id: GroupId };
  * keys of a prefix or a database in one shard. If the rule's prefix or any database is placed in this shard, all of the
  * rule's keys may be here, so the shard gets the full limit.
  *
- * During a slot migration (a transfer of keys between shards), both shards may hold keys that they don't own. Those keys
- * count toward a rule's usage too. So until the slot migration finishes, the source shard keeps its share, and the target
- * shard gets the source's share in addition to its own.
+ * During a slot migration, both shards may hold keys that they don't own. Those keys
+ * count toward a rule's usage too. So until the slot migration finishes, the source shard keeps its share, and the
+ * target shard gets the source's share in addition to its own.
  */
 function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): number {
   const open = openSlotMigration(state)?.slotMigration;
@@ -246,9 +246,9 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
 }
 
 /**
- * The commands that update a shard's rules, read-only mode and cluster version to this state. During a slot migration, the
- * coordinator sends these commands to the target shards. Otherwise, a target might take over keys before its leader has
- * copied the settings.
+ * The commands that update a shard's rules, read-only mode and cluster version to this state. During a slot migration,
+ * the coordinator sends these commands to the target shards. Otherwise, a target might take over keys before its leader
+ * has copied the settings.
  */
 export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings {
   const { mapVersion: version, clusterVersion } = state;

@@ -40,7 +40,22 @@ export const AVOIDED_WORDS: Readonly<Record<string, AvoidedWord>> = {
   manner: { instead: 'policy, or ranking parameters', forbiddenIn: NAMES },
   strange: { instead: 'wrong (`WrongShardError`), or unknown', forbiddenIn: NAMES },
   twin: { instead: 'replica reads', forbiddenIn: NAMES },
-  lane: { instead: 'shard queue', forbiddenIn: FILES },
+  lane: { instead: 'connection queue, or shard queue', forbiddenIn: FILES },
+  detour: { instead: 'hold queue', forbiddenIn: NAMES },
+  ticket: { instead: 'waiter', forbiddenIn: NAMES },
+  refusal: { instead: 'rejection, or error', forbiddenIn: NAMES },
+  unanswered: { instead: 'pending', forbiddenIn: NAMES },
+  unsettled: { instead: 'unacknowledged', forbiddenIn: NAMES },
+  'put back': { instead: 'requeue', forbiddenIn: NAMES },
+  'route tag': { instead: 'routing epoch', forbiddenIn: NAMES },
+
+  // Slot migrations and transactions.
+  'hand over': { instead: 'slot migration', forbiddenIn: NAMES },
+  handover: { instead: 'slot migration', forbiddenIn: NAMES },
+  'handed over': { instead: 'migrated', forbiddenIn: NAMES },
+  stray: { instead: 'orphaned key', forbiddenIn: NAMES },
+  tally: { instead: 'counts, or checksum', forbiddenIn: NAMES },
+  guest: { instead: 'remote key', forbiddenIn: NAMES },
 
   // Nodes.
   neighbour: { instead: 'heartbeat peer', forbiddenIn: FILES },

@@ -1,4 +1,7 @@
-/** Runs cross-shard transactions step by step on in-memory state machines, using the real plans and the real driver. */
+/**
+ * Runs cross-shard transactions step by step on in-memory state machines, using the real plans and the real
+ * coordinator.
+ */
 import { ALL_SLOTS, MetricsRegistry, type KeyPlacements, type Slot } from '../../src/base/index.js';
 import { createGatewayMetrics, type ResultSink, type ShardRange } from '../../src/gateway/index.js';
 import { isAcrossShards } from '../../src/gateway/transactions/batches.js';

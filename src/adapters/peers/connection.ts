@@ -55,7 +55,7 @@ export class PeerConnection {
   private readonly parser: FrameParser;
 
   /** The connection was refused because no process is listening there. */
-  wasRejected = false;
+  wasRefused = false;
   /** Why either side's certificate was rejected, or '' if neither was. */
   tlsProblem = '';
   /** The other side hasn't been authenticated yet, so nothing is sent or read. */
@@ -85,7 +85,7 @@ export class PeerConnection {
     socket.setNoDelay(true);
     // Every error is followed by 'close'.
     socket.on('error', (error: NodeJS.ErrnoException) => {
-      this.wasRejected = error.code === 'ECONNREFUSED';
+      this.wasRefused = error.code === 'ECONNREFUSED';
       if (isTlsProblem(error)) this.tlsProblem = error.message;
     });
     socket.on('end', () => socket.destroy());

@@ -546,7 +546,7 @@ class PeerLink {
   /** The last connection attempt reached a different node, which has taken over the peer's address. */
   private foundOtherNode = false;
   /**
-   * Since when the node has been absent, which means that every connection attempt was rejected or reached a different
+   * Since when the node has been absent, which means that every connection attempt was refused or reached a different
    * node. Null if the node isn't absent.
    */
   private absentSinceMs: MonoMs | null = null;
@@ -689,7 +689,7 @@ class PeerLink {
     } else if (connection === this.out) {
       if (connection.tlsProblem !== '') this.deps.untrusted(this, this.address, connection.tlsProblem);
       if (this.up) this.breakLink();
-      else this.dialFailed(connection.wasRejected);
+      else this.dialFailed(connection.wasRefused);
     }
   }
 
@@ -733,18 +733,18 @@ class PeerLink {
     connection.sendHello(deps.guard.hello(this.channel, this.node));
   }
 
-  private dialFailed(wasRejected: boolean): void {
+  private dialFailed(wasRefused: boolean): void {
     const lostFrames = this.hasEarlyFrames;
     this.out = null;
     this.hasEarlyFrames = false;
     this.fullChannels.clear();
-    const isAbsent = wasRejected || this.foundOtherNode;
+    const isAbsent = wasRefused || this.foundOtherNode;
     this.foundOtherNode = false;
     this.absentSinceMs = isAbsent ? (this.absentSinceMs ?? this.deps.clock.monoMs()) : null;
     this.scheduleDial(this.backoffMs());
     if (lostFrames) this.reportDown();
     // If there is an incoming connection, the node is alive, whatever is wrong with its address.
-    if (!wasRejected || this.incoming !== null || this.channel !== 'raft' || this.hasReportedEnd) return;
+    if (!wasRefused || this.incoming !== null || this.channel !== 'raft' || this.hasReportedEnd) return;
     this.hasReportedEnd = true;
     this.deps.handlers.onEnded?.(this.node);
   }

@@ -80,8 +80,8 @@ export class CutTaker {
   private isPausing = false;
   /**
    * Extra shards for the next attempt to query. A cut skips a shard that a merge has emptied if that shard stays
-   * unavailable. But such a shard may be the home of an unfinished (prepared) transaction: the shard that stores its
-   * commit record. An attempt that skipped a home fails, and lists the homes here.
+   * unavailable. But such a shard may be the primary shard of an unfinished (prepared) transaction: the shard that
+   * stores its commit record. An attempt that skipped a primary shard fails, and lists the primary shards here.
    */
   private mergedPrimaries: readonly GroupId[] = [];
   /** The merged shards that failed their latest check, and since when they have been failing. */
@@ -106,8 +106,8 @@ export class CutTaker {
   }
 
   /**
-   * Finds the merged shards that a cut must include. They may still have unacknowledged pops, but mustn't block backups if
-   * they stay unavailable. Only a check shows that, because a node remembers a shard's last leader forever.
+   * Finds the merged shards that a cut must include. They may still have unacknowledged pops, but mustn't block backups
+   * if they stay unavailable. Only a check shows that, because a node remembers a shard's last leader forever.
    */
   private chooseMerged({ shards }: MetaState, next: (merged: GroupId[]) => void): void {
     const { clock, leaderOf } = this.deps;
@@ -171,9 +171,9 @@ export class CutTaker {
   }
 
   /**
-   * Returns a failure if the primary shard of a prepared transaction wasn't queried. A primary shard that was merged and then
-   * deleted before the cut isn't needed. Such a shard had no commit records left, so any transaction that is still
-   * waiting for that shard counts as aborted.
+   * Returns a failure if the primary shard of a prepared transaction wasn't queried. A primary shard that was merged
+   * and then deleted before the cut isn't needed. Such a shard had no commit records left, so any transaction that is
+   * still waiting for that shard counts as aborted.
    */
   private missingPrimary({ shards }: Round, before: MetaState): ControlFailure | null {
     const primaries = new Set([...shards.values()].flatMap((shard) => shard.primaries));
@@ -280,8 +280,8 @@ function changeBetween(before: MetaState, after: MetaState): ControlFailure | nu
 }
 
 /**
- * Checks that each key has exactly one owner, which also has the key's unacknowledged pops. Then looks up the outcomes of
- * prepared transactions.
+ * Checks that each key has exactly one owner, which also has the key's unacknowledged pops. Then looks up the outcomes
+ * of prepared transactions.
  */
 function settle(round: Round, { skipped = [] }: MetaState): CutShard[] | ControlFailure {
   const shards = [...round.shards.values()]

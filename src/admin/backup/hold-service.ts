@@ -1,5 +1,5 @@
 /**
- * Manages holds. A running restore takes a hold to block slot migrations (transfers of keys between shards). The hold is
+ * Manages holds. A running restore takes a hold to block slot migrations. The hold is
  * stored in the meta group's state. Holds whose restore command has died are removed. Runs on the meta group's leader
  * (docs/decisions/0115-changing-shards.md).
  */

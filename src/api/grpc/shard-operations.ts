@@ -379,8 +379,8 @@ export class ShardOperation {
     const results = new PipelineResponseWriter();
     results.begin();
     // Hide the versions if the transaction ran across shards. It then ran on a scratch copy of the keys, so the
-    // versions in its results aren't the keys' real versions. Check the keys' shards again, because a slot migration may
-    // have separated the keys since the transaction was submitted.
+    // versions in its results aren't the keys' real versions. Check the keys' shards again, because a slot migration
+    // may have separated the keys since the transaction was submitted.
     const hidesVersions =
       this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
     for (const { id, kind, flags } of this.steps) {

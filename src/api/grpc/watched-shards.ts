@@ -1,12 +1,12 @@
 /**
  * Tracks the shards of one `Watch` call, and follows its keys as they move between shards
- * (docs/decisions/0113-feeds-and-pops-across-slot-migrations.md). It decides which shards to read and what to send to the
- * client.
+ * (docs/decisions/0113-feeds-and-pops-across-slot-migrations.md). It decides which shards to read and what to send to
+ * the client.
  *
- * A slot migration is a transfer of keys between shards. A read of a shard's change feed stops just before a slot migration of
- * watched keys. The watch waits until it has read every shard up to that shard's next such slot migration, if there is one.
- * It then moves past the earliest of these slot migrations, in all shards that took part in it at once. That way, a key's
- * events from its old shard come before the events from its new shard.
+ * A read of a shard's change feed stops just before a slot migration of
+ * watched keys. The watch waits until it has read every shard up to that shard's next such slot migration, if there is
+ * one. It then moves past the earliest of these slot migrations, in all shards that took part in it at once. That way,
+ * a key's events from its old shard come before the events from its new shard.
  *
  * Terms:
  * - A slot migration's `attempt` is a map version that identifies it. Later slot migrations have higher attempts.
@@ -47,8 +47,8 @@ import type { ShardMap } from '../../topology/index.js';
 export class WatchedShard {
   /**
    * A `member` is read normally. A `candidate` is being queried to see whether it gains watched keys in the next
-   * slot migration. A shard is `lost` if its unread events, which may include slot migrations, are no longer available. It then
-   * waits until the other shards have caught up with the map.
+   * slot migration. A shard is `lost` if its unread events, which may include slot migrations, are no longer available.
+   * It then waits until the other shards have caught up with the map.
    */
   state: 'member' | 'candidate' | 'lost' = 'member';
   /** The slot migration at which reading has stopped. */
@@ -125,8 +125,8 @@ export class WatchedShards {
       from.length === 0 ? map.routingVersion : Math.max(...from.map(({ position }) => position.epoch));
     for (const { shard, position } of from) this.add(shard, position);
     if (this.isBehindMap) return;
-    // A slot migration may have moved watched keys to a shard for which the client has no saved position. The client may
-    // then have missed changes in that shard.
+    // A slot migration may have moved watched keys to a shard for which the client has no saved position. The client
+    // may then have missed changes in that shard.
     const hasGap = from.length > 0 && this.epoch > 0;
     this.matchMap(map, fromOldest && !hasGap ? 'oldest' : 'newest', hasGap);
   }
@@ -272,8 +272,8 @@ export class WatchedShards {
   }
 
   /**
-   * Moves past the slot migration `attempt` in all shards that took part in it. Returns false if it can't do so yet, because
-   * candidates are still being queried.
+   * Moves past the slot migration `attempt` in all shards that took part in it. Returns false if it can't do so yet,
+   * because candidates are still being queried.
    */
   private passSlotMigration(attempt: MapVersion, members: readonly WatchedShard[], map: ShardMap): boolean {
     const participants = members.flatMap((shard) =>
@@ -303,8 +303,8 @@ export class WatchedShards {
   }
 
   /**
-   * Looks for the slot migration's target shards among the shards that aren't watched yet. Returns true while any of these
-   * candidates has yet to respond.
+   * Looks for the slot migration's target shards among the shards that aren't watched yet. Returns true while any of
+   * these candidates has yet to respond.
    */
   private asksCandidates(attempt: MapVersion, map: ShardMap): boolean {
     if (this.askedAttempt !== attempt) {

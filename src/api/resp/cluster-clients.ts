@@ -3,7 +3,7 @@
  * shared address (docs/decisions/0081-one-server-behind-a-shared-address.md).
  *
  *   clientsRequest   u32 request | u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
- *   clientsReply    u32 request | u8 status | u32 clients that matched | their lines, for a list
+ *   clientsReply     u32 request | u8 status | u32 clients that matched | their lines, for a list
  */
 import { ByteReader, ByteWriter, encodeUtf8, type MonoMs, type NodeId } from '../../base/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../bus/index.js';

@@ -57,7 +57,7 @@ export interface ConnectionLogin {
 
 /** The server state that command functions may use. It is shared by all connections. */
 export interface CommandServer {
-  /** The command table. A command's index in it is called its row, and is the same as in the command registry. */
+  /** The command table. A command's index in it is the same as in the command registry. */
   readonly commands: readonly CommandSpec[];
   readonly access: AccessControl;
   readonly gateway: CommandGateway;

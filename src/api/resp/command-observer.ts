@@ -69,8 +69,8 @@ export class CommandObserver implements ReplyListener {
   }
 
   /**
-   * Called when the current command replied synchronously, but was slow. `commandIndex` is its index in the command table, or -1
-   * for an unknown command.
+   * Called when the current command replied synchronously, but was slow. `commandIndex` is its index in the command
+   * table, or -1 for an unknown command.
    */
   onLongCurrentCommand(commandIndex: number, durationMs: number): void {
     const { server, args } = this.deps;

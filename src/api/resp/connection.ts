@@ -48,7 +48,7 @@ const HELD_BYTES_MAX = 16 * 1024;
 
 /**
  * The number of probes that test whether a client is still there. If it has disconnected, the elements that it popped
- * (with LPOP, for example) must be put back, but a closed socket looks the same as a half-closed one. To tell them
+ * (with LPOP, for example) must be requeued, but a closed socket looks the same as a half-closed one. To tell them
  * apart, the first bytes of the output are sent one at a time, `PROBE_MS` apart, as probes. A fully closed socket
  * responds to any byte with a reset, after which writes fail. Five probes leave enough time for a reset to get through
  * a proxy. A pop's reply is always longer than five bytes, so the probes never deliver all of it.
@@ -431,7 +431,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   /**
-   * Writes bytes to the stream. If the stream has lost its connection and popped elements may have to be put back in
+   * Writes bytes to the stream. If the stream has lost its connection and popped elements may have to be requeued in
    * their keys, closes the connection and returns false.
    */
   private write(bytes: Uint8Array): boolean {
@@ -447,7 +447,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   /**
    * Writes the next byte of the output as a probe. If that byte would complete a pop's reply, closes the connection
-   * instead, so that the popped elements are put back rather than sent to a client that may be gone.
+   * instead, so that the popped elements are requeued rather than sent to a client that may be gone.
    */
   private probe(pops: UnwrittenPops): void {
     const { output } = this.runner.replies;

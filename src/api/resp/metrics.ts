@@ -18,7 +18,7 @@ export class RespMetrics extends FrontEndMetrics {
     private readonly commands: readonly CommandSpec[],
     connections: () => number,
   ) {
-    // The base class's rows are one higher than the indexes of `commands`, so that its row 0 can count unknown commands.
+    // The base class's indexes are one higher than those of `commands`, so that its index 0 can count unknown commands.
     super(registry, PROTOCOL, (commandIndex) => commands[commandIndex - 1]?.name ?? 'unknown');
     this.crossShardTransactions = registry.counter(
       'cross_shard_transactions_total',
@@ -56,7 +56,7 @@ export class RespMetrics extends FrontEndMetrics {
     );
   }
 
-  /** Returns the totals for the command in this row, or null if it has never completed. */
+  /** Returns the totals for the command with this index, or null if it has never completed. */
   totalsOfCommand(commandIndex: number): OperationTotals | null {
     return this.totalsOf(commandIndex + 1);
   }

@@ -174,7 +174,7 @@ export class PendingReplies {
       : (this.slots.earlyEnd[this.firstPostponed & (this.slots.capacity - 1)] as number);
   }
 
-  /** The first postponed read's row in the command table, or -1 if no read is postponed. */
+  /** The first postponed read's index in the command table, or -1 if no read is postponed. */
   get postponedCommandIndex(): number {
     return this.firstPostponed === NONE
       ? NONE

@@ -343,7 +343,7 @@ export class ReplyQueue {
     this.endReply(token, outcome, nowMs);
   }
 
-  /** Like `onResult`, but for a pop such as LPOP whose elements must be put back if its reply is never written. */
+  /** Like `onResult`, but for a pop such as LPOP whose elements must be requeued if its reply is never written. */
   onPopResult(
     sequence: number,
     bytes: Uint8Array,

@@ -119,15 +119,15 @@ export const BOUNDS_MICROS: readonly number[] = LATENCY_BUCKETS_SECONDS.map((sec
   Math.round(seconds * MICROSECONDS_A_SECOND),
 );
 
-/** The part of a command table row that this module needs. */
+/** The part of a command table entry that this module needs. */
 export interface CountedCommand {
   readonly name: string;
   readonly flags: readonly string[];
 }
 
-/** The command counters, by table row. */
+/** The command counters, by command index. */
 export interface CommandCounters {
-  /** Returns null if no command of this row has completed. */
+  /** Returns null if no command with this index has completed. */
   totalsOfCommand(commandIndex: number): OperationTotals | null;
 }
 
@@ -149,7 +149,7 @@ export interface CommandStats {
  * metrics, so it saves their current values as a baseline, which is subtracted from then on.
  */
 class CommandStatistics {
-  /** Indexed by table row. */
+  /** Indexed by command index. */
   private readonly rejections: Float64Array;
   private baseline = new Map<string, CommandStats>();
   /** The total number of commands that were rejected before they ran. */

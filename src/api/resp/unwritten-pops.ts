@@ -3,10 +3,10 @@
  * (docs/decisions/0106-kept-replies.md). A pop starts out `early`: it has its result, but its reply isn't in the
  * connection's output buffer yet.
  *
- *   early --all earlier replies are in the output--> in the output --written to the socket--> settled
+ *   early --all earlier replies are in the output--> in the output --written to the socket--> acknowledged
  *
- * A settled pop counts as delivered. When the connection closes, a pop's elements are put back, unless its whole reply
- * has been passed to the connection's stream, even if the stream hasn't written it to the socket yet.
+ * An acknowledged pop counts as delivered. When the connection closes, a pop's elements are requeued, unless its whole
+ * reply has been passed to the connection's stream, even if the stream hasn't written it to the socket yet.
  */
 import type { Pop } from '../../gateway/index.js';
 

@@ -34,7 +34,7 @@ A rule applies to new and existing keys in all databases. It completely replaces
 --max-memory is divided among the shards. At that limit, writes are rejected unless --evict allows eviction.
 With --max-disk, the least used keys move to disk when the prefix or the node runs out of memory, and move back when they
 are accessed. Writes are then rejected, or keys evicted, only once the disk limit is reached too (docs/guides/cold-tier.md).
-With --redeliver, a popped element is put back if the client's node crashes before confirming that it sent the reply.
+With --redeliver, a popped element is requeued if the client's node crashes before confirming that it sent the reply.
 A job may then run twice, but a node failure can't lose it (docs/guides/rules.md).`;
 
 export function define(rules: Command, { cluster }: CommandSetup): void {
@@ -65,7 +65,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
       'how much data can move to disk when memory is full, across the cluster, not counting replication',
     )
     .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among keys with a TTL)')
-    .option('--redeliver', "put a popped element back if the client's node crashes before it replies")
+    .option('--redeliver', "requeue a popped element if the client's node crashes before it replies")
     .addHelpText('after', SET_HELP);
   cluster
     .define(

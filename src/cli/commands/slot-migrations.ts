@@ -1,5 +1,5 @@
 /**
- * `quorate shard split`, `merge` and `move-slots`: the commands that hand slots over from one shard to another
+ * `quorate shard split`, `merge` and `move-slots`: the commands that migrate slots from one shard to another
  * (docs/operations/scaling.md).
  */
 import { InvalidArgumentError, Option, type Command } from 'commander';

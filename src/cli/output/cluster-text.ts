@@ -95,7 +95,7 @@ export function describePlan(plan: PlanInfo): string[] {
   ];
 }
 
-/** A one-line description of a slot migration (a transfer of keys between shards) that hasn't started. */
+/** A one-line description of a slot migration that hasn't started. */
 export function previewLine(kind: string, slotMigration: SlotMigrationInfo): string {
   const { nodes, totalKeys: keys, totalBytes: bytes } = slotMigration;
   const where = nodes.length === 0 ? '' : ` on node${nodes.length === 1 ? '' : 's'} ${nodes.join(', ')}`;

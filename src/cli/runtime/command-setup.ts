@@ -43,7 +43,7 @@ export interface CommandTraits {
   readonly waits?: 'by default' | 'on request' | 'own';
 }
 
-const ANSWER_HELP = 'how long to wait for a response';
+const REPLY_HELP = 'how long to wait for a response';
 const PLAN_HELP = 'how long to wait for a response; if set, it also limits the wait for the plan';
 
 /** Defines commands that connect to a cluster, with the options that all of them take. */
@@ -61,7 +61,7 @@ export class ClusterCommands {
   ): Command {
     const { timeoutMs = TIMEOUT_MS, watches, asks, waits, examples } = traits;
     const followsPlans = waits === 'by default' || waits === 'on request';
-    const timeoutHelp = traits.timeoutHelp ?? (followsPlans ? PLAN_HELP : ANSWER_HELP);
+    const timeoutHelp = traits.timeoutHelp ?? (followsPlans ? PLAN_HELP : REPLY_HELP);
     withLoginOptions(withTlsOptions(withExamples(command, ...examples)))
       .addOption(
         new Option('--context <NAME>', 'the saved cluster to connect to (see quorate context)').env(

@@ -20,7 +20,7 @@ const BUCKET_BITS = 15;
 const UNHASHED = 1 << BUCKET_BITS;
 const Superseded = { no: 0, onFirstKey: 1, onOtherKey: 2 } as const;
 
-/** Accesses operations by their row in the table. */
+/** Accesses operations by their index in the table. */
 export interface IndexedOperations {
   keyOf(pendingIndex: number): Uint8Array;
   otherKeysOf(pendingIndex: number): readonly Uint8Array[];
@@ -85,8 +85,8 @@ export class KeyIndex {
       const next = this.after[pendingIndex] as number;
       this.append(pendingIndex, bucketOf(this.operations.keyOf(pendingIndex)));
       for (const key of this.operations.otherKeysOf(pendingIndex)) {
-        const rows = this.byOtherKey.get(bucketOf(key)) ?? new Set<number>();
-        this.byOtherKey.set(bucketOf(key), rows.add(pendingIndex));
+        const indexes = this.byOtherKey.get(bucketOf(key)) ?? new Set<number>();
+        this.byOtherKey.set(bucketOf(key), indexes.add(pendingIndex));
       }
       pendingIndex = next;
     }
@@ -100,8 +100,8 @@ export class KeyIndex {
     else this.lastOfBucket[this.buckets[pendingIndex] as number] = before;
     if (this.byOtherKey.size === 0) return;
     for (const key of this.operations.otherKeysOf(pendingIndex)) {
-      const rows = this.byOtherKey.get(bucketOf(key));
-      if (rows?.delete(pendingIndex) === true && rows.size === 0) this.byOtherKey.delete(bucketOf(key));
+      const indexes = this.byOtherKey.get(bucketOf(key));
+      if (indexes?.delete(pendingIndex) === true && indexes.size === 0) this.byOtherKey.delete(bucketOf(key));
     }
   }
 
@@ -117,7 +117,7 @@ export class KeyIndex {
   }
 
   /**
-   * Marks the key's writes whose numbers are below `number`. It walks the key's bucket backward from the row `last`.
+   * Marks the key's writes whose numbers are below `number`. It walks the key's bucket backward from the index `last`.
    */
   private markOnKey(key: Uint8Array, number: number, last: number): void {
     const { operations, superseded, byOtherKey } = this;

@@ -1,6 +1,6 @@
 /**
- * The pending operations, one per row, stored as parallel arrays. Lists of rows are linked through the arrays, so the
- * dispatcher allocates no object per operation.
+ * The pending operations, one per index, stored as parallel arrays. Lists of indexes are linked through the arrays, so
+ * the dispatcher allocates no object per operation.
  *
  * An operation's ID on the wire is a 32-bit counter, which repeats only after four billion operations. A late result
  * matches no operation's ID, and is dropped.
@@ -11,7 +11,7 @@ import type { ClientSession } from './client-session.js';
 import { KeyIndex, type IndexedOperations } from './key-index.js';
 
 const CAPACITY_MIN = 8192;
-/** A table with more rows than this shrinks when its last operation is removed. */
+/** A table with a larger capacity than this shrinks when its last operation is removed. */
 const CAPACITY_KEPT_MAX = 1 << 18;
 
 export const NO_INDEX = -1;
@@ -23,7 +23,7 @@ export const NO_INDEX = -1;
 export const Place = { free: 0, fresh: 1, rejected: 2, sent: 3 } as const;
 export type Place = (typeof Place)[keyof typeof Place];
 
-/** Rows in call order. `first` and `last` are `NO_INDEX` when the list is empty. */
+/** Indexes in call order. `first` and `last` are `NO_INDEX` when the list is empty. */
 export interface OperationList {
   readonly place: Place;
   first: number;
@@ -65,13 +65,13 @@ export class OperationTable {
   /** The batch call that the operation belongs to, or null for a single call. */
   private batches = new Array<OperationBatch | null>(CAPACITY_MIN).fill(null);
   private ids = new Uint32Array(CAPACITY_MIN);
-  /** Maps the low bits of an operation's ID to its row. */
+  /** Maps the low bits of an operation's ID to its index. */
   private indexOfId = new Int32Array(CAPACITY_MIN).fill(NO_INDEX);
   private lastId = 0;
   private keys = this.createIndex(CAPACITY_MIN);
   /**
-   * A stack of free rows, starting at index `count`. Reusing the most recently freed row keeps the active rows in few
-   * cache lines.
+   * A stack of free indexes, starting at position `count`. Reusing the most recently freed index keeps the active
+   * indexes in few cache lines.
    */
   private freeIndexes = allIndexes(CAPACITY_MIN);
   private lastNumber = 0;
@@ -107,7 +107,7 @@ export class OperationTable {
     return pendingIndex;
   }
 
-  /** Frees a row that isn't in any list, and returns its operation. */
+  /** Frees an index that isn't in any list, and returns its operation. */
   release(pendingIndex: number, bytes: number): ClientOperation {
     const operation = this.operation(pendingIndex);
     if (this.places[pendingIndex] !== Place.free)
@@ -132,7 +132,7 @@ export class OperationTable {
     return this.ids[pendingIndex] as number;
   }
 
-  /** Returns the row with this ID, or `NO_INDEX` if the operation has completed or was retried with another ID. */
+  /** Returns the index with this ID, or `NO_INDEX` if the operation has completed or was retried with another ID. */
   indexOf(id: number): number {
     const pendingIndex = this.indexOfId[id & (this.capacity - 1)] as number;
     return pendingIndex !== NO_INDEX && this.ids[pendingIndex] === id ? pendingIndex : NO_INDEX;
@@ -149,7 +149,7 @@ export class OperationTable {
   }
 
   /**
-   * Gives the row the next ID whose entry in `indexOfId` is free. The search is short, because at most half of the
+   * Gives the index the next ID whose entry in `indexOfId` is free. The search is short, because at most half of the
    * entries are in use.
    */
   private giveId(pendingIndex: number): void {
@@ -162,11 +162,11 @@ export class OperationTable {
   operation(pendingIndex: number): ClientOperation {
     const operation = this.operations[pendingIndex];
     if (operation === null || operation === undefined)
-      assert(false, `row ${pendingIndex} holds no operation`);
+      assert(false, `index ${pendingIndex} holds no operation`);
     return operation;
   }
 
-  /** Whether the row still holds this operation, which means that the operation is pending. */
+  /** Whether the index still holds this operation, which means that the operation is pending. */
   holds(pendingIndex: number, operation: ClientOperation): boolean {
     return this.operations[pendingIndex] === operation;
   }
@@ -256,12 +256,12 @@ export class OperationTable {
     return this.rejections[pendingIndex]?.code === 'OUTCOME_UNKNOWN';
   }
 
-  /** The next row in the same list, or `NO_INDEX`. */
+  /** The next index in the same list, or `NO_INDEX`. */
   after(pendingIndex: number): number {
     return this.next[pendingIndex] as number;
   }
 
-  /** Inserts the row in call order. It searches from the end, because the row is almost always last. */
+  /** Inserts the index in call order. It searches from the end, because the index is almost always last. */
   insert(list: OperationList, pendingIndex: number): void {
     const number = this.numbers[pendingIndex] as number;
     let before = list.last;
@@ -292,7 +292,7 @@ export class OperationTable {
   }
 
   /**
-   * Calls `visit` for every operation whose deadline has passed. `visit` may release the row or extend the deadline.
+   * Calls `visit` for every operation whose deadline has passed. `visit` may release the index or extend the deadline.
    * Returns the earliest remaining deadline, or Infinity.
    */
   visitDue(now: MonoMs, visit: (pendingIndex: number) => void): MonoMs {

@@ -198,7 +198,7 @@ export class ShardQueues<Stream> {
     return this.queues[this.table.queueOf(pendingIndex)] as ShardQueue<Stream>;
   }
 
-  /** Adds a newly called operation, and returns its row in the table. */
+  /** Adds a newly called operation, and returns its index in the table. */
   add(operation: ClientOperation, deadline: MonoMs, batch: OperationBatch | null): number {
     const queue = this.queueFor(operation, isReplicaRead(operation));
     const pendingIndex = this.table.add(operation, queue.index, deadline, operationBytes(operation), batch);
@@ -430,7 +430,7 @@ export class ShardQueues<Stream> {
 
   // Responses
 
-  /** Returns the row that a result from this stream belongs to, or `NO_INDEX` if no operation is waiting for it. */
+  /** Returns the index that a result from this stream belongs to, or `NO_INDEX` if no operation is waiting for it. */
   sentOn(stream: Stream, id: number): number {
     const pendingIndex = this.table.indexOf(id);
     if (pendingIndex === NO_INDEX || this.table.placeOf(pendingIndex) !== Place.sent) return NO_INDEX;

@@ -132,9 +132,8 @@ export class WatchStream {
   }
 
   /**
-   * Closes the stream. The owner gets no more calls, with one exception. A slot migration (a transfer of keys between
-   * shards) is reported with one message per shard. If the owner calls `close` while handling one of those messages, it
-   * still gets the rest of them.
+   * Closes the stream. The owner gets no more calls, with one exception. A slot migration is reported with one message
+   * per shard. If the owner calls `close` while handling one of those messages, it still gets the rest of them.
    */
   close(): void {
     this.cancelTimer?.();

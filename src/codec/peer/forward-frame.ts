@@ -3,7 +3,7 @@
  * hints, and the shard map.
  *
  *   request      u64 mapVersion | u32 count
- *                | (u32 id | u32 shard | u8 hops | u16 lane | u32 remainingMs | u32 length | command)…
+ *                | (u32 id | u32 shard | u8 hops | u16 queueId | u32 remainingMs | u32 length | command)…
  *   response     u64 mapVersion | u32 count | (u32 id | u32 length | result)…
  *   gossip       u32 node | u64 mapVersion | u32 count | (u32 group | u64 term | u64 configuration | u32 leader)…
  *   map request  u64 the version that the sender has
@@ -487,7 +487,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //
 //   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       sent to the meta group's leader
 //                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
-//                    | u64 queue bytes | u64 stray bytes | u64 evictable bytes | u8 isUnderPressure)…
+//                    | u64 queue bytes | u64 orphaned bytes | u64 evictable bytes | u8 isUnderPressure)…
 //   access stats  u32 group | u32 count | u32 word…                        from a leader (kv/eviction/evictor.ts)
 //   leaving       u32 node                                                 the node is shutting down and won't lead
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
@@ -510,8 +510,8 @@ export interface MemoryRow {
   /** The part of `charge` used by keys that a placement rule protects from eviction, such as job queues. */
   readonly queueBytes: number;
   /**
-   * `orphanedBytes` estimates how much of `charge` comes from keys that the shard stores but doesn't own. `evictableBytes`
-   * estimates how much can be evicted or moved to disk.
+   * `orphanedBytes` estimates how much of `charge` comes from keys that the shard stores but doesn't own.
+   * `evictableBytes` estimates how much can be evicted or moved to disk.
    */
   readonly orphanedBytes: number;
   readonly evictableBytes: number;

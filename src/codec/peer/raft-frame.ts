@@ -194,7 +194,7 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
 //   read_round       u64 round
 //   read_round_response   u64 round                                    flags: promised
 //   read_request     u64 context
-//   read_reply      u64 context | u64 index                           flags: ok
+//   read_reply       u64 context | u64 index                           flags: ok
 //   heartbeat_response   no fields                                     flags: quiesce (the follower agreed)
 //   timeout_now, removed, suspect                                      no fields
 //   snapshot         u64 index | u64 term | configuration

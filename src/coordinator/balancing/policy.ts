@@ -3,8 +3,8 @@
  * leader, moves a replica, splits a shard, or merges two shards. Pure: it takes the meta group's state, the leaders'
  * reports and the time, and returns at most one decision.
  *
- * A node's fair share is its part of the cluster's total load, in proportion to its weight. A slot migration is a transfer
- * of keys between shards, as in a split or merge. All times are multiples of the `balance.windowMs` setting.
+ * A node's fair share is its part of the cluster's total load, in proportion to its weight. All times are multiples of
+ * the `balance.windowMs` setting.
  */
 import {
   must,
@@ -311,8 +311,9 @@ function mayMigrateSlots({ state, settings, facts }: Round): boolean {
     (plan) =>
       plan.slotMigration !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
   );
-  // A restore blocks slot migrations with a hold (meta/holds.ts). An expired hold is normally removed only once a slot migration
-  // is waiting to start. So ignore expired holds here, or no slot migration would be requested and the hold would stay.
+  // A restore blocks slot migrations with a hold (meta/holds.ts). An expired hold is normally removed only once a slot
+  // migration is waiting to start. So ignore expired holds here, or no slot migration would be requested and the hold
+  // would stay.
   const isHeld = holdsOf(state).some((hold) => !isHoldExpired(hold, facts.nowMs));
   return settings.splitsAutomatically && !wasAborted && !isHeld && !isOwnershipUnconfirmed(state);
 }

@@ -40,7 +40,7 @@ type RequestOf<Action> = Extract<SlotMigrationRequest, { action: Action }>;
 /** How much data or load a slot has, in any unit. */
 export type SlotWeights = (slot: Slot) => number;
 
-/** A slot migration of slots, as opposed to one that moves a key prefix or a database to a chosen shard. */
+/** A migration of a range of slots, as opposed to one that moves a key prefix or a database to a chosen shard. */
 export type SlotRangeMigration = Required<
   Omit<NewSlotMigration, 'placements' | 'routingVersion' | 'isAutomatic'>
 >;
@@ -258,8 +258,8 @@ function planMoveSlots(state: MetaState, request: RequestOf<'moveSlots'>): SlotM
 }
 
 /**
- * Returns the slot migration of `range` between two existing shards. If the source gives up all of its slots, it is a merge,
- * even if a slot move was requested.
+ * Returns the slot migration of `range` between two existing shards. If the source gives up all of its slots, it is a
+ * merge, even if a slot move was requested.
  */
 function between(
   source: MetaShard,

@@ -1,11 +1,12 @@
 /**
- * One attempt at a slot migration (docs/decisions/0110-slot-migration.md), from the first batch until all shards are prepared to
- * commit. A slot migration moves keys from source shards to target shards, and is recorded in the meta group as a *plan*.
+ * One attempt at a slot migration (docs/decisions/0110-slot-migration.md), from the first batch until all shards are
+ * prepared to commit. A slot migration moves keys from source shards to target shards, and is recorded in the meta
+ * group as a *plan*.
  *
  *   1. Send each shard its ownership (the keys that it owns now and will own next). Send the targets their settings.
  *   2. Copy in rounds, as far as the targets' memory allows.
  *   3. Seal the sources, which stops commands on the moving keys, and copy the last changes.
- *   4. Prepare all shards, and check that the counts of keys sent and received (the tallies) match.
+ *   4. Prepare all shards, and check that the counts of keys sent and received match.
  *
  * A round reads a batch from some of the sources, and writes its records to their targets. Each shard has one command
  * in flight, which is retried until it has a result. An attempt is never resumed: after any failure, the next attempt

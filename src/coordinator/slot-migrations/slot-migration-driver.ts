@@ -1,8 +1,8 @@
 /**
- * A slot migration moves keys from source shards to target shards (docs/decisions/0110-slot-migration.md). This file drives the
- * active slot migration through its phases, and retires shards that were merged into others. Each step is committed in the
- * meta group before it is acted on. If the coordinator changes during an attempt to copy the keys (attempt.ts), the new
- * coordinator starts the copy over.
+ * A slot migration moves keys from source shards to target shards (docs/decisions/0110-slot-migration.md). This file
+ * drives the active slot migration through its phases, and retires shards that were merged into others. Each step is
+ * committed in the meta group before it is acted on. If the coordinator changes during an attempt to copy the keys
+ * (attempt.ts), the new coordinator starts the copy over.
  */
 import { ByteWriter, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
 import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
@@ -133,8 +133,8 @@ export class SlotMigrationDriver {
   }
 
   /**
-   * Tells each target shard's leader that the slot migration has committed. The leaders would also learn this from the shard
-   * map, but that takes longer, and clients are waiting.
+   * Tells each target shard's leader that the slot migration has committed. The leaders would also learn this from the
+   * shard map, but that takes longer, and clients are waiting.
    */
   private openTargets(state: MetaState, { targets, progress, sealedAtMs }: Attempt): void {
     const shards = state.shards.filter((shard) => targets.some(({ id }) => id === shard.id));
@@ -169,10 +169,11 @@ export class SlotMigrationDriver {
   }
 
   /**
-   * Compares the shards with the map after the meta group was recovered, because a shard may have applied a slot migration's
-   * commit that the map doesn't have. If that commit belongs to the active plan, the coordinator commits the slot migration
-   * in the meta group again. If it belongs to another plan, only a newer shard map can tell the meta group what
-   * changed, so the coordinator waits until some node sends such a map (docs/decisions/0115-changing-shards.md).
+   * Compares the shards with the map after the meta group was recovered, because a shard may have applied a slot
+   * migration's commit that the map doesn't have. If that commit belongs to the active plan, the coordinator commits
+   * the slot migration in the meta group again. If it belongs to another plan, only a newer shard map can tell the meta
+   * group what changed, so the coordinator waits until some node sends such a map
+   * (docs/decisions/0115-changing-shards.md).
    */
   private confirmOwnership(state: MetaState, plan: SlotMigrationPlan | undefined): void {
     const { ports } = this;

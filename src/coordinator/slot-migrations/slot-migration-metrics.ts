@@ -1,6 +1,6 @@
 /**
- * Metrics for slot migrations, which move keys between shards. They include how long the active slot migration has been stalled.
- * Only the coordinator records them.
+ * Metrics for slot migrations, which move keys between shards. They include how long the active slot migration has been
+ * stalled. Only the coordinator records them.
  */
 import type { Counter, Histogram, MetricsRegistry, MonoMs } from '../../base/index.js';
 import {
@@ -18,8 +18,8 @@ interface Watched {
   readonly plan: number;
   phase: SlotMigrationPhase;
   /**
-   * The most bytes that any attempt has copied. Copying counts as progress only beyond this mark, so a slot migration whose
-   * attempts keep failing shows up as stalled.
+   * The most bytes that any attempt has copied. Copying counts as progress only beyond this mark, so a slot migration
+   * whose attempts keep failing shows up as stalled.
    */
   bytesMax: number;
   progressedAtMs: MonoMs;

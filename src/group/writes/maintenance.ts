@@ -153,22 +153,22 @@ export class RuleMaintenance implements CommandSink {
 }
 
 /**
- * A pop (such as LPOP) is unsettled until the client's node confirms that it delivered the reply. If that node is
- * silent for this long, its session's unacknowledged pops are undone, so that the elements can be delivered again. A node
- * with unacknowledged pops reports to the shard several times in this period, so a node that doesn't report is down or
- * partitioned.
+ * A pop (such as LPOP) is unacknowledged until the client's node confirms that it delivered the reply. If that node is
+ * silent for this long, its session's unacknowledged pops are undone, so that the elements can be delivered again. A
+ * node with unacknowledged pops reports to the shard several times in this period, so a node that doesn't report is
+ * down or partitioned.
  */
 export const REDELIVER_AFTER_MS = 10_000;
 
 /**
- * Proposes undoing the unacknowledged pops of sessions that have stopped reporting (docs/decisions/0106-kept-replies.md).
- * A new leader restarts the timeout on its own clock, so after an outage every node gets the full period to settle its
- * pops.
+ * Proposes undoing the unacknowledged pops of sessions that have stopped reporting
+ * (docs/decisions/0106-kept-replies.md). A new leader restarts the timeout on its own clock, so after an outage every
+ * node gets the full period to acknowledge its pops.
  */
 export class Redelivery implements CommandSink {
   /**
-   * For each session with unacknowledged pops, the index of the last entry that showed its node to be alive (`heardAt`), and
-   * the time at which this leader first saw that index.
+   * For each session with unacknowledged pops, the index of the last entry that showed its node to be alive
+   * (`heardAt`), and the time at which this leader first saw that index.
    */
   private readonly silences = new Map<number, { heardAt: LogIndex; sinceMs: MonoMs }>();
 

@@ -17,8 +17,8 @@
  * - A checkpoint is being written and is keeping overwritten items in memory.
  * - The shard's budget may be about to grow, for one of two reasons. A placement may keep all keys of a prefix or
  *   database in this shard, and such a shard asks for more memory as it fills up. Or a transfer of slots between shards
- *   (a slot migration) may have temporarily reduced the budgets. This wait lasts up to `BUDGET_WAIT_MS`. If it times out,
- *   later writes skip it until the shard gets a new budget.
+ *   (a slot migration) may have temporarily reduced the budgets. This wait lasts up to `BUDGET_WAIT_MS`. If it times
+ *   out, later writes skip it until the shard gets a new budget.
  *
  * Invariants:
  * - A connection's commands stay in order, so a waiting write blocks the commands after it.
@@ -379,8 +379,8 @@ export class WriteAdmission implements CommandSink {
   }
 
   /**
-   * Whether a slot slot migration has temporarily reduced the budgets of all shards. If so, a write that exceeds the whole
-   * budget now may fit later.
+   * Whether a slot slot migration has temporarily reduced the budgets of all shards. If so, a write that exceeds the
+   * whole budget now may fit later.
    */
   private get isBudgetTemporary(): boolean {
     return this.host.clock.monoMs() < this.expectsBudgetUntilMs;

@@ -80,9 +80,8 @@ export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
   /**
-   * `key` is for the error message. It is null if the command is blocked by a slot migration (a transfer of
-   * keys between shards). With a key, only this command fails. Without one, the whole request fails and can be
-   * retried.
+   * `key` is for the error message. It is null if the command is blocked by a slot migration. With a key, only this
+   * command fails. Without one, the whole request fails and can be retried.
    */
   constructor(readonly key: Uint8Array | null = null) {
     super('the key belongs to another shard');
@@ -265,7 +264,7 @@ export class CommandContext implements CollectionHost {
       if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
       return;
     }
-    // A key is sealed while it is being handed over to another shard. A request for it is normally retried. But the
+    // A key is sealed while it is being migrated to another shard. A request for it is normally retried. But the
     // committed part of a cross-shard transaction (`ignoresLimits`) can't be retried. That part must repeat the result
     // it had when it was prepared. The shard wasn't sealed then and didn't own the key, so the part gets the error for
     // a key of another shard.
@@ -594,7 +593,7 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Turns the limits off for writes that must never be rejected: the committed part of a cross-shard transaction, or
-   * popped elements that are put back.
+   * popped elements that are requeued.
    */
   setIgnoresLimits(ignoresLimits: boolean): void {
     const { rules } = this.state;

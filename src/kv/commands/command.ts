@@ -287,7 +287,7 @@ const NAMES_BYTES_MAX = 4 * 1024 * 1024;
 const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 
-/** One row of the registry: a data command, a command that a node handles locally, or a container of subcommands. */
+/** One entry of the registry: a data command, a command that a node handles locally, or a container of subcommands. */
 export class Command implements Action {
   readonly name: string;
   /** For `object|freq`, `container` is `object` and `word` is `freq`. For a top-level command, both equal `name`. */

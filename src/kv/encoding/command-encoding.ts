@@ -3,8 +3,8 @@
  *
  *   u8 op | u8 flags | u8 database | u8 routing epoch | [session fields] | operands
  *
- * The encoders write database 0 and no routing epoch. Use `putDatabase` and `putRoutingEpoch` to set these fields afterward.
- * Numbers are big-endian, `key` is u16 length + bytes, and `value` is u32 length + bytes. Operands by op:
+ * The encoders write database 0 and no routing epoch. Use `putDatabase` and `putRoutingEpoch` to set these fields
+ * afterward. Numbers are big-endian, `key` is u16 length + bytes, and `value` is u32 length + bytes. Operands by op:
  *
  *   call, callRead:     u16 id of the command (commands/registry.ts) | value argument…
  *   transaction, readTransaction:
@@ -25,9 +25,9 @@
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
  * Commands that manage a node's session in a shard (requests/pops.ts). A pop is a request that takes data out of a
- * shard, such as LPOP. It can be undone until the node settles it, which confirms that the reply was delivered:
+ * shard, such as LPOP. It can be undone until the node acknowledges it, which confirms that the reply was delivered:
  *
- *   resolve: nothing                             settle: u64 session | u64 lowestPending | u64 sequence…
+ *   resolve: nothing                             acknowledge: u64 session | u64 lowestPending | u64 sequence…
  *   redeliver: u64 session | u64 heardAt         requeue: (u64 session | u64 sequence | value undo)…
  *
  * The ops for cross-shard transactions are in transaction-encoding.ts.
@@ -50,7 +50,7 @@ export const Op = {
   evalRead: 26,
   /** Returns change feed events as bytes. Never written to the log. */
   changes: 27,
-  /** Returns the next keys of a slot migration (a transfer between shards) as bytes. Never written to the log. */
+  /** Returns the next keys of a slot migration as bytes. Never written to the log. */
   readBatch: 28,
   /** See requests/route-status.ts. */
   routeStatus: 29,
@@ -109,7 +109,7 @@ export const Op = {
    * returns the error `notApplied`.
    */
   resolve: 244,
-  /** Returns the number of pops settled. */
+  /** Returns the number of pops acknowledged. */
   acknowledge: 245,
   /** Returns the number of pops undone. */
   requeue: 246,
@@ -160,8 +160,8 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *
  * - `withVersion`: for a single-key command, turns the result into `array(2) [result, int version]`, with version 0 for
  *   a missing key. Errors are returned unchanged.
- * - `nodeSession`: the session belongs to a node, not to an SDK client. A node settles its pops (requests/pops.ts). A
- *   shard's limits on sessions and stored replies are higher for nodes than for clients.
+ * - `nodeSession`: the session belongs to a node, not to an SDK client. A node acknowledges its pops
+ *   (requests/pops.ts). A shard's limits on sessions and stored replies are higher for nodes than for clients.
  * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
  *   keys that should stay in one shard (base/linked-keys.ts).
  */
@@ -171,7 +171,10 @@ const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.no
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
 const ROUTING_EPOCH_AT = 3;
-/** A new shard's routing epoch (see `putRoutingEpoch`). Once the shard's tag has changed, it never gets this value again. */
+/**
+ * A new shard's routing epoch (see `putRoutingEpoch`). Once the shard's routing epoch has changed, it never gets this
+ * value again.
+ */
 export const FIRST_ROUTING_EPOCH = 1;
 
 /** With `HeaderFlag.session` the session fields are left blank, and the caller fills them in with `putSessionFields`. */
@@ -194,12 +197,12 @@ export function databaseOf(bytes: Uint8Array, commandStart: number): number {
 }
 
 /**
- * Sets the request's routing epoch, a byte that lets a shard detect a request that was routed with an old shard map. The
- * request fails with STALE_MAP if the shard's own tag is different. Tag 0 skips this check
+ * Sets the request's routing epoch, a byte that lets a shard detect a request that was routed with an old shard map.
+ * The request fails with STALE_MAP if the shard's own routing epoch is different. The value 0 skips this check
  * (docs/decisions/0111-rerouting.md).
  */
-export function putRoutingEpoch(bytes: Uint8Array, commandStart: number, tag: number): void {
-  bytes[commandStart + ROUTING_EPOCH_AT] = tag;
+export function putRoutingEpoch(bytes: Uint8Array, commandStart: number, routingEpoch: number): void {
+  bytes[commandStart + ROUTING_EPOCH_AT] = routingEpoch;
 }
 
 export function routingEpochOf(bytes: Uint8Array, commandStart: number): number {

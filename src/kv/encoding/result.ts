@@ -12,8 +12,8 @@
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
  *     reply: u32 length + a script's reply in RESP3
  *     messages: u32 length | (u8 1 for a shard channel | u32 length + channel | u32 length + message)… | result
- *     unsettled: the result of a pop, such as LPOP. The pop can be undone until the node that the client is connected
- *       to confirms delivery. The gateway removes this tag.
+ *     unacknowledged: the result of a pop, such as LPOP. The pop can be undone until the node that the client is
+ *       connected to confirms delivery. The gateway removes this tag.
  *
  * `error` comes from the state machine, which processed the command and returned an error. `failed` comes from the
  * cluster: the command was not applied, or its outcome is unknown. `messages` is what a script published. Every replica

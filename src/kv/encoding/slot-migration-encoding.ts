@@ -1,7 +1,7 @@
 /**
- * The commands that the coordinator sends to shards during a slot migration (a transfer of keys between shards), and their
- * results. See docs/decisions/0110-slot-migration.md. Each attempt at a slot migration has its own number, the epoch. Near the
- * end of the copy, the source shard is sealed: it stops serving the keys that move.
+ * The commands that the coordinator sends to shards during a slot migration, and their
+ * results. See docs/decisions/0110-slot-migration.md. Each attempt at a slot migration has its own number, the epoch.
+ * Near the end of the copy, the source shard is sealed: it stops serving the keys that move.
  *
  *   setOwnership:  ownership (base/ownership.ts)
  *                  result: array [int epoch, int isDropping, int unacknowledgedCount, int hasSameKeys] (`OwnershipStatus`)
@@ -10,13 +10,13 @@
  *   seal:          u64 epoch | u8 maySeparate
  *                  result: int `Receipt`
  *   receive:       u64 epoch | u64 number | u8 isLast | [summary] | record…
- *                  result: int `Receipt`, or a tally as bytes once the last `receive` has been applied
- *   dropOrphans:    nothing
- *                  result: int 1 if more strays (keys that the shard stores but doesn't own) are left
+ *                  result: int `Receipt`, or the counts as bytes once the last `receive` has been applied
+ *   dropOrphans:   nothing
+ *                  result: int 1 if more orphaned keys (keys that the shard stores but doesn't own) are left
  *
  *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio | [summary] | record…
- *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | tally | links (base/linked-keys.ts)
- *   tally:    u64 keys for each database | u32 sum of their versions
+ *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | counts | links (base/linked-keys.ts)
+ *   counts:   u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
  *   edit:     u8 `Edit` | its operands
  *             or, as a short form of `insert`: u8 length (below `Edit.insert`) | the bytes to insert into the tree
@@ -78,10 +78,10 @@ export class KeyCounts {
 }
 
 /**
- * The totals at the end of a slot migration's copy. In a `readBatch` result, they describe the source shard at the time when
- * it was sealed. In a `receive` command, `lastVersion` and `timestampMs` are lower bounds for the receiving shard's
- * future versions and time. A shard can both receive and send keys in one slot migration. The `keyCounts` in a `receive` command
- * counts the keys that the shard sends, if any.
+ * The totals at the end of a slot migration's copy. In a `readBatch` result, they describe the source shard at the time
+ * when it was sealed. In a `receive` command, `lastVersion` and `timestampMs` are lower bounds for the receiving
+ * shard's future versions and time. A shard can both receive and send keys in one slot migration. The `keyCounts` in a
+ * `receive` command counts the keys that the shard sends, if any.
  */
 export interface Summary {
   readonly lastVersion: number;
@@ -155,7 +155,7 @@ export function encodeSetOwnership(w: ByteWriter, ownership: Ownership): void {
 export interface OwnershipStatus {
   /** The current epoch. */
   readonly epoch: MapVersion;
-  /** Whether the shard still has to drop strays, which are keys that it stores but doesn't own. */
+  /** Whether the shard still has to drop orphaned keys, which are keys that it stores but doesn't own. */
   readonly isDropping: boolean;
   /**
    * The number of client sessions with unconfirmed pops, plus the number of unfinished cross-shard transactions. A pop
@@ -221,8 +221,8 @@ export function readBatch(result: Uint8Array): Batch | null {
 }
 
 /**
- * @param maySeparate Seal the shard even if the slot migration separates linked keys, which are keys that an atomic request
- * has used together.
+ * @param maySeparate Seal the shard even if the slot migration separates linked keys, which are keys that an atomic
+ * request has used together.
  */
 export function encodeSeal(w: ByteWriter, epoch: MapVersion, maySeparate = false): void {
   beginCommand(w, Op.seal);
@@ -245,8 +245,8 @@ export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, l
 }
 
 /**
- * - `dropping`: the shard is still dropping strays, or a transaction has locked the whole shard. Nothing was done, and
- *   the command may be retried.
+ * - `dropping`: the shard is still dropping orphaned keys, or a transaction has locked the whole shard. Nothing was
+ *   done, and the command may be retried.
  * - `full`: the shard is at its memory limit. Nothing was done, and the command may be retried.
  * - `broken`: this attempt can't succeed.
  * - `linked`: the shard wasn't sealed, because the slot migration would separate linked keys.
@@ -255,7 +255,7 @@ export const Receipt = { done: 0, dropping: 1, full: 2, broken: 3, linked: 4 } a
 
 /**
  * Reads the result of `seal` or `receive`. Returns a `Receipt`, or null if the command failed. For the last `receive`,
- * returns the tally of the keys that the shard has received.
+ * returns the counts of the keys that the shard has received.
  */
 export function readReceipt(result: Uint8Array): number | KeyCounts | null {
   const r = new ByteReader(result);

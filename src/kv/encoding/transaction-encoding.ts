@@ -1,18 +1,18 @@
 /**
  * The requests of a cross-shard transaction (docs/decisions/0116-transactions-across-shards.md). Operands by op:
  *
- *   prepare:             id | u8 flags | u64 map version | u32 home | part
+ *   prepare:             id | u8 flags | u64 map version | u32 primary | part
  *   decide:              id | u8 flags | u64 map version | u16 count | u32 participant… | part
  *   finish:              id | u8 isCommitted
  *   resolveTransaction:  id                         forget: id…
  *   readPart:            part                       validate: stamp
  *   withRemoteKeys, readWithRemoteKeys, only inside a part:
- *                        u32 length | guests | u32 count | own key… | request
+ *                        u32 length | remoteKeys | u32 count | own key… | request
  *
- *   id:     u64 driver | u64 sequence
+ *   id:     u64 coordinator | u64 sequence
  *   part:   (u32 length | request)…                 fills the rest of the enclosing request
  *   stamp:  u64 version | u64 untilMs | u8 isWholeShard | u32 lock…
- *   guests: a part that consists of `import-key` calls (see `beginWithRemoteKeys`)
+ *   remoteKeys: a part that consists of `import-key` calls (see `beginWithRemoteKeys`)
  *   own key: u8 database | key
  *
  * A part is the share of the transaction that one shard runs. Its requests are calls, scripts or transactions, with no
@@ -39,12 +39,13 @@ import {
 
 export interface TransactionId {
   /**
-   * The id of the process that runs the transaction, which is called its driver. Each process picks its id at random.
+   * The id of the process that runs the transaction, which is called its coordinator. Each process picks its id at
+   * random.
    */
   readonly coordinator: number;
   /**
-   * Increases with each attempt. It is based on the current time in microseconds, so different drivers have similar
-   * sequences.
+   * Increases with each attempt. It is based on the current time in microseconds, so different coordinators have
+   * similar sequences.
    */
   readonly sequence: number;
 }
@@ -68,7 +69,7 @@ export interface PartHead {
   /** `PartFlag`s. */
   readonly flags: number;
   /**
-   * The version of the driver's shard map. If a map is at least this new and doesn't list one of the participating
+   * The version of the coordinator's shard map. If a map is at least this new and doesn't list one of the participating
    * shards, then that shard no longer exists.
    */
   readonly mapVersion: MapVersion;
@@ -103,7 +104,7 @@ export function readPartHead(reader: ByteReader): PartHead {
 
 /**
  * Starts a `prepare`. Call `appendCommand` next for each request. The result is the part's result, the error `locked`,
- * or an int if the driver should retry.
+ * or an int if the coordinator should retry.
  */
 export function beginPrepare(w: ByteWriter, head: PartHead, primary: GroupId): void {
   beginCommand(w, Op.prepare);
@@ -158,10 +159,10 @@ export function encodeForget(w: ByteWriter, ids: readonly TransactionId[]): void
 }
 
 /**
- * Starts a request that also uses guests, which are copies of keys from other shards. The caller appends the request.
- * The result is `array(2) [the request's result, bytes]`. The bytes encode a part whose requests write the changed
- * guests back to their own shards.
- * @param guests A part that consists of `import-key` calls.
+ * Starts a request that also uses remote keys, which are copies of keys from other shards. The caller appends the
+ * request. The result is `array(2) [the request's result, bytes]`. The bytes encode a part whose requests write the
+ * changed remote keys back to their own shards.
+ * @param remoteKeys A part that consists of `import-key` calls.
  */
 export function beginWithRemoteKeys(
   w: ByteWriter,

@@ -3,17 +3,17 @@
  * (docs/decisions/0048-watch.md).
  *
  *   operands:  u8 start | position | u64 epoch | u8 flags | u16 count | (u8 isPrefix | key)…
- *   result:    bytes: u8 status | position | u64 epoch | u8 hasPrepared | [u64 oldestMs | u64 newestMs] | [slotMigration]
+ *   result:    bytes: u8 status | position | u64 epoch | u8 hasPrepared | [u64 oldestMs | u64 newestMs] | [migration]
  *                     | (u8 kind | u8 name | [u8 database] | position | key | u8 hasValue | [value])…
- *   slotMigration:  u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
+ *   migration: u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
  *   position:  u64 index | u64 term | u64 version
  *
  * Events include their database only if the watch covers all databases.
  *
- * A slot migration moves keys between shards. An epoch is a version number for key ownership, and a slot migration's `attempt` is
+ * An epoch is a version number for key ownership, and a slot migration's `attempt` is
  * the epoch at which it was attempted. The epoch in the operands says how far the watch has read: the watch has passed
- * a slot migration if and only if that slot migration's `attempt` is lower than this epoch. The epoch in the result is the
- * shard's current epoch.
+ * a slot migration if and only if that slot migration's `attempt` is lower than this epoch. The epoch in the result is
+ * the shard's current epoch.
  */
 import {
   ByteReader,
@@ -28,8 +28,8 @@ import type { EventKind, EventName } from './feed-events.js';
 import { FEED_START, type FeedPosition } from './feed.js';
 
 /**
- * Where the read starts. Slot migrations divide the feed into sections. `oldest` and `newest` are the start and the end of
- * the section that the watch is in.
+ * Where the read starts. Slot migrations divide the feed into sections. `oldest` and `newest` are the start and the end
+ * of the section that the watch is in.
  */
 export const ChangesStart = { position: 0, newest: 1, oldest: 2 } as const;
 
@@ -93,7 +93,7 @@ export interface Change {
   /** The position after this change. */
   readonly position: FeedPosition;
   readonly key: Uint8Array;
-  /** Null if the value wasn't requested, is large, isn't a string, or has since been replaced or handed over. */
+  /** Null if the value wasn't requested, is large, isn't a string, or has since been replaced or migrated. */
   readonly value: Uint8Array | null;
 }
 

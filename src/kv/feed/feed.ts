@@ -4,7 +4,7 @@
  * docs/decisions/0014-change-feed.md for the rationale.
  *
  * Invariants: each event has a number, called its version. Versions are consecutive, except that they may jump at a
- * slot migration (a transfer of keys between shards). A reader gets either all events after its position, in order, or the
+ * slot migration. A reader gets either all events after its position, in order, or the
  * reason why they aren't available. The retained events are called the window. The feed knows the Raft term of every
  * entry from the start of the window to the last applied entry.
  */
@@ -63,8 +63,8 @@ export type FeedResult =
 /** A change of the keys that the shard owns (docs/decisions/0113-feeds-and-pops-across-slot-migrations.md). */
 export interface KeysChange {
   /**
-   * Identifies the slot migration attempt that committed, by a shard map version. The number is the same in all shards that
-   * took part, and higher for later slot migrations.
+   * Identifies the slot migration attempt that committed, by a shard map version. The number is the same in all shards
+   * that took part, and higher for later slot migrations.
    */
   readonly attempt: MapVersion;
   /** The shard's epoch (the version of its key ownership) after the change. */

@@ -85,7 +85,7 @@ function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: Va
     growth.bytes += to - from + ITEM_CHARGE_BYTES;
     growth.items++;
   });
-  // A part that uses keys from other shards (guests) or drains a queue checks for free memory itself, when it is
+  // A part that uses remote keys (keys from other shards) or drains a queue checks for free memory itself, when it is
   // applied. Its growth is therefore only an estimate.
   growth.isEstimate = hasRemoteKeys || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
 }

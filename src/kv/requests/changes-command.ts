@@ -58,9 +58,9 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   const from = startOf(feed, start, given, epoch, slotMigrations);
   const next = slotMigrations.find(({ version }) => version > from.version);
   const selected = new ByteWriter(256);
-  // `next` is the first slot migration (transfer between shards) of watched keys after `from` in this shard's feed. If
-  // `next.attempt < epoch`, the watch has already moved past that slot migration in the other shards' feeds. This shard's
-  // events from before the slot migration would then arrive out of order, so return the status `gone` instead.
+  // `next` is the first slot migration of watched keys after `from` in this shard's feed. If
+  // `next.attempt < epoch`, the watch has already moved past that slot migration in the other shards' feeds. This
+  // shard's events from before the slot migration would then arrive out of order, so return the status `gone` instead.
   const { status, position } =
     next !== undefined && next.attempt < epoch
       ? { status: ChangesStatus.gone, position: from }
@@ -139,7 +139,8 @@ function startOf(
 }
 
 /**
- * Writes the matching events before the slot migration `next` to `out`, and returns the position where the watch resumes.
+ * Writes the matching events before the slot migration `next` to `out`, and returns the position where the watch
+ * resumes.
  */
 function select(
   state: ShardState,

@@ -150,7 +150,8 @@ function stringsIn(result: Uint8Array): number[] {
 /**
  * Call this after running a pop that a node sent for a client. The result must be in `c.out`, starting at `mark`. The
  * pop is recorded only if the key's prefix has a `redeliver` rule or the key's database is marked as a queue. Its
- * result is then tagged as unsettled. The pop stays unsettled until the node confirms that it has delivered the reply.
+ * result is then tagged as unacknowledged. The pop stays unacknowledged until the node confirms that it has delivered
+ * the reply.
  */
 export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array, mark: number): void {
   const { out } = c;
@@ -226,9 +227,9 @@ function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
 }
 
 /**
- * Undoes an unacknowledged pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead, so that its
- * elements are sent to the key's new shard (state/unacknowledged-pops.ts). Returns false if the pop no longer exists or is
- * already stranded.
+ * Undoes an unacknowledged pop. If the shard doesn't serve the pop's key, marks the pop as stranded instead, so that
+ * its elements are sent to the key's new shard (state/unacknowledged-pops.ts). Returns false if the pop no longer
+ * exists or is already stranded.
  */
 function* undoUnacknowledged(
   c: CommandContext,
@@ -247,8 +248,8 @@ function* undoUnacknowledged(
 }
 
 /**
- * Whether the shard has an unacknowledged pop whose key now belongs to another shard. A copy of this shard alone couldn't
- * undo that pop.
+ * Whether the shard has an unacknowledged pop whose key now belongs to another shard. A copy of this shard alone
+ * couldn't undo that pop.
  */
 export function hasForeignPops({ sessions, ownership }: ShardState): boolean {
   if (ownership.epoch === 0) return false;
@@ -278,7 +279,7 @@ export function* undoAllPops(c: CommandContext, state: ShardState): Pausable<voi
 // The ops.
 
 /**
- * Lets the shard drop the session's stored replies whose sequence numbers are below `lowestPending`. Also settles
+ * Lets the shard drop the session's stored replies whose sequence numbers are below `lowestPending`. Also acknowledges
  * the pops in `sequences`, which confirms that their replies were delivered.
  */
 export function encodeAcknowledge(
@@ -306,8 +307,8 @@ export function runAcknowledge({ reader, out, index }: CommandContext, { session
 }
 
 /**
- * Adds a pop to a `requeue`. Pass an empty `undo` if the shard has recorded the pop as unsettled, since the shard then
- * has the undo record.
+ * Adds a pop to a `requeue`. Pass an empty `undo` if the shard has recorded the pop as unacknowledged, since the shard
+ * then has the undo record.
  */
 export function appendRequeue(w: ByteWriter, session: number, sequence: number, undo: Uint8Array): void {
   w.u64(session);
@@ -369,8 +370,8 @@ export function* runRequeue(c: CommandContext, state: ShardState): Pausable<void
 }
 
 /**
- * Undoes all of a session's unacknowledged pops, unless the node that owns the session has been active since the log entry
- * `heardAt`.
+ * Undoes all of a session's unacknowledged pops, unless the node that owns the session has been active since the log
+ * entry `heardAt`.
  */
 export function encodeRedeliver(w: ByteWriter, session: number, heardAt: LogIndex): void {
   beginCommand(w, Op.redeliver);

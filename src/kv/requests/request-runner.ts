@@ -100,7 +100,7 @@ export class RequestRunner {
   private clockBeforeUs = 0;
   private isInSession = false;
   /**
-   * The request's bytes, if it is a pop that may have to be recorded, so that its elements can be put back if they
+   * The request's bytes, if it is a pop that may have to be recorded, so that its elements can be requeued if they
    * don't reach the client (pops.ts). Otherwise null. Pops in an SDK client's session aren't recorded.
    */
   private pop: Uint8Array | null = null;
@@ -206,8 +206,8 @@ export class RequestRunner {
     state.select(database, !context.isWrite);
     if (context.isWrite && hasSession(bytes, start) && !this.admit(bytes, start, end)) return;
     if (isSkipped) return putError(out, KvError.skipped);
-    const tag = routingEpochOf(bytes, start);
-    if (tag !== state.slotMigration.routingEpoch && tag !== 0) return this.rejectStale();
+    const routingEpoch = routingEpochOf(bytes, start);
+    if (routingEpoch !== state.slotMigration.routingEpoch && routingEpoch !== 0) return this.rejectStale();
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
     if (isCall(op)) return this.call(op, wantsVersion);

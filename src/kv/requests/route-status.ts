@@ -1,8 +1,8 @@
 /**
- * A node uses this read to learn which keys a shard owns, along with the shard's routing epoch. The tag is a number that
+ * A node uses this read to learn which keys a shard owns, along with the shard's routing epoch, a number that
  * changes whenever the shard starts or stops serving some keys (docs/decisions/0111-rerouting.md).
  *
- *   result:  bytes that contain u8 tag | u8 isSealed | ownership (base/ownership.ts)
+ *   result:  bytes that contain u8 routing epoch | u8 isSealed | ownership (base/ownership.ts)
  */
 import {
   ByteWriter,

@@ -159,7 +159,8 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
       if (found.isCold) rule.usage.addCold(database, chargeOfItem(found), 1);
     }
     if (longest !== null && outlives(longest, found, timestampMs)) {
-      // Keys that can't be changed now because of a slot migration are skipped. The scan is repeated after the slot migration.
+      // Keys that can't be changed now because of a slot migration are skipped. The scan is repeated after the slot
+      // migration.
       if (state.mayChange(database, found))
         outliving.push(copyBytes(found.keyBytes, found.keyStart, found.keyEnd));
       if (found.forest === null) work += Math.floor(chargeOfItem(found) / REWRITTEN_BYTES_PER_ITEM);

@@ -1,10 +1,10 @@
 /**
  * The commands that a shard runs during a slot migration, which moves keys from source shards to a target shard
- * (docs/decisions/0110-slot-migration.md). Their encoding is in encoding/slot-migration-encoding.ts. Each attempt at a slot migration
- * has its own number, the epoch. A command that belongs to an attempt carries that epoch, and has no effect if the
- * shard is in a different epoch. All commands are safe to repeat.
+ * (docs/decisions/0110-slot-migration.md). Their encoding is in encoding/slot-migration-encoding.ts. Each attempt at a
+ * slot migration has its own number, the epoch. A command that belongs to an attempt carries that epoch, and has no
+ * effect if the shard is in a different epoch. All commands are safe to repeat.
  *
- * A *stray* is a key that the shard stores but doesn't own. A *sealed* shard rejects commands on the moving keys.
+ * An *orphaned key* is one that the shard stores but doesn't own. A *sealed* shard rejects commands on the moving keys.
  */
 import {
   activeLinks,
@@ -39,8 +39,8 @@ import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '..
 import { LOCK_CONFLICT } from '../lock-table.js';
 
 /**
- * The most items that one `dropOrphans` visits, and how many of them may be cold (moved to disk). Both limits affect the
- * replicated state, so changing them needs a new cluster version.
+ * The most items that one `dropOrphans` visits, and how many of them may be cold (moved to disk). Both limits affect
+ * the replicated state, so changing them needs a new cluster version.
  */
 const DROP_ITEMS_MAX = 256;
 const DROP_COLD_ITEMS_MAX = 64;
@@ -50,7 +50,7 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   const ownership = readOwnership(reader);
   expectEnd(reader);
   if (ownership.epoch > state.ownership.epoch) state.setOwnership(ownership);
-  // For a small shard, this one step drops all strays.
+  // For a small shard, this one step drops all orphaned keys.
   dropSomeOrphans(state);
   putArray(out, 4);
   putInt(out, state.ownership.epoch);
@@ -61,7 +61,7 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
 }
 
 /**
- * Reads the next batch of keys to hand over. The result depends on what this replica has sent before, so the command
+ * Reads the next batch of keys to migrate. The result depends on what this replica has sent before, so the command
  * runs only locally and is never written to the Raft log.
  */
 export function runReadBatch({ reader, out }: CommandContext, { state }: LocalState): void {
@@ -107,8 +107,8 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
   const isNext = number === slotMigration.receivedCount && !slotMigration.isPrepared;
   if (!isInAttempt(state, epoch) || !(isRepeated || isNext)) return putInt(out, Receipt.broken);
   if (isNext) {
-    // The last batch lets the slot migration commit. It must wait while a transaction has locked the whole shard, because
-    // the set of keys that the shard owns must not change during that transaction.
+    // The last batch lets the slot migration commit. It must wait while a transaction has locked the whole shard,
+    // because the set of keys that the shard owns must not change during that transaction.
     const mustWait = last !== null && state.transactions.locks.hasWholeShardLock;
     if (slotMigration.isDropping || mustWait) return putInt(out, Receipt.dropping);
     if (reader.remaining > 0 && last === null && isFull(state)) return putInt(out, Receipt.full);
@@ -269,7 +269,7 @@ export function runDropOrphans({ reader, out }: CommandContext, state: ShardStat
   putInt(out, state.slotMigration.isDropping ? 1 : 0);
 }
 
-/** Drops strays database by database, and stops at the first database that needs another step. */
+/** Drops orphaned keys database by database, and stops at the first database that needs another step. */
 function dropSomeOrphans(state: ShardState): void {
   const { slotMigration } = state;
   if (!slotMigration.isDropping) return;
@@ -282,7 +282,7 @@ function dropSomeOrphans(state: ShardState): void {
   slotMigration.restartDropping();
 }
 
-/** Returns true when the database has no more strays. */
+/** Returns true when the database has no more orphaned keys. */
 function dropFromDatabase(state: ShardState, database: number): boolean {
   const { slotMigration, databases, rules } = state;
   const table = databases.toRead(database);

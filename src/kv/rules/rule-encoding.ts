@@ -34,7 +34,7 @@ export interface RuleOptions {
   readonly ttlMs: number;
   readonly eviction: RuleEviction;
   /**
-   * Whether to put popped elements back if the node that popped them dies before it confirms their delivery. A rule
+   * Whether to requeue popped elements if the node that popped them dies before it confirms their delivery. A rule
    * inherits this from rules with shorter matching prefixes. Default: false.
    */
   readonly redeliver?: boolean;

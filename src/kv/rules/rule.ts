@@ -24,7 +24,7 @@ export class Rule {
   /** Whether `eviction` allows items to be evicted regardless of the cluster's policy. */
   readonly evicts: boolean;
   /**
-   * Whether this rule or a parent sets `redeliver`, which puts popped elements back if the popping node dies before it
+   * Whether this rule or a parent sets `redeliver`, which requeues popped elements if the popping node dies before it
    * confirms their delivery.
    */
   readonly redelivers: boolean;

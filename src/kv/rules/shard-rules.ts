@@ -43,10 +43,10 @@ export class ShardRules {
   readonly hasTier: boolean;
   /** Whether reads have to be reported (`onRead`). */
   readonly hasEvictors: boolean;
-  /** Whether any rule has `redeliver`, which puts popped elements back if the node that was delivering them dies. */
+  /** Whether any rule has `redeliver`, which requeues popped elements if the node that was delivering them dies. */
   readonly redelivers: boolean;
   /**
-   * Set during writes that a limit must never reject, such as putting popped elements back or committing a prepared
+   * Set during writes that a limit must never reject, such as requeueing popped elements or committing a prepared
    * cross-shard transaction.
    */
   areLimitsSuspended = false;
@@ -239,7 +239,7 @@ export class ShardRules {
     if (rule !== null) limitExpiry(rule, item, nowMs);
   }
 
-  /** Counts an item that is removed (-1) or put back (1), regardless of the limits. */
+  /** Counts an item that is removed (-1) or restored (1), regardless of the limits. */
   count(database: number, item: StoredItem, change: 1 | -1): void {
     for (let rule = this.ruleOf(item); rule !== null; rule = rule.parent) {
       if (rule.usage.isCounted(database, item.hash))

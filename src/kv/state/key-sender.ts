@@ -1,7 +1,7 @@
 /**
- * Reads the outgoing keys, which a shard is handing over to another shard (docs/decisions/0110-slot-migration.md). They are
- * read in batches, while clients continue to change them. The sender exists only on the replica that the coordinator
- * reads from, and isn't part of the replicated state.
+ * Reads the outgoing keys, which a shard is migrating to another shard (docs/decisions/0110-slot-migration.md). They
+ * are read in batches, while clients continue to change them. The sender exists only on the replica that the
+ * coordinator reads from, and isn't part of the replicated state.
  *
  * It walks each database once, and queues keys that change after the walk has passed them. A batch contains the current
  * values of the queued keys, followed by the walk's next keys. Once all walks have finished and the queue is empty, the
@@ -88,7 +88,9 @@ interface KeptCollection extends KeyName {
   readonly forest: Forest;
 }
 
-/** One of a batch's two sections: keys that are sent for the first time, or changes. Each lane has its own limits. */
+/**
+ * One of a batch's two sections: keys that are sent for the first time, or changes. Each section has its own limits.
+ */
 class Section {
   out = new ByteWriter(0);
   bytesMax = 0;
@@ -120,15 +122,15 @@ export class KeySender {
    */
   private readonly keyCounts = new KeyCounts();
   /**
-   * The updates that the current log entry has made to `keyCounts`, kept so that a rollback can undo them. Each update is
-   * four numbers: the change's version, the database, and the item's old and new versions.
+   * The updates that the current log entry has made to `keyCounts`, kept so that a rollback can undo them. Each update
+   * is four numbers: the change's version, the database, and the item's old and new versions.
    */
   private readonly counted: number[] = [];
 
   private readonly queue = new KeyQueue();
   private readonly changes = new Section();
   private readonly copy = new Section();
-  /** Large and cold items that the walk has passed, and that are waiting to be sent in the copy lane. */
+  /** Large and cold items that the walk has passed, and that are waiting to be sent in the copy section. */
   private readonly largeKeys: KeyName[] = [];
   /**
    * For some large collections, the version that the target already has, so that only differences need to be sent.
@@ -495,7 +497,7 @@ class Transfer implements TreeEdits {
     return isSameKey(this.collection, name);
   }
 
-  /** Writes edits until the lane is full. Returns true after the last one. */
+  /** Writes edits until the section is full. Returns true after the last one. */
   sendPiece(): boolean {
     const { out } = this.section;
     const { database, key } = this.collection;

@@ -3,8 +3,7 @@
  * of the last applied entry. The state never reads a clock, so every replica makes the same decision.
  *
  * Invariants: `timestampMs` and `lastVersion` never decrease; the version of every item that the shard owns is at most
- * `lastVersion`. Two items have the same version only if one of them came from another shard in a slot migration (a
- * transfer of keys between shards).
+ * `lastVersion`. Two items have the same version only if one of them came from another shard in a slot migration.
  *
  * Fields marked "Not replicated" are local to one replica.
  */
@@ -322,8 +321,8 @@ export class ShardState {
   }
 
   /**
-   * Applies a new ownership, which commits or aborts any running slot migration attempt. Its epoch must be higher than the
-   * current epoch.
+   * Applies a new ownership, which commits or aborts any running slot migration attempt. Its epoch must be higher than
+   * the current epoch.
    */
   setOwnership(ownership: Ownership): void {
     const { slotMigration, ownership: former } = this;
@@ -333,8 +332,8 @@ export class ShardState {
       slotMigration.orphans = slotMigration.outgoing;
       if (gainsKeys) this.lastVersion = Math.max(this.lastVersion, slotMigration.versionFloor);
     } else if (gainsKeys && (slotMigration.isDropping || slotMigration.orphans.keyCount > 0)) {
-      // The shard was recovered from a replica that had received only part of the slot migration's data, so its collections
-      // may be incomplete.
+      // The shard was recovered from a replica that had received only part of the slot migration's data, so its
+      // collections may be incomplete.
       slotMigration.isBroken = true;
       slotMigration.isPrepared = false;
       if (!slotMigration.isDropping) slotMigration.restartDropping();
@@ -633,9 +632,9 @@ export class ShardState {
   /** Exchanges the items of two databases. They keep their versions. */
   swap(a: number, b: number): void {
     if (a === b) return;
-    // A swap breaks any running slot migration attempt. Each shard applies SWAPDB separately, so keys could move between a
-    // shard that has swapped and one that hasn't yet. That couldn't be repaired, because a shard can't swap only the
-    // keys that it has taken over.
+    // A swap breaks any running slot migration attempt. Each shard applies SWAPDB separately, so keys could move
+    // between a shard that has swapped and one that hasn't yet. That couldn't be repaired, because a shard can't swap
+    // only the keys that it has taken over.
     this.slotMigration.isBroken ||= this.ownership.next !== null;
     const exchange = (): void => {
       this.databases.swap(a, b);

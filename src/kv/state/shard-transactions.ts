@@ -1,12 +1,12 @@
 /**
  * A shard's state for cross-shard transactions (docs/decisions/0116-transactions-across-shards.md): the parts that it
  * has prepared, their locks, and the commits that it has decided as the primary shard. A part is the share of a
- * transaction that one shard runs. The primary shard is the one that decides whether the transaction commits. All of this
- * state is replicated. The snapshot records are:
+ * transaction that one shard runs. The primary shard is the one that decides whether the transaction commits. All of
+ * this state is replicated. The snapshot records are:
  *
  *   u8 0 | u64 floor
  *   u8 1 | id | u64 map version | u16 count | u32 participant…
- *   u8 3 | id | u64 map version | u32 home | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs
+ *   u8 3 | id | u64 map version | u32 primary | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs
  *        | u64 clockUs | u32 salt | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
  */
 import { ByteReader, ByteWriter, type GroupId, type MapVersion } from '../../base/index.js';

@@ -1,9 +1,9 @@
 /**
- * A shard's replicated state for a slot migration, which moves keys between shards and may take several attempts
+ * A shard's replicated state for a slot migration, which may take several attempts
  * (docs/decisions/0110-slot-migration.md). The state records whether the shard is sealed, what it has received, and its
- * strays. A stray is a key that the shard stores but doesn't own.
+ * orphaned keys, which it stores but doesn't own.
  *
- *   u8 flags | u8 routingEpoch | u64 receivedCount | u64 versionFloor | tally strays | tally outgoing
+ *   u8 flags | u8 routingEpoch | u64 receivedCount | u64 versionFloor | counts orphans | counts outgoing
  *   | u8 dropDatabase | [u8 stripeBits | u64 position]
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
@@ -30,18 +30,18 @@ export class SlotMigrationState {
    */
   versionFloor = 0;
   orphans = new KeyCounts();
-  /** The keys that become strays if the attempt commits. Known once the shard is prepared. */
+  /** The keys that become orphaned keys if the attempt commits. Known once the shard is prepared. */
   outgoing = new KeyCounts();
 
-  /** The shard has leftover strays, which its leader removes incrementally. */
+  /** The shard has leftover orphaned keys, which its leader removes incrementally. */
   isDropping = false;
   /**
    * The shard lost ownership of keys while `isPrepared` was false, which happens only after `shard recover`. It may
-   * have more strays than `orphans` counts.
+   * have more orphaned keys than `orphans` counts.
    */
   areOrphansUncounted = false;
   dropDatabase = 0;
-  /** The progress of dropping strays in `dropDatabase`. Null until the first step in that database. */
+  /** The progress of dropping orphaned keys in `dropDatabase`. Null until the first step in that database. */
   dropWalk: HashWalk | null = null;
 
   /** Whether a slot migration currently affects the shard. This is false for nearly all of a shard's life. */
@@ -57,7 +57,7 @@ export class SlotMigrationState {
     this.routingEpoch = this.routingEpoch === 0xff ? FIRST_ROUTING_EPOCH + 1 : this.routingEpoch + 1;
   }
 
-  /** Finishes the attempt. Any strays will be dropped. */
+  /** Finishes the attempt. Any orphaned keys will be dropped. */
   endAttempt(): void {
     this.isSealed = this.isPrepared = this.isBroken = false;
     this.receivedCount = this.versionFloor = 0;

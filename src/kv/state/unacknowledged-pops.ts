@@ -1,11 +1,11 @@
 /**
  * Pops whose replies may not have reached their clients. They are recorded only for keys that have a `redeliver` rule
- * or are in a database that is marked as a queue (docs/decisions/0106-kept-replies.md). The client's node *settles* a
- * pop by confirming that it has delivered the reply. A pop stays here until that node settles it or asks to put its
- * elements back, or until the leader redelivers them.
+ * or are in a database that is marked as a queue (docs/decisions/0106-kept-replies.md). The client's node
+ * *acknowledges* a pop by confirming that it has delivered the reply. A pop stays here until that node acknowledges it
+ * or asks to requeue its elements, or until the leader redelivers them.
  *
- * A pop is *stranded* if its elements had to be put back, but its key was moving or had already moved to another shard.
- * The leader's node then sends the popped elements to the shard that owns the key, and settles the pop
+ * A pop is *stranded* if its elements had to be requeued, but its key was moving or had already moved to another shard.
+ * The leader's node then sends the popped elements to the shard that owns the key, and acknowledges the pop
  * (gateway/stranded-pops.ts).
  *
  * This is replicated state. It outlives sessions, so popped elements aren't lost if the node's session expires during
@@ -15,8 +15,8 @@ import { copyBytes, type LogIndex } from '../../base/index.js';
 import { Digest } from '../table/hashing.js';
 
 /**
- * When the unacknowledged pops take up at least this many bytes, the shard rejects new pops in a node's session. Pops in an
- * SDK client's own session aren't recorded here, so the limit doesn't apply to them.
+ * When the unacknowledged pops take up at least this many bytes, the shard rejects new pops in a node's session. Pops
+ * in an SDK client's own session aren't recorded here, so the limit doesn't apply to them.
  */
 const UNACKNOWLEDGED_BYTES_MAX = 64 * 1024 * 1024;
 /** The size charged for a pop in addition to its elements. */

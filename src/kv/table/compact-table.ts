@@ -165,7 +165,7 @@ export class CompactTable implements Table {
 
   /**
    * Orders two items with the same hash and version, regardless of their positions. Two items can have the same version
-   * if one was handed over from another shard.
+   * if one was migrated from another shard.
    */
   private breakTie(a: number, b: number): number {
     const [first, second] = [new Item(), new Item()];

@@ -7,7 +7,7 @@ import type { Forest } from './tree.js';
 
 /**
  * Identifies one version of one item without using its key. In very rare cases it matches two items, because an item
- * that was handed over from another shard may have the same hash and version as an item that was already here.
+ * that was migrated from another shard may have the same hash and version as an item that was already here.
  */
 export interface ItemRef {
   readonly hash: number;

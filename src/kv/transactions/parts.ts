@@ -298,8 +298,8 @@ export class PartRunner {
       if (resultAt - firstAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
       state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(length));
       c.reader.reset(requests.buffer, start, requests.position);
-      // A request with keys in several shards runs on a scratch state, which has its own context (guests.ts). Even a
-      // read may write there, because the other shards' keys have to be copied in first.
+      // A request with keys in several shards runs on a scratch state, which has its own context (remote-keys.ts). Even
+      // a read may write there, because the other shards' keys have to be copied in first.
       c.isWrite = c !== this.c || (this.flags & PartFlag.read) === 0;
       yield* this.runRequest(c);
       c.out = out;

@@ -1,9 +1,9 @@
 /**
  * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). One shard runs
  * the request, on a scratch state that holds all of the request's keys. The keys that belong to other shards are called
- * *guests*. Large collections are shared with the scratch state instead of being copied. Afterward, the shard stores
- * its own changed keys, and returns the changed guests in the result. Each changed key gets one event in the change
- * feed.
+ * *remote keys*. Large collections are shared with the scratch state instead of being copied. Afterward, the shard
+ * stores its own changed keys, and returns the changed remote keys in the result. Each changed key gets one event in
+ * the change feed.
  */
 import { appendCommand, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, type KeyGuard } from '../commands/command-context.js';
@@ -92,8 +92,8 @@ export interface NestedRunners {
 }
 
 /**
- * Runs a request that carries guests (`Op.withRemoteKeys` or `Op.readWithRemoteKeys`). `c.reader` must be at its operands. For
- * a write, the caller must have created a savepoint.
+ * Runs a request that carries remote keys (`Op.withRemoteKeys` or `Op.readWithRemoteKeys`). `c.reader` must be at its
+ * operands. For a write, the caller must have created a savepoint.
  */
 export function* runWithRemoteKeys(c: CommandContext, state: ShardState, run: NestedRunners): Pausable<void> {
   const { reader, out, isWrite } = c;
@@ -174,7 +174,7 @@ function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, e
   }
 }
 
-/** Stores the shard's own changed keys. Returns the requests that write the changed guests in their shards. */
+/** Stores the shard's own changed keys. Returns the requests that write the changed remote keys in their shards. */
 function* storeChanges(
   c: CommandContext,
   inner: CommandContext,

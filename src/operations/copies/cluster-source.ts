@@ -2,9 +2,9 @@
  * Reads from a Quorate cluster for a `Mirror`, which keeps a target in sync with it. The source's change feed
  * identifies the changed keys, and a shard whose changes were missed is copied again.
  *
- * A copy works by slot range, so it can miss keys that move between shards (a slot migration) while it runs. After the copy,
- * a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no slot migration,
- * the copy is complete. Otherwise another copy is made, this time of all slots.
+ * A copy works by slot range, so it can miss keys that move between shards (a slot migration) while it runs. After the
+ * copy, a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no slot
+ * migration, the copy is complete. Otherwise another copy is made, this time of all slots.
  */
 import type { KeyPlacements } from '../../base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';

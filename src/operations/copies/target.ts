@@ -145,7 +145,7 @@ export class Target {
           ? `the key is longer than ${KEY_BYTES_MAX} bytes`
           : null;
     const state = { database, key, value, expiresAtMs, ...(piece && { piece }) };
-    // A large collection arrives in pieces. Update the tally only when the last piece arrives.
+    // A large collection arrives in pieces. Update the counts only when the last piece arrives.
     if (piece?.isLast === false) return mismatch === null ? state : null;
     if (isExpired) this.counts.expired++;
     if (isExpired || (value === null ? type === undefined : mismatch === null)) this.counts.unskip(entry);

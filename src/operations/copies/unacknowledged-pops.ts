@@ -1,11 +1,12 @@
 /**
- * Keeps exports and standbys from losing popped elements that their source may still requeue. Such a pop is unsettled:
+ * Keeps exports and standbys from losing popped elements that their source may still requeue. Such a pop is
+ * unacknowledged:
  * its elements are in none of the keys, and may not have reached a client (docs/decisions/0126-state-in-copies.md).
  */
 import { EMPTY_BYTES, slotOfKey } from '../../base/index.js';
 import type { BulkClient, KeyState } from '../../client/index.js';
 
-/** A healthy node settles a pop within this time. */
+/** A healthy node acknowledges a pop within this time. */
 const POLL_MS = 20;
 /** How often to check the pops of keys that were just read, before the keys are left for later. */
 const READ_POLLS_MAX = 10;
@@ -17,7 +18,7 @@ export interface PopSource {
   readonly sleep: (ms: number) => Promise<void>;
 }
 
-/** Resolves once every pop that is unsettled now has been either delivered or requeued. */
+/** Resolves once every pop that is unacknowledged now has been either delivered or requeued. */
 export async function untilPopsAreAcknowledged(
   source: PopSource,
   database: number,

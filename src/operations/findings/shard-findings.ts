@@ -39,7 +39,7 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   return [...found, ...findOtherOwnership(cluster, nodes)];
 }
 
-/** The shard has no slots, and no slot migration (a transfer of keys between shards) is filling it. */
+/** The shard has no slots, and no slot migration is filling it. */
 function isEmptied(shard: ShardInfo, { plans }: ClusterResponse): boolean {
   const isTarget = plans.some(
     ({ slotMigration, endedMs }) => endedMs === 0 && slotMigration?.target === shard.id,

@@ -1817,7 +1817,7 @@ export interface CutShard {
   readonly leader: number;
   /** True if a running slot migration is about to give the shard its first slots. */
   readonly isFilling: boolean;
-  /** The cross-shard transactions that are prepared in this shard and already committed in their primary shard. The primary shard decides a transaction's outcome. Each ID has the form DRIVER-SEQUENCE, where DRIVER identifies the process that runs the transaction (see docs/decisions/0116-transactions-across-shards.md). */
+  /** The cross-shard transactions that are prepared in this shard and already committed in their primary shard. The primary shard decides a transaction's outcome. Each ID has the form COORDINATOR-SEQUENCE, where COORDINATOR identifies the process that runs the transaction (see docs/decisions/0116-transactions-across-shards.md). */
   readonly committed: readonly string[];
   readonly skipped: readonly CutSkipped[];
 }

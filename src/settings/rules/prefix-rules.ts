@@ -26,7 +26,7 @@ export interface PrefixRule {
   /** The disk space limit for all shards together. It applies to keys that move to disk when memory is full. */
   readonly maxDiskBytes: number | null;
   readonly evict: (typeof EVICTIONS)[number] | null;
-  /** Whether a popped element is put back if the node that popped it crashes before replying. */
+  /** Whether a popped element is requeued if the node that popped it crashes before replying. */
   readonly redeliver: boolean;
 }
 

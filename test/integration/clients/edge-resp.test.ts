@@ -132,7 +132,7 @@ describe('a live RESP port', () => {
     client.socket.on('data', (bytes) => (text += String(bytes)));
     client.socket.end('LPOP half\r\n');
     await until(() => client.isClosed, 'it is closed');
-    // If the node takes too long, it closes the connection and must then put the element back.
+    // If the node takes too long, it closes the connection and must then requeue the element.
     if (text !== '$3\r\njob\r\n') {
       expect(text).not.toContain('ERR');
       expect(await (await connectPolite()).call('BLPOP', 'half', 0)).toEqual(['half', 'job']);

@@ -1,6 +1,6 @@
 /**
- * A cut is one consistent point across all shards, regardless of clocks, leader changes, transactions and slot migrations
- * (docs/decisions/0117-cuts.md).
+ * A cut is one consistent point across all shards, regardless of clocks, leader changes, transactions and slot
+ * migrations (docs/decisions/0117-cuts.md).
  */
 import { expect, onTestFinished, test, vi } from 'vitest';
 
@@ -188,7 +188,7 @@ test('E238 a backup during cross-shard transactions has either all or none of ea
   expect(finished).toBeGreaterThan(0);
 });
 
-test('E238 a backup has all of a committed transaction whose home was merged before the participant finished', async () => {
+test('E238 a backup has all of a committed transaction whose primary shard was merged before the participant finished', async () => {
   const resolving = vi.spyOn(TransactionResolver.prototype, 'poll').mockReturnValue();
   onTestFinished(() => resolving.mockRestore());
   const world = new BackupWorld(3, 8);

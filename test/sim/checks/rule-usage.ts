@@ -40,7 +40,7 @@ function checkRule(state: ShardState, { options, usage }: Rule): void {
       bytes += charge;
       items++;
       if (item.isCold) [coldBytes, coldItems] = [coldBytes + charge, coldItems + 1];
-      // Keys that are being handed over get their expiry afterward.
+      // Keys that are being migrated get their expiry afterward.
       if (!state.mayChange(database, item)) return;
       if (!usage.isScanning && ttlMs > 0 && (item.expiryMs || Infinity) > timestampMs + ttlMs)
         throw new RuleViolation(`a key outlives ${name}`);

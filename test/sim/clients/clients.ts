@@ -1,9 +1,9 @@
 /**
  * Simulated clients that send RESP over simulated streams to any node.
  *
- * A connection pipelines a few lanes, and each lane is a closed loop (send, wait, think). A lane is one client in the
- * history, and takes a new number after an unknown outcome. If a connection closes or its oldest request times out, its
- * open requests become unknown and it moves to another node. A lane waits longer after a definite failure, so that
+ * A connection pipelines a few queues, and each queue is a closed loop (send, wait, think). A queue is one client in
+ * the history, and takes a new number after an unknown outcome. If a connection closes or its oldest request times out,
+ * its open requests become unknown and it moves to another node. A queue waits longer after a definite failure, so that
  * outages don't dominate the history.
  */
 import { must, type Prng } from '../../../src/base/index.js';
@@ -36,7 +36,7 @@ export interface ClientWorld {
 const REPLY_TIMEOUT_MS = 4_000;
 const RECONNECT_MS = 40;
 const AFTER_FAILURE_MS = 120;
-/** The chance that all thinking lanes join a request, so that they are pipelined in one write. */
+/** The chance that all thinking queues join a request, so that they are pipelined in one write. */
 const BURST_CHANCE = 0.4;
 
 interface Pending {
@@ -49,7 +49,7 @@ interface Queue {
   client: number;
   /** A request is in flight. */
   busy: boolean;
-  /** Cancels a thinking lane's timer. */
+  /** Cancels a thinking queue's timer. */
   stopThinking: (() => void) | null;
 }
 
@@ -117,7 +117,7 @@ export class SimConnection {
 
   /** Stops random requests and writes these keys, retrying each until it succeeds. */
   writeAll(keys: readonly string[]): void {
-    const client = must(this.queues[0], 'lane').client;
+    const client = must(this.queues[0], 'queue').client;
     this.runScript(keys.map((key) => this.workload.putTo(key, client)));
   }
 
@@ -281,7 +281,7 @@ export class SimConnection {
   /** Retries a failed request. A write gets a new value, because the first attempt may still take effect. */
   private retryScripted(request: Request): void {
     if (!this.scripted.delete(request)) return;
-    const { client } = must(this.queues[0], 'lane');
+    const { client } = must(this.queues[0], 'queue');
     this.script.push(request.op === 'get' ? request : this.workload.putTo(request.key, client));
   }
 

@@ -107,7 +107,7 @@ export class SimScanner {
     });
   }
 
-  /** Resends an unanswered request. Both kinds are safe to repeat. */
+  /** Resends a pending request. Both kinds are safe to repeat. */
   private nextRequest(): readonly string[] | null {
     if (this.request !== null) return this.request;
     const isGrowing = this.staying.length < KEYS_MAX && this.prng.chance(GROW_CHANCE);

@@ -1,8 +1,8 @@
 /**
  * Simulated clients that run the SDK's engine with simulated clocks, timers, entropy and transport.
  *
- * A client has a few lanes, and each lane is a closed loop (send, wait, think). The lanes share the engine and its
- * streams. Occasionally all lanes use one key in the same turn, a call is canceled, or the whole client is closed and
+ * A client has a few queues, and each queue is a closed loop (send, wait, think). The queues share the engine and its
+ * streams. Occasionally all queues use one key in the same turn, a call is canceled, or the whole client is closed and
  * replaced.
  *
  * In addition to the history check at the end, these rules are checked during the run:
@@ -91,7 +91,7 @@ const STRICT: ReadFreshness = { consistency: Consistency.linearizable, maxStalen
 
 interface Queue {
   client: number;
-  /** Cancels a thinking lane's timer. Null while a call is in flight. */
+  /** Cancels a thinking queue's timer. Null while a call is in flight. */
   stopThinking: (() => void) | null;
 }
 

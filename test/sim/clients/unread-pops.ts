@@ -1,4 +1,4 @@
-/** A client that pops elements and reads none of the replies, so that its pops stay unsettled. */
+/** A client that pops elements and reads none of the replies, so that its pops stay unacknowledged. */
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest } from './resp-replies.js';
 

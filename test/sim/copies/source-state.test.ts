@@ -61,7 +61,7 @@ test('E263 a standby’s first copy waits for the pops that have emptied a queue
   });
 });
 
-test('E263 an export waits for the pops that are unsettled when it starts', () => {
+test('E263 an export waits for the pops that are unacknowledged when it starts', () => {
   const world = new FollowingWorld(3);
   return world.play(async (_source, target) => {
     await fillQueue(world.target, target);

@@ -1,6 +1,6 @@
 /**
- * Starts random slot migrations and injects faults at specific steps. Most steps last a few milliseconds, so a fault at a
- * random time would hardly ever hit one.
+ * Starts random slot migrations and injects faults at specific steps. Most steps last a few milliseconds, so a fault at
+ * a random time would hardly ever hit one.
  */
 import { hasSlots, slotCountOf, type Prng } from '../../../src/base/index.js';
 import { openSlotMigration, placementsOf, type MetaState } from '../../../src/meta/index.js';
@@ -57,7 +57,9 @@ export class SlotMigrationFaults {
     private readonly machineFaults: MachineFaults,
   ) {}
 
-  /** Requests a slot migration through a random node. The request is rejected if another slot migration is in progress. */
+  /**
+   * Requests a slot migration through a random node. The request is rejected if another slot migration is in progress.
+   */
   begin(prng: Prng): void {
     const { cluster, checkers } = this.world;
     const { state } = checkers.truth;
@@ -73,7 +75,9 @@ export class SlotMigrationFaults {
     cluster.call(prng.pick(up), 'place', request, () => undefined);
   }
 
-  /** Requests a slot migration, and injects a fault the next time that a slot migration reaches a randomly chosen step. */
+  /**
+   * Requests a slot migration, and injects a fault the next time that a slot migration reaches a randomly chosen step.
+   */
   strike(prng: Prng): void {
     this.armed = [...this.armed, { step: prng.pick(STEPS), prng }].slice(-ARMED_MAX);
     this.begin(prng);

@@ -1,4 +1,4 @@
-/** A shard moves while an uninvolved node is permanently down and its machine keeps rejecting connections. */
+/** A shard moves while an uninvolved node is permanently down and its machine keeps refusing connections. */
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';

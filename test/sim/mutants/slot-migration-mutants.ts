@@ -41,7 +41,7 @@ const COMPARISON: Edit = {
 export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'no-seal',
-    rule: 'a sealed source rejects commands on the keys that it hands over',
+    rule: 'a sealed source rejects commands on the keys that it migrates',
     arena: BUSY,
     file: STATE,
     find: 'return !this.slotMigration.isSealed || !this.isSealedKey(database, bytes, start, end);',
@@ -81,7 +81,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'orphans-are-listed',
-    rule: 'SCAN and KEYS hide stray keys',
+    rule: 'SCAN and KEYS hide orphaned keys',
     arena: SLOW,
     file: 'src/kv/commands/keyspace.ts',
     find: 'isWanted && !state.isOrphaned(database, found) &&',
@@ -89,7 +89,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'orphans-are-counted',
-    rule: 'DBSIZE excludes stray keys',
+    rule: 'DBSIZE excludes orphaned keys',
     arena: SLOW,
     file: 'src/kv/commands/keyspace.ts',
     find: ' - c.state.slotMigration.orphans.keysIn(c.state.database)',

@@ -32,7 +32,7 @@ function scenario(name: keyof typeof TRANSACTION_SCENARIOS): ArenaOptions {
 const LOCK_TABLE = 'src/kv/lock-table.ts';
 const PARTS = 'src/kv/transactions/parts.ts';
 const FOOTPRINT = 'src/kv/transactions/footprint.ts';
-const DRIVER = 'src/gateway/transactions/coordinator.ts';
+const COORDINATOR = 'src/gateway/transactions/coordinator.ts';
 const RESOLVER = 'src/gateway/transactions/resolver.ts';
 const SLOT_MIGRATION_COMMANDS = 'src/kv/requests/slot-migration-commands.ts';
 const CUT_TAKER = 'src/admin/backup/cut-taker.ts';
@@ -40,7 +40,8 @@ const WRITE_PAUSES = 'src/admin/backup/write-pauses.ts';
 const BLOCKS = { file: LOCK_TABLE, find: 'return holders >= (isRead ? WRITER : 1);' };
 
 /**
- * No outcome may depend on when a leader resolves a lock. Resolving immediately makes the race with the driver common.
+ * No outcome may depend on when a leader resolves a lock. Resolving immediately makes the race with the coordinator
+ * common.
  */
 const EAGER_RESOLVE: Edit = {
   file: RESOLVER,
@@ -79,7 +80,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     replace: '',
   },
   {
-    name: 'lane-overtakes',
+    name: 'connection-queue-overtakes',
     rule: 'a command that waits for a lock delays later commands on its connection',
     arena: scenario('othersPass'),
     file: 'src/group/lock-queue.ts',
@@ -131,15 +132,15 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'nobody-resolves',
-    rule: 'a participant resolves the locks of a dead driver',
+    rule: 'a participant resolves the locks of a dead coordinator',
     arena: scenario('coordinatorDies'),
     file: RESOLVER,
     find: 'if (watched !== null) this.resolve(watched, part);',
     replace: '',
   },
   {
-    name: 'home-never-finishes',
-    rule: "the home completes a dead driver's commit",
+    name: 'primary-never-finishes',
+    rule: "the primary shard completes a dead coordinator's commit",
     arena: scenario('coordinatorDies'),
     file: RESOLVER,
     find: 'if (watched !== null) this.finishAll(watched, record);',
@@ -147,7 +148,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'forget-early',
-    rule: 'the home forgets a commit only after all participants have finished',
+    rule: 'the primary shard forgets a commit only after all participants have finished',
     arena: scenario('primaryMerges'),
     file: RESOLVER,
     find: 'if (shards.length === 0) forget();',
@@ -155,9 +156,9 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'unknown-aborts',
-    rule: "a driver doesn't abort while its decide may have been applied",
+    rule: "a coordinator doesn't abort while its decide may have been applied",
     arena: CRASHES,
-    file: DRIVER,
+    file: COORDINATOR,
     find: "      return { kind: 'done', result: reply };",
     replace: "      return this.abort(transaction, { kind: 'done', result: reply });",
   },
@@ -165,7 +166,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'parallel-attempt-waits',
     rule: 'only an attempt that locks in ascending shard id order may wait',
     arena: scenario('oppositeOrders'),
-    file: DRIVER,
+    file: COORDINATOR,
     find: 'const prepareHead = waits ?',
     replace: 'const prepareHead = isFirst ?',
   },
@@ -213,7 +214,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'retire-with-commits',
-    rule: 'a merged home is retired only without commit records',
+    rule: 'a merged primary shard is retired only without commit records',
     arena: scenario('primaryMerges'),
     file: SLOT_MIGRATION_COMMANDS,
     find: 'prepared.size + commits.size',
@@ -245,7 +246,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'cut-drops-commits',
-    rule: 'a prepared part counts if its home has the commit at the cut',
+    rule: 'a prepared part counts if its primary shard has the commit at the cut',
     arena: { kind: 'backup' },
     file: CUT_TAKER,
     find: 'prepared.filter((id) => commits.has(id))',
@@ -253,7 +254,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'cut-commits-all',
-    rule: "a prepared part doesn't count if its home has no commit at the cut",
+    rule: "a prepared part doesn't count if its primary shard has no commit at the cut",
     arena: { kind: 'backup' },
     file: CUT_TAKER,
     find: 'prepared.filter((id) => commits.has(id))',

@@ -1,5 +1,5 @@
 /**
- * When a leader's process is killed, its OS rejects connections, so the other nodes don't have to wait for a timeout
+ * When a leader's process is killed, its OS refuses connections, so the other nodes don't have to wait for a timeout
  * (docs/decisions/0022-exited-processes.md).
  */
 import { expect, test } from 'vitest';

@@ -110,7 +110,7 @@ test.each([false, true])(
   },
 );
 
-test('E204 a pop whose outcome is unknown at its deadline is put back after the outage', () => {
+test('E204 a pop whose outcome is unknown at its deadline is requeued after the outage', () => {
   const { world, leader, follower, third } = setUp(4, ['a', 'b']);
   const replies = sendRedis(world, follower, [['LPOP', 'q']]);
   untilApplied(world, leader);
@@ -139,7 +139,7 @@ test.each([
   expect(listAt(world, third)).toBe(left);
 });
 
-test('E205 a node that was only partitioned doesn’t put back elements that were redelivered', () => {
+test('E205 a node that was only partitioned doesn’t requeue elements that were redelivered', () => {
   const { world, leader, follower } = setUp(6, ['a', 'b'], true);
   connect(world, follower).send(['LPOP', 'q']);
   untilApplied(world, leader);

@@ -250,12 +250,12 @@ class Run {
       thinkMsMax,
     } satisfies SdkWorld;
     for (let i = 0; i < counts.resp; i++) {
-      const lanes = prng.between(2, RESP_QUEUES_MAX);
-      this.connections.push(new SimConnection(world, prng.stream(`${i}`), i, lanes));
+      const queues = prng.between(2, RESP_QUEUES_MAX);
+      this.connections.push(new SimConnection(world, prng.stream(`${i}`), i, queues));
     }
     for (let i = 0; i < counts.sdk; i++) {
-      const lanes = prng.between(3, SDK_QUEUES_MAX);
-      this.sdkClients.push(new SimSdkClient(sdkWorld, prng.stream(`sdk ${i}`), i, lanes));
+      const queues = prng.between(3, SDK_QUEUES_MAX);
+      this.sdkClients.push(new SimSdkClient(sdkWorld, prng.stream(`sdk ${i}`), i, queues));
     }
     for (let i = 0; i < counts.scanners; i++) {
       this.scanners.push(new SimScanner(world, prng.stream(`scanner ${i}`)));

@@ -39,7 +39,7 @@ export interface Swarm {
   readonly network: NetworkProfile;
   readonly checkpointEntries: number;
   readonly checkpointBytes: number;
-  /** Bytes of unanswered commands that a node may hold. Small values make nodes reject commands. */
+  /** Bytes of pending commands that a node may hold. Small values make nodes reject commands. */
   readonly inflightBytesMax: number;
   /** A node's memory limits for tables, or null for no limit. */
   readonly memory: MemoryLimits | null;

@@ -1,5 +1,6 @@
 /**
- * Cross-shard transactions under random faults and slot migrations, with all of the standard checks (transactions/runs.ts).
+ * Cross-shard transactions under random faults and slot migrations, with all of the standard checks
+ * (transactions/runs.ts).
  */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';

@@ -103,7 +103,7 @@ test(
 );
 
 test(
-  'a near cache keeps its staleness bound while a committed transaction waits for its dead driver',
+  'a near cache keeps its staleness bound while a committed transaction waits for its dead coordinator',
   playing(async (cache, world) => {
     const coordinator = world.cluster.machines[0]!;
     const rows = cache.namespace('rows', { near: true, maxStale: '300ms' });

@@ -1,4 +1,7 @@
-/** Each participant of a slot migration fails in each step, an abort races the commit, and replicas miss whole slot migrations. */
+/**
+ * Each participant of a slot migration fails in each step, an abort races the commit, and replicas miss whole slot
+ * migrations.
+ */
 import { describe, expect, test } from 'vitest';
 import { must, Prng } from '../../../src/base/index.js';
 import type { AdminRequest } from '../../../src/ports/index.js';

@@ -23,7 +23,7 @@ export const RULES = {
   repeatBatch: 'a batch that is read again is the same',
   readNamesToken: 'a cursor answers only if it has produced all batches so far',
   lastBatchAfterSeal: 'the last batch comes from a replica that has applied the seal',
-  dropOldCopy: 'the target drops its strays before it takes a new copy',
+  dropOldCopy: 'the target drops its orphaned keys before it takes a new copy',
   raiseVersion: "the target continues above the source's versions",
   flushEndsCursor: 'a flush at the source ends the attempt',
   flushSpoilsCopy: 'a flush at the target ends the attempt',
@@ -76,7 +76,7 @@ interface Shard {
   readonly item: number;
   readonly lastVersion: number;
   readonly isSealed: boolean;
-  /** The item is a stray from an earlier epoch. */
+  /** The item is an orphaned key from an earlier epoch. */
   readonly isDropping: boolean;
   readonly received: number;
   readonly isSpoiled: boolean;
@@ -247,7 +247,7 @@ class Model {
     for (let epoch = this.has('epochsRise') ? shard.epoch + 1 : 1; epoch < state.epochs.length; epoch++)
       emit(`${name} applies epoch ${epoch}`, this.forgetFenced(this.setOwnership(state, side, epoch)));
     if (shard.isDropping)
-      emit(`${name} drops its strays`, withShard(state, side, { item: ABSENT, isDropping: false }));
+      emit(`${name} drops its orphaned keys`, withShard(state, side, { item: ABSENT, isDropping: false }));
     // A leader change loses only the cursor.
     if (shard.cursor !== null && state.leaderChanges < this.bounds.leaderChanges)
       emit(`${name} gets a new leader`, {

@@ -1,4 +1,4 @@
-/** Popped elements are put back even if their key has moved to another shard (docs/internals/spec.md, Z6). */
+/** Popped elements are requeued even if their key has moved to another shard (docs/internals/spec.md, Z6). */
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/base/index.js';
@@ -48,7 +48,7 @@ test.each([
   ['committed', false],
   ['committed', true],
 ] as const)(
-  'a client disconnects when the slot migration is %s: its elements are put back once (redeliver: %s)',
+  'a client disconnects when the slot migration is %s: its elements are requeued once (redeliver: %s)',
   (step, redelivers) => {
     const { world, client, list, untilRetired } = setUp(1, redelivers);
     world.beginSlotMigration(merging(TARGET, SOURCE));
@@ -60,7 +60,7 @@ test.each([
   },
 );
 
-test('elements are put back once after their shard was retired, although the new leader dies', () => {
+test('elements are requeued once after their shard was retired, although the new leader dies', () => {
   const { world, client, list, untilRetired } = setUp(2, false);
   world.merge(TARGET, SOURCE);
   untilRetired();
@@ -69,7 +69,7 @@ test('elements are put back once after their shard was retired, although the new
   const versions = (): string => kvs.map(({ lastVersion }) => lastVersion).join();
   const before = versions();
   client.destroy();
-  world.stepUntil('the put-back', 5000, () => versions() !== before);
+  world.stepUntil('the requeue', 5000, () => versions() !== before);
   world.cluster.crash(leader, 'kill');
   world.run(5000);
   expect(list()).toBe('[a b c]');

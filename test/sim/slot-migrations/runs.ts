@@ -20,7 +20,7 @@ const AIMED: readonly FaultKind[] = ['slot_migration', 'slot_migration', 'strike
 export const SLOT_MIGRATION_RUNS = {
   /** There are no other faults, so many slot migrations complete. */
   calm: { faults: ['slot_migration'], swarm: { ...BUSY, faultsPerSecond: 10 } },
-  /** A few keys are copied slowly, so clients encounter stray keys, and flush keys that were already copied. */
+  /** A few keys are copied slowly, so clients encounter orphaned keys, and flush keys that were already copied. */
   slow: {
     faults: AIMED,
     swarm: { ...BUSY, hasCollections: false, thinkMsMax: 120, copySpeed: '8kb' },

@@ -82,8 +82,8 @@ export function machinesOf(participant: Participant, cluster: SimCluster, state:
 }
 
 /**
- * Describes what slot migrations have left behind. Returns null if every shard has slots, and every replica has only the
- * keys that the map assigns to it.
+ * Describes what slot migrations have left behind. Returns null if every shard has slots, and every replica has only
+ * the keys that the map assigns to it.
  */
 export function whatIsLeftOver({ truth: { state }, owners }: SafetyCheckers): string | null {
   if (state === null || owners.isLost) return null;
@@ -95,7 +95,7 @@ export function whatIsLeftOver({ truth: { state }, owners }: SafetyCheckers): st
     const facts = owners.of(id);
     if (facts?.ownership.epoch !== epoch) return `shard ${id} is not in epoch ${epoch}`;
     if (facts.isSealed) return `shard ${id} is sealed`;
-    if (facts.hasOrphans) return `shard ${id} has strays`;
+    if (facts.hasOrphans) return `shard ${id} has orphaned keys`;
   }
   return null;
 }

@@ -1,4 +1,7 @@
-/** Every state of a small model of transactions during a slot migration is safe and can make progress, and each rule is necessary. */
+/**
+ * Every state of a small model of transactions during a slot migration is safe and can make progress, and each rule is
+ * necessary.
+ */
 import { expect, test } from 'vitest';
 import { IS_LONG } from '../../support/runner/run-length.js';
 import { checkModel, RULES, type Rule, type Scenario, type Transaction } from './model.js';
@@ -11,7 +14,7 @@ const retried = (transaction: Transaction): Transaction => ({ ...transaction, at
 
 const TWO = { owners: [0, 1] };
 const THREE = { owners: [0, 1, 2] };
-/** The new shard becomes the home. */
+/** The new shard becomes the primary shard. */
 const SPLIT = { owners: [0, 1], slotMigration: { key: 0, to: 2 } };
 const PRIMARY_MERGES = { owners: [0, 2], slotMigration: { key: 1, to: 1 } };
 const PARTICIPANT_MERGES = { owners: [0, 2], slotMigration: { key: 0, to: 1 } };

@@ -1,10 +1,12 @@
 /**
- * A small model of transactions across shards (docs/decisions/0116-transactions-across-shards.md) during a slot migration.
+ * A small model of transactions across shards (docs/decisions/0116-transactions-across-shards.md) during a slot
+ * migration.
  *
  * A shard is one state machine, since Raft is checked elsewhere; a new leader loses only its lock queue. Any request can be
  * delayed without limit. `prepare` and `decide` are applied at most once, as sessions guarantee; `finish`, `resolve` and `forget`
- * any number of times. A driver can crash or time out at any step, its map can be stale, and `resolve` can come at any time.
- * The slot migration is reduced to seal, commit or abort, and retirement. slot-migrations/model.ts checks the copy.
+ * any number of times. A coordinator can crash or time out at any step, its map can be stale, and `resolve` can come at
+ * any time. The slot migration is reduced to seal, commit or abort, and retirement. slot-migrations/model.ts checks the
+ * copy.
  *
  * A key's value is the number of writes to it. Writes alternately create and delete it, so an even value is an absent key.
  */
@@ -14,30 +16,30 @@ export const RULES = {
   writesWait: 'a write waits for a lock',
   readsWait: 'a read waits for a write lock',
   sharedLocks: 'a read that locks keeps writers out',
-  floor: 'the home rejects a decide after it has answered a resolve',
+  floor: 'the primary shard rejects a decide after it has answered a resolve',
   readsCheckFloor: 'a read that locks ends with a decide',
   commitRecord: 'resolve finds the commit',
   askPrimary: 'time alone never releases a lock',
-  unknownIsNotAborted: "a driver doesn't abort while its decide may still arrive",
-  forgetLast: 'the home forgets a commit only after all participants have finished',
+  unknownIsNotAborted: "a coordinator doesn't abort while its decide may still arrive",
+  forgetLast: 'the primary shard forgets a commit only after all participants have finished',
   preparedOnce: 'a prepare is applied at most once',
   newSequence: 'each attempt has a new sequence number',
-  participantsResolve: 'a participant resolves the locks of a dead driver',
-  primaryFinishes: "the home completes a dead driver's commit",
+  participantsResolve: 'a participant resolves the locks of a dead coordinator',
+  primaryFinishes: "the primary shard completes a dead coordinator's commit",
   validate: 'a read without locks checks that its keys have not changed',
   validateLocks: 'a read without locks checks that its keys are not locked',
   validateAbsence: 'a key that was created and deleted again has changed',
   validateOwner: 'a shard validates only keys that it still serves',
   firstAttemptFails: "a parallel attempt doesn't wait",
   ascendingOrder: 'an attempt that waits goes by ascending shard id',
-  primaryIsHighest: 'the home has the highest id',
+  primaryIsHighest: 'the primary shard has the highest id',
   holdersPass: "a transaction doesn't queue in a shard where it has locks",
   sealWaits: 'a seal waits for all locks',
   sealRejects: 'a shard refuses to prepare or decide for keys that it has sealed',
-  retireWithoutRecords: 'a merged home is retired only without commit records',
+  retireWithoutRecords: 'a merged primary shard is retired only without commit records',
   retireCheckAfterSeal: 'the janitor looks for commit records in a state after the seal',
-  retiredPrimaryAborts: 'a part whose home was retired is aborted',
-  newPrimaryIsNotRetired: "a home that is newer than the node's map doesn't count as retired",
+  retiredPrimaryAborts: 'a part whose primary shard was retired is aborted',
+  newPrimaryIsNotRetired: "a primary shard that is newer than the node's map doesn't count as retired",
   retiredHasFinished: 'a retired participant counts as finished',
 } as const;
 export type Rule = keyof typeof RULES;
@@ -67,13 +69,13 @@ export interface Verdict extends SearchResult {
 interface Attempt {
   readonly coordinator: number;
   readonly sequence: number;
-  /** The driver's map. */
+  /** The coordinator's map. */
   readonly owners: readonly number[];
   readonly isOrdered: boolean;
   /** The primary shard is last. */
   readonly shards: readonly number[];
   readonly primary: number;
-  /** Identifies the driver and the sequence number. */
+  /** Identifies the coordinator and the sequence number. */
   readonly id: string;
 }
 
@@ -88,12 +90,12 @@ interface Request {
   readonly name: string;
 }
 
-interface Driver {
+interface Coordinator {
   /** Null before the first attempt, between attempts and at the end. */
   readonly attempt: Attempt | null;
   readonly attemptsLeft: number;
   readonly sequence: number;
-  /** The index of the round whose replies the driver is waiting for. */
+  /** The index of the round whose replies the coordinator is waiting for. */
   readonly round: number;
   /** The values that were read, by key, or -1 for a key that wasn't read. */
   readonly seen: readonly number[];
@@ -102,7 +104,7 @@ interface Driver {
 }
 
 interface State {
-  readonly coordinators: readonly Driver[];
+  readonly coordinators: readonly Coordinator[];
   readonly inFlight: readonly Request[];
   /** The lock queues of all leaders, in arrival order. A null element is the seal. */
   readonly queue: readonly (Request | null)[];
@@ -130,7 +132,7 @@ export function checkModel(scenario: Scenario, without: Rule | null = null): Ver
   const values = scenario.owners.map(() => 0);
   const result = searchStates<State>({
     initial: {
-      coordinators: scenario.transactions.map(({ attempts = 1 }) => idleDriver(attempts, 0)),
+      coordinators: scenario.transactions.map(({ attempts = 1 }) => idleCoordinator(attempts, 0)),
       inFlight: [],
       queue: [],
       parts: [],
@@ -190,7 +192,7 @@ function nameOf({ id, owners, isOrdered }: Attempt): string {
   return `${id} (map ${owners.join('')}${isOrdered ? ', ordered' : ''})`;
 }
 
-function idleDriver(attemptsLeft: number, sequence: number): Driver {
+function idleCoordinator(attemptsLeft: number, sequence: number): Coordinator {
   return { attempt: null, attemptsLeft, sequence, round: 0, seen: [], startedAt: 0 };
 }
 
@@ -254,13 +256,14 @@ class Model {
     return this.scenario.transactions[coordinator]!.kind;
   }
 
-  // ---- drivers ---------------------------------------------------------------------------------------------------
+  // ---- coordinators
+  // ---------------------------------------------------------------------------------------------------
 
   private drive(state: State, index: number, emit: Emit): void {
     const { attempt, attemptsLeft, round, sequence } = state.coordinators[index]!;
     if (attempt !== null) {
-      const coordinators = replaced(state.coordinators, index, idleDriver(0, 0));
-      emit(`the driver of ${attempt.id} crashes`, { ...state, coordinators }, true);
+      const coordinators = replaced(state.coordinators, index, idleCoordinator(0, 0));
+      emit(`the coordinator of ${attempt.id} crashes`, { ...state, coordinators }, true);
       // After a decide, a timeout is OUTCOMEUNKNOWN, and has the same effect as a crash.
       if (this.roundsOf(attempt)[round]![0] !== 'decide' || !this.has('unknownIsNotAborted'))
         emit(`${attempt.id} times out`, this.abort(state, attempt), true);
@@ -317,7 +320,7 @@ class Model {
     });
   }
 
-  private send(state: State, coordinator: Driver): State {
+  private send(state: State, coordinator: Coordinator): State {
     const attempt = coordinator.attempt!;
     const [op, shards] = this.roundsOf(attempt)[coordinator.round]!;
     const requests = shards.map((shard) => {
@@ -352,7 +355,7 @@ class Model {
       seen.every((value, key) => value < 0 || isSame(value, moment[key]!)),
     );
     const violation = isRight ? state.violation : 'not serializable';
-    const coordinators = replaced(state.coordinators, attempt.coordinator, idleDriver(0, 0));
+    const coordinators = replaced(state.coordinators, attempt.coordinator, idleCoordinator(0, 0));
     const abortsSent = this.isRead(attempt) ? including(state.abortsSent, attempt.id) : state.abortsSent;
     const writes = this.scenario.transactions.filter(({ kind }) => kind === 'write' || kind === 'exchange');
     this.canSucceed ||= state.moments.length > writes.length && (this.source < 0 || this.hasMoved(state));
@@ -367,7 +370,7 @@ class Model {
     const coordinators = replaced(
       state.coordinators,
       attempt.coordinator,
-      idleDriver(coordinator.attemptsLeft, sequence),
+      idleCoordinator(coordinator.attemptsLeft, sequence),
     );
     return { ...state, coordinators, abortsSent: including(state.abortsSent, attempt.id) };
   }
@@ -510,9 +513,9 @@ class Model {
     };
     if (!this.has('askPrimary')) reply('timed out', 'abortsSent');
     if (!this.has('newPrimaryIsNotRetired') && !this.scenario.owners.includes(primary))
-      reply("the home isn't in the map", 'abortsSent');
+      reply("the primary shard isn't in the map", 'abortsSent');
     if (this.isRetired(state, primary)) {
-      if (this.has('retiredPrimaryAborts')) reply('the home is retired', 'abortsSent');
+      if (this.has('retiredPrimaryAborts')) reply('the primary shard is retired', 'abortsSent');
     } else if (this.has('commitRecord') && state.records.some((record) => record.id === id))
       reply('committed', 'commitsSent');
     else if (state.floors[primary]! >= attempt.sequence) reply('aborted', 'abortsSent');
@@ -523,20 +526,22 @@ class Model {
     const { id, shards, primary, sequence } = record;
     if (!state.commitsSent.includes(id)) {
       const commitsSent = including(state.commitsSent, id);
-      if (this.has('primaryFinishes')) emit(`the home sends finish for ${id}`, { ...state, commitsSent });
+      if (this.has('primaryFinishes'))
+        emit(`the primary shard sends finish for ${id}`, { ...state, commitsSent });
       return;
     }
     if (this.has('forgetLast') && state.parts.some((part) => part.attempt.id === id)) return;
     if (!this.has('retiredHasFinished') && shards.some((shard) => this.isRetired(state, shard))) return;
     const forgotten = { ...state, records: state.records.filter((other) => other !== record) };
-    // If the home doesn't finish the transaction, this step requires a driver that doesn't crash.
+    // If the primary shard doesn't finish the transaction, this step requires a coordinator that doesn't crash.
     emit(`forget ${id}`, forgotten, !this.has('primaryFinishes'));
     const floors = replaced(state.floors, primary, Math.max(state.floors[primary]!, sequence));
     const abortsSent = including(state.abortsSent, id);
     emit(`forget ${id}, and then a late resolve`, { ...forgotten, floors, abortsSent }, true);
   }
 
-  // ---- the slot migration ---------------------------------------------------------------------------------------------
+  // ---- the slot migration
+  // ---------------------------------------------------------------------------------------------
 
   private slotMigration(state: State, emit: Emit): void {
     const { phase, queue, records, sawNoRecords } = state;

@@ -19,7 +19,7 @@ const BUSY = {
 
 export const TRANSACTION_RUNS = {
   any: { faults: null, swarm: { hasCrossShardClients: true } },
-  /** Drivers and leaders die, stall and are cut off. */
+  /** Coordinators and leaders die, stall and are cut off. */
   crashes: {
     faults: ['crash', 'crash', 'pause', 'isolate_leader', 'one_way', 'transfer', 'bad_network'],
     swarm: { ...BUSY, nodes: 3, faultsPerSecond: 2.5 },

@@ -2,15 +2,15 @@
 import { test } from 'vitest';
 import { TRANSACTION_SCENARIOS as scenarios } from './scenarios.js';
 
-test('E231 if a driver dies at any step, its transaction is applied fully or not at all, and no lock remains after 5 s', () =>
+test('E231 if a coordinator dies at any step, its transaction is applied fully or not at all, and no lock remains after 5 s', () =>
   scenarios.coordinatorDies(1));
 test('E231 locks are held for as long as the primary shard has no majority', () =>
   scenarios.primaryLosesMajority(1));
 test('E231 a lock delays only the commands on its key, and later commands on their connections', () =>
   scenarios.othersPass(1));
-test('E231 a merged home is not retired until its participants have finished', () =>
+test('E231 a merged primary shard is not retired until its participants have finished', () =>
   scenarios.primaryMerges(1));
-test('E231 a locked key is handed over only after its transaction has finished', () =>
+test('E231 a locked key is migrated only after its transaction has finished', () =>
   scenarios.participantMerges(1));
 test('E232 a transaction whose decide races a resolve is applied once or not at all', () =>
   scenarios.resolveRacesDecide(1));
@@ -23,7 +23,7 @@ test('E234 transactions in opposite key orders, with scripts between them, all c
   scenarios.oppositeOrders(1));
 test('E235 once the primary shard has returned the new value, no read on a participant returns the old value', () =>
   scenarios.readsAfterCommit(1));
-test("E231 a dead driver's waiting transactions don't take the lock in turn", () =>
+test("E231 a dead coordinator's waiting transactions don't take the lock in turn", () =>
   scenarios.coordinatorDiesWithWaiters(1));
 test('E231 a node that stops leaves no locks', () => scenarios.coordinatorStops(1));
 test('E234 conflicting transactions over many shards complete on a slow network', () =>

@@ -16,13 +16,13 @@ import { multi, script, type Request } from './client.js';
 import { whatIsUnfinished } from './cross-shard-clients.js';
 
 const SHARDS = 3;
-const [PARTICIPANT, HOME] = [1, 3];
+const [PARTICIPANT, PRIMARY] = [1, 3];
 const [A, NEAR_A] = keysOf(PARTICIPANT, SHARDS, 2) as [string, string];
 const [B] = keysOf(2, SHARDS, 1) as [string];
-const [C] = keysOf(HOME, SHARDS, 1) as [string];
+const [C] = keysOf(PRIMARY, SHARDS, 1) as [string];
 const INCREMENT_ALL = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end";
 const INCREMENT = multi(['INCR', A], ['INCR', C]);
-/** The script needs an extra round, in which the home also holds locks. */
+/** The script needs an extra round, in which the primary shard also holds locks. */
 const BOTH_FORMS = [INCREMENT, [script(INCREMENT_ALL, [A, C])]];
 const STEPS = ['prepared', 'decided', 'finished'] as const;
 const RESOLVED_MS = 5_000;
@@ -32,9 +32,9 @@ class TransactionWorld extends CacheWorld {
     super({ shards: SHARDS, seed, nodes });
   }
 
-  /** A node that leads neither the participant nor the home. */
+  /** A node that leads neither the participant nor the primary shard. */
   get bystander(): Machine {
-    const leaders = [PARTICIPANT, HOME].map((group) => this.leaderOf(group));
+    const leaders = [PARTICIPANT, PRIMARY].map((group) => this.leaderOf(group));
     return must(
       this.cluster.machines.find((machine) => machine.life !== null && !leaders.includes(machine)),
       'bystander',
@@ -48,7 +48,7 @@ class TransactionWorld extends CacheWorld {
   /** Sends the request, and runs until the first replica has applied this step. Returns a function that waits for the replies. */
   sendUntil(coordinator: Machine, request: Request, step: (typeof STEPS)[number]): () => string[] {
     const replies = sendRedis(this, coordinator, request);
-    const isDecided = (): boolean => (this.checkers.owners.of(HOME)?.commitRecords ?? 0) > 0;
+    const isDecided = (): boolean => (this.checkers.owners.of(PRIMARY)?.commitRecords ?? 0) > 0;
     this.stepUntil('prepared', 1_000, () => this.isLocked);
     if (step !== 'prepared') this.stepUntil('decided', 1_000, isDecided);
     if (step === 'finished') this.stepUntil('finished', 1_000, () => !this.isLocked);
@@ -65,7 +65,7 @@ class TransactionWorld extends CacheWorld {
     this.settle(({ shards }) => shards[0]?.replicas.length === 5);
     const [common = 0, ...own] = nodesOf(PARTICIPANT);
     const others = [1, 2, 3, 4, 5].filter((node) => node !== common && !own.includes(node));
-    for (const group of [2, HOME]) {
+    for (const group of [2, PRIMARY]) {
       for (const from of nodesOf(group).filter((node) => own.includes(node))) {
         const to = must(
           [common, ...others].find((node) => !nodesOf(group).includes(node)),
@@ -103,8 +103,12 @@ class TransactionWorld extends CacheWorld {
 
 function coordinatorDies(seed: number): void {
   const world = new TransactionWorld(seed);
-  // The driver's node may also be the leader of either shard.
-  const coordinators = [() => world.bystander, () => world.leaderOf(PARTICIPANT), () => world.leaderOf(HOME)];
+  // The coordinator's node may also be the leader of either shard.
+  const coordinators = [
+    () => world.bystander,
+    () => world.leaderOf(PARTICIPANT),
+    () => world.leaderOf(PRIMARY),
+  ];
   let count = 0;
   for (const request of BOTH_FORMS) {
     for (const step of STEPS) {
@@ -113,7 +117,7 @@ function coordinatorDies(seed: number): void {
         world.sendUntil(coordinator, request, step);
         world.cluster.crash(coordinator, 'kill');
         world.run(RESOLVED_MS);
-        for (const shard of [PARTICIPANT, HOME])
+        for (const shard of [PARTICIPANT, PRIMARY])
           assert.equal(world.checkers.owners.of(shard)?.preparedParts, 0);
         if (step !== 'prepared') count++;
         assert.deepEqual(world.counts(), [count, count]);
@@ -174,11 +178,11 @@ function primaryMerges(seed: number): void {
   world.sendUntil(lost[0]!, INCREMENT, 'decided');
   for (const machine of lost) world.cluster.crash(machine, 'kill');
   world.run(3_000);
-  world.merge(2, HOME);
+  world.merge(2, PRIMARY);
   world.run(20_000);
   world.restart(...lost);
   world.untilFinished();
-  world.until('retired', 60_000, () => (world.cluster.shardIds.includes(HOME) ? 'not yet' : null));
+  world.until('retired', 60_000, () => (world.cluster.shardIds.includes(PRIMARY) ? 'not yet' : null));
   assert.deepEqual(world.counts(), [1, 1]);
 }
 
@@ -333,7 +337,7 @@ function coordinatorDiesWithWaiters(seed: number): void {
   const coordinator = world.bystander;
   for (let i = 0; i < 8; i++) sendRedis(world, coordinator, INCREMENT);
   const via = world.leaderOf(PARTICIPANT);
-  world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(HOME)?.commitRecords ?? 0) > 0);
+  world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(PRIMARY)?.commitRecords ?? 0) > 0);
   world.cluster.crash(coordinator, 'kill');
   world.run(100);
   const startMs = world.loop.now();

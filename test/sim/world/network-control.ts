@@ -111,7 +111,7 @@ export class SimControl implements RpcServer, ControlClient {
     loop.schedule(WORLD, this.delay(), () => {
       const listener = this.listenerAt(address);
       if (listener === null || loop.isDead(listener.owner)) {
-        loop.schedule(this.owner, this.delay(), () => finish(unavailable(`${address}: rejected`), null));
+        loop.schedule(this.owner, this.delay(), () => finish(unavailable(`${address}: refused`), null));
         return;
       }
       const serve = (): void => {

@@ -385,7 +385,7 @@ export class SimPeers implements PeerNetwork, SimListener {
       there &&
       !(this.wire.reaches(this.owner, there.owner) && this.wire.reaches(there.owner, this.owner))
     ) {
-      // A firewall may reject the connection although the node is alive.
+      // A firewall may refuse the connection although the node is alive.
       if (this.world.prng.chance(0.2)) this.later(() => this.dialFailed(end, true));
       else this.wire.loop.schedule(this.owner, this.wire.options.dialTimeoutMs, () => this.dialFailed(end));
       return;

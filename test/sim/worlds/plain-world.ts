@@ -194,7 +194,7 @@ export class PlainWorld {
   private slotMigration(adminRequest: AdminRequest): number {
     const { state, slotMigration } = this.finish(this.beginSlotMigration(adminRequest));
     assert.equal(state, 'done');
-    return must(slotMigration, 'slot-migration').target;
+    return must(slotMigration, 'slot migration').target;
   }
 
   /** Runs one event at a time, so that the test continues right after the event that met the condition. */

@@ -46,7 +46,7 @@ describe('checkListAppend', () => {
     ['a transaction that misses its own append', ['x+1 x='], 'internal'],
     ['a transaction that sees its own future', ['x=1 x+1'], 'internal'],
     ['a read that is not repeatable', ['x+1', 'x= x=1'], 'internal'],
-  ])('judges %s', (_name, texts, expected) => {
+  ])('checks %s', (_name, texts, expected) => {
     expect(verdict(concurrent(...texts))).toBe(expected);
   });
 

@@ -199,7 +199,7 @@ export class FakeCluster {
   private version = 0;
   /** Additional node addresses that aren't in the map. */
   readonly outsideAddresses = new Map<string, FakeNode>();
-  /** Whether a connection to an address in the map succeeds, is rejected, or hangs. */
+  /** Whether a connection to an address in the map succeeds, is refused, or hangs. */
   advertised: 'reachable' | 'rejected' | 'lost' = 'reachable';
   /** Whether sessions are granted. */
   grants = true;

@@ -141,7 +141,7 @@ describe('limits', () => {
 });
 
 describe('close', () => {
-  it('settles unanswered calls according to their possible outcome, and accepts no more', async () => {
+  it('settles pending calls according to their possible outcome, and accepts no more', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).holds = true;
     const write = outcomeOf(client.set('a', 'v'));

@@ -68,7 +68,7 @@ function poll(state: MetaState, applied: readonly (MetaState | null)[]): MetaSta
 it('a commit that only a shard knows of is repeated, and cannot be aborted', () => {
   const stale = recovered(copying);
   expect(applyMetaCommand(stale, encodePlanAction(1, 'abort')).rejection).toMatch(
-    /may have already handed over/,
+    /may have already migrated/,
   );
   const repeated = poll(stale, [null, committed]);
   expect(slotsOf(repeated)).toEqual(slotsOf(committed));

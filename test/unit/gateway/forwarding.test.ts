@@ -347,7 +347,7 @@ test('a stopped forward server rejects new commands, and still returns its repli
   expect(w.node(2).replica(1).handed).toEqual([]);
 });
 
-test('unanswered forwarded commands are counted, and eventually forgotten', () => {
+test('pending forwarded commands are counted, and eventually forgotten', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sink = new RecordingSink();

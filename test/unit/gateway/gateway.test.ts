@@ -143,7 +143,7 @@ test('E34 without a leader, a command is held, and definitely rejected at its de
   expect(node.replica(1).texts()).toEqual([]);
 });
 
-test('E99 an unanswered write that was sent has an unknown outcome, while a read just times out', () => {
+test('E99 a pending write that was sent has an unknown outcome, while a read just times out', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);

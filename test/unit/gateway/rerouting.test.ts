@@ -221,7 +221,7 @@ test('commands wait for the map when the shard is ahead of it', () => {
   expect(c.results).toEqual([1n]);
 });
 
-test('a shard that does not report its tag holds back only the commands that share a shard with its own', () => {
+test('a shard that does not report its routing epoch holds back only the commands that share a shard with its own', () => {
   const [w, c] = [new World(), new Connection('commands')];
   const serveFirstShard = (): void => {
     for (let round = 0; round < 12; round++) {

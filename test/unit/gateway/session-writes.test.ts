@@ -91,7 +91,7 @@ test.each([KvError.repliesFull, KvError.sessionsFull])(
   },
 );
 
-test('E206 a pop waits while the session has too many unanswered writes', () => {
+test('E206 a pop waits while the session has too many pending writes', () => {
   const { w, node, leader, sink } = setUp(1);
   for (let token = 0; token <= NODE_SESSION_WINDOW; token++) node.submit(sink, token, POP);
   w.run(100);
@@ -101,7 +101,7 @@ test('E206 a pop waits while the session has too many unanswered writes', () => 
   expect(leader.texts()).toEqual(['lpop b']);
 });
 
-test('E204 elements taken by an abandoned pop are put back, with retries until the shard has applied that', () => {
+test('E204 elements taken by an abandoned pop are requeued, with retries until the shard has applied that', () => {
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);
   w.run(10);
@@ -116,7 +116,7 @@ test('E204 elements taken by an abandoned pop are put back, with retries until t
   expect([sink.lines, leader.texts(), node.gateway.hasUnacknowledgedPops]).toEqual([[], [], false]);
 });
 
-test.each([1, 2])('E204 elements are put back while the disk of node %i is nearly full', (fullNode) => {
+test.each([1, 2])('E204 elements are requeued while the disk of node %i is nearly full', (fullNode) => {
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);
   w.run(10);

@@ -186,8 +186,8 @@ function sessions(): Uint8Array[] {
 }
 
 /**
- * A node's pops under the `redeliver` rule. One is settled, one is put back, one is redelivered, and one stays pending.
- * One more pop is put back without needing the rule.
+ * A node's pops under the `redeliver` rule. One is acknowledged, one is requeued, one is redelivered, and one stays
+ * pending. One more pop is requeued without needing the rule.
  */
 function pops(): Uint8Array[] {
   const pop = (sequence: number, session = 77): Uint8Array =>

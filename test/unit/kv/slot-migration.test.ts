@@ -352,7 +352,7 @@ test('E223 a key keeps its version, and later versions are higher than any in it
   expect(target.kv.timestampMs()).toBe(source.nowMs);
 });
 
-test('E224 strays are not counted, listed, reaped or evicted, and have no events', () => {
+test('E224 orphaned keys are not counted, listed, reaped or evicted, and have no events', () => {
   const pair = new Pair(true);
   const { source, target } = pair;
   source.run(cmd.set('{a}', '1', { px: 5 }));
@@ -586,7 +586,7 @@ test('two collections with the same version can be read in pieces at the same ti
 test.each([
   ['in memory', {}],
   ['on disk', TIERED],
-])('expired strays %s do not keep a shard from reaping its own keys', (_, options) => {
+])('expired orphaned keys %s do not keep a shard from reaping its own keys', (_, options) => {
   const pair = new Pair(true);
   const { source, target } = pair;
   for (const d of pair.both) d.run(setRule(1, options));

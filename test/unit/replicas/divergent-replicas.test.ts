@@ -1,4 +1,4 @@
-/** Which replica counts as diverged ("odd"), and when it may be fenced. */
+/** Which replica counts as divergent, and when it may be fenced. */
 import { expect, it } from 'vitest';
 import { compareReplicas } from '../../../src/replicas/replica-checks.js';
 
@@ -36,7 +36,7 @@ it.each([
   ['a b -', [1, 2], null],
   ['a! a! a!', [1, 2, 3], null],
   ['a! a! b', [1, 2, 3], null],
-])('with the replies %s, the odd replicas are %j, and %j is fenced', (replies, divergent, toFence) => {
+])('with the replies %s, the divergent replicas are %j, and %j is fenced', (replies, divergent, toFence) => {
   expect(compare(replies)).toEqual([divergent, toFence]);
 });
 

@@ -6,7 +6,7 @@ const MIB = 1024 * 1024;
 const SIZES = [1, 16, 64, 256, 1024, 4096, 16_384, 1_048_576].map((mib) => mib * MIB);
 
 it.each(SIZES)(
-  'with %d bytes, two store buffers, tails, feeds and unanswered requests leave free memory',
+  'with %d bytes, two store buffers, tails, feeds and pending requests leave free memory',
   (memoryMax) => {
     const plan = memoryPlan(memoryMax);
     const sum =

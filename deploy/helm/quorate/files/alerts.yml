@@ -42,7 +42,7 @@ groups:
         expr: quorate_rule_full_shards{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 0
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: writes to a key prefix are rejected because it has reached its rule's memory limit"
@@ -51,7 +51,7 @@ groups:
         expr: quorate_shards_too_large{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 0
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: a shard hasn't been split and will reject writes when it reaches 3.5 GiB"
@@ -60,7 +60,7 @@ groups:
         expr: quorate_follow_lag_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 60
         for: 2m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: this cluster is more than a minute behind the source that it follows"
@@ -69,7 +69,7 @@ groups:
         expr: sum by (node) (increase(quorate_cache_evicted_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[15m])) > 0
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: keys were evicted to free memory"
@@ -78,7 +78,7 @@ groups:
         expr: sum by (node) (quorate_cache_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}) + sum by (node) (quorate_cache_overhead_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}) > 0.9 * (sum by (node) (quorate_cache_memory_limit_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}) > 0) unless sum by (node) (increase(quorate_cache_evicted_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[1h])) > 0
         for: 10m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: memory use is above 90% of `memory.max` and nothing has been evicted yet, so evictions or rejected writes will start soon"
@@ -105,7 +105,7 @@ groups:
         expr: sum by (node) (rate(quorate_cache_get_hits_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[10m])) / (sum by (node) (rate(quorate_cache_get_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[10m])) > 1) < sum by (node) (rate(quorate_cache_get_hits_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[6h])) / sum by (node) (rate(quorate_cache_get_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[6h])) - 0.2
         for: 10m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: the hit rate is 20 percentage points below its average over the last six hours"
@@ -114,7 +114,7 @@ groups:
         expr: predict_linear(quorate_disk_free_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[6h], 86400) < quorate_disk_reserve_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}
         for: 60m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: at the rate of the last six hours, the disk will fill up and the node will reject writes within a day"
@@ -132,7 +132,7 @@ groups:
         expr: quorate_disk_free_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} < 2 * quorate_disk_reserve_bytes{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: free disk space is less than twice the reserve; the node rejects writes once only the reserve is left"
@@ -150,7 +150,7 @@ groups:
         expr: histogram_quantile(0.99, sum by (node, le) (rate(quorate_log_fsync_seconds_bucket{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[5m]))) > 0.1
         for: 10m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: 99th percentile log write latency is above 100 ms, which also delays the commands in those writes"
@@ -168,7 +168,7 @@ groups:
         expr: quorate_log_sync_disabled{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} == 1
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: `log.sync` is off, so a power loss would lose acknowledged writes"
@@ -186,7 +186,7 @@ groups:
         expr: quorate_slot_migration_stalled_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 300
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: a split, merge or other slot migration has made no progress for five minutes"
@@ -195,7 +195,7 @@ groups:
         expr: quorate_suspect_replicas{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 0
         for: 10m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: replicas may have lost acknowledged writes and haven't been replaced"
@@ -204,7 +204,7 @@ groups:
         expr: increase(quorate_replicas_fenced_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[1h]) > 0
         for: 0s
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: a replica was corrupt or inconsistent and is being rebuilt from the other replicas"
@@ -240,7 +240,7 @@ groups:
         expr: quorate_replication_lag_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 30
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: a replica lags behind its leader, so the shard can tolerate one fewer failure"
@@ -249,7 +249,7 @@ groups:
         expr: sum by (node) (rate(quorate_raft_elections_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[5m])) > 0.2
         for: 15m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: leaders keep changing because nodes are stalling or losing their connections"
@@ -258,7 +258,7 @@ groups:
         expr: sum by (node, reason) (rate(quorate_overloaded_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[5m])) > 0
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: commands are being rejected because a queue is full"
@@ -267,7 +267,7 @@ groups:
         expr: quorate_event_loop_delay_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB",quantile="0.99"} > 0.2
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: 99th percentile event loop delay is above 200 ms, so the node is overloaded or short of CPU"
@@ -276,7 +276,7 @@ groups:
         expr: abs(quorate_clock_offset_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}) > 0.25
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: two nodes' clocks differ by more than 250 ms; a node that is off by more than 500 ms stops leading shards"
@@ -285,7 +285,7 @@ groups:
         expr: increase(quorate_snapshots_failed_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[30m]) > 1.5
         for: 0s
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: writing, loading, sending or receiving checkpoints failed repeatedly"
@@ -294,7 +294,7 @@ groups:
         expr: time() - quorate_backup_last_success_timestamp_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > quorate_backup_age_limit_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} and quorate_backup_age_limit_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 0
         for: 5m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: the last completed backup is older than `backup.ageMsMax`"
@@ -303,7 +303,7 @@ groups:
         expr: time() - quorate_archive_last_cut_timestamp_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > quorate_archive_lag_limit_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} and quorate_archive_lag_limit_seconds{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 0
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: the archive's latest restorable point is older than `archive.lagMsMax`"
@@ -312,7 +312,7 @@ groups:
         expr: quorate_tls_certificate_seconds_left{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} < 14 * 86400
         for: 0s
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: a certificate or one of its CAs expires within two weeks, after which new connections will fail"
@@ -321,7 +321,7 @@ groups:
         expr: quorate_tls_files_unusable{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"} > 0
         for: 1m
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: the new certificates are unusable, so the old ones are still in use"
@@ -330,7 +330,7 @@ groups:
         expr: sum by (node) (increase(quorate_audit_lost_total{namespace="RELEASE_NAMESPACE",job="RELEASE_JOB"}[1h])) > 0
         for: 0s
         labels:
-          severity: waiter
+          severity: ticket
           namespace: RELEASE_NAMESPACE
         annotations:
           summary: "{{ $labels.node }}: the audit trail has lost records"

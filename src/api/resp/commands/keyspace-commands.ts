@@ -44,7 +44,7 @@ import { HASH_END, KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/mul
 // or database in one shard) changes.
 //
 // A Redis Cluster listener (routing mode `moved`) scans only the shards that its node leads, because a cluster client
-// scans each node separately. A slot migration (a transfer of keys between shards) may move keys to a node that the client
+// scans each node separately. A slot migration may move keys to a node that the client
 // has already scanned. So after a slot migration, the scan restarts and covers all shards.
 
 function runScan(c: CommandContext): void {
@@ -294,8 +294,8 @@ class RandomKeyScan extends MultiShardScan {
   }
 
   /**
-   * Called after all shards were found empty. Restarts and returns true if there has been a slot migration, which may have
-   * moved keys to a shard that was already queried.
+   * Called after all shards were found empty. Restarts and returns true if there has been a slot migration, which may
+   * have moved keys to a shard that was already queried.
    */
   private restartIfKeysMoved(): boolean {
     const { c } = this;

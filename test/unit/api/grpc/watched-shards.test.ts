@@ -1,6 +1,6 @@
 /**
- * A watch over real feeds, while keys move at random. Shards apply each slot migration in any order, the node's map lags, and the client
- * resumes from its positions. test/sim/slot-migrations/watches.test.ts has whole clusters.
+ * A watch over real feeds, while keys move at random. Shards apply each slot migration in any order, the node's map
+ * lags, and the client resumes from its positions. test/sim/slot-migrations/watches.test.ts has whole clusters.
  */
 import { expect, test } from 'vitest';
 

@@ -91,7 +91,7 @@ class Client {
 }
 
 describe('streams', () => {
-  it('change only when the queue has no unanswered operations', () => {
+  it('change only when the queue has no pending operations', () => {
     const client = new Client();
     const first = client.call('set', 'a');
     expect(client.send('one')).toEqual(['set a']);
@@ -170,13 +170,13 @@ describe('rejected operations', () => {
     ['clear x, set a', 'clear x: OVERLOADED'],
   ] as const)('consider all keys of a transaction or a clear: %s', ([calls, repeated]) => {
     const client = new Client();
-    const rows = calls.split(', ').map((call) => {
+    const indexes = calls.split(', ').map((call) => {
       const [kind, [key, ...others]] = call.split(' ') as [Kind, string];
       return client.call(kind, key as string, { otherKeys: others.map(encodeUtf8) });
     });
     client.send('one');
-    const last = rows.pop() as number;
-    for (const pendingIndex of rows) client.reject(pendingIndex);
+    const last = indexes.pop() as number;
+    for (const pendingIndex of indexes) client.reject(pendingIndex);
     client.queues.release(last);
     expect(client.send('one').join(', ')).toBe(repeated);
   });
@@ -393,7 +393,7 @@ class RandomRun {
   ]);
   /** Operations from a broken stream, which may still arrive. */
   private readonly stray: InFlight[] = [];
-  private readonly callOfRow = new Map<number, number>();
+  private readonly callOfIndex = new Map<number, number>();
   private readonly keyOfCall: string[] = [];
   private readonly applied = new Set<number>();
   readonly order: number[] = [];
@@ -416,7 +416,7 @@ class RandomRun {
     const { prng, client } = this;
     if (isBusy && prng.chance(0.4)) {
       const key = `k${prng.below(3)}`;
-      this.callOfRow.set(client.call('set', key), this.keyOfCall.push(key) - 1);
+      this.callOfIndex.set(client.call('set', key), this.keyOfCall.push(key) - 1);
     }
     client.now++;
     client.queues.wakeAll();
@@ -444,7 +444,7 @@ class RandomRun {
       queues.enterSession(pendingIndex, now);
       queues.onSent(pendingIndex);
       const { table } = queues;
-      const call = this.callOfRow.get(pendingIndex) as number;
+      const call = this.callOfIndex.get(pendingIndex) as number;
       const wire = this.wires.get(stream) as InFlight[];
       wire.push({
         pendingIndex,

@@ -1,4 +1,7 @@
-/** A leader's wait queues and another node's waiters: their messages (test/golden/bus-waiters-v1.json), limits and losses. */
+/**
+ * A leader's wait queues and another node's waiters: their messages (test/golden/bus-waiters-v1.json), limits and
+ * losses.
+ */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 

@@ -92,7 +92,7 @@ describe('sequences', () => {
     expect(d.run(incr(SESSION_WINDOW + 1, 2))).toBe(BigInt(SESSION_WINDOW + 1));
   });
 
-  it('below the lowest unanswered one are rejected, even on their first attempt', () => {
+  it('below the lowest pending one are rejected, even on their first attempt', () => {
     const d = new KvDriver();
     d.run(incr(1));
     d.run(incr(5, 4));
@@ -105,7 +105,7 @@ describe('sequences', () => {
   it.each([
     ['no session', { session: 0, sequence: 1 }],
     ['no sequence', { sequence: 0, lowestPending: 0 }],
-    ['a lowest unanswered sequence above their own', { sequence: 3, lowestPending: 4 }],
+    ['a lowest pending sequence above their own', { sequence: 3, lowestPending: 4 }],
   ])('with %s are malformed', (_what, fields) => {
     const d = new KvDriver();
     expect(d.run(cmd.inSession(cmd.incrby('n', 1n), fields))).toBe('-malformed');

@@ -1,4 +1,4 @@
-/** How a shard undoes pops: for a node that puts them back, and for one that has gone silent. */
+/** How a shard undoes pops: for a node that requeues them, and for one that has gone silent. */
 import { expect, test } from 'vitest';
 import { EMPTY_BYTES, encodeUtf8, must, NO_PLACEMENTS, slotOfKey } from '../../../../src/base/index.js';
 import {
@@ -80,7 +80,7 @@ test.each(POPS)('E204 E205 %s is undone exactly, in its database', (pop, fill, s
   expect(contents()).toEqual(before);
 });
 
-test('E204 elements are put back despite a full prefix, a full shard or the work budget', () => {
+test('E204 elements are requeued despite a full prefix, a full shard or the work budget', () => {
   const d = new RuleDriver(REDELIVERS, {
     sliceSteps: 1e9,
     limits: { requestStepsMax: 400_000, paidStepsPerMs: 1e9 },
@@ -154,7 +154,7 @@ test('E205 only a plain pop of a node that took something from a key with the ru
   expect(d.kv.unacknowledgedPops.size).toBe(1);
 });
 
-test.each(['sealed', 'handed over'])(
+test.each(['sealed', 'migrated'])(
   'a shard does not touch a key that is %s, and keeps its unacknowledged pops',
   (how) => {
     const d = new RuleDriver(REDELIVERS);

@@ -33,7 +33,7 @@ export const step = {
   forget: (sequence: number): Uint8Array => requestOf((w) => encodeForget(w, [idOf(sequence)])),
   read: (part: readonly Uint8Array[]): Uint8Array => requestOf((w) => beginCommand(w, Op.readPart), part),
   validate: (stamp: Uint8Array): Uint8Array => Uint8Array.of(Op.validate, 0, 0, 0, ...stamp),
-  /** The guests are strings without an expiry. */
+  /** The remote keys are strings without an expiry. */
   withRemoteKeys(
     remoteKeys: Record<string, string>,
     ownKeys: readonly string[],

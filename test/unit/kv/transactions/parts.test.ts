@@ -149,7 +149,7 @@ test('a read is valid until one of its keys changes, expires or is locked', () =
   expect(outcomeAfter((shard) => shard.run(step.prepare(1, [call('del', 'a')])))).toBe('-locked');
 });
 
-test('a script with guests may use only its declared keys', () => {
+test('a script with remote keys may use only its declared keys', () => {
   const shard = newShard();
   const script = evalCommand("redis.call('SET', KEYS[1], 1) return redis.call('GET', 'other')", [
     'own',

@@ -24,8 +24,8 @@ describe('the table', () => {
         start: () => 0,
         end: () => name.length,
       });
-    COMMANDS.forEach(({ name }, row) => {
-      expect([find(name), find(name.toUpperCase())]).toEqual([row, row]);
+    COMMANDS.forEach(({ name }, commandIndex) => {
+      expect([find(name), find(name.toUpperCase())]).toEqual([commandIndex, commandIndex]);
       expect(find(`${name}?`)).toBe(-1);
     });
     expect(find('get-with-meta')).toBe(-1);
