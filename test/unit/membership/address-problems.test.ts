@@ -26,7 +26,7 @@ class Addresses {
       this.asked.push(address);
       const reply = this.replies.get(address);
       this.world.timers.after(1, () => {
-        if (reply === undefined) done({ code: 'UNAVAILABLE', message: `${address}: rejected` }, null);
+        if (reply === undefined) done({ code: 'UNAVAILABLE', message: `${address}: refused` }, null);
         else done(null, { self: makeInstance(1), clusterId: 'cluster-a', waiting: [], ...reply } as never);
       });
     },
@@ -96,7 +96,7 @@ test('E153 a member calls its --join addresses until it is in contact with all m
   const { learnt, facts, poll } = seedsOf(world, ['new:7600', 'gone:7600', makeInstance(1).addresses.grpc]);
   poll(1000);
   expect(learnt).toEqual([{ node: 2, bootNumber: 4, addresses: moved.addresses }]);
-  expect(world.problems.list()).toEqual(['--join gone:7600: rejected']);
+  expect(world.problems.list()).toEqual(['--join gone:7600: refused']);
   facts.hasMetaLeader = true;
   world.asked.length = 0;
   poll(4000);

@@ -22,5 +22,5 @@ it('creates the cluster with the first call that reaches the server', () => {
     });
   init();
   world.until('founded', 60_000, () => (cluster.ready ? null : 'not ready'));
-  expect(rejections.filter((rejection) => !rejection.endsWith(': rejected'))).toEqual([]);
+  expect(rejections.filter((rejection) => !rejection.endsWith(': refused'))).toEqual([]);
 });
