@@ -25,7 +25,7 @@ import type { Listeners } from './listeners/stream-listeners.js';
 
 const POLL_MS = 5;
 /** Leadership transfers that haven't finished by this time are abandoned. */
-const SLOT_MIGRATION_MS_MAX = 5000;
+const TRANSFERS_MS_MAX = 5000;
 /** A connection that always has a command in flight is closed after this time. */
 const BUSY_MS_MAX = 1000;
 /** Shutdown doesn't wait longer than this for checkpoints, because the log already has all the data. */
@@ -186,7 +186,7 @@ export class GracefulShutdown {
     const { listeners, resp, cache, forwardServer } = this.deps;
     const sinceMs = nowMs - this.stepBegunMs;
     if (this.step === 'leaderships') {
-      if (!leadsNothing && sinceMs < SLOT_MIGRATION_MS_MAX) return;
+      if (!leadsNothing && sinceMs < TRANSFERS_MS_MAX) return;
       this.enter('quorum', nowMs);
     }
     if (this.step === 'quorum') {

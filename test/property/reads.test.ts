@@ -105,7 +105,7 @@ function play(
     const at = step % CYCLE_STEPS;
     if (at === 0) peers.latencyMs = () => 1;
     // A replica with a slow clock never wins an election, so leadership must be transferred to it.
-    if (at === 20) slotMigration(hosts, favoured ?? prng.between(1, 3));
+    if (at === 20) transferLeadership(hosts, favoured ?? prng.between(1, 3));
     if (at === 80) disturb(hosts, prng);
     for (const node of [1, 2, 3]) {
       if (prng.chance(0.4)) load.write(node);
@@ -117,7 +117,7 @@ function play(
   return load.counts;
 }
 
-function slotMigration(hosts: TestHosts, to: number): void {
+function transferLeadership(hosts: TestHosts, to: number): void {
   for (const node of hosts.nodes) node.replica(GROUP).raft.transferLeader(to);
 }
 

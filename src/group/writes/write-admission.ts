@@ -379,7 +379,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   /**
-   * Whether a slot slot migration has temporarily reduced the budgets of all shards. If so, a write that exceeds the
+   * Whether a slot migration has temporarily reduced the budgets of all shards. If so, a write that exceeds the
    * whole budget now may fit later.
    */
   private get isBudgetTemporary(): boolean {

@@ -8,7 +8,7 @@ import { CountingWorld } from '../worlds/counting-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const SHARD = 1;
-/** The interval at which a leader checks its own slot migration, allowing for 0.1% clock drift. */
+/** The interval at which a leader checks its own leadership transfer, allowing for 0.1% clock drift. */
 const CHECK_INTERVAL_MS = 5.1;
 
 /** Returns the shard's leader, a follower, and a node that has no replica of the shard. */

@@ -129,7 +129,7 @@ test('E158 a node whose advertised address does not lead to it reports that unti
   checkAdvertisedAddress({ self, client, timers: world.timers, problems, isStopped: () => false });
   world.run(100);
   const told = 'but this node advertises that address (--advertise-host)';
-  expect(problems.list()).toEqual([`${address}: rejected, ${told}`]);
+  expect(problems.list()).toEqual([`${address}: refused, ${told}`]);
   replies.set(address, { self: makeInstance(2) });
   world.run(6000);
   expect(problems.list()).toEqual([`a different node responds at ${address}, ${told}`]);
