@@ -14,7 +14,7 @@ import {
   type ReportedFault,
 } from './reported-outages.js';
 import { secondsOf, type Second } from './seconds.js';
-import { groupsServing, replicaNodesOf, plansOf, leadershipsOf, type PlanSpan } from './run-events.js';
+import { groupsServing, voterNodesOf, plansOf, leadershipsOf, type PlanSpan } from './run-events.js';
 
 /**
  * Nodes are identified by their 1-based positions in the run's list of servers, not by their node IDs. A replacement
@@ -73,7 +73,7 @@ function rangeReports(
     const { longest, outages } = availability[i] as Availability;
     const described = (span: Span): Outage => {
       const groups = groupsServing(range.firstSlot, samples, span).map((shard) => {
-        const homes = replicaNodesOf(shard, samples, span.fromMs).map(placeOf);
+        const homes = voterNodesOf(shard, samples, span.fromMs).map(placeOf);
         return { shard, replicas: homes.length, faulty: maxFaultyAtOnce(homes, harmful, span) };
       });
       const [worst] = groups.sort((a, b) => b.faulty * a.replicas - a.faulty * b.replicas);

@@ -36,14 +36,14 @@ export function leadershipsOf(slot: number, samples: readonly Sample[], duration
 }
 
 /**
- * The nodes that had replicas of the shard in the last sample before `atMs`, or in the first sample if none is that
- * early.
+ * The nodes that had voters of the shard in the last sample before `atMs`, or in the first sample if none is that
+ * early. Learners are left out, because they can't make up a majority.
  */
-export function replicaNodesOf(shard: number, samples: readonly Sample[], atMs: number): number[] {
+export function voterNodesOf(shard: number, samples: readonly Sample[], atMs: number): number[] {
   const seen = samples.filter(({ cluster }) => cluster?.shards.some(({ id }) => id === shard));
   const sample = seen.filter((candidate) => candidate.atMs <= atMs).pop() ?? seen[0];
   const replicas = sample?.cluster?.shards.find(({ id }) => id === shard)?.replicas ?? [];
-  return replicas.map(({ node }) => node);
+  return replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
 }
 
 /**

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { availabilityOf, during, maxFaultyAtOnce, lengthOf } from '../../../chaos/report/outages.js';
 import { hasPassed } from '../../../chaos/report/report.js';
 import { secondsOf } from '../../../chaos/report/seconds.js';
-import { groupsServing, replicaNodesOf, plansOf, leadershipsOf } from '../../../chaos/report/run-events.js';
+import { groupsServing, voterNodesOf, plansOf, leadershipsOf } from '../../../chaos/report/run-events.js';
 import { pausesOf, summaryOf } from '../../../chaos/report/summary.js';
 import { ownerOf, rangesOf, shardsWithSlots, slotOf, tagsOf } from '../../../chaos/slot-ranges.js';
 import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-replies.js';
@@ -82,7 +82,7 @@ test('a shard is located where it was last seen', () => {
     { atMs: 2_000, cluster: null },
     { atMs: 3_000, cluster: at(8) },
   ];
-  expect([500, 2_500, 3_000].map((atMs) => replicaNodesOf(1, samples, atMs))).toEqual([[7], [7], [8]]);
+  expect([500, 2_500, 3_000].map((atMs) => voterNodesOf(1, samples, atMs))).toEqual([[7], [7], [8]]);
 });
 
 test('leaders are reported as observed, and as unknown while no node was reachable', () => {
@@ -145,6 +145,15 @@ test('a slot depends on both shards and the meta group only around its slot migr
   const at = (slot: number, fromMs: number) => groupsServing(slot, samples, { fromMs, untilMs: fromMs + 10 });
   expect([at(0, 500), at(0, 3_500), at(0, 5_500)]).toEqual([[1], [1, 9, 0], [9]]);
   expect(at(16_383, 3_500)).toHaveLength(1);
+});
+
+test("learners don't count toward a shard's majority", () => {
+  const cluster = makeCluster();
+  const shards = cluster.shards.map((shard) => ({
+    ...shard,
+    replicas: shard.replicas.map((replica) => ({ ...replica, isLearner: replica.node === 2 })),
+  }));
+  expect(voterNodesOf(1, [{ atMs: 0, cluster: { ...cluster, shards } }], 0)).toEqual([1, 3]);
 });
 
 test('the summary of a run that passed', () => {
