@@ -7,11 +7,11 @@
  *
  * Invariants: every attempt gets exactly one reply. The numbers of hosts and waiting attempts are bounded.
  */
-import type { MonoMs } from '../base/index.js';
+import { Backoff, type MonoMs } from '../base/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 
-const FIRST_DELAY_MS = 100;
 const DELAY_MS_MAX = 1_000;
+const REPLY_BACKOFF = new Backoff(100, DELAY_MS_MAX);
 /** A host's failures are forgotten this long after the last one. */
 const FORGET_MS = 60_000;
 const HOSTS_MAX = 4096;
@@ -100,7 +100,7 @@ export class LoginQueue {
 
   private delay(line: Line, attempt: Attempt): void {
     line.failedMs = this.deps.clock.monoMs();
-    this.deps.timers.after(Math.min(DELAY_MS_MAX, FIRST_DELAY_MS * 2 ** line.failures++), () => {
+    this.deps.timers.after(REPLY_BACKOFF.delayMs(++line.failures), () => {
       const surplus = line.waiting.splice(line.lengthMax);
       this.waitingCount -= surplus.length;
       this.release(line);

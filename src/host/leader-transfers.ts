@@ -17,14 +17,22 @@
  * while, with exponential backoff. The delay doesn't grow if the leader is shutting down or an administrator is
  * waiting.
  */
-import type { Counter, GroupId, MetricsRegistry, MonoMs, NodeId, ReplicaId, Term } from '../base/index.js';
+import {
+  Backoff,
+  type Counter,
+  type GroupId,
+  type MetricsRegistry,
+  type MonoMs,
+  type NodeId,
+  type ReplicaId,
+  type Term,
+} from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import { transferCandidates, transferLag, type FollowerStatus, type RaftStatus } from '../raft/index.js';
 
-/** The delay after the first failed attempt. It is longer than an attempt takes. */
-const RETRY_MS_MIN = 1_000;
-const RETRY_MS_MAX = 60_000;
+/** The delay after a failed attempt. Even the first delay is longer than an attempt takes. */
+const RETRY_BACKOFF = new Backoff(1_000, 60_000);
 /** How often to check whether a transfer has finished. */
 const POLL_MS = 5;
 /**
@@ -225,8 +233,7 @@ export class LeaderTransfers {
     if (!this.host.mayLead(node, upForMs) || (mustKeep && this.options.evictsLeaders(node))) return false;
     const failed = this.failedIn(group, status.term).attempts.get(id);
     if (failed === undefined) return true;
-    const doublings = reason === 'request' || reason === 'shutdown' ? 0 : failed.count - 1;
-    const waitMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** doublings);
+    const waitMs = RETRY_BACKOFF.delayMs(reason === 'request' || reason === 'shutdown' ? 1 : failed.count);
     return this.options.clock.monoMs() - failed.lastAtMs >= waitMs;
   }
 

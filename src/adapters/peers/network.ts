@@ -10,6 +10,7 @@
 import type { Socket } from 'node:net';
 import {
   assert,
+  Backoff,
   FENCED_HELP,
   KNOWN_VERSIONS,
   MetricsRegistry,
@@ -818,7 +819,6 @@ class PeerLink {
       BACKOFF_MS_MAX,
       Math.min(ABSENT_BACKOFF_MS_MAX, absentMs * ABSENT_BACKOFF_RATIO),
     );
-    const full = Math.min(longest, BACKOFF_MS_MIN * 2 ** Math.min(10, Math.max(0, this.attempts - 1)));
-    return full / 2 + this.deps.entropy.below(Math.ceil(full / 2) + 1);
+    return new Backoff(BACKOFF_MS_MIN, longest).jitteredMs(this.attempts, this.deps.entropy);
   }
 }

@@ -3,6 +3,7 @@
  * to the cluster, such as draining a node. It runs independently of the command. If the wait stops early, the error
  * explains how to find the plan again.
  */
+import { Backoff } from '../../base/index.js';
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';
 import { dangerOf, isMoveFinished, isOver, planName, sentShare } from '../../operations/plans.js';
@@ -67,8 +68,7 @@ function notPossible(problem: string): string {
 }
 
 /** The polling interval starts short, because some plans finish immediately. */
-const FIRST_POLL_MS = 100;
-const POLL_MS_MAX = 1_000;
+const POLL_BACKOFF = new Backoff(100, 1_000);
 /** How long to tolerate a missing coordinator. The cluster normally elects a new one quickly. */
 export const SILENCE_MS_MAX = 60_000;
 
@@ -87,17 +87,16 @@ export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanI
   const timeoutMs = run.options.timeout ?? Infinity;
   const progress = new PlanProgress(run);
   let repliedMs = beganMs;
-  let pollMs = FIRST_POLL_MS;
+  let polls = 0;
   let latest = plan;
   const interrupt = new Interrupt(tty);
   try {
     while (!isOver(latest)) {
       if (latest.begunMs !== 0) progress.show(latest);
-      await Promise.race([tty.sleep(pollMs), interrupt.fired]);
+      await Promise.race([tty.sleep(POLL_BACKOFF.delayMs(++polls)), interrupt.fired]);
       if (interrupt.hasFired) throw stoppedWaiting(plan, 'interrupted');
       if (tty.monoMs() - beganMs > timeoutMs)
         throw stoppedWaiting(plan, `not finished within ${timeoutMs / 1000} s`);
-      pollMs = Math.min(POLL_MS_MAX, pollMs * 2);
       const found = await findPlan(run, plan.id);
       if (found !== null) {
         repliedMs = tty.monoMs();

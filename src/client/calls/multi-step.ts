@@ -1,7 +1,7 @@
 /** Building blocks for calls that take several steps: a shared deadline, polling with backoff, and a queue per key. */
+import { Backoff } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
-import { backoffMs } from '../connections/backoff.js';
 import { deadlinePassed } from '../connections/operation.js';
 import type { AbortSource } from './waits.js';
 
@@ -44,8 +44,7 @@ export function sharedDeadlineIfGiven(deps: ClientDeps, options: CallOptions | u
   return options?.deadline === undefined ? callOptionsOf(options) : sharedDeadline(deps, options);
 }
 
-const PAUSE_MS_MIN = 4;
-const PAUSE_MS_MAX = 200;
+const POLL_BACKOFF = new Backoff(4, 200);
 
 /** Waits between attempts while another process finishes something. */
 export class Polling {
@@ -73,10 +72,7 @@ export class Polling {
     const { clock, entropy, waits } = this.deps;
     const leftMs = this.endsAt - clock.monoMs();
     if (leftMs <= 0) return false;
-    await waits.sleep(
-      Math.min(leftMs, backoffMs(entropy, ++this.attempts, PAUSE_MS_MIN, PAUSE_MS_MAX)),
-      this.signal,
-    );
+    await waits.sleep(Math.min(leftMs, POLL_BACKOFF.jitteredMs(++this.attempts, entropy)), this.signal);
     return true;
   }
 }

@@ -5,16 +5,14 @@
  * Nothing is written before the stream is open. So an operation that was written to the stream may have arrived, and
  * any other operation definitely didn't.
  */
-import type { MonoMs } from '../../base/index.js';
+import { Backoff, type MonoMs } from '../../base/index.js';
 import { PipelineRequestWriter, type SessionMessage } from '../../codec/cache/index.js';
 import type { ClientStream, ClientTransport, Clock, Entropy } from '../../ports/index.js';
-import { backoffMs } from './backoff.js';
 import { isRead, operationBytes, writeOperation, type ClientOperation } from './operation.js';
 
 const BATCH_OPERATIONS_MAX = 1024;
 const BATCH_BYTES_MAX = 256 * 1024;
-const REOPEN_MS_MIN = 20;
-const REOPEN_MS_MAX = 1000;
+const REOPEN_BACKOFF = new Backoff(20, 1000);
 /**
  * The server gets an earlier deadline than the client's own, so that its response arrives in time. This is the largest
  * difference between the two.
@@ -164,8 +162,7 @@ export class NodeLink {
     this.close();
     this.failures++;
     this.lastFailure = why;
-    this.retryAt =
-      this.ports.clock.monoMs() + backoffMs(this.ports.entropy, this.failures, REOPEN_MS_MIN, REOPEN_MS_MAX);
+    this.retryAt = this.ports.clock.monoMs() + REOPEN_BACKOFF.jitteredMs(this.failures, this.ports.entropy);
     this.owner.onLost(this, why);
   }
 

@@ -6,6 +6,7 @@
  * shard. Outdated information only costs an extra hop between nodes, because every node serves every key.
  */
 import {
+  Backoff,
   historyOfTerm,
   NO_PLACEMENTS,
   SLOT_COUNT,
@@ -23,7 +24,6 @@ import {
   type MapShardMessage,
 } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientTransport, Entropy, Timers } from '../../ports/index.js';
-import { backoffMs } from './backoff.js';
 
 /** The shard ID returned for a slot that has no known shard. That includes all slots until the first map arrives. */
 export const NO_SHARD: GroupId = -1;
@@ -173,8 +173,7 @@ export class RouteTable {
 const FIRST_MAP_MS_MAX = 2000;
 /** When another node reports a newer map, the current stream has this long to deliver it. */
 const NEWER_MAP_MS = 500;
-const RETRY_MS_MIN = 50;
-const RETRY_MS_MAX = 1000;
+const RETRY_BACKOFF = new Backoff(50, 1000);
 
 export interface MapWatchPorts {
   readonly timers: Timers;
@@ -320,7 +319,7 @@ export class MapWatch {
     };
     if (rounds === 0) this.cancelTimer = this.ports.timers.after(0, again);
     else {
-      const waitMs = backoffMs(this.ports.entropy, rounds, RETRY_MS_MIN, RETRY_MS_MAX);
+      const waitMs = RETRY_BACKOFF.jitteredMs(rounds, this.ports.entropy);
       this.cancelTimer = this.ports.timers.after(waitMs, again);
       if (this.loginRejection !== '') this.owner.onLoginRejected(this.loginRejection);
       this.owner.onUnreachable(why);

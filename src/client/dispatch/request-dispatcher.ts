@@ -10,10 +10,16 @@
  * (operation-table.ts). Each node is sent only as many operations as it can handle at a time (node-link.ts), and the
  * rest wait here.
  */
-import { ERROR_REASONS, isInMemory, QuorateError, reasonFromNumber, type MonoMs } from '../../base/index.js';
+import {
+  Backoff,
+  ERROR_REASONS,
+  isInMemory,
+  QuorateError,
+  reasonFromNumber,
+  type MonoMs,
+} from '../../base/index.js';
 import { MalformedMessage, PipelineResponseReader, type MapMessage } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../ports/index.js';
-import { backoffMs } from '../connections/backoff.js';
 import { LinkPool } from '../connections/link-pool.js';
 import type { NodeLink } from '../connections/node-link.js';
 import {
@@ -39,14 +45,12 @@ import {
 import { ShardQueues, type ShardQueue } from './shard-queues.js';
 
 /** How long a rejected operation waits before it is retried. */
-const PAUSE_MS_MIN = 10;
-const PAUSE_MS_MAX = 500;
+const RETRY_BACKOFF = new Backoff(10, 500);
 /**
  * The retry delay after STALE_MAP. It is short, because keys that are moving are rejected only for the duration of a
  * few commits. A new shard map ends the delay early.
  */
-const MOVING_PAUSE_MS_MIN = 4;
-const MOVING_PAUSE_MS_MAX = 32;
+const MOVING_BACKOFF = new Backoff(4, 32);
 /** How often the streams are checked while any operation is pending. */
 const CHECK_STREAMS_MS = 250;
 /** The minimum time between two checks of the deadlines. Operations that time out in between are handled together. */
@@ -420,8 +424,7 @@ export class RequestDispatcher {
   private pauseForMove(queue: ShardQueue<NodeLink>, now: MonoMs): void {
     const failures = this.queues.countRejection(queue);
     if (failures === 0) return;
-    queue.pausedUntil =
-      now + backoffMs(this.ports.entropy, failures, MOVING_PAUSE_MS_MIN, MOVING_PAUSE_MS_MAX);
+    queue.pausedUntil = now + MOVING_BACKOFF.jitteredMs(failures, this.ports.entropy);
   }
 
   private pause(queue: ShardQueue<NodeLink>, knowsLeader: boolean, retryAfterMs: number, now: MonoMs): void {
@@ -429,8 +432,7 @@ export class RequestDispatcher {
     if (failures > 0) {
       // The first redirect is followed immediately.
       const isFollowed = knowsLeader && failures === 1;
-      queue.pausedUntil =
-        now + (isFollowed ? 0 : backoffMs(this.ports.entropy, failures, PAUSE_MS_MIN, PAUSE_MS_MAX));
+      queue.pausedUntil = now + (isFollowed ? 0 : RETRY_BACKOFF.jitteredMs(failures, this.ports.entropy));
     }
     queue.pausedUntil = Math.max(queue.pausedUntil, now + retryAfterMs);
   }

@@ -5,7 +5,7 @@
  * Every two seconds it sends a probe, which every shard must respond to. If the node has reported nothing for some
  * shard by the next probe, the node may be cut off from the cluster. The stream then moves to the next node.
  */
-import { QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+import { Backoff, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import {
   MalformedMessage,
   WATCH_REQUEST,
@@ -16,11 +16,9 @@ import {
 } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientStream, TransportFailure } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
-import { backoffMs } from '../connections/backoff.js';
 
 const PROBE_MS = 2000;
-const REOPEN_MS_MIN = 50;
-const REOPEN_MS_MAX = 1000;
+const REOPEN_BACKOFF = new Backoff(50, 1000);
 /**
  * These errors make the watch fail permanently, but only once their count exceeds the number of nodes. One error isn't
  * enough, because it may come from a login that has just expired.
@@ -187,7 +185,7 @@ export class WatchStream {
     if (FINAL_REASONS.includes(code) && ++this.rejections > nodeCount)
       return this.owner.onFailure(new QuorateError(code, message));
     const rounds = Math.floor(++this.failures / nodeCount);
-    const waitMs = rounds === 0 ? 0 : backoffMs(entropy, rounds, REOPEN_MS_MIN, REOPEN_MS_MAX);
+    const waitMs = rounds === 0 ? 0 : REOPEN_BACKOFF.jitteredMs(rounds, entropy);
     this.cancelTimer = waits.after(waitMs, () => this.open(''));
   }
 }

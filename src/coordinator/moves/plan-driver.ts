@@ -8,7 +8,7 @@
  *   - Nothing is done in a phase until the meta group has committed that phase.
  *   - No node takes part in more than `moves.perNodeMax` moves at a time.
  */
-import { META_GROUP, must, type MonoMs, type NodeId, type WallMs } from '../../base/index.js';
+import { Backoff, META_GROUP, must, type MonoMs, type NodeId, type WallMs } from '../../base/index.js';
 import {
   encodeAdvance,
   encodePlanAction,
@@ -38,8 +38,7 @@ import {
 
 /** Time between queries to a group that is catching up. */
 const POLL_MS = 250;
-const RETRY_MS_MIN = 250;
-const RETRY_MS_MAX = 8_000;
+const RETRY_BACKOFF = new Backoff(250, 8_000);
 /** Delay before retrying a leadership transfer that took too long. */
 const TRANSFER_RETRY_MS = 2_000;
 /** How long a node that a move needs may be down. After that, the move continues without it or is aborted. */
@@ -308,8 +307,7 @@ export class PlanDriver {
   }
 
   private backOff(track: MoveTrack): void {
-    track.notBeforeMs = this.polledAtMs + Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** track.failures);
-    track.failures++;
+    track.notBeforeMs = this.polledAtMs + RETRY_BACKOFF.delayMs(++track.failures);
   }
 
   // ---- per-move state --------------------------------------------------------------------------------------------

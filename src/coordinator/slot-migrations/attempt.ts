@@ -13,6 +13,7 @@
  * starts from the beginning.
  */
 import {
+  Backoff,
   ByteWriter,
   containsKeys,
   hasSlot,
@@ -84,8 +85,7 @@ export const SEALED_MS_MAX = 32_000;
 /** A command's timeout doubles each time it expires, because a batch may contain a 64 MiB value. */
 const WAIT_MS = 2000;
 const WAIT_MS_MAX = 16_000;
-const RETRY_MS = 10;
-const RETRY_MS_MAX = 250;
+const RETRY_BACKOFF = new Backoff(10, 250);
 /** Batches are joined into one command up to this size. */
 const RECEIVE_BYTES = 2 * 1024 * 1024;
 
@@ -442,16 +442,17 @@ export class Attempt {
     shard: GroupId,
     command: ByteWriter,
     accept: (result: Uint8Array) => boolean,
-    retryMs = RETRY_MS,
+    tries = 1,
     waitMs = WAIT_MS,
   ): void {
     const { ports } = this;
     const deadlineMs = ports.monoMs() + waitMs;
     const onResult = (result: Uint8Array): void => {
       if (this.isOver || accept(result)) return;
-      const nextRetryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
       const nextWaitMs = ports.monoMs() < deadlineMs ? waitMs : Math.min(2 * waitMs, WAIT_MS_MAX);
-      this.after(retryMs, () => this.send(shard, command, accept, nextRetryMs, nextWaitMs));
+      this.after(RETRY_BACKOFF.delayMs(tries), () =>
+        this.send(shard, command, accept, tries + 1, nextWaitMs),
+      );
     };
     ports.askShard(shard, command.view(), onResult, waitMs);
   }

@@ -4,7 +4,7 @@
  * committed in the meta group before it is acted on. If the coordinator changes during an attempt to copy the keys
  * (attempt.ts), the new coordinator starts the copy over.
  */
-import { ByteWriter, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
+import { Backoff, ByteWriter, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
 import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
 import {
   encodeSlotMigrationStep,
@@ -33,9 +33,8 @@ const CREATING_MS_MAX = 60_000;
  * long the shards may stay sealed. The limit doubles each time an attempt fails while they are sealed.
  */
 const SEALED_MS = 2000;
-/** The delay before a plan's third attempt. It doubles with each further attempt. */
-const BACKOFF_MS = 100;
-const BACKOFF_MS_MAX = 5000;
+/** The delay before a plan's third attempt, and before each further attempt. */
+const ATTEMPT_BACKOFF = new Backoff(100, 5000);
 /**
  * After a failed attempt, the shards stay unsealed for at least this long, so that the commands that the attempt
  * blocked can run. A SWAPDB needs this time to finish on all shards (docs/decisions/0111-rerouting.md).
@@ -128,7 +127,7 @@ export class SlotMigrationDriver {
     });
     this.attempt = attempt;
     this.progress = attempt.progress;
-    const delayMs = attempts < 3 ? 0 : Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** (attempts - 3));
+    const delayMs = attempts < 3 ? 0 : ATTEMPT_BACKOFF.delayMs(attempts - 2);
     attempt.start(delayMs, attempts > 1 ? UNSEALED_MS_MIN : 0);
   }
 

@@ -3,7 +3,14 @@
  * that is sent to another replica. `SnapshotStreams` decides which file to send to which follower, and each
  * `SnapshotSender` is one attempt to send it.
  */
-import { ByteWriter, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../../base/index.js';
+import {
+  Backoff,
+  ByteWriter,
+  type LogIndex,
+  type MonoMs,
+  type NodeId,
+  type ReplicaId,
+} from '../../base/index.js';
 import { BUSY_REASONS, encodeBulkFrame, type BulkFrame } from '../../codec/index.js';
 import type { Logger } from '../../ports/index.js';
 import type { CheckpointPointer, CheckpointStream } from '../../storage/index.js';
@@ -22,8 +29,7 @@ const DOUBLINGS_MAX = 3;
 const ATTEMPTS_MAX = 30;
 /** A follower that is at most this many entries behind has caught up. */
 const CAUGHT_UP_ENTRIES = 64;
-const BACKOFF_MS_MIN = 200;
-const BACKOFF_MS_MAX = 5_000;
+const RETRY_BACKOFF = new Backoff(200, 5_000);
 
 /** A follower that needs a snapshot or is catching up after one. */
 interface Follower {
@@ -431,7 +437,7 @@ function isBusy(reason: string): boolean {
 
 /** Returns the backoff before the next attempt: none at first, then 200 ms, doubling up to 5 s. */
 function backoffMs(count: number): number {
-  return count <= 0 ? 0 : Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(10, count - 1));
+  return count <= 0 ? 0 : RETRY_BACKOFF.delayMs(count);
 }
 
 const CHUNK_BYTES = 128 * 1024;

@@ -4,7 +4,7 @@
  * be restored.
  */
 import { QuorateError } from '../../base/errors/index.js';
-import { META_GROUP } from '../../base/index.js';
+import { Backoff, META_GROUP } from '../../base/index.js';
 import { isAccessError, orFailure, type AdminClient } from '../cluster.js';
 import type { OnProgress } from '../progress.js';
 import { lostFile, type BackupWriter } from './backup-writer.js';
@@ -90,7 +90,7 @@ class Archiver {
       const hadBackup = this.current !== null;
       await this.renew();
       if (hadBackup && this.current !== null) await this.attempt(this.addCut(this.current));
-      const waitMs = Math.min(RETRY_MS_MAX, this.options.interval * 2 ** Math.max(0, this.rejectedCuts - 1));
+      const waitMs = new Backoff(this.options.interval, RETRY_MS_MAX).delayMs(this.rejectedCuts);
       await ports.sleep(Math.max(0, beganMs + waitMs - ports.monoMs()));
     }
     await (await this.renewal)?.writer.close();
@@ -130,7 +130,7 @@ class Archiver {
       return { calls, writer };
     } catch (error) {
       this.backupDueMs =
-        admin.ports.monoMs() + Math.min(RETRY_MS_MAX, options.interval * 2 ** this.failures++);
+        admin.ports.monoMs() + new Backoff(options.interval, RETRY_MS_MAX).delayMs(++this.failures);
       throw error;
     }
   }

@@ -3,15 +3,22 @@
  * with a fresh cluster map, until it has made no progress for the client's timeout.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
-import { KeyPlacements, META_GROUP, hasSlots, toHex, type GroupId, type NodeId } from '../../base/index.js';
+import {
+  Backoff,
+  KeyPlacements,
+  META_GROUP,
+  hasSlots,
+  toHex,
+  type GroupId,
+  type NodeId,
+} from '../../base/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
 import { callControl, type AdminClient } from '../cluster.js';
 import { TargetError } from './errors.js';
 
 /** The limit for one call, so that an unresponsive node can't use up the whole timeout. */
 const CALL_MS_MAX = 10_000;
-const PAUSE_MS_MIN = 20;
-const PAUSE_MS_MAX = 1000;
+const RETRY_BACKOFF = new Backoff(20, 1000);
 
 /**
  * Transient errors. `OUT_OF_MEMORY` clears when the shard gets a larger share of the memory or finishes its checkpoint.
@@ -167,7 +174,7 @@ async function persist<T>(
       endMs = Math.min(endMs, ports.monoMs() + timeoutMs);
       if (!isTransient(error) || ports.monoMs() >= endMs) throw error;
     }
-    await ports.sleep(Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** attempt));
+    await ports.sleep(RETRY_BACKOFF.delayMs(attempt + 1));
   }
 }
 

@@ -20,7 +20,7 @@ import {
   type CompletedPart,
 } from '@aws-sdk/client-s3';
 
-import { QuorateError } from '../../../base/index.js';
+import { Backoff, QuorateError } from '../../../base/index.js';
 
 /**
  * Files are written and read in parts of this size. Each part is held in memory in full. A request to the store can
@@ -32,8 +32,7 @@ const CONNECT_MS = 10_000;
 const SILENCE_MS = 60_000;
 /** After the AWS SDK gives up on a request, the transfer is retried until it has made no progress for this long. */
 const OUTAGE_MS_MAX = 300_000;
-const PAUSE_MS_MIN = 50;
-const PAUSE_MS_MAX = 10_000;
+const RETRY_BACKOFF = new Backoff(50, 10_000);
 /** The name of the AWS SDK's option for a bucket's region. */
 const LOCATION = 'region';
 /** Matches the system error codes and AWS SDK error names that are worth a retry. */
@@ -182,7 +181,7 @@ export class S3Store {
   /** Retries one step of a transfer while the store or the network is failing. */
   private async persist<T>(step: () => Promise<T>): Promise<T> {
     const endMs = performance.now() + OUTAGE_MS_MAX;
-    for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(PAUSE_MS_MAX, 2 * pauseMs)) {
+    for (let attempt = 1; ; attempt++) {
       try {
         const result = await step();
         this.hasReplied = true;
@@ -199,7 +198,7 @@ export class S3Store {
           TRANSIENT.test(code) || TRANSIENT.test(name) || TRANSIENT_STATUSES.includes(status);
         if (!isTransient || !this.hasReplied || performance.now() >= endMs) throw error;
       }
-      await sleep(pauseMs);
+      await sleep(RETRY_BACKOFF.delayMs(attempt));
     }
   }
 
