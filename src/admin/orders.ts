@@ -6,6 +6,7 @@
  */
 import {
   ByteWriter,
+  gather,
   type Counter,
   type GroupId,
   type NodeId,
@@ -184,22 +185,17 @@ export class Orders {
     const staying = configuration.voters.filter((voter) => !remove.includes(voter));
     const canRebuild = staying.includes(id) && staying.length + promote.length >= 3;
     if (group === META_GROUP || promote.length === 0 || remove.length === 0 || canRebuild) return change();
-    let left = promote.length;
-    let rejection: ControlFailure | null = null;
-    for (const learner of promote) {
-      this.deps.awaitApplied(replica, learner, (problem) => {
-        if (problem !== null)
-          rejection = {
-            code: 'TARGET_TOO_SLOW',
-            message: `${nameOf(group)}, replica ${learner}: ${problem}`,
-          };
-        if (--left > 0) return;
-        if (order.coordinatorTerm < this.highestTerm)
-          rejection = { code: 'STALE_COORDINATOR', message: 'another coordinator has taken over' };
-        if (rejection === null) change();
-        else reply(rejection, null);
-      });
-    }
+    const awaitApplied = (learner: ReplicaId, done: (problem: string | null) => void): void =>
+      this.deps.awaitApplied(replica, learner, (problem) =>
+        done(problem === null ? null : `${nameOf(group)}, replica ${learner}: ${problem}`),
+      );
+    gather(promote, awaitApplied, (problems) => {
+      const message = problems.find((problem) => problem !== null);
+      if (order.coordinatorTerm < this.highestTerm)
+        reply({ code: 'STALE_COORDINATOR', message: 'another coordinator has taken over' }, null);
+      else if (message !== undefined) reply({ code: 'TARGET_TOO_SLOW', message }, null);
+      else change();
+    });
   }
 
   private isAbsent({ group }: Replica, id: ReplicaId): boolean {

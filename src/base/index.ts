@@ -12,6 +12,7 @@ export * from './consistency.js';
 export * from './elements.js';
 export * from './entry-frame.js';
 export * from './errors/index.js';
+export * from './gather.js';
 export * from './glob.js';
 export * from './ids.js';
 export * from './correlation-ids.js';

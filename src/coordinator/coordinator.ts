@@ -3,7 +3,7 @@
  * which replicas, and executes the plans. Every node has an instance and calls `poll` a few times a second, but only
  * the meta leader's instance does anything or keeps any state.
  */
-import type { MetricsRegistry, MonoMs } from '../base/index.js';
+import { gather, type MetricsRegistry, type MonoMs } from '../base/index.js';
 import {
   encodeBeginPlan,
   encodePrefer,
@@ -163,11 +163,8 @@ export class Coordinator {
     this.janitor.sweep(state, nowMs);
     this.preferLeaders(state, facts);
     const wanted = neededPlans(state, facts);
-    let left = wanted.length;
-    this.isPlanning = left > 0;
-    for (const plan of wanted) {
+    const propose = (plan: NewPlan, done: () => void): void =>
       this.begin(plan, (rejection, planId) => {
-        this.isPlanning = --left > 0;
         if (rejection !== null) {
           this.lastSweep = '';
           this.ports.logger.warn('plan rejected', { kind: plan.kind, reason: rejection.message });
@@ -175,8 +172,10 @@ export class Coordinator {
           const { kind, note, moves } = plan;
           this.ports.logger.info('plan started', { plan: planId, kind, note, moves: moves.length });
         }
+        done();
       });
-    }
+    this.isPlanning = true;
+    gather(wanted, propose, () => (this.isPlanning = false));
   }
 
   /**

@@ -6,6 +6,7 @@
  */
 import {
   FIRST_CLUSTER_VERSION,
+  gather,
   isAddress,
   META_GROUP,
   type GroupId,
@@ -264,17 +265,14 @@ export function askStatuses(
   client: ControlClient,
   nodes: readonly MetaNode[],
   done: (statuses: readonly AskedStatus[]) => void,
+  timeoutMs = CALL_MS,
 ): void {
-  const statuses: AskedStatus[] = [];
-  let waiting = nodes.length;
-  if (waiting === 0) done(statuses);
-  for (const member of nodes) {
-    callNode(client, member, 'status', {}, CALL_MS, (_, response) => {
+  const ask = (member: MetaNode, reply: (status: AskedStatus | null) => void): void =>
+    callNode(client, member, 'status', {}, timeoutMs, (_, response) =>
       // Check the id, because another node may have the address now.
-      if (response?.nodeId === member.id) statuses.push(JSON.parse(response.json) as AskedStatus);
-      if (--waiting === 0) done(statuses);
-    });
-  }
+      reply(response?.nodeId === member.id ? (JSON.parse(response.json) as AskedStatus) : null),
+    );
+  gather(nodes, ask, (statuses) => done(statuses.filter((status) => status !== null)));
 }
 
 function reportOf(replica: NodeStatus['replicas'][number]): ReplicaReport {

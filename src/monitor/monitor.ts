@@ -2,7 +2,7 @@
  * A node's monitoring service (docs/operations/monitoring.md). It records events, samples keys, and handles the calls
  * in monitor.proto by querying all nodes. Reads and writes never wait for any of this.
  */
-import { type GroupId, type MonoMs, type NodeId } from '../base/index.js';
+import { gather, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { ControlMethods, EventsRequest, TopKeysRequest } from '../ports/index.js';
@@ -188,22 +188,18 @@ export class Monitor implements NodeService {
     done: (all: Replies<Response<M>>) => void,
   ): void {
     const { nodeId, view, calls, liveness } = this.deps;
-    const replies: Response<M>[] = [];
-    const silentNodes: NodeId[] = [];
     const others = view.state.nodes.filter(({ id, state }) => id !== nodeId && state !== 'removed');
-    let left = request === null ? 1 : 1 + others.length;
-    const onReply = (node: NodeId, reply: Response<M> | null): void => {
-      if (reply === null) silentNodes.push(node);
-      else if (node === nodeId) replies.unshift(reply);
-      else replies.push(reply);
-      if (--left > 0) return;
-      done({ replies: replies as [Response<M>], silentNodes: silentNodes.sort((a, b) => a - b) });
+    const nodes = [nodeId, ...(request === null ? [] : others.map(({ id }) => id))];
+    const ask = (node: NodeId, reply: (response: Response<M> | null) => void): void => {
+      if (node === nodeId || request === null) here(reply);
+      else if (!liveness.isAlive(node)) reply(null);
+      else calls.ask(node, method, request, CALL_MS, (_, response) => reply(response));
     };
-    here((own) => onReply(nodeId, own));
-    if (request === null) return;
-    for (const { id } of others) {
-      if (!liveness.isAlive(id)) onReply(id, null);
-      else calls.ask(id, method, request, CALL_MS, (_, reply) => onReply(id, reply));
-    }
+    gather(nodes, ask, (responses) =>
+      done({
+        replies: responses.filter((response) => response !== null) as [Response<M>],
+        silentNodes: nodes.filter((_, i) => responses[i] === null).sort((a, b) => a - b),
+      }),
+    );
   }
 }

@@ -12,7 +12,7 @@
  * Throughout, the node forwards new commands to the new leaders. Each step has its own time limit, and
  * `shutdown.timeoutMs` limits the total. After that, the caller closes whatever is left.
  */
-import { ByteWriter, type MonoMs, type NodeId, numbered } from '../base/index.js';
+import { ByteWriter, gather, type MonoMs, type NodeId, numbered } from '../base/index.js';
 import type { CacheServer, RespServer } from '../api/index.js';
 import type { ForwardServer, Gateway } from '../gateway/index.js';
 import { encodeLeaving } from '../codec/index.js';
@@ -138,14 +138,14 @@ export class GracefulShutdown {
     }
     this.closing = [done];
     this.deps.listeners.close();
-    let open = 2;
-    const closed = (): void => {
-      if (--open > 0) return;
-      this.areClientsClosed = true;
-      for (const waiter of this.closing ?? []) waiter();
-    };
-    this.deps.cache.close(closed);
-    this.deps.resp.close(closed);
+    gather(
+      [this.deps.cache, this.deps.resp],
+      (server, closed) => server.close(closed),
+      () => {
+        this.areClientsClosed = true;
+        for (const waiter of this.closing ?? []) waiter();
+      },
+    );
   }
 
   private announceTo(node: NodeId): void {

@@ -25,7 +25,7 @@ import { isRetired } from '../meta/index.js';
 import type { ControlClient, Logger } from '../ports/index.js';
 import type { Configuration } from '../raft/index.js';
 import { powerLossOf, type LogStore } from '../storage/index.js';
-import { callNode, type ClusterView, type NodeStatus } from '../membership/index.js';
+import { askStatuses, type ClusterView, type NodeStatus } from '../membership/index.js';
 import type { Lifecycle } from './lifecycle.js';
 
 const VALUE_RESUMED = 'resumed';
@@ -98,16 +98,9 @@ export class PowerLoss {
   private ask(nodes: ReadonlySet<NodeId>, done: (found: ReadonlyMap<NodeId, NodeStatus>) => void): void {
     const { host, view, controlClient } = this.deps;
     const others = view.state.nodes.filter(({ id }) => id !== host.nodeId && nodes.has(id));
-    const found = new Map<NodeId, NodeStatus>();
-    let waiting = others.length;
-    if (waiting === 0) done(found);
-    for (const other of others) {
-      const { id } = other;
-      callNode(controlClient, other, 'status', {}, CALL_MS, (_, response) => {
-        if (response?.nodeId === id) found.set(id, JSON.parse(response.json) as NodeStatus);
-        if (--waiting === 0) done(found);
-      });
-    }
+    const onStatuses = (statuses: readonly NodeStatus[]): void =>
+      done(new Map(statuses.map((status) => [status.nodeId, status])));
+    askStatuses(controlClient, others, onStatuses, CALL_MS);
   }
 
   private resumeIfNeeded(replica: Replica, found: ReadonlyMap<NodeId, NodeStatus>): void {

@@ -9,6 +9,7 @@
  * replica doesn't wake a quiesced group (an idle group that has stopped its heartbeats).
  */
 import {
+  gather,
   META_GROUP,
   type Counter,
   type GroupId,
@@ -22,7 +23,7 @@ import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { AuditRequest, Clock, EventRecorder, FenceRequest, Logger } from '../ports/index.js';
-import type { Configuration } from '../raft/index.js';
+import type { Configuration, Home } from '../raft/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
 import { nameOf, type ClusterView, type NodeCalls, type Replied } from '../membership/index.js';
 import type { ShardVerifier } from './shard-verify.js';
@@ -202,20 +203,19 @@ export class ReplicaChecks {
     const isRehash = kind === 'rehash' && memory !== undefined;
     const rehashMs = isRehash ? memory.itemCount * REHASH_MS_PER_ITEM + memory.bytes * REHASH_MS_PER_BYTE : 0;
     const waitMs = Math.min(WAIT_MS_MAX, Math.round(WAIT_MS + rehashMs));
-    const states: ReplicaState[] = [];
-    let left = homes.length;
-    if (left === 0) done(states);
-    for (const { replica, node } of homes) {
+    const ask = ({ replica, node }: Home, found: (state: ReplicaState | null) => void): void => {
       const request: AuditRequest = { group, replica, index, waitMs, mode: isRehash ? 'slow' : 'hash' };
-      const reply: Replied<'audit'> = (_, audit) => {
-        if (audit !== null && audit.hash !== '')
-          states.push({ replica, node, hash: audit.hash, isCorrupt: audit.isCorrupt });
-        if (--left === 0) done(states);
-      };
+      const reply: Replied<'audit'> = (_, audit) =>
+        found(
+          audit === null || audit.hash === ''
+            ? null
+            : { replica, node, hash: audit.hash, isCorrupt: audit.isCorrupt },
+        );
       if (node === host.nodeId) verifier.audits.run(request, reply);
       else if (host.isNodeDown(node)) reply(null, null);
       else calls.ask(node, 'audit', request, waitMs + REPLY_MS, reply);
-    }
+    };
+    gather(homes, ask, (states) => done(states.filter((state) => state !== null)));
   }
 
   private record(

@@ -10,7 +10,15 @@
  * The hash that most replicas have is assumed to be correct. A mark changes no data, so it is safe to append another
  * one if the leader changes or a replica no longer knows its hash at the index.
  */
-import { count, ByteReader, ByteWriter, META_GROUP, reasonFromNumber, type GroupId } from '../base/index.js';
+import {
+  count,
+  ByteReader,
+  ByteWriter,
+  gather,
+  META_GROUP,
+  reasonFromNumber,
+  type GroupId,
+} from '../base/index.js';
 import type { CommandSink, Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeMark, Tag } from '../kv/index.js';
@@ -130,17 +138,14 @@ export class ShardVerifier {
     done: (replies: readonly Replied[]) => void,
   ): void {
     const { host, calls, clock } = this.deps;
-    const replies: Replied[] = [];
-    for (const member of members) {
-      const reply: Reply<AuditResponse> = (failure, audit) => {
-        replies.push({ member, failure, audit });
-        if (replies.length === members.length) done(replies);
-      };
+    const ask = (member: Replied['member'], replied: (reply: Replied) => void): void => {
+      const reply: Reply<AuditResponse> = (failure, audit) => replied({ member, failure, audit });
       const waitMs = Math.max(1, Math.round(untilMs - clock.monoMs()));
       const request = { group, replica: member.replica, index, waitMs, mode: 'full' } as const;
       if (member.node === host.nodeId) this.audits.run(request, reply);
       else calls.ask(member.node, 'audit', request, waitMs + REPLY_MS, reply);
-    }
+    };
+    gather(members, ask, done);
   }
 }
 

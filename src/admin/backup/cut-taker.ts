@@ -8,6 +8,7 @@ import {
   ByteReader,
   EMPTY_BYTES,
   equalBytes,
+  gather,
   hasSlots,
   readOwnership,
   SLOT_COUNT,
@@ -114,22 +115,19 @@ export class CutTaker {
     const merged = shards.filter(({ mergedAtMs }) => mergedAtMs !== undefined).map(({ id }) => id);
     const nowMs = clock.monoMs();
     const sinceMs = new Map<GroupId, MonoMs>();
-    let waiting = merged.length;
-    const onChecked = (): void => {
-      if (--waiting > 0) return;
-      this.unavailableSinceMs = sinceMs;
-      next(merged.filter((id) => nowMs - (sinceMs.get(id) ?? nowMs) < MERGED_WAIT_MS));
-    };
-    if (waiting === 0) return onChecked();
-    for (const id of merged) {
+    const check = (id: GroupId, checked: () => void): void => {
       const onUnavailable = (): void => {
         sinceMs.set(id, this.unavailableSinceMs.get(id) ?? nowMs);
-        onChecked();
+        checked();
       };
       const leader = leaderOf(id);
       if (leader === 0) onUnavailable();
-      else this.askAll(new Map([[leader, [id]]]), 'check', 0, onUnavailable, onChecked);
-    }
+      else this.askAll(new Map([[leader, [id]]]), 'check', 0, onUnavailable, checked);
+    };
+    gather(merged, check, () => {
+      this.unavailableSinceMs = sinceMs;
+      next(merged.filter((id) => nowMs - (sinceMs.get(id) ?? nowMs) < MERGED_WAIT_MS));
+    });
   }
 
   private takeWith(

@@ -4,6 +4,7 @@
  */
 import {
   ByteWriter,
+  gather,
   META_GROUP,
   putOwnership,
   type GroupId,
@@ -110,17 +111,14 @@ export class WritePauses {
     done: (failure: ControlFailure | null) => void,
   ): void {
     const { host, timers } = this.deps;
-    let waiting = replicas.length;
-    let first: ControlFailure | null = null;
-    if (waiting === 0) done(null);
-    for (const replica of replicas) {
+    const confirm = (replica: Replica, reply: typeof done): void => {
       const { term } = replica.raft;
       catchUp(replica, timers, (failure) => {
-        if (failure !== null || !replica.serves || replica.raft.term !== term)
-          first ??= notLeading(host, replica.group);
-        if (--waiting === 0) done(first);
+        const isLeader = failure === null && replica.serves && replica.raft.term === term;
+        reply(isLeader ? null : notLeading(host, replica.group));
       });
-    }
+    };
+    gather(replicas, confirm, (failures) => done(failures.find((failure) => failure !== null) ?? null));
   }
 
   private describe(replicas: readonly Replica[]): ShardAtRest[] {

@@ -16,6 +16,7 @@ import {
   Backoff,
   ByteWriter,
   containsKeys,
+  gather,
   hasSlot,
   must,
   type GroupId,
@@ -177,7 +178,7 @@ export class Attempt {
    */
   start(delayMs: number, restMs: number): void {
     this.after(delayMs, () =>
-      forAll(
+      gather(
         this.shards,
         (shard, done) => this.sendOwnership(shard, done),
         () =>
@@ -232,11 +233,15 @@ export class Attempt {
         return true;
       });
     };
-    forAll(
+    gather(
       this.missingSettings(),
       ({ target, settings }, next) => {
         target.settingsKey = settings.key;
-        forAll(settings.commands, (command, sent) => sendOne(target.id, command, sent), next);
+        gather(
+          settings.commands,
+          (command, sent) => sendOne(target.id, command, sent),
+          () => next(),
+        );
       },
       done,
     );
@@ -305,9 +310,9 @@ export class Attempt {
     this.after(sealedMsMax, () => this.end(step, `the last step took longer than ${sealedMsMax} ms`));
     const w = new ByteWriter(16);
     encodeSeal(w, this.epoch, this.maySeparate);
-    forAll(
+    gather(
       this.sources,
-      (source, done) => this.write(source, w, done),
+      (source, done) => this.write(source, w, () => done()),
       () => this.sealedRound(),
     );
   }
@@ -345,7 +350,7 @@ export class Attempt {
         done();
       });
     };
-    forAll(this.shards, prepareShard, () => {
+    gather(this.shards, prepareShard, () => {
       if (this.missingSettings().length > 0) return this.end('attempt', "the cluster's settings changed");
       if (received.equals(sent)) return this.end('commit', '');
       const fields = { plan: this.progress.plan, sentKeys: sent.keyCount, receivedKeys: received.keyCount };
@@ -357,7 +362,7 @@ export class Attempt {
   // ---- batches
 
   private readAll(sources: readonly Participant[], copyBytesMax: number, done: () => void): void {
-    forAll(sources, (source, next) => this.read(source, copyBytesMax, next), done);
+    gather(sources, (source, next) => this.read(source, copyBytesMax, next), done);
   }
 
   private read(source: Participant, copyBytesMax: number, done: () => void): void {
@@ -405,7 +410,7 @@ export class Attempt {
         if ((bytes += (records[count] as Uint8Array).length) > RECEIVE_BYTES) break;
       this.receive(target, records.splice(0, count), null, () => writeTarget(target, next));
     };
-    forAll(this.targets, writeTarget, done);
+    gather(this.targets, writeTarget, done);
   }
 
   // ---- commands
@@ -477,18 +482,4 @@ function linkedNote(shard: GroupId): string {
 
 function bytesOf(records: readonly Uint8Array[]): number {
   return records.reduce((sum, { length }) => sum + length, 0);
-}
-
-/** Runs `step` for all items concurrently, and calls `done` after all have called back. */
-export function forAll<T>(
-  items: readonly T[],
-  step: (item: T, done: () => void) => void,
-  done: () => void,
-): void {
-  let left = items.length + 1;
-  const onDone = (): void => {
-    if (--left === 0) done();
-  };
-  for (const item of items) step(item, onDone);
-  onDone();
 }

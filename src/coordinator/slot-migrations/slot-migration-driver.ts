@@ -4,7 +4,7 @@
  * committed in the meta group before it is acted on. If the coordinator changes during an attempt to copy the keys
  * (attempt.ts), the new coordinator starts the copy over.
  */
-import { Backoff, ByteWriter, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
+import { Backoff, ByteWriter, gather, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
 import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
 import {
   encodeSlotMigrationStep,
@@ -24,7 +24,7 @@ import {
   type MetaState,
 } from '../../meta/index.js';
 import type { CoordinatorPorts } from '../ports.js';
-import { Attempt, forAll, SEALED_MS_MAX, type SlotMigrationProgress } from './attempt.js';
+import { Attempt, SEALED_MS_MAX, type SlotMigrationProgress } from './attempt.js';
 
 /** A split is aborted if its new shard has no leader after this time. */
 const CREATING_MS_MAX = 60_000;
@@ -139,7 +139,7 @@ export class SlotMigrationDriver {
     const shards = state.shards.filter((shard) => targets.some(({ id }) => id === shard.id));
     const sendOwnership = (shard: MetaShard, done: () => void): void =>
       this.sendOwnership(state, shard, done);
-    forAll(shards, sendOwnership, () => {
+    gather(shards, sendOwnership, () => {
       progress.pausedMs = Math.ceil(this.ports.monoMs() - (sealedAtMs ?? 0));
       const { plan, keys, bytes, pausedMs } = progress;
       this.ports.logger.info('slot migration committed', { plan, keys, bytes, pausedMs });
@@ -158,7 +158,7 @@ export class SlotMigrationDriver {
         done();
       });
     this.isBusy = true;
-    forAll(shards, ask, () => {
+    gather(shards, ask, () => {
       if (isSettled) return then();
       this.ports.after(ASK_MS, () => {
         this.isBusy = false;
@@ -201,7 +201,7 @@ export class SlotMigrationDriver {
         });
       });
     this.isBusy = true;
-    forAll(state.shards.filter(mustReply), ask, () => {
+    gather(state.shards.filter(mustReply), ask, () => {
       if (isConfirmed) this.propose(encodeConfirmOwnership(state), () => undefined);
       else if (copying !== undefined && hasCommitted) this.takeStep(copying, 'commit');
       else ports.after(CONFIRM_RETRY_MS, () => (this.isBusy = false));

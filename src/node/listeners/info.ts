@@ -12,6 +12,7 @@ import {
   ByteReader,
   ByteWriter,
   EMPTY_BYTES,
+  gather,
   hasSlots,
   NO_SLOTS,
   META_GROUP,
@@ -208,18 +209,18 @@ export class RedisOperations implements NodeOperations, NodeService {
 
   writeCheckpoints(done: OperationDone): void {
     const replicas = this.shards();
-    let left = replicas.length;
-    let problem = '';
-    if (left === 0) return done('');
-    for (const { group, checkpoints } of replicas) {
-      checkpoints.request((outcome) => {
-        if (outcome.kind === 'rejected')
-          problem = `shard ${group} didn't write a checkpoint: ${outcome.reason}`;
-        if (--left > 0) return;
-        if (problem === '') this.lastCheckpointAtMs = this.deps.clock.wallMs();
-        done(problem);
-      });
-    }
+    if (replicas.length === 0) return done('');
+    const write = ({ group, checkpoints }: Replica, reply: OperationDone): void =>
+      checkpoints.request((outcome) =>
+        reply(
+          outcome.kind === 'rejected' ? `shard ${group} didn't write a checkpoint: ${outcome.reason}` : '',
+        ),
+      );
+    gather(replicas, write, (problems) => {
+      const problem = problems.findLast((text) => text !== '') ?? '';
+      if (problem === '') this.lastCheckpointAtMs = this.deps.clock.wallMs();
+      done(problem);
+    });
   }
 
   private shards(): Replica[] {

@@ -16,6 +16,7 @@ import {
   correlationIdOf,
   countMachines,
   describeVersions,
+  gather,
   IN_MEMORY_PREFIX,
   isAddress,
   isInMemory,
@@ -25,7 +26,13 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import { initialVersion, planGenesis } from '../../coordinator/index.js';
-import { SHARDS_MAX, encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
+import {
+  SHARDS_MAX,
+  encodeMetaState,
+  readMetaState,
+  type MetaNode,
+  type MetaState,
+} from '../../meta/index.js';
 import type { NodeSettings } from '../../settings/index.js';
 import {
   callNode,
@@ -436,26 +443,19 @@ export class UninitializedNode {
 
   private claimAll(pendingInit: PendingInit, instances: readonly Instance[]): void {
     const others = instances.filter((i) => i.instanceId !== this.deps.self.instanceId);
-    let left = others.length;
-    let rejection = '';
-    const decide = (): void => {
+    const claim = (other: Instance, reply: (rejection: string) => void): void =>
+      this.sendStep(other, 'claim', 0, new Uint8Array(0), (problem) =>
+        reply(problem === '' ? '' : `${other.addresses.grpc} can't be included: ${problem}`),
+      );
+    gather(others, claim, (rejections) => {
+      const rejection = rejections.findLast((text) => text !== '');
       const current = !this.over && this.pendingInit === pendingInit;
-      if (current && rejection === '') {
-        this.decide(pendingInit, instances);
-        return;
-      }
+      if (current && rejection === undefined) return this.decide(pendingInit, instances);
       for (const other of others) this.sendStep(other, 'release', 0, new Uint8Array(0), () => undefined);
       if (!current) return;
-      if (this.deps.clock.monoMs() >= pendingInit.untilMs) this.failInit('UNAVAILABLE', rejection);
+      if (this.deps.clock.monoMs() >= pendingInit.untilMs) this.failInit('UNAVAILABLE', rejection ?? '');
       else this.deps.timers.after(HELLO_MS + this.deps.entropy.below(HELLO_MS), () => this.tryBootstrap());
-    };
-    if (left === 0) decide();
-    for (const other of others) {
-      this.sendStep(other, 'claim', 0, new Uint8Array(0), (problem) => {
-        if (problem !== '') rejection = `${other.addresses.grpc} can't be included: ${problem}`;
-        if (--left === 0) decide();
-      });
-    }
+    });
   }
 
   private decide(pendingInit: PendingInit, instances: readonly Instance[]): void {
@@ -499,25 +499,17 @@ export class UninitializedNode {
    */
   private sendInitialState(state: MetaState, bytes: Uint8Array, done: () => void): void {
     const others = state.nodes.filter((node) => node.instanceId !== this.deps.self.instanceId);
-    let left = others.length;
-    if (left === 0) done();
-    for (const node of others) {
-      const send = (attempt: number): void => {
-        this.sendStep(node, 'genesis', node.id, bytes, (problem) => {
-          if (problem !== '' && attempt < 20) {
-            this.deps.timers.after(HELLO_MS, () => send(attempt + 1));
-            return;
-          }
-          if (problem !== '')
-            this.deps.logger.warn("a node didn't accept the new cluster's initial state", {
-              node: node.id,
-              problem,
-            });
-          if (--left === 0) done();
+    const send = (node: MetaNode, sent: () => void, attempt = 0): void =>
+      this.sendStep(node, 'genesis', node.id, bytes, (problem) => {
+        if (problem === '') return sent();
+        if (attempt < 20) return void this.deps.timers.after(HELLO_MS, () => send(node, sent, attempt + 1));
+        this.deps.logger.warn("a node didn't accept the new cluster's initial state", {
+          node: node.id,
+          problem,
         });
-      };
-      send(0);
-    }
+        sent();
+      });
+    gather(others, send, done);
   }
 
   private sendStep(

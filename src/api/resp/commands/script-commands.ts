@@ -3,7 +3,7 @@
  * log entry is applied (docs/decisions/0041-scripts.md). If its declared keys are in multiple shards, it runs as a
  * cross-shard transaction.
  */
-import { assert } from '../../../base/index.js';
+import { assert, gather } from '../../../base/index.js';
 import {
   beginScript,
   commandNamed,
@@ -162,12 +162,7 @@ function findScripts(
     if (digest.length === DIGEST_LENGTH && scripts.find(digest) === undefined) unknown.push(digest);
   }
   if (unknown.length === 0 || !scripts.canSearch) return true;
-  let left = unknown.length;
-  for (const digest of unknown) {
-    scripts.search(digest, () => {
-      if (--left === 0) done();
-    });
-  }
+  gather(unknown, (digest, searched) => scripts.search(digest, searched), done);
   return false;
 }
 
