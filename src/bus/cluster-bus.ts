@@ -15,34 +15,38 @@ import {
 } from '../base/index.js';
 import { BusFrameWriter } from '../codec/index.js';
 import type { CancelTimer, PeerNetwork, Timers } from '../ports/index.js';
+import {
+  BusRequests,
+  REPLY_TOPIC,
+  type ReplyOptions,
+  type RequestHandler,
+  type WriteFields,
+} from './requests.js';
 
-/** Message topics. The numbers are sent on the wire, and must never be reused. */
+/** Message topics. The numbers are sent on the wire, and must never be reused. Retired: 4, 6, 10, 17, 18, 21 to 23. */
 export const BusTopic = {
   // `Interests`
   interests: 1,
   interestsKnown: 2,
+  // requests.ts
+  reply: REPLY_TOPIC,
   // api/resp/script-store.ts
   script: 16,
-  scriptWanted: 17,
-  scriptUnknown: 18,
+  scriptQuery: 12,
   scriptsFlushed: 19,
   // api/resp/pubsub/cluster-messages.ts
   publish: 3,
-  receivers: 4,
   subscriptionsQuery: 5,
-  subscriptions: 6,
   // key-changes.ts
   keyChangesFrom: 7,
   keyChanges: 8,
   // node/listeners/info.ts
   databasesQuery: 9,
-  databases: 10,
   // api/resp/cluster-clients.ts
   clientsRequest: 20,
-  clientsReply: 21,
   // api/resp/pubsub/redirects.ts
-  redirectWanted: 22,
-  redirectState: 23,
+  redirectQuery: 13,
+  redirectClosed: 14,
   invalidation: 24,
   // api/resp/monitor-feed.ts
   monitorLine: 25,
@@ -56,8 +60,8 @@ export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 /** A frame that reaches this size is sent without waiting for the end of the turn. */
 const FRAME_BYTES_ENOUGH = 64 * 1024;
 /**
- * A node's first frame number is `bootNumber` times this value, so that the frame numbers before and after a restart
- * are far apart. The value is odd, so its multiples cover the whole 32-bit range.
+ * A node's frame numbers and request numbers start at `bootNumber` times this value, so that the numbers before and
+ * after a restart are far apart. The value is odd, so its multiples cover the whole 32-bit range.
  */
 const NUMBERS_PER_START = 0x9e3779b1;
 
@@ -76,7 +80,7 @@ export interface BusListener {
 }
 
 /** The part of the bus that other components use. */
-export type MessageBus = Pick<ClusterBus, 'listen' | 'linked' | 'isUp' | 'send'>;
+export type MessageBus = Pick<ClusterBus, 'listen' | 'linked' | 'isUp' | 'send' | 'request' | 'handle'>;
 
 export interface ClusterBusDeps {
   readonly peers: Pick<PeerNetwork, 'send'>;
@@ -106,6 +110,8 @@ export class ClusterBus {
   private readonly up = new Set<NodeId>();
   /** The expected number of each sender's next frame. */
   private readonly expected = new Map<NodeId, number>();
+  private readonly firstNumber: number;
+  private readonly requests: BusRequests;
   private isFlushScheduled = false;
   private isStopped = false;
   private readonly sent: Counter;
@@ -114,6 +120,13 @@ export class ClusterBus {
 
   constructor(private readonly deps: ClusterBusDeps) {
     const { metrics } = deps;
+    this.firstNumber = Math.imul(deps.bootNumber, NUMBERS_PER_START) >>> 0;
+    this.requests = new BusRequests(
+      (to, topic, bytes, start, end) => this.send(to, topic as BusTopic, bytes, start, end),
+      deps.timers,
+      this.firstNumber,
+    );
+    this.listen([BusTopic.reply], this.requests);
     this.sent = metrics.counter(
       'bus_messages_sent_total',
       'Messages sent to other nodes over the cluster bus',
@@ -160,6 +173,20 @@ export class ClusterBus {
   /** Sends a message to all other nodes. */
   sendToAll(topic: BusTopic, bytes: Uint8Array, start = 0, end = bytes.length): void {
     for (const node of this.deps.nodes()) this.send(node, topic, bytes, start, end);
+  }
+
+  /**
+   * Sends a request to each of `nodes`, and collects their replies. It isn't resent. `options.done` is always called
+   * once, and never inside this call. If `options` is null, the nodes don't reply.
+   */
+  request(nodes: readonly NodeId[], topic: BusTopic, write: WriteFields, options: ReplyOptions | null): void {
+    this.requests.request(nodes, topic, write, options);
+  }
+
+  /** Sets the handler for other nodes' requests on this topic. */
+  handle(topic: BusTopic, handler: RequestHandler): void {
+    this.requests.handle(topic, handler);
+    this.listen([topic], this.requests);
   }
 
   // Incoming frames.
@@ -223,7 +250,7 @@ export class ClusterBus {
     let outbox = this.outboxes.get(node);
     if (outbox === undefined) {
       // Frames from before and after a restart must not look like one continuous sequence.
-      const number = Math.imul(this.deps.bootNumber, NUMBERS_PER_START) >>> 0;
+      const number = this.firstNumber;
       outbox = { writer: new BusFrameWriter(), number, isOpen: false, hasUnreportedLoss: false };
       this.outboxes.set(node, outbox);
     }

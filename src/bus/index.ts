@@ -8,3 +8,4 @@ export {
   type MessageBus,
 } from './cluster-bus.js';
 export { KeyChangeStreams, KeyChanges, type KeyChangeListener } from './key-changes.js';
+export type { WriteFields } from './requests.js';

@@ -470,7 +470,7 @@ export class ClusterNode {
       entropy,
       input: ports.input,
       waiters: new Waiters({ bus: waiterBus, directory, bootNumber }),
-      scripts: new ScriptStore({ compiled: options.compiledScripts, bus, timers }),
+      scripts: new ScriptStore({ compiled: options.compiledScripts, bus }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       scriptsEnabled: () => clusterSettingsOf(view.state).scriptsEnabled,
       access: access.control,

@@ -2,11 +2,18 @@
  * Runs CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE on all nodes, so that the cluster looks like one server behind a
  * shared address (docs/decisions/0081-one-server-behind-a-shared-address.md).
  *
- *   clientsRequest   u32 request | u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
- *   clientsReply     u32 request | u8 status | u32 clients that matched | their lines, for a list
+ *   clientsRequest   u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
+ *   its reply        u8 status | u32 clients that matched | their lines, for a list
  */
-import { ByteReader, ByteWriter, encodeUtf8, type MonoMs, type NodeId } from '../../base/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../bus/index.js';
+import {
+  ByteWriter,
+  encodeUtf8,
+  gather,
+  type ByteReader,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
+import { BusTopic, type MessageBus } from '../../bus/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import type { ClientConnection } from './client-state.js';
 import { describeClient, matcherOf, type ClientFilter } from './commands/client-list.js';
@@ -62,76 +69,66 @@ export interface ClusterClientsDeps {
   readonly client: (id: number) => ClientConnection | undefined;
 }
 
-interface OpenRequest {
-  readonly waitsFor: Set<NodeId>;
+/** The nodes' replies to one request so far. */
+interface Collected {
   readonly pieces: Map<NodeId, Uint8Array>;
-  readonly done: (result: ClientsResult) => void;
   status: number;
   count: number;
   bytes: number;
-  cancelTimeout: CancelTimer | null;
 }
 
 type Reply = (status: number, count?: number, lines?: Uint8Array) => void;
 
-export class ClusterClients implements BusListener {
-  private readonly requests = new Map<number, OpenRequest>();
+export class ClusterClients {
   private readonly jobs: JobQueue;
-  private lastRequest = 0;
   private heldBytes = 0;
 
   constructor(private readonly deps: ClusterClientsDeps) {
     this.jobs = new JobQueue(deps.timers);
-    deps.bus.listen([BusTopic.clientsRequest, BusTopic.clientsReply], this);
+    deps.bus.handle(BusTopic.clientsRequest, (r, reply) =>
+      this.runHere(readRequest(r), -1, (status, count = 0, lines) =>
+        reply((w) => {
+          w.u8(status);
+          w.u32(count);
+          if (lines !== undefined) w.bytes(lines);
+        }),
+      ),
+    );
   }
 
   /**
    * Runs a request on the nodes in `scope`. The client `callerId` is never killed. `done` may be called before this
    * returns.
    */
-  run(request: ClientsRequest, scope: Scope, callerId: number, done: OpenRequest['done']): void {
-    const { bus, nodeId, timers } = this.deps;
+  run(request: ClientsRequest, scope: Scope, callerId: number, done: (result: ClientsResult) => void): void {
+    const { bus, nodeId } = this.deps;
     const others =
       scope === 'cluster' ? bus.linked().filter((node) => node === (request.onlyNode ?? node)) : [];
-    const number = (this.lastRequest = (this.lastRequest + 1) >>> 0);
-    const waitsFor = new Set([nodeId, ...others]);
-    const open: OpenRequest = {
-      waitsFor,
-      pieces: new Map(),
-      done,
-      status: ClientsStatus.ok,
-      count: 0,
-      bytes: 0,
-      cancelTimeout: null,
-    };
-    this.requests.set(number, open);
-    if (others.length > 0) {
-      open.cancelTimeout = timers.after(REPLY_MS_MAX, () => {
-        for (const node of others) this.take(number, node, ClientsStatus.pending);
+    const all: Collected = { pieces: new Map(), status: ClientsStatus.ok, count: 0, bytes: 0 };
+    const askOthers = (next: () => void): void =>
+      bus.request(others, BusTopic.clientsRequest, (w) => writeRequest(w, request), {
+        timeoutMs: REPLY_MS_MAX,
+        onReply: (r, from) => this.add(all, from, r.u8(), r.u32(), r.bytes(r.remaining)),
+        done: (silent) => {
+          for (const node of silent) this.add(all, node, ClientsStatus.pending);
+          next();
+        },
       });
-      const message = encodeRequest(number, request);
-      for (const node of others) bus.send(node, BusTopic.clientsRequest, message);
-    }
-    this.runHere(request, callerId, (...reply) => this.take(number, nodeId, ...reply));
-  }
-
-  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
-    const r = new ByteReader(bytes, start, end);
-    const number = r.u32();
-    if (topic === BusTopic.clientsReply)
-      return this.take(number, from, r.u8(), r.u32(), r.bytes(r.remaining));
-    this.runHere(readRequest(r), -1, (status, count = 0, lines) => {
-      const w = new ByteWriter(16 + (lines?.length ?? 0));
-      w.u32(number);
-      w.u8(status);
-      w.u32(count);
-      if (lines !== undefined) w.bytes(lines);
-      this.deps.bus.send(from, BusTopic.clientsReply, w.buffer, 0, w.length);
-    });
-  }
-
-  onLinkDown(node: NodeId): void {
-    for (const number of [...this.requests.keys()]) this.take(number, node, ClientsStatus.pending);
+    const askHere = (next: () => void): void =>
+      this.runHere(request, callerId, (...reply) => {
+        this.add(all, nodeId, ...reply);
+        next();
+      });
+    const steps = others.length === 0 ? [askHere] : [askOthers, askHere];
+    gather(
+      steps,
+      (step, next) => step(next),
+      () => {
+        this.heldBytes -= all.bytes;
+        const pieces = [...all.pieces].sort(([a], [b]) => a - b).map(([, piece]) => piece);
+        done({ status: all.status, count: all.count, pieces });
+      },
+    );
   }
 
   private runHere(request: ClientsRequest, callerId: number, reply: Reply): void {
@@ -177,36 +174,23 @@ export class ClusterClients implements BusListener {
     reply(ClientsStatus.ok, count, lines.view());
   }
 
-  private take(number: number, node: NodeId, status: number, count = 0, lines?: Uint8Array): void {
-    const open = this.requests.get(number);
-    if (open?.waitsFor.delete(node) !== true) return;
-    open.status = Math.max(open.status, status);
-    open.count += count;
-    if (lines !== undefined && lines.length > 0) this.keep(open, node, lines);
-    if (open.waitsFor.size > 0) return;
-    this.requests.delete(number);
-    this.heldBytes -= open.bytes;
-    open.cancelTimeout?.();
-    const pieces = [...open.pieces].sort(([a], [b]) => a - b).map(([, piece]) => piece);
-    open.done({ status: open.status, count: open.count, pieces });
-  }
-
-  private keep(open: OpenRequest, node: NodeId, lines: Uint8Array): void {
-    if (open.bytes + lines.length > LISTING_BYTES_MAX) {
-      open.status = ClientsStatus.tooLarge;
+  private add(all: Collected, node: NodeId, status: number, count = 0, lines?: Uint8Array): void {
+    all.status = Math.max(all.status, status);
+    all.count += count;
+    if (lines === undefined || lines.length === 0) return;
+    if (all.bytes + lines.length > LISTING_BYTES_MAX) {
+      all.status = ClientsStatus.tooLarge;
     } else if (this.heldBytes + lines.length > HELD_BYTES_MAX) {
-      open.status = Math.max(open.status, ClientsStatus.overloaded);
+      all.status = Math.max(all.status, ClientsStatus.overloaded);
     } else {
-      open.pieces.set(node, lines);
-      open.bytes += lines.length;
+      all.pieces.set(node, lines);
+      all.bytes += lines.length;
       this.heldBytes += lines.length;
     }
   }
 }
 
-function encodeRequest(number: number, { action, durationMs = 0, filters = [] }: ClientsRequest): Uint8Array {
-  const w = new ByteWriter(64);
-  w.u32(number);
+function writeRequest(w: ByteWriter, { action, durationMs = 0, filters = [] }: ClientsRequest): void {
   w.u8(action);
   w.u64(Math.min(durationMs, Number.MAX_SAFE_INTEGER));
   for (const { kind, value } of filters) {
@@ -215,7 +199,6 @@ function encodeRequest(number: number, { action, durationMs = 0, filters = [] }:
     w.u32(bytes.length);
     w.bytes(bytes);
   }
-  return w.view();
 }
 
 function readRequest(r: ByteReader): ClientsRequest {

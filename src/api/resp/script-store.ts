@@ -13,7 +13,6 @@ import {
   copyBytes,
   EMPTY_BYTES,
   decodeUtf8,
-  encodeUtf8,
   fromHex,
   hashBytes,
   type GroupId,
@@ -33,7 +32,7 @@ import {
   type CompiledScripts,
   type Script,
 } from '../../kv/index.js';
-import type { CancelTimer, Clock, CreateSha1, Timers } from '../../ports/index.js';
+import type { Clock, CreateSha1 } from '../../ports/index.js';
 
 /** Beyond these limits, the least recently used scripts are evicted. */
 const SCRIPTS_MAX = 10_000;
@@ -59,14 +58,6 @@ export interface StoredScript extends Script {
 export interface ScriptStoreDeps {
   readonly compiled: CompiledScripts;
   readonly bus: MessageBus;
-  readonly timers: Timers;
-}
-
-/** A pending request to other nodes for a script. */
-interface Search {
-  readonly asked: Set<NodeId>;
-  readonly callbacks: (() => void)[];
-  readonly cancel: CancelTimer;
 }
 
 export class ScriptStore implements BusListener {
@@ -77,15 +68,19 @@ export class ScriptStore implements BusListener {
   /** The last entry in `scripts`, which doesn't need to be moved when it is used again. */
   private newest: StoredScript | null = null;
   private bytes = 0;
-  private readonly searches = new Map<string, Search>();
+  /** The callbacks that wait for each script that was requested from the other nodes. */
+  private readonly searches = new Map<string, (() => void)[]>();
   /** Why the last script was rejected. */
   error = '';
 
   constructor(private readonly deps: ScriptStoreDeps) {
-    deps.bus.listen(
-      [BusTopic.script, BusTopic.scriptWanted, BusTopic.scriptUnknown, BusTopic.scriptsFlushed],
-      this,
-    );
+    deps.bus.listen([BusTopic.script, BusTopic.scriptsFlushed], this);
+    // The script is sent like any other, and the empty reply behind it says that nothing more will come.
+    deps.bus.handle(BusTopic.scriptQuery, (r, reply, from) => {
+      const script = this.scripts.get(r.utf8(Math.min(r.remaining, DIGEST_LENGTH)));
+      if (script !== undefined) deps.bus.send(from, BusTopic.script, script.text);
+      reply();
+    });
   }
 
   /** For INFO. */
@@ -135,12 +130,17 @@ export class ScriptStore implements BusListener {
   search(digest: string, done: () => void): void {
     const name = digest.toLowerCase();
     const under = this.searches.get(name);
-    if (under !== undefined) return void under.callbacks.push(done);
-    const { bus, timers } = this.deps;
-    const asked = new Set(bus.linked());
-    const cancel = timers.after(REPLY_MS, () => this.endSearch(name));
-    this.searches.set(name, { asked, callbacks: [done], cancel });
-    for (const node of asked) bus.send(node, BusTopic.scriptWanted, encodeUtf8(name));
+    if (under !== undefined) return void under.push(done);
+    const { bus } = this.deps;
+    const callbacks = [done];
+    this.searches.set(name, callbacks);
+    bus.request(bus.linked(), BusTopic.scriptQuery, (w) => w.utf8(name), {
+      timeoutMs: REPLY_MS,
+      done: () => {
+        // If the script arrived, this search has ended, and another may have begun.
+        if (this.searches.get(name) === callbacks) this.endSearch(name);
+      },
+    });
   }
 
   /** Removes all scripts from all nodes. */
@@ -149,25 +149,12 @@ export class ScriptStore implements BusListener {
     this.sendToAll(BusTopic.scriptsFlushed, EMPTY_BYTES);
   }
 
-  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+  onMessage(_from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     if (topic === BusTopic.scriptsFlushed) return this.clear();
-    if (topic === BusTopic.script) {
-      // The sender has already checked that the script compiles, so a node that never runs it doesn't have to compile
-      // it.
-      const script = scriptOf(copyBytes(bytes, start, end), this.deps.compiled.createSha1);
-      this.add(script, hashBytes(bytes, start, end));
-      return this.endSearch(script.name);
-    }
-    const digest = String.fromCharCode(...bytes.subarray(start, Math.min(end, start + DIGEST_LENGTH)));
-    if (topic === BusTopic.scriptWanted) {
-      const script = this.scripts.get(digest);
-      if (script !== undefined) this.deps.bus.send(from, BusTopic.script, script.text);
-      else this.deps.bus.send(from, BusTopic.scriptUnknown, bytes, start, end);
-      return;
-    }
-    const search = this.searches.get(digest);
-    search?.asked.delete(from);
-    if (search?.asked.size === 0) this.endSearch(digest);
+    // The sender has already checked that the script compiles, so a node that never runs it doesn't have to compile it.
+    const script = scriptOf(copyBytes(bytes, start, end), this.deps.compiled.createSha1);
+    this.add(script, hashBytes(bytes, start, end));
+    this.endSearch(script.name);
   }
 
   onLinkUp(node: NodeId): void {
@@ -186,11 +173,9 @@ export class ScriptStore implements BusListener {
   }
 
   private endSearch(digest: string): void {
-    const search = this.searches.get(digest);
-    if (search === undefined) return;
+    const callbacks = this.searches.get(digest) ?? [];
     this.searches.delete(digest);
-    search.cancel();
-    for (const done of search.callbacks) done();
+    for (const done of callbacks) done();
   }
 
   private compile(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {

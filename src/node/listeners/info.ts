@@ -9,24 +9,22 @@ import {
 } from '../../api/index.js';
 import {
   areSameSlots,
-  ByteReader,
-  ByteWriter,
-  EMPTY_BYTES,
   gather,
   hasSlots,
   NO_SLOTS,
   META_GROUP,
   VERSION,
+  type ByteReader,
+  type ByteWriter,
   type MetricsRegistry,
   type MonoMs,
-  type NodeId,
   type WallMs,
 } from '../../base/index.js';
 import type { NodeLimits } from '../../coordinator/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../bus/index.js';
+import { BusTopic, type MessageBus } from '../../bus/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import type { CancelTimer, Clock, ReadProcess, Timers } from '../../ports/index.js';
+import type { Clock, ReadProcess, Timers } from '../../ports/index.js';
 import { clusterSettingsOf, readClusterSetting, type NodeSettings } from '../../settings/index.js';
 import { hideKeys, type UserAdministration } from '../../admin/index.js';
 import type { ClusterView, MetaClient, NodeService } from '../../membership/index.js';
@@ -296,110 +294,66 @@ export interface DatabaseSurveyDeps {
   readonly routingOfLed: () => number;
 }
 
-/** The survey in progress. Callers that arrive in the meantime share its result. */
-interface Question {
-  readonly number: number;
-  readonly waitsFor: Set<NodeId>;
-  readonly found: DatabaseFacts[];
-  readonly waiters: Done[];
-  readonly routing: number;
-  readonly repeats: number;
-  /** The nodes counted at different routing versions, so some keys may be missing from `found` or counted twice. */
-  isMixed: boolean;
-  cancel: CancelTimer;
-}
-
 /**
  * Counts each database's keys across the cluster, for INFO. Each node reports the shards that it leads.
  *
  * The numbers are only for people and graphs, so a node that doesn't respond promptly is left out.
  */
-export class DatabaseSurvey implements BusListener {
-  private question: Question | null = null;
-  private lastNumber = 0;
-  private readonly w = new ByteWriter(256);
-  private readonly reader = new ByteReader(EMPTY_BYTES);
+export class DatabaseSurvey {
+  /** The callers of the survey in progress. Callers that arrive in the meantime share its result. */
+  private waiters: Done[] = [];
 
   constructor(private readonly deps: DatabaseSurveyDeps) {
-    deps.bus.listen([BusTopic.databasesQuery, BusTopic.databases], this);
+    deps.bus.handle(BusTopic.databasesQuery, (_, reply) =>
+      reply((w) => {
+        w.u64(deps.routingOfLed());
+        for (const database of deps.ledHere()) writeDatabase(w, database);
+      }),
+    );
   }
 
   /** Returns the result directly if there are no other nodes to query. Otherwise, `done` gets it later. */
   ask(done: Done): readonly DatabaseFacts[] | null {
-    if (this.question !== null) {
-      this.question.waiters.push(done);
-      return null;
-    }
     const { bus, ledHere, routingOfLed } = this.deps;
-    if (bus.linked().length === 0 && routingOfLed() !== IN_FLUX) return sumOf(ledHere());
-    this.begin([done], 0);
+    const isIdle = this.waiters.length === 0;
+    if (isIdle && bus.linked().length === 0 && routingOfLed() !== IN_FLUX) return sumOf(ledHere());
+    this.waiters.push(done);
+    if (isIdle) this.survey(0);
     return null;
   }
 
-  private begin(waiters: Done[], repeats: number): void {
-    const { bus, timers, ledHere, routingOfLed } = this.deps;
-    const nodes = bus.linked();
-    const routing = routingOfLed();
-    this.question = {
-      number: ++this.lastNumber,
-      waitsFor: new Set(nodes),
-      found: [...ledHere()],
-      waiters,
-      routing,
-      repeats,
-      isMixed: routing === IN_FLUX,
-      cancel: timers.after(nodes.length === 0 ? 0 : REPLY_MS_MAX, () => this.finish()),
-    };
-    this.w.reset();
-    this.w.u32(this.question.number);
-    for (const node of nodes) bus.send(node, BusTopic.databasesQuery, this.w.buffer, 0, this.w.length);
-  }
-
-  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
-    const r = this.reader.reset(bytes, start, end);
-    const number = r.u32();
-    if (topic === BusTopic.databasesQuery) this.reply(from, number);
-    else if (this.question?.number === number && this.question.waitsFor.delete(from)) {
-      if (r.u64() !== this.question.routing) this.question.isMixed = true;
-      while (r.remaining > 0) this.question.found.push(readDatabase(r));
-      if (this.question.waitsFor.size === 0) this.finish();
-    }
-  }
-
   stop(): void {
-    this.question?.cancel();
-    this.question = null;
+    this.waiters = [];
   }
 
-  private reply(to: NodeId, number: number): void {
-    const { w } = this;
-    w.reset();
-    w.u32(number);
-    w.u64(this.deps.routingOfLed());
-    for (const { database, keys, expires, averageTtlMs } of this.deps.ledHere()) {
-      w.u8(database);
-      w.u64(keys);
-      w.u64(expires);
-      w.u64(Math.round(averageTtlMs));
-    }
-    this.deps.bus.send(to, BusTopic.databases, w.buffer, 0, w.length);
+  private survey(repeats: number): void {
+    if (this.waiters.length === 0) return;
+    const { bus, timers, ledHere, routingOfLed } = this.deps;
+    const routing = routingOfLed();
+    const found = [...ledHere()];
+    // If the nodes counted at different routing versions, some keys may be missing from `found` or counted twice.
+    let isMixed = routing === IN_FLUX;
+    bus.request(bus.linked(), BusTopic.databasesQuery, () => undefined, {
+      timeoutMs: REPLY_MS_MAX,
+      onReply: (r) => {
+        if (r.u64() !== routing) isMixed = true;
+        while (r.remaining > 0) found.push(readDatabase(r));
+      },
+      done: () => {
+        if (isMixed && repeats < REPEATS_MAX)
+          return void timers.after(REPEAT_MS, () => this.survey(repeats + 1));
+        const databases = sumOf(found);
+        for (const done of this.waiters.splice(0)) done(databases);
+      },
+    });
   }
+}
 
-  private finish(): void {
-    const { question } = this;
-    if (question === null) return;
-    question.cancel();
-    if (question.isMixed && question.repeats < REPEATS_MAX) {
-      question.waitsFor.clear();
-      question.cancel = this.deps.timers.after(REPEAT_MS, () =>
-        this.begin(question.waiters, question.repeats + 1),
-      );
-      return;
-    }
-    this.question = null;
-    const databases = sumOf(question.found);
-    for (const done of question.waiters) done(databases);
-  }
+function writeDatabase(w: ByteWriter, { database, keys, expires, averageTtlMs }: DatabaseFacts): void {
+  w.u8(database);
+  w.u64(keys);
+  w.u64(expires);
+  w.u64(Math.round(averageTtlMs));
 }
 
 function readDatabase(r: ByteReader): DatabaseFacts {

@@ -1,12 +1,12 @@
 /**
  * Cluster-wide Pub/Sub. A message that is published on one node reaches the subscribers on every node, and the
  * publisher gets their count. PUBSUB also covers all nodes. A Redis Cluster client gets only this node's answer,
- * because it queries each node itself. Nodes exchange these messages:
+ * because it queries each node itself. Nodes send each other these requests:
  *
- *   publish              u32 request | u8 kind | u32 length + channel | message
- *   receivers            u32 request | u32 how many clients got it
- *   subscriptionsQuery   u32 request | u8 kind | u8 1 if names follow | (u32 length + name)…
- *   subscriptions        u32 request | (u32 length + name | u32 subscribers)…
+ *   publish              u8 kind | u32 length + channel | message
+ *   its reply            u32 how many clients got it
+ *   subscriptionsQuery   u8 kind | u8 1 if names follow | (u32 length + name)…
+ *   its reply            (u32 length + name | u32 subscribers)…
  *
  * The kinds are 0 for channels, 1 for patterns and 2 for shard channels. Only nodes with subscribers are contacted. A
  * node that becomes unreachable during a request counts as having none.
@@ -14,15 +14,13 @@
 import {
   ByteReader,
   ByteWriter,
-  EMPTY_BYTES,
   type Counter,
   type Glob,
   type MetricsRegistry,
   type NodeId,
 } from '../../../base/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
-import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
-import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from '../../../bus/index.js';
+import { BusTopic, Interest, type Interests, type MessageBus, type WriteFields } from '../../../bus/index.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
 import type { ClientState } from '../client-state.js';
 import type { Scope } from '../listener-routing.js';
@@ -38,8 +36,7 @@ import {
 
 const KINDS: readonly SubscriptionKind[] = ['channel', 'pattern', 'shardChannel'];
 const SWEEP_MS = 500;
-/** A request stops waiting for responses after this many sweeps. A sweep runs every `SWEEP_MS`. */
-const SWEEPS_MAX = 4;
+const REPLY_MS_MAX = 2_000;
 /** The size limit of one node's list of subscriptions. */
 const REPLY_BYTES_MAX = 4 * 1024 * 1024;
 /** The fixed cost of listing one name, in units of work (sliced-work.ts). */
@@ -48,7 +45,7 @@ const NAME_UNITS = 128;
 const NAME_BYTES = 16;
 /**
  * After its last subscriber leaves, a node keeps receiving published messages from the other nodes for this many
- * sweeps, because clients come and go.
+ * sweeps, because clients come and go. A sweep runs every `SWEEP_MS`.
  */
 const IDLE_SWEEPS = 20;
 
@@ -58,34 +55,21 @@ const IDLE_SWEEPS = 20;
  */
 const PENDING_BYTES_MAX = 4 * 1024 * 1024;
 
-/** A request to several nodes whose responses are combined. */
-interface Request {
-  readonly waitsFor: Set<NodeId>;
-  readonly bytes: number;
-  sweeps: number;
-  /** Adds one node's response. */
-  readonly take: (r: ByteReader) => void;
-  /** Called once all responses have arrived or been given up on. */
-  readonly done: () => void;
-}
-
 /** The names that were found, or why the listing failed. */
 export type Listing = ReadonlySet<string> | 'tooLarge' | 'overloaded';
 
-export class ClusterMessages implements BusListener {
+type Reply = (write: WriteFields) => void;
+
+export class ClusterMessages {
   readonly subscriptions: Subscriptions;
   /** Listings have their own queue, so that they don't delay messages. */
   private readonly listings: JobQueue;
   private readonly lost: Counter;
   readonly notifications: KeyspaceNotifications;
-  private readonly requests = new Map<number, Request>();
-  private lastRequest = 0;
-  /** The size of each node's unacknowledged requests. */
+  /** The size of each node's unacknowledged messages. */
   private readonly pendingBytes = new Map<NodeId, number>();
   private cancelSweep: CancelTimer | null = null;
   private idleSweeps = 0;
-  private w = new ByteWriter(256);
-  private readonly reader = new ByteReader(EMPTY_BYTES);
 
   constructor(
     private readonly bus: MessageBus,
@@ -107,8 +91,8 @@ export class ClusterMessages implements BusListener {
       () => this.subscriptions.count,
     );
     this.notifications = createNotifications(this.subscriptions);
-    const { publish, receivers, subscriptionsQuery, subscriptions } = BusTopic;
-    bus.listen([publish, receivers, subscriptionsQuery, subscriptions], this);
+    bus.handle(BusTopic.publish, (r, reply) => this.onPublish(r, reply));
+    bus.handle(BusTopic.subscriptionsQuery, (r, reply) => this.onQuery(r, reply));
   }
 
   /**
@@ -148,18 +132,36 @@ export class ClusterMessages implements BusListener {
     const nodes = wanting.some(isSlow) ? wanting.filter((node) => !isSlow(node)) : wanting;
     this.lost.inc(wanting.length - nodes.length);
     if (nodes.length === 0) return missing === 0 ? count : DELIVERED_LATER;
-    const take = (r: ByteReader): void => void (count += r.u32());
+    const write = (w: ByteWriter): void => {
+      w.u8(KINDS.indexOf(kind));
+      w.u32(channel.length);
+      w.bytes(channel);
+      w.bytes(message);
+    };
+    if (done === null) {
+      this.bus.request(nodes, BusTopic.publish, write, null);
+      return DELIVERED_LATER;
+    }
+    missing++;
     const bytes = channel.length + message.length;
-    // Add 1 for the request, and 1 that is subtracted after sending. The extra 1 keeps `done` from being called inside
-    // this call: if a link is full, the request can finish during the loop below.
-    missing += 2;
-    const w = this.beginMessage(done === null ? 0 : this.open(nodes, bytes, take, () => add(0)));
-    w.u8(KINDS.indexOf(kind));
-    w.u32(channel.length);
-    w.bytes(channel);
-    w.bytes(message);
-    for (const node of nodes) this.bus.send(node, BusTopic.publish, w.buffer, 0, w.length);
-    return --missing === 0 ? count : DELIVERED_LATER;
+    for (const node of nodes) this.addPending(node, bytes);
+    this.bus.request(nodes, BusTopic.publish, write, {
+      timeoutMs: REPLY_MS_MAX,
+      endsOnLoss: true,
+      onReply: (r, from) => {
+        count += r.u32();
+        this.addPending(from, -bytes);
+      },
+      done: (silent) => {
+        for (const node of silent) this.addPending(node, -bytes);
+        add(0);
+      },
+    });
+    return DELIVERED_LATER;
+  }
+
+  private addPending(node: NodeId, bytes: number): void {
+    this.pendingBytes.set(node, (this.pendingBytes.get(node) ?? 0) + bytes);
   }
 
   /** Counts the subscribers of these names, and passes the counts to `done`. */
@@ -219,16 +221,18 @@ export class ClusterMessages implements BusListener {
     scope: Scope,
     kind: SubscriptionKind,
     names: Iterable<string> | null,
-    take: Request['take'],
+    onReply: (r: ByteReader) => void,
     done: () => void,
   ): void {
     const nodes = this.interests.nodesWanting(Interest.messages);
     if (scope === 'node' || nodes.length === 0) return done();
-    const w = this.beginMessage(this.open(nodes, 0, take, done));
-    w.u8(KINDS.indexOf(kind));
-    w.u8(names === null ? 0 : 1);
-    for (const name of names ?? []) putName(w, name);
-    for (const node of nodes) this.bus.send(node, BusTopic.subscriptionsQuery, w.buffer, 0, w.length);
+    const write = (w: ByteWriter): void => {
+      w.u8(KINDS.indexOf(kind));
+      w.u8(names === null ? 0 : 1);
+      for (const name of names ?? []) putName(w, name);
+    };
+    const options = { timeoutMs: REPLY_MS_MAX, endsOnLoss: true, onReply, done };
+    this.bus.request(nodes, BusTopic.subscriptionsQuery, write, options);
   }
 
   /** Removes the subscriptions of a client that has disconnected or sent RESET. */
@@ -237,50 +241,28 @@ export class ClusterMessages implements BusListener {
     client.subscriptions = null;
   }
 
-  // Messages from other nodes.
+  // Requests from other nodes.
 
-  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
-    const r = this.reader.reset(bytes, start, end);
-    const number = r.u32();
-    if (topic === BusTopic.publish) this.onPublish(from, number, r);
-    else if (topic === BusTopic.subscriptionsQuery) this.onQuery(from, number, r);
-    else this.onReply(from, number, r);
-  }
-
-  onGap(from: NodeId): void {
-    this.giveUp(from);
-  }
-
-  onDropped(to: NodeId): void {
-    this.giveUp(to);
-  }
-
-  private onPublish(from: NodeId, number: number, r: ByteReader): void {
+  private onPublish(r: ByteReader, reply: Reply): void {
     const kind = KINDS[r.u8()] === 'shardChannel' ? 'shardChannel' : 'channel';
     const channel = r.view(r.u32());
-    const reply = (count: number): void => {
-      if (number === 0) return;
-      const w = this.beginMessage(number);
-      w.u32(count);
-      this.bus.send(from, BusTopic.receivers, w.buffer, 0, w.length);
-    };
-    const count = this.subscriptions.deliver(kind, channel, r.view(r.remaining), reply);
-    if (count !== DELIVERED_LATER) reply(count);
+    const onDelivered = (count: number): void => reply((w) => w.u32(count));
+    const count = this.subscriptions.deliver(kind, channel, r.view(r.remaining), onDelivered);
+    if (count !== DELIVERED_LATER) onDelivered(count);
   }
 
   /** An overloaded node doesn't respond, and the requester eventually times out. */
-  private onQuery(from: NodeId, number: number, r: ByteReader): void {
+  private onQuery(r: ByteReader, reply: Reply): void {
     if (this.listings.isFull) return;
     const kind = KINDS[r.u8()] ?? 'channel';
     const asksForNames = r.u8() === 1;
     const asked = r.bytes(r.remaining);
     const names = asksForNames ? namesIn(asked) : this.allNames(kind, []);
-    this.listings.add(this.handleQuery(from, number, kind, names), asked.length);
+    this.listings.add(this.handleQuery(kind, names, reply), asked.length);
   }
 
-  private *handleQuery(from: NodeId, number: number, kind: SubscriptionKind, names: Iterable<string>): Job {
+  private *handleQuery(kind: SubscriptionKind, names: Iterable<string>, reply: Reply): Job {
     const w = new ByteWriter(256);
-    w.u32(number);
     for (const name of names) {
       if (w.length > REPLY_BYTES_MAX) break;
       const count = this.subscriptions.subscriberCount(kind, name);
@@ -291,51 +273,7 @@ export class ClusterMessages implements BusListener {
       if (this.listings.budget.charge(NAME_UNITS + 2 * name.length)) yield;
     }
     this.listings.budget.charge(NAME_UNITS);
-    this.bus.send(from, BusTopic.subscriptions, w.buffer, 0, w.length);
-  }
-
-  private onReply(from: NodeId, number: number, r: ByteReader): void {
-    const request = this.requests.get(number);
-    if (request === undefined || !this.endWait(request, from)) return;
-    request.take(r);
-    this.finish(number, request);
-  }
-
-  // Requests to other nodes.
-
-  private beginMessage(request: number): ByteWriter {
-    if (this.w.buffer.length > SCRATCH_BYTES_KEPT_MAX) this.w = new ByteWriter(256);
-    this.w.reset();
-    this.w.u32(request);
-    return this.w;
-  }
-
-  private open(nodes: readonly NodeId[], bytes: number, take: Request['take'], done: () => void): number {
-    // Request number 0 is reserved for messages that need no response.
-    this.lastRequest = (this.lastRequest % 0xffffffff) + 1;
-    this.requests.set(this.lastRequest, { waitsFor: new Set(nodes), bytes, sweeps: 0, take, done });
-    for (const node of nodes) this.pendingBytes.set(node, (this.pendingBytes.get(node) ?? 0) + bytes);
-    this.scheduleSweep();
-    return this.lastRequest;
-  }
-
-  private finish(number: number, request: Request): void {
-    if (request.waitsFor.size > 0) return;
-    this.requests.delete(number);
-    request.done();
-  }
-
-  private giveUp(node: NodeId): void {
-    for (const [number, request] of this.requests) {
-      if (this.endWait(request, node)) this.finish(number, request);
-    }
-  }
-
-  /** Returns false if the request wasn't waiting for the node's response. */
-  private endWait(request: Request, node: NodeId): boolean {
-    if (!request.waitsFor.delete(node)) return false;
-    this.pendingBytes.set(node, (this.pendingBytes.get(node) ?? 0) - request.bytes);
-    return true;
+    reply((message) => message.bytes(w.view()));
   }
 
   private scheduleSweep(): void {
@@ -344,15 +282,10 @@ export class ClusterMessages implements BusListener {
 
   private sweep(): void {
     this.cancelSweep = null;
-    for (const [number, request] of this.requests) {
-      if (++request.sweeps < SWEEPS_MAX) continue;
-      for (const node of request.waitsFor) this.endWait(request, node);
-      this.finish(number, request);
-    }
     this.notifications.update();
     this.idleSweeps = this.subscriptions.count > 0 ? 0 : this.idleSweeps + 1;
     if (this.idleSweeps >= IDLE_SWEEPS) this.interests.remove(Interest.messages);
-    if (this.requests.size > 0 || this.interests.has(Interest.messages)) this.scheduleSweep();
+    if (this.interests.has(Interest.messages)) this.scheduleSweep();
   }
 }
 

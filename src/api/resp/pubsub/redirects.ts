@@ -3,15 +3,16 @@
  * target, and forwards the invalidations if the target is on another node
  * (docs/decisions/0081-one-server-behind-a-shared-address.md). The nodes exchange these messages:
  *
- *   redirectWanted   u64 client
- *   redirectState    u64 client | u8 1 if it is connected     answers redirectWanted; sent again on disconnect
+ *   redirectQuery    u64 client
+ *   its reply        u8 1 if the client is connected
+ *   redirectClosed   u64 client     sent when a client that was reported as connected disconnects
  *   invalidation     u64 client | the keys as a RESP array, or nothing for all keys
  *
  * Invariant: an invalidation is never lost silently. If messages between the two nodes may have been lost, the tracking
  * connection is closed, and the target gets an invalidation of all keys.
  */
 import { ByteReader, ByteWriter, type NodeId } from '../../../base/index.js';
-import type { CancelTimer, Timers } from '../../../ports/index.js';
+import type { Timers } from '../../../ports/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../../bus/index.js';
 import { nodeOfClient, type ClientConnection } from '../client-state.js';
 import { pushInvalidation, type Redirect } from './tracking-client.js';
@@ -29,34 +30,31 @@ interface RemoteRedirect extends Redirect {
   isClosed: boolean;
 }
 
-interface Search {
-  readonly waiters: (() => void)[];
-  readonly cancelTimeout: CancelTimer;
-}
-
 export class Redirects implements BusListener {
   /** The redirect targets on other nodes, by client ID. */
   private readonly remote = new Map<number, RemoteRedirect>();
-  private readonly searches = new Map<number, Search>();
   /** For each target on this node, the other nodes that redirect to it. */
   private readonly sources = new Map<number, Set<NodeId>>();
 
   constructor(private readonly deps: RedirectsDeps) {
-    deps.bus.listen([BusTopic.redirectWanted, BusTopic.redirectState, BusTopic.invalidation], this);
+    deps.bus.listen([BusTopic.redirectClosed, BusTopic.invalidation], this);
+    deps.bus.handle(BusTopic.redirectQuery, (r, reply, from) => {
+      const id = r.u64();
+      const isConnected = deps.connections.has(id);
+      if (isConnected) this.sources.set(id, (this.sources.get(id) ?? new Set<NodeId>()).add(from));
+      reply((w) => w.u8(isConnected ? 1 : 0));
+    });
   }
 
   /** Returns true if `find` can be called now. Otherwise queries another node, and calls `done` in a later turn. */
   search(id: number, done: () => void): boolean {
-    const { bus, timers } = this.deps;
+    const { bus } = this.deps;
     if (!Number.isSafeInteger(id) || this.find(id) !== null || !bus.isUp(nodeOfClient(id))) return true;
-    const search = this.searches.get(id);
-    if (search !== undefined) {
-      search.waiters.push(done);
-      return false;
-    }
-    const cancelTimeout = timers.after(REPLY_MS_MAX, () => this.endSearch(id));
-    this.searches.set(id, { waiters: [done], cancelTimeout });
-    bus.send(nodeOfClient(id), BusTopic.redirectWanted, beginMessage(id).view());
+    bus.request([nodeOfClient(id)], BusTopic.redirectQuery, (w) => w.u64(id), {
+      timeoutMs: REPLY_MS_MAX,
+      onReply: (r, from) => this.onState(from, id, r.u8() === 1),
+      done: () => done(),
+    });
     return false;
   }
 
@@ -75,19 +73,19 @@ export class Redirects implements BusListener {
 
   /** Called when one of this node's connections closes. */
   onClosed(id: number): void {
-    for (const node of this.sources.get(id) ?? []) this.sendState(node, id, false);
+    for (const node of this.sources.get(id) ?? []) {
+      const w = new ByteWriter(8);
+      w.u64(id);
+      this.deps.bus.send(node, BusTopic.redirectClosed, w.view());
+    }
     this.sources.delete(id);
   }
 
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     const r = new ByteReader(bytes, start, end);
     const id = r.u64();
-    if (topic === BusTopic.redirectState) return this.onState(from, id, r.u8() === 1);
-    if (topic === BusTopic.invalidation)
-      return this.invalidate(id, r.remaining === 0 ? null : r.view(r.remaining));
-    const isConnected = this.deps.connections.has(id);
-    if (isConnected) this.sources.set(id, (this.sources.get(id) ?? new Set<NodeId>()).add(from));
-    this.sendState(from, id, isConnected);
+    if (topic === BusTopic.redirectClosed) this.onState(from, id, false);
+    else this.invalidate(id, r.remaining === 0 ? null : r.view(r.remaining));
   }
 
   onGap(from: NodeId): void {
@@ -130,25 +128,5 @@ export class Redirects implements BusListener {
       };
       this.remote.set(id, { id, isClosed: false, invalidate });
     }
-    this.endSearch(id);
   }
-
-  private endSearch(id: number): void {
-    const search = this.searches.get(id);
-    this.searches.delete(id);
-    search?.cancelTimeout();
-    for (const done of search?.waiters ?? []) done();
-  }
-
-  private sendState(node: NodeId, id: number, isConnected: boolean): void {
-    const w = beginMessage(id);
-    w.u8(isConnected ? 1 : 0);
-    this.deps.bus.send(node, BusTopic.redirectState, w.view());
-  }
-}
-
-function beginMessage(id: number): ByteWriter {
-  const w = new ByteWriter(16);
-  w.u64(id);
-  return w;
 }

@@ -2,8 +2,10 @@
  * A cluster bus for RESP server tests. It carries messages between several nodes' harnesses, and the test delivers
  * them.
  */
-import type { BusListener, MessageBus } from '../../../../src/bus/cluster-bus.js';
-import { copyBytes, type NodeId } from '../../../../src/base/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../../../src/bus/cluster-bus.js';
+import { BusRequests } from '../../../../src/bus/requests.js';
+import { copyBytes, must, type NodeId } from '../../../../src/base/index.js';
+import type { Timers } from '../../../../src/ports/index.js';
 
 export class FakeBuses {
   private readonly nodes = new Map<NodeId, FakeBus>();
@@ -58,11 +60,27 @@ export class FakeBuses {
 
 export class FakeBus implements MessageBus {
   private readonly listeners = new Map<number, BusListener>();
+  private requests: BusRequests | null = null;
 
   constructor(
     private readonly buses: FakeBuses,
     readonly node: NodeId,
   ) {}
+
+  /** Enables requests, whose timeouts run on these timers. */
+  withTimers(timers: Timers): this {
+    this.requests = new BusRequests((...message) => this.send(...message), timers, 0);
+    this.listen([BusTopic.reply], this.requests);
+    return this;
+  }
+
+  readonly request: MessageBus['request'] = (...request) => must(this.requests, 'timers').request(...request);
+
+  readonly handle: MessageBus['handle'] = (topic, handler) => {
+    const requests = must(this.requests, 'timers');
+    requests.handle(topic, handler);
+    this.listen([topic], requests);
+  };
 
   listen(topics: readonly number[], listener: BusListener): void {
     for (const topic of topics) this.listeners.set(topic, listener);

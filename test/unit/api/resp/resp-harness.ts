@@ -294,7 +294,7 @@ export class RespHarness {
     bus: FakeBus = new FakeBuses().bus(3),
   ) {
     this.directory = new FakeDirectory(gateway.shardCount, bus.node);
-    const interests = new Interests(bus, this.time);
+    const interests = new Interests(bus.withTimers(this.time), this.time);
     const { directory } = this;
     this.changes = new KeyChanges({ bus, interests, directory, timers: this.time, isHeard: () => true });
     this.streams = new KeyChangeStreams({
@@ -342,7 +342,7 @@ export class RespHarness {
       keyspaceEvents: () => this.keyspaceEvents,
       scriptsEnabled: () => this.scriptsEnabled,
       limits: { ...LIMITS, ...limits },
-      scripts: new ScriptStore({ compiled: compiledScripts, bus, timers: this.time }),
+      scripts: new ScriptStore({ compiled: compiledScripts, bus }),
       clusterVersion: () => this.clusterVersion,
       node: this.node,
     });

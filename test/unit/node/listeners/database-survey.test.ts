@@ -18,7 +18,7 @@ function threeNodes(routings = [1, 1, 1]): { buses: FakeBuses; time: ManualTime;
     const other = { database: 5, keys: 7, expires: 0, averageTtlMs: 0 };
     const ledHere = (): DatabaseFacts[] => (node === 3 ? [first, other] : [first]);
     return new DatabaseSurvey({
-      bus: buses.bus(node),
+      bus: buses.bus(node).withTimers(time),
       timers: time,
       ledHere,
       routingOfLed: () => routings[node - 1] ?? 0,
@@ -59,7 +59,7 @@ it('does not wait long for a node that is silent', () => {
   const { buses, time, surveys } = threeNodes();
   const replies: (readonly DatabaseFacts[])[] = [];
   surveys[0]?.ask((found) => replies.push(found));
-  buses.cut(3);
+  buses.cutOff.add(3);
   while (buses.deliver());
   expect(replies).toEqual([]);
   time.advance(200);
@@ -74,7 +74,7 @@ it('its messages are those of the golden file', () => {
   surveys[1]?.ask(() => undefined);
   while (buses.deliver());
   const sent = buses.sent.map(({ bytes }) => Buffer.from(bytes).toString('hex'));
-  expect({ databasesQuery: sent[0], databases: sent.at(-1) }).toEqual(golden);
+  expect({ databasesQuery: sent[0], databasesQueryReply: sent.at(-1) }).toEqual(golden);
 });
 
 it('averages are weighted by the number of keys', () => {

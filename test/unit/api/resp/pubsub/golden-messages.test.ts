@@ -12,7 +12,7 @@ const golden = JSON.parse(
   readFileSync(new URL('../../../../golden/bus-v1.json', import.meta.url), 'utf8'),
 ) as Record<string, string>;
 
-it('the first message of each topic matches the golden file', () => {
+it('the first message of each topic, and the reply to it, match the golden file', () => {
   const w = new HarnessCluster(2);
   const [first, second] = [w.connect(1), w.connect(2)];
   w.ask(2, second, 'HELLO 3\r\nSUBSCRIBE c\r\nCLIENT TRACKING on\r\n');
@@ -25,12 +25,21 @@ it('the first message of each topic matches the golden file', () => {
     `CLIENT KILL ID 7\r\nHELLO 3\r\nCLIENT TRACKING on REDIRECT ${w.node(2).clientId(second)}\r\n`,
   );
   w.ask(1, first, 'GET k\r\nSET k 2\r\n');
+  second.closed();
   w.ask(2, w.connect(2), 'MONITOR\r\n');
   w.ask(1, first, 'PING\r\n');
   const names = Object.entries(BusTopic);
+  const nameOf = (topic: number): string =>
+    names.find(([, number]) => number === topic)?.[0] ?? String(topic);
+  const { reply, publish, subscriptionsQuery, scriptQuery, clientsRequest, redirectQuery } = BusTopic;
+  const requestTopics: number[] = [publish, subscriptionsQuery, scriptQuery, clientsRequest, redirectQuery];
+  // A request and its reply begin with the same number.
+  const requests = new Map<string, string>();
   const sent = w.buses.sent.map(({ topic, bytes }) => {
-    const name = names.find(([, number]) => number === topic)?.[0] ?? String(topic);
-    return [name, Buffer.from(bytes).toString('hex')] as const;
+    const hex = Buffer.from(bytes).toString('hex');
+    const number = hex.slice(0, 8);
+    if (requestTopics.includes(topic)) requests.set(number, nameOf(topic));
+    return [topic === reply ? `${requests.get(number)}Reply` : nameOf(topic), hex] as const;
   });
   // Only the first message of each topic counts.
   expect(Object.fromEntries(sent.reverse())).toEqual(golden);
