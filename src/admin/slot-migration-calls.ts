@@ -19,6 +19,7 @@ import {
   planSlotMigrations,
   sourceOf,
   type Coordinator,
+  type SlotMigrationMemory,
   type SlotMigrationRequest,
   type Rejection,
   type SlotRangeMigration,
@@ -37,7 +38,6 @@ import {
 } from '../meta/index.js';
 import type { NodePorts, PlanInfo, SlotMigrationInfo, SlotUsageResponse } from '../ports/index.js';
 import type { Replied, NodeCalls } from '../membership/index.js';
-import type { SlotMigrationMemory } from '../replicas/index.js';
 import { NOT_COORDINATOR, type Coordination } from './coordination.js';
 
 const USAGE_MS = 3000;

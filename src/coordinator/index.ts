@@ -2,17 +2,9 @@
  * Level 6 (see docs/architecture.md): cluster-wide decisions, such as the initial state, which nodes hold which
  * replicas, and which replicas lead.
  */
-export {
-  hasRoomForCopy,
-  isCopyGranted,
-  nextShares,
-  shardsByMachine,
-  whyCopyDoesNotFit,
-  type Copy,
-  type NodeLimits,
-  type ShardUse,
-  type ShareInputs,
-} from './memory-shares.js';
+export { needsMemory, type SlotMigrationMemory } from './copy-memory.js';
+export { MemoryAllocator, PRESSURE_MS, type MemoryAllocatorDeps } from './memory-allocator.js';
+export type { NodeLimits } from './memory-shares.js';
 export { compareAddresses, initialVersion, planGenesis, type GenesisOptions } from './genesis.js';
 export { LeaderBalance, ShutdownTransfers } from './leaders.js';
 export {

@@ -546,8 +546,8 @@ export class ClusterNode {
       gateway,
       events,
       shardUsage: () => this.monitor.shards.usage(),
-      whyCopyDoesNotFit: (...copy) => memory.slotMigration.whyDoesNotFit(...copy),
-      copyMemory: memory.slotMigration,
+      whyCopyDoesNotFit: (...copy) => memory.allocator.slotMigration.whyDoesNotFit(...copy),
+      copyMemory: memory.allocator.slotMigration,
       succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
     }));
     const administration = (this.administration = new Administration({
@@ -559,9 +559,9 @@ export class ClusterNode {
       liveness,
       coordination,
       leaderOf,
-      bytesOf: (group) => memory.chargeOf(group),
+      bytesOf: (group) => memory.allocator.chargeOf(group),
       slotUsage,
-      whyCopyDoesNotFit: (...copy) => memory.slotMigration.whyDoesNotFit(...copy),
+      whyCopyDoesNotFit: (...copy) => memory.allocator.slotMigration.whyDoesNotFit(...copy),
       unserved: () => this.readiness.unserved(),
     }));
 

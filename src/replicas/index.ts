@@ -1,6 +1,5 @@
 /** Level 8 (see docs/architecture.md): creates, checks, repairs and removes this node's replicas. */
 export { ClusterLoss } from './cluster-loss.js';
-export { type SlotMigrationMemory } from './copy-memory.js';
 export { HaltedReplicas } from './halted-replicas.js';
 export { Lifecycle, asMembers } from './lifecycle.js';
 export { Memory } from './memory.js';

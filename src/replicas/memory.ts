@@ -1,7 +1,8 @@
 /**
- * Allocates memory to shards (docs/decisions/0011-budgets.md). Nodes report their limits and usage to the meta group's
- * leader, which computes each shard's *share* of the memory. The shard's leader then proposes that share as the shard's
- * *budget* (its memory limit). Every node also applies the cluster's eviction policy to its replicas.
+ * A node's part in allocating memory to shards (docs/decisions/0011-budgets.md). Nodes report their limits and usage to
+ * the meta group's leader, which computes each shard's *share* of the memory (coordinator/memory-allocator.ts). The
+ * shard's leader then proposes that share as the shard's *budget* (its memory limit). Every node also applies the
+ * cluster's eviction policy to its replicas.
  *
  * Reports and reallocations normally run seconds apart. Both run at the next poll instead if a shard is under memory
  * pressure, or if keys are moving between shards (a slot migration).
@@ -16,26 +17,19 @@ import {
 } from '../base/index.js';
 import { encodeMemoryReport, encodeAccessStats, type MemoryReport, type MemoryRow } from '../codec/index.js';
 import {
-  nextShares,
-  shardsByMachine,
+  MemoryAllocator,
+  needsMemory,
+  PRESSURE_MS,
+  type MemoryAllocatorDeps,
   type NodeLimits,
-  type ShardUse,
-  type ShareInputs,
 } from '../coordinator/index.js';
 import { NO_REPLY, CommandFlag, type Replica, type Machine, type MachineMemory } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeSetBudget, type EvictionPolicy, type Rule } from '../kv/index.js';
-import {
-  isRetired,
-  openSlotMigration,
-  type MemoryShare,
-  type MetaState,
-  type NewShare,
-} from '../meta/index.js';
+import { isRetired, openSlotMigration, type MemoryShare, type MetaState } from '../meta/index.js';
 import type { Logger, PeerNetwork } from '../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings } from '../settings/index.js';
 import type { ClusterView } from '../membership/index.js';
-import { SlotMigrationMemory, needsMemory, type SlotMigrationMemoryDeps } from './copy-memory.js';
 
 const REPORT_MS = 5000;
 const ACCESS_STATS_MS = 1000;
@@ -44,16 +38,9 @@ const ACCESS_STATS_MS = 1000;
  * number of hashes keeps the frame small.
  */
 const ACCESS_STATS_MAX = 512;
-const DIVIDE_MS = 30_000;
-/** Delay between a change and the next reallocation. It is long enough for a new cluster's first reports to arrive. */
-const SOON_MS = 1000;
-/** Reallocation waits no longer than this for a node that doesn't report. */
-const REPORT_WAIT_MS_MAX = 10_000;
+/** Time between the reports of a shard that keeps running short of memory. */
+const PRESSURE_REPORT_MS = 1000;
 const RETRY_MS = 2000;
-/**
- * For this long after a shard ran short of memory, it counts as under pressure and the coordinator reallocates quickly.
- */
-const PRESSURE_MS = 3000;
 /**
  * A key placement keeps all keys of a prefix or database in one shard. A shard with placed keys also counts as under
  * pressure if it has used `PRESSURE_FULL_RATIO` of its budget, and has grown by `PRESSURE_GROWTH_RATIO` of its budget
@@ -62,7 +49,7 @@ const PRESSURE_MS = 3000;
 const PRESSURE_FULL_RATIO = 1 / 2;
 const PRESSURE_GROWTH_RATIO = 1 / 16;
 
-export interface MemoryDeps {
+export interface MemoryDeps extends Pick<MemoryAllocatorDeps, 'askRatio' | 'proposeShares'> {
   readonly nodeId: NodeId;
   readonly host: Host;
   readonly view: ClusterView;
@@ -74,12 +61,11 @@ export interface MemoryDeps {
   readonly limits: NodeLimits;
   /** Gives replicas on different nodes different random sequences. */
   readonly seed: number;
-  readonly askRatio: SlotMigrationMemoryDeps['askRatio'];
-  readonly proposeShares: (seen: number, shares: readonly NewShare[], done: () => void) => void;
 }
 
 export class Memory {
-  readonly slotMigration: SlotMigrationMemory;
+  /** Used only on the meta group's leader. */
+  readonly allocator: MemoryAllocator;
   private settings: ClusterSettings;
   private shares: readonly MemoryShare[] = [];
   private readonly shareOf = new Map<GroupId, MemoryShare>();
@@ -92,17 +78,7 @@ export class Memory {
   /** When each shard led by this node was last seen growing quickly. */
   private readonly grewAtMs = new WeakMap<Replica, MonoMs>();
   private accessStatsAtMs: MonoMs = 0;
-
-  /** The nodes' reports. Used only on the meta group's leader. */
-  private readonly limits = new Map<NodeId, NodeLimits>();
-  private readonly uses = new Map<GroupId, ShardUse>();
-  private leadsMetaSinceMs: MonoMs = -1;
-  private divideAtMs: MonoMs = 0;
-  private isDividing = false;
   private polledAtMs: MonoMs = 0;
-  /** Until this time, every report triggers a reallocation. */
-  private urgentUntilMs: MonoMs = 0;
-  private isDivisionUrgent = false;
   private isMigratingSlots = false;
   /**
    * Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several
@@ -111,11 +87,13 @@ export class Memory {
   private migratesSlotsUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: MemoryDeps) {
-    this.slotMigration = new SlotMigrationMemory({
+    this.allocator = new MemoryAllocator({
       state: () => deps.view.state,
-      inputsOf: (state) => this.inputsOf(state),
-      useOf: (group) => this.uses.get(group),
+      nodes: () => deps.view.map.nodes,
+      leadsMeta: () => deps.host.replica(META_GROUP)?.serves === true,
+      effective: (limits) => this.effective(limits),
       askRatio: deps.askRatio,
+      proposeShares: deps.proposeShares,
     });
     this.settings = clusterSettingsOf(deps.view.state);
     this.onMap(deps.view.state);
@@ -185,12 +163,11 @@ export class Memory {
         this.pending.set(share.group, 0);
       }
     }
-    for (const byGroup of [this.shareOf, this.uses])
-      for (const group of byGroup.keys()) if (isRetired(state, group)) byGroup.delete(group);
+    for (const group of this.shareOf.keys()) if (isRetired(state, group)) this.shareOf.delete(group);
     const plan = openSlotMigration(state);
     this.isMigratingSlots = plan !== undefined && needsMemory(plan);
     if (this.isMigratingSlots) this.migratesSlotsUntilMs = this.polledAtMs + PRESSURE_MS;
-    this.divideSoon();
+    this.allocator.onMap(state);
   }
 
   onRole(replica: Replica): void {
@@ -199,17 +176,12 @@ export class Memory {
       this.pending.set(replica.group, 0);
   }
 
-  /** The memory used by a shard's items, as reported by its leader, or 0 if there is no report. */
-  chargeOf(group: GroupId): number {
-    return this.uses.get(group)?.charge ?? 0;
-  }
-
   poll(nowMs: MonoMs): void {
     this.polledAtMs = nowMs;
     if (this.isMigratingSlots) this.migratesSlotsUntilMs = nowMs + PRESSURE_MS;
     const isUrgent = nowMs < this.migratesSlotsUntilMs;
     if (isUrgent) {
-      this.urgentUntilMs = Math.max(this.urgentUntilMs, this.migratesSlotsUntilMs);
+      this.allocator.hurryUntil(this.migratesSlotsUntilMs);
       for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
     }
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
@@ -222,7 +194,7 @@ export class Memory {
     )
       this.report(nowMs);
     if (nowMs - this.accessStatsAtMs >= ACCESS_STATS_MS) this.sendAccessStats(nowMs);
-    this.divide(nowMs);
+    this.allocator.poll(nowMs);
   }
 
   // ---- shards led by this node ------------------------------------------------------------------------------------
@@ -289,7 +261,7 @@ export class Memory {
       const hasShrunk = last.budgetBytes > 0 && last.charge > last.budgetBytes && charge < last.charge;
       hasUpdate ||=
         isGrowing ||
-        (hasLacked && (!last.isUnderPressure || nowMs - this.reportedAtMs >= SOON_MS)) ||
+        (hasLacked && (!last.isUnderPressure || nowMs - this.reportedAtMs >= PRESSURE_REPORT_MS)) ||
         hasShrunk ||
         budget.version !== last.budgetVersion;
     }
@@ -324,62 +296,8 @@ export class Memory {
     else this.deps.peers.send(leader, 'forward', encodeMemoryReport(this.w, report));
   }
 
-  onReport(from: NodeId, { bytesMax, itemsMax, rows }: MemoryReport): void {
-    const known = this.limits.get(from);
-    if (known?.bytesMax !== bytesMax || known.itemsMax !== itemsMax) this.divideSoon();
-    this.limits.set(from, { bytesMax, itemsMax });
-    for (const row of rows) this.uses.set(row.group, row);
-    if (rows.some(({ isUnderPressure }) => isUnderPressure))
-      this.urgentUntilMs = this.polledAtMs + PRESSURE_MS;
-    this.isDivisionUrgent ||= this.polledAtMs < this.urgentUntilMs;
-  }
-
-  // ---- reallocation, on the meta group's leader -------------------------------------------------------------------
-
-  private divideSoon(): void {
-    this.divideAtMs = Math.min(this.divideAtMs, 0);
-  }
-
-  private divide(nowMs: MonoMs): void {
-    const { host, view } = this.deps;
-    if (host.replica(META_GROUP)?.serves !== true) {
-      if (this.leadsMetaSinceMs >= 0) this.forget();
-      return;
-    }
-    if (this.leadsMetaSinceMs < 0) {
-      this.leadsMetaSinceMs = nowMs;
-      this.divideAtMs = 0;
-    }
-    if (this.divideAtMs === 0) this.divideAtMs = nowMs + SOON_MS;
-    if ((nowMs < this.divideAtMs && !this.isDivisionUrgent) || this.isDividing) return;
-    const { state } = view;
-    const inputs = this.inputsOf(state);
-    if (inputs === null) return;
-    this.divideAtMs = nowMs + DIVIDE_MS;
-    this.isDivisionUrgent = false;
-    const shares = nextShares(this.slotMigration.withCopy(inputs));
-    if (shares.length === 0) return;
-    this.isDividing = true;
-    this.deps.proposeShares(state.mapVersion, shares, () => {
-      this.isDividing = false;
-    });
-  }
-
-  /** Returns null until all nodes have reported or the wait has timed out. */
-  private inputsOf(state: MetaState): ShareInputs | null {
-    const isComplete = this.deps.view.map.nodes.every(({ id }) => this.limits.has(id));
-    const hasWaited =
-      this.leadsMetaSinceMs >= 0 && this.polledAtMs - this.leadsMetaSinceMs >= REPORT_WAIT_MS_MAX;
-    if (!isComplete && !hasWaited) return null;
-    const limits = new Map([...this.limits].map(([node, own]) => [node, this.effective(own)]));
-    return { shards: shardsByMachine(state, limits), shares: state.shares, limits, uses: this.uses };
-  }
-
-  private forget(): void {
-    this.leadsMetaSinceMs = -1;
-    this.slotMigration.forget();
-    this.limits.clear();
-    this.uses.clear();
+  onReport(from: NodeId, report: MemoryReport): void {
+    this.allocator.onReport(from, report, this.polledAtMs);
   }
 
   private effective({ bytesMax, itemsMax }: NodeLimits): NodeLimits {

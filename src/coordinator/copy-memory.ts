@@ -12,15 +12,6 @@ import {
   type SlotRange,
 } from '../base/index.js';
 import {
-  hasRoomForCopy,
-  isCopyGranted,
-  whyCopyDoesNotFit,
-  type Copy,
-  type CopyMemory,
-  type ShardUse,
-  type ShareInputs,
-} from '../coordinator/index.js';
-import {
   firstMembers,
   keysAfter,
   nextShardIdOf,
@@ -32,6 +23,15 @@ import {
   type MetaState,
   type WantedSlotMigration,
 } from '../meta/index.js';
+import {
+  hasRoomForCopy,
+  isCopyGranted,
+  whyCopyDoesNotFit,
+  type Copy,
+  type ShardUse,
+  type ShareInputs,
+} from './memory-shares.js';
+import type { CopyMemory } from './ports.js';
 
 export interface SlotMigrationMemoryDeps {
   readonly state: () => MetaState;

@@ -2,14 +2,14 @@
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/base/index.js';
-import type { ShardUse } from '../../../src/coordinator/index.js';
+import type { ShardUse } from '../../../src/coordinator/memory-shares.js';
 import {
   applyMetaCommand,
   encodeBeginSlotMigration,
   encodeSlotMigrationStep,
   openSlotMigration,
 } from '../../../src/meta/index.js';
-import { SlotMigrationMemory } from '../../../src/replicas/copy-memory.js';
+import { SlotMigrationMemory } from '../../../src/coordinator/copy-memory.js';
 import { makeState } from '../../support/loop/meta.js';
 
 const MIB = 1024 * 1024;
