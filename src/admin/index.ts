@@ -11,6 +11,7 @@ export { NODE_ONLY_CALLS, atClientsPort, withCallLog } from './call-filters.js';
 export { handleConfig, handleUpgrade } from './cluster-config.js';
 export { Coordination } from './coordination.js';
 export { PlacementChanges } from './placement-changes.js';
+export { RedisOperations } from './redis-operations.js';
 export { SelfDrain, SelfRemoval } from './self-removal.js';
 export { askSlotUsage, ratioOf } from './slot-migration-calls.js';
 export { describeRisks, findStopRisks, handleCanStop, type StopRisks } from './stop-check.js';

@@ -40,7 +40,7 @@ export const BusTopic = {
   // key-changes.ts
   keyChangesFrom: 7,
   keyChanges: 8,
-  // node/listeners/info.ts
+  // admin/database-survey.ts
   databasesQuery: 9,
   // api/resp/cluster-clients.ts
   clientsRequest: 20,

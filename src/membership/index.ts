@@ -6,6 +6,8 @@ export {
   checkAdvertisedAddress,
   AddressProblems,
 } from './addresses.js';
+export { ownClusterOf, UninitializedNode } from './bootstrap.js';
+export { SecretKeeper } from './cluster-secret.js';
 export { ClusterView, MemberLiveness } from './cluster-view.js';
 export { Directory } from './directory.js';
 export { LeaderHintCache, Gossip } from './gossip.js';

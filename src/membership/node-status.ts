@@ -71,6 +71,6 @@ export interface NodeStatus {
   readonly checkpointsWritten: number;
   /** One sentence for each address that doesn't reach the expected node (membership/addresses.ts). */
   readonly addressProblems: readonly string[];
-  /** One sentence for each problem with the cluster secret or the join token (node/start/cluster-secret.ts). */
+  /** One sentence for each problem with the cluster secret or the join token (membership/cluster-secret.ts). */
   readonly secretProblems: readonly string[];
 }

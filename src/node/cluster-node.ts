@@ -51,6 +51,7 @@ import {
   HoldService,
   PlacementChanges,
   ratioOf,
+  RedisOperations,
   RestoreService,
   SelfDrain,
   SelfRemoval,
@@ -81,6 +82,7 @@ import {
   HaltedReplicas,
   Lifecycle,
   Memory,
+  memoryLimits,
   MetaBootstrap,
   PowerLoss,
   PrefixRules,
@@ -95,7 +97,6 @@ import {
 import { DebugService, EventQueue, LoadHistory, LogStatistics, Monitor } from '../monitor/index.js';
 import { CatchUp, Readiness } from './readiness.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
-import { memoryLimits, RedisOperations } from './listeners/info.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
 import type { NodePorts } from './api.js';

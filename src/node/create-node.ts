@@ -6,7 +6,7 @@
  *   2. Increase the boot number, which counts the node's starts, and store it durably.
  *   3. Listen for control calls.
  *   4. If the node is a cluster member, load its replicas and serve. Otherwise, wait to create or join a cluster
- *      (bootstrap.ts).
+ *      (membership/bootstrap.ts).
  */
 import {
   assert,
@@ -30,6 +30,7 @@ import type { CloseListener, ControlHandler, Instance, RpcHandlers } from '../po
 import { createRaft } from '../raft/index.js';
 import { weightInHundredths, type NodeSettings } from '../settings/index.js';
 import {
+  DataDirectory,
   openCheckpoints,
   openLogStore,
   type CheckpointStore,
@@ -48,9 +49,12 @@ import {
   encodeRejection,
   encodeText,
   identityOf,
+  ownClusterOf,
   rejectionToBootstrap,
   resetIdentity,
+  SecretKeeper,
   storedRejectionOf,
+  UninitializedNode,
   VALUE_BOOT,
   VALUE_HINTS,
   VALUE_INSTANCE,
@@ -65,16 +69,13 @@ import { PortReservation } from './listeners/stream-listeners.js';
 import type { Node, NodePorts, CreateNodeOptions } from './api.js';
 import { httpPages } from './listeners/http.js';
 import { ClusterNode } from './cluster-node.js';
-import { DataDirectory } from './start/data-directory.js';
 import {
   createFirstReplicas,
   createLostReplicas,
   openColdTier,
   type NodeColdTier,
 } from '../replicas/index.js';
-import { SecretKeeper } from './start/cluster-secret.js';
 import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from './status.js';
-import { ownClusterOf, UninitializedNode } from './start/bootstrap.js';
 
 /** Maximum number of calls that can wait while the data directory is being opened. People and tools make far fewer. */
 const EARLY_CALLS_MAX = 1000;

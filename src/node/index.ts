@@ -4,5 +4,4 @@
  */
 export type { CreateNode, Node, NodePorts, CreateNodeOptions } from './api.js';
 export { createNode } from './create-node.js';
-export { recoverMeta, type MetaRecovery } from './start/recover-meta.js';
 export { OTHER_PROCESSES_START } from './readiness.js';

@@ -2,9 +2,10 @@
 export { ClusterLoss } from './cluster-loss.js';
 export { HaltedReplicas } from './halted-replicas.js';
 export { Lifecycle, asMembers } from './lifecycle.js';
-export { Memory } from './memory.js';
+export { Memory, memoryLimits } from './memory.js';
 export { MetaBootstrap, FirstElections } from './new-cluster.js';
 export { PowerLoss } from './power-loss.js';
+export { recoverMeta, type MetaRecovery } from './recover-meta.js';
 export { createFirstReplicas, createLostReplicas } from './recovery.js';
 export { ReplicaChecks } from './replica-checks.js';
 export { ReplicaLoader, openColdTier, type NodeColdTier } from './replica-loader.js';

@@ -28,7 +28,7 @@ import type { Host } from '../host/index.js';
 import { encodeSetBudget, type EvictionPolicy, type Rule } from '../kv/index.js';
 import { isRetired, openSlotMigration, type MemoryShare, type MetaState } from '../meta/index.js';
 import type { Logger, PeerNetwork } from '../ports/index.js';
-import { clusterSettingsOf, type ClusterSettings } from '../settings/index.js';
+import { clusterSettingsOf, type ClusterSettings, type NodeSettings } from '../settings/index.js';
 import type { ClusterView } from '../membership/index.js';
 
 const REPORT_MS = 5000;
@@ -48,6 +48,15 @@ const RETRY_MS = 2000;
  */
 const PRESSURE_FULL_RATIO = 1 / 2;
 const PRESSURE_GROWTH_RATIO = 1 / 16;
+
+/**
+ * The memory available for key tables according to the node's own settings. With `--processes`, each process's settings
+ * hold only its own share in `memory.max`. The returned `bytesMax` is the total for all processes.
+ */
+export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {
+  const bytesMax = memory.max === 'auto' ? 0 : memory.max * (processes === 'auto' ? 1 : processes);
+  return { bytesMax, itemsMax: memory.maxItems };
+}
 
 export interface MemoryDeps extends Pick<MemoryAllocatorDeps, 'askRatio' | 'proposeShares'> {
   readonly nodeId: NodeId;

@@ -41,7 +41,8 @@ import {
 import type { JobAdapters } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
 import type { ServerRequest } from '../cli/index.js';
-import { createNode, OTHER_PROCESSES_START, recoverMeta, type MetaRecovery } from '../node/index.js';
+import { createNode, OTHER_PROCESSES_START } from '../node/index.js';
+import { recoverMeta, type MetaRecovery } from '../replicas/index.js';
 import type { CancelTimer, Diagnostics } from '../ports/index.js';
 import {
   checkMemory,

@@ -5,10 +5,9 @@
 export type * from './api.js';
 export { openCheckpoints, SNAPSHOTS_FAILED_HELP } from './checkpoints/checkpoints.js';
 export { BufferedColdStore } from './buffered-cold-store.js';
-export { DiskGuard, type DiskState } from './disk-guard.js';
+export { DataDirectory } from './data-directory.js';
 export { StorageError } from './errors.js';
-export { DirectoryGuard } from './directory-guard.js';
-export { checkFormat, FORMAT_NUMBER, raiseFormat } from './format-file.js';
+export { checkFormat, FORMAT_NUMBER } from './format-file.js';
 export { powerLossOf } from './log/power-loss.js';
 export { openLogStore } from './log/open-log-store.js';
 export { readSecretFile, writeSecretFile } from './secret-file.js';

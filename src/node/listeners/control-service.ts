@@ -24,8 +24,8 @@ import {
   noLeaderOf,
   STILL_STARTING,
   type Replied,
+  type UninitializedNode,
 } from '../../membership/index.js';
-import type { UninitializedNode } from '../start/bootstrap.js';
 
 export interface ControlledNode {
   readonly self: Instance | null;

@@ -12,7 +12,7 @@ import type {
 } from '../../../src/ports/index.js';
 import { KNOWN_VERSIONS, type NodeAddresses, type VersionRange } from '../../../src/base/index.js';
 import { AddressProblems } from '../../../src/membership/addresses.js';
-import { UninitializedNode, type OwnCluster } from '../../../src/node/start/bootstrap.js';
+import { UninitializedNode, type OwnCluster } from '../../../src/membership/bootstrap.js';
 import {
   applyMetaCommand,
   decodeMetaState,

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Files } from '../../../src/ports/index.js';
-import { DirectoryGuard } from '../../../src/storage/index.js';
+import { DirectoryGuard } from '../../../src/storage/directory-guard.js';
 import { StorageWorld } from './harness.js';
 
 const DIRECTORY = '/data/log';

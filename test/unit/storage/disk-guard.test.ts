@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { DiskGuard, type DiskState } from '../../../src/storage/index.js';
+import { DiskGuard, type DiskState } from '../../../src/storage/disk-guard.js';
 import { DIRECTORY, StorageWorld } from './harness.js';
 
 const MIB = 1024 * 1024;

@@ -4,8 +4,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { decodeUtf8, encodeUtf8, type VersionRange } from '../../../src/base/index.js';
-import { raiseFormat } from '../../../src/storage/index.js';
-import { checkFormat, writeFormat } from '../../../src/storage/format-file.js';
+import { checkFormat, raiseFormat, writeFormat } from '../../../src/storage/format-file.js';
 import { DIRECTORY, StorageWorld } from './harness.js';
 
 const golden = JSON.parse(

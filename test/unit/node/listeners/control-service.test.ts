@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { decodeMetaState, encodeMetaState } from '../../../../src/meta/index.js';
 import { handleControlCall, type ControlledNode } from '../../../../src/node/listeners/control-service.js';
 import type { ClusterNode } from '../../../../src/node/cluster-node.js';
-import type { UninitializedNode } from '../../../../src/node/start/bootstrap.js';
+import type { UninitializedNode } from '../../../../src/membership/bootstrap.js';
 import type { ControlMethod, ControlMethods } from '../../../../src/ports/index.js';
 import { makeInstance, makeState } from '../../../support/loop/meta.js';
 

@@ -24,24 +24,10 @@ import {
   type ErrorReason,
   type MonoMs,
   type NodeId,
-} from '../../base/index.js';
-import { initialVersion, planGenesis } from '../../coordinator/index.js';
-import {
-  SHARDS_MAX,
-  encodeMetaState,
-  readMetaState,
-  type MetaNode,
-  type MetaState,
-} from '../../meta/index.js';
-import type { NodeSettings } from '../../settings/index.js';
-import {
-  callNode,
-  FATAL_REJECTIONS,
-  greet,
-  type AddressProblems,
-  type Membership,
-  type Replied,
-} from '../../membership/index.js';
+} from '../base/index.js';
+import { initialVersion, planGenesis } from '../coordinator/index.js';
+import { SHARDS_MAX, encodeMetaState, readMetaState, type MetaNode, type MetaState } from '../meta/index.js';
+import type { NodeSettings } from '../settings/index.js';
 import type {
   Clock,
   ControlClient,
@@ -54,7 +40,11 @@ import type {
   Logger,
   NodeAuthenticator,
   Timers,
-} from '../../ports/index.js';
+} from '../ports/index.js';
+import type { AddressProblems } from './addresses.js';
+import { callNode, greet, type Replied } from './node-calls.js';
+import type { Membership } from './node-identity.js';
+import { FATAL_REJECTIONS } from './registration.js';
 
 /** A server that has been silent for this long no longer counts as waiting. */
 const WAITING_MS = 5000;

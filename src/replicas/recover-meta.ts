@@ -3,9 +3,9 @@
  * lost (docs/decisions/0018-lost-majority.md). Without the meta group there is no coordinator, so an administrator runs
  * this, and it modifies the files directly.
  */
-import { META_GROUP, QuorateError, type NodeId } from '../../base/index.js';
-import { lossesOf, quorumOf, type ReplicaReport, type ReportOf } from '../../coordinator/index.js';
-import { encodeMetaRecovered, historyOf, MetaMachine, successorId, VERSION_GAP } from '../../meta/index.js';
+import { META_GROUP, QuorateError, type NodeId } from '../base/index.js';
+import { lossesOf, quorumOf, type ReplicaReport, type ReportOf } from '../coordinator/index.js';
+import { encodeMetaRecovered, historyOf, MetaMachine, successorId, VERSION_GAP } from '../meta/index.js';
 import {
   openCheckpoints,
   openLogStore,
@@ -14,17 +14,16 @@ import {
   type CheckpointPointer,
   type LogStore,
   type RecoveredGroup,
-} from '../../storage/index.js';
-import type { Entropy } from '../../ports/index.js';
-import type { NodePorts } from '../api.js';
+} from '../storage/index.js';
+import type { Entropy, NodePorts } from '../ports/index.js';
 import {
   decodeMembership,
   surveyReplicas,
   VALUE_MEMBER,
   type FoundReplica,
   type Membership,
-} from '../../membership/index.js';
-import { successorOf } from '../../replicas/index.js';
+} from '../membership/index.js';
+import { successorOf } from './replica-replacement.js';
 
 export type RecoveryPorts = Pick<
   NodePorts,

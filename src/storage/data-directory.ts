@@ -2,11 +2,14 @@
  * Monitors the data directory. It checks that the disk has free space, that the directory is still the one that was
  * opened, and that the FORMAT file has the cluster's version.
  */
-import { isError } from '../../base/index.js';
-import type { ErrorReason, Fatal } from '../../base/index.js';
-import type { NodeSettings } from '../../settings/index.js';
-import { DiskGuard, DirectoryGuard, raiseFormat, StorageError } from '../../storage/index.js';
-import type { NodePorts } from '../api.js';
+import type { NodePorts } from '../ports/index.js';
+import { isError } from '../base/index.js';
+import type { ErrorReason, Fatal } from '../base/index.js';
+import type { NodeSettings } from '../settings/index.js';
+import { DirectoryGuard } from './directory-guard.js';
+import { DiskGuard } from './disk-guard.js';
+import { StorageError } from './errors.js';
+import { raiseFormat } from './format-file.js';
 
 const NO_RESERVE: NodeSettings['disk'] = { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 };
 

@@ -6,19 +6,22 @@
  *
  * Invariant: a secret is durable before the authenticator gets it.
  */
-import { equalBytes, toHex, type Fatal, type NodeId, numbered } from '../../base/index.js';
-import { SECRET_KEY_BYTES } from '../../codec/index.js';
-import type { ClusterSecret, NodeAuthenticator, SecretStage } from '../../ports/index.js';
-import { readSecretFile, writeSecretFile } from '../../storage/index.js';
-import type { NodePorts } from '../api.js';
-import type { ClusterNode } from '../cluster-node.js';
-import type { Membership } from '../../membership/index.js';
+import { equalBytes, toHex, type Fatal, type NodeId, numbered } from '../base/index.js';
+import { SECRET_KEY_BYTES } from '../codec/index.js';
+import type { ClusterSecret, NodeAuthenticator, NodePorts, SecretStage } from '../ports/index.js';
+import { readSecretFile, writeSecretFile } from '../storage/index.js';
+import type { ClusterView } from './cluster-view.js';
+import type { Membership } from './node-identity.js';
+import type { PeerRegistry } from './peer-registry.js';
 
 const ROUND_MS = 1000;
 /** Failure to agree is reported only after this many polling rounds. If all members are up, they agree sooner. */
 const QUIET_ROUNDS = 3;
 
-type Members = Pick<ClusterNode, 'view' | 'book'>;
+interface Members {
+  readonly view: Pick<ClusterView, 'state'>;
+  readonly book: Pick<PeerRegistry, 'addressesOf'>;
+}
 
 export class SecretKeeper {
   #secret: ClusterSecret | null = null;

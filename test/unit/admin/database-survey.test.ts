@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import type { DatabaseFacts } from '../../../../src/api/index.js';
-import { DatabaseSurvey, sumOf } from '../../../../src/node/listeners/info.js';
-import { FakeBuses } from '../../api/resp/fake-bus.js';
-import { ManualTime } from '../../api/resp/resp-harness.js';
+import type { DatabaseFacts } from '../../../src/api/index.js';
+import { DatabaseSurvey, sumOf } from '../../../src/admin/database-survey.js';
+import { FakeBuses } from '../api/resp/fake-bus.js';
+import { ManualTime } from '../api/resp/resp-harness.js';
 
 const golden = JSON.parse(
-  readFileSync(new URL('../../../golden/bus-databases-v1.json', import.meta.url), 'utf8'),
+  readFileSync(new URL('../../golden/bus-databases-v1.json', import.meta.url), 'utf8'),
 ) as Record<string, string>;
 
 /** Node N leads shards with N keys in database 0; node 3 has keys in database 5, too. */
