@@ -30,7 +30,7 @@ import type { ClusterView, MetaClient, MetaResult, Replied } from '../membership
 export interface ConfigDeps {
   readonly view: ClusterView;
   readonly meta: MetaClient;
-  readonly options: { readonly settings: NodeSettings };
+  readonly settings: NodeSettings;
 }
 
 /** Handles `config` calls, which read and change cluster settings. */
@@ -78,7 +78,7 @@ const NO_DISK =
 
 /** Handles `config` calls for prefix rules, whose names start with `rule:`. */
 function handleRuleConfig(
-  { meta, view, options }: ConfigDeps,
+  { meta, view, settings }: ConfigDeps,
   request: ConfigRequest,
   reply: Replied<'config'>,
 ): void {
@@ -99,7 +99,7 @@ function handleRuleConfig(
   if (action === 'reset') return meta.set(name, '', done);
   const read = readRule(pattern, request.value);
   if (!read.ok) return reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
-  const lacksDisk = read.rule.maxDiskBytes !== null && options.settings.storage === 'memory';
+  const lacksDisk = read.rule.maxDiskBytes !== null && settings.storage === 'memory';
   const rejection = lacksDisk ? NO_DISK : rejectionOf(view.state, pattern);
   if (rejection !== null) return reply({ code: 'REJECTED', message: rejection }, null);
   meta.set(name, describeRule(read.rule), done);

@@ -2,10 +2,11 @@
 export {
   BusTopic,
   Interest,
-  Interests,
+  type Interests,
   type BusListener,
-  ClusterBus,
+  type ClusterBus,
   type MessageBus,
 } from './cluster-bus.js';
-export { KeyChangeStreams, KeyChanges, type KeyChangeListener } from './key-changes.js';
+export { createBus } from './create-bus.js';
+export type { KeyChanges, KeyChangeListener } from './key-changes.js';
 export type { WriteFields } from './requests.js';

@@ -8,28 +8,27 @@ export {
 } from './addresses.js';
 export { ownClusterOf, UninitializedNode } from './bootstrap.js';
 export { SecretKeeper } from './cluster-secret.js';
-export { ClusterView, MemberLiveness } from './cluster-view.js';
-export { Directory } from './directory.js';
-export { LeaderHintCache, Gossip } from './gossip.js';
+export { ClusterView, type MemberLiveness } from './cluster-view.js';
+export { createMembership, type MembershipParts } from './create-membership.js';
+export type { Gossip } from './gossip.js';
 export { nameGroups } from './group-names.js';
+export type { CallHandlers, MemberContext, MemberCore } from './member-context.js';
 export {
   leadingMetaReplica,
   logLostHistory,
   proposeToMeta,
-  MetaClient,
+  type MetaClient,
   type MetaResult,
 } from './meta-client.js';
 export {
   askStatuses,
-  callNode,
   formatRejection,
-  greet,
   isForwarded,
   nameOf,
   noLeaderOf,
   surveyReplicas,
   type FoundReplica,
-  NodeCalls,
+  type NodeCalls,
   type Replied,
 } from './node-calls.js';
 export {
@@ -52,9 +51,8 @@ export {
   type Identity,
   type Membership,
 } from './node-identity.js';
-export { type NodeService } from './node-service.js';
-export { type NodeStatus, type ReplicaStatus } from './node-status.js';
-export { PeerRegistry } from './peer-registry.js';
-export { FATAL_REJECTIONS, giveUpMembership, NodeRegistration } from './registration.js';
-export { SeedNodes } from './seed-nodes.js';
-export { createServedGroups, servingGroups, type ServedGroups } from './served-groups.js';
+export type { NodeService } from './node-service.js';
+export type { NodeStatus, ReplicaStatus } from './node-status.js';
+export type { PeerRegistry } from './peer-registry.js';
+export { giveUpMembership, type NodeRegistration } from './registration.js';
+export { servingGroups, type ServedGroups } from './served-groups.js';

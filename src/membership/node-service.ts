@@ -1,4 +1,4 @@
-/** A component that receives the node's events. node/cluster-node.ts keeps all services in one ordered list. */
+/** A component that receives the node's events. node/cluster-node.ts joins the subsystems' services in one list. */
 import type { MonoMs } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { MetaState } from '../meta/index.js';

@@ -1,18 +1,16 @@
 /**
- * Builds the components of a cluster member. This happens once per start, after the node's membership is durable. Each
- * component gets exactly the dependencies that it uses. Components that react to the node's events are listed in
- * `services`.
+ * Wires the subsystems of a cluster member, and starts and stops them. This happens once per start, after the node's
+ * membership is durable. Each subsystem has a factory, which returns its handlers for control calls, its services (the
+ * components that react to the node's events), and the components that other subsystems use. A subsystem reaches one
+ * that is created after it through a callback.
  */
 import {
-  JANITOR_HELP,
   knowsVersion,
-  META_GROUP,
   UnknownVersionError,
   type ErrorReason,
   type GroupId,
   type NodeId,
   type QuorateError,
-  type VersionRange,
 } from '../base/index.js';
 import { createCacheServer, createRespServer, ScriptStore, type CacheServer } from '../api/index.js';
 import {
@@ -25,106 +23,52 @@ import {
   Waiters,
   WaitQueues,
 } from '../gateway/index.js';
-import { ClusterBus, Interests, KeyChanges, KeyChangeStreams } from '../bus/index.js';
-import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
+import { createBus } from '../bus/index.js';
 import { Host } from '../host/index.js';
-import type { ColdTierDeps, CompiledScripts, createKv, ScriptRunner } from '../kv/index.js';
+import type { CompiledScripts } from '../kv/index.js';
 import {
   groupOn,
   knowsStart,
   ownershipOf,
   shardWithId,
   encodeAdoptShards,
-  type GroupMembers,
   type MetaShard,
   type MetaState,
 } from '../meta/index.js';
 import type { ByteStream, Instance } from '../ports/index.js';
-import type { createRaft } from '../raft/index.js';
 import { clusterSettingsOf, memoryPlan, type NodeSettings } from '../settings/index.js';
-import type { CheckpointStore, LogStore, RecoveredGroup } from '../storage/index.js';
-import {
-  Administration,
-  askSlotUsage,
-  BackupService,
-  Coordination,
-  HoldService,
-  PlacementChanges,
-  ratioOf,
-  RedisOperations,
-  RestoreService,
-  SelfDrain,
-  SelfRemoval,
-  UserAdministration,
-  type NodeAccess,
-} from '../admin/index.js';
+import type { LogStore, RecoveredGroup } from '../storage/index.js';
+import { createAdmin, type AdminParts, type NodeAccess } from '../admin/index.js';
 import {
   ClusterView,
-  createServedGroups,
-  Directory,
+  createMembership,
   giveUpMembership,
-  Gossip,
-  LeaderHintCache,
-  logLostHistory,
-  MemberLiveness,
-  MetaClient,
-  NodeCalls,
-  NodeRegistration,
-  PeerRegistry,
-  SeedNodes,
+  type CallHandlers,
+  type MemberCore,
+  type MembershipParts,
+  type NodeCalls,
   type AddressProblems,
   type NodeService,
   type ServedGroups,
 } from '../membership/index.js';
-import {
-  ClusterLoss,
-  FirstElections,
-  HaltedReplicas,
-  Lifecycle,
-  Memory,
-  memoryLimits,
-  MetaBootstrap,
-  PowerLoss,
-  PrefixRules,
-  ReadOnlySwitch,
-  ReplicaChecks,
-  ReplicaLoader,
-  ShardCheckpoints,
-  ShardOwnership,
-  ShardVerifier,
-  ShardVersions,
-} from '../replicas/index.js';
-import { DebugService, EventQueue, LoadHistory, LogStatistics, Monitor } from '../monitor/index.js';
+import { createReplicas, type ReplicaOptions, type ReplicaParts } from '../replicas/index.js';
+import { createMonitoring, EventQueue, type MonitoringParts } from '../monitor/index.js';
 import { CatchUp, Readiness } from './readiness.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
 import type { NodePorts } from './api.js';
 
-/**
- * A leader that has been silent for this long may have changed keys without notifying this node. Links normally carry a
- * frame about once a second.
- */
-const SILENT_LEADER_MS = 2_000;
 /** Time between two polls of the services. */
 const POLL_MS = 250;
 
-export interface ClusterNodeOptions {
+export interface ClusterNodeOptions extends ReplicaOptions {
   readonly ports: NodePorts;
   readonly settings: NodeSettings;
   readonly access: NodeAccess;
   readonly store: LogStore;
-  readonly checkpointStore: CheckpointStore;
-  readonly cold: ColdTierDeps;
-  readonly createRaft: typeof createRaft;
-  /** Tests can replace this. */
-  readonly createKv: typeof createKv;
-  /** Runs the scripts of all replicas of this node. */
-  readonly scripts: ScriptRunner;
   /** The script runner's cache of compiled scripts. The Redis server adds to it when it validates a script. */
   readonly compiledScripts: CompiledScripts;
-  /** The cluster versions that this build supports. */
-  readonly versions: VersionRange;
   readonly clusterId: string;
   readonly nodeId: NodeId;
   /** This process: its instance id, and the addresses that it advertises. */
@@ -159,43 +103,23 @@ export class ClusterNode {
   readonly view: ClusterView;
   readonly host: Host;
   readonly calls: NodeCalls;
-  readonly meta: MetaClient;
-  readonly users: UserAdministration;
-  readonly book: PeerRegistry;
   readonly served: ServedGroups;
   readonly catchUp: CatchUp;
   readonly readiness: Readiness;
-  readonly monitor: Monitor;
-  readonly debug: DebugService;
   readonly shutdown: GracefulShutdown;
   /** Serves gRPC clients. The gRPC listener is managed in create-node.ts. */
   readonly cache: CacheServer;
-  readonly firstElections: FirstElections;
-  readonly powerLoss: PowerLoss;
-  readonly rules: PrefixRules;
-  readonly placements: PlacementChanges;
-  readonly loadHistory: LoadHistory;
-  readonly verifier: ShardVerifier;
-  readonly replicaChecks: ReplicaChecks;
-  readonly halted: HaltedReplicas;
-  readonly checkpoints: ShardCheckpoints;
-  readonly backups: BackupService;
-  readonly restores: RestoreService;
-  readonly holds: HoldService;
-  readonly coordination: Coordination;
-  readonly administration: Administration;
+  readonly membership: MembershipParts;
+  readonly replicas: ReplicaParts;
+  readonly admin: AdminParts;
+  /** The control calls that only a member can handle. */
+  readonly handlers: Omit<CallHandlers, 'status' | 'hello' | 'init' | 'bootstrap'>;
   /** Replicas are being loaded from disk. */
   isLoading = true;
   private readonly gateway: Gateway;
   private readonly forwardServer: ForwardServer;
   private readonly listeners: Listeners;
-  private readonly gossip: Gossip;
-  private readonly directory: Directory;
-  private readonly seeds: SeedNodes;
-  private readonly hintCache: LeaderHintCache;
-  private readonly lifecycle: Lifecycle;
-  private readonly repair: SuspectRepair;
-  private readonly loader: ReplicaLoader;
+  private readonly monitoring: MonitoringParts;
   private readonly peerEvents: PeerEvents;
   /** In call order. The order matters only where a comment says so. */
   private readonly services: readonly NodeService[];
@@ -212,159 +136,65 @@ export class ClusterNode {
     ports.observer?.onMap(nodeId, view.map);
     tracer?.describeNode({ 'service.instance.id': `${clusterId}-${nodeId}`, 'quorate.node': nodeId });
     const host = (this.host = this.createHost());
-    const calls = (this.calls = new NodeCalls({ host, view, client: controlClient }));
     const events = new EventQueue(nodeId, clock);
     const leaderOf = (group: GroupId): NodeId => this.leaderOf(group);
-    const isStopping = (node: NodeId): boolean => this.shutdown.isStopping(node);
-
-    // ---- what this node knows about other nodes
-    const liveness = new MemberLiveness({ nodeId, host, view, clock });
-    const silentNodes = (): NodeId[] => liveness.silentNodes();
-    const book = (this.book = new PeerRegistry(
-      { node: nodeId, bootNumber, addresses: self.addresses },
-      peers,
-    ));
-    this.gossip = new Gossip({
+    const core: MemberCore = {
+      ports,
+      settings,
+      clusterId,
       nodeId,
+      self,
       bootNumber,
+      store,
       host,
       view,
-      book,
-      silentNodes,
-      peers,
+      logger,
+      events,
+      leaderOf,
+      isStopping: (node) => this.shutdown.isStopping(node),
+      clock,
       timers,
       entropy,
-      logger,
-      onHints: () => this.onHints(),
-      onLostSlotMigrations: (older) => this.coordination.propose(encodeAdoptShards(older), () => undefined),
-    });
-    const directory = (this.directory = new Directory({ nodeId, host, view, timers }));
-    const blocked = () => this.halted.blockedShards();
-    const served = (this.served = createServedGroups({
-      nodeId,
-      host,
-      view,
-      liveness,
-      clock,
-      settings,
-      blocked,
-    }));
-    this.seeds = new SeedNodes({
-      self,
-      settings,
-      view,
-      book,
-      silentNodes,
+      metrics,
+      peers,
       controlClient,
-      clock,
-      fatal: ports.fatal,
+    };
+
+    const membership = (this.membership = createMembership(core, {
       addressProblems: options.addressProblems,
-      hasMetaLeader: () => !served.leaderless().includes(META_GROUP),
-      checkMembership: () => registration.registerAgain(),
-    });
-    this.hintCache = new LeaderHintCache(view.hints, options.storeHints);
-    const meta = (this.meta = new MetaClient({ self, host, view, calls, client: controlClient }));
-    this.users = new UserAdministration({ view, meta, clock, timers, entropy, passwords: ports.passwords });
-    const registration = new NodeRegistration({
-      self,
-      nodeId,
-      view,
-      meta,
-      logger,
-      join: settings.join,
-      giveUpMembership: () => this.rejoinAsNewNode(),
+      storeHints: options.storeHints,
       onRejected: options.onRejected,
-    });
-
-    // ---- replicas
-    const limits = memoryLimits(settings);
-    const slotUsage: Monitor['slotUsage'] = (group, reply) => this.monitor.slotUsage(group, reply);
-    const seed = entropy.u32();
-    const memory = new Memory({
-      nodeId,
-      host,
-      view,
-      peers,
-      logger,
-      metrics,
-      leaderOf,
-      limits,
-      seed,
-      askRatio: (shard, slots, done) =>
-        askSlotUsage({ calls, slotUsage }, shard, (_, usage) => done(usage && ratioOf(usage, slots))),
-      proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
-    });
-    const { createRaft, createKv, cold, scripts, versions } = options;
-    this.loader = new ReplicaLoader({
-      host,
-      view,
-      memory,
-      settings,
-      entropy,
-      seed,
-      createRaft,
-      logger: ports.logger,
-      checkpoints: checkpointStore,
-      createKv: (shard) => createKv({ ...shard, cold, scripts }),
-      versions,
-      deleteRetired: (group) => this.lifecycle.delete(group),
-      haltOf: (found) => this.halted.haltOf(found),
-    });
-    const lifecycle = (this.lifecycle = new Lifecycle({
-      host,
-      store,
-      clock,
-      logger,
-      events,
-      checkpoints: checkpointStore,
-      firstState: options.state,
-      onCreated: (group) => this.firstElections.onShardCreated(group),
-      knownVersionOf: (group) => view.configurationVersionOf(group),
-      report: (group, members, done) => this.report(group, members, done),
-      askGroup: (group, done) => this.coordination.askMembers(group, done),
-      recover: (recovered, done) => this.loader.load(recovered, done),
-      onRemoving: (replica, state) => logLostHistory(replica, state, ports.logger),
-      removed: metrics.counter('janitor_removed_total', JANITOR_HELP, { kind: 'replica' }),
+      giveUpMembership: () => this.rejoinAsNewNode(),
+      onHints: () => this.onHints(),
+      onLostSlotMigrations: (older) =>
+        this.admin.coordination.propose(encodeAdoptShards(older), () => undefined),
+      blocked: () => this.replicas.halted.blockedShards(),
     }));
-    this.repair = new SuspectRepair(host, ports.logger);
-    this.powerLoss = new PowerLoss({ host, store, view, lifecycle, controlClient, logger });
-    this.firstElections = new FirstElections({ host, view, clock, timers });
-    this.rules = new PrefixRules({ host, view, metrics });
-    this.loadHistory = new LoadHistory({ host, leaderOf, metrics, renderMetrics: ports.renderMetrics });
-    const verifier = (this.verifier = new ShardVerifier({ host, view, calls, clock, timers }));
-    this.replicaChecks = new ReplicaChecks({ host, view, calls, verifier, clock, logger, events, metrics });
-    this.halted = new HaltedReplicas({
-      self,
-      host,
-      store,
-      view,
-      calls,
-      controlClient,
-      lifecycle,
-      events,
-      metrics,
-      checks: this.replicaChecks,
+    const { context, book, directory, gossip, registration } = membership;
+    this.calls = context.calls;
+    this.served = membership.served;
+
+    const replicas = (this.replicas = createReplicas(context, {
+      options,
+      served: this.served,
+      onClusterLost: options.onClusterLost,
+      shutdown: () => this.shutdown,
+      isStopped: () => this.isStopped,
+      askRatio: (shard, slots, done) => this.admin.askRatio(shard, slots, done),
+      askGroup: (group, done) => this.admin.coordination.askMembers(group, done),
+      onPause: (pausedMs) => this.admin.coordination.coordinator.countPause(pausedMs),
+    }));
+
+    const messaging = createBus({
+      ...context,
+      directory,
+      nodes: () => book.nodes(),
+      replicas: () => host.all(),
     });
-    const intervalMs = settings.log.checkpointIntervalMs;
-    this.checkpoints = new ShardCheckpoints({ host, view, calls, clock, timers, intervalMs });
-    this.backups = new BackupService({
-      bootNumber,
-      host,
-      view,
-      meta,
-      calls,
-      leaderOf,
-      checkpointStore,
-      clock,
-      timers,
-      metrics,
-      hasRoomFor: options.hasRoomFor,
-    });
-    this.holds = new HoldService({ meta, clock, state: () => this.coordination.state() });
-    this.restores = new RestoreService({ host, view, meta, clock, timers, metrics, writeRejection });
+    const { bus, interests, changes } = messaging;
 
     // ---- routing commands to shard leaders
-    const isRestoring = (): boolean => this.restores.closesCluster;
+    const isRestoring = (): boolean => this.admin.isRestoring();
     const gatewayMetrics = createGatewayMetrics(metrics);
     const sessions = new SessionGrants(nodeId, entropy, () =>
       host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()),
@@ -408,41 +238,6 @@ export class ClusterNode {
       metrics: gatewayMetrics,
       mapVersion: () => view.version,
     }));
-
-    this.placements = new PlacementChanges({
-      host,
-      view,
-      meta,
-      calls,
-      gateway,
-      controlClient,
-      clock,
-      timers,
-      wakeCoordinator: () => this.coordination.wake(),
-    });
-
-    // ---- clients
-    const bus = new ClusterBus({ bootNumber, peers, timers, metrics, nodes: () => book.nodes() });
-    const redisOperations = new RedisOperations({
-      host,
-      view,
-      meta,
-      memory,
-      bus,
-      settings,
-      clock,
-      timers,
-      metrics,
-      users: this.users,
-      readProcess: ports.readProcess,
-      monitor: () => this.monitor,
-      isLoading: () => this.isLoading || isRestoring(),
-    });
-    const interests = new Interests(bus, timers);
-    const isHeard = (node: NodeId): boolean => liveness.isAlive(node, SILENT_LEADER_MS);
-    const changes = new KeyChanges({ bus, interests, directory, timers, isHeard });
-    const streams = new KeyChangeStreams({ bus, interests, changes, timers, replicas: () => host.all() });
-    directory.onChange(() => streams.update());
     const waiterBus = new WaiterBus(bus, nodeId, timers);
     const waitQueues = new WaitQueues({
       nodeId,
@@ -451,6 +246,21 @@ export class ClusterNode {
       bus: waiterBus,
       replica: (shard) => host.replica(shard),
     });
+
+    const admin = (this.admin = createAdmin(context, {
+      replicas,
+      gateway,
+      bus,
+      checkpointStore,
+      writeRejection,
+      hasRoomFor: options.hasRoomFor,
+      isLeaving: options.isLeaving,
+      isLoading: () => this.isLoading,
+      monitor: () => this.monitoring.monitor,
+      unserved: () => this.readiness.unserved(),
+    }));
+
+    // ---- clients
     /** Dependencies shared by the Redis and gRPC servers. */
     const frontEnd = {
       gateway,
@@ -475,7 +285,7 @@ export class ClusterNode {
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       scriptsEnabled: () => clusterSettingsOf(view.state).scriptsEnabled,
       access: access.control,
-      node: redisOperations,
+      node: admin.redisOperations,
     });
     options.scripts.observer = resp.scriptObserver;
     const cache = (this.cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics }));
@@ -485,93 +295,32 @@ export class ClusterNode {
     }));
     const listeners = (this.listeners = new Listeners(ports.streams, respListeners));
     const shutdown = (this.shutdown = new GracefulShutdown({
-      nodeId,
-      host,
-      view,
+      ...context,
       listeners,
       resp,
       cache,
       gateway,
       forwardServer,
-      clock,
-      timers,
-      peers,
-      controlClient,
-      silentNodes,
       logger: ports.logger,
       timeoutMs: settings.shutdown.timeoutMs,
       waitForQuorum: settings.shutdown.waitForQuorum,
     }));
-    this.catchUp = new CatchUp({ nodeId, host, view, liveness, controlClient });
+    this.catchUp = new CatchUp(context);
     this.readiness = new Readiness(this, ports, metrics);
 
-    // ---- monitoring and administration
-    this.monitor = new Monitor({
-      gateway,
-      nodeId,
-      bootNumber,
-      host,
-      view,
-      calls,
+    const { limits, memory, firstElections } = replicas;
+    const monitoring = (this.monitoring = createMonitoring(context, {
       events,
-      liveness,
+      gateway,
       resp,
       access,
       limits,
-      clock,
-      timers,
-      metrics,
       writeRejection,
-      isStopping,
-    });
-    this.debug = new DebugService({
-      nodeId,
-      settings,
-      calls,
-      logger: ports.logger,
-      diagnostics: ports.diagnostics,
-      readProcess: ports.readProcess,
-      renderMetrics: ports.renderMetrics,
-    });
-    const coordination = (this.coordination = new Coordination({
-      nodeId,
-      clusterId,
-      host,
-      store,
-      view,
-      ports,
-      calls,
-      liveness,
-      leaderOf,
-      isStopping,
-      gateway,
-      events,
-      shardUsage: () => this.monitor.shards.usage(),
-      whyCopyDoesNotFit: (...copy) => memory.allocator.slotMigration.whyDoesNotFit(...copy),
-      copyMemory: memory.allocator.slotMigration,
-      succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
-    }));
-    const administration = (this.administration = new Administration({
-      nodeId,
-      host,
-      view,
-      ports,
-      calls,
-      liveness,
-      coordination,
-      leaderOf,
-      bytesOf: (group) => memory.allocator.chargeOf(group),
-      slotUsage,
-      whyCopyDoesNotFit: (...copy) => memory.allocator.slotMigration.whyDoesNotFit(...copy),
-      unserved: () => this.readiness.unserved(),
     }));
 
-    const { gossip, firstElections } = this;
     this.peerEvents = new PeerEvents({
-      nodeId,
-      host,
+      ...context,
       book,
-      liveness,
       registration,
       firstElections,
       relays,
@@ -581,71 +330,27 @@ export class ClusterNode {
       gateway,
       memory,
       shutdown,
-      logger,
     });
+    this.handlers = {
+      ...membership.handlers,
+      ...replicas.handlers,
+      ...admin.handlers,
+      ...monitoring.handlers,
+    };
     this.services = [
       access,
-      new LeaderBalance({
-        host,
-        // While keys are copied between shards (a slot migration), those shards have no preferred leader, because a
-        // leader change would restart the copy.
-        preferredLeader: (group) =>
-          host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
-        pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,
-        onPause: (pausedMs) => this.coordination.coordinator.countPause(pausedMs),
-        isPaused: () => shutdown.isInProgress,
-      }),
-      this.repair,
-      this.lifecycle,
-      this.powerLoss,
-      this.coordination,
-      this.checkpoints,
-      this.backups,
-      this.restores,
-      this.holds,
-      memory,
-      redisOperations,
-      new ShardVersions(host, options.state.clusterVersion),
-      this.rules,
-      new ShardOwnership({ host, view, clock, timers }),
+      // A new map takes effect on the replicas before the gateway resends commands to them.
+      ...replicas.services,
+      ...admin.services,
       { onMap: () => gateway.onMap() },
-      this.placements,
-      new ReadOnlySwitch({ host, view, clock, metrics }),
-      new MetaBootstrap(host, options.state),
-      this.book,
-      this.seeds,
-      new ClusterLoss({
-        self,
-        host,
-        view,
-        served,
-        controlClient,
-        logger,
-        shutdown,
-        silentNodes,
-        onClusterLost: options.onClusterLost,
-      }),
-      registration,
-      new SelfDrain({ nodeId, view, store, clock, logger, liveness, administration }),
-      new SelfRemoval({ nodeId, logger, administration, isLeaving: options.isLeaving }),
-      this.hintCache,
-      this.verifier,
-      this.loadHistory,
-      new LogStatistics({ logger: ports.logger, metrics, samples: () => this.loadHistory.samples }),
-      this.replicaChecks,
-      this.halted,
-      this.monitor,
-      this.loader,
+      ...membership.services,
+      ...monitoring.services,
       this.peerEvents,
       this.gateway.strandedPops,
       this.gateway.transactions,
       waitQueues,
-      bus,
-      streams,
-      // These three publish leader changes. Keep their order, so that clients are notified before other nodes are.
-      this.served,
-      this.directory,
-      this.gossip,
+      ...messaging.services,
+      ...membership.publishers,
       this.catchUp,
       this.readiness,
     ];
@@ -690,16 +395,16 @@ export class ClusterNode {
       onConfiguration: (replica) => {
         for (const service of this.services) service.onConfiguration?.(replica);
       },
-      onMapVersion: (from, version) => this.gossip.onMapVersion(from, version),
+      onMapVersion: (from, version) => this.membership.gossip.onMapVersion(from, version),
       onUnknownReplica: (group, message, from) => {
-        if (view.isPossible(group, message)) this.lifecycle.onUnknownReplica(group, message, from);
+        if (view.isPossible(group, message)) this.replicas.lifecycle.onUnknownReplica(group, message, from);
       },
       onRemoved: (replica, version) => {
         this.served.changed();
-        this.lifecycle.onRemoved(replica, version);
+        this.replicas.lifecycle.onRemoved(replica, version);
       },
-      onSuspectFollower: (replica) => this.repair.onSuspect(replica),
-      onMachineFailed: (replica, halt) => this.halted.onFailure(replica, halt),
+      onSuspectFollower: (replica) => this.replicas.repair.onSuspect(replica),
+      onMachineFailed: (replica, halt) => this.replicas.halted.onFailure(replica, halt),
     });
   }
 
@@ -709,22 +414,22 @@ export class ClusterNode {
     const { ports, settings, versions, groups, storedHints } = this.options;
     const { clusterId, nodeId, bootNumber, nonce } = this.options;
     const identity = { clusterId, nodeId, bootNumber, nonce };
-    this.seeds.start();
-    this.loader.loadAll(groups, () => {
+    this.membership.seeds.start();
+    this.replicas.loader.loadAll(groups, () => {
       this.isLoading = false;
       this.served.changed();
-      this.lifecycle.onMap(this.view.state);
-      this.lifecycle.removeLeftovers(this.view.state, nodeId);
+      this.replicas.lifecycle.onMap(this.view.state);
+      this.replicas.lifecycle.removeLeftovers(this.view.state, nodeId);
       ports.peers.setVersions(versions, this.view.state.clusterVersion);
       ports.peers.start(settings.peer, identity, this.peerEvents, (error) => {
         if (error !== null || this.isStopped) return done(error);
         this.host.start();
-        this.gossip.start();
+        this.membership.gossip.start();
         this.poll();
         this.listeners.open(done);
       });
-      this.book.start(this.view.state, ports.clock.monoMs());
-      this.hintCache.load(storedHints, ports.clock.monoMs());
+      this.membership.book.start(this.view.state, ports.clock.monoMs());
+      this.membership.hintCache.load(storedHints, ports.clock.monoMs());
       this.onHints();
     });
   }
@@ -733,7 +438,7 @@ export class ClusterNode {
    * Keeps serving until no client or other node needs this node. A node that is still starting can stop immediately.
    */
   leave(done: () => void): void {
-    if (!this.isLoading) this.monitor.onLeaving();
+    if (!this.isLoading) this.monitoring.monitor.onLeaving();
     if (this.isLoading) done();
     else this.shutdown.begin(done);
     this.served.changed();
@@ -790,15 +495,7 @@ export class ClusterNode {
   private onHints(): void {
     this.gateway.poll();
     this.served.changed();
-    this.directory.changed();
-  }
-
-  private report(group: GroupId, members: GroupMembers, done: (state: MetaState | null) => void): void {
-    this.meta.report(group, members, (_, result) => {
-      if (this.isStopped) return;
-      if (result !== null) this.view.update(result.state);
-      done(result?.state ?? null);
-    });
+    this.membership.directory.changed();
   }
 
   /**

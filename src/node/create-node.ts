@@ -568,10 +568,10 @@ class QuorateNode implements Node {
       onClusterLost: this.options.onClusterLost ?? ((why) => ports.fatal('rejected', why)),
     });
     this.clusterNode = clusterNode;
-    this.secret.agree(clusterNode);
+    this.secret.agree({ view: clusterNode.view, book: clusterNode.membership.book });
     this.replyToEarlyCalls();
     clusterNode.start((error) => {
-      if (error === null && isNewMember) clusterNode.firstElections.onCreated();
+      if (error === null && isNewMember) clusterNode.replicas.firstElections.onCreated();
       done(error);
     });
   }

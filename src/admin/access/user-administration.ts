@@ -15,8 +15,14 @@ import {
 import { QuorateError } from '../../base/index.js';
 import { MalformedMessage } from '../../base/protobuf/index.js';
 import { isRedisName } from '../../kv/index.js';
-import { USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
-import type { ControlFailure, NodePorts, UsersRequest, UsersResponse } from '../../ports/index.js';
+import { encodeMetaState, USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
+import type {
+  ControlFailure,
+  ControlMethods,
+  NodePorts,
+  UsersRequest,
+  UsersResponse,
+} from '../../ports/index.js';
 import type { ClusterView, MetaClient, Replied } from '../../membership/index.js';
 
 const WAITING_MAX = 256;
@@ -122,6 +128,19 @@ export function isUserTable(bytes: Uint8Array): boolean {
     if (error instanceof MalformedMessage) return false;
     throw error;
   }
+}
+
+/** Handles `storeUsers` calls, with which a node writes a changed user table to the meta group. */
+export function handleStoreUsers(
+  meta: MetaClient,
+  request: ControlMethods['storeUsers']['request'],
+  reply: Replied<'storeUsers'>,
+): void {
+  if (!isUserTable(request.table))
+    return reply({ code: 'INVALID_ARGUMENT', message: 'malformed user table' }, null);
+  meta.storeUsers(request, (failure, outcome) =>
+    reply(failure, outcome && { state: encodeMetaState(outcome.state) }),
+  );
 }
 
 function describeTable(table: UserTable): Omit<UsersResponse, 'token'> {

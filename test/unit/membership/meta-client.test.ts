@@ -2,8 +2,7 @@
 import { expect, it } from 'vitest';
 import { ERROR_REASONS } from '../../../src/base/index.js';
 import { encodeMetaState } from '../../../src/meta/index.js';
-import { handleConfig } from '../../../src/admin/cluster-config.js';
-import type { ClusterNode } from '../../../src/node/cluster-node.js';
+import { handleConfig, type ConfigDeps } from '../../../src/admin/cluster-config.js';
 import { ClusterView } from '../../../src/membership/cluster-view.js';
 import { MetaClient } from '../../../src/membership/meta-client.js';
 import { NodeCalls } from '../../../src/membership/node-calls.js';
@@ -34,7 +33,7 @@ function ask(
   const calls = new NodeCalls({ host, view, client });
   const meta = new MetaClient({ host, view, client, calls, self: makeInstance(1) });
   const replies: (ConfigResponse | ControlFailure | null)[] = [];
-  handleConfig({ view, meta } as ClusterNode, request, (problem, reply) => replies.push(reply ?? problem));
+  handleConfig({ view, meta } as ConfigDeps, request, (problem, reply) => replies.push(reply ?? problem));
   return replies[0] as ConfigResponse | ControlFailure;
 }
 

@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest';
-import { decodeMetaState, encodeMetaState } from '../../../../src/meta/index.js';
+import type { CallHandlers, MemberContext } from '../../../../src/membership/index.js';
+import { handleJoin } from '../../../../src/membership/join-calls.js';
+import { encodeMetaState } from '../../../../src/meta/index.js';
 import { handleControlCall, type ControlledNode } from '../../../../src/node/listeners/control-service.js';
 import type { ClusterNode } from '../../../../src/node/cluster-node.js';
 import type { UninitializedNode } from '../../../../src/membership/bootstrap.js';
@@ -32,16 +34,16 @@ function service(context: Partial<ControlledNode>): {
 }
 
 function memberOf(): ClusterNode {
-  const fake = {
-    options: { self: makeInstance(1) },
+  const context = {
+    self: makeInstance(1),
     view: { state: STATE },
-    knowsGenesis: (bytes: Uint8Array) => decodeMetaState(bytes).clusterId === STATE.clusterId,
     meta: {
       register: (_from: unknown, _fallback: unknown, done: (failure: null, outcome: unknown) => void) =>
         done(null, { id: 4, state: STATE }),
     },
-  };
-  return fake as unknown as ClusterNode;
+  } as unknown as MemberContext;
+  const handlers: CallHandlers<'join'> = { join: (request, reply) => handleJoin(context, request, reply) };
+  return { view: context.view, handlers } as ClusterNode;
 }
 
 const HELLO = { from: makeInstance(2), clusterId: '' };

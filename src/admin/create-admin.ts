@@ -1,0 +1,117 @@
+/** Creates the components with which a cluster member coordinates the cluster and handles administrators' calls. */
+import type { SlotRange, GroupId } from '../base/index.js';
+import type { MessageBus } from '../bus/index.js';
+import type { Gateway } from '../gateway/index.js';
+import type { CallHandlers, MemberContext, NodeService, Replied } from '../membership/index.js';
+import type { ShardUsage } from '../ports/index.js';
+import type { ReplicaParts } from '../replicas/index.js';
+import { handleStoreUsers, UserAdministration } from './access/user-administration.js';
+import { Administration, type AdministrationDeps } from './administration.js';
+import { BackupService, type BackupServiceDeps } from './backup/backup-service.js';
+import { HoldService } from './backup/hold-service.js';
+import { RestoreService, type RestoreServiceDeps } from './backup/restore-service.js';
+import { handleConfig, handleUpgrade } from './cluster-config.js';
+import { Coordination } from './coordination.js';
+import { PlacementChanges } from './placement-changes.js';
+import { RedisOperations, type RedisOperationsDeps } from './redis-operations.js';
+import { SelfDrain, SelfRemoval } from './self-removal.js';
+import { askSlotUsage, ratioOf } from './slot-migration-calls.js';
+import { handleCanStop } from './stop-check.js';
+import { handleTransfer } from './transfer-call.js';
+
+/** The statistics that monitor/ provides. */
+type Statistics = ReturnType<RedisOperationsDeps['monitor']> & {
+  readonly shards: { usage(): readonly ShardUsage[] };
+  slotUsage(group: GroupId, reply: Replied<'slotUsage'>): void;
+};
+
+export interface AdminDeps
+  extends
+    Pick<BackupServiceDeps, 'checkpointStore' | 'hasRoomFor'>,
+    Pick<RestoreServiceDeps, 'writeRejection'>,
+    Pick<AdministrationDeps, 'unserved'> {
+  readonly replicas: Pick<ReplicaParts, 'memory' | 'lifecycle'>;
+  readonly gateway: Gateway;
+  readonly bus: MessageBus;
+  readonly monitor: () => Statistics;
+  /** Whether replicas are being loaded from disk. */
+  readonly isLoading: () => boolean;
+  /** If true, the node removes itself from its cluster. */
+  readonly isLeaving: boolean;
+}
+
+export type AdminParts = ReturnType<typeof createAdmin>;
+
+export function createAdmin(context: MemberContext, deps: AdminDeps) {
+  const { calls, meta, ports } = context;
+  const { memory, lifecycle } = deps.replicas;
+  const { allocator } = memory;
+  const slotUsage: Statistics['slotUsage'] = (group, reply) => deps.monitor().slotUsage(group, reply);
+  const whyCopyDoesNotFit: AdministrationDeps['whyCopyDoesNotFit'] = (...copy) =>
+    allocator.slotMigration.whyDoesNotFit(...copy);
+  const all = { ...context, ...deps, slotUsage, whyCopyDoesNotFit };
+
+  const coordination = new Coordination({
+    ...all,
+    shardUsage: () => deps.monitor().shards.usage(),
+    copyMemory: allocator.slotMigration,
+    succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
+  });
+  const administration = new Administration({
+    ...all,
+    coordination,
+    bytesOf: (group) => allocator.chargeOf(group),
+  });
+  const users = new UserAdministration({ ...context, passwords: ports.passwords });
+  const backups = new BackupService(all);
+  const holds = new HoldService({ ...context, state: () => coordination.state() });
+  const restores = new RestoreService(all);
+  const placements = new PlacementChanges({ ...all, wakeCoordinator: () => coordination.wake() });
+  const isRestoring = (): boolean => restores.closesCluster;
+  const redisOperations = new RedisOperations({
+    ...all,
+    memory,
+    users,
+    readProcess: ports.readProcess,
+    isLoading: () => deps.isLoading() || isRestoring(),
+  });
+
+  const handlers = {
+    cluster: (request, reply) => administration.cluster(request, reply),
+    manage: (request, reply) => administration.manage(request, reply),
+    order: (request, reply) => coordination.orders.execute(request, reply),
+    transfer: (request, reply) => handleTransfer(context, request, reply),
+    canStop: ({ node }, reply) => handleCanStop(context, node, reply),
+    config: (request, reply) => handleConfig(context, request, reply),
+    upgrade: (request, reply) => handleUpgrade(context, request, reply),
+    place: (request, reply) => placements.handle(request, reply),
+    users: (request, reply) => users.handle(request, reply),
+    storeUsers: (request, reply) => handleStoreUsers(meta, request, reply),
+    backupBegin: (_request, reply) => backups.begin(reply),
+    backupCut: (request, reply) => backups.cut(request, reply),
+    cutStep: (request, reply) => backups.pauses.handle(request, reply),
+    backupCheckpoint: (request, reply) => backups.beginCheckpoint(request, reply),
+    backupRead: (request, reply) => backups.checkpoints.read(request, reply),
+    backupLog: (request, reply) => backups.readLog(request, reply),
+    backupKeep: (request, reply) => backups.logs.keep(request, reply),
+    archiveProgress: (request, reply) => backups.recordCut(request, reply),
+    backupDone: (request, reply) => backups.record(request, reply),
+    holdSlotMigrations: (request, reply) => holds.handle(request, reply),
+    restoreState: (request, reply) => restores.handle(request, reply),
+    restoreShard: (request, reply) => restores.handleShard(request, reply),
+  } satisfies Partial<CallHandlers>;
+  const services: NodeService[] = [
+    coordination,
+    backups,
+    restores,
+    holds,
+    redisOperations,
+    placements,
+    new SelfDrain({ ...context, administration }),
+    new SelfRemoval({ ...all, administration }),
+  ];
+  /** Queries a shard's leader for the fraction of its data that is in these slots. Null if there is no response. */
+  const askRatio = (shard: GroupId, slots: SlotRange, done: (ratio: number | null) => void): void =>
+    askSlotUsage({ calls, slotUsage }, shard, (_, usage) => done(usage && ratioOf(usage, slots)));
+  return { handlers, services, coordination, redisOperations, isRestoring, askRatio };
+}

@@ -1,0 +1,157 @@
+/** Creates the components that load, check, repair and remove a cluster member's replicas. */
+import { JANITOR_HELP, type VersionRange } from '../base/index.js';
+import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
+import type { ColdTierDeps, createKv, ScriptRunner } from '../kv/index.js';
+import {
+  logLostHistory,
+  type CallHandlers,
+  type MemberContext,
+  type NodeService,
+} from '../membership/index.js';
+import type { createRaft } from '../raft/index.js';
+import { clusterSettingsOf } from '../settings/index.js';
+import type { CheckpointStore } from '../storage/index.js';
+import { ClusterLoss, type ClusterLossDeps } from './cluster-loss.js';
+import { HaltedReplicas } from './halted-replicas.js';
+import { Lifecycle, type LifecycleDeps } from './lifecycle.js';
+import { Memory, memoryLimits, type MemoryDeps } from './memory.js';
+import { FirstElections, MetaBootstrap } from './new-cluster.js';
+import { PowerLoss } from './power-loss.js';
+import { ReplicaChecks } from './replica-checks.js';
+import { ReplicaLoader } from './replica-loader.js';
+import { ShardCheckpoints } from './shard-checkpoints.js';
+import { ShardOwnership } from './shard-ownership.js';
+import { PrefixRules, ReadOnlySwitch, ShardVersions } from './shard-settings.js';
+import { ShardVerifier } from './shard-verify.js';
+
+/** What replicas are built from. */
+export interface ReplicaOptions {
+  readonly checkpointStore: CheckpointStore;
+  readonly cold: ColdTierDeps;
+  readonly createRaft: typeof createRaft;
+  /** Tests can replace this. */
+  readonly createKv: typeof createKv;
+  /** Runs the scripts of all replicas of this node. */
+  readonly scripts: ScriptRunner;
+  /** The cluster versions that this build supports. */
+  readonly versions: VersionRange;
+}
+
+export interface ReplicasDeps
+  extends
+    Pick<MemoryDeps, 'askRatio'>,
+    Pick<LifecycleDeps, 'askGroup'>,
+    Pick<ClusterLossDeps, 'served' | 'onClusterLost'> {
+  readonly options: ReplicaOptions;
+  readonly shutdown: () => ClusterLossDeps['shutdown'] & { readonly isInProgress: boolean };
+  readonly isStopped: () => boolean;
+  /** A shard accepted no writes for this long while its leadership was moved for balance. */
+  readonly onPause: (pausedMs: number) => void;
+}
+
+export type ReplicaParts = ReturnType<typeof createReplicas>;
+
+export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
+  const { host, view, meta, settings, ports, metrics } = context;
+  const { checkpointStore, cold, createRaft, createKv, scripts, versions } = deps.options;
+  const limits = memoryLimits(settings);
+  const seed = context.entropy.u32();
+  const memory = new Memory({
+    ...context,
+    limits,
+    seed,
+    askRatio: deps.askRatio,
+    proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
+  });
+  const loader: ReplicaLoader = new ReplicaLoader({
+    ...context,
+    memory,
+    seed,
+    createRaft,
+    versions,
+    logger: ports.logger,
+    checkpoints: checkpointStore,
+    createKv: (shard) => createKv({ ...shard, cold, scripts }),
+    deleteRetired: (group) => lifecycle.delete(group),
+    haltOf: (found) => halted.haltOf(found),
+  });
+  const lifecycle = new Lifecycle({
+    ...context,
+    checkpoints: checkpointStore,
+    firstState: view.state,
+    onCreated: (group) => firstElections.onShardCreated(group),
+    knownVersionOf: (group) => view.configurationVersionOf(group),
+    report: (group, members, done) =>
+      meta.report(group, members, (_, result) => {
+        if (deps.isStopped()) return;
+        if (result !== null) view.update(result.state);
+        done(result?.state ?? null);
+      }),
+    askGroup: deps.askGroup,
+    recover: (recovered, done) => loader.load(recovered, done),
+    onRemoving: (replica, state) => logLostHistory(replica, state, ports.logger),
+    removed: metrics.counter('janitor_removed_total', JANITOR_HELP, { kind: 'replica' }),
+  });
+  const repair = new SuspectRepair(host, ports.logger);
+  const powerLoss = new PowerLoss({ ...context, lifecycle });
+  const firstElections = new FirstElections(context);
+  const rules = new PrefixRules(context);
+  const verifier = new ShardVerifier(context);
+  const checks = new ReplicaChecks({ ...context, verifier });
+  const halted = new HaltedReplicas({ ...context, lifecycle, checks });
+  const checkpoints = new ShardCheckpoints({ ...context, intervalMs: settings.log.checkpointIntervalMs });
+
+  const handlers = {
+    verify: (request, reply) => verifier.verify(request, reply),
+    mark: ({ group }, reply) => verifier.mark(group, reply),
+    audit: (request, reply) => verifier.audits.run(request, reply),
+    fence: (request, reply) => checks.fence(request, reply),
+    checkpoint: (request, reply) => checkpoints.checkpoint(request, reply),
+    writeCheckpoint: (request, reply) => checkpoints.write(request, reply),
+  } satisfies Partial<CallHandlers>;
+  const services: NodeService[] = [
+    new LeaderBalance({
+      host,
+      // While keys are copied between shards (a slot migration), those shards have no preferred leader, because a
+      // leader change would restart the copy.
+      preferredLeader: (group) =>
+        host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
+      pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,
+      onPause: deps.onPause,
+      isPaused: () => deps.shutdown().isInProgress,
+    }),
+    repair,
+    lifecycle,
+    powerLoss,
+    checkpoints,
+    memory,
+    new ShardVersions(host, view.state.clusterVersion),
+    rules,
+    new ShardOwnership(context),
+    new ReadOnlySwitch(context),
+    new MetaBootstrap(host, view.state),
+    new ClusterLoss({
+      ...context,
+      served: deps.served,
+      onClusterLost: deps.onClusterLost,
+      shutdown: { skipQuorumWait: () => deps.shutdown().skipQuorumWait() },
+    }),
+    verifier,
+    checks,
+    halted,
+    loader,
+  ];
+  return {
+    handlers,
+    services,
+    limits,
+    memory,
+    loader,
+    lifecycle,
+    repair,
+    powerLoss,
+    firstElections,
+    rules,
+    halted,
+  };
+}
