@@ -50,7 +50,7 @@ const PACKAGES = { settings: ['zod', 'yaml'], api: ['zod'], cli: ['commander'] }
 
 /** Entries besides a directory's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =
-  '^src/(base/(addresses|errors|protobuf|rdb)|kv/acl|codec/cache|adapters/(disk/backup|certificates|control|platform|sdk)|settings/(flags|rules))/index\\.ts$';
+  '^src/(base/(addresses|errors|protobuf|rdb)|kv/acl|codec/cache|adapters/(disk/backup|certificates|control|platform|sdk|tar)|settings/(flags|rules))/index\\.ts$';
 
 /** Each operation is loaded only when it is needed, so `operations` has no index: its top-level files are its entries. */
 const OPERATIONS = '^src/operations/[^/]+\\.ts$';

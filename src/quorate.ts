@@ -116,7 +116,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   recoverMeta: async (directory, isDry) =>
     (await import('./roots/server.js')).recoverMetaIn(directory, isDry),
   loadCertificateMaker: () => import('./adapters/certificates/index.js'),
-  packArchive: async (files) => (await import('./adapters/disk/backup/index.js')).packArchive(files),
+  packArchive: async (files) => (await import('./adapters/tar/index.js')).packArchive(files),
   loadBackupAdapters: () => import('./adapters/disk/backup/index.js'),
   runChaos: async (request) => {
     // The harness is built separately, so that the program doesn't contain it.

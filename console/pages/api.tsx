@@ -105,9 +105,7 @@ function Route({ path, method, operation }: { path: string; method: string; oper
   const data = body
     ? ` --json '${JSON.stringify(exampleOf(body))}'`
     : requestBody
-      ? path.endsWith('{key}')
-        ? ' --data-binary VALUE'
-        : ' -T FILE'
+      ? ' --data-binary VALUE'
       : '';
   return (
     <details class="route">

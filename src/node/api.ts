@@ -1,17 +1,11 @@
 /** A node's interface: what it is created from, and the methods that its owner can call. */
-import type { HttpApiDeps } from '../api/index.js';
 import type { GroupId, VersionRange } from '../base/index.js';
 import type { ChangeSubscriptions } from '../group/index.js';
 import type { createKv } from '../kv/index.js';
-import type { NodePorts as Ports } from '../ports/index.js';
+import type { NodePorts } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';
 import type { NodeSettings } from '../settings/index.js';
 import type { NodeStatus } from '../membership/index.js';
-
-export interface NodePorts extends Ports {
-  /** Backups, restores, exports and imports for the HTTP API. Absent in an embedded node. */
-  readonly loadJobAdapters?: NonNullable<HttpApiDeps['loadJobAdapters']>;
-}
 
 export interface Node {
   /**

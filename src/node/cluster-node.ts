@@ -35,7 +35,7 @@ import {
   type MetaShard,
   type MetaState,
 } from '../meta/index.js';
-import type { ByteStream, Instance } from '../ports/index.js';
+import type { ByteStream, Instance, NodePorts } from '../ports/index.js';
 import { clusterSettingsOf, memoryPlan, type NodeSettings } from '../settings/index.js';
 import type { LogStore, RecoveredGroup } from '../storage/index.js';
 import { createAdmin, type AdminParts, type NodeAccess } from '../admin/index.js';
@@ -57,7 +57,6 @@ import { CatchUp, Readiness } from './readiness.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
-import type { NodePorts } from './api.js';
 
 /** Time between two polls of the services. */
 const POLL_MS = 250;

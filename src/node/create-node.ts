@@ -26,7 +26,7 @@ import {
 import type { ChangeSubscriptions } from '../group/index.js';
 import { CompiledScripts, createKv, ScriptRunner } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
-import type { CloseListener, ControlHandler, Instance, RpcHandlers } from '../ports/index.js';
+import type { CloseListener, ControlHandler, Instance, NodePorts, RpcHandlers } from '../ports/index.js';
 import { createRaft } from '../raft/index.js';
 import { weightInHundredths, type NodeSettings } from '../settings/index.js';
 import {
@@ -66,7 +66,7 @@ import {
 } from '../membership/index.js';
 import { handleControlCall } from './listeners/control-service.js';
 import { PortReservation } from './listeners/stream-listeners.js';
-import type { Node, NodePorts, CreateNodeOptions } from './api.js';
+import type { Node, CreateNodeOptions } from './api.js';
 import { httpPages } from './listeners/http.js';
 import { ClusterNode } from './cluster-node.js';
 import {

@@ -21,7 +21,7 @@ import {
 import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { hasEnded, MetaMachine, replacementsOf, type MetaNode, type MetaState } from '../meta/index.js';
-import type { Clock, ControlClient } from '../ports/index.js';
+import type { Clock, ControlClient, NodePorts } from '../ports/index.js';
 import { isVoter } from '../raft/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
 import {
@@ -32,7 +32,6 @@ import {
   type MemberLiveness,
   type ServedGroups,
 } from '../membership/index.js';
-import type { NodePorts } from './api.js';
 
 /**
  * After startup, peer links come up one by one. No shard is assumed to have lost its quorum until this time has passed.

@@ -14,7 +14,6 @@ import { notesTo, Pace, type OnProgress } from './progress.js';
 export { runArchive, type ArchivedCutSummary, type ArchiveOptions } from './backups/archiver.js';
 export { createBackup, type BackupOptions, type BackupResult } from './backups/create.js';
 export type { Period } from './backups/cuts.js';
-export { DownloadedArchive, UploadedArchive, type Tar } from './backups/tar-archive.js';
 export { Target, type BackupAdapters, type BackupStore } from './backups/target.js';
 
 /** `bytes` is the size of the backup's whole directory. */

@@ -111,9 +111,6 @@ export function describeRestore({
   return `the restore of backup ${backup} is unfinished, with ${shardsDone} of its ${count(shardsTotal, 'shard')} done: ${effect}`;
 }
 
-/** A backup downloaded over HTTP has no storage location, so the cluster records this route as its `target`. */
-export const DOWNLOADED = 'POST /v1/admin/backup';
-
 /** The command that resumes a restore. */
 export function continueRestore({ source, backup, options }: RestoreState): string {
   return `quorate restore ${source} --backup ${backup} ${options}`.trimEnd();

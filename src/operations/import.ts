@@ -32,9 +32,6 @@ export interface ImportFile {
   read(): AsyncIterable<Uint8Array>;
   /** If true, the file is checked in a first pass, so that nothing from a corrupt file is written. */
   readonly isRereadable: boolean;
-  /** Fetches the file, once the cluster is known to accept the import. */
-  fetch?(): Promise<void>;
-  readonly valueBytesMax?: number;
 }
 
 export interface ImportOptions extends CopyOptions {
@@ -154,12 +151,10 @@ function inputOf(
       },
     };
   }
-  const read = (report: Report): ReturnType<typeof entriesOf> =>
-    entriesOf(from.name, from.read(), report, from.valueBytesMax);
+  const read = (report: Report): ReturnType<typeof entriesOf> => entriesOf(from.name, from.read(), report);
   return {
     name: from.name,
     async verify() {
-      await from.fetch?.();
       if (from.isRereadable) await checkEntries(read(() => undefined));
     },
     copyTo: (target, signal) => copyEntries(read(reportTo(note, target.counts)), target, signal),

@@ -121,13 +121,6 @@ interface Job {
   readonly placements: MetaBackup['placements'];
 }
 
-/** Runs the checks that don't need the backup, so that a large backup isn't uploaded for nothing. */
-export async function rejectEarly(admin: AdminClient, options: RestoreOptions): Promise<void> {
-  checkRestoreOptions(options);
-  const calls = await ClusterCalls.connect(admin);
-  await requireReady(calls, unfinishedRestore(calls, options), options);
-}
-
 export async function restoreBackup(
   admin: AdminClient,
   options: RestoreOptions & RestoreSource,
@@ -170,8 +163,9 @@ async function prepare(
   if (choice.backup === undefined) requireObviousChoice(calls, catalog.manifests, manifest, options, note);
   const [missing] = missingFiles(filesOf(manifest), catalog.sizes);
   if (missing !== undefined) throw missing;
-  await requireReady(calls, former, options);
   const isWhole = options.into === undefined;
+  requireWritable(calls);
+  if (isWhole && former === null) requireEmpty(calls, await countKeys(calls));
   const meta = await readMeta(target, manifest, key);
   const settings = await planSettings(calls, isWhole && options.settings ? meta.settings : []);
   const users = isWhole && options.users ? meta.users : EMPTY_BYTES;
@@ -206,15 +200,6 @@ function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): 
   const isSame = options.at !== undefined || (options.backup ?? former.backup) === former.backup;
   if (isSame && optionWords(options) === former.options) return former;
   throw new QuorateError('REJECTED', describeRestore(former), { next: resumeAdvice(former) });
-}
-
-async function requireReady(
-  calls: ClusterCalls,
-  former: RestoreState | null,
-  { into }: RestoreOptions,
-): Promise<void> {
-  requireWritable(calls);
-  if (into === undefined && former === null) requireEmpty(calls, await countKeys(calls));
 }
 
 /** Without --backup, the newest backup is used. This throws if the user may have meant a different backup. */

@@ -45,4 +45,6 @@ export interface Diagnostics {
     durationMs: number,
     done: (problem: string | null, gzip: Uint8Array | null) => void,
   ): void;
+  /** Packs a support bundle into a .tar.gz archive. `files` maps each path to its text. */
+  packArchive(files: ReadonlyMap<string, string>, done: (gzip: Uint8Array | Error) => void): void;
 }

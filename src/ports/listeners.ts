@@ -92,28 +92,16 @@ export interface HttpRequest {
   setResponseHeader(name: string, value: string): void;
   /** Reads the body. If the body is too large, too slow or incomplete, `done` receives an error code instead. */
   readBody(bytesMax: number, done: (body: Uint8Array | 'TOO_LARGE' | 'OVERLOADED') => void): void;
-  /**
-   * Reads the next piece of a body of any size. A piece has about `bytes` bytes. The last piece may be shorter, and an
-   * empty piece marks the end of the body. Between calls, backpressure makes the client wait. `done` receives null if
-   * the body is cut short or the piece arrives too slowly.
-   */
-  readPiece(bytes: number, done: (piece: Uint8Array | null) => void): void;
   /** Starts a streaming response with status 200. Any other response is ignored from then on. */
-  openStream(
-    contentType: string,
-    handler: Omit<StreamHandler, 'onData'>,
-    headers?: HttpResponse['headers'],
-  ): HttpStream;
+  openStream(contentType: string, handler: Omit<StreamHandler, 'onData'>): HttpStream;
   /** Calls the listener if the connection is closed before the whole response was sent. */
   onAbandoned(listener: () => void): void;
 }
 
 export interface HttpStream {
   /** Returns false if the queue is full, in which case the caller must wait for `onDrain`. */
-  write(data: string | Uint8Array): boolean;
+  write(data: string): boolean;
   end(): void;
-  /** Closes the connection so that the client sees that the body is incomplete. */
-  abort(): void;
 }
 
 export interface HttpResponse {

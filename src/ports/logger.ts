@@ -16,7 +16,6 @@ export const LOG_COMPONENTS = [
   'links',
   'clients',
   'coordinator',
-  'backup',
   'request',
   'statistics',
 ] as const;

@@ -38,8 +38,7 @@ import {
 import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
 import { TOO_MANY_CLIENTS } from '../api/index.js';
 import { InputBudget } from '../base/index.js';
-import type { NodePorts } from '../node/index.js';
-import type { ListenerKind } from '../ports/index.js';
+import type { ListenerKind, NodePorts } from '../ports/index.js';
 import { defaultMemoryMax, isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js';
 
 /**

@@ -38,7 +38,6 @@ import {
   systemTimers,
   withFreePorts,
 } from '../adapters/index.js';
-import type { JobAdapters } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
 import type { ServerRequest } from '../cli/index.js';
 import { createNode, OTHER_PROCESSES_START } from '../node/index.js';
@@ -224,6 +223,8 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     logs: logger,
     traceClient: (address) => requestLog.traceClient(address),
     profile: profileProcess,
+    packArchive: (files, done) =>
+      void import('../adapters/tar/index.js').then((tar) => tar.packArchive(files)).then(done, done),
   };
   const ports = createNodePorts(settings, {
     requestLog,
@@ -236,9 +237,8 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     renderMetrics: createPromRenderer(metrics),
     tls,
   });
-  const ofServer = { diagnostics, loadJobAdapters: () => jobAdaptersOf(settings) };
   const isServerStarting = (): boolean => supervised?.channel.isServerStarting ?? false;
-  const node = createNode({ ...ports, ...ofServer, isServerStarting }, settings, {
+  const node = createNode({ ...ports, diagnostics, isServerStarting }, settings, {
     onClusterLost,
     isLeaving: supervised?.order.isLeaving ?? false,
   });
@@ -285,12 +285,6 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
       });
     },
   };
-}
-
-async function jobAdaptersOf({ storage, data }: NodeSettings): Promise<JobAdapters> {
-  const adapters = await import('../adapters/disk/backup/index.js');
-  const openScratchFile = storage === 'disk' ? () => adapters.ScratchFile.open(data) : null;
-  return { ...adapters, openScratchFile, openColdStore: () => new adapters.ScratchColdStore(data) };
 }
 
 /** Runs `quorate recover-meta` on a stopped node's data directory. */

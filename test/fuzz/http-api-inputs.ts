@@ -40,19 +40,15 @@ export async function apiInputsOf({ target }: FuzzedCluster): Promise<ApiInputs>
   await api.call('putKey', { key: 'fuzz', body: 'a value' });
   // This also opens the connections to the other nodes, which would otherwise count as growth.
   await api.call('doctor');
-  const files = new Map<string, Buffer>();
-  for (const [taker, giver] of Object.entries({ restore: 'backup', import: 'export' })) {
-    const { status, body } = await api.call<Buffer>(giver);
-    if (status !== 200) throw new Error(`${giver} got ${status}: ${JSON.stringify(body)}`);
-    files.set(taker, body);
-  }
+  // The node loads its operations and the SDK on first use, which would count as growth too.
+  await api.call('explainKey', { key: 'fuzz' });
   // The handwritten routes are picked as often as the many admin routes that are generated from a table.
   const groups = [true, false].map((isOfTable) =>
     api.operations.filter(({ tags }) => tags.includes('Administration') === isOfTable),
   );
   const requestOf = (prng: Prng): { operation: Operation; text: string } => {
     const operation = prng.pick(prng.pick(groups));
-    return { operation, text: textOf(prng, operation, files.get(operation.operationId) ?? bytesOf('17')) };
+    return { operation, text: textOf(prng, operation) };
   };
   return {
     routes: api.operations.length,
@@ -65,7 +61,7 @@ export async function apiInputsOf({ target }: FuzzedCluster): Promise<ApiInputs>
   };
 }
 
-function textOf(prng: Prng, { method, path, parameters, requestBody }: Operation, file: Buffer): string {
+function textOf(prng: Prng, { method, path, parameters, requestBody }: Operation): string {
   const query: string[] = [];
   const headers = ['host: localhost', 'connection: close', `authorization: ${LOGIN}`];
   for (const { name, in: place, required, schema } of parameters) {
@@ -78,7 +74,9 @@ function textOf(prng: Prng, { method, path, parameters, requestBody }: Operation
   }
   const [type, content] = Object.entries(requestBody?.content ?? {})[0] ?? [];
   let body =
-    type === 'application/json' ? Buffer.from(JSON.stringify(valueOf(prng, content?.schema ?? {}))) : file;
+    type === 'application/json'
+      ? Buffer.from(JSON.stringify(valueOf(prng, content?.schema ?? {})))
+      : bytesOf('17');
   if (prng.chance(type === 'application/json' ? 0.1 : 0.5)) body = mutateBytes(prng, body);
   if (type !== undefined) headers.push(`content-type: ${type}`, `content-length: ${body.length}`);
   const url = `${path.replace('{key}', percentEncoded(wordOf(prng)))}?${query.join('&')}`;

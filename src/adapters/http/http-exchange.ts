@@ -23,7 +23,6 @@ export class HttpExchange implements HttpRequest {
   readonly method: string;
   readonly path: string;
   readonly query: string;
-  private bodyTimer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
     private readonly request: IncomingMessage,
@@ -45,19 +44,10 @@ export class HttpExchange implements HttpRequest {
     request.on('error', () => undefined);
     response.on('error', () => undefined);
     if (this.header('content-length') === '' && this.header('transfer-encoding') === '') return;
-    request.once('close', () => clearTimeout(this.bodyTimer));
-    this.awaitBody();
-  }
-
-  /** Closes the connection unless the body arrives in time. */
-  private awaitBody(): void {
-    const { request } = this;
+    // Close the connection unless the body arrives in time.
     const { socket } = request;
-    clearTimeout(this.bodyTimer);
-    this.bodyTimer = setTimeout(
-      () => void (request.complete || socket.destroy()),
-      this.deps.bodyMsMax,
-    ).unref();
+    const timer = setTimeout(() => void (request.complete || socket.destroy()), deps.bodyMsMax).unref();
+    request.once('close', () => clearTimeout(timer));
   }
 
   header(name: string): string {
@@ -98,27 +88,6 @@ export class HttpExchange implements HttpRequest {
     request.on('data', onData).on('end', onEnd).on('close', sender.rejectInput);
   }
 
-  readPiece(bytes: number, done: Parameters<HttpRequest['readPiece']>[1]): void {
-    const { request } = this;
-    const piece = new ByteWriter(bytes);
-    if (request.readableEnded) return done(piece.view());
-    if (request.destroyed) return done(null);
-    const finish = (outcome: Uint8Array | null): void => {
-      request.off('data', onData).off('end', onEnd).off('close', onClose).pause();
-      clearTimeout(this.bodyTimer);
-      this.bodyTimer = undefined;
-      done(outcome);
-    };
-    const onData = (chunk: Buffer): void => {
-      piece.bytes(chunk);
-      if (piece.length >= bytes) finish(piece.view());
-    };
-    const onEnd = (): void => finish(piece.view());
-    const onClose = (): void => finish(null);
-    this.awaitBody();
-    request.on('data', onData).on('end', onEnd).on('close', onClose).resume();
-  }
-
   onAbandoned(listener: () => void): void {
     const { request, response } = this;
     if (request.socket.destroyed) setImmediate(listener);
@@ -129,7 +98,6 @@ export class HttpExchange implements HttpRequest {
     const { response, request } = this;
     if (response.headersSent || request.socket.destroyed) return;
     // Discard the rest of the body, because many clients don't read the response until they have sent everything.
-    if (this.bodyTimer === undefined && request.isPaused()) this.awaitBody();
     request.resume();
     const bytes = typeof body === 'string' ? Buffer.from(body, 'utf8') : body;
     const hasBody = status !== 204 && status !== 304;
@@ -148,11 +116,7 @@ export class HttpExchange implements HttpRequest {
     response.end(bytes, () => this.deps.unsent.add(socket, -bytes.length));
   }
 
-  openStream(
-    contentType: string,
-    handler: Parameters<HttpRequest['openStream']>[1],
-    headers: HttpResponse['headers'] = {},
-  ): HttpStream {
+  openStream(contentType: string, handler: Parameters<HttpRequest['openStream']>[1]): HttpStream {
     const { response, request } = this;
     const { socket } = request;
     // Listen for the socket's close event, because the stream and its connection close together. A pipelined response
@@ -164,7 +128,6 @@ export class HttpExchange implements HttpRequest {
     // Without `x-accel-buffering`, nginx buffers the events.
     response.writeHead(200, {
       ...HEADERS,
-      ...headers,
       'content-type': contentType,
       connection: 'close',
       'x-accel-buffering': 'no',
@@ -177,7 +140,6 @@ export class HttpExchange implements HttpRequest {
         return response.write(data, () => this.deps.unsent.add(socket, -data.length));
       },
       end: () => void response.end(),
-      abort: () => void socket.destroy(),
     };
   }
 }

@@ -21,10 +21,7 @@ import { HttpExchange, HttpOutput, UnsentResponses } from './http-exchange.js';
 
 type Handle = (request: HttpRequest, reply: (response: HttpResponse) => void) => void;
 
-/**
- * The time limit for receiving a request body, which is long enough for a large value. If the body is read in pieces,
- * the limit applies to each piece.
- */
+/** The time limit for receiving a request body, which is long enough for a large value. */
 const BODY_MS_MAX = 60_000;
 const BACKLOG = 1024;
 /** A connection with more pending requests than this is closed. */
@@ -33,7 +30,7 @@ export const PIPELINED_MAX = 32;
 const LIMITS = {
   maxHeaderSize: 16 * 1024,
   headersTimeout: 5_000,
-  /** Disabled, because a backup uploaded for a restore can be any size. http-exchange.ts enforces the body timeout. */
+  /** Disabled, because http-exchange.ts enforces the body timeout. */
   requestTimeout: 0,
   /**
    * This is longer than load balancers keep an idle connection. A load balancer therefore never sends a request on a

@@ -1,7 +1,6 @@
 /** The dependencies that a node provides to the HTTP API. */
 import type { Action, Login } from '../../access/index.js';
 import type { NodeId } from '../../base/index.js';
-import type { BackupAdapters, Tar } from '../../operations/backup.js';
 import type {
   CacheHandler,
   Caller,
@@ -10,6 +9,7 @@ import type {
   ControlHandler,
   ControlMethod,
   ControlMethods,
+  Diagnostics,
   Entropy,
   HttpListeners,
   Logger,
@@ -47,25 +47,9 @@ export interface ApiExposure {
   readonly origins: readonly string[];
 }
 
-/** A temporary file that is deleted when it is closed or its process exits. */
-export interface ScratchFile {
-  append(bytes: Uint8Array): Promise<void>;
-  /** Returns fewer than `length` bytes only at the end of the file. */
-  read(offset: number, length: number): Promise<Uint8Array>;
-  close(): Promise<void>;
-}
-
-/** The extra adapters that jobs need. A job is an HTTP request that runs a long operation, such as a backup. */
-export interface JobAdapters extends Tar, Omit<BackupAdapters, 'openStore'> {
-  /** Resolves to a .tar.gz archive. `files` maps each path to its text. */
-  packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array>;
-  /** Opens a temporary file. It is null on a node without a disk. */
-  readonly openScratchFile: (() => Promise<ScratchFile>) | null;
-}
-
 export interface HttpApiDeps {
-  /** Loads the adapters for jobs. It is absent in an embedded node, which runs no jobs. */
-  readonly loadJobAdapters?: () => Promise<JobAdapters>;
+  /** Absent in an embedded node. */
+  readonly diagnostics?: Pick<Diagnostics, 'packArchive'> | undefined;
   readonly entropy: Entropy;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -98,6 +82,4 @@ export interface HttpApiDeps {
   grpcAddress(): string;
   /** Returns the member that advertises this gRPC address, or 0 if there is none. */
   memberAt(address: string): NodeId;
-  /** Whether the node's disk can hold this many more bytes without using its reserve. */
-  hasRoomFor(bytes: number): boolean;
 }

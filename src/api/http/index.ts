@@ -3,7 +3,7 @@
  * adapters/http.
  */
 export { LOAD_HISTORY_MS, LOAD_SAMPLE_MS } from './cluster-load.js';
-export type { ApiExposure, ApiSession, HttpApiDeps, JobAdapters } from './deps.js';
+export type { ApiExposure, ApiSession, HttpApiDeps } from './deps.js';
 
 export { isOwnHost, hostRejection } from './request-guard.js';
 export { HttpApi } from './server.js';

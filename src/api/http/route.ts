@@ -9,11 +9,8 @@ import type { ApiSession, HttpApiDeps } from './deps.js';
 /** The content types of bodies that aren't JSON. */
 export const FILE_TYPES = {
   bytes: 'application/octet-stream',
-  file: 'application/octet-stream',
   events: 'text/event-stream',
-  archive: 'application/x-tar',
   gzip: 'application/gzip',
-  lines: 'application/x-ndjson',
 } as const;
 
 export interface Route {
@@ -29,11 +26,8 @@ export interface Route {
   readonly query?: z.ZodObject;
   /** Descriptions of the request headers, by name. */
   readonly headers?: Readonly<Record<string, string>>;
-  /**
-   * The request body's schema. `bytes` means that the body is a key's value, with any content type. `file` means that
-   * the route streams the body itself.
-   */
-  readonly body?: z.ZodType | 'bytes' | 'file';
+  /** The request body's schema. `bytes` means that the body is a key's value, with any content type. */
+  readonly body?: z.ZodType | 'bytes';
   readonly responses: Readonly<Record<number, ResponseDescription>>;
   /** Resolves to null if the route responded with a stream. Rejects with a `QuorateError`. */
   serve(call: RouteCall): Promise<HttpResponse | null>;
@@ -42,7 +36,7 @@ export interface Route {
 export interface ResponseDescription {
   readonly description: string;
   /** Absent if the response has no body. Messages from proto/ provide their own `JsonSchema`. */
-  readonly body?: z.ZodType | JsonSchema | Exclude<keyof typeof FILE_TYPES, 'file'>;
+  readonly body?: z.ZodType | JsonSchema | keyof typeof FILE_TYPES;
   readonly headers?: Readonly<Record<string, string>>;
 }
 

@@ -19,9 +19,9 @@ import { object, type Route } from './route.js';
 import { adminRoutes } from './routes/admin-routes.js';
 import { callRoute } from './routes/call-route.js';
 import { clusterRoutes } from './routes/cluster-routes.js';
-import { dataRoutes } from './routes/data-routes.js';
 import { explainRoute } from './routes/explain-route.js';
 import { batchRoute, scanRoute, singleKeyRoutes } from './routes/key-routes.js';
+import { operationRoutes } from './routes/operation-routes.js';
 import { watchRoute } from './routes/watch-route.js';
 
 const KEY = '{key}';
@@ -52,7 +52,7 @@ export class HttpApi {
     if (this.builtRoutes !== undefined) return this.builtRoutes;
     const admin = adminRoutes(this.deps);
     const keys = [...singleKeyRoutes(), scanRoute(), batchRoute(), callRoute(), watchRoute(), explainRoute()];
-    return (this.builtRoutes = [...keys, ...clusterRoutes(this.deps, admin), ...admin, ...dataRoutes()]);
+    return (this.builtRoutes = [...keys, ...clusterRoutes(this.deps, admin), ...admin, ...operationRoutes()]);
   }
 
   serve(request: HttpRequest, reply: (response: HttpResponse) => void): void {
@@ -167,7 +167,7 @@ export class HttpApi {
 
   private async bodyOf(route: Route, request: HttpRequest): Promise<object> {
     const { limits } = this.deps;
-    if (route.body === undefined || route.body === 'file') return {};
+    if (route.body === undefined) return {};
     if (route.body === 'bytes') return readBody(request, limits.valueBytesMax, 'limits.valueBytesMax');
     // Requiring JSON protects against cross-site requests. An HTML form can't send this content type, and a
     // cross-origin script would need a CORS preflight.

@@ -2,10 +2,9 @@
 import { ACTIONS } from '../../access/index.js';
 import { HttpApi, isOwnHost, hostRejection, type ApiExposure } from '../../api/index.js';
 import type { NodeId } from '../../base/index.js';
-import type { ControlHandler, HttpRequest, HttpResponse } from '../../ports/index.js';
+import type { ControlHandler, HttpRequest, HttpResponse, NodePorts } from '../../ports/index.js';
 import { splitAddress, tlsOfListener, type NodeSettings } from '../../settings/index.js';
 import { NODE_ONLY_CALLS, permissionFor, type CallLogins } from '../../admin/index.js';
-import type { NodePorts } from '../api.js';
 import { nameGroups, type NodeStatus } from '../../membership/index.js';
 import type { ClusterNode } from '../cluster-node.js';
 
@@ -122,7 +121,6 @@ function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpAp
       logins.sessionFor(caller, authorization, correlationId, controlAt, done),
     permissionFor: (method, request) => (NODE_ONLY_CALLS.has(method) ? null : permissionFor(method, request)),
     controlAt,
-    hasRoomFor: (bytes) => member()?.options.hasRoomFor(bytes) ?? false,
     grpcAddress: () => member()?.options.self.addresses.grpc ?? '',
     // A wiped node comes back at its old address with a new id.
     memberAt: (address) => members().findLast(({ addresses }) => addresses.grpc === address)?.id ?? 0,

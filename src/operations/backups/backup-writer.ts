@@ -171,11 +171,10 @@ export class BackupWriter {
       void this.keepLogs();
       const checkpoint = await copyCheckpoint(this.options, shard, () => this.newName(`shard-${shard}.ckpt`));
       if (checkpoint === null) continue;
-      if (!target.isWriteOnly)
-        await reportCorruptionAsLoss(
-          target,
-          checkCheckpoint(target, checkpoint, key, () => pace.yieldIfDue()),
-        );
+      await reportCorruptionAsLoss(
+        target,
+        checkCheckpoint(target, checkpoint, key, () => pace.yieldIfDue()),
+      );
       chains.set(shard, { checkpoint, end: checkpoint, log: [] });
       this.fileCount++;
     }
@@ -319,11 +318,10 @@ export class BackupWriter {
 
   private async readBack(file: BackupFile): Promise<void> {
     const { target } = this;
-    if (!target.isWriteOnly)
-      await reportCorruptionAsLoss(
-        target,
-        checkFile(target, file, null, () => undefined),
-      );
+    await reportCorruptionAsLoss(
+      target,
+      checkFile(target, file, null, () => undefined),
+    );
   }
 
   /**
@@ -371,7 +369,7 @@ class LogFiles {
   async flush(): Promise<void> {
     if (this.name === null) return;
     const bytes = concatBytes(this.packed);
-    this.written.push(await this.deps.target.write(this.name, asChunks(bytes), null, bytes.length));
+    this.written.push(await this.deps.target.write(this.name, asChunks(bytes), null));
     this.name = null;
     this.packed = [];
     this.packedBytes = 0;

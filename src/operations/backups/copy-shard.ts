@@ -74,7 +74,7 @@ async function copyPages(
       next: "run `quorate doctor` to check the nodes' disks",
     });
   }
-  return { ...(await target.write(name, pages(), key, fileBytes)), index, term };
+  return { ...(await target.write(name, pages(), key)), index, term };
 }
 
 /** Waits until the checkpoint is written. */

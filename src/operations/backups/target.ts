@@ -53,17 +53,12 @@ export interface BackupAdapters {
 export interface BackupStore {
   /** The target's name, in a form that works from any working directory. */
   readonly name: string;
-  /** True if files can't be read back, as when the backup is streamed to an HTTP client. */
-  readonly isWriteOnly?: boolean;
   /** The size of each file, by its name. */
   list(): Promise<ReadonlyMap<string, number>>;
   /** `bytes` is the file's expected size or, with an `offset`, the size of the part to read. */
   read(name: string, bytes: number, offset?: number): AsyncIterable<Uint8Array>;
-  /**
-   * Writes the file atomically and durably. The chunks must not be modified afterward. `bytes` is the file's size, if
-   * known.
-   */
-  write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void>;
+  /** Writes the file atomically and durably. The chunks must not be modified afterward. */
+  write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /** Removing a missing file is not an error. */
   remove(name: string): Promise<void>;
 }
@@ -100,10 +95,6 @@ export class Target {
 
   get name(): string {
     return this.store.name;
-  }
-
-  get isWriteOnly(): boolean {
-    return this.store.isWriteOnly === true;
   }
 
   async sizes(): Promise<Map<string, number>> {
@@ -144,19 +135,10 @@ export class Target {
     return this.write(name, asChunks(encodeManifest(manifest, this.adapters.crc32)), null);
   }
 
-  /** `plainBytes` is the total size of the chunks, if known. */
-  async write(
-    name: string,
-    chunks: AsyncIterable<Uint8Array>,
-    key: BackupKey | null,
-    plainBytes?: number,
-  ): Promise<BackupFile> {
+  async write(name: string, chunks: AsyncIterable<Uint8Array>, key: BackupKey | null): Promise<BackupFile> {
     const file = { name, bytes: 0, crc32: 0 };
     const stored = this.counted(key?.encrypt(name, chunks) ?? chunks, file);
-    await this.attempt(
-      `writing ${name}`,
-      this.store.write(name, stored, key === null ? plainBytes : undefined),
-    );
+    await this.attempt(`writing ${name}`, this.store.write(name, stored));
     return file;
   }
 

@@ -31,15 +31,11 @@ export function reportTo(note: (line: string) => void, counts: CopyCounts): Repo
   return (line, isWarning) => (isWarning ? counts.setWarning(line, line) : note(line));
 }
 
-/**
- * Rejects with INVALID_ARGUMENT if the input is unreadable or corrupt, which may become apparent only at its end.
- * `valueBytesMax` limits the memory used for one key.
- */
+/** Rejects with INVALID_ARGUMENT if the input is unreadable or corrupt, which may become apparent only at its end. */
 export async function* entriesOf(
   name: string,
   input: AsyncIterable<Uint8Array>,
   report: Report,
-  valueBytesMax = COPIED_VALUE_BYTES_MAX,
 ): AsyncGenerator<readonly SourceEntry[]> {
   let reader: RdbFile | ExportReader | null = null;
   try {
@@ -48,7 +44,7 @@ export async function* entriesOf(
     if (/\.\d+\.base\.rdb$/.test(name)) throw new MalformedRdb(AOF);
     for await (const chunk of input) {
       for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
-        reader ??= readerFor(chunk[0] as number, Math.min(valueBytesMax, COPIED_VALUE_BYTES_MAX));
+        reader ??= readerFor(chunk[0] as number);
         const slice = chunk.subarray(at, at + SLICE_BYTES);
         yield* reader instanceof ExportReader ? [reader.push(slice)] : reader.push(slice);
       }
@@ -80,9 +76,9 @@ export function reportLibraries(libraries: number, report: Report): void {
   if (libraries > 0) report(`${count(libraries, 'function library', 'function libraries')} skipped`, true);
 }
 
-function readerFor(firstByte: number, valueBytesMax: number): RdbFile | ExportReader {
+function readerFor(firstByte: number): RdbFile | ExportReader {
   if (AOF_FIRST_BYTES.includes(firstByte)) throw new MalformedRdb(AOF);
-  return RDB_FIRST_BYTES.includes(firstByte) ? new RdbFile(valueBytesMax) : new ExportReader(valueBytesMax);
+  return RDB_FIRST_BYTES.includes(firstByte) ? new RdbFile() : new ExportReader();
 }
 
 function adviceFor(problem: string): string {
@@ -94,12 +90,8 @@ function adviceFor(problem: string): string {
 }
 
 class RdbFile {
-  private readonly reader: RdbReader;
+  private readonly reader = new RdbReader(COPIED_VALUE_BYTES_MAX);
   private readonly usedSlots = new Set<number>();
-
-  constructor(valueBytesMax: number) {
-    this.reader = new RdbReader(valueBytesMax);
-  }
 
   *push(bytes: Uint8Array): Generator<SourceEntry[]> {
     const { reader } = this;

@@ -22,7 +22,7 @@ import {
   type CollectionType,
   type Element,
 } from '../../base/index.js';
-import type { KeyState } from '../../client/index.js';
+import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../../client/index.js';
 import { Crc64 } from '../../base/rdb/index.js';
 import { fieldOf, jsonLineOf } from '../bytes-text.js';
 
@@ -112,8 +112,6 @@ export class ExportReader {
     readonly pieces: PieceWriter;
   } | null = null;
 
-  constructor(private readonly valueBytesMax: number) {}
-
   push(bytes: Uint8Array): KeyState[] {
     const states: KeyState[] = [];
     let start = 0;
@@ -123,7 +121,7 @@ export class ExportReader {
     }
     this.partial.push(bytes.subarray(start));
     this.partialBytes += bytes.length - start;
-    if (this.partialBytes > ESCAPE_BYTES_MAX * this.valueBytesMax + LINE_REST_BYTES_MAX)
+    if (this.partialBytes > ESCAPE_BYTES_MAX * COPIED_VALUE_BYTES_MAX + LINE_REST_BYTES_MAX)
       throw new MalformedExport(`line ${this.lineNumber + 1} is too long`);
     return states;
   }

@@ -2,7 +2,7 @@
 import { numbered } from '../../base/index.js';
 import type { StuckTransaction } from '../../ports/index.js';
 import { lineOf } from '../bytes-text.js';
-import { continueRestore, describeRestore, DOWNLOADED } from '../health.js';
+import { continueRestore, describeRestore } from '../health.js';
 import { parseStatus, ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
 import { bytesText, count, durationText, shellWord } from '../text.js';
 import { nodesText, type Facts, type NodeFacts } from './facts.js';
@@ -77,14 +77,6 @@ export function findInBackups({ cluster }: Facts): Finding[] {
   if (ageMs <= ageMsMax) return [];
   const isOld = `is ${durationText(ageMs)} old, but the limit is ${durationText(ageMsMax)}`;
   const findOut = `find out why backups have stopped (${NOT_EXPECTED})`;
-  if (last.target === DOWNLOADED)
-    return [
-      problem(
-        'backup_old',
-        `the last backup, ${last.id}, ${isOld}`,
-        `${findOut}. Create one now with ${DOWNLOADED}, as before`,
-      ),
-    ];
   return [
     problem(
       'backup_old',

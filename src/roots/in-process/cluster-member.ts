@@ -2,11 +2,11 @@
  * One node of a test cluster. It keeps its data directory, addresses and side of a network partition when it restarts.
  */
 import { META_GROUP, type GroupId, type NodeId, type QuorateError } from '../../base/index.js';
-import type { NodePorts } from '../../node/index.js';
 import type { NodeStatus } from '../../membership/index.js';
 import type {
   Clock,
   ControlClient,
+  NodePorts,
   PeerNetwork,
   ReplicaObserver,
   RoutingMap,

@@ -23,9 +23,9 @@ import {
   type ErrorReason,
   type FatalReason,
 } from '../../base/index.js';
-import { createNode, type Node, type NodePorts } from '../../node/index.js';
+import { createNode, type Node } from '../../node/index.js';
 import { type NodeStatus } from '../../membership/index.js';
-import type { Clock, LogFields, Logger } from '../../ports/index.js';
+import type { Clock, LogFields, Logger, NodePorts } from '../../ports/index.js';
 import { JOIN_TOKEN_VARIABLE, type LoadedSettings, type NodeSettings } from '../../settings/index.js';
 import { createNodePorts, resolveMemory, stopMsMaxOf } from '../node-ports.js';
 import { guardPorts, Lifetime } from './lifetime.js';

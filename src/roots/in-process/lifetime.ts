@@ -9,7 +9,6 @@
 import type { Socket } from 'node:net';
 
 import { systemTimers } from '../../adapters/index.js';
-import type { NodePorts } from '../../node/index.js';
 import type {
   CacheHandler,
   CancelTimer,
@@ -17,6 +16,7 @@ import type {
   ColdDisk,
   ControlClient,
   Files,
+  NodePorts,
   OpenFile,
   OrderedStore,
   PeerNetwork,

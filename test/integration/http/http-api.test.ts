@@ -1,6 +1,6 @@
 /** The HTTP API of a real cluster, called by a client that has only the OpenAPI document. The tests build on each other. */
 import { execFileSync } from 'node:child_process';
-import { readdirSync, readFileSync, mkdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -260,72 +260,29 @@ describe('administration', () => {
 });
 
 describe('data', () => {
-  const large = seededBytes(3 * 1024 * 1024);
-  const valueOf = async (key: string): Promise<Buffer> => (await other.call<Buffer>('getKey', { key })).body;
-
-  beforeAll(async () => {
-    await api.call('putKey', { key: 'data:large', body: large });
+  it('has a last backup', async () => {
+    expect((await other.call('lastBackup')).body).toMatchObject({ last: null });
+    const directory = sandbox.path('backups');
+    const endpoint = `127.0.0.1:${nodes[0]?.ports.grpc}`;
+    expect((await sandbox.run('backup', 'create', directory, '--endpoint', endpoint)).code).toBe(0);
+    await until(async () => {
+      const { body } = await other.call<{ last: { id: string } | null }>('lastBackup');
+      return body.last?.id === readdirSync(directory)[0];
+    }, 'the other node knows the backup');
   });
 
-  it('G8 is downloaded as an archive that tar unpacks, and the command line verifies', async (context) => {
-    skipWithout('GNU tar', context);
-    const { body: archive } = await api.call<Buffer>('backup');
-    const directory = sandbox.path('unpacked');
-    mkdirSync(directory);
-    const names = execFileSync('tar', ['xv', '-C', directory], { input: archive }).toString();
-    expect(names).toMatch(/\/manifest\.json\n$/);
-    expect((await sandbox.run('backup', 'verify', directory)).code).toBe(0);
-    expect((await other.call('lastBackup')).body).toMatchObject({ last: { id: readdirSync(directory)[0] } });
-    expect((await fetch(urlOf(0, '/v1/admin/backup'), { method: 'HEAD' })).status).toBe(405);
-
-    expect(await other.call('restore', { body: archive })).toMatchObject(failure(409, 'REJECTED'));
-    const packed = ['gnu', 'posix'].map((format) =>
-      execFileSync('tar', ['c', `--format=${format}`, '-C', sandbox.path(), 'unpacked'], {
-        maxBuffer: Infinity,
-      }),
-    );
-    for (const [i, body] of [archive, ...packed].entries()) {
-      expect((await other.call('restore', { body, prefix: 'data:', into: `copy${i}:` })).body).toMatchObject({
-        keys: 1,
-      });
-      expect(large.equals(await valueOf(`copy${i}:large`))).toBe(true);
-    }
-    expect(readdirSync(nodes[1]?.directory ?? '').filter((name) => name.startsWith('upload'))).toEqual([]);
+  it('has no restore to abort and no copy to end', async () => {
     expect((await api.call('abortRestore')).body).toEqual({ aborted: null });
-  });
-
-  it('G9 has one job at a time, which ends when its client leaves', async () => {
-    const client = new AbortController();
-    await fetch(urlOf(0, '/v1/admin/backup?bytesPerSecond=1024'), { method: 'POST', signal: client.signal });
-    expect(await api.call('export')).toMatchObject(failure(409, 'REJECTED'));
-    client.abort();
-    await until(
-      async () => (await api.call('export', { prefix: 'none' })).status === 200,
-      'the node is free',
-    );
-  });
-
-  it('is exported and imported', async () => {
-    const { body } = await api.call<Buffer>('export', { prefix: 'data:' });
-    await api.call('deleteKey', { key: 'data:large' });
-    expect((await other.call('import', { body, dryRun: true })).body).toMatchObject({
-      keys: 1,
-      dryRun: true,
-    });
-    expect((await other.call('import', { body })).body).toMatchObject({
-      error: { code: 'REJECTED', next: expect.stringContaining('--merge') as unknown },
-    });
-    expect((await other.call('import', { body, merge: true })).body).toMatchObject({ keys: 1, skipped: [] });
-    expect(large.equals(await valueOf('data:large'))).toBe(true);
     expect((await api.call('promote')).body).toEqual({ promoted: false, copiedUpTo: null, problems: null });
   });
 
   it('is deleted by a prefix, but not by an empty one', async () => {
     for (const given of [{}, { prefix: '' }])
       expect(await api.call('deletePrefix', given)).toMatchObject(failure(400, 'INVALID_ARGUMENT'));
-    for (const key of ['old:1', 'old:2', 'old:3']) await api.call('putKey', { key, body: Buffer.from(key) });
+    for (const key of ['old:1', 'old:2', 'old:3', 'older'])
+      await api.call('putKey', { key, body: Buffer.from(key) });
     expect((await api.call('deletePrefix', { prefix: 'old:' })).body).toEqual({ deleted: 3 });
-    expect((await api.call('getKey', { key: 'data:large' })).status).toBe(200);
+    expect((await api.call('getKey', { key: 'older' })).status).toBe(200);
   });
 
   it('has a support bundle', async (context) => {
@@ -377,12 +334,8 @@ describe('access', () => {
       doctor: {},
       status: { atNode: 2 },
       manageRebalance: {},
-      backup: {},
       lastBackup: {},
-      restore: {},
       abortRestore: {},
-      export: {},
-      import: {},
       promote: {},
       deletePrefix: { prefix: 'cart:' },
       supportBundle: {},

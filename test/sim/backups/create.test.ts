@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { decodeManifest, encodeManifest } from '../../../src/operations/backups/manifest.js';
+import type { ControlMethods } from '../../../src/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 
@@ -178,6 +179,31 @@ test('H3 a backup to a target that is full or loses a file fails with a message 
   await world.json(CREATE);
   expect(await states(world)).toEqual(['corrupt', 'complete']);
   expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 100 });
+});
+
+test('a backup that fails in the middle of a checkpoint makes the node close that file', async () => {
+  const world = new BackupWorld(1, 3, undefined, { nodes: 1 });
+  world.fill('key:', 1500, 1000);
+  let read: ControlMethods['backupRead']['request'] = { handle: 0, offset: 0, release: false };
+  world.beforeCall = (method, _address, request) => {
+    if (method === 'backupRead') read = { ...(request as typeof read), release: false };
+  };
+  world.store.onStep = (operation) => {
+    if (operation === 'chunk') throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+  };
+  expect((await world.quorate(CREATE)).code).toBe(1);
+  world.run(500);
+  let reply = '';
+  const { client } = world.network.control(world.loop.owner());
+  client.call(
+    world.three[0].settings.grpc,
+    'backupRead',
+    read,
+    1_000,
+    (failure) => (reply = failure?.message ?? 'a page'),
+  );
+  world.run(1_000);
+  expect([read.handle > 0, reply]).toEqual([true, expect.stringContaining('has closed the checkpoint')]);
 });
 
 test('H4 a slow target blocks no client, and the log is kept while newer checkpoints are written', async () => {

@@ -18,7 +18,7 @@ import {
   type Prng,
 } from '../../../src/base/index.js';
 import type { Kv, KvOptions } from '../../../src/kv/index.js';
-import type { Node, NodePorts } from '../../../src/node/api.js';
+import type { Node } from '../../../src/node/api.js';
 import type { NodeStatus } from '../../../src/membership/node-status.js';
 import type {
   ControlClient,
@@ -27,6 +27,7 @@ import type {
   ControlMethods,
   InitRequest,
   LogFields,
+  NodePorts,
   ProcessStats,
   ReplicaObserver,
 } from '../../../src/ports/index.js';

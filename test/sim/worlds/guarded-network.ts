@@ -6,8 +6,13 @@ import type { Outcome } from '../../../src/adapters/node-auth/handshake.js';
 import { Keyring } from '../../../src/adapters/node-auth/keyring.js';
 import { toHex, type NodeId } from '../../../src/base/index.js';
 import type { JoinToken } from '../../../src/codec/index.js';
-import { type NodePorts } from '../../../src/node/index.js';
-import type { ControlClient, FetchedSecret, NodeCredentials, PeerNetwork } from '../../../src/ports/index.js';
+import type {
+  ControlClient,
+  FetchedSecret,
+  NodeCredentials,
+  NodePorts,
+  PeerNetwork,
+} from '../../../src/ports/index.js';
 import { shakeHands } from '../../support/handshakes.js';
 import type { CreateSimNode } from '../world/cluster.js';
 import { nodeUnderTest } from './node-under-test.js';

@@ -11,8 +11,7 @@ export function fakeHttpRequest(
     header: (name) => headers[name] ?? '',
     setResponseHeader: () => undefined,
     readBody: (_bytesMax, done) => done(new Uint8Array(0)),
-    readPiece: (_bytes, done) => done(new Uint8Array(0)),
-    openStream: () => ({ write: () => true, end: () => undefined, abort: () => undefined }),
+    openStream: () => ({ write: () => true, end: () => undefined }),
     onAbandoned: () => undefined,
     ...given,
   };

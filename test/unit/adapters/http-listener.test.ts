@@ -45,9 +45,9 @@ function listen(
             onDrain: () => undefined,
             onClose: () => undefined,
           });
-        if (path === '/piece')
-          return request.readPiece(1024, (piece) => {
-            steps.push(piece === null ? 'broken' : 'piece');
+        if (path === '/body')
+          return request.readBody(8192, (body) => {
+            steps.push(typeof body === 'string' ? body : 'body');
             reply({ status: 409, contentType: 'text/plain', body: 'enough' });
           });
         setImmediate(() => {
@@ -160,7 +160,7 @@ describe('the HTTP listener', () => {
     expect(hasRoomForWrite(other, other.fillRatio)).toBe(false);
   });
 
-  it('closes the connection with the most unread bytes, and not a download that has waited longer', () => {
+  it('closes the connection with the most unread bytes, and not a stream that has waited longer', () => {
     const unsent = new UnsentResponses(1000);
     const sockets = [10, 900, 500].map((bytes) => {
       const socket = new Socket();
@@ -201,16 +201,16 @@ describe('the HTTP listener', () => {
     expect(body).toEqual(Uint8Array.of(1, 2, 3));
   });
 
-  it.each(['/never', '/piece'])('closes a connection whose body never arrives, at %s', async (path) => {
+  it.each(['/never', '/body'])('closes a connection whose body never arrives, at %s', async (path) => {
     const client = connect(parseAddress((await listen(undefined, 10)).bound)).on('error', () => undefined);
     client.write(`PUT ${path} HTTP/1.1\r\nHost: x\r\nContent-Length: 5000\r\n\r\nsome`);
     await new Promise((resolve) => client.resume().on('close', resolve));
-    expect(steps).not.toContain('piece');
+    expect(steps).not.toContain('body');
   });
 
   it('drops the rest of a body that was answered early, so that its client can finish sending', async () => {
     const client = connect(parseAddress((await listen()).bound));
-    client.write(`PUT /piece HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\n`);
+    client.write(`PUT /body HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\n`);
     await new Promise((resolve) => client.write(LARGE, resolve));
     client.write('GET /b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
     expect((await client.toArray()).join('')).toMatch(/409.*enough.*you asked \/b/s);

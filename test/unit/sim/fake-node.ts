@@ -5,9 +5,9 @@
  */
 import { rejectUninitialized } from '../../../src/api/index.js';
 import { Prng } from '../../../src/base/index.js';
-import type { Node, NodePorts } from '../../../src/node/api.js';
+import type { Node } from '../../../src/node/api.js';
 import type { NodeStatus } from '../../../src/membership/node-status.js';
-import type { ByteStream, CloseListener, ControlMethods } from '../../../src/ports/index.js';
+import type { ByteStream, CloseListener, ControlMethods, NodePorts } from '../../../src/ports/index.js';
 import type { Configuration } from '../../../src/raft/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
 import type { CreateSimNode } from '../../sim/world/cluster.js';

@@ -1,14 +1,9 @@
-/**
- * A separate `adapters` entry point, with the code to open backup stores, read checkpoints, and read and write tar
- * files. A node loads it only to run an HTTP API job.
- */
+/** A separate `adapters` entry point, with the code to open backup stores and read checkpoints. Only the CLI loads it. */
 import { QuorateError } from '../../../base/index.js';
 import { DirectoryStore } from './directory-store.js';
 import type { S3Store } from './s3-store.js';
 
-export { createTarWriter, packArchive, readTarEntry } from './archive.js';
-export { ScratchFile } from './scratch-file.js';
-export { openColdStore, ScratchColdStore } from './scratch-cold-store.js';
+export { openColdStore } from './scratch-cold-store.js';
 export { crc32, createSha1 } from '../../hashes.js';
 export { lz4Compressor as compressor } from '../lz4.js';
 

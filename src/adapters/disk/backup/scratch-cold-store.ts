@@ -86,7 +86,7 @@ export class ScratchColdStore implements ColdStore {
       'REJECTED',
       `can't use the temporary file for cold keys in ${this.directory}: ${what}`,
       {
-        next: "free up enough space there for one shard's cold keys; on the command line, TMPDIR selects the directory",
+        next: "free up enough space there for one shard's cold keys; TMPDIR selects the directory",
       },
     );
   }

@@ -56,8 +56,7 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
 
 function allCalls(): AdminCall[] {
   const plain = Object.entries(CONTROL_CALLS).flatMap(([method, messages]) => {
-    // These are individual steps of `quorate backup` and `quorate restore`. data-routes.ts exposes the complete
-    // operations.
+    // These are individual steps of `quorate backup` and `quorate restore`, which only the CLI runs.
     if (BACKUP_METHODS.includes(method as ControlMethod)) return [];
     const actions = messages.request.schema('request').properties?.['action']?.enum ?? [undefined];
     return actions.map((action) => ({ method: method as ControlMethod, action, ...messages }));

@@ -2,7 +2,6 @@
 import { ACTIONS, type Action } from '../../../access/index.js';
 import type { Explanation } from '../../../operations/explain.js';
 import { describeRule } from '../../../settings/rules/index.js';
-import { HttpJob, requireMember } from '../jobs.js';
 import { jsonResponse } from '../responses.js';
 import { integer, list, object, oneOf, text, type Route } from '../route.js';
 import { keyEncodingField } from './key-routes.js';
@@ -62,14 +61,14 @@ export const explainRoute = (): Route => ({
   },
   async serve(call) {
     const { deps, session, key } = call;
-    requireMember(deps);
-    const { explain } = await import('../data-jobs.js');
+    const { runOperation, explainKey } = await import('../operations.js');
     const lacking = (action: Action): string | null =>
       session.login.principal.permissions.allows(action) ? null : action.name;
     const lacks = { rules: lacking(ACTIONS.readSettings), trace: lacking(ACTIONS.traceKey) };
-    const job = new HttpJob(call, deps.logger, null);
-    const explaining = explain(job, { key, withEntry: false, nodes: deps.members(), lacks });
-    return jsonResponse(responseOf(await explaining.finally(() => job.close())));
+    const explanation = await runOperation(call, deps.limits.requestTimeoutMs, (admin) =>
+      explainKey(admin, { key, withEntry: false, nodes: deps.members(), lacks }),
+    );
+    return jsonResponse(responseOf(explanation));
   },
 });
 
