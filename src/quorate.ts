@@ -106,13 +106,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     const problem = read.ok ? await certificateProblem(read.loaded.settings) : null;
     return problem === null ? read : { ok: false, reason: 'usage', problems: [problem] };
   },
-  runServer: async (request) => {
-    // Do this first, because just loading the server uses a lot of CPU.
-    const platform = await loadPlatform();
-    platform.lowerPriorityWhileStarting();
-    platform.lowerHelperPriority();
-    return (await import('./roots/server.js')).runServer(request);
-  },
+  runServer: async (request) => (await import('./roots/server.js')).runServer(request),
   recoverMeta: async (directory, isDry) =>
     (await import('./roots/server.js')).recoverMetaIn(directory, isDry),
   loadCertificateMaker: () => import('./adapters/certificates/index.js'),

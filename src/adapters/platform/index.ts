@@ -12,7 +12,6 @@ export {
   syncDirectory,
   userConfigDirectory,
 } from './files.js';
-export { lowerHelperPriority, lowerPriorityWhileStarting } from './priority.js';
 export {
   CAN_LIST_PROCESSES,
   DETACHED,

@@ -1,7 +1,7 @@
 /**
  * Runs a node once, from start to stop, inside an application's process, for `quorate/embedded` and `quorate/testing`.
  * It is the same node as in a server, with the same disk and network adapters, but it leaves the process alone. It
- * installs no process-wide handlers and changes no priorities or V8 flags, and a fatal error stops only the node.
+ * installs no process-wide handlers and changes no V8 flags, and a fatal error stops only the node.
  */
 import { existsSync, realpathSync } from 'node:fs';
 import path from 'node:path';

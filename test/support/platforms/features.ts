@@ -11,7 +11,6 @@ const ALSO_ON = {
   'renaming files and directories that are in use': ['darwin'],
   'file descriptors for sockets': ['darwin'],
   'loopback addresses other than 127.0.0.1': ['win32'],
-  "Linux's scheduling priorities": [],
   "Linux's build of LevelDB": [],
   "Linux's O_DSYNC": [],
   // Under Wine, the Windows build of tsgolint reports no violations. It hasn't been tried on Windows itself.
