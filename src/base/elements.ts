@@ -42,6 +42,8 @@ export const PieceKind = { none: 0, last: 1, earlier: 2 } as const;
  * that key is missing or has changed since the previous piece. The copy must then restart.
  */
 export const STAGING_LOST = -1;
+/** A staging key that a killed writer leaves behind expires after this time. */
+export const STAGING_TTL_MS = 600_000;
 
 /** A piece can exceed this size only if it has a single element. */
 const PIECE_BYTES_MAX = 128 * 1024;

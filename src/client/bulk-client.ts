@@ -17,6 +17,7 @@ import {
   QuorateError,
   reasonFromNumber,
   STAGING_LOST,
+  STAGING_TTL_MS,
   UNPLACED,
   type GroupId,
   type KeyPlacements,
@@ -61,10 +62,6 @@ const WRITE_PIECE_BYTES_MIN = 1024;
  */
 const READ_PIECE_BYTES = 512 * 1024;
 const PIECEWISE_READS_MAX = 8;
-/**
- * A large value is assembled under a temporary staging key. If the writer crashes, that key expires after this time.
- */
-const STAGING_TTL_MS = 600_000;
 
 /** An index that is past the end of every collection. */
 const BEYOND_ELEMENTS = 2 ** 32 - 1;

@@ -1,13 +1,13 @@
 /**
  * Exports keys with their values and expiry times as JSON Lines (copies/json-lines.ts), which an import can read back.
  */
-import { QuorateError } from '../base/index.js';
+import { ALL_SLOTS, QuorateError } from '../base/index.js';
 import { BulkClient } from '../client/index.js';
 import { withCache, type AdminClient } from './cluster.js';
 import { ExportWriter } from './copies/json-lines.js';
 import { copiedUpToOf, readOnlyOf } from './copies/read-only.js';
 import { CopyCounts } from './copies/copy-counts.js';
-import { ALL_SLOTS, DATABASES } from './copies/target.js';
+import { DATABASES } from './copies/target.js';
 import { untilPopsAreAcknowledged } from './copies/unacknowledged-pops.js';
 import { reporting, type OnProgress, type Status } from './progress.js';
 

@@ -11,6 +11,7 @@ import {
   elementsOfPiece,
   ShortBytesError,
   STAGING_LOST,
+  STAGING_TTL_MS,
   typeOfPiece,
   type ByteWriter,
   type CollectionType,
@@ -33,8 +34,6 @@ const READ_RANGE = { id: 440, isWrite: false };
 const STAGE_PIECE = { id: 441, isWrite: true };
 const LOAD_PIECE = { id: 442, isWrite: true };
 
-/** A staging key that a killed writer leaves behind expires after this time. */
-const STAGING_TTL_MS = 600_000;
 const LoadFlag = { isTtl: 1, ifAbsent: 2 } as const;
 /**
  * The cost of creating an element and each of its strings, in steps (work-budget.ts). Inserting the element costs

@@ -7,7 +7,7 @@
  * claim is revoked when another command stores its own token, or when the cluster is promoted (made writable again).
  */
 import { count } from '../text.js';
-import { QuorateError } from '../../base/errors/index.js';
+import { ALL_SLOTS, QuorateError } from '../../base/index.js';
 import { BulkClient } from '../../client/index.js';
 import type { ReadOnlySetting } from '../../settings/index.js';
 import { usageError, withCache, type AdminClient } from '../cluster.js';
@@ -22,7 +22,7 @@ import {
   setCopyNote,
 } from './read-only.js';
 import type { CopyCounts } from './copy-counts.js';
-import { ALL_SLOTS, DATABASES, Target, type DatabaseChoice } from './target.js';
+import { DATABASES, Target, type DatabaseChoice } from './target.js';
 
 /** While `quorate follow` runs, the reason in the cluster's `readOnly` setting starts with this text. */
 export const FOLLOWING = 'it follows ';

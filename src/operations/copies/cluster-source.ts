@@ -6,11 +6,11 @@
  * copy, a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no slot
  * migration, the copy is complete. Otherwise another copy is made, this time of all slots.
  */
-import type { KeyPlacements } from '../../base/index.js';
+import { ALL_SLOTS, type KeyPlacements, type SlotRange } from '../../base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';
 import { lineOf } from '../bytes-text.js';
 import type { SourceEntry } from './copy-counts.js';
-import { ALL_SLOTS, DATABASES, onTargetClock, type KeyPage, type SlotRange } from './target.js';
+import { DATABASES, onTargetClock, type KeyPage } from './target.js';
 import type { Mirror, SourceProgress, Source } from './mirror.js';
 import { unacknowledgedAmong, untilPopsAreAcknowledged } from './unacknowledged-pops.js';
 

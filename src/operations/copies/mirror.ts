@@ -10,9 +10,10 @@
  * changed large collection doesn't advance `applied`, the position up to which the target is up to date. Streams
  * whose consumer groups may have changed are read on the same schedule.
  */
+import type { SlotRange } from '../../base/index.js';
 import { GroupStreams, nameOf } from './group-streams.js';
 import type { SourceEntry } from './copy-counts.js';
-import type { KeyPage, SlotRange, Target } from './target.js';
+import type { KeyPage, Target } from './target.js';
 
 /** While this many changed keys are waiting to be copied, the source pauses reading its feed of changes. */
 const CHANGED_KEYS_MAX = 200_000;

@@ -1,21 +1,11 @@
 /** The destination of a copy. Filters out keys that Quorate can't store, writes the rest, and counts both. */
-import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
+import { ALL_SLOTS, slotOfKey, type SlotRange } from '../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
-import { KEY_BYTES_MAX } from '../../kv/index.js';
+import { DATABASE_COUNT, EXPIRY_MS_MAX, KEY_BYTES_MAX } from '../../kv/index.js';
 import type { KeySample } from './key-sample.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
 
-/** The latest expiry time that a cluster accepts, in the year 144,683. Redis accepts later ones. */
-const EXPIRES_AT_MS_MAX = 2 ** 52;
-
-export const DATABASES = Array.from({ length: 16 }, (_, database) => database);
-export const ALL_SLOTS: SlotRange = { firstSlot: 0, lastSlot: SLOT_COUNT - 1 };
-
-/** A range of slots that includes both `firstSlot` and `lastSlot`. */
-export interface SlotRange {
-  readonly firstSlot: number;
-  readonly lastSlot: number;
-}
+export const DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 
 export interface KeyPage {
   readonly database: number;
@@ -134,7 +124,8 @@ export class Target {
   /** Returns null if the key can't be stored in the cluster. */
   private stateOf(entry: SourceEntry, nowMs: number): KeyState | null {
     const { key, value, type, piece, problem } = entry;
-    const expiresAtMs = Math.min(entry.expiresAtMs, EXPIRES_AT_MS_MAX);
+    // Redis accepts later expiry times than a cluster does.
+    const expiresAtMs = Math.min(entry.expiresAtMs, EXPIRY_MS_MAX);
     const database = this.options.choice?.to ?? entry.database;
     if (!this.wants(entry.database)) return null;
     const isExpired = expiresAtMs !== 0 && expiresAtMs <= nowMs;

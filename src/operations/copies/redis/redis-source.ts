@@ -2,6 +2,7 @@
  * Lets a mirror (../mirror.ts) copy keys from Redis or Valkey. The source is a single server or a cluster. Each primary
  * has its own `ServerFeed`, which reports the keys that change on that primary.
  */
+import { ALL_SLOTS } from '../../../base/index.js';
 import { setMaxListeners } from 'node:events';
 
 import { QuorateError } from '../../../base/errors/index.js';
@@ -9,7 +10,7 @@ import { lineOf } from '../../bytes-text.js';
 import { reportLibraries, reportTo } from '../file-entries.js';
 import type { Mirror, SourceProgress, Source } from '../mirror.js';
 import type { SourceEntry } from '../copy-counts.js';
-import { ALL_SLOTS, type KeyPage } from '../target.js';
+import type { KeyPage } from '../target.js';
 import { RedisServers, scanKeys } from './redis-servers.js';
 import { NotificationFeed } from './notification-feed.js';
 import { ErrorReply, type ConnectionSettings } from './redis-connection.js';
