@@ -4,6 +4,7 @@
  * duplicate, or a change to an item that doesn't exist.
  */
 import { ByteReader, hasKey, readOwnership, type Ownership } from '../../src/base/index.js';
+import type { FeedReply } from '../../src/group/index.js';
 import {
   EventKind,
   FEED_START,
@@ -65,6 +66,35 @@ export class FeedCopy {
     this.items = new Map(items);
     this.isWhole = true;
     this.incompleteUpTo = position.index;
+  }
+
+  /**
+   * Handles a replica's reply to a read from the copy's position. Returns false if the reader must load the full state
+   * and call `restart`.
+   */
+  follow(reply: FeedReply, events: Uint8Array, itemOf: ItemOf): boolean {
+    const { position } = this;
+    switch (reply.kind) {
+      case 'changes':
+      case 'end':
+        if (hasSlotMigration(events)) return false;
+        this.take(reply, events, 0, events.length, itemOf);
+        return true;
+      case 'too_old':
+        failIf(
+          position.version >= reply.oldest.version && position.index >= reply.oldest.index,
+          'the node rejected a position as too old, although it has the next event',
+        );
+        return false;
+      case 'other_history':
+        throw new FeedViolation(
+          `the node rejected this shard's position ${JSON.stringify(position)} as belonging to another history`,
+        );
+      case 'ahead':
+      case 'unavailable':
+        failIf(events.length > 0, `the ${reply.kind} reply unexpectedly contains events`);
+        return true;
+    }
   }
 
   /** Applies the events that were read from the copy's position. */
@@ -172,7 +202,7 @@ export class FeedCopy {
  * Whether the events include a slot migration. A copy can't follow one, because keys appear and disappear without
  * events, so the reader must reload the full state.
  */
-export function hasSlotMigration(events: Uint8Array): boolean {
+function hasSlotMigration(events: Uint8Array): boolean {
   for (const event = new FeedEvents().reset(events); event.next();)
     if (event.kind === EventKind.slotMigration) return true;
   return false;

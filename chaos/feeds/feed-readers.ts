@@ -7,7 +7,7 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
-import { FeedCopy, FeedViolation, hasSlotMigration, itemsIn } from '../clients/feed-copy.js';
+import { FeedCopy, FeedViolation, itemsIn } from '../clients/feed-copy.js';
 import { feedSocketPath, onLine, type FeedRequest, type FeedResponse } from './feed-calls.js';
 
 const EVERY_MS = 100;
@@ -101,16 +101,8 @@ export class FeedReaderOfShard {
     if (response?.kind !== 'events') return 'elsewhere';
     const { reply } = response;
     try {
-      if (reply.kind === 'other_history')
-        throw new FeedViolation(
-          'the node rejected a position from this shard as belonging to another history',
-        );
-      if (reply.kind === 'unavailable') return 'elsewhere';
-      if (reply.kind === 'too_old') return await this.resync();
       const items = new Map(response.items.map((item) => [item.version, item]));
-      const events = bytesOf(response.events);
-      if (hasSlotMigration(events)) return await this.resync();
-      copy.take(reply, events, 0, events.length, (_, version, into) => {
+      const isFollowing = copy.follow(reply, bytesOf(response.events), (_, version, into) => {
         const item = items.get(version);
         if (item === undefined) return false;
         const [key, value] = [bytesOf(item.key), bytesOf(item.value)];
@@ -121,11 +113,12 @@ export class FeedReaderOfShard {
         into.type = item.type;
         return true;
       });
+      if (!isFollowing) return await this.resync();
     } catch (error) {
       if (!(error instanceof FeedViolation)) throw error;
       this.violation = `at event ${copy.position.version}: ${error.message}`;
     }
-    return reply.kind;
+    return reply.kind === 'unavailable' ? 'elsewhere' : reply.kind;
   }
 
   private async resync(): Promise<string> {

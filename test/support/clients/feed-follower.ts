@@ -7,13 +7,7 @@ import { ByteWriter } from '../../../src/base/index.js';
 import type { ChangeSubscriptions, FeedReader, FeedReply } from '../../../src/group/index.js';
 import type { FeedPosition } from '../../../src/kv/index.js';
 import type { SnapshotSource } from '../../../src/ports/index.js';
-import {
-  FeedCopy,
-  FeedViolation,
-  hasSlotMigration,
-  itemsIn,
-  type Items,
-} from '../../../chaos/clients/feed-copy.js';
+import { FeedCopy, FeedViolation, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
 
 const CHUNK_BYTES = 65_536;
 
@@ -55,26 +49,8 @@ export class FeedFollower {
     out.reset();
     const reply = reader.read(copy.position, bytesMax, out);
     this.last = reply.kind;
-    switch (reply.kind) {
-      case 'changes':
-      case 'end':
-        if (hasSlotMigration(out.view())) this.resync(reader);
-        else
-          copy.take(reply, out.buffer, 0, out.length, (hash, version, into) =>
-            reader.itemOf(hash, version, into),
-          );
-        break;
-      case 'too_old':
-        if (copy.position.version >= reply.oldest.version && copy.position.index >= reply.oldest.index)
-          throw new FeedViolation('too old, it says, and has what comes next');
-        this.resync(reader);
-        break;
-      case 'other_history':
-        throw new FeedViolation(`a position of this shard is none: ${JSON.stringify(copy.position)}`);
-      case 'ahead':
-      case 'unavailable':
-        break;
-    }
+    if (!copy.follow(reply, out.view(), (hash, version, into) => reader.itemOf(hash, version, into)))
+      this.resync(reader);
     this.isDue = reply.kind === 'changes' || reply.kind === 'too_old';
     return reply.kind;
   }
