@@ -20,7 +20,7 @@ import {
 } from './processes/process-cluster.js';
 import { LIST_KEYS } from './verdict/check-appends.js';
 import type { BackupFindings, RestoredCut } from './verdict/check-backups.js';
-import { PURSE_KEYS } from './verdict/check-bank.js';
+import { createLedgers, UNION_KEYS } from './verdict/check-bank.js';
 
 const TARGET = 'backups';
 const PAUSE_MS = [2_000, 6_000] as const;
@@ -199,9 +199,11 @@ async function readKeys(
   isWanted: (key: string) => boolean,
 ): Promise<RestoredCut['values']> {
   const values = new Map<string, string | string[]>();
+  const bankReads = createLedgers().flatMap((ledger) => ledger.flatMap(({ reads }) => reads));
   const read = async (key: string): Promise<void> => {
-    const isList = key.startsWith(LIST_KEYS) || key.startsWith(PURSE_KEYS);
-    const reply = await (isList ? client.call('LRANGE', key, 0, -1) : client.call('GET', key));
+    if (key.startsWith(UNION_KEYS)) return;
+    const usual = key.startsWith(LIST_KEYS) ? ['LRANGE', key, 0, -1] : ['GET', key];
+    const reply = await client.call(...(bankReads.find((command) => command[1] === key) ?? usual));
     if (reply instanceof ReplyError) throw new Error(`reading the restored key ${key} failed: ${reply.text}`);
     if (reply !== null) values.set(key, reply as string | string[]);
   };

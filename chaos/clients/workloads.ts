@@ -12,7 +12,7 @@
  * | ttl | a few, set with a TTL if absent | values that expire early or reappear |
  * | steady | several, written once and read constantly | lagging replicas that report keys as missing |
  * | large | three, rarely used, with values up to the maximum size | truncated or mixed values, overload |
- * | bank | accounts and purses in many shards (bank.ts) | partially visible or partially applied transactions |
+ * | bank | accounts and tokens in many shards (bank.ts) | partially visible or partially applied transactions |
  * | append | lists and strings in many shards (appends.ts) | transactions that have no serial order |
  * | queue | lists of jobs (queues.ts) | lost, duplicated or reordered jobs |
  * | backup | the other workloads' keys (../backups.ts) | inconsistent backups and point-in-time restores |

@@ -14,15 +14,6 @@ export interface AppendFindings {
   readonly acknowledged: ReadonlyMap<string, number>;
 }
 
-export function isTextKey(key: string): boolean {
-  return key.startsWith(TEXT_KEYS);
-}
-
-/** The elements in the reply to GET or LRANGE. */
-export function elementsOf(value: string | readonly string[] | null): readonly string[] {
-  return typeof value === 'string' ? value.trimEnd().split(' ') : (value ?? []);
-}
-
 export function checkAppends({ history }: Pick<AppendFindings, 'history'>): Check {
   const count = (wanted: string): number => history.filter(({ status }) => status === wanted).length;
   const anomaly = checkListAppend(history);

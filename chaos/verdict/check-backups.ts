@@ -8,10 +8,12 @@
 import { checkHistory } from '../history/check-history.js';
 import { checkListAppend, type ListTransaction } from '../history/check-list-append.js';
 import type { RecordedOperation } from '../history/history-record.js';
+import type { Reply } from '../clients/resp-client.js';
 import { recordedValue } from '../clients/values.js';
 import { twinOf, workloadOf } from '../clients/workloads.js';
-import { elementsOf, type AppendFindings } from './check-appends.js';
-import { auditProblems, BRANCHES } from './check-bank.js';
+import { elementsOf } from '../workloads/list-append.js';
+import type { AppendFindings } from './check-appends.js';
+import { createLedgers } from './check-bank.js';
 import { firstFew, type Check } from './check.js';
 
 export interface RestoredCut {
@@ -19,7 +21,7 @@ export interface RestoredCut {
   /** The cut was taken between these times. */
   readonly callNs: number;
   readonly returnNs: number;
-  /** The restored strings and lists, by key. */
+  /** The restored strings, lists and sets, by key. */
   readonly values: ReadonlyMap<string, string | readonly string[]>;
   /** If false, `values` only has the keys of the `bank`, `append` and `transaction` workloads. */
   readonly isComplete: boolean;
@@ -90,13 +92,14 @@ export function checkBackups(
 }
 
 function bankProblems({ name, values }: RestoredCut): string[] {
-  return BRANCHES.flatMap(({ accounts, purses }) =>
-    auditProblems({
-      name: `${name} (${accounts[0]} and others)`,
-      balances: accounts.map((key) => (values.has(key) ? Number(values.get(key)) : null)),
-      coins: purses.flatMap((key) => values.get(key) ?? []),
-    }),
-  );
+  return createLedgers()
+    .flat()
+    .flatMap((workload) => {
+      const { reads } = workload;
+      const replies = reads.map(([command, key = '']) => values.get(key) ?? (command === 'GET' ? null : []));
+      const problem = workload.problemIn(replies as Reply[]);
+      return problem === null ? [] : [`${name} (${reads[0]?.[1]} and others) ${problem}`];
+    });
 }
 
 function readAllOf(

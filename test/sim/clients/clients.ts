@@ -14,6 +14,7 @@ import type {
   HistoryValue,
   OpenOperation,
 } from '../../../chaos/history/history-record.js';
+import { UnexpectedReply } from '../../../chaos/workloads/workload.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 import type { Owner, SimLoop } from '../world/loop.js';
@@ -53,9 +54,7 @@ interface Queue {
   stopThinking: (() => void) | null;
 }
 
-export class UnexpectedReply extends Error {
-  override readonly name = 'UnexpectedReply';
-}
+export { UnexpectedReply };
 
 export class SimConnection {
   /** True once a write on this connection has succeeded since the last `demandWrite`. */

@@ -7,12 +7,13 @@
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
+import { TransactionViolation } from '../../../chaos/workloads/workload.js';
 import type { Marks } from '../checks/marks.js';
 import type { Owner } from '../world/loop.js';
 import { UnexpectedReply, type ClientWorld } from './clients.js';
 import { drawRequest, keySet, lastRead, type HostileRequest, type KeySet } from './hostile-requests.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
-import { Increments, TransactionViolation } from './transaction-client.js';
+import { Increments } from './transaction-client.js';
 
 const KEY_SETS = 2;
 const CLIENTS_PER_KEY_SET = 2;

@@ -10,6 +10,7 @@
  */
 import { must, type Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
+import { TransactionViolation } from '../../../chaos/workloads/workload.js';
 import type { Owner } from '../world/loop.js';
 import { UnexpectedReply, type ClientWorld } from './clients.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
@@ -27,10 +28,6 @@ const DEFINITE =
 /** Whether a key belongs to these clients or to the cross-shard clients (transactions/). */
 export function isTransactionKey(key: string): boolean {
   return key.startsWith('{transactions}') || key.startsWith('tx:');
-}
-
-export class TransactionViolation extends Error {
-  override readonly name = 'TransactionViolation';
 }
 
 /** Increments of one counter by all clients. */

@@ -292,7 +292,7 @@ class Run {
     this.until(RECOVERY_MS_MAX, () => verification.missing());
     this.until(RECOVERY_MS_MAX, () => whatIsMissing(this.cluster));
     this.until(RECOVERY_MS_MAX, () => this.feeds.missing());
-    this.crossShard?.lists.check();
+    this.crossShard?.checkLists();
     this.checkHistory();
   }
 

@@ -7,6 +7,7 @@
 import { must, Prng } from '../../../src/base/index.js';
 import { timeText } from '../../../src/operations/text.js';
 import { History } from '../../../chaos/history/history-record.js';
+import type { Round } from '../../../chaos/workloads/workload.js';
 import { Marks } from '../checks/marks.js';
 import { nowNs } from '../clients/clients.js';
 import { sendForReplies } from '../clients/resp-call.js';
@@ -14,7 +15,7 @@ import { planFaults, type FaultKind } from '../faults/fault-plan.js';
 import { Faults } from '../faults/faults.js';
 import { drawSwarm } from '../random-runs/swarm.js';
 import { BackupWorld } from '../worlds/backup-world.js';
-import { replyOf, type Round } from './client.js';
+import { respRequestOf, simOutcomeOf, type SimOutcome } from './client.js';
 import { CrossShardClients, whatIsUnfinished } from './cross-shard-clients.js';
 
 const KINDS: readonly FaultKind[] = [
@@ -107,20 +108,20 @@ export async function runBackups(seed: number): Promise<number> {
   for (const { choice, afterNs, beforeNs } of cuts) {
     copy.ask(['FLUSHALL']);
     await copy.json(`restore backups ${choice}`);
-    for (const workload of workloads.conserving) play(copy, workload.database, workload.audit());
-    play(copy, workloads.lists.database, workloads.lists.auditCopy(afterNs, beforeNs));
+    for (const workload of workloads.conserving) play(copy, workload.audit(), workload.database);
+    play(copy, workloads.lists.auditCopy(afterNs, beforeNs));
   }
-  workloads.lists.check();
+  workloads.checkLists();
   for (const each of [world, copy]) each.cluster.endRun();
   return cuts.length;
 }
 
 /** Runs a round that consists of one request, which must succeed. */
-function play(world: BackupWorld, database: number, round: Round<unknown>): void {
+function play(world: BackupWorld, round: Round<unknown, SimOutcome>, database = 0): void {
   const step = round.next([]);
-  const request = must(step.done === true ? undefined : step.value[0], 'request');
+  const request = respRequestOf(must(step.done === true ? undefined : step.value[0], 'request'));
   const replies = sendForReplies(world, world.leaderOf(0), [['SELECT', String(database)], ...request])();
-  const reply = replyOf(request, replies.at(-1)!, 0);
+  const reply = simOutcomeOf(request, replies.at(-1)!, 0);
   if (reply.status !== 'ok')
     throw new Error(`the restored cluster answered ${JSON.stringify(replies.at(-1))}`);
   round.next([reply]);

@@ -1,31 +1,29 @@
 /**
- * A simulated RESP client that runs a workload in rounds. A round is a generator that yields a pipeline of requests and
- * receives their replies. The client handles connections and timeouts, and classifies errors as definite failures or
- * unknown outcomes.
+ * A simulated RESP client that runs a workload's rounds (chaos/workloads/workload.ts). It handles connections and
+ * timeouts. It has no SDK.
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
-import { nowNs, UnexpectedReply, type ClientWorld } from '../clients/clients.js';
+import { ReplyError, type Reply } from '../../../chaos/clients/resp-client.js';
+import {
+  isSdkRequest,
+  outcomeOf,
+  type Outcome,
+  type Request,
+  type RespRequest,
+  type Round,
+  type Workload,
+} from '../../../chaos/workloads/workload.js';
+import { nowNs, type ClientWorld } from '../clients/clients.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import type { Owner } from '../world/loop.js';
 
-export type Command = readonly string[];
-/** Only the reply to a request's last command counts. */
-export type Request = readonly Command[];
+/** `parsed` is the reply with its RESP types, if there was one. */
+export type SimOutcome = Outcome & { readonly parsed?: RespReply };
 
-export type Reply =
-  | { readonly status: 'ok'; readonly reply: RespReply; readonly atNs: number }
-  | { readonly status: 'fail' | 'unknown'; readonly reply?: undefined; readonly atNs: number };
-
-export type Round<Result = void> = Generator<readonly Request[], Result, readonly Reply[]>;
-
-/** A workload is shared by all clients that run it. */
-export interface Workload {
-  readonly name: string;
-  readonly database: number;
-  round(prng: Prng): Round;
-  /** Reads everything and checks it. Returns false if the read failed. */
-  audit(): Round<boolean>;
+export interface SimWorkload extends Workload<SimOutcome> {
+  /** Defaults to 0. */
+  readonly database?: number;
 }
 
 /** Longer than a node's request timeout. */
@@ -34,26 +32,21 @@ const AFTER_FAILURE_MS = 120;
 const RECONNECT_CHANCE = 0.03;
 const DEFINITE = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT) /;
 
-export function multi(...commands: Command[]): Request {
-  return [['MULTI'], ...commands, ['EXEC']];
+export function respRequestOf(request: Request): RespRequest {
+  if (isSdkRequest(request)) throw new Error(`a simulated client can't send an SDK ${request.sdk}`);
+  return request;
 }
 
-export function script(text: string, keys: readonly string[], ...args: string[]): Command {
-  return ['EVAL', text, String(keys.length), ...keys, ...args];
+export function simOutcomeOf(request: RespRequest, parsed: RespReply, atNs: number): SimOutcome {
+  // The parser turns the null array of an aborted transaction into an empty array.
+  const isAborted = request.at(-1)?.[0] === 'EXEC' && parsed.kind === 'array' && parsed.items.length === 0;
+  return { ...outcomeOf(request, isAborted ? null : plainReply(parsed), atNs, DEFINITE), parsed };
 }
 
-export function itemsOf(reply: RespReply | undefined): readonly RespReply[] {
-  if (reply?.kind === 'array' && reply.items.every(({ kind }) => kind !== 'error')) return reply.items;
-  throw new UnexpectedReply(`expected an array without errors, and got ${JSON.stringify(reply)}`);
-}
-
-/** A RENAME that fails because its source doesn't exist counts as a normal reply. */
-export function replyOf(request: Request, reply: RespReply, atNs: number): Reply {
-  if (reply.kind !== 'error' || reply.text === 'ERR no such key') return { status: 'ok', reply, atNs };
-  if (reply.text.startsWith('OUTCOMEUNKNOWN ')) return { status: 'unknown', atNs };
-  if (DEFINITE.test(reply.text)) return { status: 'fail', atNs };
-  const text = request.map((command) => command.join(' ')).join('; ');
-  throw new UnexpectedReply(`"${text.slice(0, 300)}" was answered by ${reply.text}`);
+function plainReply(reply: RespReply): Reply {
+  if (reply.kind === 'array' || reply.kind === 'push') return reply.items.map(plainReply);
+  if (reply.kind === 'error') return new ReplyError(reply.text);
+  return reply.kind === 'int' ? reply.value : reply.text;
 }
 
 export class SimWorkloadClient {
@@ -65,15 +58,15 @@ export class SimWorkloadClient {
   private stream: ByteStream | null = null;
   private cancelTimer = (): void => undefined;
   /** Null until SELECT has a reply, and between rounds. */
-  private round: Round<boolean | void> | null = null;
-  private requests: readonly Request[] = [];
-  private replies: Reply[] = [];
+  private round: Round<boolean | void, SimOutcome> | null = null;
+  private requests: readonly RespRequest[] = [];
+  private replies: SimOutcome[] = [];
   private repliesToSkip = 0;
 
   constructor(
     private readonly world: ClientWorld,
     private readonly prng: Prng,
-    private readonly workload: Workload,
+    private readonly workload: SimWorkload,
   ) {
     this.owner = world.loop.owner();
   }
@@ -90,7 +83,7 @@ export class SimWorkloadClient {
       },
     });
     this.stream = stream;
-    stream.write(encodeRequest(['SELECT', String(this.workload.database)]));
+    stream.write(encodeRequest(['SELECT', String(this.workload.database ?? 0)]));
     this.setTimer(REPLY_TIMEOUT_MS, () => this.reconnect());
   }
 
@@ -120,7 +113,7 @@ export class SimWorkloadClient {
     this.advance(this.round, []);
   }
 
-  private advance(round: Round<boolean | void>, replies: readonly Reply[]): void {
+  private advance(round: Round<boolean | void, SimOutcome>, replies: readonly SimOutcome[]): void {
     const { prng } = this;
     const step = round.next(replies);
     if (step.done === true) {
@@ -132,10 +125,10 @@ export class SimWorkloadClient {
         prng.chance(RECONNECT_CHANCE) ? this.reconnect() : this.beginRound(),
       );
     }
-    this.requests = step.value;
+    this.requests = step.value.map(respRequestOf);
     this.replies = [];
-    this.repliesToSkip = step.value[0]!.length - 1;
-    this.stream?.write(Buffer.concat(step.value.flat().map(encodeRequest)));
+    this.repliesToSkip = this.requests[0]!.length - 1;
+    this.stream?.write(Buffer.concat(this.requests.flat().map(encodeRequest)));
     this.setTimer(REPLY_TIMEOUT_MS, () => this.reconnect());
   }
 
@@ -143,7 +136,7 @@ export class SimWorkloadClient {
     const { round, requests, replies, world } = this;
     if (round === null) return reply.kind === 'status' ? this.beginRound() : this.reconnect();
     if (this.repliesToSkip-- > 0) return;
-    const response = replyOf(requests[replies.length]!, reply, nowNs(world.loop));
+    const response = simOutcomeOf(requests[replies.length]!, reply, nowNs(world.loop));
     world.loop.note(`${this.workload.name} ${response.status}`);
     if (response.status === 'ok') this.acknowledged++;
     const next = requests[replies.push(response)];

@@ -1,19 +1,46 @@
 /** A run's cross-shard transaction clients, and their final checks. */
 import type { Prng } from '../../../src/base/index.js';
+import { checkListAppend } from '../../../chaos/history/check-list-append.js';
+import { BankWorkload } from '../../../chaos/workloads/bank.js';
+import { ListAppendWorkload } from '../../../chaos/workloads/list-append.js';
+import { TokenWorkload } from '../../../chaos/workloads/tokens.js';
+import { RequestKinds, TransactionViolation } from '../../../chaos/workloads/workload.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
-import type { ClientWorld } from '../clients/clients.js';
-import { SimWorkloadClient, type Workload } from './client.js';
-import { BankWorkload, TokenWorkload, TripletWorkload } from './conserving-workloads.js';
-import { ListAppendWorkload, SharedKeysWorkload } from './recorded-workloads.js';
+import { nowNs, type ClientWorld } from '../clients/clients.js';
+import { SimWorkloadClient, type SimWorkload } from './client.js';
+import { SharedKeysWorkload } from './shared-keys-workload.js';
+import { TripletWorkload } from './triplet-workload.js';
+
+/** The simulated client has no SDK. Allowing RENAMENX would change the runs of the recorded seeds. */
+const OMITTED_KINDS = ['SDK transaction', 'bank audit by SDK MGET', 'SDK LMOVE', 'RENAMENX'];
+const BRANCHES = ['tx:{bank0}', 'tx:{bank1}', 'tx:{bank2}', 'tx:{bank3}'];
+const ACCOUNTS = BRANCHES.flatMap((branch) => [`${branch}a`, `${branch}b`]);
 
 export class CrossShardClients {
   readonly clients: readonly SimWorkloadClient[];
   readonly lists: ListAppendWorkload;
-  readonly conserving: readonly Workload[] = [new BankWorkload(), new TokenWorkload(), new TripletWorkload()];
+  readonly conserving: readonly SimWorkload[];
 
   /** If `evicts` is true, any key may be evicted, which only the shared keys workload tolerates. */
   constructor(world: ClientWorld, prng: Prng, evicts = false) {
-    this.lists = new ListAppendWorkload(world);
+    const kinds = new RequestKinds(OMITTED_KINDS);
+    // Clients start during the faults, so these workloads begin with no keys.
+    this.conserving = [
+      new BankWorkload(
+        { accounts: ACCOUNTS, branches: BRANCHES, scratchKey: 'tx:spare', openingBalance: 0 },
+        kinds,
+      ),
+      new TokenWorkload({ keyPrefix: 'tx:', scratchKey: 'tx:union', isOpenedFirst: false }, kinds),
+      new TripletWorkload(),
+    ];
+    this.lists = new ListAppendWorkload({
+      nowNs: () => nowNs(world.loop),
+      kinds,
+      keyOf: (number) => `tx:{log${number}}`,
+      activeKeys: { lists: 5, strings: 0 },
+      appendsPerKey: 20,
+      elementOf: (_, n) => String(n),
+    });
     const shared = new SharedKeysWorkload(world);
     // A few workloads with several clients each produce more conflicts than all workloads with one client each.
     const conserving = prng.pick(this.conserving.concat(this.conserving[0]!));
@@ -27,6 +54,11 @@ export class CrossShardClients {
 
   get acknowledged(): number {
     return this.clients.reduce((sum, client) => sum + client.acknowledged, 0);
+  }
+
+  checkLists(): void {
+    const anomaly = checkListAppend(this.lists.history);
+    if (anomaly !== null) throw new TransactionViolation(anomaly.explanation);
   }
 }
 

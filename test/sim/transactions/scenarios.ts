@@ -6,13 +6,13 @@
 import assert from 'node:assert/strict';
 import { must } from '../../../src/base/index.js';
 import { Op } from '../../../src/kv/index.js';
+import { multi, script, type RespRequest } from '../../../chaos/workloads/workload.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { commandsOf, submitTo } from '../faults/late-commands.js';
 import { merging } from '../slot-migrations/requests.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
-import { multi, script, type Request } from './client.js';
 import { whatIsUnfinished } from './cross-shard-clients.js';
 
 const SHARDS = 3;
@@ -46,7 +46,7 @@ class TransactionWorld extends CacheWorld {
   }
 
   /** Sends the request, and runs until the first replica has applied this step. Returns a function that waits for the replies. */
-  sendUntil(coordinator: Machine, request: Request, step: (typeof STEPS)[number]): () => string[] {
+  sendUntil(coordinator: Machine, request: RespRequest, step: (typeof STEPS)[number]): () => string[] {
     const replies = sendRedis(this, coordinator, request);
     const isDecided = (): boolean => (this.checkers.owners.of(PRIMARY)?.commitRecords ?? 0) > 0;
     this.stepUntil('prepared', 1_000, () => this.isLocked);
@@ -284,7 +284,7 @@ function oppositeOrders(seed: number): void {
     [C, A],
     [B, C],
   ];
-  const requests: Request[] = [
+  const requests: RespRequest[] = [
     ...orders.map((keys) => multi(...keys.map((key) => ['INCR', key]))),
     ...orders.map((keys) => [script(INCREMENT_ALL, keys)]),
     [script("redis.call('INCR', ARGV[1])", [NEAR_A], A)],

@@ -3,7 +3,8 @@ import { expect, test } from 'vitest';
 
 import { twinOf } from '../../../chaos/clients/workloads.js';
 import { checkBackups, type Original } from '../../../chaos/verdict/check-backups.js';
-import { BRANCHES, COINS, OPENING_BALANCE } from '../../../chaos/verdict/check-bank.js';
+import { createLedgers, OPENING_BALANCE } from '../../../chaos/verdict/check-bank.js';
+import { TOKENS } from '../../../chaos/workloads/tokens.js';
 import type { ListTransaction } from '../../../chaos/history/check-list-append.js';
 import type { RecordedOperation } from '../../../chaos/history/history-record.js';
 
@@ -62,14 +63,17 @@ test('an invented key and half of a transaction are found', () => {
   expect(problemsOf({ [KEY]: 'before', 'transaction:0:0': '1' }, pair)).toContain('half of a transaction');
 });
 
-test('a restored bank must have its total and its coins', () => {
-  const accounts = Object.fromEntries(
-    BRANCHES.flatMap((branch) => branch.accounts).map((key) => [key, String(OPENING_BALANCE)]),
+test('a restored bank must have its total and its tokens', () => {
+  const keys = createLedgers().flatMap((ledger) =>
+    ledger.flatMap(({ reads }) => reads.map(([, key]) => key!)),
   );
-  const bank = { ...accounts, ...Object.fromEntries(BRANCHES.map(({ purses }) => [purses[0]!, COINS])) };
+  const fill = (pattern: RegExp, value: string | string[]) =>
+    Object.fromEntries(keys.filter((key) => pattern.test(key)).map((key) => [key, value]));
+  const accounts = fill(/:account:/, String(OPENING_BALANCE));
+  const bank = { ...accounts, ...fill(/(list|set|name)0$/, TOKENS) };
   expect(check({ hasBank: true }, bank)).toBe('');
-  expect(check({ hasBank: true }, { ...bank, 'bank:account:1:1': '999' })).toContain('total of 4999');
-  expect(check({ hasBank: true }, accounts)).toContain('coins');
+  expect(check({ hasBank: true }, { ...bank, 'bank:account:1:1': '999' })).toContain('total of 5999');
+  expect(check({ hasBank: true }, accounts)).toContain('tokens []');
 });
 
 test('an effect without its cause is found, although both happened during the backup', () => {

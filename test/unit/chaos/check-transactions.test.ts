@@ -2,32 +2,50 @@
 import { expect, test } from 'vitest';
 
 import type { ListTransaction } from '../../../chaos/history/check-list-append.js';
-import { checkAppends, elementsOf } from '../../../chaos/verdict/check-appends.js';
-import {
-  BRANCHES,
-  checkBank,
-  COINS,
-  OPENING_BALANCE,
-  type Audit,
-} from '../../../chaos/verdict/check-bank.js';
+import { checkAppends } from '../../../chaos/verdict/check-appends.js';
+import { checkBank, createLedgers, OPENING_BALANCE } from '../../../chaos/verdict/check-bank.js';
 import { findLocks } from '../../../chaos/verdict/check-locks.js';
 import { checkEnough } from '../../../chaos/verdict/check-enough.js';
+import { elementsOf } from '../../../chaos/workloads/list-append.js';
+import { TOKENS } from '../../../chaos/workloads/tokens.js';
 
-function bankProblems(first: Audit['balances'], coins: Audit['coins']): string {
-  const balances = [...first, ...BRANCHES[0]!.accounts.slice(first.length).map(() => OPENING_BALANCE)];
-  return checkBank({ audits: [{ name: 'audit', balances, coins }], acknowledged: new Map() }).problems.join();
+const [bank, tokens] = createLedgers()[0]!;
+
+function balanceProblem(first: readonly (number | null)[]): string | null {
+  const balances = [...first, ...bank.reads.slice(first.length).map(() => OPENING_BALANCE)];
+  return bank.problemIn(balances.map((balance) => (balance === null ? null : String(balance))));
 }
 
-test('an audit passes with the opening total and each coin once', () => {
-  expect(bankProblems([2_100, -100], [...COINS].reverse())).toBe('');
-  expect(bankProblems([], null)).toBe('');
+function tokenProblem(list: string[], set = TOKENS, name = TOKENS): string | null {
+  return tokens.problemIn([
+    1,
+    ...[list, set, name].flatMap((group) => [group.slice(0, 1), [], group.slice(1)]),
+  ]);
+}
+
+test('an audit passes with the opening total and each token once', () => {
+  expect(balanceProblem([2_100, -100])).toBe(null);
+  expect(balanceProblem([])).toBe(null);
+  expect(tokenProblem([...TOKENS].reverse())).toBe(null);
 });
 
-test('half of a transfer, a missing account, and a lost or doubled coin are found', () => {
-  expect(bankProblems([990], COINS)).toContain('total of 4990');
-  expect(bankProblems([2_000, null], COINS)).toContain('total');
-  expect(bankProblems([], COINS.slice(1))).toContain('coins');
-  expect(bankProblems([], [...COINS, 'a'])).toContain('coins');
+test('half of a transfer, a missing account, and a lost or doubled token are found', () => {
+  expect(balanceProblem([990])).toContain('total of 5990');
+  expect(balanceProblem([2_000, null])).toContain('total');
+  for (const wrong of [TOKENS.slice(1), [...TOKENS, 'a']]) {
+    expect(tokenProblem(wrong)).toContain('in the lists');
+    expect(tokenProblem(TOKENS, wrong)).toContain('in the sets');
+    expect(tokenProblem(TOKENS, TOKENS, wrong)).toContain('in the names');
+  }
+});
+
+test('a ledger that has lost all of its keys is found', () => {
+  expect(bank.problemIn(bank.reads.map(() => null))).toContain('total');
+  expect(tokens.problemIn([0, ...tokens.reads.slice(1).map(() => [])])).toContain('tokens []');
+});
+
+test('a problem in an audit fails the check', () => {
+  expect(checkBank({ problems: ['wrong total'], acknowledged: new Map() }).problems).toEqual(['wrong total']);
 });
 
 test('a read of half of a transaction has no serial order', () => {
