@@ -52,6 +52,9 @@ const PACKAGES = { settings: ['zod', 'yaml'], api: ['zod'], cli: ['commander'] }
 const SECOND_ENTRIES =
   '^src/(base/(addresses|errors|protobuf|rdb)|kv/acl|codec/cache|adapters/(disk/backup|certificates|control|platform|sdk|tar)|settings/(flags|rules))/index\\.ts$';
 
+/** What the front ends may know of the gateway. It has no way to group keys by shard, or to wait for a key. */
+const GATEWAY_PORT = '^src/gateway/port\\.ts$';
+
 /** Each operation is loaded only when it is needed, so `operations` has no index: its top-level files are its entries. */
 const OPERATIONS = '^src/operations/[^/]+\\.ts$';
 
@@ -129,7 +132,7 @@ module.exports = {
       from: { path: '^src/([^/]+)/' },
       to: {
         path: '^src/[^/]+/.',
-        pathNot: ['^src/$1/', '^src/[^/]+/index\\.ts$', SECOND_ENTRIES, OPERATIONS],
+        pathNot: ['^src/$1/', '^src/[^/]+/index\\.ts$', SECOND_ENTRIES, OPERATIONS, GATEWAY_PORT],
       },
     },
     {
@@ -137,6 +140,13 @@ module.exports = {
       severity: 'error',
       from: { path: '^src/[^/]+\\.ts$' },
       to: { path: '^src/[^/]+/.', pathNot: [anyOf(['roots']), '^src/[^/]+/index\\.ts$', SECOND_ENTRIES] },
+    },
+    {
+      name: 'front-ends-see-the-gateway-port',
+      severity: 'error',
+      comment: 'Routing, fan-out, transactions and blocking belong to the gateway',
+      from: { path: '^src/api/' },
+      to: { path: '^src/gateway/', pathNot: GATEWAY_PORT },
     },
     {
       name: 'cache-codec-sees-base-alone',

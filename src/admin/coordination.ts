@@ -13,7 +13,7 @@ import {
   type Rejection,
   type WhyCopyDoesNotFit,
 } from '../coordinator/index.js';
-import type { Gateway } from '../gateway/index.js';
+import type { Dispatcher } from '../gateway/index.js';
 import type { Host } from '../host/index.js';
 import { isPlanFinished, membersOf, MetaMachine, type MetaState } from '../meta/index.js';
 import type { EventRecorder, NodePorts, OrderRequest, ReportedMembers, ShardUsage } from '../ports/index.js';
@@ -58,7 +58,7 @@ export interface CoordinationDeps {
   /** The shards that this node leads. */
   readonly shardUsage: () => readonly ShardUsage[];
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
-  readonly gateway: Pick<Gateway, 'askShard'>;
+  readonly dispatcher: Pick<Dispatcher, 'askShard'>;
   readonly copyMemory: CopyMemory;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
   /** The node that leads a group, or 0 if this node doesn't know. */
@@ -158,7 +158,7 @@ export class Coordination {
   }
 
   private createPorts(): CoordinatorPorts {
-    const { view, ports, liveness, leaderOf, gateway } = this.deps;
+    const { view, ports, liveness, leaderOf, dispatcher } = this.deps;
     const { clock, timers, logger } = ports;
     return {
       state: () => this.state(),
@@ -175,7 +175,7 @@ export class Coordination {
         if (delayMs < 1) timers.soon(runUnlessStopped);
         else timers.after(Math.round(delayMs), runUnlessStopped);
       },
-      askShard: (shard, command, done, waitMs) => gateway.askShard(shard, command, done, waitMs),
+      askShard: (shard, command, done, waitMs) => dispatcher.askShard(shard, command, done, waitMs),
       settingsOfShard,
       copyMemory: this.deps.copyMemory,
       wake: () => this.wake(),

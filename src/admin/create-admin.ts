@@ -1,7 +1,7 @@
 /** Creates the components with which a cluster member coordinates the cluster and handles administrators' calls. */
 import type { SlotRange, GroupId } from '../base/index.js';
 import type { MessageBus } from '../bus/index.js';
-import type { Gateway } from '../gateway/index.js';
+import type { CommandGateway, Dispatcher } from '../gateway/index.js';
 import type { CallHandlers, MemberContext, NodeService, Replied } from '../membership/index.js';
 import type { ShardUsage } from '../ports/index.js';
 import type { ReplicaParts } from '../replicas/index.js';
@@ -31,7 +31,8 @@ export interface AdminDeps
     Pick<RestoreServiceDeps, 'writeRejection'>,
     Pick<AdministrationDeps, 'unserved'> {
   readonly replicas: Pick<ReplicaParts, 'memory' | 'lifecycle'>;
-  readonly gateway: Gateway;
+  readonly gateway: CommandGateway;
+  readonly dispatcher: Dispatcher;
   readonly bus: MessageBus;
   readonly monitor: () => Statistics;
   /** Whether replicas are being loaded from disk. */

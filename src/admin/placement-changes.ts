@@ -21,7 +21,7 @@ import {
   type PlacedKeys,
   type Slot,
 } from '../base/index.js';
-import { PendingCounts, type CommandGateway, type ShardRange } from '../gateway/index.js';
+import { internalClient, Request, type CommandGateway, type ShardRange } from '../gateway/index.js';
 import type { Host } from '../host/index.js';
 import { encodeCountKeys, readKeyCount, KEY_COUNT_END, type KeyCount } from '../kv/index.js';
 import {
@@ -283,8 +283,7 @@ export class PlacementChanges {
     encodeCountKeys(w, cursor, table);
     const onResult = (_token: number, bytes: Uint8Array, start: number, end: number): void =>
       done(readKeyCount(new ByteReader(bytes, start, end)));
-    const sink = { pending: new PendingCounts(), onResult };
-    gateway.submit(slot, w.buffer, 0, w.length, clock.monoMs() + READ_MS, sink, 0);
+    gateway.submit(internalClient(onResult), Request.of(w.view(), clock.monoMs() + READ_MS).toSlot(slot));
   }
 
   /**

@@ -1,10 +1,9 @@
 /**
- * The steps that run before a command: size and shard checks, error texts, and recording who ran the command. They are
+ * The steps that run before a command: size checks, error texts, and recording who ran the command. They are
  * shared by RESP and by the generic call, which lets gRPC and HTTP clients run Redis commands.
  */
 import type { AccessControl, AuditTrail, Login } from '../access/index.js';
-import { decodeUtf8, PlacementHint, SLOT_COUNT, type MonoMs, type Slot } from '../base/index.js';
-import type { CommandGateway } from '../gateway/index.js';
+import { decodeUtf8, type MonoMs } from '../base/index.js';
 import {
   firstKeyAt,
   isRedisCommand,
@@ -14,7 +13,6 @@ import {
   Verdict,
   type Arguments,
   type Command,
-  type KeySpec,
 } from '../kv/index.js';
 
 /**
@@ -28,13 +26,6 @@ export function argumentBytesMaxOf(valueBytesMax: number): number {
   return Math.max(valueBytesMax + DUMP_OVERHEAD_BYTES, ARGUMENT_BYTES_FLOOR);
 }
 
-/** The pseudo-slot of a request with keys in multiple shards. Such a request goes to `CommandGateway.submitAtomic`. */
-export const ACROSS_SHARDS: Slot = SLOT_COUNT;
-
-export function slotAt(gateway: CommandGateway, database: number, args: Arguments, keyAt: number): Slot {
-  return gateway.placements.slotOf(database, args.bytes, args.start(keyAt), args.end(keyAt));
-}
-
 export function countKeys(command: Command, args: Arguments): number {
   let keys = 0;
   for (const spec of command.keys)
@@ -42,72 +33,7 @@ export function countKeys(command: Command, args: Arguments): number {
   return keys;
 }
 
-/** Returns the number of the command's keys if they are all in the shard of `slot`, and otherwise -1. */
-export function countKeysInShard(
-  gateway: CommandGateway,
-  database: number,
-  slot: Slot,
-  command: Command,
-  args: Arguments,
-): number {
-  const shard = gateway.shardOf(slot);
-  let keys = 0;
-  for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step, keys++)
-      if (gateway.shardOf(slotAt(gateway, database, args, at)) !== shard) return -1;
-  }
-  return keys;
-}
-
-/** Whether the command is a MOVE or COPY whose target database puts the key in a different shard than the source. */
-export function writesToOtherShard(
-  gateway: CommandGateway,
-  database: number,
-  command: Command,
-  args: Arguments,
-): boolean {
-  const target = command.definition?.targetDatabaseOf?.(args) ?? -1;
-  if (target < 0) return false;
-  const targetSlot = slotAt(gateway, target, args, lastKeyAt(command.keys.at(-1) as KeySpec, args));
-  return gateway.shardOf(targetSlot) !== gateway.shardOf(slotAt(gateway, database, args, 1));
-}
-
 // Error texts. They are sent as one byte per character (Latin-1), not as UTF-8.
-
-export const SEVERAL_SHARDS = 'CROSSSLOT the keys of this command are in several shards; nothing was applied';
-/** The text that Redis Cluster uses for this error. */
-export const SEVERAL_SLOTS = "CROSSSLOT Keys in request don't hash to the same slot";
-
-/** Appends a hint on how to put the command's keys in one shard. */
-export function withPlacementHint(
-  error: string,
-  command: Command,
-  args: Arguments,
-  database: number,
-): string {
-  return `${error}. ${addKeys(new PlacementHint(), database, command, args).text()}`;
-}
-
-/** Adds the keys that decide where the command runs. */
-export function addKeys(
-  hint: PlacementHint,
-  database: number,
-  command: Command,
-  args: Arguments,
-): PlacementHint {
-  const isScript = command.categories.includes('scripting');
-  let hasKey = false;
-  for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
-      if (isScript && args.start(at) === args.end(at)) continue;
-      hint.add(database, args.bytes, args.start(at), args.end(at));
-      hasKey = true;
-    }
-  }
-  if (isScript && !hasKey) hint.addDatabase(database);
-  const target = command.definition?.targetDatabaseOf?.(args) ?? -1;
-  return target < 0 || target === database ? hint : hint.addDatabase(target);
-}
 
 const OTHER_KEYS = 'NOPERM this user has no permissions to access all keys that this command may touch';
 /** The error for `Verdict.tooMuchWork`. */

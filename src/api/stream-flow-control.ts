@@ -16,7 +16,7 @@
  * the gateway delays further writes instead (docs/decisions/0129-replies-of-writes.md).
  */
 import type { MonoMs } from '../base/index.js';
-import type { CommandGateway } from '../gateway/index.js';
+import type { CommandGateway } from '../gateway/port.js';
 import type { Clock, Timers } from '../ports/index.js';
 
 /** Reading pauses when a stream has this many pending commands. */
@@ -49,7 +49,7 @@ export interface FlowControlDeps {
   /** The connection or pipeline that reads from the stream. Its `turn` method is called when reading can resume. */
   readonly owner: TurnTaker;
   readonly turns: StreamTurns;
-  readonly gateway: CommandGateway;
+  readonly gateway: Pick<CommandGateway, 'hasRoom' | 'onRoom'>;
   readonly clock: Clock;
 }
 
@@ -187,7 +187,7 @@ export interface TurnTaker {
 }
 
 export interface StreamTurnsDeps {
-  readonly gateway: CommandGateway;
+  readonly gateway: Pick<CommandGateway, 'hasRoom' | 'onRoom'>;
   readonly clock: Clock;
   readonly timers: Timers;
   /** Called once at the end of each turn. */

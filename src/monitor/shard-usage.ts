@@ -19,7 +19,7 @@ import {
   STEPS_PER_WINDOW,
   tooLargeBytes,
 } from '../coordinator/index.js';
-import type { Gateway } from '../gateway/index.js';
+import type { Dispatcher } from '../gateway/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeAddLinks, type KeySampler } from '../kv/index.js';
@@ -31,7 +31,7 @@ import { estimateSlotSizes } from './slot-sizes.js';
 export interface ShardUsageDeps {
   readonly host: Pick<Host, 'all'>;
   readonly view: Pick<ClusterView, 'state' | 'map'>;
-  readonly gateway: Pick<Gateway, 'askShard'>;
+  readonly dispatcher: Pick<Dispatcher, 'askShard'>;
   readonly clock: Clock;
   readonly metrics: MetricsRegistry;
 }
@@ -154,7 +154,7 @@ export class ShardMeter {
     if (links === null) return;
     const w = new ByteWriter(256);
     encodeAddLinks(w, links);
-    this.deps.gateway.askShard(group, w.view(), () => undefined);
+    this.deps.dispatcher.askShard(group, w.view(), () => undefined);
   }
 
   private led(): Replica[] {

@@ -4,7 +4,7 @@
  * conflicts.
  */
 import { type GroupId, type MetricsRegistry, type MonoMs, type NodeId } from '../base/index.js';
-import type { Gateway } from '../gateway/index.js';
+import type { Dispatcher } from '../gateway/index.js';
 import type { Host } from '../host/index.js';
 import type {
   Clock,
@@ -30,7 +30,7 @@ const PREFIX = /^\w[\w.@/-]{0,46}:/;
 export interface TransactionWatchDeps {
   readonly nodeId: NodeId;
   readonly host: Pick<Host, 'all'>;
-  readonly gateway: Pick<Gateway, 'transactions'>;
+  readonly dispatcher: Pick<Dispatcher, 'transactions'>;
   readonly clock: Clock;
   readonly metrics: MetricsRegistry;
   readonly events: EventRecorder;
@@ -52,7 +52,7 @@ export class TransactionWatch {
   private recordedAtMs: MonoMs = 0;
 
   constructor(private readonly deps: TransactionWatchDeps) {
-    const { metrics, gateway, host, clock } = deps;
+    const { metrics, dispatcher, host, clock } = deps;
     this.periods = [periodFrom(clock.monoMs())];
     const sumOf = (count: (transactions: ShardTransactions) => number) => (): number =>
       [...host.all()].reduce(
@@ -72,7 +72,7 @@ export class TransactionWatch {
     metrics.gaugeValue(
       'cross_shard_stuck',
       'Parts of cross-shard transactions whose locks a leader on this node has failed to release',
-      () => gateway.transactions.stuck().length,
+      () => dispatcher.transactions.stuck().length,
     );
   }
 
@@ -84,8 +84,8 @@ export class TransactionWatch {
     }
     if (nowMs - this.recordedAtMs < RECORD_MS) return;
     this.recordedAtMs = nowMs;
-    const { nodeId, gateway, events } = this.deps;
-    const { committed, aborted } = gateway.transactions.takeResolved();
+    const { nodeId, dispatcher, events } = this.deps;
+    const { committed, aborted } = dispatcher.transactions.takeResolved();
     if (committed + aborted === 0) return;
     const text = `node ${nodeId} released the locks of abandoned transactions: ${committed} committed, ${aborted} aborted`;
     events.record('transactions_resolved', text);
@@ -95,7 +95,7 @@ export class TransactionWatch {
    * This node's own response to the `transactions` call. Key names that the user may not see are hidden later.
    */
   reply(): TransactionsResponse {
-    const stuck = this.deps.gateway.transactions.stuck().map(({ shard, part, ageMs }) => {
+    const stuck = this.deps.dispatcher.transactions.stuck().map(({ shard, part, ageMs }) => {
       const { primary, isWholeShard, locks, keyNames: keys } = part;
       return { shard, primary, ageMs: Math.floor(ageMs), isWholeShard, keyCount: locks.length, keys };
     });

@@ -13,16 +13,7 @@ import {
   type QuorateError,
 } from '../base/index.js';
 import { createCacheServer, createRespServer, ScriptStore, type CacheServer } from '../api/index.js';
-import {
-  createGatewayMetrics,
-  ForwardServer,
-  Gateway,
-  Relays,
-  SessionGrants,
-  WaiterBus,
-  Waiters,
-  WaitQueues,
-} from '../gateway/index.js';
+import { createGateway, type Dispatcher, type ForwardServer } from '../gateway/index.js';
 import { createBus } from '../bus/index.js';
 import { Host } from '../host/index.js';
 import type { CompiledScripts } from '../kv/index.js';
@@ -36,7 +27,7 @@ import {
   type MetaState,
 } from '../meta/index.js';
 import type { ByteStream, Instance, NodePorts } from '../ports/index.js';
-import { clusterSettingsOf, memoryPlan, type NodeSettings } from '../settings/index.js';
+import { clusterSettingsOf, type NodeSettings } from '../settings/index.js';
 import type { LogStore, RecoveredGroup } from '../storage/index.js';
 import { createAdmin, type AdminParts, type NodeAccess } from '../admin/index.js';
 import {
@@ -115,7 +106,7 @@ export class ClusterNode {
   readonly handlers: Omit<CallHandlers, 'status' | 'hello' | 'init' | 'bootstrap'>;
   /** Replicas are being loaded from disk. */
   isLoading = true;
-  private readonly gateway: Gateway;
+  private readonly dispatcher: Dispatcher;
   private readonly forwardServer: ForwardServer;
   private readonly listeners: Listeners;
   private readonly monitoring: MonitoringParts;
@@ -192,63 +183,29 @@ export class ClusterNode {
     });
     const { bus, interests, changes } = messaging;
 
-    // ---- routing commands to shard leaders
-    const isRestoring = (): boolean => this.admin.isRestoring();
-    const gatewayMetrics = createGatewayMetrics(metrics);
-    const sessions = new SessionGrants(nodeId, entropy, () =>
-      host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()),
-    );
-    const relays = new Relays({
-      nodeId,
-      peers,
-      now: () => clock.monoMs(),
-      canReach: (witness, node) => view.reachability.canReach(witness, node),
-      metrics: gatewayMetrics,
-      logger: ports.logger,
-    });
-    const gateway = (this.gateway = new Gateway({
-      nodeId,
-      host,
-      clock,
-      timers,
-      relays,
-      sessions,
+    const routing = createGateway({
+      ...context,
+      bus,
+      directory,
+      tracer,
       writeRejection,
-      isRestoring,
+      input: ports.input,
+      logger: ports.logger,
       hints: view.hints,
       map: () => view.map,
+      canReach: (witness, node) => view.reachability.canReach(witness, node),
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
-      metrics: gatewayMetrics,
-      firstBatch: entropy.u32(),
-      coordinatorId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
-      inflightBytesMax: Math.min(
-        settings.limits.inflightBytesMax,
-        memoryPlan(settings.memory.max).inflightBytesMax,
-      ),
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
-    }));
-    const forwardServer = (this.forwardServer = new ForwardServer({
-      host,
-      relays,
-      tracer,
-      leaderOf,
-      writeRejection,
-      isRestoring,
-      metrics: gatewayMetrics,
-      mapVersion: () => view.version,
-    }));
-    const waiterBus = new WaiterBus(bus, nodeId, timers);
-    const waitQueues = new WaitQueues({
-      nodeId,
-      clock,
-      timers,
-      bus: waiterBus,
-      replica: (shard) => host.replica(shard),
+      isRestoring: () => this.admin.isRestoring(),
     });
+    const { gateway, dispatcher, forwardServer, relays, sessions } = routing;
+    this.dispatcher = dispatcher;
+    this.forwardServer = forwardServer;
 
     const admin = (this.admin = createAdmin(context, {
       replicas,
       gateway,
+      dispatcher,
       bus,
       checkpointStore,
       writeRejection,
@@ -279,7 +236,6 @@ export class ClusterNode {
       interests,
       entropy,
       input: ports.input,
-      waiters: new Waiters({ bus: waiterBus, directory, bootNumber }),
       scripts: new ScriptStore({ compiled: options.compiledScripts, bus }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       scriptsEnabled: () => clusterSettingsOf(view.state).scriptsEnabled,
@@ -288,9 +244,9 @@ export class ClusterNode {
     });
     options.scripts.observer = resp.scriptObserver;
     const cache = (this.cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics }));
-    const respListeners = settings.resp.map(({ address, routing, transactions }) => ({
+    const respListeners = settings.resp.map(({ address, routing: mode, transactions }) => ({
       address,
-      accept: (stream: ByteStream) => resp.accept(stream, routing, transactions === 'fast'),
+      accept: (stream: ByteStream) => resp.accept(stream, mode, transactions === 'fast'),
     }));
     const listeners = (this.listeners = new Listeners(ports.streams, respListeners));
     const shutdown = (this.shutdown = new GracefulShutdown({
@@ -298,7 +254,7 @@ export class ClusterNode {
       listeners,
       resp,
       cache,
-      gateway,
+      dispatcher,
       forwardServer,
       logger: ports.logger,
       timeoutMs: settings.shutdown.timeoutMs,
@@ -310,7 +266,7 @@ export class ClusterNode {
     const { limits, memory, firstElections } = replicas;
     const monitoring = (this.monitoring = createMonitoring(context, {
       events,
-      gateway,
+      dispatcher,
       resp,
       access,
       limits,
@@ -326,7 +282,7 @@ export class ClusterNode {
       bus,
       gossip,
       forwardServer,
-      gateway,
+      dispatcher,
       memory,
       shutdown,
     });
@@ -341,13 +297,11 @@ export class ClusterNode {
       // A new map takes effect on the replicas before the gateway resends commands to them.
       ...replicas.services,
       ...admin.services,
-      { onMap: () => gateway.onMap() },
+      { onMap: () => dispatcher.onMap() },
       ...membership.services,
       ...monitoring.services,
       this.peerEvents,
-      this.gateway.strandedPops,
-      this.gateway.transactions,
-      waitQueues,
+      ...routing.services,
       ...messaging.services,
       ...membership.publishers,
       this.catchUp,
@@ -449,7 +403,7 @@ export class ClusterNode {
     this.isStopped = true;
     for (const service of this.services) service.stop?.();
     // Reply to pending commands first, then close connections. The host stops in between, so that nothing new runs.
-    this.gateway.stop();
+    this.dispatcher.stop();
     this.forwardServer.stop();
     this.host.stop();
     this.shutdown.closeClients(() => this.options.ports.peers.stop(done));
@@ -492,7 +446,7 @@ export class ClusterNode {
 
   /** Another node reported a leader, so commands that are waiting for one can continue. */
   private onHints(): void {
-    this.gateway.poll();
+    this.dispatcher.poll();
     this.served.changed();
     this.membership.directory.changed();
   }

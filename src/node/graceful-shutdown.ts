@@ -14,7 +14,7 @@
  */
 import { ByteWriter, gather, type MonoMs, type NodeId, numbered } from '../base/index.js';
 import type { CacheServer, RespServer } from '../api/index.js';
-import type { ForwardServer, Gateway } from '../gateway/index.js';
+import type { ForwardServer, Dispatcher } from '../gateway/index.js';
 import { encodeLeaving } from '../codec/index.js';
 import { ShutdownTransfers } from '../coordinator/index.js';
 import type { Host } from '../host/index.js';
@@ -53,7 +53,7 @@ export interface GracefulShutdownDeps {
   readonly resp: RespServer;
   readonly cache: CacheServer;
   readonly forwardServer: ForwardServer;
-  readonly gateway: Pick<Gateway, 'hasUnacknowledgedPops'>;
+  readonly dispatcher: Pick<Dispatcher, 'hasUnacknowledgedPops'>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly peers: PeerNetwork;
@@ -199,7 +199,7 @@ export class GracefulShutdown {
       if (resp.connectionCount + cache.streamCount === 0) this.enter('peers', nowMs);
       else if (sinceMs >= BUSY_MS_MAX && this.closing === null) this.closeClients(() => undefined);
     } else if (this.step === 'peers') {
-      if (forwardServer.hasPending || (this.deps.gateway.hasUnacknowledgedPops && sinceMs < POPS_MS_MAX))
+      if (forwardServer.hasPending || (this.deps.dispatcher.hasUnacknowledgedPops && sinceMs < POPS_MS_MAX))
         return;
       this.enter('checkpoints', nowMs);
       this.writeCheckpoints();

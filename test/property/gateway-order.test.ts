@@ -186,7 +186,7 @@ function runSchedule(seed: number, cuts: Cuts, steps = 400): Run {
     w.run(5);
     shard.work();
   }
-  const gatewaysAreEmpty = sinks.every((sink) => sink.pending.total === 0);
+  const gatewaysAreEmpty = sinks.every((sink) => sink.queue.total === 0);
   const passedOn = w.nodes.reduce((sum, node) => sum + node.passedOn, 0);
   return { sinks, writes, shard, gatewaysAreEmpty, passedOn };
 }

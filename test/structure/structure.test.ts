@@ -49,6 +49,7 @@ const RULES: Readonly<Record<string, Rule>> = {
         'cache-codec-users: src/host',
       ],
       'client-sees-frames': ['client-sees-cache-codec-alone'],
+      'front-end-routes': ['front-ends-see-the-gateway-port'],
       'node-inside': ['node-at-the-edge'],
       'package-inside': ['packages-storage'],
       'folder-without-level': ['every-folder-has-a-level'],

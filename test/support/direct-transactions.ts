@@ -3,7 +3,9 @@
  * coordinator.
  */
 import { ALL_SLOTS, MetricsRegistry, type KeyPlacements, type Slot } from '../../src/base/index.js';
-import { createGatewayMetrics, type ResultSink, type ShardRange } from '../../src/gateway/index.js';
+import { createGatewayMetrics } from '../../src/gateway/gateway-metrics.js';
+import type { ShardRange } from '../../src/gateway/index.js';
+import type { Origin } from '../../src/gateway/fan-out/division.js';
 import { isAcrossShards } from '../../src/gateway/transactions/batches.js';
 import { TransactionCoordinator, type Outcome } from '../../src/gateway/transactions/coordinator.js';
 import { planOf } from '../../src/gateway/transactions/plans.js';
@@ -27,29 +29,37 @@ export class DirectTransactions {
       timers: { after: (_ms: number, run: () => void) => void tasks.push(run) } as unknown as Timers,
       metrics: createGatewayMetrics(new MetricsRegistry()),
       coordinatorId: 1,
-      submit: (shard, request, _deadline, sink, token) => {
-        const copy = request.slice();
+      submit: (client, request) => {
+        const { shard, token } = request;
+        const copy = request.view().slice();
         tasks.push(() => {
           const result = runStep(shard, copy);
-          sink.onResult(token, result, 0, result.length);
+          client.onResult(token, result, 0, result.length);
         });
       },
     });
   }
 
-  /** Like `CommandGateway.submitAtomic`, but returns the result once all shards have finished. */
+  /** Like `ShardDispatcher.submitTransaction`, but returns the result once all shards have finished. */
   run(
     request: Uint8Array,
     placements: KeyPlacements,
     slots: readonly Slot[] | null = null,
-    scriptOf: ResultSink['scriptOf'] = () => undefined,
+    scriptOf: Origin['scriptOf'] = () => undefined,
   ): Uint8Array {
     const map = this.mapWith(placements);
     const keys = { ...ALL_SLOTS, placements };
-    const sink = { divides: 'atomic', scriptOf } as const;
     const plan = planOf(
       request,
-      { shard: 0, keys, slot: 0, sink, slots: slots ?? undefined, routingVersion: 0 },
+      {
+        shard: 0,
+        keys,
+        slot: 0,
+        atomicity: 'cluster',
+        scriptOf,
+        slots: slots ?? undefined,
+        routingVersion: 0,
+      },
       map,
     );
     if (plan === 'otherKeys') throw new Error('the map has not changed');
@@ -59,7 +69,7 @@ export class DirectTransactions {
     for (const isOrdered of [false, true]) {
       const outcomes: Outcome[] = [];
       const isRead = !isWriteOp(request[0] as number);
-      const attempt = { plan, map, tags: new Map(), isRead, isOrdered, deadline: 0, flags: 0 };
+      const attempt = { plan, map, routingEpochs: new Map(), isRead, isOrdered, deadline: 0, flags: 0 };
       this.coordinator.run(attempt, (outcome) => outcomes.push(outcome));
       while (this.tasks.length > 0) this.tasks.shift()?.();
       const [outcome] = outcomes;

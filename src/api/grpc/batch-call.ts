@@ -15,6 +15,7 @@ import {
   encodeUtf8,
   type ErrorReason,
   type MonoMs,
+  type Slot,
 } from '../../base/index.js';
 import {
   OperationKind,
@@ -23,8 +24,16 @@ import {
   UNARY_REQUESTS,
   type RequestHeader,
 } from '../../codec/cache/index.js';
-import { beginCall, commandNamed, KEY_BYTES_MAX, putValue, skipResult, Tag } from '../../kv/index.js';
-import { PendingCounts, type ResultSink } from '../../gateway/index.js';
+import {
+  beginCall,
+  commandNamed,
+  KEY_BYTES_MAX,
+  KvError,
+  putValue,
+  skipResult,
+  Tag,
+} from '../../kv/index.js';
+import { ACROSS_SHARDS, ClientQueue, type GatewayClient } from '../../gateway/port.js';
 import { BATCH_OPERATIONS_MAX, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
 import {
   encodeWithSession,
@@ -57,6 +66,8 @@ const RESPONSE_TOO_LARGE: Rejection = {
 };
 /** A result's size in the response apart from its value: ID, version, TTL and length prefixes. */
 const RESULT_BYTES = 64;
+/** The size of an array's tag and count. */
+const ARRAY_HEAD_BYTES = 5;
 
 /** One operation of the batch. */
 interface Item {
@@ -75,9 +86,10 @@ function newItem(id: number, kind: OperationKind, flags: number, rejection: Reje
   return { id, kind, flags, shard: NO_SHARD, rejection, audited: null, start: -1, end: -1 };
 }
 
-export class BatchCall implements ResultSink {
-  readonly pending = new PendingCounts();
-  readonly divides = 'commands';
+export class BatchCall implements GatewayClient {
+  readonly queue = new ClientQueue();
+  readonly atomicity = 'shard';
+  readonly acceptsPartialResults = true;
   private items: Item[] = [];
   /** The pending commands. Maps each command's token to the items that its result covers, in order. */
   private commands = new Map<number, readonly Item[]>();
@@ -123,7 +135,8 @@ export class BatchCall implements ResultSink {
     const { header, keys, withMeta } = UNARY_REQUESTS.BatchGet.decode(bytes);
     if (!this.begin(header, keys.length, callMs)) return;
     const flags = withMeta ? ResultFlag.withMeta : 0;
-    const byShard = new Map<number, { keys: Uint8Array[]; items: Item[] }>();
+    const { gateway, directory } = this.deps;
+    const together = { keys: [] as Uint8Array[], items: [] as Item[] };
     for (const [place, key] of keys.entries()) {
       const get = readOf(key);
       const item = newItem(
@@ -135,28 +148,24 @@ export class BatchCall implements ResultSink {
       this.items.push(item);
       if (item.rejection !== null) continue;
       item.audited = this.guard.sample(this, get, key);
-      item.shard = this.deps.gateway.shardOf(this.deps.gateway.placements.slotOf(0, key));
-      if (withMeta) {
-        this.submitGet([key], [item], true);
-        continue;
+      const slot = gateway.placements.slotOf(0, key);
+      item.shard = directory.map().shardIdOfSlot(slot);
+      if (withMeta) this.submitGet('get-with-meta', slot, [key], [item]);
+      else {
+        together.keys.push(key);
+        together.items.push(item);
       }
-      let group = byShard.get(item.shard);
-      if (group === undefined) byShard.set(item.shard, (group = { keys: [], items: [] }));
-      group.keys.push(key);
-      group.items.push(item);
     }
-    for (const group of byShard.values()) this.submitGet(group.keys, group.items, false);
+    // One MGET reads each shard's keys atomically.
+    if (together.keys.length > 0) this.submitGet('mget', ACROSS_SHARDS, together.keys, together.items);
   }
 
-  /** Reads keys of one shard with a single command, so that they are read atomically. */
-  private submitGet(keys: readonly Uint8Array[], items: readonly Item[], withMeta: boolean): void {
-    const [first] = keys;
-    if (first === undefined) return;
+  private submitGet(name: string, slot: Slot, keys: readonly Uint8Array[], items: readonly Item[]): void {
     const { scratch } = this.deps;
     scratch.reset();
-    beginCall(scratch, commandNamed(withMeta ? 'get-with-meta' : 'mget'));
+    beginCall(scratch, commandNamed(name));
     for (const key of keys) putValue(scratch, key);
-    this.submit(this.deps.gateway.placements.slotOf(0, first), items);
+    this.submit(slot, items);
   }
 
   private startWrite(bytes: Uint8Array, callMs: number): void {
@@ -164,7 +173,7 @@ export class BatchCall implements ResultSink {
     if (!this.begin(reader.header, reader.count, callMs)) return;
     while (reader.next()); // detect any malformed operation before submitting the first one
     reader.reset(bytes);
-    const { scratch, gateway, limits, sessionFields } = this.deps;
+    const { scratch, directory, limits, sessionFields } = this.deps;
     while (reader.next()) {
       scratch.reset();
       const rejection =
@@ -179,7 +188,7 @@ export class BatchCall implements ResultSink {
       if (rejection !== null) continue;
       const slot = this.deps.gateway.placements.slotOf(0, bytes, reader.keyStart, reader.keyEnd);
       item.audited = this.guard.sample(this, reader, bytes);
-      item.shard = gateway.shardOf(slot);
+      item.shard = directory.map().shardIdOfSlot(slot);
       this.submit(slot, [item]);
     }
   }
@@ -205,21 +214,17 @@ export class BatchCall implements ResultSink {
     return !this.isOver;
   }
 
-  private submit(slot: number, items: readonly Item[]): void {
-    const { gateway, scratch } = this.deps;
+  private submit(slot: Slot, items: readonly Item[]): void {
+    const { gateway, request, scratch } = this.deps;
     const token = this.commands.size;
     this.commands.set(token, items);
-    gateway.submit(
-      slot,
-      scratch.buffer,
-      0,
-      scratch.length,
-      this.deadline,
-      this,
-      token,
-      this.readFlags,
-      this.span,
-    );
+    request.reset(scratch.buffer, 0, scratch.length, token, this.deadline);
+    gateway.submit(this, request.toSlot(slot).with(this.readFlags, this.span));
+  }
+
+  /** The space for values in the response. */
+  dividedBytesMax(): number {
+    return this.deps.limits.grpcMessageBytesMax - MESSAGE_MARGIN_BYTES - this.items.length * RESULT_BYTES;
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
@@ -233,28 +238,22 @@ export class BatchCall implements ResultSink {
 
   private keepResult(items: readonly Item[], bytes: Uint8Array, start: number, end: number): void {
     const { results } = this;
-    const room =
-      this.deps.limits.grpcMessageBytesMax - MESSAGE_MARGIN_BYTES - this.items.length * RESULT_BYTES;
-    if (this.method === 'BatchGet' && results.length + end - start > room) {
-      for (const item of items) item.rejection = RESPONSE_TOO_LARGE;
-      return;
-    }
-    const at = results.length;
-    results.bytes(bytes, start, end);
-    const isMany = this.method === 'BatchGet' && bytes[start] === Tag.array && !isMeta(items);
-    if (!isMany) {
-      for (const item of items) {
-        item.start = at;
-        item.end = results.length;
-      }
-      return;
-    }
-    const reader = new ByteReader(results.buffer, at, results.length);
-    reader.skip(5); // tag and count
+    const isGet = this.method === 'BatchGet';
+    const isMany = isGet && bytes[start] === Tag.array && !isMeta(items);
+    const reader = new ByteReader(bytes, isMany ? start + ARRAY_HEAD_BYTES : start, end);
     for (const item of items) {
-      item.start = reader.position;
-      skipResult(reader);
-      item.end = reader.position;
+      const from = isMany ? reader.position : start;
+      if (isMany) skipResult(reader);
+      const to = isMany ? reader.position : end;
+      const isDropped = bytes[from] === Tag.error && bytes[from + 1] === KvError.tooLarge;
+      const isValue = bytes[from] !== Tag.error && bytes[from] !== Tag.failed;
+      if (isGet && (isDropped || (isValue && results.length + to - from > this.dividedBytesMax()))) {
+        item.rejection = RESPONSE_TOO_LARGE;
+        continue;
+      }
+      item.start = results.length;
+      results.bytes(bytes, from, to);
+      item.end = results.length;
     }
   }
 

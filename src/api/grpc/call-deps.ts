@@ -2,7 +2,7 @@
 import type { Login } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs } from '../../base/index.js';
 import type { RequestHeader } from '../../codec/cache/index.js';
-import type { CommandGateway } from '../../gateway/index.js';
+import type { CommandGateway, Request } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { SessionFieldsSlot } from '../../kv/index.js';
 import type { Clock, Tracer } from '../../ports/index.js';
@@ -60,6 +60,8 @@ export interface CallDeps {
   readonly encoder: OutcomeEncoder;
   /** The buffer for encoding the next command. Valid until the next operation. */
   readonly scratch: ByteWriter;
+  /** Reused for every request to the gateway. */
+  readonly request: Request;
   /**
    * The current operation's session and sequence number, which identify a retried write. Valid until the next
    * operation.

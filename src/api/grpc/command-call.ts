@@ -31,6 +31,7 @@ import {
   type CallOperation,
   type PipelineRequestReader,
 } from '../../codec/cache/index.js';
+import { ACROSS_SHARDS } from '../../gateway/port.js';
 import {
   argumentsFrom,
   COMMANDS,
@@ -51,13 +52,10 @@ import {
 } from '../../kv/index.js';
 import {
   argumentBytesMaxOf,
-  ACROSS_SHARDS,
   countKeys,
-  countKeysInShard,
   notServedYetText,
   unknownCommandText,
   unknownSubcommandText,
-  writesToOtherShard,
 } from '../command-checks.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { CallDeps } from './call-deps.js';
@@ -145,10 +143,8 @@ export class CommandCall implements CallCounts {
     this.keyAt = command.firstKeyIn(args);
     if (this.keyAt !== 0) this.key = copyBytes(args.bytes, args.start(this.keyAt), args.end(this.keyAt));
     this.slot = deps.gateway.placements.slotOf(call.database, this.key);
-    const isAcrossShards =
-      countKeysInShard(deps.gateway, call.database, this.slot, command, args) < 0 ||
-      writesToOtherShard(deps.gateway, call.database, command, args);
-    if (isAcrossShards && this.checksShards) this.slot = ACROSS_SHARDS;
+    if (this.checksShards && deps.gateway.locate(call.database, command, args) === ACROSS_SHARDS)
+      this.slot = ACROSS_SHARDS;
     this.isMisrouted = routedBy !== null && !equalBytes(routedBy, this.key);
     if (this.isMisrouted) return null;
     if (this.slot === ACROSS_SHARDS && command.isWrite && headerFlags !== 0) return SESSION_ACROSS_SHARDS;

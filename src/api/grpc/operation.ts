@@ -27,7 +27,7 @@ import {
   putWord,
   type SessionFieldsSlot,
 } from '../../kv/index.js';
-import { SESSION_LIFETIME_MS } from '../../gateway/index.js';
+import { SESSION_LIFETIME_MS } from '../../gateway/port.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 
 /** One operation. Its key and value are positions in the caller's bytes. `PipelineRequestReader` implements this. */

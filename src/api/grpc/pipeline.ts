@@ -26,7 +26,13 @@ import {
   type RequestHeader,
   type SessionMessage,
 } from '../../codec/cache/index.js';
-import { PendingCounts, type ResultSink } from '../../gateway/index.js';
+import {
+  ACROSS_SHARDS,
+  ClientQueue,
+  internalClient,
+  Request,
+  type GatewayClient,
+} from '../../gateway/port.js';
 import {
   beginCommand,
   encodeAcknowledge,
@@ -43,7 +49,6 @@ import {
   type TurnTaker,
 } from '../stream-flow-control.js';
 import { deadlineOf, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
-import { ACROSS_SHARDS } from '../command-checks.js';
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
@@ -103,13 +108,9 @@ const ANNOUNCED_BYTES_MIN = 2 * RESPONSE_BYTES_FLUSH;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
-export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
-  /**
-   * The counts of this stream's pending operations. The gateway maintains them, and uses them to keep the stream's
-   * operations in order.
-   */
-  readonly pending = new PendingCounts();
-  readonly divides = 'atomic';
+export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker {
+  readonly queue = new ClientQueue();
+  readonly atomicity = 'cluster';
   isTurnScheduled = false;
 
   private phase: Phase = 'open';
@@ -132,8 +133,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private readonly audited = new Map<number, readonly AuditEvent[]>();
   /** The pending transactions, scans, clears and generic calls (Redis commands, see command-call.ts), by token. */
   private readonly shardOperations = new Map<number, ShardOperation | CommandCall>();
-  /** The result sinks of the pending cross-shard operations (see `submitAtomic`). */
-  private readonly atomicSinks = new Set<ResultSink>();
+  /** The clients of the pending cross-shard operations (see `separateClient`). */
+  private readonly separateClients = new Set<GatewayClient>();
   /** The shards from which the client has received values that they store in its session. */
   private readonly shardsWithKeptResults = new Set<number>();
   /** The keys of pending operations, by token. They are kept only while the slow log needs them. */
@@ -322,8 +323,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { gateway, scratch } = this.deps;
     scratch.reset();
     encodeAcknowledge(scratch, session, releaseBelow, []);
-    const sink = { pending: new PendingCounts(), onResult: () => undefined };
-    gateway.submitToShard(releaseShard, scratch.buffer, 0, scratch.length, this.deadline, sink, 0);
+    gateway.submit(internalClient(), Request.of(scratch.view(), this.deadline).toShard(releaseShard));
   }
 
   /** Submits the current operation to its shard, or rejects it. */
@@ -363,7 +363,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (isAcrossShards) shard = NO_SHARD;
     else if (shard === 0) {
       slot = ofShard?.slot ?? gateway.placements.slotOf(0, reader.bytes, reader.keyStart, reader.keyEnd);
-      shard = gateway.shardOf(slot);
+      shard = deps.directory.map().shardIdOfSlot(slot);
     }
     if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     this.lastShard = shard;
@@ -380,32 +380,28 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       this.slowKeys.set(token, copyBytes(reader.bytes, reader.keyStart, reader.keyEnd));
     if (span !== null) this.spans.set(token, span);
     else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
-    const parent = span ?? this.requestSpan;
-    const { buffer, length } = scratch;
-    const { deadline, readFlags } = this;
-    if (isAcrossShards) this.submitAtomic(token, parent);
-    else if (reader.shard === 0)
-      gateway.submit(slot, buffer, 0, length, deadline, this, token, readFlags, parent);
-    else gateway.submitToShard(shard, buffer, 0, length, deadline, this, token, readFlags, parent);
+    const request = deps.request.reset(scratch.buffer, 0, scratch.length, token, this.deadline);
+    request.with(this.readFlags, span ?? this.requestSpan);
+    if (isAcrossShards) gateway.submit(this.separateClient(), request);
+    else gateway.submit(this, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard));
   }
 
   /**
-   * Submits a cross-shard operation with its own result sink. If it used the stream's sink, the gateway would hold back
-   * the stream's later operations until it finished. That would delay every caller of the SDK client, because they all
-   * share this stream.
+   * Returns a client for one cross-shard operation. In the stream's own queue, the operation would hold back all later
+   * ones until it finished. That would delay every caller of the SDK client, because they all share this stream.
    */
-  private submitAtomic(token: number, span: Span | null | undefined): void {
-    const { gateway, scratch } = this.deps;
-    const sink: ResultSink = {
-      pending: new PendingCounts(),
+  private separateClient(): GatewayClient {
+    const client: GatewayClient = {
+      queue: new ClientQueue(),
+      atomicity: this.atomicity,
       hasRoomForReply: () => this.hasRoomForReply(),
-      onResult: (_token, bytes, start, end) => {
-        this.atomicSinks.delete(sink);
+      onResult: (token, bytes, start, end) => {
+        this.separateClients.delete(client);
         this.onResult(token, bytes, start, end);
       },
     };
-    this.atomicSinks.add(sink);
-    gateway.submitAtomic(scratch.view(), null, this.deadline, sink, token, this.readFlags, span);
+    this.separateClients.add(client);
+    return client;
   }
 
   /**
@@ -609,8 +605,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.audited.clear();
     this.shardOperations.clear();
     this.guard.streams.delete(this.onLoginEnded);
-    for (const sink of [this, ...this.atomicSinks]) this.deps.gateway.forget(sink);
-    this.atomicSinks.clear();
+    for (const client of [this, ...this.separateClients]) this.deps.gateway.forget(client);
+    this.separateClients.clear();
     for (const span of this.spans.values()) span.end('CANCELLED');
     this.spans.clear();
     this.traceParents.clear();

@@ -1,7 +1,12 @@
 /** A node's gRPC front end. It creates a handler for each call and stream, and holds their shared state. */
 import { assert, ByteWriter, copyBytes, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
 import { MalformedMessage, type SessionMessage, UNARY_RESPONSES } from '../../codec/cache/index.js';
-import { SCRATCH_BYTES_KEPT_MAX, type CommandGateway, type SessionGrants } from '../../gateway/index.js';
+import {
+  Request,
+  SCRATCH_BYTES_KEPT_MAX,
+  type CommandGateway,
+  type SessionGrants,
+} from '../../gateway/port.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 import { SessionFieldsSlot } from '../../kv/index.js';
 import type {
@@ -78,6 +83,7 @@ class Server implements CacheServer, PipelineDeps {
   readonly sessionFields = new SessionFieldsSlot();
   readonly turns: StreamTurns;
   scratch = new ByteWriter(1024);
+  readonly request = new Request();
 
   private readonly calls = new Set<SingleCall | BatchCall>();
   private readonly pipelines = new Set<Pipeline>();

@@ -54,7 +54,7 @@ import {
   Tag,
   TRANSACTION_COMMANDS_MAX,
 } from '../../kv/index.js';
-import { ACROSS_SHARDS } from '../command-checks.js';
+import { ACROSS_SHARDS } from '../../gateway/port.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
 import {
@@ -404,10 +404,9 @@ export class ShardOperation {
 
   private findKeyOfOtherShard(): Uint8Array | undefined {
     const { gateway } = this.deps;
-    const shardOf = (key: Uint8Array): number =>
-      gateway.shardOf(gateway.placements.slotOf(this.database, key));
-    const shard = shardOf(this.keys[0] as Uint8Array);
-    return this.keys.find((key, at) => at > 0 && shardOf(key) !== shard);
+    const slotOf = (key: Uint8Array): Slot => gateway.placements.slotOf(this.database, key);
+    const first = slotOf(this.keys[0] as Uint8Array);
+    return this.keys.find((key) => gateway.commonSlot(first, slotOf(key)) === ACROSS_SHARDS);
   }
 
   private audit(event: AuditEvent | null): void {

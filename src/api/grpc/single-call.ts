@@ -24,9 +24,8 @@ import {
 } from '../../codec/cache/index.js';
 import { hasSession, HeaderFlag, putSessionFields } from '../../kv/index.js';
 import type { CacheFailure, CacheUnaryMethod, Span } from '../../ports/index.js';
-import { PendingCounts, type ResultSink } from '../../gateway/index.js';
+import { ACROSS_SHARDS, ClientQueue, type GatewayClient } from '../../gateway/port.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';
-import { ACROSS_SHARDS } from '../command-checks.js';
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
@@ -162,9 +161,9 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Ar
   }
 }
 
-export class SingleCall implements ResultSink {
-  readonly pending = new PendingCounts();
-  readonly divides = 'atomic';
+export class SingleCall implements GatewayClient {
+  readonly queue = new ClientQueue();
+  readonly atomicity = 'cluster';
   private startedMs: MonoMs = 0;
   private shard = NO_SHARD;
   private kind: OperationKind = OperationKind.none;
@@ -237,28 +236,9 @@ export class SingleCall implements ResultSink {
     this.resultOf = resultOfCommand(scratch.buffer);
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
-    if (slot === ACROSS_SHARDS)
-      return deps.gateway.submitAtomic(
-        scratch.view(),
-        null,
-        deadline,
-        this,
-        0,
-        readFlagsOf(header),
-        this.span,
-      );
-    this.shard = deps.gateway.shardOf(slot);
-    deps.gateway.submit(
-      slot,
-      scratch.buffer,
-      0,
-      scratch.length,
-      deadline,
-      this,
-      0,
-      readFlagsOf(header),
-      this.span,
-    );
+    if (slot !== ACROSS_SHARDS) this.shard = deps.directory.map().shardIdOfSlot(slot);
+    deps.request.reset(scratch.buffer, 0, scratch.length, 0, deadline).toSlot(slot);
+    deps.gateway.submit(this, deps.request.with(readFlagsOf(header), this.span));
   }
 
   private encodeOperation({ header, key, value, fields }: SingleRequest): Rejection | null {

@@ -18,7 +18,7 @@ import {
   WATCH_RESPONSE,
   type WatchRequest,
 } from '../../codec/cache/index.js';
-import { PendingCounts, type ResultSink } from '../../gateway/index.js';
+import { ClientQueue, type GatewayClient } from '../../gateway/port.js';
 import { type KeyChangeListener, type KeyChanges } from '../../bus/index.js';
 import {
   CHANGES_FILTERS_MAX,
@@ -233,8 +233,8 @@ interface WatchCallOwner {
  *   read has completed. Reads that were already in flight when it arrived don't count.
  * - Nothing is read while the client has unread responses.
  */
-class WatchCall implements MessageStreamHandler, ResultSink {
-  readonly pending = new PendingCounts();
+class WatchCall implements MessageStreamHandler, GatewayClient {
+  readonly queue = new ClientQueue();
   /** The watched prefixes and keys, or null until the first message arrives. */
   filter: ChangesFilter | null = null;
 
@@ -407,15 +407,8 @@ class WatchCall implements MessageStreamHandler, ResultSink {
       this.reads.set(token, shard);
       command.reset();
       encodeChanges(command, shard.position, filter, shards.epochOf(shard));
-      deps.gateway.submitToShard(
-        shard.id,
-        command.buffer,
-        0,
-        command.length,
-        nowMs + READ_MS_MAX,
-        this,
-        token,
-      );
+      deps.request.reset(command.buffer, 0, command.length, token, nowMs + READ_MS_MAX);
+      deps.gateway.submit(this, deps.request.toShard(shard.id));
     }
   }
 

@@ -6,11 +6,9 @@
  * - `beginReply` followed by `endReply`, or one of the `reply…` shorthands
  * - `submit`
  * - `startScan`
- * - `beginScatterGather` followed by one `submitPart` per part
  */
 import type { AccessControl, Credentials } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, InputBudget, MonoMs, Slot } from '../../base/index.js';
-import type { Command } from '../../kv/index.js';
 import {
   failureText,
   Outcome,
@@ -20,20 +18,19 @@ import {
   writeErrorBytes,
   writeSimple,
   type Arguments,
+  type Command,
   type CommandDocs,
   type Join,
   type RequestClock,
   type Script,
 } from '../../kv/index.js';
 import type { Clock, Entropy } from '../../ports/index.js';
-import type { CommandGateway } from '../../gateway/index.js';
+import type { CommandGateway } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { CacheUse } from '../front-end-metrics.js';
-import type { KeySplitter } from './multi-shard/scatter-gather.js';
-import type { QueryingCommand } from './multi-shard/multi-shard-command.js';
+import type { QueryingCommand } from './scans/multi-shard-command.js';
 import type { ScriptStore, ShardScripts } from './script-store.js';
 import type { ClientConnection, ClientState } from './client-state.js';
-import type { BlockedClients } from './blocking.js';
 import type { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { Redirects } from './pubsub/redirects.js';
 import type { NodeOperations, RuntimeSettings } from './node-operations.js';
@@ -67,7 +64,6 @@ export interface CommandServer {
   readonly requestClock: RequestClock;
   readonly entropy: Entropy;
   readonly input: InputBudget;
-  readonly splitter: KeySplitter;
   readonly messages: ClusterMessages;
   readonly tracking: Tracking;
   /** The buffer for encoding a command for a shard. It is empty when the command function starts. */
@@ -85,7 +81,6 @@ export interface CommandServer {
   readonly statistics: ServerStatistics;
   readonly monitors: MonitorFeed;
   readonly pause: ClientPause;
-  readonly blocked: BlockedClients;
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
   /** All Redis client connections to this node. */
@@ -115,17 +110,10 @@ export interface CommandContext {
   /** Like `replyError`, but for a limit that Redis doesn't have. It fails a whole transaction that writes. */
   replyLimitError(text: string): void;
   replyFailure(reason: ErrorReason): void;
-  /** Sends the command in `scratch`, which has `keys` keys, to the shard of `slot`. The slot may be `ACROSS_SHARDS`. */
+  /** Submits the command in `scratch`, which has `keys` keys. `slot` is the result of `CommandGateway.locate`. */
   submit(slot: Slot, keys: number): void;
   /** Makes the command that is submitted next go through its shard's log, even if it only reads. */
   sendThroughLog?(): void;
-  /**
-   * Starts a command with `parts` parts, whose results are joined into one reply. If the reply is an array in key
-   * order, `partOfKey` gives each key's part, and `scratch` must hold the whole command.
-   */
-  beginScatterGather(join: Join, parts: number, keys: number, partOfKey: Int32Array | null): void;
-  /** Sends the command in `scratch` as the next part. */
-  submitPart(slot: Slot): void;
   /** Runs a command that sends one query after another until its reply is complete. */
   startScan(scan: QueryingCommand): void;
   /**
@@ -266,7 +254,7 @@ export class CommandSpec {
   readonly access: ShardAccess;
   readonly cache: CacheUse;
   readonly returnsValues: boolean;
-  /** If the reply is too large to buffer, it can be read and sent in pages (multi-shard/paged-mget.ts). */
+  /** If the reply is too large to buffer, it can be read and sent in pages (paged-mget.ts). */
   readonly canBePaged: boolean;
   /** The supported subcommands. */
   readonly subcommands: readonly Command[];

@@ -5,7 +5,6 @@
  * shards through the gateway. Each result comes back with a token that identifies its request, and `replies` puts the
  * replies in command order.
  */
-import type { Tracer } from '../../ports/index.js';
 import {
   assert,
   Consistency,
@@ -15,55 +14,59 @@ import {
   type MonoMs,
   type Slot,
 } from '../../base/index.js';
-import { readFlags } from '../../group/index.js';
-import type { Command, Script } from '../../kv/index.js';
 import {
-  ArgumentError,
-  beginCall,
+  ACROSS_SHARDS,
+  ClientQueue,
+  READS_IN_LOG,
+  type Atomicity,
+  type GatewayClient,
+  type Pop,
+  type Request,
+} from '../../gateway/port.js';
+import { readFlags } from '../../group/index.js';
+import {
+  encodeCall,
   findCommandIndex,
   isWord,
   limitErrorOf,
   Outcome,
   putDatabase,
-  putValue,
   Tag,
   writeSimple,
   type Arguments,
-  type Join,
-  type Wait,
+  type Command,
+  type Script,
 } from '../../kv/index.js';
-import { ACROSS_SHARDS, notServedYetText, unknownCommandText } from '../command-checks.js';
-import { PendingCounts, READS_IN_LOG, type Pop, type ResultSink } from '../../gateway/index.js';
-import { BlockedCommand, waitOf, type BlockingDeps, type BlockedCommandOwner } from './blocking.js';
+import type { Tracer } from '../../ports/index.js';
+import { countKeys, notServedYetText, unknownCommandText } from '../command-checks.js';
 import { ClientAccess } from './client-access.js';
-import type { CommandSpec } from './command-context.js';
-import { DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
-import { CommandObserver, RequestSpans } from './command-observer.js';
 import { ClientState } from './client-state.js';
-import { dispatch, encodePart, rejectionOf, scriptRejectionOf } from './dispatch.js';
+import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from './command-context.js';
+import { CommandObserver, RequestSpans } from './command-observer.js';
+import { dispatch, rejectionOf, scriptRejectionOf } from './dispatch.js';
 import type { ListenerRouting } from './listener-routing.js';
-import type { QueryingCommand } from './multi-shard/multi-shard-command.js';
-import type { PagedMget } from './multi-shard/paged-mget.js';
-import type { PushReceiver } from './pubsub/subscriptions.js';
-import type { ScanQuerySender } from './pending-replies.js';
-import type { RespParser } from './parser.js';
-import { ReplyQueue, type ReadResender, type ReplyQueueDeps } from './reply-queue.js';
-import type { TransactionCaller, TransactionServer } from './transactions/queued-context.js';
-import { TransactionBuilder, type TransactionPart } from './transactions/transaction-builder.js';
 import type { MonitoringClient } from './monitor-feed.js';
+import type { RespParser } from './parser.js';
+import type { CommandResender, ScanQuerySender } from './pending-replies.js';
+import type { PushReceiver } from './pubsub/subscriptions.js';
+import { ReplyQueue, type ReplyQueueDeps } from './reply-queue.js';
+import type { QueryingCommand } from './scans/multi-shard-command.js';
 import { WatchedKeys } from './transactions/client-transaction.js';
+import type { TransactionCaller, TransactionServer } from './transactions/queued-context.js';
+import { NO_SLOT, TransactionBuilder } from './transactions/transaction-builder.js';
 
-/** The row (index in the command table) that stands for an unknown command. */
+/** The index in the command table that stands for an unknown command. */
 const UNKNOWN_COMMAND = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
 const NIL_RESULT = Uint8Array.of(Tag.nil);
 
 /** The dependencies that the server shares among all connections' commands. */
-export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps, BlockingDeps {
+export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
   readonly limits: TransactionServer['limits'] & { readonly requestTimeoutMs: number };
   transactions: TransactionBuilder;
   readonly tracer: Tracer | null;
-  /** The memory budget for commands that are incomplete or queued for EXEC. */
+  /** Reused for every request to the gateway. */
+  readonly request: Request;
 }
 
 /** The connection whose commands are run. */
@@ -82,6 +85,25 @@ export interface CommandSource {
   onUnblocked(): void;
 }
 
+/**
+ * What the connection's next command waits for:
+ * - `pause`: the end of a CLIENT PAUSE.
+ * - `otherNodes`: the queries that `NodeCommand.prepare` sent for it.
+ * - `earlierReads`: the replies that a write must not overtake (`mustWait`).
+ * - `allReplies`: all earlier replies, because the command may block.
+ * - `blockingCommand`, `nodeOperation`: the previous command, such as BLPOP or CONFIG SET.
+ * - `nextTurn`: the rest of an EXEC that takes more than one turn of the event loop.
+ */
+type WaitReason =
+  | 'nothing'
+  | 'pause'
+  | 'otherNodes'
+  | 'earlierReads'
+  | 'allReplies'
+  | 'blockingCommand'
+  | 'nodeOperation'
+  | 'nextTurn';
+
 /** A command that is waiting for earlier writes to finish. */
 interface Deferred {
   readonly sequence: number;
@@ -92,16 +114,15 @@ export class CommandRunner
   extends DirectReplies
   implements
     TransactionCaller,
-    ResultSink,
+    GatewayClient,
     ScanQuerySender,
-    ReadResender,
+    CommandResender,
     PushReceiver,
-    MonitoringClient,
-    BlockedCommandOwner
+    MonitoringClient
 {
   readonly client = new ClientState();
-  /** This connection's pending commands. The gateway maintains the counts. */
-  readonly pending = new PendingCounts();
+  readonly queue = new ClientQueue();
+  readonly atomicity: Atomicity;
   readonly acknowledgesPops = true;
   readonly login: ClientAccess;
   replies: ReplyQueue;
@@ -112,30 +133,14 @@ export class CommandRunner
    * True if the last command was simply passed on to one shard. Such a command's cost can be estimated from its size.
    */
   wasPassedOn = false;
-  /** The blocking command in progress. No other command runs at the same time, and later commands wait for it. */
-  blocking: BlockedCommand | null = null;
-  private blockedSequence = 0;
-  private blockedCounts: PendingCounts | null = null;
-  /** True if the last blocking command didn't have to wait. */
-  private isBusyWorker = false;
-  /**
-   * True if the last command was put back into the parser, because it may block and earlier commands are still pending.
-   */
-  private waitsToBlock = false;
-  /** True if the last command was put back because it has to wait for earlier reads. */
-  private isRequeued = false;
-  /**
-   * True if the last command was put back because it has to query other nodes before it runs (`NodeCommand.prepare`).
-   */
-  private isPreparing = false;
+  /** True once the client has finished sending. It may have disconnected. */
+  hasInputEnded = false;
+  private waitingFor: WaitReason = 'nothing';
+  /** True if the next command was put back into the parser, because it had to wait. */
+  private isPutBack = false;
+  /** True if that command has been prepared (`NodeCommand.prepare`). */
   private isPrepared = false;
-  /** True if the last command was put back until a CLIENT PAUSE ends. */
-  private isPaused = false;
-  /**
-   * True while a node operation such as CONFIG SET is in progress. Later commands wait, so that they see its effects.
-   */
-  private awaitsNode = false;
-  /** The remaining work of an EXEC that takes more than one turn of the event loop. */
+  /** The remaining work of an EXEC, while `waitingFor` is `nextTurn`. */
   private continuation: (() => void) | null = null;
   private isClosed = false;
   /** True once the connection is being closed by `expel`. No more push messages are sent. */
@@ -157,6 +162,7 @@ export class CommandRunner
     private readonly source: CommandSource,
   ) {
     super();
+    this.atomicity = routing.isAtomic ? 'cluster' : 'shard';
     this.login = new ClientAccess(server, this, source.remoteAddress, source.subject);
     this.spans = server.tracer === null ? null : new RequestSpans(server.tracer, source.remoteAddress);
     this.observer = new CommandObserver({
@@ -167,16 +173,12 @@ export class CommandRunner
       source,
       audit: this.login.audit,
     });
-    this.replies = new ReplyQueue(server, this.observer);
+    this.replies = new ReplyQueue(server, this.observer, this.queue);
     this.nowMs = server.clock.monoMs();
   }
 
   get id(): number {
     return this.source.id;
-  }
-
-  get divides(): ResultSink['divides'] {
-    return this.routing.isAtomic ? 'atomic' : 'transactions';
   }
 
   scriptOf(digest: string): Script | undefined {
@@ -189,6 +191,10 @@ export class CommandRunner
     return false;
   }
 
+  dividedBytesMax(token: number, bufferedBytes: number): number {
+    return this.replies.dividedBytesMax(token, bufferedBytes);
+  }
+
   /** A pipeline may take longer than one timeout, as long as it advances or waits for its client. */
   get extendedDeadline(): MonoMs {
     return this.progressMs + this.server.limits.requestTimeoutMs;
@@ -199,20 +205,13 @@ export class CommandRunner
   }
 
   /** Whether the commands in progress have to advance before another command may run. */
-  get isBlocked(): boolean {
-    const { replies } = this;
-    return (
-      this.isPreparing ||
-      this.awaitsNode ||
-      this.blocking !== null ||
-      (this.waitsToBlock && replies.count > 0) ||
-      this.continuation !== null ||
-      replies.isBlocked ||
-      replies.hasReadsToResend ||
-      replies.expectsTooMuch ||
-      (this.isRequeued && this.mustWait) ||
-      (this.isPaused && this.server.pause.isActive)
-    );
+  get isWaiting(): boolean {
+    const { waitingFor, replies } = this;
+    if (replies.holdsBackCommands) return true;
+    if (waitingFor === 'nothing') return false;
+    if (waitingFor === 'allReplies') return replies.count > 0;
+    if (waitingFor === 'earlierReads') return this.mustWait;
+    return waitingFor !== 'pause' || this.server.pause.isActive;
   }
 
   /** Whether the next write or EXEC has to wait for the replies to earlier commands. */
@@ -227,23 +226,21 @@ export class CommandRunner
     this.deadline = this.nowMs + this.server.limits.requestTimeoutMs;
   }
 
-  /** Runs the parser's current command. If the command has to wait, it is put back and `isBlocked` becomes true. */
+  /** Runs the parser's current command. If the command has to wait, it is put back and `isWaiting` becomes true. */
   run(): void {
     const { args, server, client, replies } = this;
     const wasPrepared = this.isPrepared;
-    if (client.wantedReplies !== 'on' && !this.isRequeued && !this.isPaused && !wasPrepared) client.endSkip();
-    this.isRequeued = this.waitsToBlock = this.isPaused = this.isPrepared = this.wasPassedOn = false;
+    if (client.wantedReplies !== 'on' && !this.isPutBack) client.endSkip();
+    this.waitingFor = 'nothing';
+    this.isPutBack = this.isPrepared = this.wasPassedOn = false;
     this.commandIndex = findCommandIndex(args);
     const spec = server.commands[this.commandIndex];
     const node = spec?.node;
     if (
       server.pause.isActive &&
       server.pause.holds(node?.runsCommands ? client.transaction.mayWrite : spec?.isWrite === true)
-    ) {
-      args.requeue();
-      this.isPaused = true;
-      return;
-    }
+    )
+      return this.putBack('pause');
     if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownCommandText(args));
     const command = spec.command.resolve(args);
     const rejection = rejectionOf(spec, command, args, client);
@@ -268,17 +265,16 @@ export class CommandRunner
     }
     if (node?.prepare !== undefined && !wasPrepared && !this.prepare(node)) return;
     const isQueued = client.transaction.isOpen && !node?.runsInTransaction;
-    const wait = command.waitOf === undefined || isQueued ? null : this.waitOf(command);
-    if (wait !== null) this.waitsToBlock = replies.count > 0;
-    if (this.waitsToBlock || (!isQueued && this.mustWait && spec.access === ShardAccess.once)) {
-      args.requeue();
-      this.isRequeued = true;
-      return;
-    }
+    const mayBlock =
+      command.waitOf !== undefined &&
+      !isQueued &&
+      server.gateway.mayBlock(this, client.database, command, args);
+    if (mayBlock && replies.count > 0) return this.putBack('allReplies');
+    if (!isQueued && spec.access === ShardAccess.once && this.mustWait) return this.putBack('earlierReads');
     const excess = isChecked ? this.login.admit(command, args, this.nowMs) : '';
     if (excess !== '') return this.deny(spec, excess);
     if (command.isDeleting) this.login.noteDeletion(command, args, this.nowMs);
-    if (isQueued) return this.queue(spec, command);
+    if (isQueued) return this.enqueue(spec, command);
     if (client.tracking !== null) server.tracking.onCommand(client.tracking, command, args);
     this.wasPassedOn =
       node === undefined &&
@@ -286,9 +282,8 @@ export class CommandRunner
       !isChecked &&
       client.tracking === null &&
       !server.monitors.isActive;
-    if (wait === null) dispatch(this, spec, command);
-    else if (wait instanceof ArgumentError) this.replyErrorBytes(wait.text);
-    else this.startBlocking(command, wait);
+    if (mayBlock) this.submitBlocking(command);
+    else dispatch(this, spec, command);
     if (client.tracking !== null) endCaching(client, spec);
     assert(!replies.isWriting, 'a command began a reply but did not end it');
     if (server.monitors.isActive) this.observer.reportToMonitors(command);
@@ -304,16 +299,22 @@ export class CommandRunner
     else this.deny(spec, args.excess);
   }
 
+  /** Puts the current command back into the parser, so that it runs once the wait is over. */
+  private putBack(reason: WaitReason): void {
+    this.args.requeue();
+    this.isPutBack = true;
+    this.waitingFor = reason;
+  }
+
   /** Returns whether the command can run now. If not, it is put back until it can. */
   private prepare(node: NodeCommand): boolean {
     const done = (): void => {
-      this.isPreparing = false;
+      this.waitingFor = 'nothing';
       this.isPrepared = true;
       if (!this.isClosed) this.source.onReply();
     };
     if (node.prepare?.(this.server, this.args, done)) return true;
-    this.args.requeue();
-    this.isPreparing = true;
+    this.putBack('otherNodes');
     return false;
   }
 
@@ -346,7 +347,7 @@ export class CommandRunner
   }
 
   /** Queues the command for EXEC. */
-  private queue({ access }: CommandSpec, command: Command): void {
+  private enqueue({ access }: CommandSpec, command: Command): void {
     const { server, client, args, commandIndex } = this;
     const { transaction } = client;
     // A command that is too large fails the whole transaction, because later commands may delete the data's only copy.
@@ -390,30 +391,25 @@ export class CommandRunner
 
   private sendTransaction(builder: TransactionBuilder, sequence: number): void {
     if (builder.needsLog) this.sendThroughLog();
-    const { replies, deadline, flags } = this;
-    const { gateway, clock } = this.server;
-    const span = this.spans?.current;
-    const { rejection, reply, parts, partCount, isBlocking } = builder;
+    const { replies, server } = this;
+    const { rejection, reply, encoded, slot, slots } = builder;
     if (rejection !== '') {
-      replies.replyWithError(sequence, rejection, clock.monoMs());
+      replies.replyWithError(sequence, rejection, server.clock.monoMs());
       return this.source.onReply();
     }
-    if (partCount > 1) this.server.metrics.crossShardTransactions.inc();
-    replies.beginTransaction(sequence, reply, isBlocking);
-    for (let i = 0; i < partCount; i++) {
-      const { slot, slots, count, encoded } = parts[i] as TransactionPart;
-      const token = replies.addPart();
-      if (slot === ACROSS_SHARDS)
-        gateway.submitAtomic(encoded.view(), slots.slice(0, count), deadline, this, token, 0, span);
-      else gateway.submit(slot, encoded.buffer, 0, encoded.length, deadline, this, token, flags, span);
-    }
-    const result = builder.isAborted ? NIL_RESULT : OK_RESULT;
-    if (partCount === 0) this.onResult(replies.addPart(), result, 0, result.length);
+    replies.beginTransaction(sequence, reply, builder.isBlocking);
+    const token = replies.addPart();
+    if (slot === NO_SLOT) return this.onResult(token, builder.isAborted ? NIL_RESULT : OK_RESULT, 0, 1);
+    if (slot === ACROSS_SHARDS && !this.routing.isAtomic) server.metrics.crossShardTransactions.inc();
+    const request = this.requestOf(encoded, token).toSlot(slot);
+    request.slots = slots;
+    server.gateway.submit(this, request);
   }
 
   continueNextTurn(resume: () => void): void {
     if (this.isClosed) return;
     this.continuation = resume;
+    this.waitingFor = 'nextTurn';
     this.source.onReply();
   }
 
@@ -435,13 +431,14 @@ export class CommandRunner
    */
   continueCommands(): boolean {
     const { continuation } = this;
-    this.continuation = null;
-    continuation?.();
+    if (continuation !== null) {
+      this.continuation = null;
+      this.waitingFor = 'nothing';
+      continuation();
+    }
     this.replies.sendScanQueries(this);
     if (!this.replies.hasReadsToResend) return true;
     this.startClock();
-    this.flags = readFlags(Consistency.linearizable);
-    if (this.spans !== null) this.spans.current = null;
     this.replies.resendReads(this);
     return !this.replies.isStuck(this.nowMs, this.server.limits.requestTimeoutMs);
   }
@@ -450,8 +447,6 @@ export class CommandRunner
   close(): void {
     this.isClosed = true;
     this.continuation = null;
-    this.blocking?.close();
-    this.blocking = null;
     this.client.transaction.end();
     this.forgetMessages();
     this.client.isClosed = true;
@@ -460,47 +455,40 @@ export class CommandRunner
     this.replies.pops?.close(this.replies.output.takenBytes);
     this.spans?.close();
     this.server.monitors.remove(this);
-    this.replies = new ReplyQueue(this.server, this.observer);
+    this.replies = new ReplyQueue(this.server, this.observer, this.queue);
   }
 
   // Blocking commands.
 
-  /** Returns what the current command waits for, or null if it needs no `BlockedCommand` and is sent like any other command. */
-  private waitOf(command: Command): Wait | ArgumentError | null {
-    const { args, server, client } = this;
-    try {
-      return waitOf(server.gateway, client.database, command, args, this.routing.isAtomic);
-    } catch (error) {
-      if (error instanceof ArgumentError) return error;
-      throw error;
-    }
-  }
-
-  private startBlocking(command: Command, wait: Wait): void {
-    const { args, server, client } = this;
-    this.blockedSequence = this.addCommand(wait.endAt - wait.firstAt, args.argumentBytes);
-    const counts = (this.blockedCounts ??= new PendingCounts());
-    const span = this.spans?.current ?? null;
-    const blocking = new BlockedCommand(server, this, counts, command, args, wait, client.database, span);
-    this.blocking = blocking;
-    if (this.replies.hasInputEnded && command.isWrite && blocking.mayBlock) blocking.stop();
-    else blocking.start(this.isBusyWorker);
+  private submitBlocking(command: Command): void {
+    const { args, server } = this;
+    const { scratch } = server;
+    scratch.reset();
+    encodeCall(scratch, command, args);
+    putDatabase(scratch.buffer, 0, this.client.database);
+    const request = this.requestOf(scratch, this.addCommand(countKeys(command, args), args.argumentBytes));
+    request.mayBlock = true;
+    this.waitingFor = 'blockingCommand';
+    server.gateway.submit(this, request);
   }
 
   denialOf(command: Command, args: Arguments): string {
     return this.login.isNeededFor(command) ? this.login.rejectionOf(command, args) : '';
   }
 
-  onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void {
-    const { replies, blockedSequence: sequence } = this;
-    if (pop !== undefined && this.blocking?.isBlocked === true) this.source.onUnblocked();
-    this.isBusyWorker = this.blocking?.hasServedAtOnce === true;
-    this.blocking = null;
-    // The time spent blocked doesn't count as idle time.
-    this.nowMs = this.server.clock.monoMs();
-    replies.setStart(sequence, startMs);
-    if (result !== null) return this.onResult(sequence, result, 0, result.length, pop);
-    replies.endWithoutReply(sequence);
+  isPaused(command: Command): boolean {
+    return this.server.pause.holds(command.isWrite);
+  }
+
+  /** The time spent blocked doesn't count toward the command's duration. */
+  onUnblocked(sequence: number, wokenMs: MonoMs, hasPopped: boolean): void {
+    this.replies.setStart(sequence, wokenMs);
+    if (hasPopped) this.source.onUnblocked();
+  }
+
+  /** Handles an empty result, which means that the blocking command gets no reply. */
+  private closeWithoutReply(sequence: number): void {
+    this.replies.endWithoutReply(sequence);
     this.quit();
     this.source.onReply();
   }
@@ -515,21 +503,11 @@ export class CommandRunner
     const { tracking } = this.client;
     const spec = this.server.commands[this.commandIndex];
     if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.name, this.args);
-    this.submitScratch(slot, sequence);
+    this.server.gateway.submit(this, this.requestOf(scratch, sequence).toSlot(slot));
   }
 
   sendThroughLog(): void {
     if (this.flags === readFlags(Consistency.linearizable)) this.flags = READS_IN_LOG;
-  }
-
-  beginScatterGather(join: Join, parts: number, keys: number, partOfKey: Int32Array | null): void {
-    const { replies, args, server } = this;
-    const sequence = this.addCommand(keys, args.argumentBytes);
-    if (partOfKey !== null) {
-      putDatabase(server.scratch.buffer, 0, this.client.database);
-      replies.keepCommand(sequence, 0, server.scratch);
-    }
-    replies.beginScatterGather(sequence, join, parts, partOfKey);
   }
 
   private addCommand(keys: number, bytes: number): number {
@@ -545,52 +523,16 @@ export class CommandRunner
     return sequence;
   }
 
-  submitPart(slot: Slot): void {
-    this.submitPartOf(this.client.database, slot);
-  }
-
-  /**
-   * Takes the database as a parameter, because the connection may have selected another one since the command started.
-   */
-  private submitPartOf(database: number, slot: Slot): void {
-    putDatabase(this.server.scratch.buffer, 0, database);
-    this.submitScratch(slot, this.replies.addPart());
-  }
-
-  private submitScratch(slot: Slot, token: number): void {
-    const { gateway, scratch } = this.server;
-    const span = this.spans?.current;
-    if (slot === ACROSS_SHARDS)
-      gateway.submitAtomic(scratch.view(), null, this.deadline, this, token, 0, span);
-    else
-      gateway.submit(slot, scratch.buffer, 0, scratch.length, this.deadline, this, token, this.flags, span);
+  /** Returns the server's request object, filled in for the current command. */
+  private requestOf({ buffer, length }: ByteWriter, token: number): Request {
+    return this.server.request
+      .reset(buffer, 0, length, token, this.deadline)
+      .with(this.flags, this.spans?.current);
   }
 
   resend(sequence: number, slot: Slot, bytes: Uint8Array, start: number, end: number): void {
-    const { gateway } = this.server;
-    if (slot === ACROSS_SHARDS)
-      gateway.submitAtomic(bytes.subarray(start, end), null, this.deadline, this, sequence);
-    else gateway.submit(slot, bytes, start, end, this.deadline, this, sequence, this.flags);
-  }
-
-  sendMgetPage(mget: PagedMget): void {
-    const { gateway, splitter, scratch } = this.server;
-    splitter.split(gateway, mget.database, mget, 0, 1);
-    assert(splitter.partCount > 0, 'the shard map is no longer known');
-    if (this.routing.isAtomic) {
-      this.replies.beginPage(mget, 1, new Int32Array(mget.count));
-      scratch.reset();
-      beginCall(scratch, mget.command);
-      for (let key = 0; key < mget.count; key++)
-        putValue(scratch, mget.bytes, mget.start(key), mget.end(key));
-      return this.submitPartOf(mget.database, splitter.wholeSlot);
-    }
-    this.replies.beginPage(mget, splitter.partCount, splitter.takePartOfKey());
-    for (let part = 0; part < splitter.partCount; part++) {
-      scratch.reset();
-      encodePart(scratch, mget.command, mget, 0, splitter, part);
-      this.submitPartOf(mget.database, splitter.slotOf(part));
-    }
+    const { gateway, request } = this.server;
+    gateway.submit(this, request.reset(bytes, start, end, sequence, this.deadline).toSlot(slot));
   }
 
   startScan(scan: QueryingCommand): void {
@@ -603,17 +545,23 @@ export class CommandRunner
 
   /** Each query gets the full timeout, because a scan of many keys has no overall time limit. */
   sendScanQuery(scan: QueryingCommand, cursor: number, token: number): void {
-    const { gateway, scratch, clock, limits } = this.server;
+    const { gateway, request, scratch, clock, limits } = this.server;
     scratch.reset();
     const slot = scan.encodeQuery(cursor, scratch);
     putDatabase(scratch.buffer, 0, scan.database);
     const deadline = clock.monoMs() + limits.requestTimeoutMs;
-    gateway.submit(slot, scratch.buffer, 0, scratch.length, deadline, this, token);
+    gateway.submit(this, request.reset(scratch.buffer, 0, scratch.length, token, deadline).toSlot(slot));
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     if (this.isClosed) return pop?.requeue();
     const nowMs = this.server.clock.monoMs();
+    if (this.waitingFor === 'blockingCommand') {
+      this.waitingFor = 'nothing';
+      // The time spent blocked doesn't count as idle time.
+      this.nowMs = nowMs;
+      if (start === end) return this.closeWithoutReply(token);
+    }
     if (bytes[start] !== Tag.failed) this.progressMs = nowMs;
     if (pop === undefined) this.replies.onResult(token, bytes, start, end, nowMs);
     else this.replies.onPopResult(token, bytes, start, end, nowMs, pop);
@@ -638,7 +586,7 @@ export class CommandRunner
 
   push(bytes: Uint8Array, end: number, isUrgent = false): void {
     if (this.isClosed || this.isExpelled) return;
-    this.replies.push(this.client.version, bytes, end, isUrgent, this.blocking?.mayBlock);
+    this.replies.push(this.client.version, bytes, end, isUrgent, this.queue.blocking?.mayBlock);
     this.source.onReply();
   }
 
@@ -684,9 +632,9 @@ export class CommandRunner
 
   replyOnceDone(): (write: (w: ByteWriter) => Outcome) => void {
     const sequence = this.addCommand(0, this.args.argumentBytes);
-    this.awaitsNode = true;
+    this.waitingFor = 'nodeOperation';
     return (write) => {
-      this.awaitsNode = false;
+      this.waitingFor = 'nothing';
       if (this.isClosed) return;
       this.replies.reply(sequence, write, this.server.clock.monoMs());
       this.source.onReply();

@@ -12,9 +12,9 @@
  * - A closed connection holds no memory.
  */
 import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../base/index.js';
-import type { ByteStream, StreamHandler } from '../../ports/index.js';
+import type { BlockingRequest } from '../../gateway/port.js';
+import type { ByteStream, StreamHandler, Timers } from '../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../stream-flow-control.js';
-import type { BlockedCommand } from './blocking.js';
 import { BEHIND_BLOCKED_BYTES_MAX } from './limits.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
 import { clientIdOf, type ClientConnection, type ClientState } from './client-state.js';
@@ -29,6 +29,7 @@ const NEEDS_LOGIN = 'NOAUTH Authentication required before a command of this len
 
 /** What a connection needs from its server. */
 export interface ConnectionDeps extends CommandRunnerDeps {
+  readonly timers: Timers;
   readonly limits: CommandRunnerDeps['limits'] & ParserLimits & OutputLimits;
   /**
    * Called when the client reads too slowly. The server must then call `isStillSlow` periodically until it returns
@@ -139,8 +140,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     return this.runner.client;
   }
 
-  get blocking(): BlockedCommand | null {
-    return this.runner.blocking;
+  get blocking(): BlockingRequest | null {
+    return this.runner.queue.blocking;
   }
 
   get receiver(): PushReceiver {
@@ -161,13 +162,13 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase !== 'open') return this.discard(bytes.length);
     this.deps.metrics.bytesIn.inc(bytes.length);
     this.receivedBytes += bytes.length;
-    const { replies, pending } = this.runner;
+    const { replies, queue } = this.runner;
     const wasIdle = replies.count === 0 && replies.output.length === 0;
     this.parser.push(bytes);
     // One more chunk may arrive after reading was paused. It is queued after the unread input.
     if (this.flow.isReading) this.readCommands();
     // If reading has stopped, the rest of the pipeline isn't known yet.
-    if (wasIdle && this.flow.isReading) this.mayHoldReplies = pending.reads === 0 || pending.ordered === 0;
+    if (wasIdle && this.flow.isReading) this.mayHoldReplies = queue.reads === 0 || queue.ordered === 0;
     else this.releaseReplies();
   }
 
@@ -180,7 +181,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   onEnd(): void {
     if (this.phase === 'closed') return;
     const { replies } = this.runner;
-    replies.hasInputEnded = true;
+    this.runner.hasInputEnded = true;
     this.probesLeft = PROBES;
     // A blocking command's pop may still be waiting for a shard leader. The client may be gone, so the pop shouldn't be
     // sent to the shard. Closing the connection is the only way to cancel it.
@@ -265,7 +266,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.deps.turns.startTiming();
     this.readsAhead = false;
     while (this.phase === 'open') {
-      if (this.runner.blocking !== null) return this.readAhead();
+      if (this.blocking !== null) return this.readAhead();
       if (this.mustPause()) return this.flow.pause();
       if (this.deps.turns.isWorkDone) {
         this.waitsForTurn = true;
@@ -293,13 +294,13 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   private mustPause(): boolean {
-    const { isBlocked, replies } = this.runner;
-    return isBlocked || this.flow.mustPause(replies.inFlight, replies.commandBytes, replies.keptBytes);
+    const { isWaiting, replies } = this.runner;
+    return isWaiting || this.flow.mustPause(replies.inFlight, replies.commandBytes, replies.keptBytes);
   }
 
   private mayReadAgain(): boolean {
-    const { isBlocked, replies } = this.runner;
-    if (this.waitsForInput || isBlocked) return false;
+    const { isWaiting, replies } = this.runner;
+    if (this.waitsForInput || isWaiting) return false;
     return this.flow.mayResume(replies.inFlight, replies.commandBytes, replies.keptBytes);
   }
 
@@ -391,8 +392,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
    * though its shards respond at different times.
    */
   private holdsReplies(): boolean {
-    const { replies, pending } = this.runner;
-    if (!this.mayHoldReplies || pending.total === 0 || !this.flow.isReading) return false;
+    const { replies, queue } = this.runner;
+    if (!this.mayHoldReplies || queue.total === 0 || !this.flow.isReading) return false;
     if (replies.output.length === 0 || replies.output.length > HELD_BYTES_MAX) return false;
     this.deps.onHolding(this);
     return true;

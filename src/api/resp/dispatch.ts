@@ -1,42 +1,25 @@
-/**
- * Validates and dispatches a command. Depending on its definition, a data command is sent to its keys' shard or to
- * every shard. If its keys are in multiple shards, it normally runs atomically. On a listener with `transactions=fast`,
- * each shard runs its part independently instead.
- */
-import { copyBytes, type ByteWriter } from '../../base/index.js';
-import type { Command } from '../../kv/index.js';
+/** Validates a command, and runs it. A data command is encoded and submitted to the gateway. */
+import { copyBytes } from '../../base/index.js';
+import { ACROSS_SHARDS, severalShardsText } from '../../gateway/port.js';
 import {
   ArgumentError,
-  beginCall,
   encodeCall,
   isWord,
   LimitError,
   limitErrorOf,
   notServedText,
   Outcome,
-  putValue,
   writeInt,
   wrongArityText,
   type Arguments,
+  type Command,
   type CommandDefinition,
   type Join,
-  type KeySpec,
 } from '../../kv/index.js';
-import {
-  ACROSS_SHARDS,
-  countKeys,
-  countKeysInShard,
-  SEVERAL_SHARDS,
-  slotAt,
-  unknownSubcommandText,
-  withPlacementHint,
-  writesToOtherShard,
-} from '../command-checks.js';
+import { countKeys, unknownSubcommandText } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
-import type { CommandSpec } from './command-context.js';
-import { ShardAccess, type CommandContext } from './command-context.js';
-import { AllShardsCommand } from './multi-shard/all-shards-command.js';
-import type { KeySplitter } from './multi-shard/scatter-gather.js';
+import { ShardAccess, type CommandContext, type CommandSpec } from './command-context.js';
+import { AllShardsCommand } from './scans/all-shards-command.js';
 
 // Validation. A command that fails validation isn't sent to any shard.
 
@@ -111,90 +94,28 @@ export function dispatch(c: CommandContext, spec: CommandSpec, command: Command)
 }
 
 function sendToShards(c: CommandContext, command: Command): void {
-  const { args, server } = c;
-  const { clusterModeError, acrossShards, targetDatabaseOf } = command.definition as CommandDefinition;
+  const { args, server, client } = c;
+  const { clusterModeError, acrossShards } = command.definition as CommandDefinition;
   const error =
     (c.routing.mode === 'moved' && clusterModeError?.(args)) ||
     (command.hasWholeKeys(args.count)
       ? limitErrorOf(command, args, server.valueBytesMax)
       : wrongArityText(command.name));
   if (error !== '') return c.replyError(error);
-  if (acrossShards !== undefined && command.keys.length > 0) return sendInParts(c, command, acrossShards);
   encodeCall(server.scratch, command, args);
-  if (
-    targetDatabaseOf !== undefined &&
-    c.routing.isAtomic &&
-    writesToOtherShard(server.gateway, c.client.database, command, args)
-  )
-    c.submit(ACROSS_SHARDS, countKeys(command, args));
-  else if (command.onlyKeyAt !== 0)
-    c.submit(slotAt(server.gateway, c.client.database, args, command.onlyKeyAt), 1);
-  else if (acrossShards === undefined) sendWhole(c, command);
-  else sendToAllShards(c, command, acrossShards);
-}
-
-/** Sends a command that can't be divided. Without keys, it runs in the shard of slot 0. */
-function sendWhole(c: CommandContext, command: Command): void {
-  const { args } = c;
-  const { gateway } = c.server;
-  const { database } = c.client;
-  const firstAt = command.firstKeyIn(args);
-  const slot = firstAt === 0 ? 0 : slotAt(gateway, database, args, firstAt);
-  if (gateway.shardOf(slot) < 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
-  const keys = countKeysInShard(gateway, database, slot, command, args);
-  if (keys >= 0) c.submit(slot, keys);
-  else if (c.routing.isAtomic) c.submit(ACROSS_SHARDS, countKeys(command, args));
-  else c.replyLimitError(withPlacementHint(SEVERAL_SHARDS, command, args, database));
-}
-
-/** Sends one part per shard. The command's arguments must all be keys, each followed by the same number of values. */
-function sendInParts(c: CommandContext, command: Command, join: Join): void {
-  const { args, server } = c;
-  const { splitter, scratch } = server;
-  const { step } = command.keys[0] as KeySpec;
-  splitter.split(server.gateway, c.client.database, args, 1, step);
-  if (splitter.partCount === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
-  const isWhole = splitter.partCount === 1 || c.routing.isAtomic;
-  if (isWhole || join === 'array') encodeCall(scratch, command, args);
-  if (isWhole) return c.submit(splitter.wholeSlot, splitter.keyCount);
-  const partOfKey = join === 'array' ? splitter.takePartOfKey() : null;
-  c.beginScatterGather(join, splitter.partCount, splitter.keyCount, partOfKey);
-  for (let part = 0; part < splitter.partCount; part++) {
-    scratch.reset();
-    encodePart(scratch, command, args, 1, splitter, part);
-    c.submitPart(splitter.slotOf(part));
-  }
-}
-
-/**
- * Encodes one part of the command that `splitter` split most recently. The command's keys start at argument `first`.
- */
-export function encodePart(
-  w: ByteWriter,
-  command: Command,
-  args: Arguments,
-  first: number,
-  splitter: KeySplitter,
-  part: number,
-): void {
-  const { step } = command.keys[0] as KeySpec;
-  beginCall(w, command);
-  for (let key = splitter.headOf(part); key >= 0; key = splitter.nextOf(key)) {
-    for (let at = first + key * step, end = at + step; at < end; at++)
-      putValue(w, args.bytes, args.start(at), args.end(at));
-  }
+  if (acrossShards !== undefined && command.keys.length === 0)
+    return sendToAllShards(c, command, acrossShards);
+  const slot = server.gateway.locate(client.database, command, args);
+  if (slot === ACROSS_SHARDS && acrossShards === undefined && !c.routing.isAtomic)
+    c.replyLimitError(severalShardsText(command, args, client.database));
+  else c.submit(slot, command.onlyKeyAt === 0 ? countKeys(command, args) : 1);
 }
 
 function sendToAllShards(c: CommandContext, command: Command, join: Join): void {
-  const shards = c.routing.keyspaceShards();
-  const [first] = shards;
-  if (first === undefined) return replyForNoShard(c, join);
   const { gateway, scratch } = c.server;
-  if (!c.client.transaction.isOpen)
-    return c.startScan(new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards));
-  if (shards.length === 1) return c.submit(first.firstSlot, 0);
-  c.beginScatterGather(join, shards.length, 0, null);
-  for (const shard of shards) c.submitPart(shard.firstSlot);
+  const shards = c.routing.keyspaceShards();
+  if (shards.length === 0) return replyForNoShard(c, join);
+  c.startScan(new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards));
 }
 
 /**

@@ -17,8 +17,6 @@ export const REDIS_ARGUMENTS_MAX = 2 ** 31 - 1;
 /** The maximum number of commands between MULTI and EXEC. */
 export const QUEUED_COMMANDS_MAX = 100_000;
 
-/** The maximum number of keys in one blocking command. */
-export const BLOCKED_KEYS_MAX = 4096;
 /**
  * How much input is buffered after a blocked command. Reading continues up to this limit in order to detect a
  * disconnect.

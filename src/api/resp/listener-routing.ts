@@ -13,11 +13,15 @@ import { slotOfKey, UNPLACED, type GroupId, type MonoMs, type NodeId, type Slot 
 import type { Command } from '../../kv/index.js';
 import { firstKeyAt, lastKeyAt, type Arguments } from '../../kv/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../settings/index.js';
-import type { CommandGateway, ShardRange } from '../../gateway/index.js';
+import {
+  SEVERAL_SLOTS,
+  withPlacementHint,
+  type CommandGateway,
+  type ShardRange,
+} from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { Clock } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
-import { SEVERAL_SLOTS, withPlacementHint } from '../command-checks.js';
 
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
 

@@ -23,7 +23,7 @@ import { assert, ByteWriter, type ByteReader, type Slot } from '../../base/index
 import type { RespVersion } from '../../kv/index.js';
 import { isMuted, versionIn, type ReplyForm } from './client-state.js';
 import { IDLE_BUFFER_BYTES_MAX } from './limits.js';
-import type { MultiShardCommand, PartedCommand, QueryingCommand } from './multi-shard/multi-shard-command.js';
+import type { MultiShardCommand, PartedCommand, QueryingCommand } from './scans/multi-shard-command.js';
 
 /** Tokens from this value up identify parts. Lower tokens are the sequences of commands with a single result. */
 export const FIRST_PART_TOKEN = 2 ** 29;

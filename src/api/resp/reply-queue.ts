@@ -19,13 +19,13 @@ import {
   type MonoMs,
   type Slot,
 } from '../../base/index.js';
-import type { Command } from '../../kv/index.js';
 import {
   KvError,
   Outcome,
   Tag,
   writeError,
   writePush,
+  type Command,
   type Join,
   type RespVersion,
   type ResultEncoder,
@@ -33,9 +33,8 @@ import {
 import { COPIED_WRITE_BYTES } from '../../ports/index.js';
 import { UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
 import { isMuted, type ReplyForm } from './client-state.js';
-import type { Pop } from '../../gateway/index.js';
-import type { CommandSpec } from './command-context.js';
-import { ShardAccess } from './command-context.js';
+import { ACROSS_SHARDS, type ClientQueue, type Pop } from '../../gateway/port.js';
+import { ShardAccess, type CommandSpec } from './command-context.js';
 import {
   ASSUMED_VALUE_BYTES,
   KEPT_REPLIES_SHARE,
@@ -45,9 +44,8 @@ import {
   UNREPEATABLE_READS_SHARE,
 } from './limits.js';
 import type { RespMetrics } from './metrics.js';
-import type { MultiShardCommand, QueryingCommand } from './multi-shard/multi-shard-command.js';
-import { PagedMget, PageResult } from './multi-shard/paged-mget.js';
-import { ScatterGather } from './multi-shard/scatter-gather.js';
+import type { MultiShardCommand, QueryingCommand } from './scans/multi-shard-command.js';
+import { PagedMget, PageResult } from './paged-mget.js';
 import type { RuntimeSettings } from './node-operations.js';
 import {
   FIRST_PART_TOKEN,
@@ -66,6 +64,8 @@ const TOO_MUCH_UNREAD =
 /** A result up to this size is never replaced with an error, which wouldn't be any shorter. */
 const SHORT_RESULT_BYTES_MAX = 128;
 const NOT_WRITING = -1;
+/** The size of an error's tag and number. */
+const ERROR_BYTES = 2;
 /** The placeholder size of a result that the shard didn't produce because it was too large. */
 const UNKNOWN_BYTES = 2 ** 32 - 1;
 
@@ -86,18 +86,10 @@ export interface ReplyListener {
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void;
 }
 
-/** Resends reads whose replies didn't fit. */
-export interface ReadResender extends CommandResender {
-  /** Calls `beginPage`, and sends the next page's parts. */
-  sendMgetPage(mget: PagedMget): void;
-}
-
 export class ReplyQueue {
   readonly output = new ReplyOutput();
   /** Pops, such as LPOP, whose replies haven't been written yet. Null until a pop has removed an element. */
   pops: UnwrittenPops | null = null;
-  /** True once the client has finished sending. It may have disconnected. */
-  hasInputEnded = false;
   private onOutput: ((sequence: number) => void) | null = null;
   private readonly pending = new PendingReplies();
   private readonly parts = new PendingParts();
@@ -118,6 +110,7 @@ export class ReplyQueue {
   constructor(
     private readonly deps: ReplyQueueDeps,
     private readonly listener: ReplyListener,
+    private readonly queue: Pick<ClientQueue, 'bufferedBytes'>,
   ) {
     this.budget = new ReplyBudget(deps.limits.outputBytesMax);
   }
@@ -139,7 +132,7 @@ export class ReplyQueue {
 
   /** The size of all buffered replies, whether ready, early or incomplete. */
   get keptBytes(): number {
-    return this.output.length + this.pending.earlyBytes + this.parts.keptBytes;
+    return this.output.length + this.pending.earlyBytes + this.parts.keptBytes + this.queue.bufferedBytes;
   }
 
   /**
@@ -147,7 +140,7 @@ export class ReplyQueue {
    * fetched again. This is an upper bound, which returns to 0 when the client has read everything.
    */
   get exemptBytes(): number {
-    return this.exemptBytesMax;
+    return this.exemptBytesMax + this.queue.bufferedBytes;
   }
 
   /** Whether a write may be waiting for its result, or for its reply to be sent. */
@@ -165,24 +158,24 @@ export class ReplyQueue {
     return this.pending.droppedBytes;
   }
 
-  /** Whether the values that are being read probably exceed the buffer limit. */
-  get expectsTooMuch(): boolean {
-    return this.budget.isExceededBy(this.pending.pendingValues);
-  }
-
   /** Whether some reads may have to be resent, in which case no write may be sent until they finish. */
   get mustReadBeforeWrite(): boolean {
     return this.budget.mayBeExceededBy(this.pending.pendingValues);
   }
 
-  /** Whether any reads have to be resent. Later commands have to wait. */
+  /** Whether any reads have to be resent. */
   get hasReadsToResend(): boolean {
     return this.pending.postponedCount > 0 || this.pagedMget !== null;
   }
 
-  /** Whether later commands have to wait for a command in progress. */
-  get isBlocked(): boolean {
-    return this.parts.isBlocked;
+  /**
+   * Whether later commands have to wait: for a scan or transaction in progress, for reads that have to be resent, or
+   * because the values that are being read probably exceed the buffer limit.
+   */
+  get holdsBackCommands(): boolean {
+    return (
+      this.parts.isBlocked || this.hasReadsToResend || this.budget.isExceededBy(this.pending.pendingValues)
+    );
   }
 
   // Immediate replies.
@@ -283,13 +276,6 @@ export class ReplyQueue {
     this.budget.onWritten(w.length / Math.max(1, pending.keysOf(sequence)));
   }
 
-  /** Starts a command that is sent in `parts` parts. `addPart` returns each part's token. */
-  beginScatterGather(sequence: number, join: Join, parts: number, partOfKey: Int32Array | null): void {
-    const isWrite = this.spec(this.pending.commandIndexOf(sequence)).isWrite;
-    this.parts.beginParts(new ScatterGather(sequence, join, isWrite, parts, partOfKey));
-    if (partOfKey === null) this.pending.markNotResendable(sequence);
-  }
-
   addPart(): number {
     return this.parts.addPart();
   }
@@ -302,7 +288,7 @@ export class ReplyQueue {
     this.pending.markNotResendable(sequence);
   }
 
-  /** Starts a transaction's parts, after `markNotResendable`. `addPart` returns each part's token. */
+  /** Starts waiting for a transaction's result, after `markNotResendable`. `addPart` returns its token. */
   beginTransaction(sequence: number, reply: TransactionReply, isBlocking: boolean): void {
     reply.sequence = sequence;
     this.parts.beginParts(reply, isBlocking);
@@ -324,15 +310,25 @@ export class ReplyQueue {
   onResult(token: number, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs): void {
     if (token >= FIRST_PART_TOKEN) return this.onPart(token, new ByteReader(bytes, start, end), nowMs);
     const { pending, deps, budget } = this;
-    const spec = this.spec(pending.commandIndexOf(token));
-    const size = end - start;
-    if (spec.returnsValues) budget.onRead(size, pending.keysOf(token));
     const isRejected = bytes[start] === Tag.error && bytes[start + 1] === KvError.tooLarge;
-    const needsPages = spec.canBePaged && (isRejected || size > budget.replyBytesMax);
-    const failure = bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null;
-    if (this.isWorthResending(token, failure) || this.mustPostpone(token, size, needsPages)) {
-      return pending.postpone(token, isRejected ? UNKNOWN_BYTES : size);
+    let rejectedBytes = UNKNOWN_BYTES;
+    if (isRejected && end - start > ERROR_BYTES) {
+      // See `GatewayClient.dividedBytesMax`.
+      rejectedBytes = new ByteReader(bytes, start + ERROR_BYTES, end).u64();
+      end = start + ERROR_BYTES;
     }
+    const size = end - start;
+    const isTooLarge = isRejected || size > budget.replyBytesMax;
+    if (this.pagedMget !== null)
+      return this.onPage(this.pagedMget, isTooLarge ? null : bytes.subarray(start, end), nowMs);
+    const spec = this.spec(pending.commandIndexOf(token));
+    if (spec.returnsValues) budget.onRead(size, pending.keysOf(token));
+    const failure = bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null;
+    if (
+      this.isWorthResending(token, failure) ||
+      this.mustPostpone(token, size, spec.canBePaged && isTooLarge)
+    )
+      return pending.postpone(token, isRejected ? rejectedBytes : size);
     const isRepeatable = pending.canResend(token);
     const bytesMax = spec.isWrite ? Infinity : isRepeatable ? budget.replyBytesMax : this.roomForRead;
     if (size > bytesMax && size > SHORT_RESULT_BYTES_MAX)
@@ -369,7 +365,7 @@ export class ReplyQueue {
     return this.budget.unrepeatableBytesMax - this.keptBytes;
   }
 
-  /** See `ResultSink.hasRoomForReply`. */
+  /** See `GatewayClient.hasRoomForReply`. */
   hasRoomForReply(token: number): boolean {
     return this.hasRoomFor(token < FIRST_PART_TOKEN ? token : this.parts.commandOf(token).sequence, 0);
   }
@@ -381,16 +377,9 @@ export class ReplyQueue {
       this.budget.onRead(reader.remaining, command.length);
       this.exemptBytesMax += reader.remaining;
     }
-    parts.takeResult(token, reader, this.roomFor(command));
+    parts.takeResult(token, reader, this.roomFor(command, command.keptBytes));
     if (!command.isComplete) return;
-    if (this.pagedMget !== null) return this.onPage(this.pagedMget, command as ScatterGather, nowMs);
     const { sequence } = command;
-    if (
-      command instanceof ScatterGather &&
-      (this.isWorthResending(sequence, command.failure) || this.mustPostpone(sequence, 0, command.isTooLarge))
-    ) {
-      return pending.postpone(sequence, command.resultBytes);
-    }
     const { name } = this.spec(pending.commandIndexOf(sequence));
     const w = this.beginReply(sequence);
     const { encoder, metrics } = this.deps;
@@ -400,14 +389,19 @@ export class ReplyQueue {
     this.endReply(sequence, outcome, nowMs);
   }
 
-  /** How many bytes may be buffered for a multi-part command. */
-  private roomFor(command: MultiShardCommand): number {
-    const { sequence, keptBytes } = command;
-    if (command instanceof TransactionReply) return command.isWrite ? Infinity : this.roomForRead + keptBytes;
-    const otherBytes = this.keptBytes - keptBytes;
+  /** See `GatewayClient.dividedBytesMax`. */
+  dividedBytesMax(token: number, bufferedBytes: number): number {
+    if (token >= FIRST_PART_TOKEN) return this.roomFor(this.parts.commandOf(token), bufferedBytes);
+    const otherBytes = this.keptBytes - bufferedBytes;
     const isAlone = otherBytes <= this.budget.readyBytesEnough;
-    if (isAlone || !this.pending.canResend(sequence)) return this.budget.replyBytesMax;
+    if (isAlone || !this.pending.canResend(token)) return this.budget.replyBytesMax;
     return Math.max(0, this.budget.keptBytesMax - otherBytes);
+  }
+
+  /** How many bytes may be buffered for a transaction or scan, including the `keptBytes` that it has already. */
+  private roomFor(command: MultiShardCommand, keptBytes: number): number {
+    if (!(command instanceof TransactionReply)) return this.budget.replyBytesMax;
+    return command.isWrite ? Infinity : this.roomForRead + keptBytes;
   }
 
   /** Replies to a command that was added with `addCommand`, but needed no shard. */
@@ -476,10 +470,11 @@ export class ReplyQueue {
   }
 
   /** Resends as many postponed reads as there is space for. Call this in every turn while there are any. */
-  resendReads(resender: ReadResender): void {
+  resendReads(resender: CommandResender): void {
     const { pending, budget } = this;
     if (this.parts.count > 0 || this.output.length > budget.readyBytesEnough) return;
-    if (this.pagedMget !== null) return resender.sendMgetPage(this.pagedMget);
+    if (this.pagedMget !== null)
+      return this.pagedMget.isReading ? undefined : sendPage(resender, this.pagedMget);
     // First wait for the results that are still in flight. Those of later reads are dropped on arrival, and those reads
     // are resent too. Otherwise a later command's reply could show an older state than the resent read's reply.
     if (pending.pendingCount > 0) return;
@@ -488,7 +483,7 @@ export class ReplyQueue {
       const isFirst = pending.pendingCount === 0;
       const bytes = pending.postponedBytes;
       if (this.spec(pending.postponedCommandIndex).canBePaged) {
-        if (isFirst) this.beginPages(resender, this.spec(pending.postponedCommandIndex).command, bytes);
+        if (isFirst) this.beginPages(resender, bytes);
         return;
       }
       room -= bytes;
@@ -497,27 +492,20 @@ export class ReplyQueue {
     }
   }
 
-  private beginPages(resender: ReadResender, command: Command, resultBytes: number): void {
+  private beginPages(resender: CommandResender, resultBytes: number): void {
     const { keptBytesMax } = this.budget;
     // If the whole reply can be buffered, one page is enough, and it is as atomic as the first attempt.
     const pageBytes = resultBytes <= keptBytesMax ? keptBytesMax : Math.min(PAGE_BYTES, keptBytesMax / 2);
-    let mget: PagedMget | null = null;
     this.pending.resendNext({
       resend: (sequence, _slot, bytes, start, end) => {
-        mget = new PagedMget(sequence, command, bytes, start, end, resultBytes, pageBytes);
+        this.pagedMget = new PagedMget(sequence, bytes.subarray(start, end), resultBytes, pageBytes);
+        sendPage(resender, this.pagedMget);
       },
     });
-    assert(mget !== null, 'an MGET without a command');
-    this.pagedMget = mget;
-    resender.sendMgetPage(mget);
   }
 
-  /** Starts the next page, which is sent in `parts` parts. */
-  beginPage(mget: PagedMget, parts: number, partOfKey: Int32Array): void {
-    this.parts.beginParts(new ScatterGather(mget.sequence, 'array', false, parts, partOfKey));
-  }
-
-  private onPage(mget: PagedMget, page: ScatterGather, nowMs: MonoMs): void {
+  /** `page` is null if the result was too large. */
+  private onPage(mget: PagedMget, page: Uint8Array | null, nowMs: MonoMs): void {
     const { encoder } = this.deps;
     const { writer } = this.output;
     const { sequence } = mget;
@@ -530,7 +518,8 @@ export class ReplyQueue {
     }
     this.pagedMget = null;
     let outcome: Outcome = Outcome.ok;
-    if (result === PageResult.failed) outcome = page.encode(writer, version, mget.command.name, encoder);
+    if (result === PageResult.failed && page !== null)
+      outcome = encoder.encode(writer, page, 0, page.length, version, 'mget');
     else mget.reportCounts(encoder);
     this.endReply(sequence, outcome, nowMs);
   }
@@ -543,6 +532,11 @@ export class ReplyQueue {
   private spec(commandIndex: number): CommandSpec {
     return this.deps.commands[commandIndex] as CommandSpec;
   }
+}
+
+function sendPage(resender: CommandResender, mget: PagedMget): void {
+  const page = mget.nextPage();
+  resender.resend(mget.sequence, ACROSS_SHARDS, page, 0, page.length);
 }
 
 /** Each value that is smaller than the estimate lowers the estimate by this fraction of the difference. */

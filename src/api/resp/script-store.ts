@@ -21,7 +21,7 @@ import {
   type Slot,
   type Term,
 } from '../../base/index.js';
-import { PendingCounts, type CommandGateway } from '../../gateway/index.js';
+import { internalClient, Request, type CommandGateway } from '../../gateway/port.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../bus/index.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 import {
@@ -288,7 +288,7 @@ const DEADLINE_MS = 5000;
 
 export interface ShardScriptsDeps {
   readonly gateway: CommandGateway;
-  readonly directory: Pick<ClusterDirectory, 'leaderTermOf'>;
+  readonly directory: Pick<ClusterDirectory, 'map' | 'leaderTermOf'>;
   readonly clock: Clock;
 }
 
@@ -321,8 +321,8 @@ export class ShardScripts {
 
   /** Records a use of the script on the shard of `slot`. Returns whether that shard has it. */
   use(script: Script, slot: Slot, nowMs: MonoMs): boolean {
-    const { gateway, directory } = this.deps;
-    const shard = gateway.shardOf(slot);
+    const { directory } = this.deps;
+    const shard = directory.map().shardIdOfSlot(slot);
     if (shard < 0) return false;
     let leases = this.leases.get(script);
     if (leases === undefined) this.leases.set(script, (leases = new Map<GroupId, Lease>()));
@@ -355,7 +355,6 @@ export class ShardScripts {
     };
     const command = new ByteWriter(64);
     encodeStoreScript(command, script, !isRenewal);
-    const sink = { pending: new PendingCounts(), onResult };
-    gateway.submit(slot, command.buffer, 0, command.length, sentMs + DEADLINE_MS, sink, 0);
+    gateway.submit(internalClient(onResult), Request.of(command.view(), sentMs + DEADLINE_MS).toSlot(slot));
   }
 }

@@ -10,11 +10,10 @@ import {
 } from '../../base/index.js';
 import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers, Tracer } from '../../ports/index.js';
 import { RESP_ROUTINGS, type RespRouting } from '../../settings/index.js';
-import { SCRATCH_BYTES_KEPT_MAX, type CommandGateway, type Waiters } from '../../gateway/index.js';
+import { Request, SCRATCH_BYTES_KEPT_MAX, type CommandGateway } from '../../gateway/port.js';
 import type { Interests, KeyChanges, MessageBus } from '../../bus/index.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 import { OUTPUT_SOFT_MS, StreamTurns } from '../stream-flow-control.js';
-import { BlockedClients } from './blocking.js';
 import { clientTypeOf } from './commands/client-list.js';
 import { COMMAND_TABLE } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection.js';
@@ -23,7 +22,6 @@ import type { ClientConnection } from './client-state.js';
 import { ListenerRouting } from './listener-routing.js';
 import { RuntimeSettings, type NodeOperations } from './node-operations.js';
 import { RespMetrics } from './metrics.js';
-import { KeySplitter } from './multi-shard/scatter-gather.js';
 import { RequestClock, ResultEncoder, type ScriptObserver } from '../../kv/index.js';
 import { createScriptObserver } from './command-observer.js';
 import { ShardScripts, type ScriptStore } from './script-store.js';
@@ -67,8 +65,6 @@ export interface RespServerDeps {
   readonly interests: Interests;
   /** Reports key changes from the whole cluster. */
   readonly changes: KeyChanges;
-  /** Wakes blocked clients. */
-  readonly waiters: Waiters;
   /** The `notify.keyspaceEvents` setting. */
   readonly keyspaceEvents: () => string;
   /** The `scripts.enabled` setting. */
@@ -125,8 +121,6 @@ class Server implements RespServer, ConnectionDeps {
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly waiters: Waiters;
-  readonly blocked: BlockedClients;
   readonly requestClock = new RequestClock();
   readonly entropy: Entropy;
   readonly input: InputBudget;
@@ -146,7 +140,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly commands = COMMAND_TABLE;
   readonly shardScripts: ShardScripts;
   readonly encoder = new ResultEncoder();
-  readonly splitter = new KeySplitter();
+  readonly request = new Request();
   transactions = new TransactionBuilder(this);
   readonly messages: ClusterMessages;
   readonly tracking: Tracking;
@@ -172,8 +166,6 @@ class Server implements RespServer, ConnectionDeps {
     this.directory = directory;
     this.clock = deps.clock;
     this.timers = timers;
-    this.waiters = deps.waiters;
-    this.blocked = new BlockedClients(directory);
     this.entropy = deps.entropy;
     this.input = deps.input;
     this.limits = deps.limits;
@@ -184,7 +176,7 @@ class Server implements RespServer, ConnectionDeps {
     deps.metrics.gaugeValue(
       'blocked_clients',
       'Redis clients waiting in a blocking command',
-      () => this.blocked.commands.size,
+      () => gateway.blockedCount,
     );
     this.settings = new RuntimeSettings(deps.limits.connectionsMax);
     this.statistics = new ServerStatistics(this.commands, this.metrics, this.settings, clock, {

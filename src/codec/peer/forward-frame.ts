@@ -76,24 +76,30 @@ const GOSSIP_BYTES = 24;
 const HAS_CONTEXT = 2 ** 31;
 const HAS_WITNESS = 2 ** 30;
 
+/** One request of a frame. Its command is `bytes[start, end)`. The requests of a frame share one object. */
+export class ForwardedRequest {
+  id = 0;
+  shard: GroupId = 0;
+  hops = 0;
+  queueId = 0;
+  remainingMs = 0;
+  /** The trace context, or '' if there is none. */
+  context = '';
+  /** Both are 0 if there is no witness. */
+  witness: ReplicaId = 0;
+  witnessTerm: Term = 0;
+  start = 0;
+  end = 0;
+
+  constructor(readonly bytes: Uint8Array) {}
+}
+
 /** Receives a frame's contents. `bytes[start, end)` is part of the frame and is valid only during the call. */
 export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFrameVisitor {
   /** Called before a frame's requests. */
   onRequests(mapVersion: MapVersion, count: number): void;
-  /** `context` is empty if the request has none. `witness` and `witnessTerm` are 0 if it has no witness. */
-  onRequest(
-    id: number,
-    shard: GroupId,
-    hops: number,
-    remainingMs: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    context: string,
-    witness: ReplicaId,
-    witnessTerm: Term,
-    queueId: number,
-  ): void;
+  /** `request` is valid only during the call. */
+  onRequest(request: ForwardedRequest): void;
   /** Called before a frame's responses. */
   onResponses(mapVersion: MapVersion, count: number): void;
   onResponse(id: number, bytes: Uint8Array, start: number, end: number): void;
@@ -307,33 +313,22 @@ function readRequests(reader: ByteReader, visitor: ForwardVisitor): void {
   const mapVersion = reader.u64();
   const count = readCount(reader, REQUEST_BYTES_MIN, 'requests');
   visitor.onRequests(mapVersion, count);
+  const request = new ForwardedRequest(reader.buffer);
   for (let i = 0; i < count; i++) {
-    const id = reader.u32();
-    const shard = reader.u32();
-    const hops = reader.u8();
-    const queueId = reader.u16();
-    const remainingMs = reader.u32();
+    request.id = reader.u32();
+    request.shard = reader.u32();
+    request.hops = reader.u8();
+    request.queueId = reader.u16();
+    request.remainingMs = reader.u32();
     const flaggedLength = reader.u32();
-    const hasContext = flaggedLength >= HAS_CONTEXT;
-    const context = hasContext ? reader.string16() : '';
+    request.context = flaggedLength >= HAS_CONTEXT ? reader.string16() : '';
     const hasWitness = (flaggedLength & HAS_WITNESS) !== 0;
-    const witness = hasWitness ? reader.u32() : 0;
-    const witnessTerm = hasWitness ? reader.u64() : 0;
-    const start = reader.position;
+    request.witness = hasWitness ? reader.u32() : 0;
+    request.witnessTerm = hasWitness ? reader.u64() : 0;
+    request.start = reader.position;
     reader.skip(flaggedLength & (HAS_WITNESS - 1));
-    visitor.onRequest(
-      id,
-      shard,
-      hops,
-      remainingMs,
-      reader.buffer,
-      start,
-      reader.position,
-      context,
-      witness,
-      witnessTerm,
-      queueId,
-    );
+    request.end = reader.position;
+    visitor.onRequest(request);
   }
 }
 

@@ -6,25 +6,17 @@
  * (src/host). If the link is full, frames are buffered until it drains. If a third node relayed the commands, the
  * responses go back through that relay (relays.ts).
  */
-import {
-  ByteWriter,
-  copyBytes,
-  type ErrorReason,
-  type GroupId,
-  type NodeId,
-  type ReplicaId,
-  type Term,
-} from '../../base/index.js';
-import { ForwardResponseWriter } from '../../codec/index.js';
+import { ByteWriter, copyBytes, type ErrorReason, type GroupId, type NodeId } from '../../base/index.js';
+import { ForwardResponseWriter, type ForwardedRequest } from '../../codec/index.js';
 import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { completesWrites, isWriteOp, Op, putFailed, isCoordinatorOp } from '../../kv/index.js';
 import type { Tracer } from '../../ports/index.js';
+import { QUEUE_ID_COUNT } from '../client-queue.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
-import { CommandSpans, shardAttributes } from '../pending-commands.js';
+import { CommandSpans, shardAttributes } from '../pending/command-spans.js';
 import { decodeHops, hopCountOf } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
-import { CONNECTION_QUEUE_COUNT } from '../pending-commands.js';
 
 /** A request that has been forwarded more often than this is rejected. */
 const HOPS_MAX = 3;
@@ -99,7 +91,7 @@ class PeerReplies implements CommandSink {
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
     this.spans?.onReply(token, bytes, start);
-    const id = this.settle(token);
+    const id = this.finish(token);
     if (this.heldBytes <= HELD_BYTES_MAX || end - start <= SHORT_RESULT_BYTES_MAX)
       return this.add(id, bytes, start, end);
     const isWrite = ((token - id) / UNIT_FACTOR) % 2 === 1;
@@ -110,7 +102,7 @@ class PeerReplies implements CommandSink {
 
   onRejected(token: number, reason: ErrorReason, leaderNode: NodeId): void {
     this.spans?.end(token, reason);
-    this.reject(this.settle(token), reason, leaderNode);
+    this.reject(this.finish(token), reason, leaderNode);
   }
 
   /** Counts a new command; returns its token. */
@@ -121,7 +113,7 @@ class PeerReplies implements CommandSink {
   }
 
   /** Frees a finished command's units, and returns its request ID. */
-  private settle(token: number): number {
+  private finish(token: number): number {
     const id = token >>> 0;
     this.pendingUnits -= (token - id) / UNIT_FACTOR;
     return id;
@@ -179,29 +171,13 @@ export class ForwardServer {
 
   constructor(private readonly deps: ForwardServerDeps) {}
 
-  /**
-   * `via` is the relay, or 0 if the request came directly. For `context`, `witness` and `witnessTerm`, see
-   * codec/peer/forward-frame.ts.
-   */
-  onRequest(
-    from: NodeId,
-    via: NodeId,
-    id: number,
-    shard: GroupId,
-    hops: number,
-    remainingMs: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    context = '',
-    witness: ReplicaId = 0,
-    witnessTerm: Term = 0,
-    queueIdAtSender = 0,
-  ): void {
+  /** `via` is the relay, or 0 if the request came directly. */
+  onRequest(from: NodeId, via: NodeId, request: ForwardedRequest): void {
+    const { id, shard, hops, bytes, start, end, context } = request;
     const replies = this.repliesOf(from, via);
     const span =
       context === '' ? null : (this.deps.tracer?.beginForwarded(context, shardAttributes(shard)) ?? null);
-    const rejection = this.rejectionOf(shard, hops, remainingMs, bytes, start, end, replies);
+    const rejection = this.rejectionOf(request, replies);
     if (rejection !== null) {
       span?.end(rejection);
       replies.reject(id, rejection, this.deps.leaderOf(shard));
@@ -216,23 +192,16 @@ export class ForwardServer {
       replies.spans?.add(token, span);
       replies.spans?.onSubmitted(token, replica, flags);
     }
-    const queueId = from * CONNECTION_QUEUE_COUNT + queueIdAtSender;
+    const queueId = from * QUEUE_ID_COUNT + request.queueId;
     if (isInLog(flags)) replica.submitWrite(bytes, start, end, replies, token, flags, queueId);
     else {
-      const isWitnessed = replica.raft.isConfirmedBy(witness, witnessTerm);
+      const isWitnessed = replica.raft.isConfirmedBy(request.witness, request.witnessTerm);
       replica.submitRead(bytes, start, end, replies, token, flags, isWitnessed, queueId);
     }
   }
 
-  private rejectionOf(
-    shard: GroupId,
-    hops: number,
-    remainingMs: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    replies: PeerReplies,
-  ): ErrorReason | null {
+  private rejectionOf(request: ForwardedRequest, replies: PeerReplies): ErrorReason | null {
+    const { shard, hops, remainingMs, bytes, start, end } = request;
     if (this.stopped) return 'UNAVAILABLE';
     if (hopCountOf(hops) > HOPS_MAX) return 'TOO_MANY_HOPS';
     if (remainingMs <= 0) return 'DEADLINE_EXCEEDED';

@@ -13,7 +13,6 @@ import {
   keepShape,
   reasonFromNumber,
   Slab,
-  type GroupId,
   type Histogram,
   type MonoMs,
   type NodeId,
@@ -23,6 +22,7 @@ import { CommandFlag, consistencyOf, hasFlag, type CommandSink } from '../../gro
 import type { Host } from '../../host/index.js';
 import { isWriteOp, KvError, Tag } from '../../kv/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
+import type { PendingTable } from '../pending/pending-table.js';
 import { firstHop, type Relays } from './relays.js';
 
 /**
@@ -73,6 +73,7 @@ interface Outbox {
 }
 
 export interface ShardForwarderDeps {
+  readonly table: PendingTable;
   readonly relays: Relays;
   readonly timers: Timers;
   readonly host: Pick<Host, 'atTurnEnd' | 'replica'>;
@@ -115,19 +116,19 @@ export class ShardForwarder {
     return count;
   }
 
-  /** Adds a command to this turn's frame for the node. `via` is the relay, or 0. */
+  /** Adds a pending command to this turn's frame for the node `target`. `via` is the relay, or 0. */
   send(
-    node: NodeId,
-    via: NodeId,
-    handle: number,
-    shard: GroupId,
-    hops: number,
-    deadline: MonoMs,
+    { target: node, via }: { readonly target: NodeId; readonly via: NodeId },
+    pendingIndex: number,
+    flags: number,
     command: Uint8Array,
     start: number,
     end: number,
-    queueId = 0,
   ): void {
+    const { table } = this.deps;
+    const handle = table.handleOf(pendingIndex);
+    const shard = table.shardOf(pendingIndex);
+    const deadline = table.deadlineOf(pendingIndex);
     const outbox = this.outboxOf(node);
     const { batch: last } = outbox;
     const isFull = outbox.writer.bytes + end - start > BATCH_BYTES_MAX;
@@ -142,7 +143,7 @@ export class ShardForwarder {
     outbox.writer.add(
       id,
       shard,
-      hops,
+      encodeHops(flags),
       remainingMs,
       command,
       start,
@@ -150,7 +151,7 @@ export class ShardForwarder {
       context,
       witness?.id,
       witness?.witnessTerm,
-      queueId,
+      table.queueOf(pendingIndex).id,
     );
     batch.handles.push(handle);
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);

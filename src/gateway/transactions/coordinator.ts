@@ -1,14 +1,18 @@
 /**
- * Drives the cross-shard transactions of this node's clients (docs/decisions/0116-transactions-across-shards.md). The
- * driver makes one attempt at a transaction. Retrying it, and keeping the connection's commands in order, is left to
- * rerouting/rerouter.ts. The shard that records a transaction's outcome is called its home. The driver locks keys with
- * `prepare` requests, and then commits by sending `decide` to the home.
+ * Coordinates the cross-shard transactions of this node's clients (docs/decisions/0116-transactions-across-shards.md).
+ * The coordinator makes one attempt at a transaction. Retrying it, and keeping the client's requests in order, is left
+ * to the client's queue. The shard that records a transaction's outcome is called its primary. The coordinator locks
+ * keys with `prepare` requests, and then commits by sending `decide` to the primary.
  *
- * Invariant: the driver aborts a transaction only before it has sent `decide`, or when the home definitely hasn't
- * committed. In every other case, the participants determine the outcome themselves (resolver.ts).
+ *   locking --`decide` is sent--> in doubt --the primary commits--> committed
+ *      |                             \--the primary definitely hasn't committed--> rejected --> aborted
+ *       \--a step fails, or the deadline passes-------------------------------------------------> aborted
+ *
+ * A transaction that stays in doubt is never aborted here. Its participants determine the outcome (resolver.ts).
  */
 import {
   appendCommand,
+  assert,
   ByteReader,
   ByteWriter,
   copyBytes,
@@ -37,13 +41,15 @@ import {
 import type { Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
-import { isDefiniteFailure, PendingCounts, type ResultSink } from '../pending-commands.js';
-import { elementsOf } from '../division.js';
+import { ClientQueue } from '../client-queue.js';
+import { elementsOf } from '../fan-out/results.js';
+import { isDefiniteFailure } from '../pending/command-replies.js';
+import { internalClient, Request, type GatewayClient } from '../request.js';
 import { Latches, type Latch } from './latches.js';
 import type { Round } from './plans.js';
 
 /**
- * The timeout of two requests: `finish`, which tells a participant the outcome, and `forget`, which drops the home's
+ * The timeout of two requests: `finish`, which tells a participant the outcome, and `forget`, which drops the primary's
  * commit record. If they time out, the shards' leaders complete them (resolver.ts).
  */
 export const FINISH_MS = 2000;
@@ -60,16 +66,8 @@ const FORGET_MS = 20;
 const BYTES_HEAD_BYTES = 5;
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
 
-/** Sends a request to the given shard, without ever rerouting it. */
-export type SubmitStep = (
-  shard: GroupId,
-  request: Uint8Array,
-  deadline: MonoMs,
-  sink: ResultSink,
-  token: number,
-  flags: number,
-  span?: Span | null,
-) => void;
+/** Sends a request to the shard that it names. */
+export type SubmitStep = (client: GatewayClient, request: Request) => void;
 
 export interface TransactionCoordinatorDeps {
   readonly clock: Clock;
@@ -84,15 +82,15 @@ export interface Attempt {
   readonly plan: Round;
   /** The map that the plan is based on. */
   readonly map: ShardMap;
-  /** For each shard of the plan, the tag that lets it detect a request routed with an old map (see `putRoutingEpoch`). */
-  readonly tags: ReadonlyMap<GroupId, number>;
+  /** The routing epoch of each shard of the plan, which lets it detect a request that was routed with an old map. */
+  readonly routingEpochs: ReadonlyMap<GroupId, number>;
   readonly isRead: boolean;
   /**
    * True if an earlier attempt had a conflict. This attempt then takes its locks in shard order, and waits for them.
    */
   readonly isOrdered: boolean;
   readonly deadline: MonoMs;
-  /** See `CommandGateway.submit`. */
+  /** See `Request.flags`. */
   readonly flags: number;
   /** The parent span of the steps, if the request is traced. */
   readonly span?: Span | null;
@@ -133,6 +131,9 @@ interface Transaction {
   /** The shards that may have locks. */
   readonly locked: Set<GroupId>;
   readonly latch: Latch | null;
+  /** Empty after the first round, because the locks then keep the keys from moving. */
+  routingEpochs: Attempt['routingEpochs'];
+  phase: 'locking' | 'inDoubt' | 'rejected' | 'committed' | 'aborted';
 }
 
 export class TransactionCoordinator {
@@ -158,8 +159,8 @@ export class TransactionCoordinator {
     };
     // Queuing behind this node's other transactions (latches.ts) avoids the abort that happens when parallel `prepare`
     // requests run into a lock. A transaction on two shards doesn't need to queue. It sends only one `prepare`, because
-    // the home gets its commands with `decide`, and a single `prepare` waits for locks instead of being rejected.
-    if (attempt.isRead || attempt.tags.size <= 2) return start(null);
+    // the primary gets its commands with `decide`, and a single `prepare` waits for locks instead of being rejected.
+    if (attempt.isRead || attempt.routingEpochs.size <= 2) return start(null);
     const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
     this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);
   }
@@ -170,12 +171,12 @@ export class TransactionCoordinator {
   }
 
   private *commit(attempt: Attempt, latch: Latch | null): Steps<Outcome> {
-    const { map, isRead } = attempt;
+    const { map, isRead, routingEpochs } = attempt;
     const { clock } = this.deps;
     const id = this.nextId();
     const primary = (partsOf(attempt.plan, map).at(-1) as Part).shard;
-    const transaction: Transaction = { id, locked: new Set(), latch };
-    for (let round = attempt.plan, tags = attempt.tags; ; tags = new Map()) {
+    const transaction: Transaction = { id, locked: new Set(), latch, routingEpochs, phase: 'locking' };
+    for (let round = attempt.plan; ; transaction.routingEpochs = new Map()) {
       const isFirst = round === attempt.plan;
       const flags =
         (isRead ? PartFlag.read : 0) |
@@ -192,7 +193,7 @@ export class TransactionCoordinator {
         const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
         const together = parts.splice(0, waits ? 1 : parts.length);
         const replies = yield together.map((part) =>
-          stepOf(part, round, tags, 0, (w) => beginPrepare(w, prepareHead, primary)),
+          stepOf(part, round, transaction.routingEpochs, 0, (w) => beginPrepare(w, prepareHead, primary)),
         );
         for (const [at, { shard }] of together.entries())
           if (mayHaveRun(replies[at] as Uint8Array)) transaction.locked.add(shard);
@@ -204,7 +205,7 @@ export class TransactionCoordinator {
         continue;
       }
       const part = last ?? { shard: primary, indexes: [] };
-      return yield* this.decide(head, part, round, results, transaction, tags, isRead ? 0 : attempt.flags);
+      return yield* this.decide(head, part, round, results, transaction, isRead ? 0 : attempt.flags);
     }
   }
 
@@ -214,15 +215,20 @@ export class TransactionCoordinator {
     round: Round,
     results: Uint8Array[],
     transaction: Transaction,
-    tags: Attempt['tags'],
     flags: number,
   ): Steps<Outcome> {
+    assert(transaction.phase === 'locking', 'a transaction was decided twice');
+    transaction.phase = 'inDoubt';
     const isRead = (head.flags & PartFlag.read) !== 0;
     const others = [...transaction.locked].filter((shard) => shard !== part.shard);
     // A read needs no commit record, because its locks are released whatever the outcome.
     const [reply] = (yield [
-      stepOf(part, round, tags, flags, (w) => beginDecide(w, head, isRead ? [] : others)),
+      stepOf(part, round, transaction.routingEpochs, flags, (w) =>
+        beginDecide(w, head, isRead ? [] : others),
+      ),
     ]) as [Uint8Array];
+    // Whatever became of a read, it has written nothing.
+    if (isRead || !mayHaveRun(reply)) transaction.phase = 'rejected';
     if (reply[0] === Tag.int) {
       this.lastSequence = Math.max(this.lastSequence, new ByteReader(reply, 1).u64());
       return this.abort(transaction, CONFLICT);
@@ -233,11 +239,15 @@ export class TransactionCoordinator {
     }
     const failure = collect([part], [reply], results, round, true, Infinity);
     if (failure !== null) return this.abort(transaction, failure);
+    transaction.phase = 'committed';
     this.finish(transaction, others, true, isRead ? null : part.shard);
     return { kind: 'done', result: joined(round, results) };
   }
 
   private abort(transaction: Transaction, outcome: Outcome): Outcome {
+    const { phase } = transaction;
+    assert(phase === 'locking' || phase === 'rejected', 'a transaction that may have committed was aborted');
+    transaction.phase = 'aborted';
     this.finish(transaction, [...transaction.locked], false, null);
     return outcome;
   }
@@ -259,16 +269,14 @@ export class TransactionCoordinator {
     encodeFinish(w, id, isCommitted);
     let missing = shards.length;
     let isFinished = true;
-    const sink: ResultSink = {
-      pending: new PendingCounts(),
-      onResult: (_token, bytes, start) => {
-        isFinished &&= bytes[start] === Tag.ok;
-        if (--missing > 0) return;
-        if (isFinished && primary !== null) this.forgetSoon(primary, id);
-        this.unlatch(transaction);
-      },
-    };
-    for (const shard of shards) submit(shard, w.view(), clock.monoMs() + FINISH_MS, sink, 0, 0);
+    const client = internalClient((_token, bytes, start) => {
+      isFinished &&= bytes[start] === Tag.ok;
+      if (--missing > 0) return;
+      if (isFinished && primary !== null) this.forgetSoon(primary, id);
+      this.unlatch(transaction);
+    });
+    for (const shard of shards)
+      submit(client, Request.of(w.view(), clock.monoMs() + FINISH_MS).toShard(shard));
   }
 
   private unlatch({ latch }: Transaction): void {
@@ -288,21 +296,14 @@ export class TransactionCoordinator {
     for (const [primary, ids] of this.finished) {
       const w = new ByteWriter(64);
       encodeForget(w, ids);
-      submit(
-        primary,
-        w.view(),
-        clock.monoMs() + FINISH_MS,
-        { pending: new PendingCounts(), onResult: () => undefined },
-        0,
-        0,
-      );
+      submit(internalClient(), Request.of(w.view(), clock.monoMs() + FINISH_MS).toShard(primary));
     }
     this.finished.clear();
   };
 }
 
 /** Reads without locks, and then checks that no key has changed since it was first read. */
-function* read({ plan, map, tags, flags }: Attempt): Steps<Outcome> {
+function* read({ plan, map, routingEpochs, flags }: Attempt): Steps<Outcome> {
   let validations: Step[] | null = null;
   for (let round = plan; ;) {
     const parts = partsOf(round, map);
@@ -310,7 +311,9 @@ function* read({ plan, map, tags, flags }: Attempt): Steps<Outcome> {
     const pairs =
       parts.length === 0
         ? []
-        : yield parts.map((part) => stepOf(part, round, tags, flags, (w) => beginCommand(w, Op.readPart)));
+        : yield parts.map((part) =>
+            stepOf(part, round, routingEpochs, flags, (w) => beginCommand(w, Op.readPart)),
+          );
     const elements = pairs.map((pair) => (pair[0] === Tag.array ? elementsOf(pair) : [pair]));
     const failure = collect(
       parts,
@@ -323,7 +326,7 @@ function* read({ plan, map, tags, flags }: Attempt): Steps<Outcome> {
     validations ??= parts.map(({ shard }, at) => {
       const w = new ByteWriter(64);
       beginCommand(w, Op.validate);
-      putRoutingEpoch(w.buffer, 0, tags.get(shard) ?? 0);
+      putRoutingEpoch(w.buffer, 0, routingEpochs.get(shard) ?? 0);
       w.bytes((elements[at]?.[1] as Uint8Array).subarray(BYTES_HEAD_BYTES));
       return { shard, request: w.view(), flags };
     });
@@ -354,13 +357,13 @@ function partsOf({ pieces }: Round, map: ShardMap): Part[] {
 function stepOf(
   { shard, indexes }: Part,
   { pieces }: Round,
-  tags: Attempt['tags'],
+  routingEpochs: Attempt['routingEpochs'],
   flags: number,
   begin: (w: ByteWriter) => void,
 ): Step {
   const w = new ByteWriter(64);
   begin(w);
-  putRoutingEpoch(w.buffer, 0, tags.get(shard) ?? 0);
+  putRoutingEpoch(w.buffer, 0, routingEpochs.get(shard) ?? 0);
   for (const index of indexes) {
     const { request } = pieces[index] as Round['pieces'][number];
     appendCommand(w, request, 0, request.length);
@@ -428,8 +431,8 @@ function labelOf(outcome: Outcome, isRead: boolean): AttemptOutcome {
 }
 
 /** Sends the steps of one attempt. Each step's token is its index. */
-class StepRunner implements ResultSink {
-  readonly pending = new PendingCounts();
+class StepRunner implements GatewayClient {
+  readonly queue = new ClientQueue();
   private replies: Uint8Array[] = [];
   private missing = 0;
 
@@ -445,8 +448,12 @@ class StepRunner implements ResultSink {
     if (next.done === true) return this.done(next.value);
     this.replies = [];
     this.missing = next.value.length;
+    const { deadline, span } = this.attempt;
     next.value.forEach(({ shard, request, flags }, at) =>
-      this.submit(shard, request, this.attempt.deadline, this, at, flags, this.attempt.span),
+      this.submit(
+        this,
+        new Request().reset(request, 0, request.length, at, deadline).toShard(shard).with(flags, span),
+      ),
     );
   }
 

@@ -42,7 +42,6 @@ import {
   divideCommand,
   divideStreamRead,
   divideTransaction,
-  elementsOf,
   groupByShard,
   parse,
   piecesOfWatches,
@@ -54,7 +53,8 @@ import {
   type Origin,
   type Parsed,
   type Piece,
-} from '../division.js';
+} from '../fan-out/division.js';
+import { elementsOf, resultOf } from '../fan-out/results.js';
 
 /** A round of a transaction. Each piece is a request that its shard can run alone. */
 export interface Round extends Division {
@@ -75,7 +75,7 @@ export interface Round extends Division {
 const FIRST_READ_BYTES = 256 * 1024;
 const FIRST_READ_KEY_BYTES_MIN = 64;
 /**
- * The maximum number of keys in a request that needs guests, which are temporary copies of keys from other shards. Each
+ * The maximum number of keys in a request that needs remote keys, which are temporary copies of keys from other shards. Each
  * key is read by a separate call, and `TransactionCoordinator` can't pause while those calls are built.
  */
 const REMOTE_KEYS_MAX = 32 * 1024;
@@ -90,12 +90,6 @@ const NIL = Uint8Array.of(Tag.nil);
 const ZERO = resultOf((w) => putInt(w, 0));
 const ONE = resultOf((w) => putInt(w, 1));
 const NO_TYPE = resultOf((w) => putText(w, 'none'));
-
-function resultOf(put: (w: ByteWriter) => void): Uint8Array {
-  const w = new ByteWriter(16);
-  put(w);
-  return w.view();
-}
 
 /** A last round that writes nothing. */
 function reply(result: Uint8Array): Round {
@@ -284,7 +278,7 @@ function isGroupReadId(arg: Uint8Array): boolean {
 }
 
 // A request that can't be divided or rewritten runs in a single shard. Its keys from other shards are temporarily
-// copied there, and are called guests.
+// copied there, and are called remote keys.
 
 interface RemoteKey extends Key {
   readonly slot: Slot;

@@ -16,7 +16,7 @@ import {
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
-import { PendingCounts } from '../pending-commands.js';
+import { internalClient, Request } from '../request.js';
 import { FINISH_MS, type SubmitStep, type TransactionCoordinator } from './coordinator.js';
 
 /** How long a leader waits for the node that runs a transaction (coordinator.ts) before resolving the transaction itself. */
@@ -168,7 +168,7 @@ export class TransactionResolver {
       if (!hasFailed) then(bytes[end - 1] as number);
     };
     watched.isAsking = true;
-    const sink = { pending: new PendingCounts(), onResult };
-    for (const shard of shards) submit(shard, w.view(), now() + FINISH_MS, sink, 0, 0);
+    const client = internalClient(onResult);
+    for (const shard of shards) submit(client, Request.of(w.view(), now() + FINISH_MS).toShard(shard));
   }
 }

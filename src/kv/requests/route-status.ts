@@ -17,7 +17,7 @@ import { putBytes, Tag } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
 
 export interface RouteStatus {
-  readonly tag: number;
+  readonly routingEpoch: number;
   readonly isSealed: boolean;
   readonly ownership: Ownership;
 }
@@ -39,5 +39,5 @@ export function runRouteStatus({ reader, out }: CommandContext, state: ShardStat
 export function readRouteStatus(result: ByteReader): RouteStatus | null {
   if (result.u8() !== Tag.bytes) return null;
   result.u32();
-  return { tag: result.u8(), isSealed: result.u8() === 1, ownership: readOwnership(result) };
+  return { routingEpoch: result.u8(), isSealed: result.u8() === 1, ownership: readOwnership(result) };
 }

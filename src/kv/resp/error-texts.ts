@@ -64,8 +64,12 @@ export const PART_REJECTIONS: readonly ErrorReason[] = [
   'STALE_MAP',
 ];
 
-/** For a multi-shard command that was applied on only some of its shards. */
-export const PARTLY_APPLIED_TEXT = 'OUTCOMEUNKNOWN the command was only partially applied';
+const PARTLY_APPLIED = 'OUTCOMEUNKNOWN the command was only partially applied';
+
+/** The detail of an unknown outcome, if only some shards applied a command. `why` is the others' error. */
+export function partlyAppliedText(why: string): string {
+  return `${PARTLY_APPLIED}: ${why.replace('; nothing was applied', '')}`;
+}
 
 /** Redis' text for a value that would grow beyond the limit. */
 export const STRING_TOO_LONG = 'ERR string exceeds maximum allowed size (proto-max-bulk-len)';
@@ -128,6 +132,7 @@ export function kvErrorText(error: number, name: string): string {
 
 /** The message for a failure. `detail` is human-readable, and may be empty. */
 export function failureText(reason: ErrorReason, detail: string): string {
+  if (detail.startsWith(PARTLY_APPLIED)) return detail;
   const text = FAILURE_TEXTS[reason];
   // Clients match the full text of the out-of-memory error.
   if (detail === '' || reason === 'OUT_OF_MEMORY') return text;

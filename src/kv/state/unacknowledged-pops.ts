@@ -6,7 +6,7 @@
  *
  * A pop is *stranded* if its elements had to be requeued, but its key was moving or had already moved to another shard.
  * The leader's node then sends the popped elements to the shard that owns the key, and acknowledges the pop
- * (gateway/stranded-pops.ts).
+ * (gateway/sessions/stranded-pops.ts).
  *
  * This is replicated state. It outlives sessions, so popped elements aren't lost if the node's session expires during
  * an outage.

@@ -6,7 +6,7 @@ import {
   MalformedFrame,
   type ForwardVisitor,
 } from '../../codec/index.js';
-import type { ForwardServer, Gateway, Relays } from '../../gateway/index.js';
+import type { ForwardServer, Dispatcher, Relays } from '../../gateway/index.js';
 import type { ClusterBus } from '../../bus/index.js';
 import type { Host } from '../../host/index.js';
 import type { Logger, PeerChannel, PeerHandlers, PeerIdentity } from '../../ports/index.js';
@@ -58,9 +58,10 @@ export class PeerEvents implements PeerHandlers {
   }
 
   onLinkUp(node: NodeId, channel: PeerChannel): void {
-    const { relays, bus, gateway, registration, gossip, forwardServer, shutdown, firstElections } = this.deps;
+    const { relays, bus, dispatcher, registration, gossip, forwardServer, shutdown, firstElections } =
+      this.deps;
     if (channel === 'forward') relays.onLinkUp(node);
-    gateway.poll();
+    dispatcher.poll();
     if (this.isStopped) return;
     registration.onAcceptedByPeer();
     if (channel === 'forward') {
@@ -74,13 +75,13 @@ export class PeerEvents implements PeerHandlers {
 
   onLinkDown(node: NodeId, channel: PeerChannel): void {
     if (this.isStopped) return;
-    const { host, relays, bus, gateway, forwardServer, gossip } = this.deps;
+    const { host, relays, bus, dispatcher, forwardServer, gossip } = this.deps;
     if (channel !== 'forward') {
       host.onLinkDown(node, channel);
       return;
     }
     const wasUp = relays.onLinkDown(node);
-    gateway.onLinkDown(node);
+    dispatcher.onLinkDown(node);
     // If this node's link to the peer never came up, the peer's link to this node may still be up. The peer is then
     // still waiting for replies to the commands that it forwarded, so those replies must not be dropped.
     if (wasUp) forwardServer.onLinkDown(node);
@@ -100,7 +101,7 @@ export interface ForwardFramesDeps {
   readonly bus: ClusterBus;
   readonly gossip: Gossip;
   readonly forwardServer: ForwardServer;
-  readonly gateway: Gateway;
+  readonly dispatcher: Dispatcher;
   readonly memory: Memory;
   readonly shutdown: GracefulShutdown;
   readonly logger: Logger;
@@ -118,40 +119,12 @@ export class ForwardFrames {
   private readonly visitor: ForwardVisitor;
 
   constructor(private readonly deps: ForwardFramesDeps) {
-    const { gossip, forwardServer, gateway, memory, shutdown, bus } = deps;
+    const { gossip, forwardServer, dispatcher, memory, shutdown, bus } = deps;
     this.visitor = {
       onRequests: (version) => gossip.onMapVersion(this.from, version),
-      onRequest: (
-        id,
-        shard,
-        hops,
-        remainingMs,
-        bytes,
-        start,
-        end,
-        context,
-        witness,
-        witnessTerm,
-        queueId,
-      ) => {
-        forwardServer.onRequest(
-          this.from,
-          this.via,
-          id,
-          shard,
-          hops,
-          remainingMs,
-          bytes,
-          start,
-          end,
-          context,
-          witness,
-          witnessTerm,
-          queueId,
-        );
-      },
+      onRequest: (request) => forwardServer.onRequest(this.from, this.via, request),
       onResponses: (version) => gossip.onMapVersion(this.from, version),
-      onResponse: (id, bytes, start, end) => gateway.onResponse(this.from, id, bytes, start, end),
+      onResponse: (id, bytes, start, end) => dispatcher.onResponse(this.from, id, bytes, start, end),
       onGossip: (_node, version) => gossip.onMapVersion(this.from, version),
       onGossipGroup: (group, term, configurationVersion, leader) =>
         gossip.onHint(group, term, configurationVersion, leader),
@@ -163,7 +136,7 @@ export class ForwardFrames {
       onLeaving: () => shutdown.onStopping(this.from),
       onRelayed: (from, to, batch, bytes, start, end) =>
         this.onRelayed(from, to, batch, bytes, bytes.subarray(start, end)),
-      onUndelivered: (to, batch) => gateway.onUndelivered(to, this.from, batch),
+      onUndelivered: (to, batch) => dispatcher.onUndelivered(to, this.from, batch),
       onBusFrame: (number) => bus.onFrame(this.from, number),
       onBusMessage: (topic, bytes, start, end) => bus.onMessage(this.from, topic, bytes, start, end),
       onMap: (_version, bytes, start, end) => gossip.onMapFrame(this.from, copyBytes(bytes, start, end)),

@@ -11,13 +11,6 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     file: 'src/api/resp/reply-queue.ts',
     find: 'return command.isWrite ? Infinity : this.roomForRead + keptBytes;',
     replace: 'return this.budget.replyBytesMax;',
-    without: [
-      {
-        file: 'src/api/resp/transactions/transaction-reply.ts',
-        find: 'if (this.rejection !== null && !this.hasWritten) return',
-        replace: 'if (this.rejection !== null) return',
-      },
-    ],
   },
   {
     name: 'write-reply-dropped',

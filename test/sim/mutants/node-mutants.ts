@@ -80,7 +80,7 @@ const ROUTING_MUTANTS: readonly Mutant[] = [
     name: 'lost-write-sent-again',
     rule: 'a write whose link broke is not sent again before it is resolved',
     arena: { kind: 'node', faults: ['bad_network', 'one_way', 'partition'] },
-    file: 'src/gateway/gateway.ts',
+    file: 'src/gateway/routing/dispatcher.ts',
     find: '    if (!table.isWrite(pendingIndex)) {\n',
     replace: '    if (!this.isStopped) {\n',
   },
@@ -88,7 +88,7 @@ const ROUTING_MUTANTS: readonly Mutant[] = [
     name: 'unknown-called-rejected',
     rule: 'a write that may have been appended is never reported as rejected',
     arena: { kind: 'node', faults: ['bad_network', 'crash', 'isolate_leader'] },
-    file: 'src/gateway/gateway.ts',
+    file: 'src/gateway/routing/dispatcher.ts',
     find: '    if (this.sessionWrites.onLost(pendingIndex)) return;\n',
     replace:
       "    if (pendingIndex >= 0) return this.replies.fail(handle, 'UNAVAILABLE', 'the link broke');\n",

@@ -1,6 +1,6 @@
 /** Command builders for tests, a sink that records their outcomes, and text formatting for results. */
 import { ByteReader, ByteWriter, reasonFromNumber, type ErrorReason } from '../../../src/base/index.js';
-import { PendingCounts, type ResultSink } from '../../../src/gateway/index.js';
+import { ClientQueue, type GatewayClient } from '../../../src/gateway/index.js';
 import {
   beginCall,
   commandNamed,
@@ -122,8 +122,8 @@ export function describeCommand(bytes: Uint8Array, start = 0, end = bytes.length
 }
 
 /** Stands in for a client connection, or any other component that submits commands to a replica. */
-export class RecordingSink implements ResultSink {
-  readonly pending = new PendingCounts();
+export class RecordingSink implements GatewayClient {
+  readonly queue = new ClientQueue();
   /** All outcomes in order of arrival, such as `1: ok` or `2 rejected NOT_LEADER 0: get a`. */
   readonly lines: string[] = [];
   /** Set by a test around calls that must not reply synchronously. */

@@ -8,13 +8,12 @@ import {
   type GroupId,
   type NodeId,
 } from '../../../src/base/index.js';
-import {
-  createGatewayMetrics,
-  ForwardServer,
-  Gateway,
-  Relays,
-  SessionGrants,
-} from '../../../src/gateway/index.js';
+import { ForwardServer } from '../../../src/gateway/forwarding/forward-server.js';
+import { Relays } from '../../../src/gateway/forwarding/relays.js';
+import { createGatewayMetrics } from '../../../src/gateway/gateway-metrics.js';
+import { Request } from '../../../src/gateway/request.js';
+import { Dispatcher } from '../../../src/gateway/routing/dispatcher.js';
+import { SessionGrants } from '../../../src/gateway/sessions/sessions.js';
 import {
   CommandFlag,
   consistencyOf,
@@ -161,7 +160,7 @@ export class GatewayNode {
   readonly replicas = new Map<GroupId, FakeReplica>();
   readonly hints = new LeaderHints();
   readonly metrics = new MetricsRegistry();
-  readonly gateway: Gateway;
+  readonly dispatcher: Dispatcher;
   readonly server: ForwardServer;
   readonly relays: Relays;
   map: ShardMap;
@@ -195,7 +194,7 @@ export class GatewayNode {
     });
     const { relays } = this;
     for (const node of state.nodes) if (node.id !== id) relays.onLinkUp(node.id);
-    this.gateway = new Gateway({
+    this.dispatcher = new Dispatcher({
       nodeId: id,
       host,
       clock,
@@ -227,12 +226,12 @@ export class GatewayNode {
     });
     this.nowMs = () => clock.monoMs();
     const gossip = { onMapVersion: () => undefined } as unknown as ForwardFramesDeps['gossip'];
-    const { gateway, server: forwardServer } = this;
+    const { dispatcher, server: forwardServer } = this;
     const frames = new ForwardFrames({
       nodeId: id,
       relays,
       gossip,
-      gateway,
+      dispatcher,
       forwardServer,
       logger: quietLogger,
       bus: {} as ForwardFramesDeps['bus'],
@@ -246,7 +245,7 @@ export class GatewayNode {
       onLinkDown: (node, channel) => {
         if (channel !== 'forward') return;
         const wasUp = relays.onLinkDown(node);
-        gateway.onLinkDown(node);
+        dispatcher.onLinkDown(node);
         if (wasUp) forwardServer.onLinkDown(node);
       },
       onDrain: (_node, channel) => {
@@ -254,7 +253,7 @@ export class GatewayNode {
       },
       onLinkUp: (node, channel) => {
         if (channel === 'forward') relays.onLinkUp(node);
-        gateway.poll();
+        dispatcher.poll();
       },
     });
   }
@@ -289,7 +288,8 @@ export class GatewayNode {
     const padded = new Uint8Array(command.length + 4).fill(0xee);
     padded.set(command, 2);
     sink.quiet = true;
-    this.gateway.submit(slot, padded, 2, 2 + command.length, this.nowMs() + withinMs, sink, token, flags);
+    const request = new Request().reset(padded, 2, 2 + command.length, token, this.nowMs() + withinMs);
+    this.dispatcher.submit(sink, request.toSlot(slot).with(flags));
     sink.quiet = false;
     padded.fill(0xee);
   }

@@ -92,7 +92,7 @@ class World {
       whyCopyDoesNotFit: () => null,
       coordination: new Coordination({
         ...common,
-        gateway: { askShard: () => undefined },
+        dispatcher: { askShard: () => undefined },
         copyMemory: { whyOutOfMemory: () => null, hasRoom: () => true },
         events: { record: () => undefined },
         shardUsage: () => [],

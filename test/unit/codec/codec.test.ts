@@ -60,7 +60,7 @@ function readForward(bytes: Uint8Array): unknown[] {
   const seen: unknown[] = [];
   const visitor: ForwardVisitor = {
     onRequests: (mapVersion, count) => seen.push(['requests', mapVersion, count]),
-    onRequest: (id, shard, hops, remainingMs, b, start, end) =>
+    onRequest: ({ id, shard, hops, remainingMs, bytes: b, start, end }) =>
       seen.push([id, shard, hops, remainingMs, [...b.subarray(start, end)]]),
     onResponses: (mapVersion, count) => seen.push(['responses', mapVersion, count]),
     onResponse: (id, b, start, end) => seen.push([id, [...b.subarray(start, end)]]),

@@ -200,8 +200,30 @@ describe('version 1 on the wire', () => {
         void heard.push([name, ...fields]);
     const visitor: ForwardVisitor = {
       onRequests: note('requests'),
-      onRequest: (id, shard, hops, remainingMs, bytes, start, end, ...rest) =>
-        void heard.push([id, shard, hops, remainingMs, copyBytes(bytes, start, end), ...rest]),
+      onRequest: ({
+        id,
+        shard,
+        hops,
+        remainingMs,
+        bytes,
+        start,
+        end,
+        context,
+        witness,
+        witnessTerm,
+        queueId,
+      }) =>
+        void heard.push([
+          id,
+          shard,
+          hops,
+          remainingMs,
+          copyBytes(bytes, start, end),
+          context,
+          witness,
+          witnessTerm,
+          queueId,
+        ]),
       onResponses: note('responses'),
       onResponse: (id, bytes, start, end) => void heard.push([id, copyBytes(bytes, start, end)]),
       onGossip: note('gossip'),

@@ -33,7 +33,7 @@ test('E8 reads that any replica may serve stay on a node with a replica; other r
   w.node(2).replica(1).ok();
   w.run(10);
   expect(sink.lines).toEqual(['1: ok', '2: ok', '3: ok']);
-  expect(sink.pending.total).toBe(0);
+  expect(sink.queue.total).toBe(0);
 });
 
 test('reads go to the leader if no local replica can serve them', () => {
@@ -88,7 +88,7 @@ test('a read waits while no leader is known, and fails by its deadline', () => {
   here.replica(1).reject('NOT_LEADER', 0);
   w.run(150);
   w.lead(1, 2, 3);
-  here.gateway.poll();
+  here.dispatcher.poll();
   w.run(20);
   w.node(2).replica(1).ok();
   w.run(10);
@@ -109,7 +109,7 @@ test('TOO_STALE is returned to the caller, and so is a timeout at the local repl
 test('closing a connection drops its reads at the local replica, and unblocks the shard’s route', () => {
   const { w, here, sink } = world();
   read(here, sink, 1, Consistency.follower);
-  here.gateway.forget(sink);
+  here.dispatcher.forget(sink);
   here.replica(1).ok();
   here.submit(new RecordingSink(), 1, setCommand('a', '1'));
   w.run(10);

@@ -273,11 +273,11 @@ test('an answer from a node that was not asked is dropped', () => {
   w.run(10);
   // The low half of the serving side's token is the request's id.
   const id = (w.node(2).replica(1).handed[0]?.token as number) % 2 ** 32;
-  w.node(1).gateway.onResponse(3, id, new Uint8Array([0]), 0, 1);
-  w.node(1).gateway.onResponse(2, id + 1, new Uint8Array([0]), 0, 1);
+  w.node(1).dispatcher.onResponse(3, id, new Uint8Array([0]), 0, 1);
+  w.node(1).dispatcher.onResponse(2, id + 1, new Uint8Array([0]), 0, 1);
   expect(sink.lines).toEqual([]);
-  w.node(1).gateway.onResponse(2, id, new Uint8Array([0]), 0, 1);
-  w.node(1).gateway.onResponse(2, id, new Uint8Array([0]), 0, 1);
+  w.node(1).dispatcher.onResponse(2, id, new Uint8Array([0]), 0, 1);
+  w.node(1).dispatcher.onResponse(2, id, new Uint8Array([0]), 0, 1);
   expect(sink.lines).toEqual(['1: ok']);
 });
 

@@ -18,11 +18,11 @@ test('a command goes to the local leader, and its reply goes to its sink', () =>
   node.submit(sink, 7, getCommand('b'));
   node.submit(sink, 8, setCommand('a', '1'));
   expect(node.replica(1).texts()).toEqual(['get b', 'set a=1']);
-  expect([sink.pending.ordered, sink.pending.reads]).toEqual([1, 1]);
+  expect([sink.queue.ordered, sink.queue.reads]).toEqual([1, 1]);
   node.replica(1).ok();
   node.replica(1).ok();
   expect(sink.lines).toEqual(['7: ok', '8: ok']);
-  expect([sink.pending.ordered, sink.pending.reads]).toEqual([0, 0]);
+  expect([sink.queue.ordered, sink.queue.reads]).toEqual([0, 0]);
 });
 
 test('a read that follows its sink’s pending writes goes through the log, and a write that follows reads is flagged', () => {
@@ -77,17 +77,6 @@ test('without a map, a command is rejected asynchronously with NOT_INITIALIZED',
   expect(sink.lines).toEqual([]);
   w.run(5);
   expect(sink.lines).toEqual(['1: NOT_INITIALIZED']);
-  expect(node.gateway.shardOf(0)).toBe(-1);
-  expect(node.gateway.shards()).toEqual([]);
-});
-
-test('slots and shards come from the map', () => {
-  const { gateway } = new GatewayWorld(1).node(1);
-  expect(gateway.shards()).toEqual([
-    { shard: 1, firstSlot: 0, lastSlot: 8191 },
-    { shard: 2, firstSlot: 8192, lastSlot: 16383 },
-  ]);
-  expect([gateway.shardOf(8191), gateway.shardOf(8192)]).toEqual([1, 2]);
 });
 
 test('E63 with the disk nearly full, writes are rejected and reads continue', () => {
@@ -111,7 +100,7 @@ test('with the disk nearly full a read across shards can take locks', () => {
   node.rejection = 'DISK_FULL';
   for (const flags of [PartFlag.read, 0])
     for (const make of [step.prepare, step.decide])
-      node.gateway.askShard(1, make(1, [], flags), () => undefined);
+      node.dispatcher.askShard(1, make(1, [], flags), () => undefined);
   w.run(5);
   expect(node.replica(1).texts()).toEqual([`op ${Op.prepare}`, `op ${Op.decide}`]);
 });
@@ -123,7 +112,7 @@ test('with the disk nearly full a slot migration can end, and a merged shard can
   node.rejection = 'DISK_FULL';
   const command = new ByteWriter();
   encodeSetOwnership(command, initialOwnership(NO_SLOTS));
-  node.gateway.askShard(1, command.view(), () => undefined);
+  node.dispatcher.askShard(1, command.view(), () => undefined);
   w.run(5);
   expect(node.replica(1).texts()).toEqual([`op ${Op.setOwnership}`]);
 });
@@ -202,14 +191,14 @@ test('capacity runs out at the limit on bytes in flight, and returns with the re
   w.lead(1, 1, 1);
   const sink = new RecordingSink();
   let room = 0;
-  node.gateway.onRoom(() => room++);
+  node.dispatcher.onRoom(() => room++);
   let sent = 0;
-  while (node.gateway.hasRoom) node.submit(sink, sent++, setCommand('a', 'x'.repeat(80)));
+  while (node.dispatcher.hasRoom) node.submit(sink, sent++, setCommand('a', 'x'.repeat(80)));
   expect(sent).toBeGreaterThan(5);
   expect(room).toBe(0);
   while (node.replica(1).handed.length > 0) node.replica(1).ok();
   expect(room).toBe(1);
-  expect(node.gateway.hasRoom).toBe(true);
+  expect(node.dispatcher.hasRoom).toBe(true);
   expect(sink.lines).toHaveLength(sent);
 });
 
@@ -219,13 +208,13 @@ test('a forgotten sink gets no more replies, and its capacity is released', () =
   const other = new RecordingSink();
   const sink = new RecordingSink();
   let room = 0;
-  node.gateway.onRoom(() => room++);
+  node.dispatcher.onRoom(() => room++);
   w.lead(1, 1, 1);
   node.submit(sink, 1, setCommand('a', 'x'.repeat(200)));
   node.submit(other, 2, getCommand('a'));
-  expect(node.gateway.hasRoom).toBe(false);
-  node.gateway.forget(sink);
-  expect([room, sink.pending.ordered, node.gateway.hasRoom]).toEqual([1, 0, true]);
+  expect(node.dispatcher.hasRoom).toBe(false);
+  node.dispatcher.forget(sink);
+  expect([room, sink.queue.ordered, node.dispatcher.hasRoom]).toEqual([1, 0, true]);
   node.replica(1).ok();
   node.replica(1).ok();
   w.run(6000);
@@ -238,7 +227,7 @@ test('a forgotten sink’s held commands are never sent', () => {
   const node = w.node(1);
   const sink = new RecordingSink();
   node.submit(sink, 1, setCommand('a', '1'));
-  node.gateway.forget(sink);
+  node.dispatcher.forget(sink);
   w.lead(1, 1, 1);
   w.run(100);
   expect(node.replica(1).texts()).toEqual([]);
@@ -252,7 +241,7 @@ test('stopping answers everything immediately: sent writes have an unknown outco
   node.submit(sink, 1, setCommand('a', '1'));
   node.submit(sink, 2, getCommand('b'));
   node.submit(sink, 3, setCommand('a', '3'), 5000, 16383); // shard 2 has no leader
-  node.gateway.stop();
+  node.dispatcher.stop();
   expect(sink.take().sort()).toEqual(['1: OUTCOME_UNKNOWN', '2: UNAVAILABLE', '3: UNAVAILABLE']);
   node.submit(sink, 4, setCommand('a', '4'));
   w.run(20);

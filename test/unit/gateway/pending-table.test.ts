@@ -1,18 +1,34 @@
 import { expect, test } from 'vitest';
-import { PendingState, PendingTable } from '../../../src/gateway/pending-commands.js';
+import { PendingState, PendingTable } from '../../../src/gateway/pending/pending-table.js';
+import { Request } from '../../../src/gateway/request.js';
 import { CommandFlag } from '../../../src/group/index.js';
 import { RecordingSink } from '../../support/loop/commands.js';
 
 const WRITE = CommandFlag.write;
 
+/** Returns the command's handle. */
+function add(
+  table: PendingTable,
+  client: RecordingSink,
+  token: number,
+  shard: number,
+  flags: number,
+  deadline: number,
+  sequence: number,
+  bytes: number,
+): number {
+  const request = new Request().reset(new Uint8Array(0), 0, bytes, token, deadline);
+  return table.handleOf(table.add(client, request, shard, flags, sequence));
+}
+
 test('an added command is held, and its columns are read back', () => {
   const table = new PendingTable();
   const sink = new RecordingSink();
-  const handle = table.add(sink, 77, 5, WRITE, 1234.5, 9, 100);
+  const handle = add(table, sink, 77, 5, WRITE, 1234.5, 9, 100);
   const slot = table.indexOf(handle);
   expect(slot).toBeGreaterThanOrEqual(0);
   expect(table.handleOf(slot)).toBe(handle);
-  expect(table.sinkOf(slot)).toBe(sink);
+  expect(table.clientOf(slot)).toBe(sink);
   expect([table.tokenOf(slot), table.shardOf(slot), table.isWrite(slot)]).toEqual([77, 5, true]);
   expect([table.deadlineOf(slot), table.sequenceOf(slot), table.targetOf(slot)]).toEqual([1234.5, 9, 0]);
   expect(table.stateOf(slot)).toBe(PendingState.held);
@@ -25,10 +41,10 @@ test('an added command is held, and its columns are read back', () => {
 test('an answered command’s handle is invalid, even after its slot is reused', () => {
   const table = new PendingTable();
   const sink = new RecordingSink();
-  const first = table.add(sink, 1, 1, WRITE, 0, 1, 1);
+  const first = add(table, sink, 1, 1, WRITE, 0, 1, 1);
   table.free(table.indexOf(first));
   expect(table.indexOf(first)).toBe(-1);
-  const second = table.add(sink, 2, 1, WRITE, 0, 2, 1);
+  const second = add(table, sink, 2, 1, WRITE, 0, 2, 1);
   expect(second).not.toBe(first);
   expect(table.indexOf(second)).toBeGreaterThanOrEqual(0);
   expect(table.indexOf(first)).toBe(-1);
@@ -40,7 +56,7 @@ test('a handle stays a safe integer however often its slot was used', () => {
   const sink = new RecordingSink();
   const seen = new Set<number>();
   for (let i = 0; i < 5000; i++) {
-    const handle = table.add(sink, i, 1, 0, 0, i, 1);
+    const handle = add(table, sink, i, 1, 0, 0, i, 1);
     if (!Number.isSafeInteger(handle) || seen.has(handle)) throw new Error(`handle ${handle} at use ${i}`);
     seen.add(handle);
     table.free(table.indexOf(handle));
@@ -58,21 +74,21 @@ test('keeps the counters of sinks, of commands and of bytes', () => {
   const table = new PendingTable();
   const a = new RecordingSink();
   const b = new RecordingSink();
-  const write = table.add(a, 1, 1, WRITE, 0, 1, 10);
-  const read = table.add(a, 2, 1, 0, 0, 2, 20);
-  table.add(b, 3, 1, 0, 0, 3, 30);
-  expect([a.pending.ordered, a.pending.reads, b.pending.ordered, b.pending.reads]).toEqual([1, 1, 0, 1]);
+  const write = add(table, a, 1, 1, WRITE, 0, 1, 10);
+  const read = add(table, a, 2, 1, 0, 0, 2, 20);
+  add(table, b, 3, 1, 0, 0, 3, 30);
+  expect([a.queue.ordered, a.queue.reads, b.queue.ordered, b.queue.reads]).toEqual([1, 1, 0, 1]);
   expect([table.count, table.bytes]).toEqual([3, 60]);
   table.setSent(table.indexOf(write), 2);
   table.free(table.indexOf(write));
   table.free(table.indexOf(read));
-  expect([a.pending.ordered, a.pending.reads, b.pending.reads]).toEqual([0, 0, 1]);
+  expect([a.queue.ordered, a.queue.reads, b.queue.reads]).toEqual([0, 0, 1]);
   expect([table.count, table.bytes]).toEqual([1, 30]);
 });
 
 test('freeing twice is an internal error', () => {
   const table = new PendingTable();
-  const slot = table.indexOf(table.add(new RecordingSink(), 1, 1, WRITE, 0, 1, 1));
+  const slot = table.indexOf(add(table, new RecordingSink(), 1, 1, WRITE, 0, 1, 1));
   table.free(slot);
   expect(() => table.free(slot)).toThrow('twice');
 });
@@ -81,7 +97,7 @@ test('grows beyond its first size and keeps everything', () => {
   const table = new PendingTable();
   const sink = new RecordingSink();
   const handles = Array.from({ length: 5000 }, (_, i) =>
-    table.add(sink, i, i % 7, i % 2 === 0 ? WRITE : 0, i, i, 1),
+    add(table, sink, i, i % 7, i % 2 === 0 ? WRITE : 0, i, i, 1),
   );
   for (const [i, handle] of handles.entries()) {
     const slot = table.indexOf(handle);
@@ -89,22 +105,22 @@ test('grows beyond its first size and keeps everything', () => {
       throw new Error(`command ${i} changed when the table grew`);
     }
   }
-  expect([sink.pending.ordered, sink.pending.reads]).toEqual([2500, 2500]);
+  expect([sink.queue.ordered, sink.queue.reads]).toEqual([2500, 2500]);
   expect(table.full).toBe(false);
 });
 
 test('a read that goes through the log counts as a write of its sink until it is answered', () => {
   const table = new PendingTable();
   const sink = new RecordingSink();
-  const handles = Array.from({ length: 3000 }, (_, i) => table.add(sink, i, 1, 0, 0, i, 1));
+  const handles = Array.from({ length: 3000 }, (_, i) => add(table, sink, i, 1, 0, 0, i, 1));
   for (const handle of handles) table.setReadInLog(table.indexOf(handle));
   table.setReadInLog(table.indexOf(handles[0] as number));
-  expect([sink.pending.reads, sink.pending.ordered]).toEqual([0, 3000]);
+  expect([sink.queue.reads, sink.queue.ordered]).toEqual([0, 3000]);
   expect(table.isWrite(table.indexOf(handles[2999] as number))).toBe(false);
   for (const handle of handles) table.free(table.indexOf(handle));
-  expect([sink.pending.reads, sink.pending.ordered]).toEqual([0, 0]);
-  table.add(sink, 1, 1, 0, 0, 1, 1);
-  expect([sink.pending.reads, sink.pending.ordered]).toEqual([1, 0]);
+  expect([sink.queue.reads, sink.queue.ordered]).toEqual([0, 0]);
+  add(table, sink, 1, 1, 0, 0, 1, 1);
+  expect([sink.queue.reads, sink.queue.ordered]).toEqual([1, 0]);
 });
 
 test('each sink keeps its own list of slots, regardless of frees and table growth', () => {
@@ -112,16 +128,16 @@ test('each sink keeps its own list of slots, regardless of frees and table growt
   const [mine, other] = [new RecordingSink(), new RecordingSink()];
   const handles: number[] = [];
   for (let i = 0; i < 3000; i++) {
-    table.add(other, i, 1, 0, 0, i, 1);
-    handles.push(table.add(mine, i, 1, WRITE, 0, i, 1));
+    add(table, other, i, 1, 0, 0, i, 1);
+    handles.push(add(table, mine, i, 1, WRITE, 0, i, 1));
   }
   for (let i = 0; i < handles.length; i += 3) table.free(table.indexOf(handles[i] as number));
   const seen: number[] = [];
-  for (let slot = mine.pending.firstIndex; slot >= 0; slot = mine.pending.firstIndex) {
-    expect(table.sinkOf(slot)).toBe(mine);
+  for (let slot = mine.queue.newestIndex; slot >= 0; slot = mine.queue.newestIndex) {
+    expect(table.clientOf(slot)).toBe(mine);
     seen.push(table.tokenOf(slot));
     table.free(slot);
   }
   expect(seen).toHaveLength(2000);
-  expect([mine.pending.total, other.pending.total, table.count]).toEqual([0, 3000, 3000]);
+  expect([mine.queue.total, other.queue.total, table.count]).toEqual([0, 3000, 3000]);
 });

@@ -7,6 +7,7 @@ import { expect, test } from 'vitest';
 import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
 import { Tag } from '../../../src/kv/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
+import { Request } from '../../../src/gateway/request.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { GrpcHarness, utf8 } from '../api/grpc/grpc-harness.js';
@@ -103,7 +104,7 @@ test('operations that a listener or the gateway has no capacity for are counted'
   const sink = new RecordingSink();
   const command = getCommand('a');
   for (let i = 0; i < PLACES + 3; i++)
-    w.node(1).gateway.submit(0, command, 0, command.length, 1e9, sink, i, Consistency.linearizable);
+    w.node(1).dispatcher.submit(sink, new Request().reset(command, 0, command.length, i, 1e9).toSlot(0));
   w.run(1);
   expect(sink.lines).toHaveLength(3);
   expect(rejectedOf(sink)).toBe(3);

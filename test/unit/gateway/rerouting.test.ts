@@ -44,7 +44,7 @@ const SCRIPT: Script = {
 class Connection extends RecordingSink {
   readonly results: unknown[] = [];
 
-  constructor(readonly divides?: 'commands' | 'transactions') {
+  constructor(readonly atomicity?: 'shard') {
     super();
   }
 
@@ -79,7 +79,7 @@ class World extends GatewayWorld {
       slots === null ? [] : [{ id: i + 1, epoch, replicas: [], ...slots }],
     );
     node.map = new ShardMap(node.map.version + 1, node.map.nodes, shards);
-    node.gateway.onMap();
+    node.dispatcher.onMap();
   }
 
   setOwnership(shard: number, epoch: number, slots: SlotRange, next: SlotRange | null = null): void {
@@ -172,7 +172,7 @@ test('a seal that ends between two writes of a key does not swap them', () => {
 });
 
 test('a write to a key that stays does not overtake a rejected command with that key', () => {
-  const [w, c] = [new World(), new Connection('commands')];
+  const [w, c] = [new World(), new Connection('shard')];
   w.send(c, STAYS, call('mset', STAYS, 'first', MOVES, 'first'));
   w.send(c, STAYS, call('getset', STAYS, 'second'));
   w.seal();
@@ -222,7 +222,7 @@ test('commands wait for the map when the shard is ahead of it', () => {
 });
 
 test('a shard that does not report its routing epoch holds back only the commands that share a shard with its own', () => {
-  const [w, c] = [new World(), new Connection('commands')];
+  const [w, c] = [new World(), new Connection('shard')];
   const serveFirstShard = (): void => {
     for (let round = 0; round < 12; round++) {
       w.run(0.01);
@@ -245,11 +245,7 @@ test('a shard that does not report its routing epoch holds back only the command
 
 test('E256 requests are divided as their listener allows, and a script gets its text for the new shard', () => {
   const w = new World();
-  const [free, strict, generic] = [
-    new Connection('transactions'),
-    new Connection('commands'),
-    new Connection(),
-  ];
+  const [free, strict, generic] = [new Connection('shard'), new Connection('shard'), new Connection()];
   const both = [
     call('mset', MOVES, 1, STAYS, 2),
     script(MOVES, MOVES, false),
@@ -282,7 +278,7 @@ test('E256 requests are divided as their listener allows, and a script gets its 
 });
 
 test('a read of several streams is divided, and keeps their order', () => {
-  const [w, c] = [new World(), new Connection('commands')];
+  const [w, c] = [new World(), new Connection('shard')];
   w.seal();
   for (const key of [MOVES, STAYS]) w.send(c, key, call('xadd', key, '1-1', 'f', key));
   w.send(c, MOVES, call('xread', 'count', 1, 'streams', MOVES, '{a}absent', STAYS, 0, 0, 0));
@@ -295,7 +291,7 @@ test('a read of several streams is divided, and keeps their order', () => {
 });
 
 test('a write of which only a part was applied has an unknown outcome', () => {
-  const [w, c] = [new World(), new Connection('commands')];
+  const [w, c] = [new World(), new Connection('shard')];
   for (const key of [STAYS, MOVES]) w.send(c, STAYS, call('mset', key, 1, MOVES, 1));
   w.seal();
   w.setMap(2, LOW, HIGH);
@@ -314,7 +310,7 @@ test.each([
 ] as const)(
   'E298 a divided transaction delivers its applied part if %s stops the other',
   (_what, reason, error) => {
-    const [w, c] = [new World(), new Connection('transactions')];
+    const [w, c] = [new World(), new Connection('shard')];
     w.send(c, STAYS, call('set', STAYS, 'job'));
     w.serve();
     const tooLong = call('set', MOVES, 'x'.repeat(2000));
@@ -334,7 +330,7 @@ test.each([
 );
 
 test('E298 a write in a divided transaction has an unknown outcome if only one of its pieces was applied', () => {
-  const [w, c] = [new World(), new Connection('transactions')];
+  const [w, c] = [new World(), new Connection('shard')];
   const tooLong = call('set', MOVES, 'x'.repeat(2000));
   w.send(c, STAYS, transaction([], call('mset', STAYS, '1', MOVES, '2'), tooLong));
   w.seal();

@@ -1,6 +1,6 @@
 /** Writes that need the node's session: which ones get it, how long they wait for it, and how long their outcome is awaited. */
 import { expect, test } from 'vitest';
-import { AWAITS_OUTCOME } from '../../../src/gateway/index.js';
+import { AWAITS_OUTCOME } from '../../../src/gateway/request.js';
 import { KvError, NODE_SESSION_WINDOW, Op, Tag } from '../../../src/kv/index.js';
 import { call, RecordingSink, sessionOf, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
@@ -105,15 +105,15 @@ test('E204 elements taken by an abandoned pop are requeued, with retries until t
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);
   w.run(10);
-  node.gateway.forget(sink);
+  node.dispatcher.forget(sink);
   leader.reply(...ELEMENT);
   w.run(10);
   leader.reject('DISK_FULL');
   w.run(100);
-  expect([leader.texts(), node.gateway.hasUnacknowledgedPops]).toEqual([[`op ${Op.requeue}`], true]);
+  expect([leader.texts(), node.dispatcher.hasUnacknowledgedPops]).toEqual([[`op ${Op.requeue}`], true]);
   leader.reply(Tag.int, 0, 0, 0, 0, 0, 0, 0, 1);
   w.run(10_000);
-  expect([sink.lines, leader.texts(), node.gateway.hasUnacknowledgedPops]).toEqual([[], [], false]);
+  expect([sink.lines, leader.texts(), node.dispatcher.hasUnacknowledgedPops]).toEqual([[], [], false]);
 });
 
 test.each([1, 2])('E204 elements are requeued while the disk of node %i is nearly full', (fullNode) => {
@@ -121,7 +121,7 @@ test.each([1, 2])('E204 elements are requeued while the disk of node %i is nearl
   node.submit(sink, 1, POP);
   w.run(10);
   w.node(fullNode).rejection = 'DISK_FULL';
-  node.gateway.forget(sink);
+  node.dispatcher.forget(sink);
   leader.reply(...ELEMENT);
   w.run(100);
   expect(leader.texts()).toEqual([`op ${Op.requeue}`]);

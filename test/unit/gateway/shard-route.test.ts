@@ -1,7 +1,7 @@
 /** When a shard's commands may be sent, where, and in which order. Tests only the rules, without nodes or timers. */
 import { expect, test } from 'vitest';
 import { Prng, type NodeId } from '../../../src/base/index.js';
-import { ShardRoute, type HeldCommand } from '../../../src/gateway/command-router.js';
+import { ShardRoute, type HeldCommand } from '../../../src/gateway/routing/shard-route.js';
 import { RecordingSink } from '../../support/loop/commands.js';
 
 const BYTES = new Uint8Array([9, 1, 2, 3, 9]);
@@ -153,7 +153,7 @@ class RandomRun {
   private submit(sink: RecordingSink): void {
     const sequence = ++lastSequence;
     const command = { handle: sequence, sequence, sink };
-    sink.pending.add(1, true);
+    sink.queue.add(1, true);
     this.commands.set(command.handle, command);
     if (this.send(command)) return;
     this.route.hold(command.handle, sequence, BYTES, 0, 0);
@@ -178,14 +178,14 @@ class RandomRun {
     }
     (this.ran.get(sink) as number[]).push(sequence);
     this.route.onRan();
-    this.route.onMayHaveRun(sink, sequence);
+    this.route.onMayHaveRun(sink.queue, sequence);
     this.route.onSettled();
     this.reply(command);
   }
 
   private reply({ handle, sink }: Sent): void {
     this.commands.delete(handle);
-    sink.pending.remove(1, true);
+    sink.queue.remove(1, true);
   }
 
   private step(): void {
@@ -193,7 +193,7 @@ class RandomRun {
     const next = route.step(route.targetFor(this.known, nowMs), 0, nowMs);
     if (next === 'give_up') {
       for (const command of (this.wires.get(route.target) as Sent[]).splice(0)) {
-        route.onMayHaveRun(command.sink, command.sequence);
+        route.onMayHaveRun(command.sink.queue, command.sequence);
         this.reply(command);
       }
       route.onGivenUp();
@@ -201,7 +201,7 @@ class RandomRun {
     if (next !== 'resume') return;
     const commands = route.resume(({ handle, sequence }) => {
       const command = this.commands.get(handle) as Sent;
-      const isSuperseded = route.isSuperseded(command.sink, sequence);
+      const isSuperseded = route.isSuperseded(command.sink.queue, sequence);
       if (isSuperseded) this.reply(command);
       return !isSuperseded;
     });

@@ -14,10 +14,9 @@ import {
   writeSimple,
   writeVerbatim,
 } from '../../../kv/index.js';
-import { slotAt } from '../../command-checks.js';
 import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
 import { SLOT_DOWN_TEXT } from '../listener-routing.js';
-import { SlotsScan } from '../multi-shard/multi-shard-scan.js';
+import { SlotsScan } from '../scans/multi-shard-scan.js';
 import {
   clusterNodeId,
   clusterTopologyOf,
@@ -148,7 +147,10 @@ function runMyId(c: CommandContext): void {
 
 function runKeySlot(c: CommandContext): void {
   const { args } = c;
-  writeInt(c.beginReply(), slotAt(c.server.gateway, c.client.database, args, 2));
+  writeInt(
+    c.beginReply(),
+    c.server.gateway.placements.slotOf(c.client.database, args.bytes, args.start(2), args.end(2)),
+  );
   c.endReply(Outcome.ok);
 }
 
@@ -157,7 +159,7 @@ function runCountKeysInSlot(c: CommandContext): void {
   const slot = parseInteger(args.bytes, args.start(2), args.end(2));
   if (Number.isNaN(slot)) return c.replyError(NOT_AN_INTEGER);
   if (slot < 0 || slot >= SLOT_COUNT) return c.replyError('ERR Invalid slot');
-  if (server.gateway.shardOf(slot) < 0) return c.replyError(SLOT_DOWN_TEXT);
+  if (server.gateway.shards().length === 0) return c.replyError(SLOT_DOWN_TEXT);
   c.startScan(new SlotCountScan(slot));
 }
 

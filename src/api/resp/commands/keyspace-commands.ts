@@ -10,7 +10,7 @@ import {
   type Slot,
   type SlotRange,
 } from '../../../base/index.js';
-import type { ShardRange } from '../../../gateway/index.js';
+import type { ShardRange } from '../../../gateway/port.js';
 import {
   CURSOR_CHANGE_COUNTS,
   CURSOR_HASH_STEP,
@@ -35,7 +35,7 @@ import {
 } from '../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
 import { KEYS_CURSORS_MAX, PAGE_KEYS_MAX, SCAN_BYTES_ENOUGH } from '../limits.js';
-import { HASH_END, KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/multi-shard-scan.js';
+import { HASH_END, KeyScan, MultiShardScan, SlotsScan } from '../scans/multi-shard-scan.js';
 
 // Each SCAN call returns some keys and a cursor for the next call, until the cursor is 0.
 //

@@ -4,6 +4,7 @@
  * cross-shard transaction.
  */
 import { assert, gather } from '../../../base/index.js';
+import { ACROSS_SHARDS, severalShardsText } from '../../../gateway/port.js';
 import {
   beginScript,
   commandNamed,
@@ -25,12 +26,11 @@ import {
   writeSimple,
   type Arguments,
 } from '../../../kv/index.js';
-import { ACROSS_SHARDS, SEVERAL_SLOTS, slotAt, withPlacementHint } from '../../command-checks.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
 import type { StoredScript } from '../script-store.js';
 
 const DIGEST_LENGTH = 40;
-const OTHER_SHARDS = `${SEVERAL_SLOTS}: a script runs in one shard`;
+const EVAL_COMMAND = commandNamed('eval');
 const FIRST_KEY = 3;
 
 function runEval(c: CommandContext, isReadOnly: boolean): void {
@@ -75,8 +75,10 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
       return c.replyLimitError(KEY_TOO_LONG);
     }
   }
-  const slot = slotOfScript(c, firstArgument);
-  if (slot < 0) return;
+  const { database } = c.client;
+  const slot = server.gateway.locate(database, EVAL_COMMAND, args);
+  if (slot === ACROSS_SHARDS && !c.routing.isAtomic)
+    return c.replyLimitError(severalShardsText(EVAL_COMMAND, args, database));
   const { scratch } = server;
   const argumentCount = args.count - firstArgument;
   // A cross-shard script always includes its text, because it isn't known yet which shard will run it.
@@ -90,42 +92,6 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   // Only the log can put a read-only script's time in order with the times of other scripts.
   if (script.namesTime) c.sendThroughLog?.();
   c.submit(slot, keyCount);
-}
-
-/**
- * Returns a slot of the shard that runs the script, or `ACROSS_SHARDS`. Returns -1 after replying with an error. Empty
- * keys are ignored, because BullMQ passes empty strings for unused keys.
- */
-function slotOfScript(c: CommandContext, firstArgument: number): number {
-  const { args } = c;
-  const { gateway } = c.server;
-  const { database } = c.client;
-  let slot = -1;
-  for (let at = FIRST_KEY; at < firstArgument; at++) {
-    if (lengthOf(args, at) === 0) continue;
-    const next = slotAt(gateway, database, args, at);
-    if (slot < 0) slot = next;
-    if (gateway.shardOf(next) === gateway.shardOf(slot)) continue;
-    if (c.routing.isAtomic) return ACROSS_SHARDS;
-    c.replyLimitError(withPlacementHint(OTHER_SHARDS, commandNamed('eval'), args, database));
-    return -1;
-  }
-  if (slot >= 0) return slot;
-  // If all declared keys are empty, the script may really use the key named "", so it runs in that key's shard.
-  return firstArgument > FIRST_KEY ? slotAt(gateway, database, args, FIRST_KEY) : slotWithoutKeys(c);
-}
-
-/**
- * Chooses the slot for a script without keys. A placement is a rule that keeps a database or key prefix in one shard.
- * The script uses the slot of its database's placement, or else that of the first placement that matches one of its
- * arguments. If there is neither, the slot is 0.
- */
-function slotWithoutKeys({ args, client, server }: CommandContext): number {
-  const { placements } = server.gateway;
-  let placement = placements.ofDatabase(client.database);
-  for (let at = FIRST_KEY; at < args.count && placement === undefined && !placements.isEmpty; at++)
-    placement = placements.match(client.database, args.bytes, args.start(at), args.end(at));
-  return placement?.slot ?? 0;
 }
 
 function runLoad(c: CommandContext): void {

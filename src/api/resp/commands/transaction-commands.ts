@@ -3,7 +3,7 @@
  * (command-runner.ts). On EXEC, the code in transactions/ runs them.
  */
 import { copyBytes, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
-import type { CommandGateway } from '../../../gateway/index.js';
+import type { CommandGateway } from '../../../gateway/port.js';
 import {
   beginCall,
   commandNamed,
@@ -19,7 +19,7 @@ import {
   type Arguments,
 } from '../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
-import { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
+import { MultiShardScan } from '../scans/multi-shard-scan.js';
 import { WatchedKeys } from '../transactions/client-transaction.js';
 
 /** How many keys are read in parallel. */

@@ -7,7 +7,7 @@
  */
 import { assert, ByteWriter, copyBytes, Glob, type Counter } from '../../../base/index.js';
 import type { Timers } from '../../../ports/index.js';
-import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
+import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/port.js';
 import { MAPPED_NAME_BYTES_MAX } from '../limits.js';
 import { writeArray, writeBulk, writeBulkBytes, writeBulkText } from '../../../kv/index.js';
 import { JobQueue, unitsToSend, type Job } from './sliced-work.js';

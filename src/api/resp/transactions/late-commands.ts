@@ -163,14 +163,6 @@ export class LateCommands extends QueuedContext implements CommandContext {
     this.reject();
   }
 
-  beginScatterGather(): void {
-    this.reject();
-  }
-
-  submitPart(): void {
-    // The command was already rejected in `beginScatterGather`.
-  }
-
   startScan(): void {
     this.reject();
   }

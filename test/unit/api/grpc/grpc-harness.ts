@@ -1,5 +1,5 @@
 /** A gRPC server for tests, over real state machines. Its streams record what is written, and the test runs each turn. */
-import { SessionGrants } from '../../../../src/gateway/index.js';
+import { SessionGrants } from '../../../../src/gateway/sessions/sessions.js';
 import {
   createCacheServer,
   OperationGuard,
@@ -7,6 +7,7 @@ import {
   type GrpcLimits,
 } from '../../../../src/api/grpc/index.js';
 import {
+  InputBudget,
   type Counter,
   KNOWN_VERSIONS,
   MetricsRegistry,
@@ -28,8 +29,9 @@ import type {
   MessageStreamHandler,
 } from '../../../../src/ports/index.js';
 import { FakeDirectory } from '../resp/fake-directory.js';
+import { FakeBuses } from '../resp/fake-bus.js';
 import { KvGateway } from '../resp/kv-gateway.js';
-import { ManualTime } from '../resp/resp-harness.js';
+import { INPUT_BYTES_MAX, ManualTime } from '../resp/resp-harness.js';
 import type { AccessControl, Login } from '../../../../src/access/index.js';
 import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
 
@@ -150,6 +152,8 @@ export class GrpcHarness {
     directory: FakeDirectory = new FakeDirectory(),
   ) {
     this.directory = directory;
+    const input = new InputBudget(INPUT_BYTES_MAX, (ms, run) => void this.time.after(ms, run));
+    const { requestTimeoutMs } = { ...LIMITS, ...limits };
     this.server = createCacheServer({
       slowLog: {
         isSlow: () => this.isSlow,
@@ -157,7 +161,10 @@ export class GrpcHarness {
         onSlowOperation: (name, key) =>
           void this.slowOperations.push(`${name} ${key && new TextDecoder().decode(key)}`),
       },
-      gateway,
+      gateway: gateway.createGateway(this.time, new FakeBuses().bus(directory.nodeId), {
+        input,
+        requestTimeoutMs,
+      }).gateway,
       directory,
       clock: this.time,
       timers: this.time,

@@ -1,7 +1,7 @@
 /** Blocking commands on one node, over real state machines: replies, pipelines, permissions, limits and statistics. */
 import { expect, test } from 'vitest';
 
-import { BLOCKED_KEYS_MAX } from '../../../../src/api/resp/limits.js';
+import { BLOCKED_KEYS_MAX } from '../../../../src/gateway/blocking/blocked-command.js';
 import { KvError, Tag } from '../../../../src/kv/index.js';
 import { INPUT_BYTES_MAX, multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 

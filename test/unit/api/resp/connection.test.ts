@@ -118,8 +118,9 @@ describe('many keys over shards, on a fast listener', () => {
   it('they fail at once while the shard map is not known', () => {
     const harness = new RespHarness();
     harness.gateway.mapKnown = false;
-    const text = '-CLUSTERDOWN the shard has no known leader; nothing was applied\r\n';
-    expect(harness.ask(harness.connect(true, 'forward', true), 'MGET a b\r\nDBSIZE\r\n')).toBe(text + text);
+    expect(harness.ask(harness.connect(true, 'forward', true), 'MGET a b\r\nDBSIZE\r\n')).toMatch(
+      /^(-CLUSTERDOWN [^\r]*nothing was applied[^\r]*\r\n){2}$/,
+    );
   });
 });
 

@@ -1,7 +1,7 @@
 /**
- * A gateway over real in-memory state machines, one per shard, without replication. Results are queued until the test
+ * The lower half of a gateway, over real in-memory state machines, one per shard, without replication. Results are queued until the test
  * delivers them, in any order. The test can also make commands fail. As the port requires, each command has exactly one
- * result, which is never delivered inside `submit` or to a forgotten sink.
+ * result, which is never delivered inside `submit` or to a forgotten client.
  */
 import {
   ByteWriter,
@@ -14,7 +14,9 @@ import {
   type Slot,
 } from '../../../../src/base/index.js';
 import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../src/group/index.js';
-import type { CommandGateway, Pop, ResultSink, ShardRange } from '../../../../src/gateway/index.js';
+import { Gateway, type GatewayDeps } from '../../../../src/gateway/gateway.js';
+import type { GatewayClient, Pop, Request, ShardRange } from '../../../../src/gateway/index.js';
+import type { ShardDispatcher } from '../../../../src/gateway/request.js';
 import {
   appendCommand,
   beginEntry,
@@ -26,23 +28,32 @@ import {
   type Kv,
   type KvOptions,
 } from '../../../../src/kv/index.js';
-import { slotRanges } from '../../../../src/topology/index.js';
+import { EMPTY_SHARD_MAP, ShardMap, slotRanges, type NodeEntry } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
-import type { LeaderReplica } from '../../../../src/gateway/blocking/wait-queues.js';
-import type { Timers } from '../../../../src/ports/index.js';
+import { WaitQueues, type LeaderReplica } from '../../../../src/gateway/blocking/wait-queues.js';
+import { WaiterBus } from '../../../../src/gateway/blocking/waiter-messages.js';
+import { Waiters } from '../../../../src/gateway/blocking/waiters.js';
+import type { Clock, Timers } from '../../../../src/ports/index.js';
 import { hashWithoutLinks } from '../../kv/kv-driver.js';
 import { DirectTransactions } from '../../../support/direct-transactions.js';
+import type { FakeBus } from './fake-bus.js';
+
+const NODE = { id: 1, state: 'up' } as NodeEntry;
+const NO_MAP = {
+  reason: 'NOT_INITIALIZED',
+  message: 'this node has not received the shard map yet',
+} as const;
 
 interface Waiting {
   readonly shard: number;
-  readonly sink: ResultSink;
+  readonly client: GatewayClient;
   readonly token: number;
   readonly result: Uint8Array;
-  /** Determines how the command counts in `sink.pending`. */
+  /** Determines how the command counts in `client.queue`. */
   readonly isOrdered: boolean;
 }
 
-export class KvGateway implements CommandGateway {
+export class KvGateway implements ShardDispatcher {
   hasRoom = true;
   placements = NO_PLACEMENTS;
   /** False until the first map arrives. */
@@ -50,10 +61,10 @@ export class KvGateway implements CommandGateway {
   /** The flags of each submitted command. */
   readonly flags: number[] = [];
   submitted = 0;
-  /** The number of commands that came through `submitAtomic`. */
+  /** The number of commands that came through `submitTransaction`. */
   atomicCount = 0;
   readonly deadlines: MonoMs[] = [];
-  readonly forgotten = new Set<ResultSink>();
+  readonly forgotten = new Set<GatewayClient>();
   /** Commands for these shards fail with the given error, without being run. */
   readonly failing = new Map<number, { reason: ErrorReason; message: string }>();
   waiting: Waiting[] = [];
@@ -64,6 +75,7 @@ export class KvGateway implements CommandGateway {
   private readonly indexes: number[];
   private readonly feeds: ChangeSubscriptions[];
   private readonly leaderReplicas: LeaderReplica[] = [];
+  private knownMap: ShardMap | null = null;
   private roomListener: () => void = () => undefined;
 
   constructor(
@@ -109,72 +121,100 @@ export class KvGateway implements CommandGateway {
     });
   }
 
-  submit(
-    slot: Slot,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    deadline: MonoMs,
-    sink: ResultSink,
-    token: number,
-    flags = 0,
-  ): void {
-    this.submitToShard(this.shardAt(slot), bytes, start, end, deadline, sink, token, flags);
+  /** Returns a gateway that sends its requests here. Its node leads all shards. */
+  createGateway(
+    time: Clock & Timers,
+    bus: FakeBus,
+    deps: Pick<GatewayDeps, 'input' | 'requestTimeoutMs'>,
+  ): { gateway: Gateway; waitQueues: WaitQueues } {
+    const { node: nodeId } = bus;
+    const shared = { clock: time, timers: time, bus: new WaiterBus(bus, nodeId, time) };
+    const waitQueues = new WaitQueues({
+      ...shared,
+      nodeId,
+      replica: (shard) => this.replica(shard, nodeId, time),
+    });
+    const directory = { leaderOf: () => nodeId, onChange: () => undefined };
+    const waiters = new Waiters({ ...shared, directory, bootNumber: 1 });
+    const map = (): ShardMap => this.map;
+    const gateway = new Gateway({
+      ...deps,
+      ...shared,
+      waiters,
+      map,
+      dispatcher: this,
+      onMapChange: () => undefined,
+    });
+    return { gateway, waitQueues };
   }
 
-  submitToShard(
-    shard: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    deadline: MonoMs,
-    sink: ResultSink,
-    token: number,
-    flags = 0,
-  ): void {
-    this.flags.push(flags);
-    this.submitted++;
-    this.deadlines.push(deadline);
-    const result = this.resultOf(shard, bytes.slice(start, end));
-    const asked = isWriteOp(bytes[start] as number) ? CommandFlag.write : flags;
-    const isOrdered = isInLog(sink.pending.withOrder(asked, shard));
-    sink.pending.add(shard, isOrdered);
-    this.waiting.push({ shard, sink, token, result, isOrdered });
+  private get map(): ShardMap {
+    if (!this.mapKnown) return EMPTY_SHARD_MAP;
+    if (this.knownMap?.placements !== this.placements) {
+      const shards = this.ranges.map(({ shard, ...range }) => ({
+        id: shard,
+        replicas: [{ id: 1, node: 1 }],
+        ...range,
+      }));
+      const version = (this.knownMap?.version ?? 0) + 1;
+      this.knownMap = new ShardMap(version, [NODE], shards, this.placements, version);
+    }
+    return this.knownMap;
   }
 
-  submitAtomic(
-    request: Uint8Array,
-    slots: readonly Slot[] | null,
-    deadline: MonoMs,
-    sink: ResultSink,
-    token: number,
-    flags = 0,
-  ): void {
-    this.flags.push(flags);
-    this.submitted++;
+  submit(client: GatewayClient, request: Request): void {
+    const shard = request.target === 'shard' ? request.shard : this.shardOf(request.slot);
+    const asked = isWriteOp(request.bytes[request.start] as number) ? CommandFlag.write : request.flags;
+    this.count(request);
+    const result = this.resultOf(shard, request.view().slice());
+    this.add(client, request, shard, result, isInLog(client.queue.withOrder(asked, shard)));
+  }
+
+  submitTransaction(client: GatewayClient, request: Request): void {
+    this.count(request);
     this.atomicCount++;
-    this.deadlines.push(deadline);
+    const bytes = request.view().slice();
     const transactions = new DirectTransactions(this.ranges, (shard, step) => this.resultOf(shard, step));
-    const result = transactions.run(request.slice(), this.placements, slots, (digest) =>
-      sink.scriptOf?.(digest),
-    );
-    const isOrdered = isWriteOp(request[0] as number);
-    sink.pending.add(1, isOrdered);
-    this.waiting.push({ shard: 1, sink, token, result, isOrdered });
+    const result = this.mapKnown
+      ? transactions.run(bytes, this.placements, request.slots, (digest) => client.scriptOf?.(digest))
+      : this.resultOf(-1, bytes);
+    this.add(client, request, 1, result, isWriteOp(bytes[0] as number));
+  }
+
+  reply(client: GatewayClient, request: Request, result: Uint8Array): void {
+    this.add(client, request, 0, result, false);
+  }
+
+  private count({ flags, deadline }: Request): void {
+    this.flags.push(flags);
+    this.submitted++;
+    this.deadlines.push(deadline);
+  }
+
+  private add(
+    client: GatewayClient,
+    { token }: Request,
+    shard: number,
+    result: Uint8Array,
+    isOrdered: boolean,
+  ): void {
+    client.queue.add(shard, isOrdered);
+    this.waiting.push({ shard, client, token, result, isOrdered });
   }
 
   private resultOf(shard: number, command: Uint8Array): Uint8Array {
-    const failure = this.failing.get(shard);
+    const failure = shard < 0 ? NO_MAP : this.failing.get(shard);
     const out = new ByteWriter();
     if (failure) putFailed(out, failure.reason, failure.message, 0);
     else this.run(shard, command, out);
     return out.take();
   }
 
-  forget(sink: ResultSink): void {
-    this.forgotten.add(sink);
-    for (const w of this.waiting) if (w.sink === sink) sink.pending.remove(w.shard, w.isOrdered);
-    this.waiting = this.waiting.filter((w) => w.sink !== sink);
+  forget(client: GatewayClient): void {
+    const { queue } = client;
+    this.forgotten.add(client);
+    for (const w of this.waiting) if (w.client.queue === queue) queue.remove(w.shard, w.isOrdered);
+    this.waiting = this.waiting.filter((w) => w.client.queue !== queue);
   }
 
   shardOf(slot: Slot): number {
@@ -203,11 +243,11 @@ export class KvGateway implements CommandGateway {
   deliver(position: number, pop?: Pop): void {
     const [next] = this.waiting.splice(position, 1);
     if (!next) throw new Error(`no result at ${position}`);
-    // Offset within the buffer, to catch a sink that ignores `start`.
+    // Offset within the buffer, to catch a client that ignores `start`.
     const padded = new Uint8Array(next.result.length + 8).fill(0xee);
     padded.set(next.result, 4);
-    next.sink.pending.remove(next.shard, next.isOrdered);
-    next.sink.onResult(next.token, padded, 4, 4 + next.result.length, pop);
+    next.client.queue.remove(next.shard, next.isOrdered);
+    next.client.onResult(next.token, padded, 4, 4 + next.result.length, pop);
     padded.fill(0xee);
   }
 

@@ -28,7 +28,7 @@ import {
   type RespServer,
 } from '../../../../src/api/resp/index.js';
 import { clientIdOf } from '../../../../src/api/resp/client-state.js';
-import { WaiterBus, Waiters, WaitQueues } from '../../../../src/gateway/index.js';
+import type { WaitQueues } from '../../../../src/gateway/blocking/wait-queues.js';
 import { Interests } from '../../../../src/bus/cluster-bus.js';
 import { KeyChanges, KeyChangeStreams } from '../../../../src/bus/key-changes.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
@@ -312,23 +312,12 @@ export class RespHarness {
         access.setTable(changed.table);
         done(null);
       });
-    const { nodeId } = this.directory;
-    const waiterBus = new WaiterBus(bus, nodeId, this.time);
-    this.waitQueues = new WaitQueues({
-      nodeId,
-      bus: waiterBus,
-      clock: this.time,
-      timers: this.time,
-      replica: (shard) => gateway.replica(shard, nodeId, this.time),
-    });
+    const { requestTimeoutMs } = { ...LIMITS, ...limits };
+    const routing = gateway.createGateway(this.time, bus, { input: this.input, requestTimeoutMs });
+    this.waitQueues = routing.waitQueues;
     this.server = createRespServer({
-      waiters: new Waiters({
-        bus: waiterBus,
-        directory: { leaderOf: () => nodeId, onChange: () => undefined },
-        bootNumber: 1,
-      }),
       access,
-      gateway,
+      gateway: routing.gateway,
       directory: this.directory,
       clock: this.time,
       timers: this.time,

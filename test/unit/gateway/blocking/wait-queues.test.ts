@@ -6,7 +6,8 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
 import { ByteWriter, encodeUtf8 } from '../../../../src/base/index.js';
-import { Waiter, WaiterBus, Waiters } from '../../../../src/gateway/index.js';
+import { WaiterBus } from '../../../../src/gateway/blocking/waiter-messages.js';
+import { Waiter, Waiters } from '../../../../src/gateway/blocking/waiters.js';
 import { BusTopic } from '../../../../src/bus/cluster-bus.js';
 import { CLAIM_MS, WAITERS_BYTES_MAX } from '../../../../src/gateway/blocking/wait-queues.js';
 import { putValue } from '../../../../src/kv/index.js';

@@ -1,6 +1,7 @@
 /** Commands for a node without a direct link are relayed through a third node, and stay in order. */
 import { expect, test } from 'vitest';
-import { createGatewayMetrics, Relays } from '../../../../src/gateway/index.js';
+import { Relays } from '../../../../src/gateway/forwarding/relays.js';
+import { createGatewayMetrics } from '../../../../src/gateway/gateway-metrics.js';
 import { ByteWriter, MetricsRegistry } from '../../../../src/base/index.js';
 import { encodeRelayed, ForwardRequestWriter } from '../../../../src/codec/index.js';
 import { getCommand, RecordingSink, sessionOf, setCommand } from '../../../support/loop/commands.js';

@@ -102,9 +102,9 @@ function clientRows({ c }: InfoSource): readonly InfoRow[] {
     ['maxclients', c.server.settings.connectionsMax],
     ['client_recent_max_input_buffer', inputBytesMax],
     ['client_recent_max_output_buffer', unsentBytesMax],
-    ['blocked_clients', c.server.blocked.commands.size],
+    ['blocked_clients', c.server.gateway.blockedCount],
     ['tracking_clients', c.server.tracking.counts.clients],
-    ['clients_in_timeout_table', c.server.blocked.timedCount],
+    ['clients_in_timeout_table', c.server.gateway.timedBlockedCount],
   ];
 }
 

@@ -16,10 +16,11 @@ beforeEach(() => {
   const gateway = new KvGateway();
   const submit = gateway.submit.bind(gateway);
   sent = [];
-  vi.spyOn(gateway, 'submit').mockImplementation((slot, bytes, start, end, ...rest) => {
+  vi.spyOn(gateway, 'submit').mockImplementation((client, request) => {
+    const { bytes, start, end } = request;
     const texts = Buffer.from(bytes.slice(start, end)).toString().split(SCRIPT).length - 1;
     sent.push((bytes[start] === Op.storeScript ? 'store' : 'run') + '+text'.repeat(texts));
-    submit(slot, bytes, start, end, ...rest);
+    submit(client, request);
   });
   harness = new RespHarness({}, gateway);
   client = harness.connect();

@@ -22,18 +22,14 @@ import {
   type Counter,
   type MonoMs,
   type NodeId,
-} from '../base/index.js';
-import { appendWithoutSession, COMMAND_HEADER_BYTES, hasSession, KvError, Op, Tag } from '../kv/index.js';
-import type { NodeSession, NodeSessions } from './forwarding/sessions.js';
-import { isSessionRejection } from './forwarding/shard-forwarder.js';
-import {
-  Mark,
-  PendingState,
-  type CommandReplies,
-  type CommandSpans,
-  type PendingTable,
-  type ResultSink,
-} from './pending-commands.js';
+} from '../../base/index.js';
+import { appendWithoutSession, COMMAND_HEADER_BYTES, hasSession, KvError, Op, Tag } from '../../kv/index.js';
+import type { NodeSession, NodeSessions } from './sessions.js';
+import { isSessionRejection } from '../forwarding/shard-forwarder.js';
+import type { CommandReplies } from '../pending/command-replies.js';
+import type { CommandSpans } from '../pending/command-spans.js';
+import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
+import type { GatewayClient } from '../request.js';
 
 /** The timeout of each additional attempt to resolve a write whose deadline has passed. */
 const LATE_ATTEMPT_MS = 5000;
@@ -60,7 +56,7 @@ export interface SessionWritesDeps {
   readonly sessions: NodeSessions;
   readonly router: () => WriteRouter;
   /** See `Pops.abandoned`. */
-  readonly abandoned: ResultSink;
+  readonly abandoned: GatewayClient;
   readonly repeated: Counter;
   readonly now: () => MonoMs;
   readonly isStopped: () => boolean;

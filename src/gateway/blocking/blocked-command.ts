@@ -1,20 +1,21 @@
 /**
- * Runs a connection's blocking commands as a loop on the client's node (docs/decisions/0107-blocking-commands.md). The
- * loop has three kinds of steps:
+ * Runs a blocking command as a loop on the client's node (docs/decisions/0107-blocking-commands.md). The loop has three
+ * kinds of steps:
  *
- *   look   a linearizable read that checks whether any key is ready
+ *   check  a linearizable read that checks whether any key is ready
  *   park   leave a waiter (a place in line) with each key's shard leader, which wakes the client when a key is ready
  *   try    run the command itself, which never blocks inside a shard
  *
- *   start --> look --nothing--> parked --woken--> try --something--> reply
- *               \--ready--> try    ^---nothing-----'
+ *   start --> check --nothing--> parked --woken--> try --something--> reply
+ *               \--ready--> try     ^---nothing-----'
  *
  * Invariants:
- * - At most one round of looks or tries is in flight.
+ * - At most one round of checks or tries is in flight, and the client has no other pending request.
  * - A try that may take elements is always awaited, even past the timeout.
  * - An outage never causes an error. The client keeps waiting, and gets nil at its timeout.
  */
 import {
+  assert,
   ByteReader,
   ByteWriter,
   copyBytes,
@@ -28,27 +29,16 @@ import {
   type Slot,
 } from '../../base/index.js';
 import {
-  AWAITS_OUTCOME,
-  Waiter,
-  WAITER_RENEWAL_MS,
-  type CommandGateway,
-  type PendingCounts,
-  type Pop,
-  type ResultSink,
-  type WaiterHolder,
-  type Waiters,
-} from '../../gateway/index.js';
-import { type ClusterDirectory } from '../../topology/index.js';
-import {
+  ArgumentError,
   beginReadiness,
   CALL_HEAD_BYTES,
-  encodeCall,
+  commandOfCall,
+  databaseOf,
   EncodedArguments,
   encodeForKey,
   KvError,
   putDatabase,
   putErrorText,
-  putTable,
   putValue,
   putWord,
   RESULT_BYTES_MAX,
@@ -59,23 +49,23 @@ import {
   type Wait,
 } from '../../kv/index.js';
 import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
-import {
-  ACROSS_SHARDS,
-  countKeysInShard,
-  SEVERAL_SHARDS,
-  slotAt,
-  withPlacementHint,
-} from '../command-checks.js';
-import type { ClientPause } from './cluster-clients.js';
-import { BLOCKED_KEYS_MAX } from './limits.js';
+import type { ShardMap } from '../../topology/index.js';
+import type { BlockingRequest, ClientQueue } from '../client-queue.js';
+import { ACROSS_SHARDS, locate, severalShardsText, slotAt } from '../fan-out/locate.js';
+import { joinTables, resultOf } from '../fan-out/results.js';
+import { AWAITS_OUTCOME, Request, type GatewayClient, type Pop, type ShardDispatcher } from '../request.js';
+import { WAITER_RENEWAL_MS } from './waiter-messages.js';
+import { Waiter, type WaiterHolder, type Waiters } from './waiters.js';
 
+/** The maximum number of keys in one blocking command. */
+export const BLOCKED_KEYS_MAX = 4096;
 /** A command gets at least this long to find out whether it has to block, however short its timeout is. */
 const FIRST_REPLY_MS = 1000;
-/** While a waiter isn't parked, for example during an outage, the client polls with a look at this interval. */
+/** While a waiter isn't parked, for example during an outage, the client polls with a check at this interval. */
 const POLL_MS = 250;
 /** The limit on polling by all of a node's blocked clients. The interval is stretched to stay within it. */
 const CHECKS_PER_SECOND_MAX = 2000;
-/** If a shard takes longer than this to respond to a look, the other shards' keys are handled without it. */
+/** If a shard takes longer than this to respond to a check, the other shards' keys are handled without it. */
 const SLOW_SHARD_MS = 500;
 /** A blocked command's memory overhead per key, in addition to its arguments. */
 const KEY_OVERHEAD_BYTES = 64;
@@ -90,48 +80,15 @@ const UNBLOCKED = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
 const TOO_MANY_KEYS = `ERR too many keys for a blocking command: the limit is ${BLOCKED_KEYS_MAX}`;
 const EVICTED = 'TRYAGAIN newer blocked commands needed the memory of this command; nothing was applied';
 
-/** The dependencies that all connections' blocking commands share. */
 export interface BlockingDeps {
-  readonly gateway: CommandGateway;
+  readonly dispatcher: ShardDispatcher;
   readonly waiters: Waiters;
+  readonly map: () => ShardMap;
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly pause: ClientPause;
+  /** The node's memory budget for client input. A large blocked command counts toward it. */
   readonly input: InputBudget;
-  readonly limits: { readonly requestTimeoutMs: number };
-  readonly blocked: BlockedClients;
-}
-
-/** The clients that found nothing to take and are waiting. */
-export class BlockedClients {
-  readonly commands = new Set<BlockedCommand>();
-  /** The number of blocked clients that have a timeout. */
-  timedCount = 0;
-
-  constructor(private readonly directory: ClusterDirectory) {
-    let { version } = directory.map();
-    directory.onChange(() => {
-      if (version === directory.map().version) return;
-      ({ version } = directory.map());
-      for (const blocking of [...this.commands]) blocking.onMap();
-    });
-  }
-
-  get routingVersion(): number {
-    return this.directory.map().routingVersion;
-  }
-}
-
-/** The connection of a blocking command. */
-export interface BlockedCommandOwner {
-  readonly routing: { readonly isAtomic: boolean };
-  /** Returns an error text if the user may no longer run the command, and otherwise ''. */
-  denialOf(command: Command, args: Arguments): string;
-  /**
-   * Called once, unless the command is closed. A null `result` means that the command gets no reply and the connection
-   * must close. `startMs` is the command's start time, adjusted to exclude the time spent waiting.
-   */
-  onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void;
+  readonly requestTimeoutMs: number;
 }
 
 /** A command's keys in one shard. */
@@ -142,11 +99,11 @@ interface Part {
   readonly waiter: Waiter;
   /** The encoded read that checks the keys. */
   check: Uint8Array;
-  /** True if a look has shown that these keys were empty, even if other shards didn't respond. */
+  /** True if a check has shown that these keys were empty, even if other shards didn't respond. */
   hasSeenNothing: boolean;
 }
 
-/** A round is a set of looks or tries that are sent together. */
+/** A round is a set of checks or tries that are sent together. */
 interface Round {
   /**
    * Requests are numbered with tokens, and this is the round's first one. Lower tokens belong to abandoned rounds. The
@@ -163,55 +120,108 @@ interface Round {
 }
 
 /**
- * Returns the command's `Wait` (its keys and timeout), or null if the command needs no `BlockedCommand`. Any command that may
- * block needs a `BlockedCommand`. So do these commands if their keys are in multiple shards:
- * - LMPOP and ZMPOP, because if they ran as a cross-shard transaction, the popped elements couldn't be put back when
+ * Whether a command needs the loop. Any command that may block does. So do these commands if their keys are in several
+ * shards:
+ * - LMPOP and ZMPOP, because if they ran as a cross-shard transaction, the popped elements couldn't be requeued when
  *   the client disconnects.
- * - XREAD on a listener that doesn't run cross-shard commands atomically.
- *
- * @throws ArgumentError
+ * - XREAD, if the client doesn't use cross-shard transactions.
  */
-export function waitOf(
-  gateway: CommandGateway,
+export function mayBlock(
+  map: ShardMap,
+  isAtomic: boolean,
   database: number,
   command: Command,
   args: Arguments,
-  isAtomic: boolean,
-): Wait | null {
-  if (!command.flags.includes('blocking') && isInOneShard(gateway, database, command, args)) return null;
-  const wait = command.waitOf?.(args) ?? null;
-  if (wait?.timeoutMs !== null) return wait;
-  return (isAtomic && !command.isWrite) || isInOneShard(gateway, database, command, args) ? null : wait;
+): boolean {
+  if (command.waitOf === undefined) return false;
+  const isInOneShard = (): boolean => locate(map, database, command, args) !== ACROSS_SHARDS;
+  if (!command.flags.includes('blocking') && isInOneShard()) return false;
+  const wait = waitOf(command, args);
+  if (wait === null) return false;
+  if (wait instanceof ArgumentError || wait.timeoutMs !== null) return true;
+  return (command.isWrite || !isAtomic) && !isInOneShard();
 }
 
-function isInOneShard(gateway: CommandGateway, database: number, command: Command, args: Arguments): boolean {
-  const firstAt = command.firstKeyIn(args);
-  return (
-    firstAt === 0 ||
-    countKeysInShard(gateway, database, slotAt(gateway, database, args, firstAt), command, args) >= 0
-  );
+function waitOf(command: Command, args: Arguments): Wait | ArgumentError | null {
+  try {
+    return command.waitOf?.(args) ?? null;
+  } catch (error) {
+    if (error instanceof ArgumentError) return error;
+    throw error;
+  }
 }
 
-/** One blocking command, from its start to its reply. */
-export class BlockedCommand implements ResultSink, WaiterHolder {
+/** A command, in a buffer of its own. */
+interface Call {
+  readonly bytes: Uint8Array;
+  readonly command: Command;
+  readonly args: EncodedArguments;
+  readonly wait: Wait;
+}
+
+/** The node's blocking commands. */
+export class BlockedCommands {
+  /** The commands that found nothing to take, and are waiting. */
+  readonly waiting = new Set<BlockedCommand>();
+  /** How many of them have a timeout. */
+  timedCount = 0;
+  private mapVersion: number;
+
+  constructor(readonly deps: BlockingDeps) {
+    this.mapVersion = deps.map().version;
+  }
+
+  start(client: GatewayClient, request: Request): void {
+    assert(
+      client.queue.total === 0,
+      "a blocking command started before its client's earlier requests finished",
+    );
+    const bytes = copyBytes(request.bytes, request.start, request.end);
+    const command = commandOfCall(bytes, 0, bytes.length) as Command;
+    const args = new EncodedArguments().read(bytes, CALL_HEAD_BYTES, bytes.length);
+    const wait = waitOf(command, args);
+    assert(wait !== null, 'a command that cannot block was submitted with mayBlock');
+    const result =
+      wait instanceof ArgumentError
+        ? errorOf(wait.text)
+        : new BlockedCommand(this, client, request, { bytes, command, args, wait }).start();
+    if (result !== null) this.deps.dispatcher.reply(client, request, result);
+  }
+
+  followMap(): void {
+    const { version } = this.deps.map();
+    if (version === this.mapVersion) return;
+    this.mapVersion = version;
+    for (const command of [...this.waiting]) command.onMap();
+  }
+}
+
+/** One blocking command, from its start to its result. Its checks and tries use its client's queue. */
+export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHolder {
+  readonly queue: ClientQueue;
   readonly acknowledgesPops = true;
-  /** True once the command has found nothing, or got no response, at least once. */
   isBlocked = false;
   /** True if the first try took an element, so more elements may be available. */
-  hasServedAtOnce = false;
+  private hasServedAtOnce = false;
   /**
-   * True once a look or try has shown that all keys were empty. Until then, the command doesn't count as having waited,
+   * True once a check or try has shown that all keys were empty. Until then, the command doesn't count as having waited,
    * so a key of the wrong type causes the usual WRONGTYPE error.
    */
   private hasSeenNothing = false;
   private isOver = false;
   /**
-   * Undefined until something ends the command, such as its timeout. It then holds the result to reply with, or
-   * null for no reply. If a try in flight takes elements, those are the reply instead.
+   * Undefined until something ends the command, such as its timeout. It then holds the result. If a try in flight takes
+   * elements, those are the result instead.
    */
-  private ending: Uint8Array | null | undefined = undefined;
+  private ending: Uint8Array | undefined = undefined;
 
+  private readonly deps: BlockingDeps;
+  private readonly token: number;
+  private readonly span: Span | null;
   private readonly call: Uint8Array;
+  private readonly command: Command;
+  private readonly wait: Wait;
+  private readonly database: number;
   private readonly args: EncodedArguments;
   /** For streams, the IDs that `$` resolved to, by the key's argument index. */
   private resolvedIds: Map<number, Uint8Array> | null = null;
@@ -219,7 +229,7 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
   /** The routing version for which `parts` is valid, or -1. */
   private routingVersion = -1;
   /**
-   * True if the client was already waiting, and the look in flight was sent because of a new shard map. Such a look
+   * True if the client was already waiting, and the check in flight was sent because of a new shard map. Such a check
    * only confirms that the shards serve the keys again, and doesn't lead to a try even if a key is ready. The client
    * parks instead, so that the shards' leaders wake the waiting clients in order.
    */
@@ -234,51 +244,46 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
   private isKept = false;
 
   constructor(
-    private readonly deps: BlockingDeps,
-    private readonly owner: BlockedCommandOwner,
-    /** The gateway's counts of pending requests. A connection's blocked commands reuse this object, one after another. */
-    readonly pending: PendingCounts,
-    private readonly command: Command,
-    args: Arguments,
-    private readonly wait: Wait,
-    private readonly database: number,
-    private readonly span: Span | null,
+    private readonly all: BlockedCommands,
+    private readonly client: GatewayClient,
+    request: Request,
+    call: Call,
   ) {
-    const w = new ByteWriter(CALL_HEAD_BYTES + 4 * args.count + args.end(args.count - 1) - args.start(0));
-    encodeCall(w, command, args);
-    putDatabase(w.buffer, 0, database);
-    this.call = w.view();
-    this.args = new EncodedArguments().read(this.call, CALL_HEAD_BYTES, this.call.length);
-    this.startMs = deps.clock.monoMs();
-    this.endMs = this.startMs + (wait.timeoutMs || Infinity);
+    ({ bytes: this.call, command: this.command, args: this.args, wait: this.wait } = call);
+    ({ token: this.token, span: this.span } = request);
+    this.deps = all.deps;
+    this.queue = client.queue;
+    this.database = databaseOf(call.bytes, 0);
+    this.startMs = all.deps.clock.monoMs();
+    this.endMs = this.startMs + (call.wait.timeoutMs || Infinity);
   }
 
-  /**
-   * Starts the command. `isBusy` means that the connection's last blocking command didn't have to wait. This command
-   * then probably won't have to wait either, so the first look can be skipped.
-   */
-  start(isBusy: boolean): void {
-    const { wait, command, deps } = this;
+  /** Starts the command, or returns its result if it can't start. A busy worker skips the first check. */
+  start(): Uint8Array | null {
+    const { wait, command, deps, queue } = this;
     const keyCount = wait.endAt - wait.firstAt;
-    if (keyCount > BLOCKED_KEYS_MAX) return this.finish(errorOf(TOO_MANY_KEYS));
+    if (this.client.hasInputEnded === true && command.isWrite && this.mayBlock) return EMPTY_BYTES;
+    if (keyCount > BLOCKED_KEYS_MAX) return errorOf(TOO_MANY_KEYS);
+    if (this.needsForbiddenTransaction) return errorOf(severalShardsText(command, this.args, this.database));
+    queue.blocking = this;
     const bytes = 2 * this.call.length + KEY_OVERHEAD_BYTES * keyCount;
     this.isKept = bytes > SMALL_INPUT_BYTES;
     if (this.isKept) deps.input.keep(this, bytes);
-    if (!this.plan()) return;
-    if (this.parts.length === 1 && (isBusy || !command.isWrite) && !this.needsIds) this.try(null);
+    this.plan();
+    if (this.parts.length === 1 && (queue.isBusyWorker || !command.isWrite) && !this.needsIds)
+      this.send(null);
     else this.check();
+    return null;
   }
 
   get mayBlock(): boolean {
     return this.wait.timeoutMs !== null;
   }
 
-  /** Whether a try that may take elements is in flight. */
   get isTaking(): boolean {
     return this.round?.kind === 'try' && this.command.isWrite;
   }
 
-  /** Implements CLIENT UNBLOCK. Returns whether the client was blocked. A try in flight may still return an element. */
   unblock(withError: boolean): boolean {
     if (!this.isBlocked || this.ending !== undefined) return false;
     this.endWith(withError ? errorOf(UNBLOCKED) : TIMED_OUT);
@@ -289,25 +294,22 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
     if (this.ending === undefined) this.endWith(errorOf(EVICTED));
   }
 
-  /**
-   * Call this when the connection starts closing. A blocked command ends without a reply. If a try that may take
-   * elements is in flight, though, the command first waits for that try's result.
-   */
   stop(): void {
     if (!this.mayBlock) return;
-    this.ending = null;
+    this.ending = EMPTY_BYTES;
     this.leave();
     // A read that hasn't blocked yet gets its reply like any other command.
-    if (!this.isTaking && (this.command.isWrite || this.isBlocked)) this.finish(null);
+    if (!this.isTaking && (this.command.isWrite || this.isBlocked)) this.finish(EMPTY_BYTES);
   }
 
-  /** Call this when the connection is closed. Anything that an in-flight pop takes is put back. */
+  /** Call this when the connection is closed. Anything that a pop in flight takes is requeued. */
   close(): void {
     if (this.isOver) return;
     this.isOver = true;
+    this.queue.blocking = null;
     this.round = null;
     this.leave();
-    this.deps.gateway.forget(this);
+    this.deps.dispatcher.forget(this);
     if (this.isKept) this.deps.input.releaseKept(this);
   }
 
@@ -316,36 +318,41 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
     if (!this.isTaking) this.finish(result);
   }
 
-  private finish(result: Uint8Array | null, pop?: Pop): void {
-    const hasWaited = this.isBlocked || this.hasSeenNothing;
-    const triedMs = this.round?.kind === 'try' ? this.round.startMs : this.deps.clock.monoMs();
-    const startMs = hasWaited ? triedMs : this.startMs;
+  private finish(result: Uint8Array, pop?: Pop): void {
+    const { client, token, round } = this;
+    assert(!this.isOver, 'a blocking command got two results');
+    const wokenMs = round?.kind === 'try' ? round.startMs : this.deps.clock.monoMs();
     this.close();
-    this.owner.onWaitEnded(result, startMs, pop);
+    this.queue.isBusyWorker = this.hasServedAtOnce;
+    if (this.isBlocked || this.hasSeenNothing)
+      client.onUnblocked?.(token, wokenMs, this.isBlocked && pop !== undefined);
+    if (client.acknowledgesPops) return client.onResult(token, result, 0, result.length, pop);
+    pop?.acknowledge();
+    client.onResult(token, result, 0, result.length);
   }
 
   private leave(): void {
-    const { waiters, blocked } = this.deps;
     this.cancelTimer?.();
-    for (const { waiter } of this.parts) waiters.leave(waiter);
-    if (blocked.commands.delete(this) && this.endMs !== Infinity) blocked.timedCount--;
+    for (const { waiter } of this.parts) this.deps.waiters.leave(waiter);
+    if (this.all.waiting.delete(this) && this.endMs !== Infinity) this.all.timedCount--;
   }
 
   // Keys and shards.
 
   /**
    * Groups the keys by shard, unless the existing groups are still valid. If the command needs a cross-shard
-   * transaction and the listener doesn't allow one, ends the command with an error and returns false.
+   * transaction and its client doesn't allow one, ends the command with an error and returns false.
    */
   private plan(): boolean {
-    const { gateway, waiters } = this.deps;
+    const { waiters } = this.deps;
+    const map = this.deps.map();
     const { args, command, database, wait } = this;
     if (this.isPlanCurrent) return true;
     const byShard = new Map<GroupId, Part>();
     const rank = this.parts[0]?.waiter.rank ?? 0;
     for (let at = wait.firstAt; at < wait.endAt; at++) {
-      const slot = slotAt(gateway, database, args, at);
-      const shard = gateway.shardOf(slot);
+      const slot = slotAt(map, database, args, at);
+      const shard = map.shardIdOfSlot(slot);
       let part = byShard.get(shard);
       if (part === undefined) {
         const waiter = new Waiter(this, shard, database, wait.count);
@@ -358,10 +365,10 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
     for (const { waiter } of this.parts) waiters.leave(waiter);
     this.parts = [...byShard.values()];
     // Without a shard map, every request fails, so the keys must be grouped again later.
-    this.routingVersion = byShard.has(-1) ? -1 : this.deps.blocked.routingVersion;
+    this.routingVersion = byShard.has(-1) ? -1 : map.routingVersion;
 
-    if (this.owner.routing.isAtomic || !this.isTransaction) return true;
-    this.finish(errorOf(withPlacementHint(SEVERAL_SHARDS, command, args, database)));
+    if (!this.needsForbiddenTransaction) return true;
+    this.finish(errorOf(severalShardsText(command, args, database)));
     return false;
   }
 
@@ -372,19 +379,28 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
   private get isTransaction(): boolean {
     const { args, command, database, deps, wait } = this;
     const usesAllKeys = command.keys.length > 1 || wait.condition === 'group';
-    return usesAllKeys && !isInOneShard(deps.gateway, database, command, args);
+    return usesAllKeys && locate(deps.map(), database, command, args) === ACROSS_SHARDS;
+  }
+
+  private get isAtomic(): boolean {
+    return this.client.atomicity === 'cluster';
+  }
+
+  /** Whether the command needs a cross-shard transaction, but its client doesn't allow one. */
+  private get needsForbiddenTransaction(): boolean {
+    return !this.isAtomic && this.isTransaction;
   }
 
   private get isPlanCurrent(): boolean {
-    const { gateway, blocked } = this.deps;
-    if (this.routingVersion === blocked.routingVersion) return true;
+    const map = this.deps.map();
+    if (this.routingVersion === map.routingVersion) return true;
     const isInPlace = ({ keys, slot, waiter: { shard } }: Part): boolean =>
-      gateway.shardOf(slot) === shard &&
-      keys.every((at) => gateway.shardOf(slotAt(gateway, this.database, this.args, at)) === shard);
+      map.shardIdOfSlot(slot) === shard &&
+      keys.every((at) => map.shardIdOfSlot(slotAt(map, this.database, this.args, at)) === shard);
     if (this.routingVersion < 0 || !this.parts.every(isInPlace)) return false;
     // The destination key of a move isn't in any part, so check it separately.
-    if (!this.owner.routing.isAtomic && this.isTransaction) return false;
-    this.routingVersion = blocked.routingVersion;
+    if (this.needsForbiddenTransaction) return false;
+    this.routingVersion = map.routingVersion;
     return true;
   }
 
@@ -426,13 +442,13 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
 
   /** Called when nothing was found or a request failed. Parks any idle waiters, and waits. */
   private block(hasFailed: boolean): void {
-    const { blocked, clock } = this.deps;
+    const { clock } = this.deps;
     if (!this.mayBlock) return this.finish(TIMED_OUT);
     if (this.ending !== undefined) return this.finish(this.ending);
     if (clock.monoMs() >= this.timeoutAtMs) return this.endWith(TIMED_OUT);
-    if (!this.isBlocked && this.endMs !== Infinity) blocked.timedCount++;
+    if (!this.isBlocked && this.endMs !== Infinity) this.all.timedCount++;
     this.isBlocked = true;
-    blocked.commands.add(this);
+    this.all.waiting.add(this);
     // After a failure, poll instead of parking. A key may still be ready, so the leader would wake the client
     // immediately, only for the request to fail again.
     if (!hasFailed && !this.park(false)) return;
@@ -461,10 +477,10 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
     return this.hasSeenNothing ? this.endMs : Math.max(this.endMs, this.startMs + FIRST_REPLY_MS);
   }
 
-  /** A single timer covers whichever comes first: the timeout, the next look or the waiter renewal. */
+  /** A single timer covers whichever comes first: the timeout, the next check or the waiter renewal. */
   private setTimer(isRenewal = false): void {
-    const { clock, timers, blocked } = this.deps;
-    const pollMs = Math.max(POLL_MS, (1000 * blocked.commands.size) / CHECKS_PER_SECOND_MAX);
+    const { clock, timers } = this.deps;
+    const pollMs = Math.max(POLL_MS, (1000 * this.all.waiting.size) / CHECKS_PER_SECOND_MAX);
     const delayMs = Math.min(isRenewal ? WAITER_RENEWAL_MS : pollMs, this.timeoutAtMs - clock.monoMs());
     this.cancelTimer?.();
     this.cancelTimer = timers.after(Math.max(0, Math.ceil(delayMs)), () => this.onTimer(isRenewal));
@@ -489,14 +505,14 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
     // Ignore the wake-up during a try. If the try finds nothing, the waiter is parked again and will be woken again.
     if (this.round?.kind === 'try') return;
     const keyAt = this.parts.find((part) => part.waiter === waiter)?.keys[keyIndex];
-    this.deps.gateway.forget(this);
+    this.deps.dispatcher.forget(this);
     if (hasFailed || keyAt === undefined) this.check();
     else this.try([keyAt]);
   }
 
   onWaiterLost(hasNewLeader: boolean): void {
     if (this.isOver || this.round?.kind === 'try') return;
-    // Keys have moved since the look in flight was sent, so its parts are outdated.
+    // Keys have moved since the check in flight was sent, so its parts are outdated.
     if (this.round !== null && !this.isPlanCurrent) return;
     if (!hasNewLeader || this.park(false)) this.setTimer();
   }
@@ -512,11 +528,11 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
 
   private followKeys(): void {
     this.round = null;
-    this.deps.gateway.forget(this);
+    this.deps.dispatcher.forget(this);
     this.check(this.hasSeenNothing);
   }
 
-  // Looks and tries.
+  // Checks and tries.
 
   private check(isFollowingKeys = false): void {
     if (!this.plan()) return;
@@ -526,16 +542,22 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
     this.setTimer();
   }
 
-  /** Sends a single-key copy of the command for each of `keys`. If `keys` is null, sends the original command. */
+  /** Like `send`, but first checks that the client may still run the command. */
   private try(keys: readonly number[] | null): void {
-    const { args, command, database, deps, wait } = this;
+    const { client, command } = this;
     this.round = null;
-    const denial = this.owner.denialOf(command, args);
-    if (denial !== '') return this.finish(errorOf(denial));
-    if (this.isBlocked && deps.pause.holds(command.isWrite)) return this.block(true);
+    const denial = client.denialOf?.(command, this.args) ?? '';
+    if (denial !== '') this.finish(errorOf(denial));
+    else if (this.isBlocked && client.isPaused?.(command) === true) this.block(true);
+    else this.send(keys);
+  }
+
+  /** Sends a single-key copy of the command for each of `keys`. If `keys` is null, sends the original command. */
+  private send(keys: readonly number[] | null): void {
+    const { args, command, database, deps, wait } = this;
     const round = this.beginRound('try', keys?.length ?? 1, keys === null);
     const usesSeveralKeys = keys === null || command.keys.length > 1;
-    if (usesSeveralKeys && this.owner.routing.isAtomic && this.isTransaction) {
+    if (usesSeveralKeys && this.isAtomic && this.isTransaction) {
       this.submit(round, ACROSS_SHARDS, this.call, 0);
       return this.setTimer();
     }
@@ -544,12 +566,13 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
       const w = new ByteWriter(64);
       encodeForKey(w, command, args, wait, keyAt, this.idOf(keyAt));
       putDatabase(w.buffer, 0, database);
-      this.submit(round, slotAt(deps.gateway, database, args, keyAt), w.view(), index);
+      this.submit(round, slotAt(deps.map(), database, args, keyAt), w.view(), index);
     });
     this.setTimer();
   }
 
   private beginRound(kind: Round['kind'], missing: number, isWhole: boolean): Round {
+    assert(!this.isOver && !this.isTaking, 'a round began while a try could still take elements');
     const firstToken = this.nextToken < TOKENS_MAX ? this.nextToken : 0;
     this.nextToken = firstToken + missing;
     const startMs = this.deps.clock.monoMs();
@@ -557,14 +580,14 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
   }
 
   private submit({ startMs, firstToken }: Round, slot: Slot, bytes: Uint8Array, index: number): void {
-    const { gateway, limits } = this.deps;
+    const { dispatcher, requestTimeoutMs } = this.deps;
     const wantedMs = Math.max(this.endMs, startMs + FIRST_REPLY_MS);
-    const deadline = Math.min(wantedMs, startMs + limits.requestTimeoutMs);
+    const deadline = Math.min(wantedMs, startMs + requestTimeoutMs);
     const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME : 0;
-    const token = firstToken + index;
-    const span = this.isBlocked ? null : this.span;
-    if (slot === ACROSS_SHARDS) gateway.submitAtomic(bytes, null, deadline, this, token, flags, span);
-    else gateway.submit(slot, bytes, 0, bytes.length, deadline, this, token, flags, span);
+    const request = new Request().reset(bytes, 0, bytes.length, firstToken + index, deadline);
+    request.toSlot(slot).with(flags, this.isBlocked ? null : this.span);
+    if (slot === ACROSS_SHARDS) dispatcher.submitTransaction(this, request);
+    else dispatcher.submit(this, request);
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
@@ -596,14 +619,14 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
         : result[1] === KvError.replyNotKept;
     // Close the connection instead of replying with an error. Many queue workers exit on an error, but reconnect after
     // a closed connection. A closed connection also tells the client that the outcome is unknown.
-    if (isUnknown && this.isTaking && this.mayBlock) return this.finish(null);
+    if (isUnknown && this.isTaking && this.mayBlock) return this.finish(EMPTY_BYTES);
     if (!isTransient(result, 0) || !this.mayBlock) return this.finish(result);
     this.round = null;
-    this.deps.gateway.forget(this);
+    this.deps.dispatcher.forget(this);
     this.block(true);
   }
 
-  /** Handles the results of a look. Some shards may have failed or not responded yet. */
+  /** Handles the results of a check. Some shards may have failed or not responded yet. */
   private onChecked({ results, missing }: Round): void {
     const ready: number[] = [];
     const replied: Part[] = [];
@@ -636,7 +659,7 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
       this.hasSeenNothing ||= replied.length === this.parts.length;
       return this.block(replied.length === 0);
     }
-    if (missing > 0) this.deps.gateway.forget(this);
+    if (missing > 0) this.deps.dispatcher.forget(this);
     ready.sort((a, b) => a - b);
     const canRunWhole = this.parts.length === 1 || this.wait.condition === 'group';
     if (canRunWhole && !this.hasSeenNothing && this.resolvedIds === null) this.try(null);
@@ -645,15 +668,10 @@ export class BlockedCommand implements ResultSink, WaiterHolder {
 
   /** Handles a try that took nothing, or that read several streams separately. */
   private onTried({ results, isWhole }: Round): void {
-    const tables = results.filter((result) => !isEmpty(result, 0));
-    if (tables.length > 0) {
-      const w = new ByteWriter(256);
-      putTable(w, tables.length);
-      for (const table of tables) w.bytes(table, HEAD_BYTES, table.length);
-      return this.finish(w.view());
-    }
+    const joined = joinTables(results);
+    if (joined !== null) return this.finish(joined);
     this.hasSeenNothing ||= isWhole;
-    // Another client took the elements first. If the other keys aren't known to be empty, look again, because replying
+    // Another client took the elements first. If the other keys aren't known to be empty, check again, because replying
     // nil would be wrong if one of them has elements.
     if (this.hasSeenNothing || this.ending !== undefined) this.block(false);
     else this.check();
@@ -673,7 +691,5 @@ function isTransient(result: Uint8Array, start: number): boolean {
 }
 
 function errorOf(text: string): Uint8Array {
-  const w = new ByteWriter(128);
-  putErrorText(w, text);
-  return w.view();
+  return resultOf((w) => putErrorText(w, text));
 }

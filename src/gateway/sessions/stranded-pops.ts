@@ -6,8 +6,8 @@
  * Invariant: the old shard keeps a record of the pop until the new owner has committed the pop's elements, so they
  * arrive at least once. Deleting that record is called settling the pop.
  */
-import { ByteWriter, type GroupId } from '../base/index.js';
-import type { Replica } from '../group/index.js';
+import { ByteWriter, type GroupId } from '../../base/index.js';
+import type { Replica } from '../../group/index.js';
 import {
   appendRequeue,
   beginCommand,
@@ -17,10 +17,10 @@ import {
   readRequeueResult,
   Tag,
   withStranded,
-} from '../kv/index.js';
-import type { ShardMap } from '../topology/index.js';
-import type { SubmitOwnWrite } from './forwarding/sessions.js';
-import { PendingCounts } from './pending-commands.js';
+} from '../../kv/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import type { SubmitOwnWrite } from './sessions.js';
+import { ClientQueue } from '../client-queue.js';
 import { ownerOfUndo, REQUEUE_BYTES } from './pops.js';
 
 type Leader = Pick<Replica, 'group' | 'serves' | 'machine'>;
@@ -100,7 +100,7 @@ export class StrandedPops {
   private submit(shard: GroupId, to: GroupId, command: ByteWriter, onResult: OnResult): void {
     this.busy.add(shard);
     this.deps.submit(to, command, {
-      pending: new PendingCounts(),
+      queue: new ClientQueue(),
       onResult: (_token, bytes, start, end) => {
         this.busy.delete(shard);
         onResult(bytes, start, end);

@@ -21,7 +21,8 @@ import {
   type SessionGrant,
 } from '../../kv/index.js';
 import type { Clock, Entropy, Timers } from '../../ports/index.js';
-import { PendingCounts, type ResultSink } from '../pending-commands.js';
+import { ClientQueue } from '../client-queue.js';
+import type { GatewayClient } from '../request.js';
 
 /**
  * A session's lifetime. It is much longer than any deadline, but short enough that shards don't retain much for clients
@@ -79,10 +80,10 @@ const ALIVE_MS = 2_000;
 const REPLY_OVERHEAD_BYTES = 64;
 
 /**
- * Submits a write that comes from the node itself, such as `acknowledge`. If the write is sent with a session, the sink
+ * Submits a write that comes from the node itself, such as `acknowledge`. If the write is sent with a session, the client
  * receives either its result or a failure that means it wasn't applied. `AWAITS_OUTCOME` lists the exceptions.
  */
-export type SubmitOwnWrite = (shard: GroupId, command: ByteWriter, sink: ResultSink) => void;
+export type SubmitOwnWrite = (shard: GroupId, command: ByteWriter, client: GatewayClient) => void;
 
 export interface NodeSessionsDeps {
   readonly grants: SessionGrants;
@@ -173,9 +174,9 @@ export class NodeSessions {
  * write is sent, a `acknowledge` operation reports that instead. `acknowledge` also lists the pops whose replies have been
  * written to their clients, so that the shard doesn't redeliver them.
  */
-export class NodeSession implements ResultSink {
-  /** The gateway's count of this sink's pending commands. They are `acknowledge` operations, at most one at a time. */
-  readonly pending = new PendingCounts();
+export class NodeSession implements GatewayClient {
+  /** The gateway's count of this client's pending commands. They are `acknowledge` operations, at most one at a time. */
+  readonly queue = new ClientQueue();
   private readonly fields = new SessionFieldsSlot();
   private readonly window = new SequenceWindow(NODE_SESSION_WINDOW);
   private lastSequence = 0;

@@ -1,7 +1,7 @@
 /**
- * Reroutes an encoded request according to its keys and a newer shard map. If the keys are now in multiple shards, the
- * request is divided into pieces, just as the front end that received it from the client (RESP, for example) would have
- * done. The pieces' results are joined into the single result that the front end expects.
+ * Divides an encoded request among the shards of its keys. A request is divided when it is submitted, and again
+ * whenever a slot migration separates its keys. Each shard gets one piece, and the pieces' results are joined into the
+ * result that a single shard would have returned.
  */
 import {
   areSameSlots,
@@ -16,7 +16,7 @@ import {
   type GroupId,
   type OwnedKeys,
   type Slot,
-} from '../base/index.js';
+} from '../../base/index.js';
 import {
   appendCommand,
   ArgumentError,
@@ -24,23 +24,22 @@ import {
   beginTransaction,
   CALL_HEAD_BYTES,
   COMMAND_HEADER_BYTES,
+  commandOfCall,
   databaseOf,
   EncodedArguments,
   encodeForKey,
   finishTransaction,
   firstKeyAt,
+  isCall,
   isScript,
   isTransaction,
   isWriteOp,
   keyCountOfScriptAt,
   lastKeyAt,
-  PARTLY_APPLIED_TEXT,
   putWatchedKey,
   putArray,
   putDatabase,
   putErrorText,
-  putInt,
-  putTable,
   putValue,
   readCall,
   readDigest,
@@ -48,22 +47,37 @@ import {
   readOp,
   readOptionsOf,
   readValue,
-  skipResult,
   Tag,
   WRITER_DATABASE,
   type Command,
   type Join,
-} from '../kv/index.js';
-import type { ShardMap } from '../topology/index.js';
-import type { ResultSink } from './pending-commands.js';
+  type Script,
+} from '../../kv/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import { slotAt } from './locate.js';
+import {
+  elementsOf,
+  joinArrays,
+  joinResults,
+  joinTables,
+  problemOf,
+  resultOf,
+  textOfProblem,
+} from './results.js';
 
-/** The size of an array's or table's tag and count. */
-const ARRAY_HEAD_BYTES = 5;
 /**
  * Each piece of a divided XREAD repeats the options, so this limits the number of streams multiplied by the number of
  * options. The limit is enough for 4,096 streams, which is the most keys that a blocking command may have.
  */
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
+
+/**
+ * What happens to a request whose keys are in several shards:
+ * - `cluster`: it runs as one cross-shard transaction.
+ * - `shard`: each shard runs its own part, which is atomic only by itself. This works for transactions and for commands
+ *   such as MSET. A transaction with watched keys is aborted, and other requests fail with `KvError.severalShards`.
+ */
+export type Atomicity = 'cluster' | 'shard';
 
 /** How a request was originally routed. */
 export interface Origin {
@@ -71,8 +85,10 @@ export interface Origin {
   /** The keys that the shard owned at the time. */
   readonly keys: OwnedKeys;
   readonly slot: Slot;
-  readonly sink: Pick<ResultSink, 'divides' | 'scriptOf'>;
-  /** See `CommandGateway.submitAtomic`. The slots are valid only in a map with this `routingVersion`. */
+  /** See `GatewayClient`. */
+  readonly atomicity: Atomicity | undefined;
+  readonly scriptOf: (digest: string) => Script | undefined;
+  /** See `Request.slots`. The slots are valid only in a map with this `routingVersion`. */
   readonly slots?: readonly Slot[] | undefined;
   readonly routingVersion?: number;
 }
@@ -120,13 +136,17 @@ export interface Parsed {
 }
 
 export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Division | Indivisible {
+  // This case doesn't need `parse`, which allocates several objects per key.
+  const called = isCall(request[0] as number) ? commandOfCall(request, 0, request.length) : undefined;
+  const byKey = divideByKey(request, called, origin, map);
+  if (byKey !== null) return byKey;
   const parsed = parse(request);
   if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
   // A command that applies to all keys, such as DBSIZE, isn't divided. The front end also sent it to other shards, so
   // only the front end can work out what remains to be done.
   if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
   const division = divideCommand(parsed, origin, map);
-  if (division === 'severalShards' && parsed.command?.name === 'xread' && origin.sink.divides !== undefined)
+  if (division === 'severalShards' && parsed.command?.name === 'xread' && origin.atomicity !== undefined)
     return divideStreamRead(parsed, parsed.command, map);
   if (typeof division === 'string' || !isScript(request[0] as number)) return division;
   const { slot } = division.pieces[0] as Piece;
@@ -134,8 +154,8 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
 }
 
 /**
- * Predicts how a sealed shard will handle the request. A sealed shard has stopped serving the keys that it is handing
- * over to another shard, and `next` is the keys that it will own afterward. Returns `unknown` if the answer depends on
+ * Predicts how a sealed shard will handle the request. A sealed shard has stopped serving the keys that are migrating
+ * to another shard, and `next` is the keys that it will own afterward. Returns `unknown` if the answer depends on
  * keys that the request doesn't declare.
  */
 export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 'rejected' | 'unknown' {
@@ -193,17 +213,37 @@ export function groupByShard(
 }
 
 export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division | Indivisible {
-  const { request, command, args } = parsed;
   const slots = slotsOf(parsed.keys, map);
-  if (areInOneShard(slots, map)) return whole(slots[0] ?? slotWithoutKeys(parsed, origin, map), request);
+  if (areInOneShard(slots, map))
+    return whole(slots[0] ?? slotWithoutKeys(parsed, origin, map), parsed.request);
+  return divideByKey(parsed.request, parsed.command, origin, map) ?? 'severalShards';
+}
+
+/**
+ * Divides a command such as MSET, whose arguments are all keys, each followed by the same number of values. Returns
+ * null for any other request, or if the client doesn't allow it.
+ */
+function divideByKey(
+  request: Uint8Array,
+  command: Command | undefined,
+  origin: Origin,
+  map: ShardMap,
+): Division | null {
   const join = command?.definition?.acrossShards;
-  if (join === undefined || origin.sink.divides === undefined) return 'severalShards';
-  // The command's arguments are all keys, each followed by the same number of values.
-  const step = args.length / slots.length;
+  const step = command?.keys[0]?.step;
+  if (join === undefined || step === undefined || origin.atomicity === undefined) return null;
+  const args = new EncodedArguments().read(request, CALL_HEAD_BYTES, request.length);
+  const database = databaseOf(request, 0);
+  const slots: Slot[] = [];
+  for (let at = 1; at < args.count; at += step) slots.push(slotAt(map, database, args, at));
   const { groupOf, groupSlots } = groupByShard(slots, map);
+  if (groupSlots.length <= 1) return whole(slots[0] ?? origin.slot, request);
   const writers = groupSlots.map(() => new ByteWriter(256));
   for (const w of writers) w.bytes(request, 0, CALL_HEAD_BYTES);
-  args.forEach((arg, at) => putValue(writers[groupOf[Math.floor(at / step)] as number] as ByteWriter, arg));
+  // A key's encoding starts where the previous argument ends.
+  groupOf.forEach((group, key) =>
+    writers[group]?.bytes(request, args.end(key * step), args.end((key + 1) * step)),
+  );
   return {
     pieces: writers.map((w, group) => ({ slot: groupSlots[group] as Slot, request: w.view() })),
     join: (results) => joinResults(join, results, groupOf),
@@ -237,15 +277,7 @@ export function divideStreamRead(
     putDatabase(w.buffer, 0, databaseOf(request, 0));
     return { slot, request: w.view() };
   });
-  const join = (results: readonly Uint8Array[]): Uint8Array => {
-    const tables = results.filter(([tag]) => tag === Tag.table);
-    if (tables.length === 0) return results[0] as Uint8Array;
-    const w = new ByteWriter(256);
-    putTable(w, tables.length);
-    for (const table of tables) w.bytes(table, ARRAY_HEAD_BYTES, table.length);
-    return w.view();
-  };
-  return { pieces, join };
+  return { pieces, join: (results) => joinTables(results) ?? (results[0] as Uint8Array) };
 }
 
 /**
@@ -273,7 +305,7 @@ function cover({ request, command }: Parsed, { keys }: Origin, map: ShardMap): D
   if (!hasSamePlacements(keys, map) || !shards.every((each) => containsSlots(keys, each))) return 'otherKeys';
   return {
     pieces: shards.map(({ firstSlot }) => ({ slot: firstSlot, request })),
-    join: (results) => joinResults(command?.definition?.acrossShards as Join, results, []),
+    join: (results) => joinResults(command?.definition?.acrossShards as Join, results),
   };
 }
 
@@ -298,17 +330,16 @@ export function divideTransaction(
     const isAsRouted = map.shardIdOfSlot(slot) === origin.shard && origin.slots === undefined;
     return whole(slot, isAsRouted ? request : transactionOf(slot, watched, pieces, origin).request);
   }
-  const { divides } = origin.sink;
   // The keys were in one shard when the transaction was sent. Clients retry if it fails as if a watched key had changed.
-  if (divides === 'transactions' && watched.length > 0)
+  if (origin.atomicity === 'shard' && watched.length > 0)
     return { pieces: [], join: () => Uint8Array.of(Tag.nil) };
-  if (divides !== 'atomic' && divides !== 'transactions') return 'severalShards';
+  if (origin.atomicity === undefined) return 'severalShards';
   const writer = watched.filter(({ database }) => database === WRITER_DATABASE);
   const groups = groupSlots.map(() => ({ watched: [...writer], pieces: [] as Piece[] }));
   pieces.forEach((piece, at) => groups[groupOf[at] as number]?.pieces.push(piece));
   keys.forEach((key, at) => groups[groupOf[pieces.length + at] as number]?.watched.push(key));
   const join = (results: readonly Uint8Array[]): Uint8Array => {
-    const elements = elementsInOrder(results, groupOf.slice(0, pieces.length));
+    const elements = elementsOf(joinArrays(results, groupOf.slice(0, pieces.length)));
     const w = new ByteWriter(64);
     putArray(w, divisions.length);
     let at = 0;
@@ -328,16 +359,11 @@ export function divideTransaction(
 
 /**
  * The error that replaces a divided command's results, if any. MGET reports errors per key instead, because the
- * transaction may have deleted the values that the other shards returned. A write's error is definite only if none of
- * its pieces was applied.
+ * transaction may have deleted the values that the other shards returned.
  */
-function errorOf(results: readonly Uint8Array[], { command }: Parsed): Uint8Array | undefined {
-  const errors = results.filter(([tag]) => tag === Tag.error);
-  if (errors.length === 0 || command?.name === 'mget') return undefined;
-  if (errors.length === results.length || command?.isWrite !== true) return errors[0];
-  const w = new ByteWriter(128);
-  putErrorText(w, PARTLY_APPLIED_TEXT);
-  return w.view();
+function errorOf(results: readonly Uint8Array[], { command }: Parsed): Uint8Array | null {
+  const problem = command?.name === 'mget' ? null : problemOf(results, () => command?.isWrite === true);
+  return problem?.[0] === Tag.failed ? resultOf((w) => putErrorText(w, textOfProblem(problem))) : problem;
 }
 
 /**
@@ -403,10 +429,10 @@ function digestOf(script: Uint8Array): string {
  * Adds a script's text to the request, because another shard may not have the script. If this node doesn't have it
  * either, the client gets NOSCRIPT and resends it.
  */
-export function withText(request: Uint8Array, { sink }: Origin): Uint8Array {
+export function withText(request: Uint8Array, { scriptOf }: Origin): Uint8Array {
   if (!isScript(request[0] as number)) return request;
   const reader = new ByteReader(request, COMMAND_HEADER_BYTES);
-  const script = sink.scriptOf?.(readDigest(reader));
+  const script = scriptOf(readDigest(reader));
   const hasTextAt = reader.position;
   if (script === undefined || request[hasTextAt] === 1) return request;
   const w = new ByteWriter(request.length + 4 + script.text.length);
@@ -415,44 +441,6 @@ export function withText(request: Uint8Array, { sink }: Origin): Uint8Array {
   putValue(w, script.text);
   w.bytes(request, hasTextAt + 1, request.length);
   return w.view();
-}
-
-/** If the joined result is an array, its element `i` comes from `results[resultOfElement[i]]`. */
-function joinResults(
-  join: Join,
-  results: readonly Uint8Array[],
-  resultOfElement: readonly number[],
-): Uint8Array {
-  if (join === 'ok') return results[0] as Uint8Array;
-  const w = new ByteWriter(64);
-  if (join === 'sum') {
-    const counts = results.map((result) => new ByteReader(result, 1).u64());
-    putInt(
-      w,
-      counts.reduce((a, b) => a + b),
-    );
-  } else {
-    putArray(w, resultOfElement.length);
-    for (const element of elementsInOrder(results, resultOfElement)) w.bytes(element);
-  }
-  return w.view();
-}
-
-/** An error in place of an array stands for each of its elements. */
-function elementsInOrder(arrays: readonly Uint8Array[], arrayOfElement: readonly number[]): Uint8Array[] {
-  const elements = arrays.map((array) => (array[0] === Tag.error ? null : elementsOf(array).values()));
-  return arrayOfElement.map((index) => (elements[index]?.next().value ?? arrays[index]) as Uint8Array);
-}
-
-/** Returns views of the results in an array. */
-export function elementsOf(array: Uint8Array): Uint8Array[] {
-  const elements: Uint8Array[] = [];
-  for (const reader = new ByteReader(array, ARRAY_HEAD_BYTES); reader.remaining > 0;) {
-    const start = reader.position;
-    skipResult(reader);
-    elements.push(array.subarray(start, reader.position));
-  }
-  return elements;
 }
 
 /** A malformed request is treated as having no keys. Its shard will report the error. */

@@ -7,22 +7,21 @@
  * finishes. Once the reply has started, the only way to report a failure is to close the connection, so a failed page
  * is retried before giving up.
  */
-import { copyBytes, type ByteWriter, type MonoMs } from '../../../base/index.js';
-import type { Command } from '../../../kv/index.js';
+import { ByteReader, ByteWriter, copyBytes, type MonoMs } from '../../base/index.js';
 import {
-  COMMAND_HEADER_BYTES,
-  databaseOf,
+  CALL_HEAD_BYTES,
   EncodedArguments,
+  KvError,
+  kvErrorText,
+  Tag,
   writeArray,
   writeError,
-  type Arguments,
   type RespVersion,
   type ResultEncoder,
-} from '../../../kv/index.js';
-import type { ScatterGather } from './scatter-gather.js';
+} from '../../kv/index.js';
 
-/** The offset of the keys in the encoded command, after its header and command ID (kv/encoding/command-encoding.ts). */
-const KEYS_AT = COMMAND_HEADER_BYTES + 2;
+/** The size of an array's tag and count. */
+const ARRAY_HEAD_BYTES = 5;
 /** If a page is too large, its key count is divided by this number, and it is read again. */
 const SMALLER_PAGE_DIVISOR = 4;
 
@@ -33,11 +32,12 @@ const SMALLER_PAGE_DIVISOR = 4;
 export const PageResult = { taken: 0, again: 1, failed: 2 } as const;
 export type PageResult = (typeof PageResult)[keyof typeof PageResult];
 
-export class PagedMget implements Arguments {
-  readonly database: number;
-  readonly bytes: Uint8Array;
-  /** The number of keys in the next page. `start` and `end` give their positions in `bytes`. */
-  count: number;
+export class PagedMget {
+  /** True while a page's result is pending. */
+  isReading = false;
+  private readonly bytes: Uint8Array;
+  /** The number of keys in the next page. */
+  private count: number;
   /** When the shards started failing. Reset to Infinity by a successful page. */
   private failingSinceMs: MonoMs = Infinity;
   private values = 0;
@@ -47,31 +47,29 @@ export class PagedMget implements Arguments {
   private next = 0;
 
   /**
-   * `bytes[start, end)` is the encoded command. `resultBytes` is the approximate size of its whole result, and
-   * `pageBytes` is the target size of a page.
+   * `command` is the encoded MGET. `resultBytes` is the approximate size of its whole result, and `pageBytes` is the
+   * target size of a page.
    */
   constructor(
     readonly sequence: number,
-    readonly command: Command,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
+    command: Uint8Array,
     resultBytes: number,
     private readonly pageBytes: number,
   ) {
-    this.bytes = copyBytes(bytes, start, end);
-    this.database = databaseOf(bytes, start);
-    this.keys.read(this.bytes, KEYS_AT, this.bytes.length);
+    this.bytes = copyBytes(command);
+    this.keys.read(this.bytes, CALL_HEAD_BYTES, this.bytes.length);
     this.count = this.keyCount = this.keys.count - 1;
     this.choosePageKeys(resultBytes / this.keyCount);
   }
 
-  start(index: number): number {
-    return this.keys.start(1 + this.next + index);
-  }
-
-  end(index: number): number {
-    return this.keys.end(1 + this.next + index);
+  /** Returns the MGET of the next page's keys, whose result must be passed to `takePage`. */
+  nextPage(): Uint8Array {
+    const { bytes, keys, next } = this;
+    const w = new ByteWriter(256);
+    w.bytes(bytes, 0, CALL_HEAD_BYTES);
+    w.bytes(bytes, keys.end(next), keys.end(next + this.count));
+    this.isReading = true;
+    return w.view();
   }
 
   private get hasBegun(): boolean {
@@ -93,27 +91,31 @@ export class PagedMget implements Arguments {
     encoder.nulls = this.nulls;
   }
 
-  /** Handles all shards' results for the page, and writes its values. */
+  /** Writes a page's values. `page` is its result, or null if that was too large. */
   takePage(
-    page: ScatterGather,
+    page: Uint8Array | null,
     w: ByteWriter,
     version: RespVersion,
     encoder: ResultEncoder,
     nowMs: MonoMs,
   ): PageResult {
-    if (page.isTooLarge && this.count > 1) {
+    this.isReading = false;
+    if (page === null && this.count > 1) {
       this.count = Math.ceil(this.count / SMALLER_PAGE_DIVISOR);
       return PageResult.again;
     }
-    if (page.hasFailed) {
+    if (page !== null && page[0] !== Tag.array) {
       if (!this.hasBegun) return PageResult.failed;
       this.failingSinceMs = Math.min(this.failingSinceMs, nowMs);
       return PageResult.again;
     }
     if (!this.hasBegun) writeArray(w, this.keyCount);
     const before = w.length;
-    if (page.isTooLarge) writeError(w, page.rejectionText);
-    else page.encodeElements(w, version, this.command.name, encoder);
+    encoder.values = encoder.nulls = 0;
+    if (page === null) writeError(w, kvErrorText(KvError.tooLarge, 'mget'));
+    else
+      for (const r = new ByteReader(page, ARRAY_HEAD_BYTES); r.remaining > 0;)
+        encoder.encodeOne(w, r, version, 'mget');
     this.values += encoder.values;
     this.nulls += encoder.nulls;
     this.next += this.count;

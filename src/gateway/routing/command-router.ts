@@ -3,25 +3,20 @@
  * back during a leader change, or while their client has too many unread replies. `ShardRoute` decides when a command
  * may be sent.
  */
-import { Consistency, copyBytes, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
-import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../group/index.js';
-import type { Host } from '../host/index.js';
-import type { Clock, Timers } from '../ports/index.js';
-import type { LeaderHints } from '../topology/index.js';
-import {
-  CONNECTION_QUEUE_COUNT,
-  Mark,
-  PendingState,
-  type CommandReplies,
-  type CommandSpans,
-  type PendingCounts,
-  type PendingTable,
-  type ResultSink,
-} from './pending-commands.js';
-import type { Relays } from './forwarding/relays.js';
-import { encodeHops, type ShardForwarder } from './forwarding/shard-forwarder.js';
-import type { GatewayMetrics } from './gateway-metrics.js';
-import type { SessionWrites } from './session-writes.js';
+import { Consistency, copyBytes, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
+import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import type { Clock, Timers } from '../../ports/index.js';
+import type { LeaderHints } from '../../topology/index.js';
+import { QUEUE_ID_COUNT } from '../client-queue.js';
+import type { CommandReplies } from '../pending/command-replies.js';
+import type { CommandSpans } from '../pending/command-spans.js';
+import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
+import type { Relays } from '../forwarding/relays.js';
+import type { ShardForwarder } from '../forwarding/shard-forwarder.js';
+import type { GatewayMetrics } from '../gateway-metrics.js';
+import type { SessionWrites } from '../sessions/session-writes.js';
+import { ShardRoute, type HeldCommand, type RouteStep } from './shard-route.js';
 
 export interface CommandRouterDeps {
   readonly nodeId: NodeId;
@@ -105,7 +100,7 @@ export class CommandRouter {
     const route = this.routeOf(table.shardOf(pendingIndex));
     table.setHeld(pendingIndex);
     table.setLinearizable(pendingIndex);
-    const flags = table.sinkOf(pendingIndex).pending.withOrder(Consistency.linearizable, route.shard);
+    const flags = table.queueOf(pendingIndex).withOrder(Consistency.linearizable, route.shard);
     if (!this.mustDelay(route, pendingIndex) && this.trySend(route, handle, command, start, end, flags))
       return;
     route.holdRejected(handle, table.sequenceOf(pendingIndex), command, start, end);
@@ -166,7 +161,7 @@ export class CommandRouter {
     return true;
   }
 
-  /** Sends `bytes` to the route's target. `pendingIndex` is the command's row in the table of pending commands. */
+  /** Sends `bytes` to the route's target. */
   private send(
     route: ShardRoute,
     pendingIndex: number,
@@ -176,25 +171,14 @@ export class CommandRouter {
     flags: number,
   ): void {
     const { nodeId, table, host, metrics, forwarder, sink } = this.deps;
-    const { shard, target, via } = route;
+    const { shard, target } = route;
     const handle = table.handleOf(pendingIndex);
-    const queueId = (table.sinkOf(pendingIndex).pending.queueId ||= this.nextQueueId());
+    const queueId = (table.queueOf(pendingIndex).id ||= this.nextQueueId());
     table.setSent(pendingIndex, target);
     route.onSent();
     if (target !== nodeId) {
       metrics.forwards.inc();
-      forwarder.send(
-        target,
-        via,
-        handle,
-        shard,
-        encodeHops(flags),
-        table.deadlineOf(pendingIndex),
-        bytes,
-        start,
-        end,
-        queueId,
-      );
+      forwarder.send(route, pendingIndex, flags, bytes, start, end);
       return;
     }
     const replica = host.replica(shard) as Replica;
@@ -204,7 +188,7 @@ export class CommandRouter {
   }
 
   private nextQueueId(): number {
-    return (this.lastQueueId = (this.lastQueueId % (CONNECTION_QUEUE_COUNT - 1)) + 1);
+    return (this.lastQueueId = (this.lastQueueId % (QUEUE_ID_COUNT - 1)) + 1);
   }
 
   /** Returns the node that this node believes to be the shard's leader, or 0 if unknown. */
@@ -227,8 +211,7 @@ export class CommandRouter {
   private mustDelay({ delayed }: ShardRoute, pendingIndex: number): boolean {
     const { table } = this.deps;
     return (
-      (delayed.size > 0 && delayed.has(table.sinkOf(pendingIndex).pending)) ||
-      this.waitsForClient(pendingIndex)
+      (delayed.size > 0 && delayed.has(table.queueOf(pendingIndex))) || this.waitsForClient(pendingIndex)
     );
   }
 
@@ -245,7 +228,7 @@ export class CommandRouter {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(command.handle);
     table.mark(pendingIndex, Mark.waitsForClient);
-    route.delay(table.sinkOf(pendingIndex).pending, command);
+    route.delay(table.queueOf(pendingIndex), command);
     this.delaying.add(route);
   }
 
@@ -278,7 +261,7 @@ export class CommandRouter {
   onRan(pendingIndex: number): void {
     const { table } = this.deps;
     this.routeOf(table.shardOf(pendingIndex)).onRan();
-    if (!table.isOldestOfSink(pendingIndex)) this.onMayHaveRun(pendingIndex);
+    if (!table.isOldestOfClient(pendingIndex)) this.onMayHaveRun(pendingIndex);
   }
 
   /**
@@ -288,7 +271,7 @@ export class CommandRouter {
   onMayHaveRun(pendingIndex: number): void {
     const { table } = this.deps;
     this.routeOf(table.shardOf(pendingIndex)).onMayHaveRun(
-      table.sinkOf(pendingIndex),
+      table.queueOf(pendingIndex),
       table.sequenceOf(pendingIndex),
     );
   }
@@ -409,7 +392,7 @@ export class CommandRouter {
     const { table, replies } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return false;
-    const isSuperseded = route.isSuperseded(table.sinkOf(pendingIndex), sequence);
+    const isSuperseded = route.isSuperseded(table.queueOf(pendingIndex), sequence);
     if (table.has(pendingIndex, Mark.waitsForRoom)) table.extendDeadline(pendingIndex);
     if (!isSuperseded && nowMs < table.deadlineOf(pendingIndex)) return true;
     if (!isSuperseded || table.has(pendingIndex, Mark.waitsForRoom)) replies.failUnsent(pendingIndex);
@@ -421,7 +404,7 @@ export class CommandRouter {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return true;
-    const flags = table.sinkOf(pendingIndex).pending.withOrder(table.flagsOf(pendingIndex), route.shard);
+    const flags = table.queueOf(pendingIndex).withOrder(table.flagsOf(pendingIndex), route.shard);
     return this.trySend(route, handle, bytes, 0, bytes.length, flags);
   }
 
@@ -457,258 +440,5 @@ export class CommandRouter {
   countTimeout(pendingIndex: number): void {
     const { table, nodeId, metrics } = this.deps;
     if (table.targetOf(pendingIndex) !== nodeId) metrics.forwardTimeouts.inc();
-  }
-}
-
-/** How long to wait for responses from a previous target. */
-const REROUTE_GRACE_MS = 1000;
-/** How long to avoid a target that rejected a command. Commands can still go to another leader during that time. */
-const AVOID_MS = 25;
-/**
- * Rejected commands are normally resent as soon as all responses have arrived. After this many reroutes in a row, they
- * wait for the gateway's timer, because two nodes may each believe that the other is the leader.
- */
-const QUICK_REROUTES_MAX = 3;
-
-/** A waiting command, with a copy of its bytes. */
-export interface HeldCommand {
-  readonly handle: number;
-  readonly sequence: number;
-  readonly bytes: Uint8Array;
-}
-
-/** `give_up` means to stop waiting for an unresponsive target. `resume` means that the waiting commands may be sent. */
-export type RouteStep = 'wait' | 'give_up' | 'resume';
-
-/**
- * Decides when one shard's commands may be sent. This is a pure state machine without timers, links or replicas.
- * Callers pass in events and the time, and it returns what to do.
- *
- *   steady    --a command is rejected, or the leader changes--> rerouting
- *   rerouting --all responses are in, and a leader is known---> steady
- *
- * Ordering rules (docs/decisions/0001-order-and-batching.md):
- * - Commands are sent in arrival order, to one target at a time, over one path.
- * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
- *   are resent in their original order, followed by the commands that arrived in the meantime. An unresponsive target
- *   is abandoned after `REROUTE_GRACE_MS`.
- * - A write whose response was lost is "in doubt". Before anything is resent, each such write is resolved by looking up
- *   its outcome (session-writes.ts). The write then either has its result or counts as rejected.
- * - A write that returns data is *delayed* while its client has no room for the reply. Its connection's later commands
- *   queue behind it, and other connections' commands pass it.
- * - A rejected command is superseded, and isn't resent, if a later command from its connection ran or may have run.
- */
-export class ShardRoute {
-  /** Where commands are sent; 0 while unknown. */
-  target: NodeId = 0;
-  /** The node that relays commands to the target (relays.ts), or 0 if they are sent directly. */
-  via: NodeId = 0;
-  isRerouting = false;
-  /** The number of commands in flight. */
-  pending = 0;
-  /** Each connection's delayed commands, in arrival order. */
-  readonly delayed = new Map<PendingCounts, HeldCommand[]>();
-  /** True if the outcomes of writes in doubt were requested from the target during the current reroute. */
-  private isResolving = false;
-  private reroutingSinceMs: MonoMs = 0;
-  /** The number of reroutes since a command last ran. */
-  private reroutesInRow = 0;
-  /** The target that most recently rejected a command. */
-  private avoided: NodeId = 0;
-  private avoidedUntilMs: MonoMs = 0;
-  /** The leader that `avoided` suggested, or 0 if it suggested none. */
-  private suggestedLeader: NodeId = 0;
-  private rejected: HeldCommand[] = [];
-  private held: HeldCommand[] = [];
-  /** Handles of the writes that wait to be resolved. */
-  private inDoubt: number[] = [];
-  /**
-   * For each connection, the sequence number of its latest command that ran or may have run. It is recorded only if the
-   * connection has other pending commands. The map is weak because connections close.
-   */
-  private lastRun = new WeakMap<PendingCounts, number>();
-  /** Whether `lastRun` has any elements. */
-  private hasLastRun = false;
-
-  constructor(readonly shard: GroupId) {}
-
-  /** The number of waiting commands. */
-  get waiting(): number {
-    return this.rejected.length + this.held.length + this.inDoubt.length;
-  }
-
-  get hasWritesInDoubt(): boolean {
-    return this.inDoubt.length > 0;
-  }
-
-  /** Whether `leader` may still be avoided. If not, the caller can skip `targetFor` and needn't read the clock. */
-  mayAvoid(leader: NodeId): boolean {
-    return leader === this.avoided;
-  }
-
-  /**
-   * Returns the node to send to, given the known leader. While that leader is avoided, returns the node that it
-   * suggested, or 0.
-   */
-  targetFor(leader: NodeId, nowMs: MonoMs): NodeId {
-    if (leader !== this.avoided || nowMs >= this.avoidedUntilMs) return leader;
-    return this.suggestedLeader === this.avoided ? 0 : this.suggestedLeader;
-  }
-
-  /** Switches to this target. Returns false if commands must not be sent there yet. */
-  turnTo(target: NodeId, via: NodeId): boolean {
-    if (this.isRerouting || target === 0) return false;
-    if (target === this.target && via === this.via) return true;
-    if (this.pending > 0) return false;
-    this.target = target;
-    this.via = via;
-    return true;
-  }
-
-  onSent(): void {
-    this.pending++;
-  }
-
-  /** A command in flight got its response, or the response is no longer needed. */
-  onSettled(): void {
-    if (this.pending > 0) this.pending--;
-    if (this.pending === 0 && !this.isRerouting) this.forgetLastRun();
-  }
-
-  /**
-   * The target didn't run a command. `suggested` is the leader that it suggested, or 0 for none. `suggested` is null if
-   * the target is itself the leader and may be tried again.
-   */
-  onRejected(suggested: NodeId | null, nowMs: MonoMs): void {
-    this.beginReroute(nowMs); // must come first, or `onSettled` would forget which commands ran
-    this.onSettled();
-    if (suggested === null) return this.onRan();
-    this.avoided = this.target;
-    this.avoidedUntilMs = nowMs + AVOID_MS;
-    this.suggestedLeader = suggested;
-  }
-
-  /** A command ran. */
-  onRan(): void {
-    this.reroutesInRow = 0;
-  }
-
-  /** A command ran or may have run, so it supersedes its connection's earlier commands. */
-  onMayHaveRun(sink: ResultSink, sequence: number): void {
-    // The connection has no other command on this shard, so this one can't supersede any.
-    const { pending } = sink;
-    if (!this.isRerouting && pending.readsOf(this.shard) + pending.orderedOf(this.shard) < 2) return;
-    if (sequence <= (this.lastRun.get(pending) ?? 0)) return;
-    this.lastRun.set(pending, sequence);
-    this.hasLastRun = true;
-  }
-
-  /** Whether a later command of the same connection ran, or may have run. */
-  isSuperseded(sink: ResultSink, sequence: number): boolean {
-    return sequence < (this.lastRun.get(sink.pending) ?? 0);
-  }
-
-  private forgetLastRun(): void {
-    if (!this.hasLastRun) return;
-    this.lastRun = new WeakMap();
-    this.hasLastRun = false;
-  }
-
-  /** Keeps a command that can't be sent yet. */
-  hold(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
-    this.held.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
-  }
-
-  /** Keeps a command that was sent but didn't run. */
-  holdRejected(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
-    this.rejected.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
-  }
-
-  /** Adds a delayed command. One that was sent and rejected is older than the commands that are already delayed. */
-  delay(connection: PendingCounts, command: HeldCommand): void {
-    const commands = this.delayed.get(connection) ?? [];
-    const at = commands.findLastIndex(({ sequence }) => sequence <= command.sequence) + 1;
-    commands.splice(at, 0, command);
-    this.delayed.set(connection, commands);
-  }
-
-  holdInDoubt(handle: number): void {
-    this.inDoubt.push(handle);
-  }
-
-  /**
-   * Switches to this target without ending the reroute, and returns the writes whose outcomes must be requested from
-   * the target.
-   */
-  takeInDoubt(target: NodeId, via: NodeId, nowMs: MonoMs): readonly number[] {
-    this.target = target;
-    this.via = via;
-    this.isResolving = true;
-    this.reroutesInRow++;
-    this.restartGrace(nowMs);
-    return this.inDoubt.splice(0);
-  }
-
-  /** Gives the target another `REROUTE_GRACE_MS` to respond. */
-  restartGrace(nowMs: MonoMs): void {
-    this.reroutingSinceMs = nowMs;
-  }
-
-  beginReroute(nowMs: MonoMs): void {
-    if (this.isRerouting) return;
-    this.isRerouting = true;
-    this.reroutesInRow++;
-    this.reroutingSinceMs = nowMs;
-  }
-
-  /** Whether to call `step` immediately instead of at the gateway's next timer tick. */
-  get isStepDue(): boolean {
-    const isReady = this.isRerouting && this.pending === 0 && this.waiting > 0;
-    return isReady && this.reroutesInRow <= QUICK_REROUTES_MAX;
-  }
-
-  /**
-   * Returns what to do during a reroute. `target` and `via` are where commands would be sent now. `target` is 0 if no
-   * leader is known.
-   */
-  step(target: NodeId, via: NodeId, nowMs: MonoMs): RouteStep {
-    if (this.pending === 0) return this.waiting > 0 && target === 0 ? 'wait' : 'resume';
-    // Keep waiting for the outcomes of the writes in doubt. Requesting them again wouldn't make a slow leader any
-    // faster.
-    if (this.isResolving && target === this.target) return 'wait';
-    // If only the path (direct or relayed) has changed, keep waiting. The target will still respond to the commands on
-    // the old path, and commands on the new path must not overtake them.
-    const isOnlyPathNew = target === this.target && via !== this.via;
-    return isOnlyPathNew || nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
-  }
-
-  /** Whether `leader` now leads the shard while commands are still in flight to another node. */
-  hasLostLeadershipTo(leader: NodeId): boolean {
-    return this.pending > 0 && !this.isRerouting && leader !== 0 && leader !== this.target;
-  }
-
-  /** The caller has stopped waiting for the target's responses. */
-  onGivenUp(): void {
-    this.pending = 0;
-  }
-
-  /** Ends the reroute. Returns the waiting commands in the order in which they must be sent. */
-  resume(isStillWanted: (command: HeldCommand) => boolean): readonly HeldCommand[] {
-    const waiting = this.rejected.sort((a, b) => a.sequence - b.sequence).concat(this.held);
-    this.rejected = [];
-    this.held = [];
-    const wanted = waiting.filter(isStillWanted);
-    // `isStillWanted` fails the commands that won't be resent. In response, their connections may have submitted more
-    // commands, which were added to `held`.
-    const all = wanted.concat(this.held);
-    this.held = [];
-    this.isRerouting = this.isResolving = false;
-    this.forgetLastRun();
-    return all;
-  }
-
-  /** Requeues commands that couldn't be sent after all, ahead of the commands that arrived in the meantime. */
-  requeue(commands: readonly HeldCommand[]): void {
-    this.held = [...commands, ...this.held];
   }
 }

@@ -3,7 +3,7 @@
  * a pop's reply has been written, the pop is settled (final). If the reply can't be written, the pop is undone by
  * putting its elements back.
  */
-import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../base/index.js';
+import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
 import {
   appendRequeue,
   beginCommand,
@@ -14,17 +14,14 @@ import {
   readRequeueResult,
   Tag,
   undoOf,
-} from '../kv/index.js';
-import type { Timers } from '../ports/index.js';
-import type { ShardMap } from '../topology/index.js';
-import type { NodeSession, SubmitOwnWrite } from './forwarding/sessions.js';
-import {
-  isDefiniteFailure,
-  PendingCounts,
-  type PendingTable,
-  type Pop,
-  type ResultSink,
-} from './pending-commands.js';
+} from '../../kv/index.js';
+import type { Timers } from '../../ports/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import type { NodeSession, SubmitOwnWrite } from './sessions.js';
+import { ClientQueue } from '../client-queue.js';
+import { isDefiniteFailure } from '../pending/command-replies.js';
+import type { PendingTable } from '../pending/pending-table.js';
+import type { GatewayClient, Pop } from '../request.js';
 
 /**
  * To restore a list's order, a connection's pops are undone last to first. Undoing a pop therefore waits for the
@@ -52,22 +49,30 @@ export function ownerOfUndo(map: ShardMap, undo: Uint8Array): GroupId {
 }
 
 class TakenPop implements Pop {
+  readonly session: NodeSession;
+  readonly sequence: number;
+  /** The pop's position in the order of its shard's commands. */
+  readonly order: number;
+  readonly queue: ClientQueue;
+  readonly command: Uint8Array;
   private isOver = false;
 
   constructor(
     private readonly pops: Pops,
-    readonly session: NodeSession,
-    readonly sequence: number,
-    /** The pop's position in the order of its shard's commands. */
-    readonly order: number,
-    readonly sink: ResultSink,
-    readonly command: Uint8Array,
+    table: PendingTable,
+    pendingIndex: number,
     /**
      * The pop's result, which is needed to undo it. Null if the shard has itself recorded how to undo the pop, as it
      * does under a `redeliver` rule.
      */
     readonly result: Uint8Array | null,
-  ) {}
+  ) {
+    this.session = table.sessionOf(pendingIndex) as NodeSession;
+    this.sequence = table.sessionSequenceOf(pendingIndex);
+    this.order = table.sequenceOf(pendingIndex);
+    this.queue = table.queueOf(pendingIndex);
+    this.command = table.commandOf(pendingIndex) as Uint8Array;
+  }
 
   acknowledge(): void {
     if (!this.isOver && this.result === null) this.session.onPopEnded(this.sequence);
@@ -81,9 +86,9 @@ class TakenPop implements Pop {
 }
 
 export class Pops {
-  /** The sink for pops whose callers have stopped waiting. It puts back any elements that those pops took. */
-  readonly abandoned: ResultSink = {
-    pending: new PendingCounts(),
+  /** The client for pops whose callers have stopped waiting. It puts back any elements that those pops took. */
+  readonly abandoned: GatewayClient = {
+    queue: new ClientQueue(),
     acknowledgesPops: true,
     onResult: (_token, _bytes, _start, _end, pop) => pop?.requeue(),
   };
@@ -94,30 +99,26 @@ export class Pops {
 
   /** Whether any elements are being put back, or may have to be. */
   get isBusy(): boolean {
-    return this.abandoned.pending.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
+    return this.abandoned.queue.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
   }
 
   /**
-   * Handles the result of the pop in this row of the pending table. Returns the `Pop` that its sink has to settle, if
+   * Handles the result of a pending pop. Returns the `Pop` that its client has to acknowledge, if
    * any.
    */
   onResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): Pop | undefined {
     const { table } = this.deps;
     const isUnacknowledged = bytes[start] === Tag.unacknowledged;
-    const sink = table.sinkOf(pendingIndex);
-    if (!isUnacknowledged && !(sink.acknowledgesPops && hasElements(bytes, start))) return undefined;
-    const session = table.sessionOf(pendingIndex) as NodeSession;
-    if (isUnacknowledged) session.onPopBegun();
+    const client = table.clientOf(pendingIndex);
+    if (!isUnacknowledged && !(client.acknowledgesPops && hasElements(bytes, start))) return undefined;
     const pop = new TakenPop(
       this,
-      session,
-      table.sessionSequenceOf(pendingIndex),
-      table.sequenceOf(pendingIndex),
-      sink,
-      table.commandOf(pendingIndex) as Uint8Array,
+      table,
+      pendingIndex,
       isUnacknowledged ? null : this.slab.copy(bytes, start, end),
     );
-    if (sink.acknowledgesPops) return pop;
+    if (isUnacknowledged) pop.session.onPopBegun();
+    if (client.acknowledgesPops) return pop;
     pop.acknowledge();
     return undefined;
   }
@@ -136,8 +137,8 @@ export class Pops {
  * it. If the shard has recorded a pop as unsettled, the command goes to that shard. Otherwise, it goes to the shard
  * that now owns the pop's key.
  */
-class RequeueBacklog implements ResultSink {
-  readonly pending = new PendingCounts();
+class RequeueBacklog implements GatewayClient {
+  readonly queue = new ClientQueue();
   private waiting: TakenPop[] = [];
   private waitingSinceMs: MonoMs = 0;
   private sent: TakenPop[] = [];
@@ -146,7 +147,7 @@ class RequeueBacklog implements ResultSink {
 
   constructor(
     private readonly shard: GroupId,
-    private readonly abandoned: ResultSink,
+    private readonly abandoned: GatewayClient,
     private readonly deps: PopsDeps,
   ) {}
 
@@ -174,8 +175,8 @@ class RequeueBacklog implements ResultSink {
 
   private send(): void {
     const { waiting, shard, deps } = this;
-    const mayGetMore = ({ pending }: ResultSink): boolean => pending.orderedOf(shard) > 0;
-    const mustWait = mayGetMore(this.abandoned) || waiting.some(({ sink }) => mayGetMore(sink));
+    const mayGetMore = ({ queue }: { queue: ClientQueue }): boolean => queue.orderedOf(shard) > 0;
+    const mustWait = mayGetMore(this.abandoned) || waiting.some(mayGetMore);
     if (mustWait && deps.now() - this.waitingSinceMs < ORDER_WAIT_MS_MAX) return this.schedule(RETRY_MS);
     // The last pop is undone first, which restores a list's order.
     waiting.sort((a, b) => a.order - b.order);

@@ -3,8 +3,8 @@ import type { Outcome } from '../../../kv/index.js';
 import { type RespVersion, type ResultEncoder } from '../../../kv/index.js';
 
 /**
- * A command whose reply combines multiple results, which are requested either in parallel (scatter-gather.ts) or one
- * after another (multi-shard-scan.ts). The command is split into numbered parts, each of which gets its own results.
+ * A command whose reply combines multiple results: a scan (multi-shard-scan.ts), or a transaction. The command has
+ * numbered parts, each of which gets its own results.
  */
 export interface MultiShardCommand {
   /** The command's position in the order of replies. */

@@ -1,6 +1,5 @@
 /**
- * Runs DBSIZE, FLUSHALL, FLUSHDB and SWAPDB outside a transaction, by having each shard run the command on all of its
- * keys.
+ * Runs DBSIZE, FLUSHALL, FLUSHDB and SWAPDB, by having each shard run the command on all of its keys.
  *
  * Each shard's query goes through the gateway, which routes commands to shard leaders. A query runs only if the shard
  * has exactly the keys that this node's shard map assigns to it. If keys have moved, the gateway gets a newer map and
@@ -11,21 +10,20 @@
  */
 import {
   areSameSlots,
-  ByteReader,
   ByteWriter,
   copyBytes,
   ERROR_REASONS,
   slotCountOf,
+  type ByteReader,
   type KeyPlacements,
   type Slot,
   type SlotRange,
 } from '../../../base/index.js';
-import type { CommandGateway } from '../../../gateway/index.js';
+import { joinResults, problemOf, type CommandGateway } from '../../../gateway/port.js';
 import {
   beginCall,
   commandNamed,
   putFailed,
-  putInt,
   Tag,
   type Command,
   type Join,
@@ -35,10 +33,10 @@ import {
 } from '../../../kv/index.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { QueryingCommand } from './multi-shard-command.js';
-import { ScatterGather } from './scatter-gather.js';
 
 /** The maximum number of rounds of queries. There is more than one round only if keys move between shards. */
 const ROUNDS_MAX = 16;
+const OK = Uint8Array.of(Tag.ok);
 const DBSIZE = commandNamed('dbsize');
 
 export class AllShardsCommand implements QueryingCommand {
@@ -142,15 +140,10 @@ export class AllShardsCommand implements QueryingCommand {
     const { command, results } = this;
     // There may be no results. A listener with `routing=moved` queries only the shards that this node leads, and the
     // node may no longer lead any.
-    if (results.length === 0) {
-      const zero = new ByteWriter(16);
-      putInt(zero, 0);
-      results.push(zero.view());
-    }
     const join = command.definition?.acrossShards as Join;
-    const joined = new ScatterGather(this.sequence, join, command.isWrite, results.length, null);
-    results.forEach((result, part) => joined.takeResult(part, new ByteReader(result), Infinity));
-    return joined.encode(w, version, name, encoder);
+    const result =
+      problemOf(results, () => command.isWrite) ?? (join === 'ok' ? OK : joinResults(join, results));
+    return encoder.encode(w, result, 0, result.length, version, name);
   }
 }
 

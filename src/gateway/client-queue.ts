@@ -1,0 +1,221 @@
+/**
+ * One client's pending requests, in order (docs/decisions/0001-order-and-batching.md).
+ *
+ * A request normally goes straight to its shard's route, and the queue only counts it. The queue *holds* a request that
+ * has to wait for the client's earlier requests or for a shard: one whose keys are moving, or a cross-shard
+ * transaction. Later requests are then held behind it. routing/sequencer.ts releases them.
+ *
+ *   not holding --a request must wait, or was routed by an outdated view--> holding --none is held--> not holding
+ */
+import { assert, type GroupId, type MonoMs } from '../base/index.js';
+import { CommandFlag, hasFlag, isInLog, withFlag } from '../group/index.js';
+import type { ShardMap } from '../topology/index.js';
+import { divide, type Indivisible, type Origin } from './fan-out/division.js';
+import { NEVER, type ShardView } from './shard-view.js';
+import { planOf, type Round } from './transactions/plans.js';
+
+/**
+ * What a queue's first held request is waiting for:
+ * - `responses`: the responses to requests in flight.
+ * - `shard`: a shard's routing epoch, or the end of its seal.
+ * - `client`: room for its reply. The client has to read earlier replies.
+ * - `transaction`: its own outcome, because it is running as a cross-shard transaction.
+ */
+export type WaitReason = 'nothing' | 'responses' | 'shard' | 'client' | 'transaction';
+
+/** The value of `ClientQueue.heldFrom` while the queue has a cross-shard transaction. */
+const HOLDS_ALL = 0;
+const BUCKETS = 32;
+/** See `ClientQueue.id`. */
+export const QUEUE_ID_COUNT = 65_536;
+
+/** A request with `Request.mayBlock`, from its start to its result. */
+export interface BlockingRequest {
+  /** False for a command that has no timeout, such as LMPOP. It is never blocked. */
+  readonly mayBlock: boolean;
+  /** True once the command has found nothing, or got no response, at least once. */
+  readonly isBlocked: boolean;
+  /** Whether the command may be taking elements right now. Only `CommandGateway.forget` can cancel that. */
+  readonly isTaking: boolean;
+  /**
+   * Ends the wait, as if it had timed out or with an error (CLIENT UNBLOCK). Returns whether the command was blocked. It
+   * may still return an element.
+   */
+  unblock(withError: boolean): boolean;
+  /** Ends the wait with an empty result, because the client is closing. The command may still return an element. */
+  stop(): void;
+}
+
+export class ClientQueue {
+  /** The numbers of pending requests. `ordered` counts those that go through a log. */
+  reads = 0;
+  ordered = 0;
+  /** The newest request's index in the table of pending commands, or -1. The table maintains it. */
+  newestIndex = -1;
+  /**
+   * A number that is sent with the client's commands. While a command waits for a lock, the leader keeps later commands
+   * with the same number behind it. Clients may share a number. It is 0 until the first command is sent.
+   */
+  id = 0;
+  /** The size of the results of divided requests that are waiting for other shards' results. */
+  bufferedBytes = 0;
+  blocking: BlockingRequest | null = null;
+  /** True if the last blocking command didn't have to wait, so the next one probably won't either. */
+  isBusyWorker = false;
+
+  readonly held: HeldRequest[] = [];
+  waitingFor: WaitReason = 'nothing';
+  /**
+   * Keeps new requests from overtaking the held ones. A new request is held unless its shard was already open when the
+   * queue began holding (`ShardView.openedAt` < `heldFrom`).
+   */
+  heldFrom = NEVER;
+  /**
+   * When the queue last finished a transaction. The held requests' timeouts restart at that time, because a pipeline of
+   * transactions may take longer than one timeout.
+   */
+  progressAtMs: MonoMs = -Infinity;
+  timeoutMs = 0;
+  private isSorted = true;
+  /**
+   * Pairs of counters: one for reads, and one for ordered requests. All shards share 32 pairs. If two shards use the
+   * same pair, a read may go through the log unnecessarily. Allocated with the first request, so that idle connections
+   * are cheap.
+   */
+  private counters: Uint32Array | null = null;
+
+  // Pending requests.
+
+  get total(): number {
+    return this.reads + this.ordered;
+  }
+
+  readsOf(shard: GroupId): number {
+    return this.counters === null ? 0 : (this.counters[counterOf(shard)] as number);
+  }
+
+  orderedOf(shard: GroupId): number {
+    return this.counters === null ? 0 : (this.counters[counterOf(shard) + 1] as number);
+  }
+
+  /** Returns the flags for the next command on the shard, adding any ordering that the pending ones require. */
+  withOrder(flags: number, shard: GroupId): number {
+    const isWrite = hasFlag(flags, CommandFlag.write);
+    const ordered = this.orderedOf(shard);
+    if (!isInLog(flags) && ordered === 0) return flags;
+    const inLog = isWrite ? flags : withFlag(flags, CommandFlag.readInLog);
+    if (this.readsOf(shard) > 0) return withFlag(inLog, CommandFlag.afterReads);
+    return isWrite && ordered === 0 ? withFlag(inLog, CommandFlag.alone) : inLog;
+  }
+
+  add(shard: GroupId, isOrdered: boolean): void {
+    this.counters ??= new Uint32Array(2 * BUCKETS);
+    const at = counterOf(shard) + (isOrdered ? 1 : 0);
+    this.counters[at] = (this.counters[at] as number) + 1;
+    if (isOrdered) this.ordered++;
+    else this.reads++;
+  }
+
+  remove(shard: GroupId, isOrdered: boolean): void {
+    const counters = this.counters as Uint32Array;
+    const at = counterOf(shard) + (isOrdered ? 1 : 0);
+    assert(counters[at] !== 0, 'a request was removed from a queue that does not count it');
+    counters[at] = (counters[at] as number) - 1;
+    if (isOrdered) this.ordered--;
+    else this.reads--;
+  }
+
+  // Held requests.
+
+  get isHolding(): boolean {
+    return this.heldFrom !== NEVER;
+  }
+
+  /** Whether a cross-shard transaction has been held since the queue began holding. It then holds every new request. */
+  get holdsAll(): boolean {
+    return this.heldFrom === HOLDS_ALL;
+  }
+
+  /**
+   * `openedViews` is the latest `ShardView.openedAt`. No held request's keys can be moving to a shard that is already
+   * open, so new requests for such a shard can't overtake a held request on the same key.
+   */
+  beginHolding(openedViews: number): void {
+    assert(!this.isHolding && this.held.length === 0, 'the queue is already holding');
+    this.heldFrom = openedViews + 1;
+    this.progressAtMs = -Infinity;
+    this.timeoutMs = 0;
+  }
+
+  /** Adds a request. One that was sent and rejected may be older than those that are already held. */
+  hold(request: HeldRequest): void {
+    assert(this.isHolding, 'a request was held by a queue that is not holding');
+    this.isSorted &&= request.sequence >= (this.held.at(-1)?.sequence ?? 0);
+    this.held.push(request);
+    if (request.isAtomic) this.heldFrom = HOLDS_ALL;
+  }
+
+  /** Puts the held requests in the order in which they were submitted. */
+  sort(): void {
+    assert(this.waitingFor !== 'transaction', 'the held requests were reordered during a transaction');
+    if (!this.isSorted) this.held.sort((a, b) => a.sequence - b.sequence);
+    this.isSorted = true;
+  }
+
+  /** Divides a held request according to the map, unless that has already been done. */
+  plan(held: HeldRequest, map: ShardMap): void {
+    const { request, origin } = held;
+    if (held.map === map) return;
+    if (!held.isAtomic) {
+      const divided = (held.division = divide(request, origin, map));
+      const isApart = typeof divided === 'string' ? divided === 'severalShards' : divided.pieces.length > 1;
+      held.isAtomic = isApart && origin.atomicity === 'cluster';
+    }
+    if (held.isAtomic) {
+      this.heldFrom = HOLDS_ALL;
+      held.division = planOf(request, origin, map);
+    }
+    const { division } = held;
+    held.map = map;
+    held.shards =
+      typeof division === 'string' ? [] : division.pieces.map(({ slot }) => map.shardIdOfSlot(slot));
+  }
+
+  endHolding(): void {
+    assert(this.held.length === 0 && this.waitingFor !== 'transaction', 'the queue still holds requests');
+    this.heldFrom = NEVER;
+    this.waitingFor = 'nothing';
+  }
+}
+
+function counterOf(shard: GroupId): number {
+  return 2 * (shard & (BUCKETS - 1));
+}
+
+/** A request in `ClientQueue.held`. It also has an entry in the table of pending commands, unless it has finished. */
+export class HeldRequest {
+  /** If true, the request runs as a cross-shard transaction while its keys are in several shards. */
+  isAtomic = false;
+  /** The shard that last rejected the request, and the routing epoch that it rejected. The epoch is 0 for none. */
+  rejectedBy: GroupId = 0;
+  rejectedEpoch = 0;
+  /** See `Attempt.isOrdered`. */
+  isOrdered = false;
+  /** True if the request must not share a transaction, for example because it failed as part of a batch. */
+  isAlone = false;
+  /** The map that `division` is based on. */
+  map: ShardMap | null = null;
+  division: Round | Indivisible = 'otherKeys';
+  /** The shard of each piece. */
+  shards: readonly GroupId[] = [];
+  /** The sealed shard that the request is waiting for. This avoids parsing the request on every poll. */
+  sealedBy: ShardView | undefined = undefined;
+
+  constructor(
+    readonly handle: number,
+    /** The request's position among all of the gateway's requests. */
+    readonly sequence: number,
+    readonly request: Uint8Array,
+    readonly origin: Origin,
+  ) {}
+}

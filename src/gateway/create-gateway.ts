@@ -1,0 +1,77 @@
+/** Creates a node's gateway, and the parts that serve other nodes' gateways. */
+import type { GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId } from '../base/index.js';
+import type { MessageBus } from '../bus/index.js';
+import type { Entropy, Logger, PeerNetwork, Tracer } from '../ports/index.js';
+import { memoryPlan, type NodeSettings } from '../settings/index.js';
+import type { ClusterDirectory, Reachability } from '../topology/index.js';
+import { WaitQueues } from './blocking/wait-queues.js';
+import { WaiterBus } from './blocking/waiter-messages.js';
+import { Waiters } from './blocking/waiters.js';
+import { ForwardServer } from './forwarding/forward-server.js';
+import { Relays } from './forwarding/relays.js';
+import { createGatewayMetrics } from './gateway-metrics.js';
+import { Gateway } from './gateway.js';
+import { Dispatcher, type DispatcherDeps } from './routing/dispatcher.js';
+import { SessionGrants } from './sessions/sessions.js';
+
+export interface CreateGatewayDeps extends Omit<
+  DispatcherDeps,
+  'relays' | 'metrics' | 'sessions' | 'firstBatch' | 'coordinatorId' | 'inflightBytesMax'
+> {
+  readonly bootNumber: number;
+  readonly settings: NodeSettings;
+  readonly entropy: Entropy;
+  readonly metrics: MetricsRegistry;
+  readonly logger: Logger;
+  readonly tracer: Tracer | undefined;
+  readonly input: InputBudget;
+  readonly peers: PeerNetwork;
+  readonly bus: MessageBus;
+  readonly directory: ClusterDirectory;
+  readonly canReach: Reachability['canReach'];
+  /** Returns the group's known leader, or 0. */
+  readonly leaderOf: (group: GroupId) => NodeId;
+}
+
+export interface GatewayParts {
+  readonly gateway: Gateway;
+  readonly dispatcher: Dispatcher;
+  readonly forwardServer: ForwardServer;
+  readonly relays: Relays;
+  readonly sessions: SessionGrants;
+  /** The node must poll these a few times a second. */
+  readonly services: readonly { poll(nowMs: MonoMs): void; stop?(): void }[];
+}
+
+export function createGateway(deps: CreateGatewayDeps): GatewayParts {
+  const { nodeId, bootNumber, host, clock, timers, entropy, directory, settings } = deps;
+  const metrics = createGatewayMetrics(deps.metrics);
+  const sessions = new SessionGrants(nodeId, entropy, () =>
+    host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()),
+  );
+  const relays = new Relays({ ...deps, metrics, now: () => clock.monoMs() });
+  const dispatcher = new Dispatcher({
+    ...deps,
+    relays,
+    sessions,
+    metrics,
+    firstBatch: entropy.u32(),
+    coordinatorId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
+    inflightBytesMax: Math.min(
+      settings.limits.inflightBytesMax,
+      memoryPlan(settings.memory.max).inflightBytesMax,
+    ),
+  });
+  const forwardServer = new ForwardServer({ ...deps, relays, metrics, mapVersion: () => deps.map().version });
+  const bus = new WaiterBus(deps.bus, nodeId, timers);
+  const waitQueues = new WaitQueues({ nodeId, clock, timers, bus, replica: (shard) => host.replica(shard) });
+  const gateway = new Gateway({
+    ...deps,
+    dispatcher,
+    waiters: new Waiters({ bus, directory, bootNumber }),
+    requestTimeoutMs: settings.limits.requestTimeoutMs,
+    onMapChange: (listener) => directory.onChange(listener),
+  });
+  const services = [dispatcher.strandedPops, dispatcher.transactions, waitQueues];
+  return { gateway, dispatcher, forwardServer, relays, sessions, services };
+}

@@ -1,0 +1,118 @@
+/**
+ * Waits for the results of all pieces of a divided request (division.ts), and joins them into one result. Each piece is
+ * atomic by itself. If a piece has a problem, the request fails. The exception is a transaction that some shards apply
+ * and others only reject, for example because of a limit. The rejected commands then get errors, and the others get
+ * their results, which may be the only copy of what they removed.
+ */
+import { assert, copyBytes, type MonoMs } from '../../base/index.js';
+import {
+  failureText,
+  isTransaction,
+  isWriteOp,
+  KvError,
+  PART_REJECTIONS,
+  putErrorText,
+  Tag,
+  type Script,
+} from '../../kv/index.js';
+import type { ClientQueue } from '../client-queue.js';
+import type { GatewayClient } from '../request.js';
+import type { Atomicity, Division } from './division.js';
+import { isProblem, problemOf, reasonOf, resultOf } from './results.js';
+
+const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
+const TRANSACTION_TOO_LARGE = Uint8Array.of(Tag.error, KvError.transactionTooLarge);
+
+/** Submit each piece with this client, and with its index as the token. */
+export class JoinedResult implements GatewayClient {
+  /** Shared with the client that sent the request, so the pieces stay in order with its other requests. */
+  readonly queue: ClientQueue;
+  readonly atomicity: Atomicity | undefined;
+  readonly acceptsPartialResults: true | undefined;
+  private readonly isWrite: boolean;
+  private readonly results: Uint8Array[] = [];
+  private missing: number;
+  private bufferedBytes = 0;
+  /** The size of the results that there was no room for. */
+  private droppedBytes = 0;
+
+  constructor(
+    private readonly client: GatewayClient,
+    private readonly token: number,
+    private readonly division: Division,
+  ) {
+    this.queue = client.queue;
+    this.atomicity = client.atomicity;
+    this.acceptsPartialResults = client.acceptsPartialResults;
+    this.isWrite = division.pieces.some((_, index) => this.isWriteAt(index));
+    this.missing = division.pieces.length;
+  }
+
+  hasRoomForReply(): boolean {
+    return this.client.hasRoomForReply?.(this.token) ?? true;
+  }
+
+  get extendedDeadline(): MonoMs | undefined {
+    return this.client.extendedDeadline;
+  }
+
+  /** A piece may be divided again. Pieces of a write are never dropped, because it may have removed what they read. */
+  dividedBytesMax(_index: number, bufferedBytes: number): number {
+    if (this.isWrite || this.client.dividedBytesMax === undefined) return Infinity;
+    return this.client.dividedBytesMax(this.token, this.bufferedBytes + bufferedBytes) - this.bufferedBytes;
+  }
+
+  scriptOf(digest: string): Script | undefined {
+    return this.client.scriptOf?.(digest);
+  }
+
+  onResult(index: number, bytes: Uint8Array, start: number, end: number): void {
+    assert(this.results[index] === undefined, 'a piece got two results');
+    const size = end - start;
+    const mustKeep = bytes[start] === Tag.error || bytes[start] === Tag.failed;
+    if (mustKeep || size <= this.dividedBytesMax(index, 0)) {
+      this.results[index] = copyBytes(bytes, start, end);
+      this.bufferedBytes += size;
+      this.queue.bufferedBytes += size;
+    } else {
+      this.results[index] = TOO_LARGE;
+      this.droppedBytes += size;
+    }
+    if (--this.missing > 0) return;
+    const result = this.join();
+    this.queue.bufferedBytes -= this.bufferedBytes;
+    this.client.onResult(this.token, result, 0, result.length);
+  }
+
+  private isWriteAt(index: number): boolean {
+    return isWriteOp(this.division.pieces[index]?.request[0] as number);
+  }
+
+  private join(): Uint8Array {
+    const { results } = this;
+    const { pieces, join } = this.division;
+    assert(join !== null, 'a request that was not divided has nothing to join');
+    const problem = problemOf(results, (index) => this.isWriteAt(index));
+    if (problem === null || this.acceptsPartialResults) return join(results);
+    const isOfTransaction = isTransaction(pieces[0]?.request[0] as number);
+    if (problem === TOO_LARGE) return isOfTransaction ? TRANSACTION_TOO_LARGE : this.tooLargeWithSize();
+    const hasWritten = results.some((result, index) => !isProblem(result) && this.isWriteAt(index));
+    const isOnlyRejected = results.every(
+      (each) => each[0] !== Tag.failed || PART_REJECTIONS.includes(reasonOf(each)),
+    );
+    return isOfTransaction && hasWritten && isOnlyRejected ? join(results.map(failureAsError)) : problem;
+  }
+
+  private tooLargeWithSize(): Uint8Array {
+    return resultOf((w) => {
+      w.bytes(TOO_LARGE);
+      w.u64(this.bufferedBytes + this.droppedBytes);
+    });
+  }
+}
+
+function failureAsError(result: Uint8Array): Uint8Array {
+  return result[0] === Tag.failed
+    ? resultOf((w) => putErrorText(w, failureText(reasonOf(result), '')))
+    : result;
+}

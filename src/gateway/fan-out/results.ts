@@ -1,0 +1,121 @@
+/** Joins the results that a divided request's pieces got (kv/encoding/result.ts). */
+import {
+  ByteReader,
+  ByteWriter,
+  ERROR_REASONS,
+  reasonFromNumber,
+  type ErrorReason,
+} from '../../base/index.js';
+import {
+  failureText,
+  KvError,
+  kvErrorText,
+  partlyAppliedText,
+  putArray,
+  putFailed,
+  putInt,
+  putTable,
+  readErrorText,
+  skipResult,
+  Tag,
+  worseFailure,
+  type Join,
+} from '../../kv/index.js';
+
+/** The size of an array's or table's tag and count. */
+const ARRAY_HEAD_BYTES = 5;
+
+export function resultOf(put: (w: ByteWriter) => void): Uint8Array {
+  const w = new ByteWriter(64);
+  put(w);
+  return w.view();
+}
+
+/** Returns views of the results in an array. */
+export function elementsOf(array: Uint8Array): Uint8Array[] {
+  const elements: Uint8Array[] = [];
+  for (const reader = new ByteReader(array, ARRAY_HEAD_BYTES); reader.remaining > 0;) {
+    const start = reader.position;
+    skipResult(reader);
+    elements.push(array.subarray(start, reader.position));
+  }
+  return elements;
+}
+
+/** If the joined result is an array, `resultOfElement` says which result has each of its elements. */
+export function joinResults(
+  join: Join,
+  results: readonly Uint8Array[],
+  resultOfElement: readonly number[] = [],
+): Uint8Array {
+  if (join === 'ok') return results[0] as Uint8Array;
+  if (join === 'array') return joinArrays(results, resultOfElement);
+  const sum = results.reduce((total, result) => total + new ByteReader(result, 1).u64(), 0);
+  return resultOf((w) => putInt(w, sum));
+}
+
+/** Element `i` is the next one of `arrays[arrayOfElement[i]]`. A problem stands for each element of its array. */
+export function joinArrays(arrays: readonly Uint8Array[], arrayOfElement: readonly number[]): Uint8Array {
+  const w = new ByteWriter(arrays.reduce((sum, { length }) => sum + length, ARRAY_HEAD_BYTES));
+  putArray(w, arrayOfElement.length);
+  const readers = arrays.map((array) => (isProblem(array) ? null : new ByteReader(array, ARRAY_HEAD_BYTES)));
+  for (const index of arrayOfElement) {
+    const reader = readers[index] ?? new ByteReader(arrays[index] as Uint8Array);
+    const start = reader.position;
+    skipResult(reader);
+    w.bytes(reader.buffer, start, reader.position);
+  }
+  return w.view();
+}
+
+/** Joins the results of reads of one stream each. Returns null if no stream had entries. */
+export function joinTables(results: readonly Uint8Array[]): Uint8Array | null {
+  const tables = results.filter(([tag]) => tag === Tag.table);
+  if (tables.length === 0) return null;
+  return resultOf((w) => {
+    putTable(w, tables.length);
+    for (const table of tables) w.bytes(table, ARRAY_HEAD_BYTES, table.length);
+  });
+}
+
+/** Whether the result is an error or a failure. */
+export function isProblem(result: Uint8Array): boolean {
+  return result[0] === Tag.error || result[0] === Tag.failed;
+}
+
+export function reasonOf(failure: Uint8Array): ErrorReason {
+  return reasonFromNumber(failure[1] as number);
+}
+
+/**
+ * Returns the result of a request if any of its pieces had a problem, and otherwise null. It reports the worst problem.
+ * If only some pieces were applied, neither success nor "nothing was applied" would be true, so the outcome is unknown.
+ *
+ * @param isWrite Whether the piece with this index is a write.
+ */
+export function problemOf(
+  results: readonly Uint8Array[],
+  isWrite: (index: number) => boolean,
+): Uint8Array | null {
+  // `replyNotKept` means that the piece ran, and only its result is missing.
+  const hasRun = (result: Uint8Array): boolean =>
+    !isProblem(result) || (result[0] === Tag.error && result[1] === KvError.replyNotKept);
+  const problems = results.filter((result) => !hasRun(result));
+  if (problems.length === 0) return results.find(isProblem) ?? null;
+  const worst = problems.reduce((a, b) => (isWorse(b, a) ? b : a));
+  const isUnknown = worst[0] === Tag.failed && !ERROR_REASONS[reasonOf(worst)].definite;
+  if (isUnknown || !results.some((result, index) => hasRun(result) && isWrite(index))) return worst;
+  return resultOf((w) => putFailed(w, 'OUTCOME_UNKNOWN', partlyAppliedText(textOfProblem(worst)), 0));
+}
+
+function isWorse(a: Uint8Array, than: Uint8Array): boolean {
+  if (a[0] !== Tag.failed) return false;
+  return than[0] !== Tag.failed || worseFailure(reasonOf(than), reasonOf(a)) !== reasonOf(than);
+}
+
+/** The text that a Redis client gets for an error or a failure. */
+export function textOfProblem(problem: Uint8Array): string {
+  const rest = new ByteReader(problem, 2);
+  if (problem[0] === Tag.failed) return failureText(reasonOf(problem), rest.string16());
+  return problem[1] === KvError.other ? readErrorText(rest) : kvErrorText(problem[1] as number, '');
+}

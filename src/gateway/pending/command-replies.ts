@@ -1,0 +1,151 @@
+/**
+ * Delivers exactly one result per pending command, and notifies front ends when the gateway can accept more commands.
+ *
+ * A result is never delivered from inside `submit`. A command in doubt (an earlier attempt may have run) never gets a
+ * definite failure.
+ */
+import {
+  assert,
+  ByteWriter,
+  ERROR_REASONS,
+  reasonFromNumber,
+  type Counter,
+  type ErrorReason,
+  type NodeId,
+} from '../../base/index.js';
+import { putFailed, Tag } from '../../kv/index.js';
+import type { Timers } from '../../ports/index.js';
+import type { GatewayClient, Pop } from '../request.js';
+import type { CommandSpans } from './command-spans.js';
+import { Mark, type PendingTable } from './pending-table.js';
+
+/** Paused front ends resume when usage drops to this fraction of the limit. */
+const RESUME_RATIO = 0.8;
+const IN_DOUBT = 'a write that may have been applied got a definite failure';
+
+export interface CommandRepliesDeps {
+  readonly table: PendingTable;
+  readonly spans: CommandSpans | null;
+  readonly timers: Timers;
+  /** Counts the commands that were rejected because the table was full. */
+  readonly overloaded: () => Counter;
+  /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
+  readonly pendingBytesMax: number;
+  /** Removes the command from the table, its route and the node's session. */
+  readonly release: (pendingIndex: number) => void;
+}
+
+export class CommandReplies {
+  private readonly scratch = new ByteWriter(256);
+  /** The results to deliver at the end of the turn. */
+  private readonly soon: { readonly handle: number; readonly result: Uint8Array }[] = [];
+  private readonly roomListeners: (() => void)[] = [];
+  private hadRoom = true;
+
+  constructor(private readonly deps: CommandRepliesDeps) {}
+
+  get hasRoom(): boolean {
+    const { table, pendingBytesMax } = this.deps;
+    const hasRoom = table.bytes < pendingBytesMax && !table.nearlyFull;
+    if (!hasRoom) this.hadRoom = false;
+    return hasRoom;
+  }
+
+  onRoom(listener: () => void): void {
+    this.roomListeners.push(listener);
+  }
+
+  /** If `hasRoom` was false and enough capacity is free again, calls the `onRoom` listeners. */
+  announceRoom(): void {
+    const { table, pendingBytesMax } = this.deps;
+    if (this.hadRoom || table.bytes > pendingBytesMax * RESUME_RATIO) return;
+    this.hadRoom = true;
+    for (const listener of this.roomListeners) listener();
+  }
+
+  reply(pendingIndex: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+    const { table, release } = this.deps;
+    assert(!table.has(pendingIndex, Mark.inDoubt) || !isDefiniteFailure(bytes, start), IN_DOUBT);
+    const client = table.clientOf(pendingIndex);
+    const token = table.tokenOf(pendingIndex);
+    this.deps.spans?.onReply(table.handleOf(pendingIndex), bytes, start);
+    release(pendingIndex);
+    client.onResult(token, bytes, start, end, pop);
+    this.announceRoom();
+  }
+
+  /** Does nothing if the command has already finished. `leaderNode` is the shard's leader, if known. */
+  fail(handle: number, reason: ErrorReason, message: string, leaderNode: NodeId = 0): void {
+    const { table } = this.deps;
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex < 0) return;
+    const isUnknown = table.has(pendingIndex, Mark.inDoubt) && ERROR_REASONS[reason].definite;
+    this.scratch.reset();
+    putFailed(this.scratch, isUnknown ? 'OUTCOME_UNKNOWN' : reason, message, leaderNode);
+    this.reply(pendingIndex, this.scratch.buffer, 0, this.scratch.length);
+  }
+
+  /** Fails a command that couldn't be sent in time. */
+  failUnsent(pendingIndex: number): void {
+    const { table } = this.deps;
+    const handle = table.handleOf(pendingIndex);
+    if (table.has(pendingIndex, Mark.waitsForClient)) this.failUnread(handle);
+    else if (table.has(pendingIndex, Mark.waitsForRoom))
+      this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
+    else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(pendingIndex)} has no leader`);
+  }
+
+  /** Fails a command that timed out while waiting for room for its reply. */
+  failUnread(handle: number): void {
+    this.fail(handle, 'OVERLOADED', 'the client has too many unread replies; read them, then retry');
+  }
+
+  /** Responds that a pop's outcome is unknown, and transfers the pop to `newClient`. */
+  abandon(pendingIndex: number, newClient: GatewayClient): void {
+    const { table, spans } = this.deps;
+    const client = table.clientOf(pendingIndex);
+    spans?.end(table.handleOf(pendingIndex), 'OUTCOME_UNKNOWN');
+    table.moveTo(pendingIndex, newClient);
+    this.scratch.reset();
+    putFailed(
+      this.scratch,
+      'OUTCOME_UNKNOWN',
+      'timed out waiting for a reply; any popped elements will be put back',
+      0,
+    );
+    client.onResult(table.tokenOf(pendingIndex), this.scratch.buffer, 0, this.scratch.length);
+  }
+
+  /** Like `fail`, but for a command that is being submitted. */
+  failSoon(handle: number, reason: ErrorReason, message: string): void {
+    const w = new ByteWriter(128);
+    putFailed(w, reason, message, 0);
+    this.replySoon(handle, w.view());
+  }
+
+  /** Like `reply`, but for a command that is being submitted. `result` must not change. */
+  replySoon(handle: number, result: Uint8Array): void {
+    if (this.soon.push({ handle, result }) > 1) return;
+    this.deps.timers.soon(() => {
+      for (const next of this.soon.splice(0)) {
+        const pendingIndex = this.deps.table.indexOf(next.handle);
+        if (pendingIndex >= 0) this.reply(pendingIndex, next.result, 0, next.result.length);
+      }
+    });
+  }
+
+  /** Rejects a command because the table is full. That happens only under a flood of commands with many parts. */
+  rejectSoon(client: GatewayClient, token: number): void {
+    this.deps.overloaded().inc();
+    this.deps.timers.soon(() => {
+      this.scratch.reset();
+      putFailed(this.scratch, 'OVERLOADED', 'this node has too many pending commands', 0);
+      client.onResult(token, this.scratch.buffer, 0, this.scratch.length);
+    });
+  }
+}
+
+/** Whether the result guarantees that the cluster didn't apply the command. */
+export function isDefiniteFailure(bytes: Uint8Array, start: number): boolean {
+  return bytes[start] === Tag.failed && ERROR_REASONS[reasonFromNumber(bytes[start + 1] as number)].definite;
+}

@@ -1,0 +1,414 @@
+/** The gateway's pending commands, and the state that each is in. */
+import { assert, Consistency, type GroupId, type MonoMs, type NodeId, type Slot } from '../../base/index.js';
+import { CommandFlag, hasFlag, isInLog, withFlag } from '../../group/index.js';
+import type { ClientQueue } from '../client-queue.js';
+import type { GatewayClient, Request } from '../request.js';
+import type { ShardView } from '../shard-view.js';
+
+const INDEX_BITS = 20;
+const PENDING_MAX = 1 << INDEX_BITS;
+const PENDING_RESERVED = 1 << 16;
+
+/**
+ * - `held`: waiting in its shard's route to the leader (routing/shard-route.ts). A new command starts in this state.
+ * - `sent`: in flight on that route.
+ * - `local`: a read that bypassed the route, and was submitted to a follower on this node.
+ * - `queued`: held by its client's queue, outside of any route.
+ * - `transaction`: running as a cross-shard transaction.
+ */
+export const PendingState = { free: 0, held: 1, sent: 2, local: 3, queued: 4, transaction: 5 } as const;
+export type PendingState = (typeof PendingState)[keyof typeof PendingState];
+
+/** Bit flags for a write. */
+export const Mark = {
+  /** The write is never sent without a session. */
+  needsSession: 1,
+  /** The write is a plain pop, such as LPOP, which can be undone. Moves, scripts and stream reads can't be. */
+  pop: 2,
+  /** The caller waits for the outcome even after the deadline. See `AWAITS_OUTCOME` in request.ts. */
+  awaitsOutcome: 4,
+  /**
+   * An attempt may have run, but its response was lost. The gateway then asks the shard for the write's outcome
+   * (`resolve`). The mark stays if the shard rejects `resolve`, because the write itself may still have run.
+   */
+  inDoubt: 8,
+  /** The deadline has passed or the caller is gone. The outcome is still needed, but the write isn't resent. */
+  late: 16,
+  /** The last attempt was rejected because the shard couldn't store its session or its reply. */
+  waitsForRoom: 32,
+  /**
+   * The command was sent to a sealed shard, which has stopped serving the keys that are migrating to another
+   * shard. The command may use one of those keys. Reads get this mark too.
+   */
+  mayMeetSeal: 64,
+  /** The command waits for its client to read earlier replies (`GatewayClient.hasRoomForReply`). Reads get this mark too. */
+  waitsForClient: 128,
+} as const;
+
+/** The part of a node session (sessions/sessions.ts) that the table needs. */
+interface WriteSession {
+  /** Marks the write as no longer awaiting a response. */
+  end(sequence: number): void;
+}
+
+/**
+ * A command is an index into parallel arrays, so it needs no object.
+ *
+ * A handle is index + generation * 2^20, and the generation increases each time the index is freed. A response that arrives
+ * after the deadline therefore has an outdated handle, and is dropped.
+ */
+export class PendingTable {
+  private capacity = 1024;
+  private clients: (GatewayClient | null)[] = [];
+  private tokens = new Float64Array(this.capacity);
+  private shards = new Int32Array(this.capacity);
+  private states = new Uint8Array(this.capacity);
+  /**
+   * Each command's flags (group/commands.ts): `write`, or a read's requested flags. `readInLog` is added once a read is
+   * sent through the log.
+   */
+  private flags = new Float64Array(this.capacity);
+  private deadlines = new Float64Array(this.capacity);
+  private sequences = new Float64Array(this.capacity);
+  private generations = new Float64Array(this.capacity);
+  private sizes = new Float64Array(this.capacity);
+  private targets = new Int32Array(this.capacity);
+  /** Each write's sequence in the node's own session, or 0 if it has none. */
+  private sessionSequences = new Float64Array(this.capacity);
+  private sessions: (WriteSession | null)[] = [];
+  /** Copies of session writes that may have to be resent or undone, as they were before being wrapped in a session. */
+  private commands: (Uint8Array | null)[] = [];
+  private marks = new Uint8Array(this.capacity);
+  /** The view and slot by which each command was routed. A command without a view is never rerouted. */
+  private views: (ShardView | null)[] = [];
+  private slots = new Int32Array(this.capacity);
+  /** Each queue's commands form a linked list, so a closed connection's commands are found without a scan. */
+  private nextOfClient = new Int32Array(this.capacity);
+  private previousOfClient = new Int32Array(this.capacity);
+  private readonly freeIndexes: number[] = [];
+  private used = 0;
+  /** The number of pending commands, and their total size. */
+  count = 0;
+  bytes = 0;
+
+  /** True if no index is free, so new commands must be rejected. */
+  get full(): boolean {
+    return this.count >= PENDING_MAX;
+  }
+
+  /**
+   * True if front ends should stop submitting. The remaining indexes are reserved for the rest of any multi-part commands
+   * that have already started.
+   */
+  get nearlyFull(): boolean {
+    return this.count >= PENDING_MAX - PENDING_RESERVED;
+  }
+
+  /** Adds a command, and returns its index. `flags` replaces the request's flags. */
+  add(client: GatewayClient, request: Request, shard: GroupId, flags: number, sequence: number): number {
+    const bytes = request.end - request.start;
+    let pendingIndex = this.freeIndexes.pop();
+    if (pendingIndex === undefined) {
+      assert(this.used < PENDING_MAX, 'pending table is full');
+      if (this.used === this.capacity) this.grow();
+      pendingIndex = this.used++;
+    }
+    this.clients[pendingIndex] = client;
+    this.link(pendingIndex, client);
+    this.tokens[pendingIndex] = request.token;
+    this.shards[pendingIndex] = shard;
+    this.states[pendingIndex] = PendingState.held;
+    this.flags[pendingIndex] = flags;
+    this.deadlines[pendingIndex] = request.deadline;
+    this.sequences[pendingIndex] = sequence;
+    this.sizes[pendingIndex] = bytes;
+    this.targets[pendingIndex] = 0;
+    this.sessionSequences[pendingIndex] = 0;
+    this.sessions[pendingIndex] = this.commands[pendingIndex] = this.views[pendingIndex] = null;
+    this.marks[pendingIndex] = 0;
+    this.count++;
+    this.bytes += bytes;
+    client.queue.add(shard, isInLog(flags));
+    return pendingIndex;
+  }
+
+  /** Whether the command is a write that returns data, and its client has no room for the reply. */
+  lacksRoomForReply(pendingIndex: number): boolean {
+    return (
+      this.has(pendingIndex, Mark.needsSession) &&
+      this.clientOf(pendingIndex).hasRoomForReply?.(this.tokenOf(pendingIndex)) === false
+    );
+  }
+
+  /** Applies `GatewayClient.extendedDeadline`, and returns the command's deadline. */
+  extendDeadline(pendingIndex: number): MonoMs {
+    const deadline = Math.max(
+      this.deadlineOf(pendingIndex),
+      this.clientOf(pendingIndex).extendedDeadline ?? -Infinity,
+    );
+    this.setDeadline(pendingIndex, deadline);
+    return deadline;
+  }
+
+  /** Returns the handle's index, or -1 if the command has already finished. */
+  indexOf(handle: number): number {
+    // Avoid `%`, which is a slow library call for numbers above 2^31.
+    const pendingIndex = handle & (PENDING_MAX - 1);
+    return this.handleOf(pendingIndex) === handle && this.states[pendingIndex] !== PendingState.free
+      ? pendingIndex
+      : -1;
+  }
+
+  handleOf(pendingIndex: number): number {
+    return pendingIndex + (this.generations[pendingIndex] as number) * PENDING_MAX;
+  }
+
+  free(pendingIndex: number): void {
+    assert(this.states[pendingIndex] !== PendingState.free, 'a command was freed twice');
+    const client = this.clients[pendingIndex] as GatewayClient;
+    client.queue.remove(this.shardOf(pendingIndex), isInLog(this.flagsOf(pendingIndex)));
+    this.count--;
+    this.bytes -= this.sizes[pendingIndex] as number;
+    this.unlink(pendingIndex, client);
+    this.clients[pendingIndex] = this.commands[pendingIndex] = this.views[pendingIndex] = null;
+    this.states[pendingIndex] = PendingState.free;
+    this.renewHandle(pendingIndex);
+    this.freeIndexes.push(pendingIndex);
+  }
+
+  /** Gives the command a new handle, so that responses for the old handle are dropped. */
+  renewHandle(pendingIndex: number): void {
+    this.generations[pendingIndex] = ((this.generations[pendingIndex] as number) + 1) >>> 0;
+  }
+
+  /** Redirects the write's result to another client. */
+  moveTo(pendingIndex: number, client: GatewayClient): void {
+    const former = this.clientOf(pendingIndex);
+    former.queue.remove(this.shardOf(pendingIndex), true);
+    this.unlink(pendingIndex, former);
+    this.clients[pendingIndex] = client;
+    this.link(pendingIndex, client);
+    client.queue.add(this.shardOf(pendingIndex), true);
+  }
+
+  /**
+   * Marks a read as going through the log. Its connection's later commands must then wait for it as they would for a
+   * write.
+   */
+  setReadInLog(pendingIndex: number): void {
+    const flags = this.flagsOf(pendingIndex);
+    if (isInLog(flags)) return;
+    this.flags[pendingIndex] = withFlag(flags, CommandFlag.readInLog);
+    const client = this.clients[pendingIndex] as GatewayClient;
+    client.queue.remove(this.shardOf(pendingIndex), false);
+    client.queue.add(this.shardOf(pendingIndex), true);
+  }
+
+  setSent(pendingIndex: number, target: NodeId): void {
+    assert(this.states[pendingIndex] === PendingState.held, 'only a command in its route can be sent');
+    this.states[pendingIndex] = PendingState.sent;
+    this.targets[pendingIndex] = target;
+  }
+
+  setLocal(pendingIndex: number, target: NodeId): void {
+    assert(
+      this.states[pendingIndex] === PendingState.held && !this.isWrite(pendingIndex),
+      'only a new read can bypass its route',
+    );
+    this.states[pendingIndex] = PendingState.local;
+    this.targets[pendingIndex] = target;
+  }
+
+  flagsOf(pendingIndex: number): number {
+    return this.flags[pendingIndex] as number;
+  }
+
+  /** From now on, only the leader may serve the read. */
+  setLinearizable(pendingIndex: number): void {
+    this.flags[pendingIndex] = Consistency.linearizable;
+  }
+
+  setHeld(pendingIndex: number): void {
+    const state = this.states[pendingIndex];
+    assert(
+      state === PendingState.sent || state === PendingState.local,
+      'only a command in flight can return to its route',
+    );
+    this.states[pendingIndex] = PendingState.held;
+  }
+
+  setQueued(pendingIndex: number): void {
+    assert(this.stateOf(pendingIndex) < PendingState.queued, 'a command was queued twice');
+    assert(!this.has(pendingIndex, Mark.inDoubt), 'a write that may have been applied must not be rerouted');
+    this.states[pendingIndex] = PendingState.queued;
+  }
+
+  /** A write is in doubt until `endTransaction`. */
+  beginTransaction(pendingIndex: number): void {
+    assert(
+      this.states[pendingIndex] === PendingState.queued,
+      'only a queued request can start a transaction',
+    );
+    this.states[pendingIndex] = PendingState.transaction;
+    if (this.isWrite(pendingIndex)) this.mark(pendingIndex, Mark.inDoubt);
+  }
+
+  endTransaction(pendingIndex: number): void {
+    assert(this.states[pendingIndex] === PendingState.transaction, 'the request is not in a transaction');
+    this.states[pendingIndex] = PendingState.queued;
+    this.unmark(pendingIndex, Mark.inDoubt);
+  }
+
+  setRouting(pendingIndex: number, view: ShardView, slot: Slot): void {
+    this.views[pendingIndex] = view;
+    this.slots[pendingIndex] = slot;
+  }
+
+  viewOf(pendingIndex: number): ShardView | null {
+    return this.views[pendingIndex] as ShardView | null;
+  }
+
+  slotOf(pendingIndex: number): Slot {
+    return this.slots[pendingIndex] as number;
+  }
+
+  /** Returns the write's sequence in the node's own session, or 0 if it has none. */
+  sessionSequenceOf(pendingIndex: number): number {
+    return this.sessionSequences[pendingIndex] as number;
+  }
+
+  sessionOf(pendingIndex: number): WriteSession | null {
+    return this.sessions[pendingIndex] as WriteSession | null;
+  }
+
+  setSession(pendingIndex: number, session: WriteSession | null, sequence: number): void {
+    this.sessions[pendingIndex] = session;
+    this.sessionSequences[pendingIndex] = sequence;
+  }
+
+  commandOf(pendingIndex: number): Uint8Array | null {
+    return this.commands[pendingIndex] as Uint8Array | null;
+  }
+
+  setCommand(pendingIndex: number, command: Uint8Array): void {
+    this.commands[pendingIndex] = command;
+  }
+
+  /** Whether the command has any of these marks. */
+  has(pendingIndex: number, marks: number): boolean {
+    return ((this.marks[pendingIndex] as number) & marks) !== 0;
+  }
+
+  mark(pendingIndex: number, marks: number): void {
+    this.marks[pendingIndex] = (this.marks[pendingIndex] as number) | marks;
+  }
+
+  unmark(pendingIndex: number, marks: number): void {
+    this.marks[pendingIndex] = (this.marks[pendingIndex] as number) & ~marks;
+  }
+
+  /** Whether the same client has no earlier pending command. */
+  isOldestOfClient(pendingIndex: number): boolean {
+    return (this.nextOfClient[pendingIndex] as number) < 0;
+  }
+
+  /** Returns the index of the same client's previous command, or -1 if there is none. */
+  olderOf(pendingIndex: number): number {
+    return this.nextOfClient[pendingIndex] as number;
+  }
+
+  /** All commands have indexes below this one. */
+  get indexEnd(): number {
+    return this.used;
+  }
+
+  clientOf(pendingIndex: number): GatewayClient {
+    return this.clients[pendingIndex] as GatewayClient;
+  }
+
+  queueOf(pendingIndex: number): ClientQueue {
+    return this.clientOf(pendingIndex).queue;
+  }
+
+  tokenOf(pendingIndex: number): number {
+    return this.tokens[pendingIndex] as number;
+  }
+
+  shardOf(pendingIndex: number): GroupId {
+    return this.shards[pendingIndex] as number;
+  }
+
+  stateOf(pendingIndex: number): number {
+    return this.states[pendingIndex] as number;
+  }
+
+  isWrite(pendingIndex: number): boolean {
+    return hasFlag(this.flagsOf(pendingIndex), CommandFlag.write);
+  }
+
+  deadlineOf(pendingIndex: number): MonoMs {
+    return this.deadlines[pendingIndex] as number;
+  }
+
+  setDeadline(pendingIndex: number, deadline: MonoMs): void {
+    this.deadlines[pendingIndex] = deadline;
+  }
+
+  sequenceOf(pendingIndex: number): number {
+    return this.sequences[pendingIndex] as number;
+  }
+
+  targetOf(pendingIndex: number): NodeId {
+    return this.targets[pendingIndex] as number;
+  }
+
+  private link(pendingIndex: number, client: GatewayClient): void {
+    const { queue } = client;
+    const next = queue.newestIndex;
+    this.nextOfClient[pendingIndex] = next;
+    this.previousOfClient[pendingIndex] = -1;
+    if (next >= 0) this.previousOfClient[next] = pendingIndex;
+    queue.newestIndex = pendingIndex;
+  }
+
+  private unlink(pendingIndex: number, client: GatewayClient): void {
+    const next = this.nextOfClient[pendingIndex] as number;
+    const previous = this.previousOfClient[pendingIndex] as number;
+    if (next >= 0) this.previousOfClient[next] = previous;
+    if (previous >= 0) this.nextOfClient[previous] = next;
+    else client.queue.newestIndex = next;
+  }
+
+  private grow(): void {
+    this.capacity *= 2;
+    const f64 = (old: Float64Array): Float64Array<ArrayBuffer> => {
+      const grown = new Float64Array(this.capacity);
+      grown.set(old);
+      return grown;
+    };
+    const i32 = (old: Int32Array): Int32Array<ArrayBuffer> => {
+      const grown = new Int32Array(this.capacity);
+      grown.set(old);
+      return grown;
+    };
+    const u8 = (old: Uint8Array): Uint8Array<ArrayBuffer> => {
+      const grown = new Uint8Array(this.capacity);
+      grown.set(old);
+      return grown;
+    };
+    this.tokens = f64(this.tokens);
+    this.deadlines = f64(this.deadlines);
+    this.sequences = f64(this.sequences);
+    this.sessionSequences = f64(this.sessionSequences);
+    this.marks = u8(this.marks);
+    this.generations = f64(this.generations);
+    this.sizes = f64(this.sizes);
+    this.shards = i32(this.shards);
+    this.targets = i32(this.targets);
+    this.slots = i32(this.slots);
+    this.flags = f64(this.flags);
+    this.nextOfClient = i32(this.nextOfClient);
+    this.previousOfClient = i32(this.previousOfClient);
+    this.states = u8(this.states);
+  }
+}

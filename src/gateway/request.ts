@@ -1,0 +1,186 @@
+/** What a front end gives the gateway: a `Request`, and the `GatewayClient` that receives its result. */
+import { EMPTY_BYTES, type GroupId, type MonoMs, type Slot } from '../base/index.js';
+import { CommandFlag } from '../group/index.js';
+import type { Arguments, Command, Script } from '../kv/index.js';
+import type { Span } from '../ports/index.js';
+import { ClientQueue } from './client-queue.js';
+import type { Atomicity } from './fan-out/division.js';
+import { ACROSS_SHARDS } from './fan-out/locate.js';
+
+/**
+ * Marks a write whose client waits for its outcome, however long an outage lasts. After its deadline, the gateway makes
+ * no more attempts to run the write, but keeps waiting for the outcome of earlier attempts. The write gets its result
+ * or a definite failure. It gets `OUTCOME_UNKNOWN` only if the node stops or its session expires first.
+ */
+export const AWAITS_OUTCOME = CommandFlag.write;
+
+/** Marks a linearizable read that must go through the shard's log, as a write does. */
+export const READS_IN_LOG = CommandFlag.readInLog;
+
+/**
+ * One command, script or transaction. The gateway uses a request only during `submit`, so a front end can reuse one
+ * object for all of its requests.
+ */
+export class Request {
+  /**
+   * `bytes[start, end)` is the encoded request (kv/encoding/command-encoding.ts). The byte for the routing epoch in its
+   * header belongs to the gateway, which overwrites it.
+   */
+  bytes: Uint8Array = EMPTY_BYTES;
+  start = 0;
+  end = 0;
+  /** Identifies the request's result. */
+  token = 0;
+  deadline: MonoMs = 0;
+  /**
+   * Where the request runs:
+   * - `keys`: in the shards of its keys. `GatewayClient.atomicity` says what happens if there are several. The request
+   *   must not have a session.
+   * - `slot`: in the shard of `slot`, which has all of its keys. If a slot migration moves them, the request follows.
+   *   The exception is a command on all of a shard's keys, such as DBSIZE. It runs on exactly the keys that the current
+   *   map assigns to the shard, or fails with `STALE_MAP`.
+   * - `shard`: in `shard`, or it fails with `STALE_MAP`. This is for clients with sessions, because only the shard that
+   *   got the first attempt can recognize a retry.
+   */
+  target: 'keys' | 'slot' | 'shard' = 'keys';
+  slot: Slot = 0;
+  shard: GroupId = 0;
+  /**
+   * For a transaction with the target `keys`: one slot for each of its commands. A command without keys runs in that
+   * slot. If it uses all of the shard's keys, the transaction fails with `STALE_MAP` if keys move before it runs.
+   */
+  slots: readonly Slot[] | null = null;
+  /**
+   * For a write, 0 or `AWAITS_OUTCOME`. For a read, the result of `readFlags`, or `READS_IN_LOG`. A follower or stale
+   * read sees the writes submitted before it, and may also see writes submitted after it.
+   */
+  flags = 0;
+  /** The span of the client's request, if it is traced. */
+  span: Span | null = null;
+  /**
+   * Lets a command wait until its keys are ready, as BLPOP does. The command's own timeout then replaces `deadline`.
+   * Set this only if `CommandGateway.mayBlock` returned true. It must be the client's only pending request.
+   */
+  mayBlock = false;
+
+  /** Creates a request with token 0. */
+  static of(bytes: Uint8Array, deadline: MonoMs): Request {
+    return new Request().reset(bytes, 0, bytes.length, 0, deadline);
+  }
+
+  /** Starts a new request with the target `keys`. All other fields get their defaults. */
+  reset(bytes: Uint8Array, start: number, end: number, token: number, deadline: MonoMs): this {
+    this.bytes = bytes;
+    this.start = start;
+    this.end = end;
+    this.token = token;
+    this.deadline = deadline;
+    this.target = 'keys';
+    this.flags = 0;
+    this.slots = this.span = null;
+    this.mayBlock = false;
+    return this;
+  }
+
+  /** `slot` may be any result of `CommandGateway.locate`. */
+  toSlot(slot: Slot): this {
+    this.target = slot === ACROSS_SHARDS ? 'keys' : 'slot';
+    this.slot = slot;
+    return this;
+  }
+
+  toShard(shard: GroupId): this {
+    this.target = 'shard';
+    this.shard = shard;
+    return this;
+  }
+
+  with(flags: number, span: Span | null = null): this {
+    this.flags = flags;
+    this.span = span;
+    return this;
+  }
+
+  view(): Uint8Array {
+    return this.bytes.subarray(this.start, this.end);
+  }
+}
+
+/** A source of requests that must stay in order, such as a connection. */
+export interface GatewayClient {
+  readonly queue: ClientQueue;
+  /** If this is absent, a request whose keys are in several shards fails with `KvError.severalShards`. */
+  readonly atomicity?: Atomicity | undefined;
+  /**
+   * Receives a request's result (kv/encoding/result.ts). `bytes[start, end)` is valid only during the call. The result
+   * of a request with `mayBlock` may be empty. The client must then be disconnected without a reply.
+   */
+  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
+  /** Looks up a script that was submitted without its text, and has to run in another shard. */
+  scriptOf?(digest: string): Script | undefined;
+
+  // Delivery of results.
+
+  /**
+   * If set, the client receives a `Pop` whenever a plain pop took something, and uses it to report whether the reply was
+   * sent. If not set, the gateway treats the reply as sent immediately.
+   */
+  readonly acknowledgesPops?: true;
+  /**
+   * Whether the client has read enough of its replies for another write that returns data. If not, the gateway delays
+   * that write and the client's later requests on its shard, because a write's reply is never dropped
+   * (docs/decisions/0129-replies-of-writes.md). This must become true once all earlier replies have been read.
+   */
+  hasRoomForReply?(token: number): boolean;
+  /**
+   * If set, a request that has to wait for room for its reply gets this deadline, unless its own is later. Otherwise it
+   * keeps its deadline.
+   */
+  readonly extendedDeadline?: MonoMs | undefined;
+  /**
+   * How many bytes the gateway may buffer for a read that is divided among shards, including the `bufferedBytes` that
+   * it has already. Beyond that, a transaction fails with `KvError.transactionTooLarge`. A command fails with
+   * `KvError.tooLarge`, followed by the size of its whole result as a u64.
+   */
+  dividedBytesMax?(token: number, bufferedBytes: number): number;
+  /** If set, a divided MGET never fails as a whole. Each key gets its value, or its shard's error or failure. */
+  readonly acceptsPartialResults?: true | undefined;
+
+  // Blocking commands.
+
+  /** Returns an error text if the user may no longer run the blocked command, and otherwise ''. */
+  denialOf?(command: Command, args: Arguments): string;
+  /** Whether the blocked command must keep waiting even if its keys are ready, as it must during CLIENT PAUSE. */
+  isPaused?(command: Command): boolean;
+  /** If true, the client may have disconnected. A write that would block ends instead, with an empty result. */
+  readonly hasInputEnded?: boolean;
+  /** Called just before the result of a command that had to wait. `wokenMs` is when it stopped waiting. */
+  onUnblocked?(token: number, wokenMs: MonoMs, hasPopped: boolean): void;
+}
+
+/** The lower half of the gateway (routing/dispatcher.ts). The methods keep the promises of `CommandGateway`. */
+export interface ShardDispatcher {
+  /** Runs a request whose target is a slot or a shard. */
+  submit(client: GatewayClient, request: Request): void;
+  /** Runs a request as one strictly serializable transaction, whichever shards its keys are in. */
+  submitTransaction(client: GatewayClient, request: Request): void;
+  /** Gives a request this result without running it. `result` must not change. */
+  reply(client: GatewayClient, request: Request, result: Uint8Array): void;
+  /** Forgets all requests in the client's queue. */
+  forget(client: GatewayClient): void;
+  readonly hasRoom: boolean;
+  onRoom(listener: () => void): void;
+}
+
+/** The elements that a plain pop took. One of the two methods must be called, and later calls do nothing. */
+export interface Pop {
+  /** The reply has been written to the client's socket. */
+  acknowledge(): void;
+  /** The reply will never be written. */
+  requeue(): void;
+}
+
+/** Creates a client for the node's own requests. Without `onResult`, their results are dropped. */
+export function internalClient(onResult: GatewayClient['onResult'] = () => undefined): GatewayClient {
+  return { queue: new ClientQueue(), onResult };
+}

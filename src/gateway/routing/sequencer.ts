@@ -1,0 +1,354 @@
+/**
+ * Releases the requests that clients' queues hold, in order (client-queue.ts).
+ *
+ * A request whose keys are moving waits for the responses to its client's requests in flight, and is then sent to its
+ * new shards before any newer request (docs/decisions/0111-rerouting.md). A cross-shard transaction starts once its
+ * client has no other request in flight, and later requests wait for its result
+ * (docs/decisions/0116-transactions-across-shards.md).
+ *
+ * Invariant: near the end of a slot migration, a shard is *sealed*: it rejects commands on the moving keys. If a sealed
+ * shard might reject a command, the client's later commands aren't sent until that command finishes.
+ */
+import { ALL_SLOTS, assert, copyBytes, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
+import { isInLog } from '../../group/index.js';
+import { isLockedResult, KvError, putRoutingEpoch, routingEpochOf, Tag } from '../../kv/index.js';
+import type { Timers } from '../../ports/index.js';
+import { HeldRequest, type ClientQueue, type WaitReason } from '../client-queue.js';
+import { sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';
+import { JoinedResult } from '../fan-out/joined-result.js';
+import type { CommandReplies } from '../pending/command-replies.js';
+import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
+import type { GatewayClient, Request } from '../request.js';
+import { NEVER, type ShardView } from '../shard-view.js';
+import { isAcrossShards } from '../transactions/batches.js';
+import type { TransactionRunner } from '../transactions/transaction-runner.js';
+import type { ShardViews } from './shard-views.js';
+
+const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
+
+/** A request that replaces a held request. */
+export interface Replacement extends Piece {
+  readonly view: ShardView;
+  readonly client: GatewayClient;
+  readonly token: number;
+  readonly marks: number;
+}
+
+export interface SequencerDeps {
+  readonly table: PendingTable;
+  readonly replies: CommandReplies;
+  readonly views: ShardViews;
+  readonly transactions: TransactionRunner;
+  readonly timers: Timers;
+  readonly now: () => MonoMs;
+  /**
+   * Removes a request from `table`, and sends these instead. They inherit its deadline and its position among the
+   * client's requests.
+   */
+  readonly replace: (pendingIndex: number, replacements: readonly Replacement[]) => void;
+  readonly rejections: Counter;
+  readonly isStopped: () => boolean;
+}
+
+/**
+ * What became of an attempt to send a held request:
+ * - `done`: it was sent, or has its result.
+ * - `awaited`: it was sent, and the next request must wait for its response.
+ * - `skipped`: it waits for a shard's routing epoch, or an earlier request for the same shard was skipped. That shard
+ *   may be down, so requests for other shards continue.
+ * - `transaction`: it is a cross-shard transaction, and its shards are ready.
+ * - `shard` or `client`: it waits for that reason, and so do all later requests.
+ */
+type Progress = 'done' | 'awaited' | 'skipped' | 'transaction' | 'shard' | 'client';
+
+export class Sequencer {
+  private readonly holding = new Set<ClientQueue>();
+  private readonly due = new Set<ClientQueue>();
+
+  constructor(private readonly deps: SequencerDeps) {}
+
+  // Holding requests.
+
+  /** Holds a command that was routed by a shard view, but can't be sent yet. */
+  hold(pendingIndex: number, bytes: Uint8Array, start: number, end: number): HeldRequest {
+    const { table } = this.deps;
+    const { shard, keys } = table.viewOf(pendingIndex) as ShardView;
+    const origin = {
+      shard,
+      keys,
+      slot: table.slotOf(pendingIndex),
+      ...optionsOf(table.clientOf(pendingIndex)),
+    };
+    return this.add(pendingIndex, copyBytes(bytes, start, end), origin, false);
+  }
+
+  /** Holds a request until it can run as a cross-shard transaction. */
+  holdTransaction(pendingIndex: number, { bytes, start, end, slots }: Request): void {
+    const { table, views } = this.deps;
+    const { placements, routingVersion } = views.map;
+    const origin: Origin = {
+      ...optionsOf(table.clientOf(pendingIndex)),
+      shard: 0,
+      keys: { ...ALL_SLOTS, placements },
+      slot: 0,
+      atomicity: 'cluster',
+      slots: slots?.slice(),
+      routingVersion,
+    };
+    this.add(pendingIndex, copyBytes(bytes, start, end), origin, true);
+  }
+
+  /** Holds a command whose shard rejected it with STALE_MAP or no longer exists. */
+  onRejected(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
+    const { table, views, rejections } = this.deps;
+    const routingEpoch = routingEpochOf(bytes, start);
+    rejections.inc();
+    // A read that any replica may serve carries no epoch. The replica that rejected it may be lagging, so send it to
+    // the leader next time.
+    if (routingEpoch !== 0) views.onRejected(table.viewOf(pendingIndex) as ShardView);
+    else if (!isInLog(table.flagsOf(pendingIndex))) table.setLinearizable(pendingIndex);
+    const held = this.hold(pendingIndex, bytes, start, end);
+    held.rejectedBy = table.shardOf(pendingIndex);
+    held.rejectedEpoch = routingEpoch;
+  }
+
+  private add(pendingIndex: number, request: Uint8Array, origin: Origin, isAtomic: boolean): HeldRequest {
+    const { table, now } = this.deps;
+    const queue = table.queueOf(pendingIndex);
+    putRoutingEpoch(request, 0, 0);
+    const held = new HeldRequest(
+      table.handleOf(pendingIndex),
+      table.sequenceOf(pendingIndex),
+      request,
+      origin,
+    );
+    held.isAtomic = isAtomic;
+    this.beginHolding(queue);
+    queue.hold(held);
+    queue.timeoutMs = table.deadlineOf(pendingIndex) - now();
+    table.setQueued(pendingIndex);
+    this.stepSoon(queue);
+    return held;
+  }
+
+  /** Clients with commands that were routed by a replaced view must wait to see whether those are rejected. */
+  onViewsReplaced(): void {
+    const { table } = this.deps;
+    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++)
+      if (table.viewOf(pendingIndex)?.isCurrent === false) this.beginHolding(table.queueOf(pendingIndex));
+  }
+
+  private beginHolding(queue: ClientQueue): void {
+    if (queue.isHolding) return;
+    queue.beginHolding(this.deps.views.openedCount);
+    this.holding.add(queue);
+  }
+
+  private endHolding(queue: ClientQueue): void {
+    queue.endHolding();
+    this.holding.delete(queue);
+    this.due.delete(queue);
+  }
+
+  // Deadlines.
+
+  /** The deadline of a held request has passed. */
+  onOverdue(pendingIndex: number): void {
+    if (this.renewDeadline(pendingIndex) <= this.deps.now()) this.failOverdue(pendingIndex);
+  }
+
+  /** Extends the deadline if the queue has made progress, and returns it. */
+  private renewDeadline(pendingIndex: number): MonoMs {
+    const { table, replies } = this.deps;
+    const { progressAtMs, timeoutMs, holdsAll } = table.queueOf(pendingIndex);
+    table.setDeadline(pendingIndex, Math.max(table.deadlineOf(pendingIndex), progressAtMs + timeoutMs));
+    return holdsAll && replies.hasRoom ? table.extendDeadline(pendingIndex) : table.deadlineOf(pendingIndex);
+  }
+
+  /** Fails a held request at its deadline. */
+  failOverdue(pendingIndex: number): void {
+    const { table, replies, views } = this.deps;
+    const handle = table.handleOf(pendingIndex);
+    const { waitingFor, holdsAll } = table.queueOf(pendingIndex);
+    if (waitingFor === 'client') replies.failUnread(handle);
+    else if (holdsAll)
+      replies.fail(handle, 'DEADLINE_EXCEEDED', 'timed out waiting to start a cross-shard transaction');
+    else if (views.isAsking(table.shardOf(pendingIndex)) && !table.viewOf(pendingIndex)?.next)
+      replies.failUnsent(pendingIndex);
+    else replies.fail(handle, 'DEADLINE_EXCEEDED', 'keys are moving to another shard');
+  }
+
+  // Releasing requests.
+
+  poll(): void {
+    for (const queue of this.holding) this.stepSoon(queue);
+  }
+
+  /** Call this when one of a holding queue's requests has finished. */
+  stepSoon(queue: ClientQueue): void {
+    if (this.due.size === 0) this.deps.timers.soon(this.stepAll);
+    this.due.add(queue);
+  }
+
+  private readonly stepAll = (): void => {
+    const due = [...this.due];
+    this.due.clear();
+    for (const queue of due) {
+      if (this.deps.isStopped() || !queue.isHolding || queue.waitingFor === 'transaction') continue;
+      const reason = this.step(queue);
+      if (reason === 'nothing') this.endHolding(queue);
+      else if (reason === 'transaction') this.runTransaction(queue);
+      else queue.waitingFor = reason;
+    }
+  };
+
+  /** Sends as many held requests as possible, and returns what the rest are waiting for. */
+  private step(queue: ClientQueue): WaitReason {
+    if (this.mayGetRejections(queue)) return 'responses';
+    const { held } = queue;
+    queue.sort();
+    const waitingShards = new Set<GroupId>();
+    let keptCount = 0;
+    // Responding to a request here may make its client submit the next one, which is appended to `held`.
+    for (const [index, next] of held.entries()) {
+      const progress = this.send(queue, next, waitingShards);
+      if (progress === 'done') continue;
+      if (progress !== 'awaited') held[keptCount++] = next;
+      if (progress === 'skipped') {
+        for (const shard of next.shards) waitingShards.add(shard);
+        continue;
+      }
+      held.splice(keptCount, index + 1 - keptCount);
+      if (progress === 'awaited') return 'responses';
+      if (progress !== 'transaction') return progress;
+      if (keptCount > 1) return 'shard';
+      return this.mayStart(next, queue) ? 'transaction' : 'responses';
+    }
+    held.length = keptCount;
+    return keptCount === 0 ? 'nothing' : 'shard';
+  }
+
+  /** Whether a request in flight may still be rejected. It would have to be resent before the held requests. */
+  private mayGetRejections({ newestIndex }: ClientQueue): boolean {
+    const { table } = this.deps;
+    for (let pendingIndex = newestIndex; pendingIndex >= 0; pendingIndex = table.olderOf(pendingIndex)) {
+      if (table.stateOf(pendingIndex) === PendingState.queued) continue;
+      if (table.viewOf(pendingIndex)?.isCurrent === false || table.has(pendingIndex, Mark.mayMeetSeal))
+        return true;
+    }
+    return false;
+  }
+
+  private send(queue: ClientQueue, held: HeldRequest, waitingShards: ReadonlySet<GroupId>): Progress {
+    const { table, replace } = this.deps;
+    const pendingIndex = table.indexOf(held.handle);
+    if (pendingIndex < 0) return 'done';
+    assert(table.stateOf(pendingIndex) === PendingState.queued, 'a held request is already in flight');
+    if (held.sealedBy?.isCurrent === true) {
+      this.deps.views.ask(held.sealedBy);
+      return 'shard';
+    }
+    queue.plan(held, this.deps.views.map);
+    if (held.shards.some((shard) => waitingShards.has(shard))) return held.isAtomic ? 'shard' : 'skipped';
+    const { division } = held;
+    if (division === 'severalShards') return this.reply(held, SEVERAL_SHARDS);
+    if (division === 'otherKeys') return this.failStale(held);
+
+    const { pieces, join } = division;
+    const isTransaction = held.isAtomic && isAcrossShards(division);
+    if (pieces.length === 0) return this.reply(held, join?.([]) as Uint8Array);
+    const views = held.shards.map((shard) => this.deps.views.of(shard));
+    const hasRejected = ({ shard, routingEpoch }: ShardView): boolean =>
+      (pieces.length === 1 || isTransaction) &&
+      shard === held.rejectedBy &&
+      routingEpoch === held.rejectedEpoch;
+    const verdicts = pieces.map(({ request }, index) => {
+      const view = views[index] as ShardView;
+      if (view.routingEpoch === 0 || hasRejected(view)) return 'rejected';
+      return view.next === null ? 'served' : sealVerdictOf(request, view.next);
+    });
+    const rejecting = views.filter((_, index) => verdicts[index] === 'rejected');
+    // An open shard rejected the request even though it agrees with the map, so waiting for a later map wouldn't help.
+    if (rejecting.some(({ openedAt }) => openedAt !== NEVER)) return this.failStale(held);
+    for (const view of rejecting) this.deps.views.ask(view);
+    held.sealedBy = rejecting.find(({ next }) => next !== null);
+    if (rejecting.length > 0)
+      return !isTransaction && rejecting.every(({ routingEpoch }) => routingEpoch === 0)
+        ? 'skipped'
+        : 'shard';
+    this.renewDeadline(pendingIndex);
+    if (isTransaction) return table.lacksRoomForReply(pendingIndex) ? 'client' : 'transaction';
+
+    const client = table.clientOf(pendingIndex);
+    const token = table.tokenOf(pendingIndex);
+    const joined = join === null ? null : new JoinedResult(client, token, division);
+    const replacements = pieces.map((piece, index) => ({
+      ...piece,
+      view: views[index] as ShardView,
+      client: joined ?? client,
+      token: joined === null ? token : index,
+      marks: verdicts[index] === 'unknown' ? Mark.mayMeetSeal : 0,
+    }));
+    replace(pendingIndex, replacements);
+    return verdicts.includes('unknown') ? 'awaited' : 'done';
+  }
+
+  private reply({ handle }: HeldRequest, result: Uint8Array): 'done' {
+    const pendingIndex = this.deps.table.indexOf(handle);
+    if (pendingIndex >= 0) this.deps.replies.reply(pendingIndex, result, 0, result.length);
+    return 'done';
+  }
+
+  private failStale({ handle }: HeldRequest): 'done' {
+    this.deps.replies.fail(handle, 'STALE_MAP', 'keys moved to another shard after the command was routed');
+    return 'done';
+  }
+
+  // Cross-shard transactions.
+
+  /**
+   * A transaction starts when its client has no requests in flight. The exception is a later command that waits for the
+   * client to read, because the client may need the transaction's reply first. Such a command uses other keys, but
+   * other held requests may depend on it, so they can't share the transaction.
+   */
+  private mayStart(transaction: HeldRequest, { newestIndex }: ClientQueue): boolean {
+    const { table } = this.deps;
+    for (let pendingIndex = newestIndex; pendingIndex >= 0; pendingIndex = table.olderOf(pendingIndex)) {
+      if (table.stateOf(pendingIndex) === PendingState.queued) continue;
+      const isLater = table.sequenceOf(pendingIndex) >= transaction.sequence;
+      if (!isLater || !table.has(pendingIndex, Mark.waitsForClient)) return false;
+      transaction.isAlone = true;
+    }
+    return true;
+  }
+
+  /** Makes one attempt to run the first held request, along with any following requests that can share it. */
+  private runTransaction(queue: ClientQueue): void {
+    const { table, transactions, now } = this.deps;
+    assert(queue.holdsAll, 'new requests could overtake a transaction');
+    queue.waitingFor = 'responses';
+    const batch = transactions.batchOf(queue);
+    const indexes = batch.map(({ handle }) => table.indexOf(handle));
+    const [deadline] = indexes.map((pendingIndex) => this.renewDeadline(pendingIndex));
+    if ((deadline as MonoMs) <= now()) return this.failOverdue(indexes[0] as number);
+    queue.waitingFor = 'transaction';
+    transactions.run(batch, (results) => {
+      assert(queue.held[0] === batch[0], 'a request overtook a running transaction');
+      queue.waitingFor = 'responses';
+      if (results !== null) this.finishTransaction(queue, batch, results);
+      if (queue.held.length > 0) this.stepSoon(queue);
+    });
+  }
+
+  private finishTransaction(queue: ClientQueue, batch: readonly HeldRequest[], results: Uint8Array[]): void {
+    const first = results[0] as Uint8Array;
+    if (first[0] !== Tag.failed && !isLockedResult(first, 0)) queue.progressAtMs = this.deps.now();
+    queue.held.splice(0, batch.length);
+    if (queue.held.length === 0) this.endHolding(queue);
+    batch.forEach((held, at) => this.reply(held, results[at] as Uint8Array));
+  }
+}
+
+function optionsOf(client: GatewayClient): Pick<Origin, 'atomicity' | 'scriptOf'> {
+  return { atomicity: client.atomicity, scriptOf: (digest) => client.scriptOf?.(digest) };
+}

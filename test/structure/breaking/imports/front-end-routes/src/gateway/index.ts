@@ -1,0 +1,2 @@
+/** The whole gateway. */
+export const dispatcher = 1;
