@@ -48,7 +48,7 @@ export const BusTopic = {
   redirectQuery: 13,
   redirectClosed: 14,
   invalidation: 24,
-  // api/resp/monitor-feed.ts
+  // api/resp/stats/monitor-feed.ts
   monitorLine: 25,
   // gateway/blocking/waiter-messages.ts
   waiterPark: 26,

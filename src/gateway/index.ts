@@ -7,3 +7,25 @@ export { createGateway, type GatewayParts } from './create-gateway.js';
 export type { ForwardServer } from './forwarding/forward-server.js';
 export type { Relays } from './forwarding/relays.js';
 export type { Dispatcher } from './routing/dispatcher.js';
+export {
+  ACROSS_SHARDS,
+  ClientQueue,
+  READS_IN_LOG,
+  Request,
+  SCRATCH_BYTES_KEPT_MAX,
+  SESSION_LIFETIME_MS,
+  SEVERAL_SLOTS,
+  addKeys,
+  internalClient,
+  joinResults,
+  problemOf,
+  severalShardsText,
+  withPlacementHint,
+  type Atomicity,
+  type BlockingRequest,
+  type CommandGateway,
+  type GatewayClient,
+  type Pop,
+  type SessionGrants,
+  type ShardRange,
+} from './port.js';

@@ -13,7 +13,6 @@ import {
   type RequestHeader,
 } from '../../codec/cache/index.js';
 import { readFlags } from '../../group/index.js';
-import type { Command } from '../../kv/index.js';
 import {
   beginCall,
   commandNamed,
@@ -25,6 +24,7 @@ import {
   putSessionFields,
   putValue,
   putWord,
+  type Command,
   type SessionFieldsSlot,
 } from '../../kv/index.js';
 import { SESSION_LIFETIME_MS } from '../../gateway/port.js';

@@ -10,8 +10,7 @@
  * `forward` listener.
  */
 import { slotOfKey, UNPLACED, type GroupId, type MonoMs, type NodeId, type Slot } from '../../base/index.js';
-import type { Command } from '../../kv/index.js';
-import { firstKeyAt, lastKeyAt, type Arguments } from '../../kv/index.js';
+import { firstKeyAt, lastKeyAt, type Arguments, type Command } from '../../kv/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../settings/index.js';
 import {
   SEVERAL_SLOTS,
@@ -19,9 +18,8 @@ import {
   type CommandGateway,
   type ShardRange,
 } from '../../gateway/port.js';
-import type { ClusterDirectory } from '../../topology/index.js';
+import type { ClusterDirectory, ShardMap } from '../../topology/index.js';
 import type { Clock } from '../../ports/index.js';
-import type { ShardMap } from '../../topology/index.js';
 
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
 

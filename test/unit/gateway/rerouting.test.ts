@@ -245,7 +245,7 @@ test('a shard that does not report its routing epoch holds back only the command
 
 test('E256 requests are divided as their listener allows, and a script gets its text for the new shard', () => {
   const w = new World();
-  const [free, strict, generic] = [new Connection('shard'), new Connection('shard'), new Connection()];
+  const [free, strict, generic] = [new Connection('shard'), new Connection(), new Connection()];
   const both = [
     call('mset', MOVES, 1, STAYS, 2),
     script(MOVES, MOVES, false),

@@ -1,7 +1,7 @@
 /** Replies stay in order and use little memory. Compares with a plain array, and covers edge cases. */
 import { describe, expect, it } from 'vitest';
 import { ByteWriter, InvariantError, Prng } from '../../../../src/base/index.js';
-import { PendingReplies } from '../../../../src/api/resp/pending-replies.js';
+import { PendingReplies } from '../../../../src/api/resp/connection/pending-replies.js';
 
 function reply(pending: PendingReplies, out: ByteWriter, sequence: number, text: string): void {
   const isHead = pending.isFirst(sequence);

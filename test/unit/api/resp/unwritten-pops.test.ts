@@ -3,7 +3,7 @@
  * gateway.
  */
 import { expect, test } from 'vitest';
-import { PROBE_MS } from '../../../../src/api/resp/connection.js';
+import { PROBE_MS } from '../../../../src/api/resp/connection/connection.js';
 import type { RespLimits } from '../../../../src/api/resp/server.js';
 import { multibulk, RespHarness } from './resp-harness.js';
 

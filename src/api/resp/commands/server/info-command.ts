@@ -6,7 +6,7 @@ import type { ByteWriter } from '../../../../base/index.js';
 import { Outcome, REDIS_VERSION, textOf, writeVerbatim } from '../../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
-import { percentileMicros, type Totals } from '../../statistics.js';
+import { percentileMicros, type Totals } from '../../stats/statistics.js';
 
 // The sections of INFO. A field has its Redis name if the node has an equivalent value. Quorate has no forks, no Redis
 // allocator and no master-replica replication. Fields about these features are omitted, or have the values that Redis

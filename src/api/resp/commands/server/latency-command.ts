@@ -1,5 +1,5 @@
 /**
- * The LATENCY command, which reports recorded latency spikes (api/resp/statistics.ts) and each command's latency
+ * The LATENCY command, which reports recorded latency spikes (api/resp/stats/statistics.ts) and each command's latency
  * histogram.
  */
 import { count } from '../../../../base/index.js';
@@ -18,7 +18,7 @@ import {
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
-import { BOUNDS_MICROS, type CommandStats, type LatencySeries } from '../../statistics.js';
+import { BOUNDS_MICROS, type CommandStats, type LatencySeries } from '../../stats/statistics.js';
 
 /** The upper bound that LATENCY HISTOGRAM reports for calls that are too slow for its last bucket. */
 const BEYOND_MICROS = 10 * (BOUNDS_MICROS.at(-1) as number);

@@ -1,4 +1,4 @@
-/** The SLOWLOG command, which lists slow commands, timed from their arrival to their reply (api/resp/statistics.ts). */
+/** The SLOWLOG command, which lists slow commands, timed from their arrival to their reply (api/resp/stats/statistics.ts). */
 import type { ByteWriter } from '../../../../base/index.js';
 import {
   isWord,
@@ -20,7 +20,7 @@ import {
   type Subcommand,
 } from '../../command-context.js';
 import { LISTING_BYTES_MAX } from '../../limits.js';
-import type { SlowCommand } from '../../statistics.js';
+import type { SlowCommand } from '../../stats/statistics.js';
 
 const COUNT_DEFAULT = 10;
 const ENTRY_FIELDS = 6;

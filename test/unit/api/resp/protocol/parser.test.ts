@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { DUMP_OVERHEAD_BYTES } from '../../../../../src/api/command-checks.js';
-import { Parsed, RespParser, type ParserLimits } from '../../../../../src/api/resp/parser.js';
+import { Parsed, RespParser, type ParserLimits } from '../../../../../src/api/resp/connection/parser.js';
 import { seedsToPlay } from '../../../../support/runner/run-length.js';
 import { latin1Between } from '../../../kv/kv-driver.js';
 import { loadRecordings } from '../recordings.js';

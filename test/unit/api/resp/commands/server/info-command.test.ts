@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { percentileMicros } from '../../../../../../src/api/resp/statistics.js';
+import { percentileMicros } from '../../../../../../src/api/resp/stats/statistics.js';
 import { bulkText, multibulk, RespHarness } from '../../resp-harness.js';
 
 /** The rows of a section. */

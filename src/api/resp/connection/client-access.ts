@@ -14,15 +14,14 @@ import {
   type LoginRejection,
   type Permissions,
   type Principal,
-} from '../../access/index.js';
-import { MatchBudget, type MonoMs } from '../../base/index.js';
-import type { Command } from '../../kv/index.js';
-import { commandNamed, textOf, Verdict, type Arguments } from '../../kv/index.js';
-import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../command-checks.js';
-import type { ClientState } from './client-state.js';
-import type { ConnectionLogin } from './command-context.js';
+} from '../../../access/index.js';
+import { MatchBudget, type MonoMs } from '../../../base/index.js';
+import { commandNamed, textOf, Verdict, type Arguments, type Command } from '../../../kv/index.js';
+import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../../command-checks.js';
+import type { ClientState } from '../client-state.js';
+import type { ConnectionLogin } from '../command-context.js';
 import type { RespParser } from './parser.js';
-import { bytesOfName } from './pubsub/subscriptions.js';
+import { bytesOfName } from '../pubsub/subscriptions.js';
 import { CommandAudit, isAdministrative } from './command-observer.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';

@@ -5,21 +5,26 @@ import {
   type AuditEvent,
   type AuditTrail,
   type Login,
-} from '../../access/index.js';
-import { decodeUtf8, type CorrelationIds, type MonoMs } from '../../base/index.js';
-import type { ClusterDirectory } from '../../topology/index.js';
-import type { Command } from '../../kv/index.js';
-import { commandNamed, isWord, textOf, type Arguments, type ScriptObserver } from '../../kv/index.js';
-import { detailOf, sampledKeysOf } from '../command-checks.js';
-import type { AuditFileName, Span, Tracer } from '../../ports/index.js';
-import type { ClientState } from './client-state.js';
-import type { CommandSpec } from './command-context.js';
-import { type CommandServer } from './command-context.js';
-import { PARAMETERS } from './commands/server/config-parameters.js';
-import type { MonitorFeed } from './monitor-feed.js';
+} from '../../../access/index.js';
+import { decodeUtf8, type CorrelationIds, type MonoMs } from '../../../base/index.js';
+import type { ClusterDirectory } from '../../../topology/index.js';
+import {
+  commandNamed,
+  isWord,
+  textOf,
+  type Arguments,
+  type Command,
+  type ScriptObserver,
+} from '../../../kv/index.js';
+import { detailOf, sampledKeysOf } from '../../command-checks.js';
+import type { AuditFileName, Span, Tracer } from '../../../ports/index.js';
+import type { ClientState } from '../client-state.js';
+import type { CommandServer, CommandSpec } from '../command-context.js';
+import { PARAMETERS } from '../commands/server/config-parameters.js';
+import type { MonitorFeed } from '../stats/monitor-feed.js';
 import type { RespParser } from './parser.js';
 import type { ReplyListener } from './reply-queue.js';
-import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from './statistics.js';
+import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from '../stats/statistics.js';
 
 /** The maximum number of commands whose arguments are kept for the slow log. */
 const REMEMBERED_MAX = 1_000;

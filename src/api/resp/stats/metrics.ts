@@ -2,11 +2,10 @@
  * The RESP front end's metrics, which are those common to all front ends plus connection metrics. A command is counted
  * when it gets its reply.
  */
-import type { Counter, MetricsRegistry } from '../../base/index.js';
-import { FrontEndMetrics, type OperationTotals } from '../front-end-metrics.js';
-import type { Outcome } from '../../kv/index.js';
-import { type ResultEncoder } from '../../kv/index.js';
-import type { CommandSpec } from './command-context.js';
+import type { Counter, MetricsRegistry } from '../../../base/index.js';
+import { FrontEndMetrics, type OperationTotals } from '../../front-end-metrics.js';
+import type { Outcome, ResultEncoder } from '../../../kv/index.js';
+import type { CommandSpec } from '../command-context.js';
 
 const PROTOCOL = 'resp';
 

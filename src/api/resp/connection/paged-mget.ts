@@ -7,7 +7,7 @@
  * finishes. Once the reply has started, the only way to report a failure is to close the connection, so a failed page
  * is retried before giving up.
  */
-import { ByteReader, ByteWriter, copyBytes, type MonoMs } from '../../base/index.js';
+import { ByteReader, ByteWriter, copyBytes, type MonoMs } from '../../../base/index.js';
 import {
   CALL_HEAD_BYTES,
   EncodedArguments,
@@ -18,7 +18,7 @@ import {
   writeError,
   type RespVersion,
   type ResultEncoder,
-} from '../../kv/index.js';
+} from '../../../kv/index.js';
 
 /** The size of an array's tag and count. */
 const ARRAY_HEAD_BYTES = 5;

@@ -13,15 +13,15 @@
  * - A well-formed command that exceeds a limit doesn't close the connection, because unrelated requests may be
  *   sharing it. The command's bytes are discarded as they arrive.
  */
-import { assert, ByteWriter, copyBytes } from '../../base/index.js';
-import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../kv/index.js';
-import { argumentBytesMaxOf } from '../command-checks.js';
+import { assert, ByteWriter, copyBytes } from '../../../base/index.js';
+import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../../kv/index.js';
+import { argumentBytesMaxOf } from '../../command-checks.js';
 import {
   IDLE_BUFFER_BYTES_MAX,
   LINE_BYTES_MAX,
   REDIS_ARGUMENTS_MAX,
   REDIS_BULK_BYTES_MAX,
-} from './limits.js';
+} from '../limits.js';
 
 export const Parsed = { command: 0, more: 1, error: 2, oversized: 3 } as const;
 export type Parsed = (typeof Parsed)[keyof typeof Parsed];

@@ -18,7 +18,7 @@ import {
   type ErrorReason,
   type MonoMs,
   type Slot,
-} from '../../base/index.js';
+} from '../../../base/index.js';
 import {
   KvError,
   Outcome,
@@ -29,12 +29,12 @@ import {
   type Join,
   type RespVersion,
   type ResultEncoder,
-} from '../../kv/index.js';
-import { COPIED_WRITE_BYTES } from '../../ports/index.js';
-import { UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
-import { isMuted, type ReplyForm } from './client-state.js';
-import { ACROSS_SHARDS, type ClientQueue, type Pop } from '../../gateway/port.js';
-import { ShardAccess, type CommandSpec } from './command-context.js';
+} from '../../../kv/index.js';
+import { COPIED_WRITE_BYTES } from '../../../ports/index.js';
+import { UNSENT_BYTES_PAUSE } from '../../stream-flow-control.js';
+import { isMuted, type ReplyForm } from '../client-state.js';
+import { ACROSS_SHARDS, type ClientQueue, type Pop } from '../../../gateway/port.js';
+import { ShardAccess, type CommandSpec } from '../command-context.js';
 import {
   ASSUMED_VALUE_BYTES,
   KEPT_REPLIES_SHARE,
@@ -42,11 +42,11 @@ import {
   PAGE_BYTES,
   SINGLE_REPLY_SHARE,
   UNREPEATABLE_READS_SHARE,
-} from './limits.js';
-import type { RespMetrics } from './metrics.js';
-import type { MultiShardCommand, QueryingCommand } from './scans/multi-shard-command.js';
+} from '../limits.js';
+import type { RespMetrics } from '../stats/metrics.js';
+import type { MultiShardCommand, QueryingCommand } from '../scans/multi-shard-command.js';
 import { PagedMget, PageResult } from './paged-mget.js';
-import type { RuntimeSettings } from './node-operations.js';
+import type { RuntimeSettings } from '../node-operations.js';
 import {
   FIRST_PART_TOKEN,
   PendingParts,
@@ -54,8 +54,8 @@ import {
   type CommandResender,
   type ScanQuerySender,
 } from './pending-replies.js';
-import type { ServerStatistics } from './statistics.js';
-import { TransactionReply } from './transactions/transaction-reply.js';
+import type { ServerStatistics } from '../stats/statistics.js';
+import { TransactionReply } from '../transactions/transaction-reply.js';
 import { UnwrittenPops } from './unwritten-pops.js';
 
 const TOO_MUCH_UNREAD =

@@ -5,11 +5,11 @@
  *
  *   monitorLine   the line, as UTF-8
  */
-import { decodeUtf8, encodeUtf8, type NodeId } from '../../base/index.js';
-import type { Clock, Timers } from '../../ports/index.js';
-import { TokenBucket } from '../../access/index.js';
-import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from '../../bus/index.js';
-import type { Scope } from './listener-routing.js';
+import { decodeUtf8, encodeUtf8, type NodeId } from '../../../base/index.js';
+import type { Clock, Timers } from '../../../ports/index.js';
+import { TokenBucket } from '../../../access/index.js';
+import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from '../../../bus/index.js';
+import type { Scope } from '../listener-routing.js';
 
 const MICROSECOND_DIGITS = 6;
 /** Lines beyond this rate aren't sent to other nodes, because the lines use the same link as commands. */

@@ -1,10 +1,10 @@
 /** The server's command statistics for INFO, SLOWLOG and LATENCY, and their reset by CONFIG RESETSTAT. */
-import { TokenBucket, type Login } from '../../access/index.js';
-import { LATENCY_BUCKETS_SECONDS, type MonoMs, type WallMs } from '../../base/index.js';
-import { textOfBytes } from '../../kv/index.js';
-import type { Clock } from '../../ports/index.js';
-import type { OperationTotals } from '../front-end-metrics.js';
-import type { RuntimeSettings } from './node-operations.js';
+import { TokenBucket, type Login } from '../../../access/index.js';
+import { LATENCY_BUCKETS_SECONDS, type MonoMs, type WallMs } from '../../../base/index.js';
+import { textOfBytes } from '../../../kv/index.js';
+import type { Clock } from '../../../ports/index.js';
+import type { OperationTotals } from '../../front-end-metrics.js';
+import type { RuntimeSettings } from '../node-operations.js';
 
 /** Counters that only increase while the server runs. */
 export interface Totals extends TrafficTotals {

@@ -13,7 +13,7 @@ import {
   type ErrorReason,
   type MonoMs,
   type Slot,
-} from '../../base/index.js';
+} from '../../../base/index.js';
 import {
   ACROSS_SHARDS,
   ClientQueue,
@@ -22,8 +22,8 @@ import {
   type GatewayClient,
   type Pop,
   type Request,
-} from '../../gateway/port.js';
-import { readFlags } from '../../group/index.js';
+} from '../../../gateway/port.js';
+import { readFlags } from '../../../group/index.js';
 import {
   encodeCall,
   findCommandIndex,
@@ -36,24 +36,24 @@ import {
   type Arguments,
   type Command,
   type Script,
-} from '../../kv/index.js';
-import type { Tracer } from '../../ports/index.js';
-import { countKeys, notServedYetText, unknownCommandText } from '../command-checks.js';
+} from '../../../kv/index.js';
+import type { Tracer } from '../../../ports/index.js';
+import { countKeys, notServedYetText, unknownCommandText } from '../../command-checks.js';
 import { ClientAccess } from './client-access.js';
-import { ClientState } from './client-state.js';
-import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from './command-context.js';
+import { ClientState } from '../client-state.js';
+import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from '../command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
-import { dispatch, rejectionOf, scriptRejectionOf } from './dispatch.js';
-import type { ListenerRouting } from './listener-routing.js';
-import type { MonitoringClient } from './monitor-feed.js';
+import { dispatch, rejectionOf, scriptRejectionOf } from '../dispatch.js';
+import type { ListenerRouting } from '../listener-routing.js';
+import type { MonitoringClient } from '../stats/monitor-feed.js';
 import type { RespParser } from './parser.js';
 import type { CommandResender, ScanQuerySender } from './pending-replies.js';
-import type { PushReceiver } from './pubsub/subscriptions.js';
+import type { PushReceiver } from '../pubsub/subscriptions.js';
 import { ReplyQueue, type ReplyQueueDeps } from './reply-queue.js';
-import type { QueryingCommand } from './scans/multi-shard-command.js';
-import { WatchedKeys } from './transactions/client-transaction.js';
-import type { TransactionCaller, TransactionServer } from './transactions/queued-context.js';
-import { NO_SLOT, TransactionBuilder } from './transactions/transaction-builder.js';
+import type { QueryingCommand } from '../scans/multi-shard-command.js';
+import { WatchedKeys } from '../transactions/client-transaction.js';
+import type { TransactionCaller, TransactionServer } from '../transactions/queued-context.js';
+import { NO_SLOT, TransactionBuilder } from '../transactions/transaction-builder.js';
 
 /** The index in the command table that stands for an unknown command. */
 const UNKNOWN_COMMAND = -1;
@@ -137,7 +137,7 @@ export class CommandRunner
   hasInputEnded = false;
   private waitingFor: WaitReason = 'nothing';
   /** True if the next command was put back into the parser, because it had to wait. */
-  private isPutBack = false;
+  private isRetry = false;
   /** True if that command has been prepared (`NodeCommand.prepare`). */
   private isPrepared = false;
   /** The remaining work of an EXEC, while `waitingFor` is `nextTurn`. */
@@ -230,9 +230,9 @@ export class CommandRunner
   run(): void {
     const { args, server, client, replies } = this;
     const wasPrepared = this.isPrepared;
-    if (client.wantedReplies !== 'on' && !this.isPutBack) client.endSkip();
+    if (client.wantedReplies !== 'on' && !this.isRetry) client.endSkip();
     this.waitingFor = 'nothing';
-    this.isPutBack = this.isPrepared = this.wasPassedOn = false;
+    this.isRetry = this.isPrepared = this.wasPassedOn = false;
     this.commandIndex = findCommandIndex(args);
     const spec = server.commands[this.commandIndex];
     const node = spec?.node;
@@ -240,7 +240,7 @@ export class CommandRunner
       server.pause.isActive &&
       server.pause.holds(node?.runsCommands ? client.transaction.mayWrite : spec?.isWrite === true)
     )
-      return this.putBack('pause');
+      return this.retryAfter('pause');
     if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownCommandText(args));
     const command = spec.command.resolve(args);
     const rejection = rejectionOf(spec, command, args, client);
@@ -269,8 +269,9 @@ export class CommandRunner
       command.waitOf !== undefined &&
       !isQueued &&
       server.gateway.mayBlock(this, client.database, command, args);
-    if (mayBlock && replies.count > 0) return this.putBack('allReplies');
-    if (!isQueued && spec.access === ShardAccess.once && this.mustWait) return this.putBack('earlierReads');
+    if (mayBlock && replies.count > 0) return this.retryAfter('allReplies');
+    if (!isQueued && spec.access === ShardAccess.once && this.mustWait)
+      return this.retryAfter('earlierReads');
     const excess = isChecked ? this.login.admit(command, args, this.nowMs) : '';
     if (excess !== '') return this.deny(spec, excess);
     if (command.isDeleting) this.login.noteDeletion(command, args, this.nowMs);
@@ -300,9 +301,9 @@ export class CommandRunner
   }
 
   /** Puts the current command back into the parser, so that it runs once the wait is over. */
-  private putBack(reason: WaitReason): void {
+  private retryAfter(reason: WaitReason): void {
     this.args.requeue();
-    this.isPutBack = true;
+    this.isRetry = true;
     this.waitingFor = reason;
   }
 
@@ -314,7 +315,7 @@ export class CommandRunner
       if (!this.isClosed) this.source.onReply();
     };
     if (node.prepare?.(this.server, this.args, done)) return true;
-    this.putBack('otherNodes');
+    this.retryAfter('otherNodes');
     return false;
   }
 

@@ -19,11 +19,11 @@
  * Sequences wrap around at 2^29. That keeps them within V8's small integers. A sequence is also the token that matches
  * a result to its command. Tokens from 2^29 up are reserved for the parts of multi-shard commands (`PendingParts`).
  */
-import { assert, ByteWriter, type ByteReader, type Slot } from '../../base/index.js';
-import type { RespVersion } from '../../kv/index.js';
-import { isMuted, versionIn, type ReplyForm } from './client-state.js';
-import { IDLE_BUFFER_BYTES_MAX } from './limits.js';
-import type { MultiShardCommand, PartedCommand, QueryingCommand } from './scans/multi-shard-command.js';
+import { assert, ByteWriter, type ByteReader, type Slot } from '../../../base/index.js';
+import type { RespVersion } from '../../../kv/index.js';
+import { isMuted, versionIn, type ReplyForm } from '../client-state.js';
+import { IDLE_BUFFER_BYTES_MAX } from '../limits.js';
+import type { MultiShardCommand, PartedCommand, QueryingCommand } from '../scans/multi-shard-command.js';
 
 /** Tokens from this value up identify parts. Lower tokens are the sequences of commands with a single result. */
 export const FIRST_PART_TOKEN = 2 ** 29;

@@ -11,15 +11,15 @@
  *   (stream-flow-control.ts). The gateway routes commands to shard leaders. Reading resumes automatically.
  * - A closed connection holds no memory.
  */
-import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../base/index.js';
-import type { BlockingRequest } from '../../gateway/port.js';
-import type { ByteStream, StreamHandler, Timers } from '../../ports/index.js';
-import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../stream-flow-control.js';
-import { BEHIND_BLOCKED_BYTES_MAX } from './limits.js';
+import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../../base/index.js';
+import type { BlockingRequest } from '../../../gateway/port.js';
+import type { ByteStream, StreamHandler, Timers } from '../../../ports/index.js';
+import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../../stream-flow-control.js';
+import { BEHIND_BLOCKED_BYTES_MAX } from '../limits.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
-import { clientIdOf, type ClientConnection, type ClientState } from './client-state.js';
-import type { ListenerRouting } from './listener-routing.js';
-import type { PushReceiver } from './pubsub/subscriptions.js';
+import { clientIdOf, type ClientConnection, type ClientState } from '../client-state.js';
+import type { ListenerRouting } from '../listener-routing.js';
+import type { PushReceiver } from '../pubsub/subscriptions.js';
 import { Parsed, RespParser, type ParserLimits } from './parser.js';
 import type { UnwrittenPops } from './unwritten-pops.js';
 
