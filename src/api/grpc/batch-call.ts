@@ -25,6 +25,7 @@ import {
   type RequestHeader,
 } from '../../codec/cache/index.js';
 import {
+  ARRAY_HEAD_BYTES,
   beginCall,
   commandNamed,
   KEY_BYTES_MAX,
@@ -66,8 +67,6 @@ const RESPONSE_TOO_LARGE: Rejection = {
 };
 /** A result's size in the response apart from its value: ID, version, TTL and length prefixes. */
 const RESULT_BYTES = 64;
-/** The size of an array's tag and count. */
-const ARRAY_HEAD_BYTES = 5;
 
 /** One operation of the batch. */
 interface Item {

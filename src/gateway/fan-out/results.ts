@@ -7,6 +7,7 @@ import {
   type ErrorReason,
 } from '../../base/index.js';
 import {
+  ARRAY_HEAD_BYTES,
   failureText,
   KvError,
   kvErrorText,
@@ -21,9 +22,6 @@ import {
   worseFailure,
   type Join,
 } from '../../kv/index.js';
-
-/** The size of an array's or table's tag and count. */
-const ARRAY_HEAD_BYTES = 5;
 
 export function resultOf(put: (w: ByteWriter) => void): Uint8Array {
   const w = new ByteWriter(64);

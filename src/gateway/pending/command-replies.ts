@@ -110,7 +110,7 @@ export class CommandReplies {
     putFailed(
       this.scratch,
       'OUTCOME_UNKNOWN',
-      'timed out waiting for a reply; any popped elements will be put back',
+      'timed out waiting for a reply; any popped elements will be requeued',
       0,
     );
     client.onResult(table.tokenOf(pendingIndex), this.scratch.buffer, 0, this.scratch.length);

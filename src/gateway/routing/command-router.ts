@@ -277,9 +277,9 @@ export class CommandRouter {
   }
 
   /** Called when a command that was sent is removed from the table. */
-  onSettled(pendingIndex: number): void {
+  onFinished(pendingIndex: number): void {
     const route = this.routeOf(this.deps.table.shardOf(pendingIndex));
-    route.onSettled();
+    route.onFinished();
     this.stepSoon(route);
   }
 

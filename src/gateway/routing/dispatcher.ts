@@ -257,7 +257,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   }
 
   /**
-   * Whether any popped elements are being put back, or their delivery has yet to be confirmed to their shard. If the
+   * Whether any popped elements are being requeued, or their delivery has yet to be confirmed to their shard. If the
    * node stopped now, the shard would redeliver unconfirmed elements.
    */
   get hasUnacknowledgedPops(): boolean {
@@ -435,7 +435,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   /** Frees everything that the command holds. */
   private release(pendingIndex: number): void {
     if (this.table.has(pendingIndex, Mark.inDoubt)) this.router.onMayHaveRun(pendingIndex);
-    if (this.table.stateOf(pendingIndex) === PendingState.sent) this.router.onSettled(pendingIndex);
+    if (this.table.stateOf(pendingIndex) === PendingState.sent) this.router.onFinished(pendingIndex);
     this.sessionWrites.leaveSession(pendingIndex);
     this.spans?.end(this.table.handleOf(pendingIndex), 'CANCELLED');
     const queue = this.table.queueOf(pendingIndex);
@@ -514,7 +514,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   private reroute(pendingIndex: number, command: Uint8Array, start: number, end: number): void {
     const { table, sessionWrites, sequencer } = this;
     if (!sessionWrites.mayRepeat(pendingIndex)) return sequencer.failOverdue(pendingIndex);
-    if (table.stateOf(pendingIndex) === PendingState.sent) this.router.onSettled(pendingIndex);
+    if (table.stateOf(pendingIndex) === PendingState.sent) this.router.onFinished(pendingIndex);
     if (table.sessionOf(pendingIndex) === null)
       return sequencer.onRejected(pendingIndex, command, start, end);
     sessionWrites.keep(pendingIndex, command, start, end);

@@ -112,7 +112,7 @@ export class ShardRoute {
   }
 
   /** A command in flight got its response, or the response is no longer needed. */
-  onSettled(): void {
+  onFinished(): void {
     if (this.pending > 0) this.pending--;
     if (this.pending === 0 && !this.isRerouting) this.forgetLastRun();
   }
@@ -122,8 +122,8 @@ export class ShardRoute {
    * the target is itself the leader and may be tried again.
    */
   onRejected(suggested: NodeId | null, nowMs: MonoMs): void {
-    this.beginReroute(nowMs); // must come first, or `onSettled` would forget which commands ran
-    this.onSettled();
+    this.beginReroute(nowMs); // must come first, or `onFinished` would forget which commands ran
+    this.onFinished();
     if (suggested === null) return this.onRan();
     this.avoided = this.target;
     this.avoidedUntilMs = nowMs + AVOID_MS;

@@ -1,7 +1,7 @@
 /**
  * Tracks popped elements on their way from the shard to the client's socket (docs/decisions/0106-kept-replies.md). Once
- * a pop's reply has been written, the pop is settled (final). If the reply can't be written, the pop is undone by
- * putting its elements back.
+ * a pop's reply has been written, the pop is acknowledged. If the reply can't be written, the pop is undone by
+ * requeueing its elements.
  */
 import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
 import {
@@ -42,7 +42,7 @@ export interface PopsDeps {
   readonly isStopped: () => boolean;
 }
 
-/** Returns the shard to which a pop's elements must be put back. */
+/** Returns the shard to which a pop's elements must be requeued. */
 export function ownerOfUndo(map: ShardMap, undo: Uint8Array): GroupId {
   const { database, key } = keyOfUndo(undo);
   return map.shardIdOfSlot(map.placements.slotOf(database, key));
@@ -97,7 +97,7 @@ export class Pops {
 
   constructor(private readonly deps: PopsDeps) {}
 
-  /** Whether any elements are being put back, or may have to be. */
+  /** Whether any elements are being requeued, or may have to be. */
   get isBusy(): boolean {
     return this.abandoned.queue.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
   }
@@ -134,7 +134,7 @@ export class Pops {
 
 /**
  * One shard's pops that have to be undone. One command is in flight at a time, and is retried until a shard has applied
- * it. If the shard has recorded a pop as unsettled, the command goes to that shard. Otherwise, it goes to the shard
+ * it. If the shard has recorded a pop as unacknowledged, the command goes to that shard. Otherwise, it goes to the shard
  * that now owns the pop's key.
  */
 class RequeueBacklog implements GatewayClient {

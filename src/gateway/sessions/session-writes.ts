@@ -225,7 +225,7 @@ export class SessionWrites {
 
   /**
    * Keeps looking up the outcome of a pop, or of a write with `AWAITS_OUTCOME`, past its deadline. A pop's caller gets
-   * OUTCOME_UNKNOWN now, but the lookup continues so that any elements that the pop removed can be put back. Returns
+   * OUTCOME_UNKNOWN now, but the lookup continues so that any elements that the pop removed can be requeued. Returns
    * false for all other writes.
    */
   private extendDeadline(pendingIndex: number): boolean {

@@ -71,7 +71,7 @@ const WITHOUT_SESSION_MS = 1_000;
  */
 const ACKNOWLEDGE_MS = 20;
 /**
- * A pop, such as `LPOP`, is unsettled until the node tells the shard that the reply was written to the client. Until
+ * A pop, such as `LPOP`, is unacknowledged until the node tells the shard that the reply was written to the client. Until
  * then, the node sends the shard a keepalive at this interval, so that the shard doesn't redeliver the popped elements.
  * The interval is well below `REDELIVER_AFTER_MS`.
  */
@@ -99,7 +99,7 @@ export interface NodeSessionsDeps {
  */
 export class NodeSessions {
   private readonly current = new Map<GroupId, NodeSession>();
-  /** Sessions that have, or soon may have, something to settle. */
+  /** Sessions that have, or soon may have, something to acknowledge. */
   private readonly unacknowledged = new Set<NodeSession>();
   private isTimerSet = false;
 
@@ -131,7 +131,7 @@ export class NodeSessions {
   }
 
   /**
-   * Call this before sending a write to the shard. It settles delivered pops, so that the `acknowledge` operation can share
+   * Call this before sending a write to the shard. It acknowledges delivered pops, so that the `acknowledge` operation can share
    * the write's log entry.
    */
   beforeWrite(shard: GroupId): void {
@@ -187,7 +187,7 @@ export class NodeSession implements GatewayClient {
   private isWatched = false;
   /**
    * The number of open pops. A pop is open from when the shard records it until its reply is written to the client or
-   * its elements are put back.
+   * its elements are requeued.
    */
   private openPops = 0;
   /**
@@ -259,13 +259,13 @@ export class NodeSession implements GatewayClient {
     if (this.keptBytes >= SESSION_SHARE_BYTES) this.watch();
   }
 
-  /** The shard has recorded a pop as unsettled. */
+  /** The shard has recorded a pop as unacknowledged. */
   onPopBegun(): void {
     if (this.openPops++ === 0) this.acknowledgedAtMs = this.nowMs;
     this.watch();
   }
 
-  /** `sequence` is the pop's sequence if its reply was written, or 0 if the pop was put back. */
+  /** `sequence` is the pop's sequence if its reply was written, or 0 if the pop was requeued. */
   onPopEnded(sequence: number): void {
     this.openPops--;
     if (sequence !== 0) this.written.push(sequence);

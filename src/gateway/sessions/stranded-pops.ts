@@ -1,5 +1,5 @@
 /**
- * Popped elements are put back if they can't be delivered to the client (pops.ts). Such a pop is stranded if its key
+ * Popped elements are requeued if they can't be delivered to the client (pops.ts). Such a pop is stranded if its key
  * has meanwhile moved to another shard. For the shards that this node leads, this module sends stranded pops to their
  * keys' new owners (docs/decisions/0113-feeds-and-pops-across-slot-migrations.md).
  *
@@ -41,7 +41,7 @@ interface Arrived {
 export class StrandedPops {
   /** The shards for which a command is in flight. */
   private readonly busy = new Set<GroupId>();
-  /** The pops that still have to be settled, by shard. */
+  /** The pops that still have to be acknowledged, by shard. */
   private readonly arrived = new Map<GroupId, Arrived>();
 
   constructor(private readonly deps: StrandedPopsDeps) {}
@@ -82,7 +82,7 @@ export class StrandedPops {
   }
 
   /**
-   * Settles the pops that have reached their new owner. If `replica` is given, it is then checked for more stranded
+   * Acknowledges the pops that have reached their new owner. If `replica` is given, it is then checked for more stranded
    * pops.
    */
   private acknowledge(shard: GroupId, replica: Leader | null): void {

@@ -1,8 +1,8 @@
 /**
  * Finishes abandoned cross-shard transactions in the shards that this node leads
  * (docs/decisions/0116-transactions-across-shards.md). A transaction first prepares its part in each shard, which locks
- * the keys. It commits by storing a commit record in one shard, called its home. If a part stays prepared for too long,
- * the resolver asks the home for the outcome. A timeout alone never releases a lock.
+ * the keys. It commits by storing a commit record in one shard, called its primary. If a part stays prepared for too long,
+ * the resolver asks the primary for the outcome. A timeout alone never releases a lock.
  */
 import { ByteWriter, type GroupId, type MapVersion, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -19,7 +19,7 @@ import type { GatewayMetrics } from '../gateway-metrics.js';
 import { internalClient, Request } from '../request.js';
 import { FINISH_MS, type SubmitStep, type TransactionCoordinator } from './coordinator.js';
 
-/** How long a leader waits for the node that runs a transaction (coordinator.ts) before resolving the transaction itself. */
+/** How long a leader waits for a transaction's coordinator before resolving the transaction itself. */
 export const RESOLVE_AFTER_MS = 1500;
 const POLL_MS = 100;
 /** A prepared part that reaches this age wasn't resolved on the first try, and is reported as stuck. */
@@ -120,7 +120,7 @@ export class TransactionResolver {
           this.resolved[outcome]++;
         },
       );
-    // A shard is retired (removed from the map) only when it has no commit records. So if the home is retired, this
+    // A shard is retired (removed from the map) only when it has no commit records. So if the primary is retired, this
     // transaction didn't commit.
     if (this.isRetired(primary, mapVersion)) finish(false);
     else

@@ -20,6 +20,7 @@ import {
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
 import {
+  ARRAY_HEAD_BYTES,
   KvError,
   putArray,
   putBytes,
@@ -248,8 +249,6 @@ function putNextValue(c: CommandContext, keyAt: number): boolean {
   c.count += c.out.length - before;
   return true;
 }
-
-const ARRAY_HEAD_BYTES = 5;
 
 function runMget(c: CommandContext): RemainingWork {
   putArray(c.out, c.args.count - 1);

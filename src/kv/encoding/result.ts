@@ -230,6 +230,8 @@ export function putTable(w: ByteWriter, count: number): void {
   w.u32(count);
 }
 
+/** Tag and count of an array or a table. */
+export const ARRAY_HEAD_BYTES = 5;
 /** Tag and length of a script's reply. */
 export const REPLY_HEAD_BYTES = 5;
 

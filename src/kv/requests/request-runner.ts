@@ -26,6 +26,7 @@ import {
   routingEpochOf,
 } from '../encoding/command-encoding.js';
 import {
+  ARRAY_HEAD_BYTES,
   KvError,
   putArray,
   putError,
@@ -72,7 +73,6 @@ import { NO_LINKS } from '../state/key-links.js';
 import { LockConflict } from '../lock-table.js';
 import { PartRunner } from '../transactions/parts.js';
 
-const ARRAY_HEAD_BYTES = 5;
 /**
  * Deleted collections are freed gradually. Each slice frees `RECLAIMED_BLOCKS` of their memory blocks, plus one for
  * every `STEPS_PER_RECLAIMED_BLOCK` steps that the slice has used. For comparison, storing 2 KiB costs 256 steps.

@@ -64,7 +64,7 @@ test('the target or the route to it changes only when all commands are answered'
     false,
     true,
   ]);
-  route.onSettled();
+  route.onFinished();
   expect(route.turnTo(3, 0)).toBe(true);
 });
 
@@ -179,7 +179,7 @@ class RandomRun {
     (this.ran.get(sink) as number[]).push(sequence);
     this.route.onRan();
     this.route.onMayHaveRun(sink.queue, sequence);
-    this.route.onSettled();
+    this.route.onFinished();
     this.reply(command);
   }
 

@@ -136,7 +136,7 @@ export class CommandRunner
   /** True once the client has finished sending. It may have disconnected. */
   hasInputEnded = false;
   private waitingFor: WaitReason = 'nothing';
-  /** True if the next command was put back into the parser, because it had to wait. */
+  /** True if the next command was requeued in the parser, because it had to wait. */
   private isRetry = false;
   /** True if that command has been prepared (`NodeCommand.prepare`). */
   private isPrepared = false;
@@ -226,7 +226,7 @@ export class CommandRunner
     this.deadline = this.nowMs + this.server.limits.requestTimeoutMs;
   }
 
-  /** Runs the parser's current command. If the command has to wait, it is put back and `isWaiting` becomes true. */
+  /** Runs the parser's current command. If the command has to wait, it is requeued and `isWaiting` becomes true. */
   run(): void {
     const { args, server, client, replies } = this;
     const wasPrepared = this.isPrepared;
@@ -307,7 +307,7 @@ export class CommandRunner
     this.waitingFor = reason;
   }
 
-  /** Returns whether the command can run now. If not, it is put back until it can. */
+  /** Returns whether the command can run now. If not, it is requeued until it can. */
   private prepare(node: NodeCommand): boolean {
     const done = (): void => {
       this.waitingFor = 'nothing';

@@ -9,6 +9,7 @@
  */
 import { ByteReader, ByteWriter, copyBytes, type MonoMs } from '../../../base/index.js';
 import {
+  ARRAY_HEAD_BYTES,
   CALL_HEAD_BYTES,
   EncodedArguments,
   KvError,
@@ -20,8 +21,6 @@ import {
   type ResultEncoder,
 } from '../../../kv/index.js';
 
-/** The size of an array's tag and count. */
-const ARRAY_HEAD_BYTES = 5;
 /** If a page is too large, its key count is divided by this number, and it is read again. */
 const SMALLER_PAGE_DIVISOR = 4;
 

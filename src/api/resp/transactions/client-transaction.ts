@@ -137,7 +137,7 @@ const ENDS_AT = 6;
  * The commands that a client has sent since MULTI, stored consecutively in one buffer. They are kept unprocessed until
  * EXEC, because a SELECT or HELLO among them changes the meaning of the later ones.
  *
- *   (u16 row | u32 count | u32 end of each argument, relative to the first argument | bytes of all arguments)…
+ *   (u16 command index | u32 count | u32 end of each argument, relative to the first argument | bytes of all arguments)…
  *
  * The `Arguments` interface exposes one command at a time, called the current command.
  */
@@ -175,7 +175,7 @@ export class QueuedCommands implements Arguments {
     return this.argumentsAt + readU32(this.w.buffer, this.position + ENDS_AT + 4 * index);
   }
 
-  /** Adds a command. `commandIndex` is its row in the command table. */
+  /** Adds a command. `commandIndex` is its index in the command table. */
   add(commandIndex: number, args: Arguments): void {
     const { w } = this;
     const { count } = args;
@@ -195,12 +195,12 @@ export class QueuedCommands implements Arguments {
     this.next = 0;
   }
 
-  /** Moves to the next command, and returns its row. */
+  /** Moves to the next command, and returns its index in the command table. */
   moveToNext(): number {
     return this.moveTo(this.next);
   }
 
-  /** Moves to the command at this position, and returns its row. */
+  /** Moves to the command at this position, and returns its index in the command table. */
   moveTo(position: number): number {
     const { buffer } = this.w;
     this.position = position;

@@ -1,6 +1,7 @@
 /** The reply to EXEC: an array of the queued commands' replies, built from the transaction's result. */
 import { assert, ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../../base/index.js';
 import {
+  ARRAY_HEAD_BYTES,
   KvError,
   Outcome,
   skipResult,
@@ -16,8 +17,6 @@ import type { CommandSpec } from '../command-context.js';
 import type { MultiShardCommand, QueryingCommand } from '../scans/multi-shard-command.js';
 
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.transactionTooLarge);
-/** The offset after an array's tag and count. */
-const RESULTS_AT = 5;
 /** Marks a command whose reply is in `special`. */
 const SPECIAL = -1;
 
@@ -115,9 +114,9 @@ export class TransactionReply implements MultiShardCommand {
   private keep({ buffer, position, end }: ByteReader, bytesMax: number): void {
     if (end - position > bytesMax) this.problem = TOO_LARGE;
     else if (this.remaining === 0 && this.onDecided === null)
-      this.results = new ByteReader(buffer, position + RESULTS_AT, end);
+      this.results = new ByteReader(buffer, position + ARRAY_HEAD_BYTES, end);
     else {
-      this.results = new ByteReader(copyBytes(buffer, position, end), RESULTS_AT);
+      this.results = new ByteReader(copyBytes(buffer, position, end), ARRAY_HEAD_BYTES);
       this.keptBytes = end - position;
     }
   }

@@ -117,6 +117,24 @@ describe('E139 an MGET may have a reply of any size', () => {
     expect(client.destroyed).toBe(false);
   });
 
+  it("on a fast listener, the results that wait for a slow shard count toward the client's limit", () => {
+    const { harness } = withValues(16, 4, true);
+    // This client hasn't seen any value, so it sends all of its reads at once.
+    const client = harness.connect(false, 'forward', true);
+    const some = keys.slice(0, 16);
+    harness.send(client, multibulk('MGET', ...some).repeat(50));
+    while (harness.time.runTurn());
+    const { gateway } = harness;
+    for (let at = 0; at >= 0; at = gateway.waiting.findIndex(({ shard }) => shard !== 1))
+      if (gateway.waiting[at]?.shard !== 1) gateway.deliver(at);
+    expect(gateway.waiting).toHaveLength(50);
+    const { unsentBytes } = [...harness.server.clients()].at(-1) ?? expect.unreachable();
+    expect(unsentBytes).toBeGreaterThan(LIMIT_BYTES / 4);
+    expect(unsentBytes).toBeLessThan(LIMIT_BYTES);
+    readAll(harness, client);
+    expect(client.text === `*16\r\n${some.map((_, i) => bulkOf(valueOf(i))).join('')}`.repeat(50)).toBe(true);
+  });
+
   it('a failure before the reply starts is an error; a lasting failure after that closes the connection', () => {
     const { harness, client } = withValues(900);
     const fail = (): void => {
