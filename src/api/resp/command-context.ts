@@ -20,7 +20,6 @@ import {
   type Arguments,
   type Command,
   type CommandDocs,
-  type Join,
   type RequestClock,
   type Script,
 } from '../../kv/index.js';

@@ -115,7 +115,7 @@ test('E204 a pop whose outcome is unknown at its deadline is requeued after the 
   const replies = sendRedis(world, follower, [['LPOP', 'q']]);
   untilApplied(world, leader);
   for (const machine of [leader, third]) world.cluster.crash(machine, 'kill');
-  expect(replies()[0]).toMatch(/^OUTCOMEUNKNOWN .*put back/);
+  expect(replies()[0]).toMatch(/^OUTCOMEUNKNOWN .*requeued/);
   world.run(30_000);
   world.cluster.start(third);
   world.run(8000);

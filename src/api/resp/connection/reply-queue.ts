@@ -25,8 +25,6 @@ import {
   Tag,
   writeError,
   writePush,
-  type Command,
-  type Join,
   type RespVersion,
   type ResultEncoder,
 } from '../../../kv/index.js';
