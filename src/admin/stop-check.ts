@@ -1,5 +1,5 @@
 /**
- * Finds the groups that would lose their quorum if a node stopped (docs/decisions/0079-safe-rolling-restarts.md). It
+ * Finds the groups that would lose their quorum if a node stopped (docs/decisions/0019-graceful-shutdown.md). It
  * queries the nodes directly, so it works without a coordinator. Used by `quorate node can-stop` and by graceful
  * shutdown.
  */

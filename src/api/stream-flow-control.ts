@@ -12,8 +12,8 @@
  *
  * What happens to a read's reply that would exceed the output limit depends on the protocol, so it isn't decided here. A
  * gRPC client gets an error for just that operation, and retries it (grpc/pipeline.ts). Redis clients don't retry, so
- * RESP drops the reply and reads the value again later (resp/reply-queue.ts). A write's reply is always buffered, and
- * the gateway delays further writes instead (docs/decisions/0129-replies-of-writes.md).
+ * RESP drops the reply and reads the value again later (resp/connection/reply-queue.ts). A write's reply is always buffered, and
+ * the gateway delays further writes instead (docs/decisions/0029-replies-that-wait.md).
  */
 import type { MonoMs } from '../base/index.js';
 import type { CommandGateway } from '../gateway/port.js';

@@ -4,7 +4,10 @@
  * by one. The old behavior must be kept until `CLUSTER_VERSION_MIN` is raised too.
  */
 
-/** The first version of the current format. Earlier versions were never released (docs/decisions/0087-format-3.md). */
+/**
+ * The first version of the current format. Earlier versions were never released
+ * (docs/decisions/0123-frozen-formats.md).
+ */
 export const FIRST_CLUSTER_VERSION = 7;
 
 /** The newest supported version. The upgrade test raises it to create a newer build. */

@@ -1,5 +1,5 @@
 /**
- * Correlation IDs identify one request's log lines across all nodes (docs/decisions/0070-correlation-ids.md). They are
+ * Correlation IDs identify one request's log lines across all nodes (docs/decisions/0067-logs-of-requests.md). They are
  * W3C trace IDs.
  */
 import { Prng } from './prng.js';

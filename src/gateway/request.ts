@@ -129,7 +129,7 @@ export interface GatewayClient {
   /**
    * Whether the client has read enough of its replies for another write that returns data. If not, the gateway delays
    * that write and the client's later requests on its shard, because a write's reply is never dropped
-   * (docs/decisions/0129-replies-of-writes.md). This must become true once all earlier replies have been read.
+   * (docs/decisions/0029-replies-that-wait.md). This must become true once all earlier replies have been read.
    */
   hasRoomForReply?(token: number): boolean;
   /**

@@ -10,7 +10,7 @@
  * client can use. Session 0 is kept until all rejected sessions would have expired.
  *
  * Replies are stored in full. Long replies share a fixed amount of memory. While that memory is full, a write that
- * removes and returns data is rejected before it runs (docs/decisions/0106-kept-replies.md).
+ * removes and returns data is rejected before it runs (docs/decisions/0012-sessions.md).
  *
  * Invariants: except in a recovery, a session is never dropped before it expires. An expired session accepts no writes,
  * even before the sweep drops it. The numbers of sessions and replies are limited, and a write that would exceed a

@@ -203,7 +203,7 @@ function stateOf(replica: Replica): MetaState {
 
 // ---- meta history -----------------------------------------------------------------------------------------------
 //
-// Chooses between two meta group leaders (docs/decisions/0027-one-cluster-state.md). After losing its majority, the
+// Chooses between two meta group leaders (docs/decisions/0018-lost-majority.md). After losing its majority, the
 // group may have been recovered twice, on nodes that didn't know about each other. That creates two histories, each
 // with its own leader, and one of them must be discarded. The history with the higher number wins. The number is part
 // of the cluster map, so every node can decide independently.

@@ -17,7 +17,7 @@
  *
  * Each recovery of the meta group starts a new history of the cluster state. The history's number is in the upper part
  * of the meta group's configuration version. If the meta group was recovered on two nodes independently, the higher
- * number wins (docs/decisions/0027-one-cluster-state.md).
+ * number wins.
  */
 import {
   ByteWriter,

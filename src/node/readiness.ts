@@ -152,7 +152,7 @@ export interface CatchUpDeps {
 
 /**
  * Tracks when a restarted node counts toward its groups' quorums again. Until then the node isn't ready, because
- * otherwise a rolling restart would stop the next node too early (docs/decisions/0079-safe-rolling-restarts.md).
+ * otherwise a rolling restart would stop the next node too early (docs/decisions/0031-ready-to-serve.md).
  */
 export class CatchUp {
   /** For each group, the commit index that its leader reported after this node started. */

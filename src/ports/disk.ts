@@ -2,7 +2,7 @@
 
 export type Done = (error: Error | null) => void;
 
-/** The sizes of the log's parts (docs/decisions/0098-journal-and-generations.md). */
+/** The sizes of the log's parts (docs/decisions/0098-raft-log.md). */
 export interface LogSizes {
   /** The size of a new journal file. An existing journal keeps its file size and sector size. */
   readonly journalBytes: number;

@@ -16,7 +16,7 @@ export const PEER_CHANNELS: readonly PeerChannel[] = ['raft', 'forward', 'bulk']
 
 /**
  * Frames larger than this aren't copied. The sender must never modify such a frame, and the receiver may keep it
- * (docs/decisions/0054-large-values.md).
+ * (docs/decisions/0098-raft-log.md#large-values).
  */
 export const COPIED_FRAME_BYTES_MAX = 2 * 1024 * 1024;
 

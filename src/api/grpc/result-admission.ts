@@ -1,5 +1,5 @@
 /**
- * Decides whether a result that has a value may be queued for its client (docs/decisions/0129-replies-of-writes.md). A
+ * Decides whether a result that has a value may be queued for its client (docs/decisions/0029-replies-that-wait.md). A
  * value's size is known only when the shard returns it. By then, thousands of values may be arriving in one turn,
  * faster than any client can read them.
  *

@@ -60,7 +60,7 @@ export type FeedResult =
    */
   | { readonly kind: 'other_history'; readonly newest: FeedPosition };
 
-/** A change of the keys that the shard owns (docs/decisions/0113-feeds-and-pops-across-slot-migrations.md). */
+/** A change of the keys that the shard owns (docs/decisions/0048-watch.md#slot-migrations). */
 export interface KeysChange {
   /**
    * Identifies the slot migration attempt that committed, by a shard map version. The number is the same in all shards

@@ -158,7 +158,7 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
 /**
  * Checks that the nodes agree on one coordinator. If two nodes both lead the meta group, each acknowledges settings
  * and plans that the other never sees. That happens when `quorate recover-meta` was run on both
- * (docs/decisions/0027-one-cluster-state.md).
+ * (docs/decisions/0018-lost-majority.md).
  */
 export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   const reportedBy = new Map<NodeId, NodeId[]>();

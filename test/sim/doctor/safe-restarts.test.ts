@@ -1,4 +1,7 @@
-/** What an orchestrator may conclude from `/readyz`, `node can-stop`, a graceful shutdown and `status` (decisions 0079, 0080). */
+/**
+ * What an orchestrator may conclude from `/readyz`, `node can-stop`, a graceful shutdown and `status` (decisions 0019,
+ * 0031).
+ */
 import { expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
 import { askRedis } from '../clients/resp-call.js';

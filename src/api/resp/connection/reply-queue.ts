@@ -7,7 +7,7 @@
  * the reply is dropped and its read is postponed. The read is resent once the client has received the earlier replies
  * (docs/decisions/0029-replies-that-wait.md). If an MGET's reply is too large to buffer even by itself, the MGET is
  * read in pages, and each page is sent before the next page is read. A write's reply is never dropped. Instead, the
- * gateway delays further writes while there is no space (docs/decisions/0129-replies-of-writes.md).
+ * gateway delays further writes while there is no space.
  */
 import {
   assert,

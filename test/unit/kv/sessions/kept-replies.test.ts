@@ -1,4 +1,4 @@
-/** Sessions keep whole replies in a bounded store, which can't stay full (docs/decisions/0106-kept-replies.md). */
+/** Sessions keep whole replies in a bounded store, which can't stay full (docs/decisions/0012-sessions.md). */
 import { expect, test } from 'vitest';
 import { ByteReader, Prng } from '../../../../src/base/index.js';
 import { encodeAcknowledge } from '../../../../src/kv/index.js';
