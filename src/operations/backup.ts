@@ -1,6 +1,6 @@
 /**
- * Creates, lists and verifies backups and archives (docs/decisions/0117-cuts.md and 0118-archive.md). A backup captures
- * a *cut*, which is a consistent point across all shards. An *archive* is a backup that keeps adding cuts.
+ * Creates, lists and verifies backups and archives (docs/decisions/0055-backups.md and 0118-archive.md). A backup
+ * captures a *cut*, which is a consistent point across all shards. An *archive* is a backup that keeps adding cuts.
  */
 import { QuorateError } from '../base/errors/index.js';
 import { summaryOf, type BackupOptions, type BackupSummary } from './backups/create.js';

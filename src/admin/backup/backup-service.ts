@@ -1,6 +1,6 @@
 /**
  * Handles the calls from `quorate backup`, and exports metrics about the last backup and the archive
- * (docs/decisions/0117-cuts.md). The archive is the continuous backup that `quorate backup archive` writes.
+ * (docs/decisions/0055-backups.md). The archive is the continuous backup that `quorate backup archive` writes.
  */
 import { META_GROUP, type GroupId, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';

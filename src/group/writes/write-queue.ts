@@ -72,8 +72,8 @@ export class WriteQueue {
   /** The current hold has exceeded one of its limits. */
   private isHoldGivenUp = false;
   /**
-   * Set while a cut (a consistent point for a backup) is being taken (docs/decisions/0117-cuts.md). Nothing is proposed
-   * during that time. The caller limits the duration.
+   * Set while a cut (a consistent point for a backup) is being taken (docs/decisions/0055-backups.md). Nothing is
+   * proposed during that time. The caller limits the duration.
    */
   isPaused = false;
 

@@ -1,6 +1,6 @@
 /**
  * Rebuilds one shard from its backup files, using the same state machine as the nodes, and reads its keys
- * (docs/decisions/0117-cuts.md).
+ * (docs/decisions/0055-backups.md).
  */
 import {
   appendCommand,

@@ -1,7 +1,7 @@
 /**
  * Remembers which of the copied keys are streams with consumer groups. Redis sends no keyspace notification when a
  * consumer reads, claims or acknowledges an entry, so these streams have to be read again
- * (docs/decisions/0127-changes-without-notifications.md).
+ * (docs/decisions/0058-import-and-follow.md).
  */
 import { createHash } from 'node:crypto';
 

@@ -1,4 +1,6 @@
-/** Checks that a cluster has kept the keys that a copy wrote to it (docs/decisions/0076-verified-copies.md). */
+/**
+ * Checks that a cluster has kept the keys that a copy wrote to it (docs/decisions/0058-import-and-follow.md#promotion).
+ */
 import {
   elementsOfPiece,
   encodeUtf8,

@@ -75,7 +75,8 @@ export async function setCopiedUpTo(admin: AdminClient, timeMs: number): Promise
 }
 
 /**
- * The notes that `quorate follow` and `quorate promote` store in the cluster (docs/decisions/0076-verified-copies.md).
+ * The notes that `quorate follow` and `quorate promote` store in the cluster
+ * (docs/decisions/0058-import-and-follow.md#promotion).
  */
 type CopyNote = 'problems' | 'check' | 'followed';
 

@@ -2,7 +2,7 @@
  * Receives a Redis server's changes through keyspace notifications, for servers that reject PSYNC, as most managed
  * services do. Notifications are lost when the connection drops, so all keys are scanned after every connect. Some
  * commands send no notifications, so they are detected from their counters in INFO
- * (docs/decisions/0127-changes-without-notifications.md).
+ * (docs/decisions/0058-import-and-follow.md).
  *
  * If the server hides its settings or those counters, some changes may go unreported. In that case, only a full scan
  * can prove that the copy is up to date.
