@@ -69,7 +69,9 @@ export class JoinedResult implements GatewayClient {
   onResult(index: number, bytes: Uint8Array, start: number, end: number): void {
     assert(this.results[index] === undefined, 'a piece got two results');
     const size = end - start;
-    const mustKeep = bytes[start] === Tag.error || bytes[start] === Tag.failed;
+    const tag = bytes[start];
+    // A count takes no more room than the error that would replace it.
+    const mustKeep = tag === Tag.error || tag === Tag.failed || tag === Tag.int;
     if (mustKeep || size <= this.dividedBytesMax(index, 0)) {
       this.results[index] = copyBytes(bytes, start, end);
       this.bufferedBytes += size;

@@ -100,6 +100,15 @@ describe('E138 a client that reads gets all that it asked for', () => {
   });
 });
 
+it('on a fast listener, a count from several shards is delivered however full the buffer is', () => {
+  const { harness, client } = withValues(16, 4, true);
+  const count = multibulk('EXISTS', ...Array.from({ length: 16 }, (_, i) => `k${i}`));
+  const value = valueOf(0);
+  harness.send(client, (count + multibulk('ECHO', value)).repeat(70));
+  readAll(harness, client);
+  expect(client.text.replaceAll(bulkOf(value), '|')).toBe(':16\r\n|'.repeat(70));
+});
+
 describe('E139 an MGET may have a reply of any size', () => {
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
 
