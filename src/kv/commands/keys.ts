@@ -290,6 +290,26 @@ function inspect(put: (c: CommandContext) => void, keyAt = 2): (c: CommandContex
   };
 }
 
+function runKeyVersion(c: CommandContext): void {
+  const { state, out } = c;
+  state.countReads(false);
+  if (c.find(1, false)) return putInt(out, state.found.version);
+  putArray(out, 1);
+  putInt(out, state.lastVersion);
+}
+
+/** The change feed isn't replicated, so a request that writes can't consult it. */
+function runKeyMissingSince(c: CommandContext): void {
+  const { state, local } = c;
+  const version = integerAt(c.args, 2, NOT_AN_INTEGER);
+  state.countReads(false);
+  if (c.find(1, false)) return putInt(c.out, 0);
+  if (local === null) return putInt(c.out, version === state.lastVersion ? 1 : 0);
+  const { feed } = local.state;
+  state.work.spend(Math.min(feed.eventCount, Math.abs(state.lastVersion - version)));
+  putInt(c.out, feed.mayHaveCreated(version, state.database, state.lookupHash) ? 0 : 1);
+}
+
 function putKeyInfo(c: CommandContext): void {
   const { out } = c;
   const { type, version } = c.state.found;
@@ -586,8 +606,18 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     id: 124,
     name: 'key-version',
     isInternal: true,
-    summary: "KEY: the key's version, or nil",
-    run: inspect((c) => putInt(c.out, c.state.found.version), 1),
+    summary: "KEY: the key's version, or [the shard's version] if the key is missing",
+    run: runKeyVersion,
+  },
+  {
+    ...READ,
+    id: 127,
+    name: 'key-missing-since',
+    arity: 3,
+    isInternal: true,
+    summary:
+      'KEY VERSION: 1 if the key is known to have been missing since the shard had this version, or else 0',
+    run: runKeyMissingSince,
   },
   {
     ...READ,

@@ -228,11 +228,34 @@ export class ChangeFeed {
    */
   mayHaveChanged(version: number, locks: readonly number[]): boolean {
     if (version === this.version) return false;
-    if (version > this.version || version < this.baseVersion) return true;
     const { window } = this;
     const wanted = new Set(locks);
-    for (let n = window.count - this.countAfter(version); n < window.count; n++)
-      if (window.kindAt(n) >= EventKind.flushed || wanted.has(lockOf(window.hashAt(n)))) return true;
+    return this.mayHaveEventAfter(
+      version,
+      (n) => window.kindAt(n) >= EventKind.flushed || wanted.has(lockOf(window.hashAt(n))),
+    );
+  }
+
+  /**
+   * Whether a key with this hash may have appeared in the database after `version`, because it was written, swapped in
+   * or migrated. Also true if the events after `version` are no longer retained.
+   */
+  mayHaveCreated(version: number, database: number, hash: number): boolean {
+    const { window } = this;
+    return this.mayHaveEventAfter(version, (n) => {
+      const kind = window.kindAt(n);
+      if (kind === EventKind.set) return window.hashAt(n) === hash && window.databaseAt(n) === database;
+      if (kind === EventKind.swapped)
+        return window.databaseAt(n) === database || window.firstKeyByteAt(n) === database;
+      return kind === EventKind.slotMigration;
+    });
+  }
+
+  private mayHaveEventAfter(version: number, isWanted: (n: number) => boolean): boolean {
+    if (version === this.version) return false;
+    if (version > this.version || version < this.baseVersion) return true;
+    const { count } = this.window;
+    for (let n = count - this.countAfter(version); n < count; n++) if (isWanted(n)) return true;
     return false;
   }
 
@@ -446,6 +469,14 @@ class FeedWindow {
 
   kindAt(n: number): number {
     return ((this.slots[this.slotAt(n) + 2] as number) >>> KEY_LENGTH_BITS) & 0xf;
+  }
+
+  databaseAt(n: number): number {
+    return ((this.slots[this.slotAt(n) + 2] as number) >>> (KEY_LENGTH_BITS + KIND_BITS)) & 0xf;
+  }
+
+  firstKeyByteAt(n: number): number {
+    return this.keys[this.slots[this.slotAt(n) + 1] as number] as number;
   }
 
   /** Number of bytes that `write` appends for the n-th event. */

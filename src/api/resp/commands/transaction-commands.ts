@@ -2,7 +2,7 @@
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC, the connection queues all other commands
  * (command-runner.ts). On EXEC, the code in transactions/ runs them.
  */
-import { copyBytes, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
+import { copyBytes, encodeUtf8, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
 import type { CommandGateway } from '../../../gateway/port.js';
 import {
   beginCall,
@@ -17,14 +17,19 @@ import {
   writeNullArray,
   writeSimple,
   type Arguments,
+  type RespVersion,
+  type ResultEncoder,
 } from '../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
 import { MultiShardScan } from '../scans/multi-shard-scan.js';
-import { WatchedKeys } from '../transactions/client-transaction.js';
+import { WatchedKeys, type MissingKey } from '../transactions/client-transaction.js';
 
 /** How many keys are read in parallel. */
 const CURSORS_MAX = 64;
 const KEY_VERSION = commandNamed('key-version');
+const KEY_MISSING_SINCE = commandNamed('key-missing-since');
+/** What precedes the number in an array of one integer, after the array's tag. */
+const ARRAY_LENGTH_AND_TAG_BYTES = 5;
 
 /** WATCH reads its keys' versions and stores them in the connection. Later commands wait until it has finished. */
 class WatchScan extends MultiShardScan {
@@ -57,9 +62,13 @@ class WatchScan extends MultiShardScan {
   }
 
   protected takeReply(cursor: number, reader: ByteReader): boolean {
-    const version = reader.u8() === Tag.nil ? 0 : reader.u64();
+    const { database, watched } = this;
     const key = this.keyAt(cursor);
-    this.watched.add(this.database, version, key);
+    if (reader.u8() === Tag.int) watched.add(database, reader.u64(), key);
+    else {
+      reader.skip(ARRAY_LENGTH_AND_TAG_BYTES);
+      watched.addMissing({ database, key, shardVersion: reader.u64() });
+    }
     const next = (this.keyOfCursor[cursor] as number) + this.cursorCount;
     this.keyOfCursor[cursor] = next;
     return next < this.keys.length;
@@ -82,16 +91,71 @@ class WatchScan extends MultiShardScan {
   }
 }
 
+/**
+ * MULTI checks that the keys that were missing at WATCH haven't existed since. EXEC only sees that such a key is missing
+ * again, although the client may have read it in between. If the check fails or can't be made, EXEC runs nothing.
+ */
+class MissingKeysScan extends MultiShardScan {
+  readonly keptBytes = 0;
+  /** The number of keys that no cursor is going to query yet. */
+  private unassigned: number;
+
+  /** Each query takes the last of `keys`. */
+  constructor(
+    private readonly keys: MissingKey[],
+    private readonly watched: WatchedKeys,
+    private readonly gateway: Pick<CommandGateway, 'placements'>,
+  ) {
+    super(Math.min(keys.length, CURSORS_MAX));
+    this.unassigned = keys.length - this.cursorCount;
+  }
+
+  encodeQuery(_cursor: number, w: ByteWriter): Slot {
+    const { database, key, shardVersion } = this.keys.pop() as MissingKey;
+    this.database = database;
+    beginCall(w, KEY_MISSING_SINCE);
+    putValue(w, key);
+    putValue(w, encodeUtf8(String(shardVersion)));
+    return this.gateway.placements.slotOf(database, key);
+  }
+
+  /** The transaction is open in any case, so MULTI never replies with an error. */
+  override encode(w: ByteWriter, _version: RespVersion, _name: string, encoder: ResultEncoder): Outcome {
+    encoder.values = encoder.nulls = 0;
+    this.writeReply(w);
+    return Outcome.ok;
+  }
+
+  protected takeReply(_cursor: number, reader: ByteReader): boolean {
+    if (reader.u8() !== Tag.int || reader.u64() === 0) this.drop();
+    return !this.watched.isBroken && this.unassigned-- > 0;
+  }
+
+  protected takeRejection(_cursor: number, error: number): boolean {
+    return this.rejectAs(error);
+  }
+
+  protected writeReply(w: ByteWriter): void {
+    writeSimple(w, 'OK');
+  }
+
+  protected drop(): void {
+    this.watched.break();
+  }
+}
+
 /** The limit on the total size of one connection's watched keys. */
 const WATCHED_BYTES_MAX = 1024 * 1024;
-/** A watched key is stored with its database, version and length. */
-const WATCHED_KEY_OVERHEAD_BYTES = 11;
+/** A watched key is stored with its database, version and length, and if it is missing, with its shard's version. */
+const WATCHED_KEY_OVERHEAD_BYTES = 19;
 
 function runMulti(c: CommandContext): void {
   const { transaction } = c.client;
   if (transaction.isOpen) return c.replyError('ERR MULTI calls can not be nested');
   transaction.open();
-  c.replyOk();
+  const { watched } = transaction;
+  if (watched === null || watched.isBroken || !watched.hasMissingKeys) return c.replyOk();
+  c.startScan(new MissingKeysScan(watched.missingKeys(), watched, c.server.gateway));
 }
 
 function runExec(c: CommandContext): void {
@@ -104,7 +168,7 @@ function runExec(c: CommandContext): void {
   }
   transaction.end();
   if (isFailed) return c.replyError(failureText);
-  // A WATCH failed, so the watched keys' versions are unknown. Reply as if one of the keys had changed.
+  // A WATCH failed, or a missing key may have existed since. Reply as if one of the keys had changed.
   writeNullArray(c.beginReply(), c.client.version);
   c.endReply(Outcome.ok);
 }

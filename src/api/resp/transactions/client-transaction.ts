@@ -219,13 +219,24 @@ export class QueuedCommands implements Arguments {
 }
 
 const WATCHED_BYTES_INITIAL = 64;
+/** The version of a key that doesn't exist. */
+const MISSING = 0;
+
+/** A watched key that didn't exist when its shard had `shardVersion`. */
+export interface MissingKey {
+  readonly database: number;
+  readonly key: Uint8Array;
+  readonly shardVersion: number;
+}
 
 /** A connection's watched keys and their versions, encoded as they appear in a transaction. */
 export class WatchedKeys {
   count = 0;
-  /** True if a WATCH failed, so its keys' versions are unknown. The next EXEC then runs nothing. */
+  /** True if a WATCH failed, or a missing key may have existed since. The next EXEC then runs nothing. */
   isBroken = false;
   private readonly encoded = new ByteWriter(WATCHED_BYTES_INITIAL);
+  /** For each missing key, in order: its shard's version at WATCH. */
+  private readonly missingSince: number[] = [];
 
   /** `routingVersion` is that of the shard map at the first WATCH. */
   constructor(readonly routingVersion: number) {}
@@ -240,18 +251,35 @@ export class WatchedKeys {
     this.isBroken = true;
   }
 
-  /** `version` is 0 for a missing key. */
   add(database: number, version: number, key: Uint8Array): void {
     this.count++;
     putWatchedKey(this.encoded, database, version, key);
   }
 
-  forEach(visit: (database: number, key: Uint8Array) => void): void {
+  addMissing({ database, key, shardVersion }: MissingKey): void {
+    this.add(database, MISSING, key);
+    this.missingSince.push(shardVersion);
+  }
+
+  get hasMissingKeys(): boolean {
+    return this.missingSince.length > 0;
+  }
+
+  missingKeys(): MissingKey[] {
+    const keys: MissingKey[] = [];
+    this.forEach((database, key, version) => {
+      if (version === MISSING)
+        keys.push({ database, key, shardVersion: this.missingSince[keys.length] as number });
+    });
+    return keys;
+  }
+
+  forEach(visit: (database: number, key: Uint8Array, version: number) => void): void {
     const reader = new ByteReader(this.encoded.buffer, 0, this.encoded.length);
     while (reader.remaining > 0) {
       const database = reader.u8();
-      reader.u64();
-      visit(database, reader.buffer.subarray(readKey(reader), reader.position));
+      const version = reader.u64();
+      visit(database, reader.buffer.subarray(readKey(reader), reader.position), version);
     }
   }
 

@@ -4,6 +4,7 @@
  * redis-server 7.0.15.
  */
 import { describe, expect, it } from 'vitest';
+import { DEFAULT_FEED } from '../../../../../src/kv/kv.js';
 import { KvGateway } from '../kv-gateway.js';
 import { LIMITS, multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 
@@ -185,6 +186,42 @@ describe('WATCH', () => {
     expect(ask(harness, client, 'WATCH a', 'DEL a', 'MULTI', 'INCR n', 'EXEC')).toBe(
       '+OK|:0|+OK|+QUEUED|*1|:1|',
     );
+  });
+
+  it('E306 sees a missing key that existed in between, because the client may have read it', () => {
+    const harness = oneShard();
+    const client = harness.connect();
+    const other = harness.connect();
+    const isAbortedBy = (watch: string[], ...lines: string[]): boolean => {
+      ask(harness, client, ...watch);
+      ask(harness, other, 'SELECT 0', ...lines);
+      return ask(harness, client, 'MULTI', 'PING', 'EXEC', 'SELECT 0') === '+OK|+QUEUED|*-1|+OK|';
+    };
+    expect(isAbortedBy(['WATCH a'], 'SET a 1', 'DEL a')).toBe(true);
+    expect(isAbortedBy(['WATCH a'], 'RPUSH a 1', 'LPOP a')).toBe(true);
+    expect(isAbortedBy(['WATCH a'], 'SET a 1', 'FLUSHALL')).toBe(true);
+    expect(isAbortedBy(['WATCH a'], 'SELECT 1', 'SET a 1', 'SWAPDB 0 1', 'SWAPDB 1 0', 'DEL a')).toBe(true);
+    expect(isAbortedBy(['WATCH a', 'SELECT 1', 'WATCH b'], 'SET a 1', 'DEL a')).toBe(true);
+    const keys = Array.from({ length: 200 }, (_, i) => `key-${i}`);
+    for (const key of ['key-0', 'key-199'])
+      expect(isAbortedBy([`WATCH ${keys.join(' ')}`], `SET ${key} 1`, `DEL ${key}`)).toBe(true);
+
+    expect(isAbortedBy([`WATCH ${keys.join(' ')}`], 'SET b 1', 'DEL a b', 'FLUSHALL')).toBe(false);
+    expect(isAbortedBy(['WATCH a'], 'SELECT 1', 'SET a 1', 'SWAPDB 1 2', 'FLUSHALL')).toBe(false);
+  });
+
+  it('aborts if it cannot tell whether a missing key existed in between', () => {
+    const harness = oneShard();
+    const client = harness.connect();
+    ask(harness, client, 'WATCH a');
+    harness.gateway.failing.set(1, { reason: 'UNAVAILABLE', message: '' });
+    expect(ask(harness, client, 'MULTI')).toBe('+OK|');
+    harness.gateway.failing.clear();
+    expect(ask(harness, client, 'INCR n', 'EXEC')).toBe('+QUEUED|*-1|');
+
+    const pairs = Array.from({ length: DEFAULT_FEED.eventsMax + 1 }, (_, i) => `k${i} v`);
+    ask(harness, client, 'WATCH a', `MSET ${pairs.join(' ')}`);
+    expect(ask(harness, client, 'MULTI', 'INCR n', 'EXEC')).toBe('+OK|+QUEUED|*-1|');
   });
 
   it('ends with UNWATCH, DISCARD, RESET, and an EXEC that was aborted', () => {
