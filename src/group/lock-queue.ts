@@ -17,7 +17,7 @@
  *   resent. A dead coordinator won't resend it. Without this rule, that coordinator's queued transactions would each
  *   take the lock and get stuck.
  */
-import { copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
+import { assert, copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
   coordinatorOf,
   Footprint,
@@ -268,6 +268,7 @@ export class LockQueue {
     const { command, token, queueId, isPrepare } = queued;
     if (!isPrepare && !(queued.isUncertain && this.mayHaveLocks))
       return this.pass(command, queued.sink, token, queued.flags);
+    assert(!this.inFlight.has(queued), 'a command left the lock queue twice');
     this.inFlight.add(queued);
     if (isPrepare) this.claimed.add(queued.claim);
     else if (queueId !== NO_QUEUE) this.backlogs.set(queueId, 0);
@@ -281,6 +282,10 @@ export class LockQueue {
   onReplied(queued: QueuedCommand, hasMetLock: boolean): boolean {
     if (!this.inFlight.delete(queued)) return false;
     if (queued.isPrepare) this.claimed.remove(queued.claim);
+    assert(
+      this.inFlight.size > 0 || this.claimed.isEmpty,
+      'locks are claimed although no prepare is in flight',
+    );
     this.checkedAt = null;
     this.replica.markDirty();
     if (!hasMetLock || !queued.mayWait || queued.has(PartFlag.holdsLocks)) return false;

@@ -1,4 +1,5 @@
 /** Locks on the keys of one shard (docs/decisions/0116-transactions-across-shards.md). */
+import { assert } from '../base/index.js';
 
 /** Maximum number of bytes of a locked key's name that are shown to users. */
 export const LOCKED_KEY_NAME_BYTES_MAX = 128;
@@ -58,6 +59,7 @@ export class LockTable {
     if (isWholeShard) this.wholeShardHolders += weight;
     for (const lock of locks) {
       const count = (holders.get(lock) ?? 0) + weight;
+      assert(count >= 0, 'a lock was released that is not held');
       if (count === 0) holders.delete(lock);
       else holders.set(lock, count);
     }

@@ -15,6 +15,7 @@
  */
 import {
   areSameSlots,
+  assert,
   ByteWriter,
   containsSlots,
   hasSlots,
@@ -301,14 +302,32 @@ function takeStep(
   }
 }
 
+/** The phases that may follow each phase. `copying` follows itself when another attempt starts. */
+const NEXT_PHASES: Record<SlotMigration['phase'], readonly SlotMigration['phase'][]> = {
+  waiting: ['creating', 'copying', 'over'],
+  creating: ['copying', 'cleaning'],
+  copying: ['copying', 'cleaning'],
+  cleaning: ['over'],
+  over: [],
+};
+
+/** Every change of a slot migration goes through here. The callers reject any step that isn't valid in its phase. */
 function withProgress(
   state: MetaState,
   plan: SlotMigrationPlan,
-  change: Partial<SlotMigration>,
+  change: Partial<SlotMigration> & Pick<SlotMigration, 'phase'>,
   nowMs: WallMs,
 ): MetaState {
   const { slotMigration } = plan;
-  const sinceMs = change.phase === slotMigration.phase ? slotMigration.sinceMs : nowMs;
+  const { phase } = slotMigration;
+  assert(NEXT_PHASES[phase].includes(change.phase), `plan ${plan.id} went from ${phase} to ${change.phase}`);
+  assert(change.isCommitted !== true || phase === 'copying', `plan ${plan.id} committed while ${phase}`);
+  // The shards tell attempts, commits and aborts apart only by their epochs.
+  assert(
+    (change.phase === 'copying' || change.phase === 'cleaning') === (change.epoch !== undefined),
+    `plan ${plan.id} entered the phase ${change.phase} with the wrong epoch`,
+  );
+  const sinceMs = change.phase === phase ? slotMigration.sinceMs : nowMs;
   const changed = { ...plan, slotMigration: { ...slotMigration, ...change, sinceMs } };
   const plans = state.plans.map((each) => (each.id === plan.id ? changed : each));
   return { ...state, plans, mapVersion: state.mapVersion + 1 };

@@ -13,6 +13,7 @@
  * starts from the beginning.
  */
 import {
+  assert,
   Backoff,
   ByteWriter,
   containsKeys,
@@ -118,6 +119,9 @@ interface Participant {
   /** For a target: this round's records, and the number of commands that it has received. */
   records: Uint8Array[];
   receivedCount: number;
+  /** Set once the shard has confirmed that it is sealed (for a source), and that it is prepared. */
+  isSealed?: true;
+  isPrepared?: true;
   /** For a target: the `ShardSettings.key` of the settings that it has applied. */
   settingsKey?: string;
 }
@@ -156,6 +160,7 @@ export class Attempt {
     private readonly sealedMsMax: number,
     private readonly onEnd: AttemptEnd,
   ) {
+    assert(slotMigration.phase === 'copying', `plan ${id} began an attempt while ${slotMigration.phase}`);
     this.epoch = slotMigration.epoch;
     this.maySeparate = slotMigration.isForced || kind === 'place';
     this.progress = { plan: id, keys: 0, bytes: 0, ratio: 0, pausedMs: 0 };
@@ -196,6 +201,10 @@ export class Attempt {
 
   private end(...[step, note]: Parameters<AttemptEnd>): void {
     if (this.isOver) return;
+    assert(
+      step !== 'commit' || this.shards.every(({ isPrepared }) => isPrepared),
+      'an attempt committed before all of its shards were prepared',
+    );
     this.isOver = true;
     this.onEnd(step, note);
   }
@@ -248,6 +257,7 @@ export class Attempt {
   }
 
   private copyRound(isThrottled = false): void {
+    assert(this.sealedAtMs === null, 'a round of the copy began after the sources were sealed');
     const { ports, sources } = this;
     const beganAtMs = ports.monoMs();
     const state = ports.state();
@@ -304,6 +314,15 @@ export class Attempt {
   }
 
   private seal(): void {
+    assert(this.sealedAtMs === null, 'an attempt sealed its sources twice');
+    assert(
+      this.sources.every(({ last }) => last !== null && last.state !== BatchState.copying),
+      'the sources were sealed before all of their keys were read',
+    );
+    assert(
+      this.targets.every(({ records }) => records.length === 0),
+      'the sources were sealed before the copied keys were written',
+    );
     this.sealedAtMs = this.ports.monoMs();
     const { sealedMsMax } = this;
     const step = sealedMsMax < SEALED_MS_MAX ? 'attempt' : 'abort';
@@ -312,7 +331,11 @@ export class Attempt {
     encodeSeal(w, this.epoch, this.maySeparate);
     gather(
       this.sources,
-      (source, done) => this.write(source, w, () => done()),
+      (source, done) =>
+        this.write(source, w, () => {
+          source.isSealed = true;
+          done();
+        }),
       () => this.sealedRound(),
     );
   }
@@ -328,6 +351,10 @@ export class Attempt {
   }
 
   private prepare(): void {
+    assert(
+      this.sources.every(({ isSealed, last }) => isSealed && last?.state === BatchState.complete),
+      'the shards were prepared before every source was sealed and read to its end',
+    );
     const summaries = this.sources.map(({ last }) => must(last?.summary, "a source's summary"));
     const sent = summaries.reduce((sum, { keyCounts }) => sum.add(keyCounts), new KeyCounts());
     const received = new KeyCounts();
@@ -346,6 +373,7 @@ export class Attempt {
         ? { ...floor, keyCounts, links }
         : { lastVersion: 0, timestampMs: 0, clockUs: 0, keyCounts, links: [] };
       this.receive(shard, shard.records.splice(0), last, (orphans) => {
+        shard.isPrepared = true;
         received.add(orphans);
         done();
       });
@@ -421,6 +449,7 @@ export class Attempt {
     last: Summary | null,
     done: (orphans: KeyCounts) => void,
   ): void {
+    assert(shard.isPrepared !== true, `records were sent to shard ${shard.id} after it was prepared`);
     const w = new ByteWriter(256 + bytesOf(records));
     beginReceive(w, this.epoch, shard.receivedCount++, last);
     for (const part of records) w.bytes(part);

@@ -4,7 +4,7 @@
  * the keys. It commits by storing a commit record in one shard, called its primary. If a part stays prepared for too long,
  * the resolver asks the primary for the outcome. A timeout alone never releases a lock.
  */
-import { ByteWriter, type GroupId, type MapVersion, type MonoMs } from '../../base/index.js';
+import { assert, ByteWriter, type GroupId, type MapVersion, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import {
   encodeFinish,
@@ -167,6 +167,7 @@ export class TransactionResolver {
       watched.isAsking = false;
       if (!hasFailed) then(bytes[end - 1] as number);
     };
+    assert(!watched.isAsking && shards.length > 0, 'a transaction is being resolved twice, or in no shard');
     watched.isAsking = true;
     const client = internalClient(onResult);
     for (const shard of shards) submit(client, Request.of(w.view(), now() + FINISH_MS).toShard(shard));

@@ -9,6 +9,7 @@
 import {
   activeLinks,
   areSameOwnedKeys,
+  assert,
   ByteReader,
   ByteWriter,
   NO_SLOTS,
@@ -150,6 +151,11 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
  */
 function prepare(state: ShardState, { lastVersion, timestampMs, clockUs, keyCounts, links }: Summary): void {
   const { slotMigration } = state;
+  assert(
+    !slotMigration.isPrepared && !slotMigration.isBroken && !slotMigration.isDropping,
+    'a shard was prepared twice, or with keys that are missing or left over',
+  );
+  assert(!state.transactions.locks.hasWholeShardLock, 'a shard was prepared while all of it was locked');
   state.seal();
   state.advanceTime(timestampMs);
   state.clock.advanceTo(clockUs);

@@ -9,6 +9,7 @@
  */
 import {
   areSameOwnedKeys,
+  assert,
   containsKeys,
   initialOwnership,
   hasKey,
@@ -316,6 +317,7 @@ export class ShardState {
   }
 
   seal(): void {
+    assert(this.ownership.next !== null, 'a shard was sealed outside a slot migration');
     if (!this.slotMigration.isSealed) this.slotMigration.advanceRoutingEpoch();
     this.slotMigration.isSealed = true;
   }
@@ -326,6 +328,7 @@ export class ShardState {
    */
   setOwnership(ownership: Ownership): void {
     const { slotMigration, ownership: former } = this;
+    assert(ownership.epoch > former.epoch, `ownership epoch ${ownership.epoch} follows ${former.epoch}`);
     const gainsKeys = !containsKeys(former, ownership);
     const losesKeys = !containsKeys(ownership, former);
     if (slotMigration.isPrepared && former.next !== null && areSameOwnedKeys(former.next, ownership)) {

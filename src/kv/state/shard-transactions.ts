@@ -9,7 +9,7 @@
  *   u8 3 | id | u64 map version | u32 primary | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs
  *        | u64 clockUs | u32 salt | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
  */
-import { ByteReader, ByteWriter, type GroupId, type MapVersion } from '../../base/index.js';
+import { assert, ByteReader, ByteWriter, type GroupId, type MapVersion } from '../../base/index.js';
 import { expectEnd, malformed, putKey, readFlag, readKey } from '../encoding/command-encoding.js';
 import {
   putShards,
@@ -139,10 +139,16 @@ export class ShardTransactions {
     this.locks.remove(prepared);
     this.releaseCount++;
     this.countPart(prepared, -1);
+    assert(
+      this.hasLocks || (this.locks.isEmpty && this.preparedBytes === 0),
+      'locks are left although no part is prepared',
+    );
     return prepared;
   }
 
   commit({ id, mapVersion, participants }: CommitRecord): void {
+    assert(!this.isCommitted(id), 'a transaction was committed twice');
+    assert(id.sequence > this.floor, 'a transaction was committed after it was reported as aborted');
     commitWriter.reset();
     commitWriter.u8(Kind.commit);
     putTransactionId(commitWriter, id);

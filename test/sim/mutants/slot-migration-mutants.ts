@@ -102,6 +102,7 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     file: COMMANDS,
     find: 'if (ownership.epoch > state.ownership.epoch)',
     replace: 'if (ownership.epoch !== state.ownership.epoch)',
+    without: [{ file: STATE, find: 'assert(ownership.epoch > former.epoch,', replace: 'assert(true,' }],
   },
   {
     name: 'batch-applied-twice',
