@@ -37,6 +37,9 @@ export const BusTopic = {
   // api/resp/pubsub/cluster-messages.ts
   publish: 3,
   subscriptionsQuery: 5,
+  // shard-messages.ts
+  shardMessages: 29,
+  shardMessagesSync: 30,
   // key-changes.ts
   keyChangesFrom: 7,
   keyChanges: 8,

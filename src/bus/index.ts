@@ -1,4 +1,4 @@
-/** Level 6 (see docs/architecture.md): best-effort messages between nodes, and the key changes that they carry. */
+/** Level 6 (see docs/architecture.md): best-effort messages between nodes, and the key changes and shards' messages that they carry. */
 export {
   BusTopic,
   Interest,
@@ -10,3 +10,4 @@ export {
 export { createBus } from './create-bus.js';
 export type { KeyChanges, KeyChangeListener } from './key-changes.js';
 export type { WriteFields } from './requests.js';
+export type { ShardMessages } from './shard-messages.js';

@@ -13,6 +13,7 @@ import type {
   Item,
   ItemRef,
   KeySampler,
+  MessageListener,
   Rule,
   SessionPops,
   ShardRules,
@@ -112,6 +113,8 @@ export interface Machine extends StateMachine {
   readonly clusterVersion?: number;
   /** The change feed. Absent for the meta group. */
   readonly feed?: ChangeFeed;
+  /** Receives the Pub/Sub messages that applied requests publish. Set by the replica. Absent for the meta group. */
+  onPublished?: MessageListener | null;
   /**
    * Points `into` at the item that a change feed event refers to. Returns false if a later event has replaced the item.
    * `into` is valid only until the next call.

@@ -24,6 +24,7 @@ import {
   type Term,
   type WallMs,
 } from '../base/index.js';
+import type { MessagePosition } from '../kv/index.js';
 import type { Logger } from '../ports/index.js';
 import type {
   ChangeResult,
@@ -100,6 +101,8 @@ export interface ReplicaHost extends HostServices {
   onMachineFailed(replica: Replica, halt: Halt | null): void;
   /** The replica is the leader, and one of its followers is suspect and must be replaced. */
   onSuspectFollower(replica: Replica): void;
+  /** The replica has applied a request that published messages. See `MessageListener`. */
+  onPublished?(replica: Replica, position: MessagePosition, messages: Uint8Array): void;
 }
 
 export interface ReplicaOptions {
@@ -218,6 +221,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     );
     this.quiescence = new ReplicaQuiescence(this, host, () => this.hasWork);
     this.feed.place(this.appliedIndex, this.raft.termAt(this.appliedIndex));
+    if (this.machine.onPublished !== undefined)
+      this.machine.onPublished = (position, messages) => host.onPublished?.(this, position, messages);
   }
 
   // ---- state ---------------------------------------------------------------------------------------------------

@@ -25,6 +25,7 @@ import {
   type ReplicaHost,
   CommandStages,
 } from '../group/index.js';
+import type { MessagePosition } from '../kv/index.js';
 import type {
   Clock,
   Logger,
@@ -86,6 +87,7 @@ export interface HostOptions {
   readonly onConfiguration: (replica: Replica) => void;
   readonly onRemoved: (replica: Replica, version: number) => void;
   readonly onSuspectFollower: (replica: Replica) => void;
+  readonly onPublished?: ReplicaHost['onPublished'];
   readonly onMachineFailed: (replica: Replica, halt: Halt | null) => void;
   /** Called when another node has a newer shard map. */
   readonly onMapVersion: (from: NodeId, version: number) => void;
@@ -453,6 +455,10 @@ export class Host implements ReplicaHost {
 
   onSuspectFollower(replica: Replica): void {
     this.options.onSuspectFollower(replica);
+  }
+
+  onPublished(replica: Replica, position: MessagePosition, messages: Uint8Array): void {
+    this.options.onPublished?.(replica, position, messages);
   }
 
   private header(): RaftFrameHeader {

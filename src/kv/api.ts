@@ -2,6 +2,7 @@
 import type { ByteWriter, LinkedKeys, LogIndex, Ownership, Term, VersionRange } from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
+import type { MessageListener } from './encoding/messages.js';
 import type { Budget } from './eviction/budget.js';
 import type { EvictionPolicy, Evictor } from './eviction/evictor.js';
 import type { ChangeFeed, FeedLimits } from './feed/feed.js';
@@ -223,6 +224,8 @@ export interface Kv extends StateMachine, ValueLengths {
   aheadOfWallMs: number;
   /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
   readonly feed: ChangeFeed;
+  /** Called during `apply`, before the result of the request that published the messages. */
+  onPublished: MessageListener | null;
   /**
    * Finds the item that a feed event wrote, given the event's key hash and version. Returns false if a later change has
    * replaced the item. Fills `into`, which is valid until the state changes. The event must be newer than the last

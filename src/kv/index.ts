@@ -50,6 +50,12 @@ export * from './encoding/arguments.js';
 export * from './encoding/command-encoding.js';
 export * from './encoding/slot-migration-encoding.js';
 export * from './encoding/result.js';
+export {
+  readMessages,
+  type MessageListener,
+  type MessagePosition,
+  type MessageVisitor,
+} from './encoding/messages.js';
 export type * from './scripts/lua/host.js';
 export { SCRIPT_KEPT_MS } from './state/script-table.js';
 export { chargeOf, ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from './eviction/budget.js';

@@ -38,6 +38,7 @@ import { ChangeFeed, type FeedLimits } from './feed/feed.js';
 import { Item } from './table/item.js';
 import { hashState, hashText, KvRehash, StateHashHistory } from './state/state-hash.js';
 import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-commands.js';
+import type { MessageListener } from './encoding/messages.js';
 import { KvError, Tag } from './encoding/result.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
@@ -73,6 +74,8 @@ const LENGTH_BYTES = 4;
 
 /** An entry that still has requests to run. */
 interface RunningEntry {
+  readonly index: LogIndex;
+  readonly term: Term;
   readonly data: Uint8Array;
   readonly results: EntryResults | null;
   readonly count: number;
@@ -83,6 +86,8 @@ interface RunningEntry {
   at: number;
   /** The keys of the requests before this position have been prefetched. */
   prefetchedTo: number;
+  /** The next `MessagePosition.ordinal`. */
+  publishedCount: number;
   /** The shard's budget and rules before the entry. */
   readonly budget: Budget;
   readonly rules: ShardRules;
@@ -117,6 +122,7 @@ class ShardKv implements Kv, LocalState {
   private evictionSeed = 0;
   private readonly hashHistory = new StateHashHistory();
   readonly feed: ChangeFeed;
+  onPublished: MessageListener | null = null;
   isApplying = false;
   /** Databases replaced by a loaded snapshot, kept while their frozen views are still being read. */
   private replaced: Databases[] = [];
@@ -203,6 +209,8 @@ class ShardKv implements Kv, LocalState {
     // The commands of a malformed entry don't run, but their callers still get results.
     if (!isReadable && results !== null) replyMalformed(data, results);
     this.entry = {
+      index,
+      term,
       data,
       results,
       count,
@@ -210,6 +218,7 @@ class ShardKv implements Kv, LocalState {
       position: 0,
       at: ENTRY_HEADER_BYTES,
       prefetchedTo: 0,
+      publishedCount: 0,
       budget: state.budget,
       rules: state.rules,
     };
@@ -260,11 +269,20 @@ class ShardKv implements Kv, LocalState {
           if (!runner.start(data, start, end, state.timestampMs, debt, out, isSkipped)) return false;
         }
         sliceSteps = runner.sliceSteps;
+        if (state.messages.length > 0) this.publish(entry);
         results?.onResult(entry.position, out.buffer, 0, out.length);
       }
       entry.at = end;
     }
     return true;
+  }
+
+  private publish(entry: RunningEntry): void {
+    const { index, term } = entry;
+    for (const messages of this.state.messages.splice(0)) {
+      const ordinal = entry.publishedCount++;
+      this.onPublished?.({ term, index, ordinal }, messages);
+    }
   }
 
   /** Only one replica runs a read in the log, but all of them set aside a tick for each of its scripts. */

@@ -14,7 +14,7 @@ import {
 } from '../base/index.js';
 import { createCacheServer, createRespServer, ScriptStore, type CacheServer } from '../api/index.js';
 import { createGateway, type Dispatcher, type ForwardServer } from '../gateway/index.js';
-import { createBus } from '../bus/index.js';
+import { createBus, type ShardMessages } from '../bus/index.js';
 import { Host } from '../host/index.js';
 import type { CompiledScripts } from '../kv/index.js';
 import {
@@ -116,6 +116,7 @@ export class ClusterNode {
   private isStopped = false;
   /** The node has given up its membership and is about to exit. */
   private isForgotten = false;
+  private readonly shardMessages: ShardMessages;
 
   constructor(readonly options: ClusterNodeOptions) {
     const { ports, settings, access, store, checkpointStore, writeRejection } = options;
@@ -181,7 +182,8 @@ export class ClusterNode {
       nodes: () => book.nodes(),
       replicas: () => host.all(),
     });
-    const { bus, interests, changes } = messaging;
+    const { bus, interests, changes, shardMessages } = messaging;
+    this.shardMessages = shardMessages;
 
     const routing = createGateway({
       ...context,
@@ -234,6 +236,7 @@ export class ClusterNode {
       ...frontEnd,
       bus,
       interests,
+      shardMessages,
       entropy,
       input: ports.input,
       scripts: new ScriptStore({ compiled: options.compiledScripts, bus }),
@@ -357,6 +360,8 @@ export class ClusterNode {
         this.replicas.lifecycle.onRemoved(replica, version);
       },
       onSuspectFollower: (replica) => this.replicas.repair.onSuspect(replica),
+      onPublished: (replica, position, messages) =>
+        this.shardMessages.onPublished(replica, position, messages),
       onMachineFailed: (replica, halt) => this.replicas.halted.onFailure(replica, halt),
     });
   }

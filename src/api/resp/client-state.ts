@@ -3,7 +3,7 @@
  * clears it.
  */
 import { DEFAULT_USER, type Principal } from '../../access/index.js';
-import type { MonoMs, NodeId } from '../../base/index.js';
+import type { GroupId, MonoMs, NodeId } from '../../base/index.js';
 import type { RespVersion } from '../../kv/index.js';
 import type { ClientSubscriptions, PushReceiver } from './pubsub/subscriptions.js';
 import type { TrackingClient } from './pubsub/tracking-client.js';
@@ -48,6 +48,8 @@ export class ClientState {
   isMonitor = false;
   /** Null until the first SUBSCRIBE. */
   subscriptions: ClientSubscriptions | null = null;
+  /** The shards in which the client has run scripts that may write since its last PUBLISH. Null if there are none. */
+  scriptShards: Set<GroupId> | null = null;
   /** Null unless CLIENT TRACKING is on. */
   tracking: TrackingClient | null = null;
   /** True once the connection has closed. Other objects may still reference its state. */

@@ -201,6 +201,8 @@ export interface NodeCommand extends Partial<CommandDocs> {
   readonly usesScriptStore?: true;
   /** The command runs other commands, which may write (EXEC). */
   readonly runsCommands?: true;
+  /** The command sends a message directly to the nodes that have subscribers (PUBLISH). */
+  readonly publishes?: true;
   /** The command is allowed while a RESP2 client has subscriptions. */
   readonly runsWhenSubscribed?: true;
   /**

@@ -11,7 +11,7 @@ import {
 import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers, Tracer } from '../../ports/index.js';
 import { RESP_ROUTINGS, type RespRouting } from '../../settings/index.js';
 import { Request, SCRATCH_BYTES_KEPT_MAX, type CommandGateway } from '../../gateway/port.js';
-import type { Interests, KeyChanges, MessageBus } from '../../bus/index.js';
+import type { Interests, KeyChanges, MessageBus, ShardMessages } from '../../bus/index.js';
 import { type ClusterDirectory } from '../../topology/index.js';
 import { OUTPUT_SOFT_MS, StreamTurns } from '../stream-flow-control.js';
 import { clientTypeOf } from './commands/client-list.js';
@@ -65,6 +65,7 @@ export interface RespServerDeps {
   readonly interests: Interests;
   /** Reports key changes from the whole cluster. */
   readonly changes: KeyChanges;
+  readonly shardMessages: ShardMessages;
   /** The `notify.keyspaceEvents` setting. */
   readonly keyspaceEvents: () => string;
   /** The `scripts.enabled` setting. */
@@ -143,6 +144,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly request = new Request();
   transactions = new TransactionBuilder(this);
   readonly messages: ClusterMessages;
+  readonly shardMessages: ShardMessages;
   readonly tracking: Tracking;
   scratch = new ByteWriter(1024);
 
@@ -190,10 +192,9 @@ class Server implements RespServer, ConnectionDeps {
     this.messages = new ClusterMessages(bus, interests, timers, createNotifications, deps.metrics);
     this.shardScripts = new ShardScripts({ gateway, directory, clock });
     this.encoder.onScriptMissing = () => this.shardScripts.forgetAll();
-    this.encoder.publish = (toShardChannel, channel, message) => {
-      const kind = toShardChannel ? 'shardChannel' : 'channel';
-      timers.soon(() => void this.messages.publish(kind, channel, message, null));
-    };
+    this.shardMessages = deps.shardMessages;
+    this.shardMessages.deliver = (toShardChannel, channel, message) =>
+      void this.messages.subscriptions.deliver(toShardChannel ? 'shardChannel' : 'channel', channel, message);
     // A change to the directory may include a change to the `notify.keyspaceEvents` setting.
     directory.onChange(() => this.messages.notifications.update());
     this.tracking = new Tracking(changes, timers, deps.metrics);

@@ -11,17 +11,13 @@
  *     error: u8 KvError | for `KvError.other`: u16 length + Redis' error text
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
  *     reply: u32 length + a script's reply in RESP3
- *     messages: u32 length | (u8 1 for a shard channel | u32 length + channel | u32 length + message)… | result
  *     unacknowledged: the result of a pop, such as LPOP. The pop can be undone until the node that the client is
  *       connected to confirms delivery. The gateway removes this tag.
  *
  * `error` comes from the state machine, which processed the command and returned an error. `failed` comes from the
- * cluster: the command was not applied, or its outcome is unknown. `messages` is what a script published. Every replica
- * runs the script, but each message must be sent only once, so the client's node publishes the messages when it gets
- * the result.
+ * cluster: the command was not applied, or its outcome is unknown.
  */
 import {
-  copyBytes,
   ERROR_REASONS,
   writeU32,
   type ByteReader,
@@ -29,7 +25,6 @@ import {
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
-import type { Arguments } from './arguments.js';
 
 export const Tag = {
   ok: 0,
@@ -41,7 +36,6 @@ export const Tag = {
   error: 6,
   failed: 7,
   reply: 8,
-  messages: 9,
   double: 10,
   map: 11,
   set: 12,
@@ -320,42 +314,7 @@ export function skipResult(reader: ByteReader): void {
       reader.skip(reader.u16());
       reader.skip(4);
       return;
-    case Tag.messages:
-      reader.skip(reader.u32());
-      skipResult(reader);
-      return;
     default:
       throw new RangeError(`unknown result tag ${tag}`);
-  }
-}
-
-/** Appends a message, with the channel from argument 1 and the payload from argument 2. */
-export function putMessage(w: ByteWriter, toShardChannel: boolean, args: Arguments): void {
-  w.u8(toShardChannel ? 1 : 0);
-  for (const index of [1, 2]) {
-    w.u32(args.end(index) - args.start(index));
-    w.bytes(args.bytes, args.start(index), args.end(index));
-  }
-}
-
-/** Inserts messages before the result at `resultAt`, which must be the last thing in `out`. */
-export function putMessagesBefore(out: ByteWriter, resultAt: number, messages: ByteWriter): void {
-  const result = copyBytes(out.buffer, resultAt, out.length);
-  out.length = resultAt;
-  out.u8(Tag.messages);
-  out.u32(messages.length);
-  out.bytes(messages.buffer, 0, messages.length);
-  out.bytes(result);
-}
-
-/** Reads the messages after the tag, and leaves the reader at the result. The bytes are copies. */
-export function readMessages(
-  r: ByteReader,
-  visit: (toShardChannel: boolean, channel: Uint8Array, message: Uint8Array) => void,
-): void {
-  const end = r.u32() + r.position;
-  while (r.position < end) {
-    const toShardChannel = r.u8() === 1;
-    visit(toShardChannel, r.bytes(r.u32()), r.bytes(r.u32()));
   }
 }

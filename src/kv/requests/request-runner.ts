@@ -349,7 +349,7 @@ export class RequestRunner {
     } catch (error) {
       this.putFailure(error);
       const lastVersion = this.context.versionBefore;
-      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, lastVersion });
+      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, messageCount: 0, lastVersion });
     }
     while (!state.commit()) yield;
   }

@@ -11,7 +11,7 @@ import {
   type ByteWriter,
   type ErrorReason,
 } from '../../base/index.js';
-import { KvError, Outcome, outcomeOf, readErrorText, readMessages, Tag } from '../encoding/result.js';
+import { KvError, Outcome, outcomeOf, readErrorText, Tag } from '../encoding/result.js';
 import { failureText, kvErrorText } from './error-texts.js';
 
 /** The version of the protocol: 2 until `HELLO 3`. */
@@ -222,18 +222,11 @@ function writeLatin1(w: ByteWriter, text: string): void {
 
 // Encodes the state machine's results (encoding/result.ts) as RESP replies, for clients and for scripts.
 
-type Publish = (toShardChannel: boolean, channel: Uint8Array, message: Uint8Array) => void;
-
 /** One encoder serves all connections of a server. Its fields describe the result that was encoded last. */
 export class ResultEncoder {
   private readonly reader = new ByteReader(EMPTY_BYTES);
   /** Why the command failed; only valid after the outcomes `failed` and `unknown`. */
   reason: ErrorReason = 'INTERNAL';
-  /**
-   * Receives the messages that a script published. It is called while a reply is being written, so it must not write to
-   * the connection.
-   */
-  publish: Publish = () => undefined;
   /** Called when a script was sent without its text, and the shard didn't have it. */
   onScriptMissing = (): void => undefined;
   /** The number of values and of nulls in the result. For a read, these are its hits and misses. */
@@ -331,9 +324,6 @@ export class ResultEncoder {
         );
         return isError ? Outcome.error : Outcome.ok;
       }
-      case Tag.messages:
-        readMessages(reader, this.publish);
-        return this.encodeOne(w, reader, version, name);
       case Tag.error: {
         const error = reader.u8();
         if (error !== KvError.other) return this.encodeError(w, error, name);

@@ -32,6 +32,7 @@ import {
   type Arguments,
 } from '../encoding/arguments.js';
 import { readValue } from '../encoding/command-encoding.js';
+import { putMessage } from '../encoding/messages.js';
 import {
   beginReply,
   endReply,
@@ -40,7 +41,6 @@ import {
   putBytes,
   putError,
   putInt,
-  putMessage,
   putOk,
   putString,
   putText,
@@ -53,7 +53,7 @@ import type { ScriptHost, ScriptInput } from './lua/host.js';
 import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/key-links.js';
 
-/** The maximum total size of the messages that a script publishes. They are sent along with its reply. */
+/** The maximum total size of the messages that a script publishes. */
 const MESSAGES_BYTES_MAX = 1024 * 1024;
 /**
  * How far a script may exceed the shard's memory budget. The leader only frees enough memory for the script's keys and
@@ -376,7 +376,7 @@ const info: NodeCommand = ({ out }, args) => {
 };
 
 /**
- * Only records the message, which the client's node publishes after the script succeeds. The number of receivers isn't
+ * Only records the message, which the shard's leader sends after the request has succeeded. The number of receivers isn't
  * known yet, so the command returns 0.
  */
 function publisher(toShardChannel: boolean): NodeCommand {

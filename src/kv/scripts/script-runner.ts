@@ -16,14 +16,7 @@ import {
   readValue,
   type Script,
 } from '../encoding/command-encoding.js';
-import {
-  beginReply,
-  endReply,
-  putInt,
-  putMessagesBefore,
-  REPLY_HEAD_BYTES,
-  REPLY_TOO_LARGE,
-} from '../encoding/result.js';
+import { beginReply, endReply, putInt, REPLY_TOO_LARGE } from '../encoding/result.js';
 import { writeErrorBytes } from '../resp/reply-writer.js';
 import type { Pausable, WorkBudget } from '../work-budget.js';
 import type { CompiledScripts } from './compiled-scripts.js';
@@ -197,5 +190,5 @@ export function* runEval(
   }
   if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
   if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);
-  if (succeeded && host.messages !== null) putMessagesBefore(out, begunAt - REPLY_HEAD_BYTES, host.messages);
+  if (succeeded && host.messages !== null) state.messages.push(host.messages.view());
 }

@@ -81,6 +81,7 @@ type Request =
   | 'work'
   | 'limits'
   | 'isDraining'
+  | 'messages'
   | 'canRollBack'
   | 'savepoint'
   | 'rollBack'

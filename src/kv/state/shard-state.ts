@@ -110,6 +110,7 @@ const SKIPPED_VERSION_MAX = 2 ** 52;
 /** The point in a request that `rollBack` returns to. */
 export interface Savepoint {
   readonly changeCount: number;
+  readonly messageCount: number;
   readonly lastVersion: number;
 }
 
@@ -152,6 +153,11 @@ export class ShardState {
    * replicated.
    */
   swapVersion = 0;
+  /**
+   * What the running request has published so far (encoding/messages.ts). Messages are rolled back like changes. The
+   * list is empty between requests.
+   */
+  readonly messages: Uint8Array[] = [];
   /** Samples key usage. Null while sampling is off. Not replicated. */
   sampler: KeySampler | null = null;
   /** Keeps one version of each collection that is being copied from this replica. Not replicated. */
@@ -668,6 +674,7 @@ export class ShardState {
 
   /** Drops the undo journal of a request that will never finish. */
   dropJournal(): void {
+    this.messages.length = 0;
     this.journal?.clear();
     this.journal = null;
   }
@@ -681,11 +688,16 @@ export class ShardState {
   savepoint(): Savepoint {
     this.journal = this.keptJournal ??= new UndoJournal(this);
     this.journal.savepointVersion = this.lastVersion;
-    return { changeCount: this.journal.length, lastVersion: this.lastVersion };
+    return {
+      changeCount: this.journal.length,
+      messageCount: this.messages.length,
+      lastVersion: this.lastVersion,
+    };
   }
 
   /** Undoes the changes since the savepoint. The caller must select a database again afterward. */
-  *rollBack({ changeCount, lastVersion }: Savepoint): Pausable<void> {
+  *rollBack({ changeCount, messageCount, lastVersion }: Savepoint): Pausable<void> {
+    this.messages.length = messageCount;
     const journal = this.journal as UndoJournal;
     while (journal.length > changeCount) {
       journal.undoLast();

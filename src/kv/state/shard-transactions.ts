@@ -40,7 +40,7 @@ export interface PreparedPart extends LockSet, PartMoment {
   readonly reservedBytes: number;
   /** The first bytes of the part's first few keys, for display. */
   readonly keyNames: readonly Uint8Array[];
-  /** The part's requests. Empty if they change nothing. */
+  /** The part's requests. Empty if they change and publish nothing. */
   readonly part: Uint8Array;
 }
 

@@ -90,7 +90,7 @@ export class PartRunner {
     const { charge, lastVersion } = state;
     const savepoint = state.savepoint();
     const hasRun = yield* this.runAt(moment, keys, flags);
-    const hasChanges = state.lastVersion !== lastVersion;
+    const hasChanges = state.lastVersion !== lastVersion || state.messages.length > 0;
     const reservedBytes = Math.max(0, state.charge - charge);
     yield* state.rollBack(savepoint);
     if (!hasRun) return;

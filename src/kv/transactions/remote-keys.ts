@@ -138,6 +138,7 @@ export function* runWithRemoteKeys(c: CommandContext, state: ShardState, run: Ne
     inner.reader.reset(reader.buffer, reader.position, reader.end);
     yield* run.request(inner);
     while (!scratch.commit()) yield;
+    for (const messages of scratch.messages) state.messages.push(messages);
     inner.closeCollections();
     const writes = yield* storeChanges(c, inner, keys.keys.values());
     putBytes(out, writes);

@@ -263,6 +263,7 @@ const SUBSCRIBE = { ...PUBSUB, runsWhenSubscribed: true } as const;
 const SHARD_CHANNELS = { since: '7.0.0' } as const;
 const PUBLISH = {
   ...PUBSUB,
+  publishes: true,
   complexity: 'O(N+M) for N subscribers and M patterns',
 } as const;
 

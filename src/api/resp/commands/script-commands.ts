@@ -91,6 +91,8 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   if (!user.permissions.allowsEverything) putValue(scratch, user.permissions.encodedText);
   // Only the log can put a read-only script's time in order with the times of other scripts.
   if (script.namesTime) c.sendThroughLog?.();
+  if (!isReadOnly && slot !== ACROSS_SHARDS)
+    (c.client.scriptShards ??= new Set()).add(server.directory.map().shardIdOfSlot(slot));
   c.submit(slot, keyCount);
 }
 

@@ -14,6 +14,7 @@ import {
   type MonoMs,
   type Slot,
 } from '../../../base/index.js';
+import type { ShardMessages } from '../../../bus/index.js';
 import {
   ACROSS_SHARDS,
   ClientQueue,
@@ -64,6 +65,7 @@ const NIL_RESULT = Uint8Array.of(Tag.nil);
 export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
   readonly limits: TransactionServer['limits'] & { readonly requestTimeoutMs: number };
   transactions: TransactionBuilder;
+  readonly shardMessages: Pick<ShardMessages, 'isWanted' | 'sync'>;
   readonly tracer: Tracer | null;
   /** Reused for every request to the gateway. */
   readonly request: Request;
@@ -88,9 +90,9 @@ export interface CommandSource {
 /**
  * What the connection's next command waits for:
  * - `pause`: the end of a CLIENT PAUSE.
- * - `otherNodes`: the queries that `NodeCommand.prepare` sent for it.
+ * - `otherNodes`: the queries that `NodeCommand.prepare` or `keepsMessageOrder` sent for it.
  * - `earlierReads`: the replies that a write must not overtake (`mustWait`).
- * - `allReplies`: all earlier replies, because the command may block.
+ * - `allReplies`: all earlier replies, because the command may block, or its messages must not overtake others.
  * - `blockingCommand`, `nodeOperation`: the previous command, such as BLPOP or CONFIG SET.
  * - `nextTurn`: the rest of an EXEC that takes more than one turn of the event loop.
  */
@@ -142,6 +144,8 @@ export class CommandRunner
   private isPrepared = false;
   /** The remaining work of an EXEC, while `waitingFor` is `nextTurn`. */
   private continuation: (() => void) | null = null;
+  /** True if a PUBLISH may not have its reply yet. */
+  private hasPublished = false;
   private isClosed = false;
   /** True once the connection is being closed by `expel`. No more push messages are sent. */
   private isExpelled = false;
@@ -265,6 +269,7 @@ export class CommandRunner
     }
     if (node?.prepare !== undefined && !wasPrepared && !this.prepare(node)) return;
     const isQueued = client.transaction.isOpen && !node?.runsInTransaction;
+    if (node !== undefined && !this.keepsMessageOrder(node)) return;
     const mayBlock =
       command.waitOf !== undefined &&
       !isQueued &&
@@ -315,6 +320,35 @@ export class CommandRunner
       if (!this.isClosed) this.source.onReply();
     };
     if (node.prepare?.(this.server, this.args, done)) return true;
+    this.retryAfter('otherNodes');
+    return false;
+  }
+
+  /**
+   * A script's messages are sent by its shard's leader, and those of PUBLISH by this node. To keep the connection's
+   * messages in order, each kind waits until the other has arrived. Returns whether the command can run now. If not, it
+   * is requeued until it can.
+   */
+  private keepsMessageOrder({ publishes, mayWrite, runsCommands }: NodeCommand): boolean {
+    const { client, server } = this;
+    const shards = publishes ? client.scriptShards : null;
+    const followsOtherKind = shards !== null || (this.hasPublished && (mayWrite ?? runsCommands) === true);
+    if (followsOtherKind && server.shardMessages.isWanted && this.replies.count > 0) {
+      this.retryAfter('allReplies');
+      return false;
+    }
+    if (publishes || followsOtherKind) this.hasPublished = publishes === true;
+    if (shards === null) return true;
+    client.scriptShards = null;
+    if (!server.shardMessages.isWanted) return true;
+    const leaders = new Set([...shards].map((shard) => server.directory.leaderOf(shard)));
+    // This node's own shards use the same links as the PUBLISH.
+    leaders.delete(server.directory.nodeId);
+    if (leaders.size === 0) return true;
+    server.shardMessages.sync([...leaders], () => {
+      this.waitingFor = 'nothing';
+      if (!this.isClosed) this.source.onReply();
+    });
     this.retryAfter('otherNodes');
     return false;
   }

@@ -109,20 +109,20 @@ export class ClusterMessages {
 
   /**
    * Sends a message to the subscribers on all nodes, and returns how many received it. If it returns `DELIVERED_LATER`,
-   * `done` gets that count later, never inside this call. Pass null for `done` if the count isn't needed.
+   * `done` gets that count later, never inside this call.
    */
   publish(
     kind: 'channel' | 'shardChannel',
     channel: Uint8Array,
     message: Uint8Array,
-    done: ((count: number) => void) | null,
+    done: (count: number) => void,
   ): number {
     let count = 0;
     // Local delivery and the other nodes' responses can finish in any order.
     let missing = 0;
     const add = (more: number): void => {
       count += more;
-      if (--missing === 0) done?.(count);
+      if (--missing === 0) done(count);
     };
     const here = this.subscriptions.deliver(kind, channel, message, add);
     if (here === DELIVERED_LATER) missing++;
@@ -138,10 +138,6 @@ export class ClusterMessages {
       w.bytes(channel);
       w.bytes(message);
     };
-    if (done === null) {
-      this.bus.request(nodes, BusTopic.publish, write, null);
-      return DELIVERED_LATER;
-    }
     missing++;
     const bytes = channel.length + message.length;
     for (const node of nodes) this.addPending(node, bytes);

@@ -27,6 +27,7 @@ import {
   putFailed,
   type Kv,
   type KvOptions,
+  type MessageListener,
 } from '../../../../src/kv/index.js';
 import { EMPTY_SHARD_MAP, ShardMap, slotRanges, type NodeEntry } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
@@ -69,6 +70,8 @@ export class KvGateway implements ShardDispatcher {
   readonly failing = new Map<number, { reason: ErrorReason; message: string }>();
   waiting: Waiting[] = [];
   nowMs = 1_700_000_000_000;
+  /** Each node's listener for the messages that a shard publishes. */
+  readonly messageListeners: ((shard: number, ...published: Parameters<MessageListener>) => void)[] = [];
 
   private readonly ranges: readonly ShardRange[];
   private readonly machines: Kv[];
@@ -299,6 +302,8 @@ export class KvGateway implements ShardDispatcher {
 
   private run(shard: number, command: Uint8Array, out: ByteWriter): void {
     const kv = this.machines[shard - 1] as Kv;
+    kv.onPublished = (...published) =>
+      this.messageListeners.forEach((listener) => listener(shard, ...published));
     const entry = new ByteWriter();
     beginEntry(entry);
     const isWrite = isWriteOp(command[0] as number);

@@ -31,6 +31,7 @@ import { clientIdOf } from '../../../../src/api/resp/client-state.js';
 import type { WaitQueues } from '../../../../src/gateway/blocking/wait-queues.js';
 import { Interests } from '../../../../src/bus/cluster-bus.js';
 import { KeyChanges, KeyChangeStreams } from '../../../../src/bus/key-changes.js';
+import { ShardMessages } from '../../../../src/bus/shard-messages.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { compiledScripts } from '../../../support/script-engine.js';
 import { FakeBuses, type FakeBus } from './fake-bus.js';
@@ -304,6 +305,17 @@ export class RespHarness {
       timers: this.time,
       replicas: () => (this.leads ? gateway.replicas() : []),
     });
+    const shardMessages = new ShardMessages({
+      nodeId: bus.node,
+      bus,
+      interests,
+      clock: this.time,
+      replicas: () => [],
+    });
+    gateway.messageListeners.push((group, position, messages) => {
+      const raft = { role: 'leader', term: 1, termAt: () => 1 } as const;
+      if (this.leads) shardMessages.onPublished({ group, raft, appliedIndex: 0 }, position, messages);
+    });
     const access = (this.access = createAccess(this.time, this.metrics, this.auditFiles));
     const deps = { clock: this.time, entropy: this.entropy, passwords: access.passwords, isRedisName };
     this.node.changeUsers = (change, done) =>
@@ -328,6 +340,7 @@ export class RespHarness {
       bus,
       interests,
       changes: this.changes,
+      shardMessages,
       keyspaceEvents: () => this.keyspaceEvents,
       scriptsEnabled: () => this.scriptsEnabled,
       limits: { ...LIMITS, ...limits },

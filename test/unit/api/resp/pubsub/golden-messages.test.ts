@@ -28,11 +28,22 @@ it('the first message of each topic, and the reply to it, match the golden file'
   second.closed();
   w.ask(2, w.connect(2), 'MONITOR\r\n');
   w.ask(1, first, 'PING\r\n');
+  const third = w.connect(2);
+  w.ask(2, third, multibulk('EVAL', "redis.call('PUBLISH', 'c', 'message')", '1', 'k'));
+  w.ask(2, third, 'PUBLISH c message\r\n');
+  w.advance(0);
   const names = Object.entries(BusTopic);
   const nameOf = (topic: number): string =>
     names.find(([, number]) => number === topic)?.[0] ?? String(topic);
   const { reply, publish, subscriptionsQuery, scriptQuery, clientsRequest, redirectQuery } = BusTopic;
-  const requestTopics: number[] = [publish, subscriptionsQuery, scriptQuery, clientsRequest, redirectQuery];
+  const requestTopics: number[] = [
+    publish,
+    subscriptionsQuery,
+    scriptQuery,
+    clientsRequest,
+    redirectQuery,
+    BusTopic.shardMessagesSync,
+  ];
   // A request and its reply begin with the same number.
   const requests = new Map<string, string>();
   const sent = w.buses.sent.map(({ topic, bytes }) => {
@@ -55,6 +66,8 @@ it('a node understands the messages of the golden file', () => {
     w.settle();
   };
   receive('publish');
+  expect(news()).toBe('>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$7\r\nmessage\r\n');
+  receive('shardMessages');
   expect(news()).toBe('>3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$7\r\nmessage\r\n');
   receive('keyChangesFrom');
   receive('keyChanges');

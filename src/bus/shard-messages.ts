@@ -1,0 +1,190 @@
+/**
+ * Carries the Pub/Sub messages that are published inside a shard, such as a script's, to the nodes that have subscribers
+ * (docs/decisions/0043-messages-between-clients.md). Every replica produces the same messages when it applies an entry,
+ * and the leader sends them.
+ *
+ *   shardMessages       u32 shard | u64 term | u64 index | u32 ordinal | u8 1 for a repeat | messages (kv/encoding/messages.ts)
+ *   shardMessagesSync   a request: u8 1 if the receiver must first sync with the nodes that it sends messages to
+ *
+ * A `shardMessages` without messages only announces the leader's position.
+ *
+ * Invariants:
+ * - A node delivers a shard's messages in the order of their positions in the log, and each of them at most once.
+ * - A *repeat* comes from an entry of an earlier term, so an earlier leader may have sent it. A node delivers it only if
+ *   it has followed the shard since an earlier position, and therefore knows that it has missed the message.
+ */
+import { ByteReader, ByteWriter, type GroupId, type MonoMs, type NodeId, type Term } from '../base/index.js';
+import type { Replica } from '../group/index.js';
+import { readMessages, type MessagePosition, type MessageVisitor } from '../kv/index.js';
+import type { Clock } from '../ports/index.js';
+import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
+
+/** A follower keeps messages for this long, in case it becomes the leader. That is longer than a failover takes. */
+const KEPT_MS = 10_000;
+/** The limit on the messages that all of a node's followers keep. */
+const KEPT_BYTES_MAX = 4 * 1024 * 1024;
+const KEPT_OVERHEAD_BYTES = 256;
+const SYNC_MS_MAX = 1_000;
+/** The position after all messages of an entry. */
+const END_OF_ENTRY = 0xffff_ffff;
+const NO_MESSAGES = new Uint8Array(0);
+
+export interface PublishingReplica extends Pick<Replica, 'group' | 'appliedIndex'> {
+  readonly raft: Pick<Replica['raft'], 'role' | 'term' | 'termAt'>;
+}
+
+export interface ShardMessagesDeps {
+  readonly nodeId: NodeId;
+  readonly bus: MessageBus;
+  readonly interests: Interests;
+  readonly clock: Pick<Clock, 'monoMs'>;
+  readonly replicas: () => Iterable<PublishingReplica>;
+}
+
+interface Kept {
+  readonly shard: GroupId;
+  readonly position: MessagePosition;
+  readonly messages: Uint8Array;
+  readonly sinceMs: MonoMs;
+}
+
+export class ShardMessages implements BusListener {
+  /** Delivers a message to this node's subscribers. */
+  deliver: MessageVisitor = () => undefined;
+  /** For each shard, the position up to which this node has delivered or missed the messages. */
+  private readonly positions = new Map<GroupId, MessagePosition>();
+  /** Oldest first. */
+  private kept: Kept[] = [];
+  private keptBytes = 0;
+  /** The last term in which each replica has sent its kept messages, and in which it has announced its position. */
+  private readonly repeatedIn = new WeakMap<PublishingReplica, Term>();
+  private announcedIn = new WeakMap<PublishingReplica, Term>();
+
+  constructor(private readonly deps: ShardMessagesDeps) {
+    const { bus, interests } = deps;
+    bus.listen([BusTopic.shardMessages], this);
+    bus.handle(BusTopic.shardMessagesSync, (r, reply) =>
+      r.u8() === 1 ? this.syncReceivers(reply) : reply(),
+    );
+    interests.onChange(() => {
+      if (!interests.has(Interest.messages)) this.positions.clear();
+      this.announcedIn = new WeakMap();
+      this.announce();
+    });
+  }
+
+  /** Whether any node has subscribers. */
+  get isWanted(): boolean {
+    const { interests } = this.deps;
+    return interests.has(Interest.messages) || interests.nodesWanting(Interest.messages).length > 0;
+  }
+
+  // Sending.
+
+  /** Takes the messages that a local replica has just applied. `messages` must not change. */
+  onPublished(replica: PublishingReplica, position: MessagePosition, messages: Uint8Array): void {
+    if (!this.isWanted) return;
+    this.onRole(replica);
+    if (replica.raft.role === 'leader') return this.send(replica, position, messages);
+    if (this.keptBytes > KEPT_BYTES_MAX) this.keepOnly(this.kept.slice(Math.ceil(this.kept.length / 2)));
+    this.kept.push({ shard: replica.group, position, messages, sinceMs: this.deps.clock.monoMs() });
+    this.keptBytes += KEPT_OVERHEAD_BYTES + messages.buffer.byteLength;
+  }
+
+  /** A new leader doesn't know what the previous one has sent, so it begins with the messages that it has kept. */
+  onRole(replica: PublishingReplica): void {
+    const { group, raft } = replica;
+    if (raft.role !== 'leader' || this.repeatedIn.get(replica) === raft.term) return;
+    this.repeatedIn.set(replica, raft.term);
+    const own = this.kept.filter(({ shard }) => shard === group);
+    if (own.length > 0) this.keepOnly(this.kept.filter(({ shard }) => shard !== group));
+    for (const { position, messages } of own) this.send(replica, position, messages);
+  }
+
+  poll(nowMs: MonoMs): void {
+    const isRecent = ({ sinceMs }: Kept): boolean => nowMs - sinceMs < KEPT_MS;
+    if (this.kept[0] !== undefined && !isRecent(this.kept[0])) this.keepOnly(this.kept.filter(isRecent));
+    this.announce();
+  }
+
+  private keepOnly(kept: Kept[]): void {
+    this.kept = kept;
+    this.keptBytes = kept.reduce(
+      (sum, { messages }) => sum + KEPT_OVERHEAD_BYTES + messages.buffer.byteLength,
+      0,
+    );
+  }
+
+  /**
+   * Tells the nodes where the shards that this node leads are. A leader first applies all entries of earlier terms.
+   * Otherwise a node that has just started to follow the shard would get the messages of a log that is being replayed.
+   */
+  private announce(): void {
+    if (!this.isWanted) return;
+    for (const replica of this.deps.replicas()) {
+      const { raft, appliedIndex: index } = replica;
+      const { term } = raft;
+      if (raft.role !== 'leader' || this.announcedIn.get(replica) === term || raft.termAt(index) !== term)
+        continue;
+      this.announcedIn.set(replica, term);
+      this.onRole(replica);
+      this.send(replica, { term, index, ordinal: END_OF_ENTRY }, NO_MESSAGES);
+    }
+  }
+
+  private send({ group, raft }: PublishingReplica, position: MessagePosition, messages: Uint8Array): void {
+    const { bus, interests, nodeId } = this.deps;
+    const w = new ByteWriter(32 + messages.length);
+    w.u32(group);
+    w.u64(position.term);
+    w.u64(position.index);
+    w.u32(position.ordinal);
+    w.u8(position.term < raft.term ? 1 : 0);
+    w.bytes(messages);
+    for (const node of interests.nodesWanting(Interest.messages))
+      bus.send(node, BusTopic.shardMessages, w.buffer, 0, w.length);
+    this.onMessage(nodeId, BusTopic.shardMessages, w.buffer, 0, w.length);
+  }
+
+  // Receiving.
+
+  onMessage(_from: NodeId, _topic: number, bytes: Uint8Array, start: number, end: number): void {
+    if (!this.deps.interests.has(Interest.messages)) return;
+    const r = new ByteReader(bytes, start, end);
+    const shard = r.u32();
+    const position = { term: r.u64(), index: r.u64(), ordinal: r.u32() };
+    const isRepeat = r.u8() === 1;
+    const last = this.positions.get(shard);
+    if (last === undefined ? isRepeat : !isAfter(position, last)) return;
+    this.positions.set(shard, position);
+    readMessages(r, this.deliver);
+  }
+
+  // Ordering with other messages.
+
+  /**
+   * Calls `done` once all nodes have received the messages that these other nodes have sent so far, or after a timeout. It
+   * is never called inside this call.
+   */
+  sync(leaders: readonly NodeId[], done: () => void): void {
+    const { bus } = this.deps;
+    const nodes = leaders.filter((node) => bus.isUp(node));
+    bus.request(nodes, BusTopic.shardMessagesSync, (w) => w.u8(1), { timeoutMs: 2 * SYNC_MS_MAX, done });
+  }
+
+  private syncReceivers(done: () => void): void {
+    const { bus, interests } = this.deps;
+    const options = { timeoutMs: SYNC_MS_MAX, endsOnLoss: true, done: () => done() };
+    bus.request(
+      interests.nodesWanting(Interest.messages),
+      BusTopic.shardMessagesSync,
+      (w) => w.u8(0),
+      options,
+    );
+  }
+}
+
+/** The term comes first, because a shard that was recovered from a lagging replica uses indexes again. */
+function isAfter(a: MessagePosition, b: MessagePosition): boolean {
+  return (a.term - b.term || a.index - b.index || a.ordinal - b.ordinal) > 0;
+}

@@ -1,0 +1,118 @@
+/** Messages that are published inside a shard: their order across nodes, and how often they arrive after faults. */
+import { expect, test } from 'vitest';
+import { NumberSender, NumberSubscriber } from '../clients/message-clients.js';
+import { askRedis } from '../clients/resp-call.js';
+import type { Machine } from '../world/cluster.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+
+const COUNT = ['EVAL', "redis.call('PUBLISH', 'numbers', redis.call('INCR', KEYS[1]))", '1', 'count'];
+/** Delays that differ enough for one link to overtake several others. */
+const UNEVEN = { delayMs: [0.1, 8] } as const;
+
+const upTo = (last: number): number[] => Array.from({ length: last }, (_, i) => i + 1);
+
+function subscribe(world: PlainWorld, machines: readonly Machine[]): NumberSubscriber[] {
+  const subscribers = machines.map((machine) => new NumberSubscriber(world, machine, 'numbers'));
+  world.run(500);
+  return subscribers;
+}
+
+/** Stops the senders, and returns how often `COUNT` has run. */
+function finish(world: PlainWorld, senders: readonly NumberSender[], via: Machine): number {
+  for (const sender of senders) sender.stop();
+  world.run(3000);
+  return Number(askRedis(world, via, ['GET', 'count']));
+}
+
+test("PS5 scripts' messages arrive in the order of the writes, whichever nodes the publishers use", () => {
+  const world = new PlainWorld(1, 1, { nodes: 4, network: UNEVEN });
+  const { machines } = world.cluster;
+  const subscribers = subscribe(world, machines);
+  const senders = machines.map((machine) => new NumberSender(world, machine, 3, () => COUNT));
+  world.run(500);
+  const count = finish(world, senders, machines[0] as Machine);
+  expect(count).toBeGreaterThan(500);
+  for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(count));
+});
+
+test.each([1, 2, 3])(
+  'PS5 each message arrives once while leaders are killed and transferred (seed %i)',
+  (seed) => {
+    const world = new PlainWorld(1, seed, { nodes: 5, network: UNEVEN });
+    const { cluster } = world;
+    const holders = cluster.machines.filter((each) =>
+      cluster.status(each)?.replicas.some(({ group }) => group === 1),
+    );
+    const others = cluster.machines.filter((each) => !holders.includes(each));
+    const subscribers = subscribe(world, others);
+    const senders = others.map((machine) => new NumberSender(world, machine, 10, () => COUNT));
+    for (let round = 0; round < 2; round++) {
+      world.run(200);
+      const from = world.leaderOf(1);
+      cluster.transfer(from, 1, (holders.find((each) => each !== from) as Machine).nodeId);
+      world.run(1000);
+      const victim = world.leaderOf(1);
+      cluster.crash(victim, 'kill');
+      world.run(1500);
+      cluster.start(victim);
+      world.run(1500);
+    }
+    const count = finish(world, senders, others[0] as Machine);
+    expect(count).toBeGreaterThan(500);
+    for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(count));
+  },
+);
+
+test('PS5 a new subscriber gets no old messages from a new leader, or from a log that is replayed', () => {
+  const world = new PlainWorld(1, 4);
+  const { cluster } = world;
+  const leader = world.leaderOf(1);
+  const via = cluster.machines.find((each) => each !== leader) as Machine;
+  subscribe(world, [leader]);
+  for (let i = 0; i < 3; i++) askRedis(world, via, COUNT);
+  cluster.crash(leader, 'kill');
+  const [afterFailover] = subscribe(world, [via]);
+  world.run(3000);
+  askRedis(world, via, COUNT);
+  expect(afterFailover?.receivedNumbers).toEqual([4]);
+
+  for (const machine of cluster.machines) if (machine !== leader) cluster.crash(machine, 'kill');
+  cluster.start(via);
+  world.run(2000);
+  const [afterRestart] = subscribe(world, [via]);
+  for (const machine of cluster.machines) if (machine !== via) cluster.start(machine);
+  world.run(5000);
+  askRedis(world, via, COUNT);
+  world.run(100);
+  expect(afterRestart?.receivedNumbers).toEqual([5]);
+});
+
+test("PS1 a connection's messages stay in order when it pipelines scripts and PUBLISH", () => {
+  const world = new PlainWorld(1, 5, { nodes: 4, network: UNEVEN });
+  const subscribers = subscribe(world, world.cluster.machines);
+  const via = world.cluster.machines.find((each) => each !== world.leaderOf(1)) as Machine;
+  const script = "redis.call('PUBLISH', 'numbers', ARGV[1])";
+  const sender = new NumberSender(world, via, 2, (number) =>
+    number % 3 === 0 ? ['PUBLISH', 'numbers', String(number)] : ['EVAL', script, '1', 'k', String(number)],
+  );
+  world.run(200);
+  sender.stop();
+  world.run(5000);
+  for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(sender.sent));
+});
+
+test('PS5 a script across shards publishes once, whichever of its keys it changes', () => {
+  const world = new PlainWorld(3, 6);
+  const [first, second] = world.cluster.machines as [Machine, Machine];
+  const [subscriber] = subscribe(world, [second]);
+  for (const [at, write] of [
+    "redis.call('INCR', KEYS[1])",
+    "redis.call('INCR', KEYS[2])",
+    '',
+    'error(1)',
+  ].entries()) {
+    askRedis(world, first, ['EVAL', `redis.call('PUBLISH', 'numbers', ${at + 1}) ${write}`, '2', 'a', 'b']);
+    world.run(100);
+  }
+  expect(subscriber?.receivedNumbers).toEqual([1, 2, 3]);
+});
