@@ -40,7 +40,7 @@ import type {
 import type { CheckpointMeta, CheckpointPointer } from '../storage/index.js';
 import { ApplyBatching } from './apply-batching.js';
 import { ChangeSubscriptions } from './change-subscriptions.js';
-import { CommandFlag, hasFlag, isInLog, withFlag, type CommandSink } from './commands.js';
+import { CommandFlag, hasFlag, isInLog, withFlag, type CommandSink, type WriteGate } from './commands.js';
 import { EntryApplier, Membership } from './entry-applier.js';
 import type { HostServices } from './host-services.js';
 import { aheadOfClusterTimeMs, LogClock, logMonoMs } from './log-clock.js';
@@ -137,6 +137,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   readonly checkpoints: ReplicaCheckpoints;
   readonly feed: ChangeSubscriptions;
   readonly locks: LockQueue;
+  /** Set while the replica leads a shard that has blocked clients. */
+  gate: WriteGate | null = null;
   readonly replicationLag = new ReplicationLag();
   private readonly host: ReplicaHost;
   private readonly logger: Logger;
@@ -352,6 +354,22 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     token: number,
     flags = 0,
     queueId = 0,
+  ): void {
+    const { gate } = this;
+    if (gate !== null && gate.isNeededFor(command, start, end, queueId))
+      gate.take(command.subarray(start, end), sink, token, flags, queueId);
+    else this.submitPastGate(command, start, end, sink, token, flags, queueId);
+  }
+
+  /** Like `submitWrite`, but bypasses `gate`. */
+  submitPastGate(
+    command: Uint8Array,
+    start: number,
+    end: number,
+    sink: CommandSink,
+    token: number,
+    flags: number,
+    queueId: number,
   ): void {
     const { locks } = this;
     const isQueued =
@@ -665,6 +683,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /** Rejects the leader-only commands that haven't been appended to the log. */
   private rejectUnproposed(reason: ErrorReason): void {
+    this.gate?.releaseAll();
     this.writes.reject(reason);
     this.reads.rejectOpenForLeader(reason, this.leaderNode);
     this.locks.reject(reason);

@@ -7,7 +7,8 @@
  * A *line* is a queue of waiters that wait for the same condition on one key. The condition is checked against the
  * applied state whenever the key or the waiters change, so a wake-up can't be lost to a race. A woken waiter leaves all
  * of its lines, and claims the elements that its client will take. Claimed elements aren't offered to other waiters.
- * The claim ends when the client's node withdraws or resubmits the waiter, or after `CLAIM_MS`.
+ * The claim ends when the client's node withdraws or resubmits the waiter, or after `CLAIM_MS`. Meanwhile, waiters-first.ts
+ * keeps later writes from removing the elements.
  */
 import {
   ANY_STALENESS_MS,
@@ -36,7 +37,9 @@ import {
 } from '../../kv/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { BusTopic, type BusListener } from '../../bus/index.js';
+import { hashOfKey } from './key-effects.js';
 import { WAITER_RENEWAL_MS, WaiterUpdate, type WaiterBus } from './waiter-messages.js';
+import { WaitersFirst, type AwaitedKeys } from './waiters-first.js';
 
 /** If a woken client hasn't reported back after this time, its elements are offered to the next clients. */
 export const CLAIM_MS = 100;
@@ -63,7 +66,7 @@ const CHECKS_MAX = 256;
  */
 const APPLIED_STATE = readFlags(Consistency.stale, ANY_STALENESS_MS);
 
-export type LeaderReplica = Pick<Replica, 'leaderNode' | 'feed' | 'submitRead'>;
+export type LeaderReplica = Pick<Replica, 'leaderNode' | 'feed' | 'submitRead' | 'gate' | 'submitPastGate'>;
 
 export interface WaitQueuesDeps {
   readonly nodeId: NodeId;
@@ -106,6 +109,18 @@ interface Line {
    * past an unresponsive node's waiters.
    */
   expired: number;
+  /** False for XREAD, whose try is a read. The leader doesn't see such a try. */
+  readonly isTaking: boolean;
+  /** The waiters that have a claim, by whether their try has been submitted. */
+  readonly untried: Set<ParkedWaiter>;
+  triedCount: number;
+  /** The number of checks in flight. */
+  checkCount: number;
+  /**
+   * True if the last check found elements while some tries were submitted but still had their claims. Those tries may
+   * have run already, in which case the elements are for the next waiters.
+   */
+  mayHaveUnclaimed: boolean;
 }
 
 export class WaitQueues implements BusListener {
@@ -252,7 +267,7 @@ export class WaitQueues implements BusListener {
     if (known?.replica === replica) return known;
     if (known !== undefined) this.close(group, known);
     if (replica === null) return null;
-    const shard = new ShardLines(replica, this.deps.timers, (line, supply) => this.offer(line, supply));
+    const shard = new ShardLines(replica, this.deps, (line, supply) => this.offer(line, supply));
     if (!shard.isOpen) return null;
     this.shards.set(group, shard);
     return shard;
@@ -278,6 +293,7 @@ export class WaitQueues implements BusListener {
       this.remove(waiter);
     });
     waiter.claim = { line, cancel };
+    waiter.shard.onWoken(waiter, line);
     waiter.shard.leaveLines(waiter);
   }
 
@@ -289,7 +305,7 @@ export class WaitQueues implements BusListener {
     if (claim === null) return;
     claim.cancel();
     claim.line.claimed -= waiter.count;
-    shard.update(claim.line);
+    shard.onClaimEnded(waiter, claim.line);
   }
 
   private notify(to: Pick<ParkedWaiter, 'node' | 'id' | 'rank'>, update: WaiterUpdate, keyIndex = 0): void {
@@ -313,7 +329,7 @@ type Supply = number | 'failed' | 'unknown';
 const ARRAY_HEAD_BYTES = 5;
 
 /** One shard's lines. Follows the shard's change feed, and checks the lines whose keys change. */
-class ShardLines implements CommandSink {
+class ShardLines implements CommandSink, AwaitedKeys {
   private readonly byName = new Map<string, Line>();
   /** Keyed by the key's hash, so that changes to other keys allocate nothing. A collision only costs an extra check. */
   private readonly byHash = new Map<number, Set<Line>>();
@@ -325,13 +341,17 @@ class ShardLines implements CommandSink {
   private isScheduled = false;
   private readonly events = new FeedEvents();
   private readonly read = new ByteWriter(1024);
+  private readonly gate: WaitersFirst;
+  private claimCount = 0;
 
   constructor(
     readonly replica: LeaderReplica,
-    private readonly timers: Timers,
+    private readonly deps: WaitQueuesDeps,
     private readonly onChecked: (line: Line, supply: Supply) => void,
   ) {
     this.feed = replica.feed.open(() => this.work());
+    this.gate = new WaitersFirst(replica, this, deps);
+    if (this.isOpen) replica.gate = this.gate;
   }
 
   get isOpen(): boolean {
@@ -345,6 +365,8 @@ class ShardLines implements CommandSink {
   close(): void {
     this.feed?.close();
     this.feed = null;
+    this.gate.releaseAll();
+    this.replica.gate = null;
   }
 
   /** Adds the waiter to the line for the arguments that start at `at`. */
@@ -366,8 +388,20 @@ class ShardLines implements CommandSink {
     beginReadiness(w);
     putDatabase(w.buffer, 0, database);
     for (let i = at; i < at + READINESS_STEP; i++) putValue(w, args.bytes, args.start(i), args.end(i));
-    const hash = hashOf(database, args.bytes, args.start(at), args.end(at));
-    const line = { name, hash, check: copyBytes(w.buffer, 0, w.length), waiters: [], claimed: 0, expired: 0 };
+    const hash = hashOfKey(database, args.bytes, args.start(at), args.end(at));
+    const line: Line = {
+      name,
+      hash,
+      check: copyBytes(w.buffer, 0, w.length),
+      waiters: [],
+      claimed: 0,
+      expired: 0,
+      isTaking: textOf(args, at + 1) !== 'stream',
+      untried: new Set(),
+      triedCount: 0,
+      checkCount: 0,
+      mayHaveUnclaimed: false,
+    };
     this.byName.set(name, line);
     this.byHash.set(hash, (this.byHash.get(hash) ?? new Set<Line>()).add(line));
     return line;
@@ -383,13 +417,25 @@ class ShardLines implements CommandSink {
     waiter.lines = [];
   }
 
+  onWoken(waiter: ParkedWaiter, line: Line): void {
+    line.untried.add(waiter);
+    this.claimCount++;
+  }
+
+  onClaimEnded(waiter: ParkedWaiter, line: Line): void {
+    if (!line.untried.delete(waiter)) line.triedCount--;
+    this.claimCount--;
+    this.update(line);
+  }
+
   /** Schedules a check of the line, or drops the line if it is unused. */
-  update(line: Line): void {
+  private update(line: Line): void {
     if (line.waiters.length > 0) {
       this.due.add(line);
       return this.schedule();
     }
     this.due.delete(line);
+    this.gate.releaseSoon();
     if (line.claimed > 0) return;
     this.byName.delete(line.name);
     const lines = this.byHash.get(line.hash);
@@ -399,7 +445,7 @@ class ShardLines implements CommandSink {
   private schedule(): void {
     if (this.isScheduled) return;
     this.isScheduled = true;
-    this.timers.soon(() => {
+    this.deps.timers.soon(() => {
       this.isScheduled = false;
       this.work();
     });
@@ -413,6 +459,7 @@ class ShardLines implements CommandSink {
       this.due.delete(line);
       this.lastToken = (this.lastToken + 1) % 2 ** 30;
       this.checking.set(this.lastToken, line);
+      line.checkCount++;
       this.replica.submitRead(line.check, 0, line.check.length, this, this.lastToken, APPLIED_STATE);
     }
   }
@@ -439,7 +486,9 @@ class ShardLines implements CommandSink {
     let hasDatabaseChanged = false;
     while (events.next()) {
       if (events.kind >= EventKind.flushed) hasDatabaseChanged = true;
-      const lines = this.byHash.get(hashOf(events.database, events.keyBytes, events.keyStart, events.keyEnd));
+      const lines = this.byHash.get(
+        hashOfKey(events.database, events.keyBytes, events.keyStart, events.keyEnd),
+      );
       if (lines !== undefined) for (const line of lines) if (line.waiters.length > 0) this.due.add(line);
     }
     if (hasDatabaseChanged) this.checkAll();
@@ -463,8 +512,60 @@ class ShardLines implements CommandSink {
   private finishCheck(token: number, supply: Supply): void {
     const line = this.checking.get(token);
     this.checking.delete(token);
-    if (line !== undefined) this.onChecked(line, supply);
+    if (line !== undefined) {
+      line.checkCount--;
+      line.mayHaveUnclaimed = supply !== 0 && line.triedCount > 0;
+      this.onChecked(line, supply);
+      this.gate.releaseSoon();
+    }
     if (this.due.size > 0) this.schedule();
+  }
+
+  // AwaitedKeys.
+
+  keys(): Iterable<number> {
+    return this.byHash.keys();
+  }
+
+  has(hash: number): boolean {
+    return this.byHash.has(hash);
+  }
+
+  hasWaiters(hash: number): boolean {
+    for (const line of this.linesOf(hash)) if (line.waiters.length > 0) return true;
+    return false;
+  }
+
+  isServing(hash: number): boolean {
+    for (const line of this.linesOf(hash)) {
+      const mayWakeMore = this.due.has(line) || line.checkCount > 0 || line.mayHaveUnclaimed;
+      if (line.untried.size > 0 || (mayWakeMore && line.waiters.length > 0)) return true;
+    }
+    return false;
+  }
+
+  get mayBeServing(): boolean {
+    return this.claimCount + this.due.size + this.checking.size > 0;
+  }
+
+  onTry(hash: number, node: NodeId): void {
+    for (const line of this.linesOf(hash)) {
+      if (!line.isTaking) continue;
+      for (const waiter of line.untried) {
+        if (waiter.node !== node) continue;
+        line.untried.delete(waiter);
+        line.triedCount++;
+        return this.gate.releaseSoon();
+      }
+    }
+  }
+
+  onAdded(hash: number): void {
+    for (const line of this.linesOf(hash)) if (line.waiters.length > 0) this.update(line);
+  }
+
+  private linesOf(hash: number): Iterable<Line> {
+    return this.byHash.get(hash) ?? [];
   }
 }
 
@@ -477,11 +578,4 @@ function indexAfter(waiters: readonly ParkedWaiter[], rank: number): number {
     else high = middle;
   }
   return low;
-}
-
-/** FNV-1a, truncated to a small integer. */
-function hashOf(database: number, bytes: Uint8Array, start: number, end: number): number {
-  let hash = 0x11c9dc5 + database;
-  for (let at = start; at < end; at++) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);
-  return hash >>> 2;
 }

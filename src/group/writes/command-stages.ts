@@ -153,6 +153,6 @@ function areAllFollowers(nodes: ReadonlySet<NodeId>, { raft }: ReplicaContext): 
 
 function isIn({ sinks, tokens }: WriteBatch, { sink, token }: FollowedCommand): boolean {
   for (let at = tokens.indexOf(token); at >= 0; at = tokens.indexOf(token, at + 1))
-    if (sinks[at] === sink) return true;
+    if (sinks[at] === sink || sinks[at]?.inner === sink) return true;
   return false;
 }

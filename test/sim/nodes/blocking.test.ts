@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
+import { HOLD_MS_MAX } from '../../../src/gateway/blocking/waiters-first.js';
 import type { ByteStream } from '../../../src/ports/index.js';
 import { whatIsAwake } from '../checks/converge.js';
 import { askRedis, show } from '../clients/resp-call.js';
@@ -108,6 +109,122 @@ test('one push of several elements serves that many clients, and a client with a
   world.run(500);
   expect([clients[3].replies, world.blockedAt(a)]).toEqual([[], 1]);
 });
+
+const PUSH_SCRIPT = "EVAL redis.call('lpush',KEYS[1],'x') 1 b";
+const DEL_SCRIPT = "EVAL redis.call('del',KEYS[1]) 1 b";
+
+/** Each case is a blocking command, its reply, and commands that make the key b ready and then remove what they added. */
+const SIGNALS: [string, string, string[]][] = [
+  ...[
+    'DEL b',
+    'DEL a b c',
+    'LPOP b',
+    'LTRIM b 1 0',
+    'SET b 1',
+    'EXPIRE b 0',
+    'RENAME b {b}2',
+    'FLUSHALL',
+    DEL_SCRIPT,
+  ].map((removal): [string, string, string[]] => ['BLPOP b 0', '[b x]', ['LPUSH b x', removal]]),
+  ['BLPOP a b c 0', '[b x]', [PUSH_SCRIPT, 'DEL b']],
+  ['BLPOP b 0', '[b x]', [PUSH_SCRIPT, DEL_SCRIPT]],
+  ['BLPOP b 0', '[b x]', ['MULTI', 'LPUSH b x', 'EXEC', 'MULTI', 'DEL b', 'EXEC']],
+  ['BLPOP b 0', '[b x]', ['MULTI', 'LPUSH b x', 'SET a 1', 'EXEC', 'DEL b']],
+  ['BLPOP b 0', '[b x]', ['LPUSH {b}2 x', 'RENAME {b}2 b', 'DEL b']],
+  ['BLMOVE b {b}2 LEFT LEFT 0', 'x', ['LPUSH b x', 'DEL b']],
+  ['BLMOVE b a LEFT LEFT 0', 'x', ['LPUSH b x', 'DEL b']],
+  ['BZPOPMIN b 0', '[b x 1]', ['ZADD b 1 x', 'ZREM b x']],
+  ['XREAD BLOCK 0 STREAMS b $', '[[b [[1-0 [f v]]]]]', ['XADD b 1-0 f v', 'XDEL b 1-0']],
+];
+
+test.each([
+  ['pipelined', true],
+  ['one by one', false],
+])(
+  'BL8 a blocked client is served before later commands that are sent %s, on any nodes',
+  (_, isPipelined) => {
+    const world = new BlockingWorld(3, 15);
+    const [leader, follower, third] = world.roles;
+    for (const [waitsOn, sendsOn] of [
+      [follower, leader],
+      [leader, follower],
+      [follower, third],
+    ] as const) {
+      for (const [command, reply, commands] of SIGNALS) {
+        const client = world.block(waitsOn, command);
+        const rest = [...commands];
+        const sendNext = (): void =>
+          rest.splice(0, isPipelined ? Infinity : 1).forEach((each) => sender.send(each));
+        const sender: Client = new Client(world, sendsOn, sendNext);
+        sendNext();
+        // Less than a claim lasts, so nothing has waited for a timeout.
+        world.run(90);
+        expect([commands, client.replies, sender.replies.length]).toEqual([
+          commands,
+          [reply],
+          commands.length,
+        ]);
+        world.call(leader, 'FLUSHALL');
+      }
+    }
+  },
+);
+
+test('BL8 each of several signals in one pipeline reaches a client, and the pipeline stays in order', () => {
+  const world = new BlockingWorld(1, 16);
+  const clients = [0, 1, 2, 1].map((at) => world.block(world.machines[at] as Machine, 'BLPOP q 0'));
+  const sender = new Client(world, world.roles[1]);
+  for (let i = 0; i < 5; i++) sender.send(`LPUSH q ${i}`).send('DEL q').send('INCR n').send('GET n');
+  world.run(200);
+  expect(clients.map(({ replies }) => replies[0])).toEqual(['[q 0]', '[q 1]', '[q 2]', '[q 3]']);
+  expect(sender.replies.join(' ')).toBe('1 0 1 1 1 0 2 2 1 0 3 3 1 0 4 4 1 1 5 5');
+});
+
+test('BL8 a removal waits only briefly for unresponsive clients, and delays no other key', () => {
+  const world = new BlockingWorld(1, 17);
+  const [leader, paused, other] = world.roles;
+  for (let i = 0; i < 50; i++) new Client(world, paused).send('BRPOP q 0');
+  world.run(100);
+  world.cluster.pause(paused);
+  const sender = new Client(world, other).send('LPUSH q x').send('DEL q');
+  world.run(50);
+  expect([world.reply(new Client(world, leader).send('SET k 1'), 20), ...sender.replies]).toEqual([
+    'OK',
+    '1',
+  ]);
+  world.run(HOLD_MS_MAX);
+  expect(sender.replies).toEqual(['1', '1']);
+});
+
+test('BL8 held commands run once and in order after the leader steps down', () => {
+  const world = new BlockingWorld(1, 18);
+  const [leader, paused, other] = world.roles;
+  world.block(paused, 'BRPOP q 0');
+  world.cluster.pause(paused);
+  const sender = new Client(world, other).send('LPUSH q x').send('LPOP q').send('INCR n');
+  world.run(20);
+  world.cluster.transfer(leader, 1, other.nodeId);
+  world.run(40);
+  sender.send('INCR n');
+  world.run(1000);
+  expect([world.leaderOf(1).nodeId, ...sender.replies]).toEqual([other.nodeId, '1', 'x', '1', '2']);
+});
+
+test.each([[['LPUSH q x', 'EXPIRE q 60']], [["EVAL redis.call('exists',KEYS[1]) 1 q"]]])(
+  'a pipeline of %j shares log entries although the key has waiters',
+  (commands) => {
+    const world = new BlockingWorld(1, 19);
+    const [leader, follower] = world.roles;
+    for (let i = 0; i < 20; i++) new Client(world, follower).send('BRPOP q 0');
+    world.run(100);
+    const before = world.lastIndex as number;
+    const sender = new Client(world, leader);
+    for (let i = 0; i < 20; i++) for (const command of commands) sender.send(command);
+    world.run(90);
+    expect(sender.replies).toHaveLength(20 * commands.length);
+    expect((world.lastIndex as number) - before).toBeLessThan(10);
+  },
+);
 
 test('E208 a push at any moment after the command is sent serves the client', () => {
   const world = new BlockingWorld(1, 3);

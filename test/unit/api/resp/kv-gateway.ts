@@ -114,6 +114,8 @@ export class KvGateway implements ShardDispatcher {
   replica(shard: number, leaderNode: number, timers: Timers): LeaderReplica {
     return (this.leaderReplicas[shard] ??= {
       leaderNode,
+      gate: null,
+      submitPastGate: () => undefined,
       feed: this.feeds[shard - 1] as ChangeSubscriptions,
       submitRead: (command, start, end, sink, token) =>
         timers.soon(() => {
