@@ -28,6 +28,13 @@ export function createBus(deps: BusDeps) {
   const changes = new KeyChanges({ bus, interests, directory, timers, isHeard });
   const streams = new KeyChangeStreams({ bus, interests, changes, timers, replicas });
   directory.onChange(() => streams.update());
-  const shardMessages = new ShardMessages({ nodeId: directory.nodeId, bus, interests, clock, replicas });
+  const shardMessages = new ShardMessages({
+    nodeId: directory.nodeId,
+    bus,
+    interests,
+    clock,
+    timers,
+    replicas,
+  });
   return { services: [bus, streams, shardMessages], bus, interests, changes, shardMessages };
 }

@@ -5,6 +5,8 @@
  *
  *   shardMessages       u32 shard | u64 term | u64 index | u32 ordinal | u8 1 for a repeat | messages (kv/encoding/messages.ts)
  *   shardMessagesSync   a request: u8 1 if the receiver must first sync with the nodes that it sends messages to
+ *                       | u64 receipt
+ *   its reply           u32 how many clients got the message with that receipt
  *
  * A `shardMessages` without messages only announces the leader's position.
  *
@@ -16,7 +18,7 @@
 import { ByteReader, ByteWriter, type GroupId, type MonoMs, type NodeId, type Term } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import { readMessages, type MessagePosition, type MessageVisitor } from '../kv/index.js';
-import type { Clock } from '../ports/index.js';
+import type { Clock, Timers } from '../ports/index.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
 
 /** A follower keeps messages for this long, in case it becomes the leader. That is longer than a failover takes. */
@@ -25,6 +27,8 @@ const KEPT_MS = 10_000;
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 const KEPT_OVERHEAD_BYTES = 256;
 const SYNC_MS_MAX = 1_000;
+/** Nobody asks about a receipt if the publisher has disconnected, so the oldest are dropped beyond this number. */
+const DELIVERIES_MAX = 16_384;
 /** The position after all messages of an entry. */
 const END_OF_ENTRY = 0xffff_ffff;
 const NO_MESSAGES = new Uint8Array(0);
@@ -38,6 +42,7 @@ export interface ShardMessagesDeps {
   readonly bus: MessageBus;
   readonly interests: Interests;
   readonly clock: Pick<Clock, 'monoMs'>;
+  readonly timers: Timers;
   readonly replicas: () => Iterable<PublishingReplica>;
 }
 
@@ -48,9 +53,22 @@ interface Kept {
   readonly sinceMs: MonoMs;
 }
 
+interface Delivery {
+  /** Null while the message is being delivered. */
+  count: number | null;
+  onCount: ((count: number) => void) | null;
+}
+
 export class ShardMessages implements BusListener {
-  /** Delivers a message to this node's subscribers. */
-  deliver: MessageVisitor = () => undefined;
+  /** Delivers a message to this node's subscribers, and passes their number to `done`, now or later. */
+  deliver: (
+    toShardChannel: boolean,
+    channel: Uint8Array,
+    message: Uint8Array,
+    done: (count: number) => void,
+  ) => void = () => undefined;
+  /** The messages with a receipt that nobody has asked about yet, oldest first. */
+  private readonly deliveries = new Map<number, Delivery>();
   /** For each shard, the position up to which this node has delivered or missed the messages. */
   private readonly positions = new Map<GroupId, MessagePosition>();
   /** Oldest first. */
@@ -63,9 +81,11 @@ export class ShardMessages implements BusListener {
   constructor(private readonly deps: ShardMessagesDeps) {
     const { bus, interests } = deps;
     bus.listen([BusTopic.shardMessages], this);
-    bus.handle(BusTopic.shardMessagesSync, (r, reply) =>
-      r.u8() === 1 ? this.syncReceivers(reply) : reply(),
-    );
+    bus.handle(BusTopic.shardMessagesSync, (r, reply) => {
+      const done = (count: number): void => reply((w) => w.u32(count));
+      if (r.u8() === 1) this.syncReceivers(r.u64(), done);
+      else this.takeCount(r.u64(), done);
+    });
     interests.onChange(() => {
       if (!interests.has(Interest.messages)) this.positions.clear();
       this.announcedIn = new WeakMap();
@@ -157,30 +177,66 @@ export class ShardMessages implements BusListener {
     const last = this.positions.get(shard);
     if (last === undefined ? isRepeat : !isAfter(position, last)) return;
     this.positions.set(shard, position);
-    readMessages(r, this.deliver);
+    readMessages(r, this.receive);
   }
 
-  // Ordering with other messages.
+  private readonly receive: MessageVisitor = (toShardChannel, channel, message, receipt) => {
+    if (receipt === 0) return this.deliver(toShardChannel, channel, message, () => undefined);
+    const { deliveries } = this;
+    if (deliveries.size >= DELIVERIES_MAX)
+      for (const old of [...deliveries.keys()].slice(0, DELIVERIES_MAX / 2)) deliveries.delete(old);
+    const delivery: Delivery = { count: null, onCount: null };
+    deliveries.set(receipt, delivery);
+    this.deliver(toShardChannel, channel, message, (count) => {
+      delivery.count = count;
+      delivery.onCount?.(count);
+    });
+  };
+
+  // Waiting for messages to arrive.
 
   /**
-   * Calls `done` once all nodes have received the messages that these other nodes have sent so far, or after a timeout. It
-   * is never called inside this call.
+   * Calls `done` once all nodes have received the messages that this leader has sent so far, or after a timeout. It is
+   * never called inside this call. It gets the number of clients that received the message with this receipt. Pass 0 if
+   * there is no such message.
    */
-  sync(leaders: readonly NodeId[], done: () => void): void {
-    const { bus } = this.deps;
-    const nodes = leaders.filter((node) => bus.isUp(node));
-    bus.request(nodes, BusTopic.shardMessagesSync, (w) => w.u8(1), { timeoutMs: 2 * SYNC_MS_MAX, done });
+  sync(leader: NodeId, receipt: number, done: (count: number) => void): void {
+    const { bus, nodeId } = this.deps;
+    if (leader === nodeId || !bus.isUp(leader)) this.syncReceivers(receipt, done);
+    else this.ask([leader], true, receipt, done);
   }
 
-  private syncReceivers(done: () => void): void {
-    const { bus, interests } = this.deps;
-    const options = { timeoutMs: SYNC_MS_MAX, endsOnLoss: true, done: () => done() };
-    bus.request(
-      interests.nodesWanting(Interest.messages),
-      BusTopic.shardMessagesSync,
-      (w) => w.u8(0),
-      options,
+  private syncReceivers(receipt: number, done: (count: number) => void): void {
+    this.ask(this.deps.interests.nodesWanting(Interest.messages), false, receipt, (count) =>
+      this.takeCount(receipt, (here) => done(count + here)),
     );
+  }
+
+  private ask(
+    nodes: readonly NodeId[],
+    isLeader: boolean,
+    receipt: number,
+    done: (count: number) => void,
+  ): void {
+    if (nodes.length === 0) return this.deps.timers.soon(() => done(0));
+    let count = 0;
+    const write = (w: ByteWriter): void => {
+      w.u8(isLeader ? 1 : 0);
+      w.u64(receipt);
+    };
+    this.deps.bus.request(nodes, BusTopic.shardMessagesSync, write, {
+      timeoutMs: isLeader ? 2 * SYNC_MS_MAX : SYNC_MS_MAX,
+      endsOnLoss: true,
+      onReply: (r) => (count += r.u32()),
+      done: () => done(count),
+    });
+  }
+
+  private takeCount(receipt: number, done: (count: number) => void): void {
+    const delivery = this.deliveries.get(receipt);
+    this.deliveries.delete(receipt);
+    if (delivery?.count === null) delivery.onCount = done;
+    else done(delivery?.count ?? 0);
   }
 }
 

@@ -45,12 +45,14 @@ export {
   isRedisName,
   readCall,
 } from './commands/registry.js';
+export { encodePublishWith } from './commands/publishing.js';
 export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';
 export * from './encoding/arguments.js';
 export * from './encoding/command-encoding.js';
 export * from './encoding/slot-migration-encoding.js';
 export * from './encoding/result.js';
 export {
+  putMessage,
   readMessages,
   type MessageListener,
   type MessagePosition,

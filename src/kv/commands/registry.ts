@@ -48,6 +48,7 @@ import { SORTED_SET_COMMANDS } from './sorted-sets.js';
 import { NODE_COMMANDS } from './node-commands.js';
 import { PLACEMENT_COMMANDS } from './placed-keys.js';
 import { POP_RANGE_COMMANDS } from './pop-ranges.js';
+import { PUBLISH_WITH_COMMAND } from './publishing.js';
 import { isRedisCommand, isUnservedAclName } from './redis-names.js';
 import { STREAM_GROUP_COMMANDS } from './stream-groups.js';
 import { STREAM_INFO_COMMANDS } from './stream-info.js';
@@ -77,6 +78,7 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...PLACEMENT_COMMANDS,
   ...POP_RANGE_COMMANDS,
   READINESS_COMMAND,
+  PUBLISH_WITH_COMMAND,
 ];
 
 /** The commands and subcommands that run on a shard, including internal ones. */

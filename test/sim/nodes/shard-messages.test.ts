@@ -1,7 +1,8 @@
 /** Messages that are published inside a shard: their order across nodes, and how often they arrive after faults. */
 import { expect, test } from 'vitest';
 import { NumberSender, NumberSubscriber } from '../clients/message-clients.js';
-import { askRedis } from '../clients/resp-call.js';
+import { askRedis, show } from '../clients/resp-call.js';
+import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
@@ -99,6 +100,41 @@ test("PS1 a connection's messages stay in order when it pipelines scripts and PU
   sender.stop();
   world.run(5000);
   for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(sender.sent));
+});
+
+test('PS6 PUBLISH in a transaction arrives in the order of the writes, and counts its receivers', () => {
+  const world = new PlainWorld(1, 7, { nodes: 4, network: UNEVEN });
+  const { machines } = world.cluster;
+  const subscribers = subscribe(world, machines);
+  const published: number[] = [];
+  const receivers = new Set<string>();
+  for (const [at, machine] of machines.entries()) {
+    let number = 1000 * at;
+    const parser = new RespReplies();
+    const onData = (bytes: Uint8Array): void => {
+      for (const reply of parser.push(bytes).map(show)) {
+        const [, count, position] = /^\[(\S+) (\d+)\]$/.exec(reply) ?? [];
+        if (count === undefined) continue;
+        published[Number(position) - 1] = number;
+        receivers.add(count);
+        if (number % 1000 < 20) sendNext();
+      }
+    };
+    const handlers = { onData, onDrain: () => undefined, onClose: () => undefined };
+    const stream = world.network.connectStream(
+      world.loop.owner(),
+      machine.settings.resp[0]?.address ?? '',
+      handlers,
+    );
+    const sendNext = (): void => {
+      for (const words of [['MULTI'], ['PUBLISH', 'numbers', String(++number)], ['INCR', 'count'], ['EXEC']])
+        stream.write(encodeRequest(words));
+    };
+    sendNext();
+  }
+  world.run(3000);
+  expect([published.length, ...receivers]).toEqual([80, '4']);
+  for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(published);
 });
 
 test('PS5 a script across shards publishes once, whichever of its keys it changes', () => {

@@ -8,13 +8,14 @@
 import {
   assert,
   Consistency,
+  gather,
   KNOWN_VERSIONS,
   type ByteWriter,
   type ErrorReason,
   type MonoMs,
   type Slot,
+  type NodeId,
 } from '../../../base/index.js';
-import type { ShardMessages } from '../../../bus/index.js';
 import {
   ACROSS_SHARDS,
   ClientQueue,
@@ -65,7 +66,6 @@ const NIL_RESULT = Uint8Array.of(Tag.nil);
 export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
   readonly limits: TransactionServer['limits'] & { readonly requestTimeoutMs: number };
   transactions: TransactionBuilder;
-  readonly shardMessages: Pick<ShardMessages, 'isWanted' | 'sync'>;
   readonly tracer: Tracer | null;
   /** Reused for every request to the gateway. */
   readonly request: Request;
@@ -345,7 +345,8 @@ export class CommandRunner
     // This node's own shards use the same links as the PUBLISH.
     leaders.delete(server.directory.nodeId);
     if (leaders.size === 0) return true;
-    server.shardMessages.sync([...leaders], () => {
+    const sync = (leader: NodeId, done: () => void): void => server.shardMessages.sync(leader, 0, done);
+    gather([...leaders], sync, () => {
       this.waitingFor = 'nothing';
       if (!this.isClosed) this.source.onReply();
     });

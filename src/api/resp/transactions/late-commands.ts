@@ -6,13 +6,13 @@
  * The reply to EXEC is encoded afterward. Running the commands and encoding the reply may each take several event loop
  * turns.
  */
-import { ByteWriter, encodeUtf8 } from '../../../base/index.js';
+import { ByteWriter, encodeUtf8, type Slot } from '../../../base/index.js';
 import type { CommandSpec } from '../command-context.js';
 import { type CommandContext } from '../command-context.js';
 import { dispatch } from '../dispatch.js';
 import { SINGLE_REPLY_SHARE } from '../limits.js';
 import type { Command } from '../../../kv/index.js';
-import { Outcome, Verdict, type RespVersion } from '../../../kv/index.js';
+import { Outcome, Verdict, writeInt, type RespVersion } from '../../../kv/index.js';
 import { QueuedContext, type TransactionCaller, type TransactionServer } from './queued-context.js';
 import { FinishedReply, type TransactionReply } from './transaction-reply.js';
 
@@ -23,7 +23,7 @@ const TOO_LARGE = encodeUtf8(
   "-ERR this command's reply doesn't fit in the reply to EXEC (limits.outputBytesMax); run it outside of MULTI\r\n",
 );
 
-interface LateCommand {
+export interface LateCommand {
   readonly spec: CommandSpec;
   /** The command's index in the transaction, and its byte offset in the buffer of queued commands. */
   readonly index: number;
@@ -31,7 +31,9 @@ interface LateCommand {
 }
 
 export class LateCommands extends QueuedContext implements CommandContext {
-  private readonly commands: LateCommand[] = [];
+  readonly commands: LateCommand[] = [];
+  /** Set if the commands are PUBLISH commands whose messages the shard has published (ordered-messages.ts). */
+  published: { readonly slot: Slot; readonly receipts: readonly number[] } | null = null;
   private running!: LateCommand;
   private startedCount = 0;
   /** The number of commands without a reply. */
@@ -97,11 +99,24 @@ export class LateCommands extends QueuedContext implements CommandContext {
     args.moveTo(command.position);
     const bytes = args.end(args.count - 1) - command.position;
     const resolved = command.spec.command.resolve(args);
-    if (this.isStillAllowed(resolved)) dispatch(this, command.spec, resolved);
+    if (this.published !== null)
+      this.countReceivers(this.published.slot, this.published.receipts[this.startedCount - 1] as number);
+    else if (this.isStillAllowed(resolved)) dispatch(this, command.spec, resolved);
     else this.replyError(NO_LONGER_ALLOWED);
     if (this.finished !== null) this.keep(command.index, this.finished);
     this.finished = null;
     server.turns.addStep(bytes);
+  }
+
+  private countReceivers(slot: Slot, receipt: number): void {
+    const { directory, shardMessages } = this.server;
+    const write = this.openReply(false);
+    shardMessages.sync(directory.leaderOf(directory.map().shardIdOfSlot(slot)), receipt, (count) =>
+      write((w) => {
+        writeInt(w, count);
+        return Outcome.ok;
+      }),
+    );
   }
 
   /**

@@ -4,6 +4,7 @@
  * rather than getting it from a shard. Such replies are kept as parts of the reply to EXEC.
  */
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
+import type { ShardMessages } from '../../../bus/index.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
 import type { ClientState } from '../client-state.js';
 import {
@@ -22,6 +23,7 @@ import { FinishedReply } from './transaction-reply.js';
 export interface TransactionServer extends CommandServer {
   readonly encoder: ResultEncoder;
   readonly turns: StreamTurns;
+  readonly shardMessages: Pick<ShardMessages, 'isWanted' | 'sync'>;
   readonly limits: CommandServer['limits'] & {
     readonly commandBytesMax: number;
     readonly outputBytesMax: number;

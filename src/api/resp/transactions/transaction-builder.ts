@@ -25,6 +25,7 @@ import { dispatch, scriptRejectionOf } from '../dispatch.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
 import type { WatchedKeys } from './client-transaction.js';
 import { LateCommands } from './late-commands.js';
+import { orderMessages, writtenKeyOf, type WrittenKey } from './ordered-messages.js';
 import { QueuedContext, type TransactionCaller } from './queued-context.js';
 import { ScanReply, TransactionReply } from './transaction-reply.js';
 
@@ -70,6 +71,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** The routing version of the map that the slots are based on. */
   private routingVersion = 0;
   private late: LateCommands | null = null;
+  /** The first key that is written. It is only looked for if the transaction has late commands. */
+  private writtenKey: WrittenKey | null = null;
   /** For each script, a slot of each shard that gets its text. */
   private readonly scripts = new Map<Script, Slot[]>();
 
@@ -86,7 +89,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.slot = this.firstKeySlot = NO_SLOT;
     this.slots.length = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
-    this.late = null;
+    this.late = this.writtenKey = null;
     if (this.scripts.size > 0) this.scripts.clear();
     this.routingVersion = this.server.directory.map().routingVersion;
     this.encoded.reset();
@@ -120,6 +123,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       if (this.client.isClosed) return false;
     }
     if (this.rejection === SEVERAL_SHARDS || this.rejection === SEVERAL_SLOTS) this.rejectSeparateKeys();
+    if (this.late !== null && this.rejection === '' && this.slot !== NO_SLOT) this.addMessages(this.late);
     this.finish();
     this.endTransaction();
     return true;
@@ -197,6 +201,17 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.finished = null;
   }
 
+  private addMessages(late: LateCommands): void {
+    const { server, slot, writtenKey } = this;
+    const ordered = writtenKey && orderMessages(server, slot, writtenKey, late.commands, this.args);
+    if (ordered === null || this.encodedBytes + ordered.command.length > server.limits.commandBytesMax)
+      return;
+    // The command comes last, so that the reply can ignore its result.
+    appendCommand(this.encoded, ordered.command, 0, ordered.command.length);
+    this.slots.push(slot);
+    late.published = { slot, receipts: ordered.receipts };
+  }
+
   private finish(): void {
     finishTransaction(this.encoded, 0, this.commandsAt, this.slots.length, !this.reply.isWrite);
     if (this.scripts.size > 0) this.scripts.clear();
@@ -216,8 +231,15 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   // Commands for shards.
 
   submit(slot: Slot, keys: number): void {
+    const { args, client } = this;
     this.add(slot, keys);
     this.reply.addResult(this.commandIndex);
+    if (client.transaction.hasLateCommands && isWriteOp(this.server.scratch.buffer[0] as number))
+      this.writtenKey ??= writtenKeyOf(
+        client.database,
+        args,
+        this.spec.command.resolve(args).firstKeyIn(args),
+      );
   }
 
   sendThroughLog(): void {

@@ -310,6 +310,7 @@ export class RespHarness {
       bus,
       interests,
       clock: this.time,
+      timers: this.time,
       replicas: () => [],
     });
     gateway.messageListeners.push((group, position, messages) => {
