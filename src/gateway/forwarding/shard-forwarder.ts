@@ -192,7 +192,7 @@ export class ShardForwarder {
     for (const batch of [...this.batches.values()]) {
       if (firstHop(batch.node, batch.via) !== node || batch.frame === null) continue;
       this.batches.delete(batch.number);
-      this.eachPending(batch, (handle, frame, start, end) => this.deps.onLost(handle, frame, start, end));
+      this.takePending(batch, (handle, frame, start, end) => this.deps.onLost(handle, frame, start, end));
     }
   }
 
@@ -305,12 +305,13 @@ export class ShardForwarder {
 
   private reject(batch: Batch): void {
     this.batches.delete(batch.number);
-    this.eachPending(batch, (handle, bytes, start, end) =>
+    this.takePending(batch, (handle, bytes, start, end) =>
       this.deps.sink.onRejected(handle, 'UNAVAILABLE', 0, bytes, start, end),
     );
   }
 
-  private eachPending(
+  /** A command is reported only once, although a batch that couldn't be sent may lose its link before it is rejected. */
+  private takePending(
     batch: Batch,
     visit: (handle: number, frame: Uint8Array, start: number, end: number) => void,
   ): void {
@@ -318,6 +319,7 @@ export class ShardForwarder {
     for (let i = 0; i < batch.handles.length; i++) {
       const handle = batch.handles[i] as number;
       if (handle < 0) continue;
+      batch.handles[i] = -1;
       visit(handle, frame, batch.commands[i * 2] as number, batch.commands[i * 2 + 1] as number);
     }
   }

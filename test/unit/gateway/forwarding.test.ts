@@ -318,6 +318,26 @@ test('nothing is answered inside a submit, even when it fills a frame that finds
   expect(sink.lines).toHaveLength(4097);
 });
 
+test('reads whose frame finds no link are sent again once, even if the link is reported down in the same turn', () => {
+  const w = new GatewayWorld(2);
+  w.lead(1, 2, 1);
+  w.peers.cut(1, 2);
+  const sink = new RecordingSink();
+  // The last read flushes the full frame.
+  const count = 4097;
+  for (let i = 0; i < count; i++) w.node(1).submit(sink, i, getCommand('a'));
+  w.node(1).dispatcher.onLinkDown(2);
+  w.run(10);
+  w.peers.heal(1, 2);
+  const leader = w.node(2).replica(1);
+  let handed = 0;
+  for (let i = 0; i < 20; i++) {
+    w.run(10);
+    for (; leader.handed.length > 0; handed++) leader.ok();
+  }
+  expect([handed, sink.lines.length]).toEqual([count, count]);
+});
+
 test('E107 commands that fill more than one frame keep their order when the link comes up in between', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
