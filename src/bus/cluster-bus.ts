@@ -180,9 +180,9 @@ export class ClusterBus {
 
   /**
    * Sends a request to each of `nodes`, and collects their replies. It isn't resent. `options.done` is always called
-   * once, and never inside this call. If `options` is null, the nodes don't reply.
+   * once, and never inside this call.
    */
-  request(nodes: readonly NodeId[], topic: BusTopic, write: WriteFields, options: ReplyOptions | null): void {
+  request(nodes: readonly NodeId[], topic: BusTopic, write: WriteFields, options: ReplyOptions): void {
     this.requests.request(nodes, topic, write, options);
   }
 

@@ -2,7 +2,7 @@
  * Requests and replies on the cluster bus (docs/decisions/0043-messages-between-clients.md). Each kind of request has
  * its own topic, and all replies share one:
  *
- *   a request   u32 number (0 if no reply is wanted) | the request's fields
+ *   a request   u32 number | the request's fields
  *   reply       u32 number of the request | the reply's fields
  *
  * Invariant: every request ends exactly once, and never inside the call that sends it.
@@ -11,7 +11,6 @@ import { ByteReader, ByteWriter, EMPTY_BYTES, type NodeId } from '../base/index.
 import type { CancelTimer, Timers } from '../ports/index.js';
 
 export const REPLY_TOPIC = 11;
-const NO_REPLY = 0;
 /** A write buffer that has grown beyond this size isn't reused. */
 const BUFFER_BYTES_KEPT_MAX = 1024 * 1024;
 
@@ -63,8 +62,7 @@ export class BusRequests {
     this.handlers.set(topic, handler);
   }
 
-  request(nodes: readonly NodeId[], topic: number, write: WriteFields, options: ReplyOptions | null): void {
-    if (options === null) return this.sendTo(nodes, topic, NO_REPLY, write);
+  request(nodes: readonly NodeId[], topic: number, write: WriteFields, options: ReplyOptions): void {
     const number = (this.lastNumber = (this.lastNumber % 0xffffffff) + 1);
     const cancelTimeout = this.timers.after(nodes.length === 0 ? 0 : options.timeoutMs, () =>
       this.end(number),
@@ -77,9 +75,7 @@ export class BusRequests {
     const r = this.reader.reset(bytes, start, end);
     const number = r.u32();
     if (topic === REPLY_TOPIC) return this.onReply(from, number, r);
-    const reply = (write?: WriteFields): void => {
-      if (number !== NO_REPLY) this.sendTo([from], REPLY_TOPIC, number, write);
-    };
+    const reply = (write?: WriteFields): void => this.sendTo([from], REPLY_TOPIC, number, write);
     this.handlers.get(topic)?.(r, reply, from);
   }
 
