@@ -91,7 +91,7 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
     };
     const nodes = [...state.nodes, node];
     const joined = withProfile({ ...state, nodes, nextNodeId: id + 1 }, { ...profile, node: id });
-    return { state: withReplacements(joined, id, true), nodeId: id };
+    return { state: withReplacements(joined, id, 'new'), nodeId: id };
   }
   if (known.state === 'removed') return rejectedAsRemoved(state, known.id);
   const before = state.profiles.find(({ node }) => node === known.id);
@@ -105,7 +105,8 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
   if (knowsStart(state, { instanceId, addresses, versions, profile })) return { state, nodeId: known.id };
   const nodes = state.nodes.map((node) => (node === known ? { ...known, addresses, versions } : node));
   const restarted = withProfile({ ...state, nodes }, { ...profile, node: known.id });
-  return { state: withReplacements(restarted, known.id, false), nodeId: known.id };
+  const kind = addresses.peer === known.addresses.peer ? 'same address' : 'moved';
+  return { state: withReplacements(restarted, known.id, kind), nodeId: known.id };
 }
 
 function rejectedAsRemoved(state: MetaState, node: NodeId): MetaOutcome {

@@ -21,18 +21,22 @@ export function replacementsOf(state: MetaState, id: NodeId): MetaNode[] {
   return replacedIds(state).includes(id) ? othersAtAddressOf(state, id) : [];
 }
 
+/** How a node started: as a new node, or as a member at its previous peer address or at a different one. */
+type StartKind = 'new' | 'same address' | 'moved';
+
 /**
- * Updates `nodes:replaced` after a starting node has registered. If a replaced node returns with its data, the roles
- * are reversed: the node that had taken its address now counts as replaced. An in-memory cluster needs no entry,
- * because its nodes never return.
+ * Updates `nodes:replaced` after a starting node has registered. If a replaced node returns to its address with its
+ * data, the roles are reversed: the node that had taken its address now counts as replaced. A member that moves
+ * replaces no node, so the nodes at its new address no longer count as replaced. Otherwise, it would stay unready until
+ * their replicas were rebuilt. An in-memory cluster needs no entry, because its nodes never return.
  */
-export function withReplacements(state: MetaState, started: NodeId, isNew: boolean): MetaState {
+export function withReplacements(state: MetaState, started: NodeId, kind: StartKind): MetaState {
   const before = replacedIds(state);
-  if (isInMemory(state.clusterId) || (!isNew && !before.includes(started))) return state;
+  if (isInMemory(state.clusterId) || (kind === 'same address' && !before.includes(started))) return state;
   const displaced = othersAtAddressOf(state, started);
   const value = state.nodes
     .filter((node) => node.id !== started && node.state !== 'removed')
-    .filter((node) => before.includes(node.id) || displaced.includes(node))
+    .filter((node) => (displaced.includes(node) ? kind !== 'moved' : before.includes(node.id)))
     .map(({ id }) => id)
     .slice(0, REPLACED_MAX)
     .join();

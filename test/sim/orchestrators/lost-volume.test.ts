@@ -1,7 +1,7 @@
 /** A server restarts at its old address with an empty data directory, and no operator intervenes. */
 import { expect, test } from 'vitest';
 import { must } from '../../../src/base/index.js';
-import { groupOn, type MetaState } from '../../../src/meta/index.js';
+import { groupOn, replacementsOf, type MetaState } from '../../../src/meta/index.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
@@ -183,4 +183,39 @@ test("E247 a member that moves to another member's address doesn't replace it", 
   world.run(30_000);
   expect(stateOf(world).plans.filter(({ node }) => node === 1)).toEqual([]);
   expect(cluster.status(moved)?.missing).toEqual([]);
+});
+
+/** Starts a member that is down at the given addresses. It must become ready without replacing node 3. */
+function expectReadyAt(world: PlainWorld, moved: Machine, { settings }: Machine): void {
+  const { cluster } = world;
+  cluster.readdress(moved, settings);
+  cluster.start(moved);
+  world.until('ready', SOON_MS, () => {
+    const status = cluster.status(moved);
+    return status?.ready === true ? null : JSON.stringify(status?.missing);
+  });
+  expect(groupOn(stateOf(world), 3)).not.toBeNull();
+  expect(replacementsOf(stateOf(world), 3)).toEqual([]);
+  expect(cluster.failure).toBeNull();
+}
+
+test("E305 a member that moves to a replaced node's address doesn't wait for that node's replicas", () => {
+  const world = new PlainWorld(1, 11, { nodes: 5, replicas: 5 });
+  const [lost, moved] = [world.machineOf(3), world.machineOf(5)];
+  const empty = loseVolume(world, lost);
+  world.stepUntil('joined', SOON_MS, () => replacementsOf(stateOf(world), 3).length > 0);
+  world.cluster.leaveOut(empty);
+  world.cluster.crash(moved, 'kill');
+  expectReadyAt(world, moved, lost);
+});
+
+test("E305 a replaced node that returns at a failed node's address doesn't wait for that node's replicas", () => {
+  const world = new PlainWorld(1, 12, { nodes: 5, replicas: 5 });
+  const [lost, moved] = [world.machineOf(3), world.machineOf(5)];
+  world.cluster.leaveOut(lost);
+  world.cluster.crash(moved, 'kill');
+  const empty = world.cluster.add(moved);
+  world.stepUntil('joined', SOON_MS, () => replacementsOf(stateOf(world), 5).length > 0);
+  world.cluster.leaveOut(empty);
+  expectReadyAt(world, moved, lost);
 });
