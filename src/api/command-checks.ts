@@ -42,11 +42,6 @@ export const ACL_TOO_MUCH_WORK =
 /** Redis quotes this many bytes of an unknown command's arguments. */
 const QUOTED_BYTES_MAX = 128;
 
-/** The error for a command that is available only after a cluster upgrade is finished. */
-export function notServedYetText(name: string): string {
-  return `ERR '${name}' is not available until the cluster upgrade is finished (quorate upgrade finish)`;
-}
-
 export function unknownCommandText(args: Arguments): string {
   const name = textOf(args, 0);
   if (isRedisCommand(name.toLowerCase())) return notServedText(name.toLowerCase());
@@ -55,10 +50,6 @@ export function unknownCommandText(args: Arguments): string {
     quoted += `'${textOf(args, i, QUOTED_BYTES_MAX - quoted.length)}' `;
   }
   return `ERR unknown command '${name}', with args beginning with: ${quoted}`;
-}
-
-export function unknownSubcommandText({ name }: Command, args: Arguments): string {
-  return `ERR unknown subcommand '${textOf(args, 1)}'. Try ${name.toUpperCase()} HELP.`;
 }
 
 /** The error for a verdict of `Command.check` that denies a command, key or channel. */

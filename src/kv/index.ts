@@ -46,6 +46,7 @@ export {
   readCall,
 } from './commands/registry.js';
 export { encodePublishWith } from './commands/publishing.js';
+export * from './commands/validation.js';
 export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';
 export * from './encoding/arguments.js';
 export * from './encoding/command-encoding.js';

@@ -12,7 +12,6 @@ import {
   EMPTY_BYTES,
   encodeUtf8,
   equalBytes,
-  KNOWN_VERSIONS,
   type Correlated,
   type ErrorReason,
   type MonoMs,
@@ -40,23 +39,19 @@ import {
   findCommandIndex,
   KvError,
   kvErrorText,
-  limitErrorOf,
   parseDigits,
   putDatabase,
   putValue,
   readErrorText,
   Tag,
-  wrongArityText,
+  validateCommand,
+  validateData,
   type Arguments,
   type Command,
+  type CommandCaller,
+  type CommandError,
 } from '../../kv/index.js';
-import {
-  argumentBytesMaxOf,
-  countKeys,
-  notServedYetText,
-  unknownCommandText,
-  unknownSubcommandText,
-} from '../command-checks.js';
+import { argumentBytesMaxOf, countKeys, unknownCommandText } from '../command-checks.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { CallDeps } from './call-deps.js';
 import type { CallCounts } from './metrics.js';
@@ -68,8 +63,18 @@ import { invalid, SESSION_ACROSS_SHARDS, type Rejection } from './operation.js';
 const NAME_LENGTH_MAX = 128;
 const EXACT_DIGITS_MAX = 15;
 
+const REASONS: Readonly<Record<CommandError['check'], ErrorReason>> = {
+  arity: 'INVALID_ARGUMENT',
+  subcommand: 'INVALID_ARGUMENT',
+  context: 'INVALID_ARGUMENT',
+  size: 'TOO_LARGE',
+  permission: 'PERMISSION_DENIED',
+  scripts: 'REJECTED',
+  version: 'UNSUPPORTED_VERSION',
+};
+
 /** One generic call, from its request to its result. */
-export class CommandCall implements CallCounts {
+export class CommandCall implements CallCounts, CommandCaller {
   /** What the audit trail records once the call has its result. */
   readonly audited: AuditEvent[] = [];
   /** The command's name, once the command has been recognized. */
@@ -90,6 +95,9 @@ export class CommandCall implements CallCounts {
   keyCount = 0;
   hits = 0;
   misses = 0;
+  /** The rejection behind the last error that `denialOf` returned, or null. */
+  denial: Rejection | null = null;
+  readonly scriptsEnabled = false;
 
   constructor(
     private readonly deps: CallDeps,
@@ -162,20 +170,22 @@ export class CommandCall implements CallCounts {
   }
 
   private check(command: Command, args: Arguments): Rejection | null {
-    const { deps } = this;
-    if (command.subcommands.length > 0 && args.count > 1)
-      return invalid(fromByteText(unknownSubcommandText(command, args)));
-    const isServed = command.id !== 0 && command.keys.length > 0;
-    if (!isServed && command.subcommands.length === 0) return invalid(notCallableText(command));
-    if (!command.fitsArity(args.count) || !command.hasWholeKeys(args.count))
-      return invalid(wrongArityText(command.name));
-    if (!isServed) return invalid(notCallableText(command));
-    const rejection =
-      tooLarge(command.sizeErrorOf(args)) ?? this.guard.checkCommand(this.request, command, args);
-    if (rejection !== null) return rejection;
-    if (command.clusterVersion > Math.max(KNOWN_VERSIONS.min, deps.clusterVersion()))
-      return { reason: 'UNSUPPORTED_VERSION', message: notServedYetText(command.name) };
-    return tooLarge(limitErrorOf(command, args, deps.limits.valueBytesMax));
+    const error =
+      validateCommand(command, args, this) ?? validateData(command, args, this.deps.limits.valueBytesMax);
+    return error && (this.denial ?? { reason: REASONS[error.check], message: fromByteText(error.text) });
+  }
+
+  get clusterVersion(): number {
+    return this.deps.clusterVersion();
+  }
+
+  contextErrorOf(command: Command): string {
+    return command.id !== 0 && command.keys.length > 0 ? '' : notCallableText(command);
+  }
+
+  denialOf(command: Command, args: Arguments): string {
+    this.denial = this.guard.checkCommand(this.request, command, args);
+    return this.denial?.message ?? '';
   }
 
   /**
@@ -300,9 +310,8 @@ function argumentsOf({ command, args }: CallOperation, bytes: number): Arguments
   return argumentsFrom(new EncodedArguments().read(w.buffer, 0, w.length), 1);
 }
 
-/** Returns a `TOO_LARGE` rejection with this message, or null if the message is empty. */
-function tooLarge(message: string): Rejection | null {
-  return message === '' ? null : { reason: 'TOO_LARGE', message };
+function tooLarge(message: string): Rejection {
+  return { reason: 'TOO_LARGE', message };
 }
 
 function notCallableText({ name, id, categories }: Command): string {

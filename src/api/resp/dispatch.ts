@@ -1,4 +1,4 @@
-/** Validates a command, and runs it. A data command is encoded and submitted to the gateway. */
+/** Decides which commands a connection's state allows, and runs a command. A data command is encoded and submitted to the gateway. */
 import { copyBytes } from '../../base/index.js';
 import { ACROSS_SHARDS, severalShardsText } from '../../gateway/port.js';
 import {
@@ -6,56 +6,40 @@ import {
   encodeCall,
   isWord,
   LimitError,
-  limitErrorOf,
   notServedText,
   Outcome,
+  validateData,
   writeInt,
-  wrongArityText,
   type Arguments,
   type Command,
   type CommandDefinition,
   type Join,
 } from '../../kv/index.js';
-import { countKeys, unknownSubcommandText } from '../command-checks.js';
+import { countKeys } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from './command-context.js';
 import { AllShardsCommand } from './scans/all-shards-command.js';
 
-// Validation. A command that fails validation isn't sent to any shard.
-
 /** The error for a MONITOR client that accesses keys. It says "Replica" because Redis treats such a client like one. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";
 const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
-const SCRIPTS_DISABLED =
-  'ERR scripts are disabled in this cluster; enable them with: quorate config set scripts.enabled true';
 
-/**
- * Returns an error text if the command may not run now, and otherwise ''. `command` is `spec.command` or one of its
- * subcommands.
- */
-export function rejectionOf(
+/** Returns an error text if the client is a monitor and may not run the command. It precedes all other errors. */
+export function monitorErrorOf(spec: CommandSpec, client: ClientState): string {
+  return client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands ? IS_MONITOR : '';
+}
+
+/** Implements `CommandCaller.contextErrorOf`. `command` is `spec.command` or one of its subcommands. */
+export function contextErrorOf(
   spec: CommandSpec,
   command: Command,
   args: Arguments,
   client: ClientState,
 ): string {
-  if (client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands) return IS_MONITOR;
-  if (!command.fitsArity(args.count)) return wrongArityText(command.name);
   if (client.transaction.isOpen && (spec.flags.includes('no_multi') || isLogin(spec, args)))
     return NOT_IN_TRANSACTION;
-  if (command.subcommands.length > 0 && args.count > 1) return unknownSubcommandText(command, args);
   if (command !== spec.command && !spec.subcommands.includes(command)) return notServedText(command.name);
   return client.subscriptions === null ? '' : subscriberRejectionOf(spec, client);
-}
-
-/** Returns an error if the command loads or runs a script while `scripts.enabled` is false, and otherwise ''. */
-export function scriptRejectionOf(
-  spec: CommandSpec,
-  args: Arguments,
-  server: { scriptsEnabled(): boolean },
-): string {
-  if (spec.docs.group !== 'scripting' || server.scriptsEnabled()) return '';
-  return spec.name !== 'script' || isWord(args, 1, 'load') ? SCRIPTS_DISABLED : '';
 }
 
 /**
@@ -98,10 +82,8 @@ function sendToShards(c: CommandContext, command: Command): void {
   const { clusterModeError, acrossShards } = command.definition as CommandDefinition;
   const error =
     (c.routing.mode === 'moved' && clusterModeError?.(args)) ||
-    (command.hasWholeKeys(args.count)
-      ? limitErrorOf(command, args, server.valueBytesMax)
-      : wrongArityText(command.name));
-  if (error !== '') return c.replyError(error);
+    validateData(command, args, server.valueBytesMax)?.text;
+  if (error !== undefined) return c.replyError(error);
   encodeCall(server.scratch, command, args);
   if (acrossShards !== undefined && command.keys.length === 0)
     return sendToAllShards(c, command, acrossShards);

@@ -21,6 +21,7 @@ import { GrowthEstimate } from '../commands/growth.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
 import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-names.js';
 import { beginNested, COMMANDS, findCommandIndex, runCommand, runNested } from '../commands/registry.js';
+import { validateCommand, type CommandCaller } from '../commands/validation.js';
 import {
   hasWord,
   lengthOf,
@@ -95,7 +96,8 @@ const estimate = new GrowthEstimate();
 const matchBudget = new MatchBudget();
 
 /** One run of a script. */
-export class ShardScriptHost implements ScriptHost {
+export class ShardScriptHost implements ScriptHost, CommandCaller {
+  readonly scriptsEnabled = true;
   database: number;
   /** The messages that the script has published, or null if there are none. */
   messages: ByteWriter | null = null;
@@ -185,10 +187,14 @@ export class ShardScriptHost implements ScriptHost {
     return command && (!command.fitsArity(args.count) || this.denialOf(command, args) === '');
   }
 
+  get clusterVersion(): number {
+    return this.context.state.clusterVersion;
+  }
+
   /** Treats a command that is newer than the shard's cluster version as unknown, just as an older build would. */
   private find(args: Arguments): Command | undefined {
     const container = COMMANDS[findCommandIndex(args)];
-    const { clusterVersion } = this.context.state;
+    const { clusterVersion } = this;
     if (container === undefined || container.clusterVersion > clusterVersion) return undefined;
     const command = container.resolve(args);
     return command.clusterVersion > clusterVersion ? container : command;
@@ -199,25 +205,27 @@ export class ShardScriptHost implements ScriptHost {
    * @throws LimitError
    */
   private errorOf(command: Command, args: Arguments): string {
-    if (!command.fitsArity(args.count)) return WRONG_ARITY;
-    const isData = command.id !== 0;
-    if (!isData && !NODE_COMMANDS.has(command.name))
-      return command.subcommands.some(({ id }) => id !== 0) ? UNKNOWN : NOT_ALLOWED;
-    // Redis allows FLUSHALL and SWAPDB, but here they would reach only one shard.
-    if (command.flags.includes('noscript') || (command.isWrite && command.keys.length === 0))
-      return NOT_ALLOWED;
-    const sizeError = command.sizeErrorOf(args);
-    if (sizeError !== '' && this.context.state.canRollBack) rejectOverLimit(sizeError);
-    const error =
-      sizeError || this.denialOf(command, args) || (command.definition?.scriptError?.(args) ?? '');
-    if (error !== '') return error;
+    const error = validateCommand(command, args, this);
+    // Redis has other texts for these two errors in scripts.
+    if (error?.check === 'arity') return WRONG_ARITY;
+    if (error?.check === 'subcommand') return this.contextErrorOf(command);
+    if (error?.check === 'size' && this.context.state.canRollBack) rejectOverLimit(error.text);
+    const errorText = error?.text ?? command.definition?.scriptError?.(args) ?? '';
+    if (errorText !== '') return errorText;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
-    if (!isData || !this.needsOtherShards(command, args)) return '';
+    if (command.id === 0 || !this.needsOtherShards(command, args)) return '';
     const text = this.otherShardsText(command, args);
     return this.context.state.canRollBack ? rejectOverLimit(text) : text;
   }
 
-  private denialOf(command: Command, args: Arguments): string {
+  contextErrorOf({ id, name, subcommands, flags, isWrite, keys }: Command): string {
+    if (id === 0 && !NODE_COMMANDS.has(name))
+      return subcommands.some((each) => each.id !== 0) ? UNKNOWN : NOT_ALLOWED;
+    // Redis allows FLUSHALL and SWAPDB, but here they would reach only one shard.
+    return flags.includes('noscript') || (isWrite && keys.length === 0) ? NOT_ALLOWED : '';
+  }
+
+  denialOf(command: Command, args: Arguments): string {
     const { permissions } = this;
     if (permissions === null) return '';
     matchBudget.reset();

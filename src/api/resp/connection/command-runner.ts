@@ -9,7 +9,6 @@ import {
   assert,
   Consistency,
   gather,
-  KNOWN_VERSIONS,
   type ByteWriter,
   type ErrorReason,
   type MonoMs,
@@ -34,18 +33,20 @@ import {
   Outcome,
   putDatabase,
   Tag,
+  validateCommand,
   writeSimple,
   type Arguments,
   type Command,
+  type CommandCaller,
   type Script,
 } from '../../../kv/index.js';
 import type { Tracer } from '../../../ports/index.js';
-import { countKeys, notServedYetText, unknownCommandText } from '../../command-checks.js';
+import { countKeys, unknownCommandText } from '../../command-checks.js';
 import { ClientAccess } from './client-access.js';
 import { ClientState } from '../client-state.js';
 import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from '../command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
-import { dispatch, rejectionOf, scriptRejectionOf } from '../dispatch.js';
+import { contextErrorOf, dispatch, monitorErrorOf } from '../dispatch.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { MonitoringClient } from '../stats/monitor-feed.js';
 import type { RespParser } from './parser.js';
@@ -116,6 +117,7 @@ export class CommandRunner
   extends DirectReplies
   implements
     TransactionCaller,
+    CommandCaller,
     GatewayClient,
     ScanQuerySender,
     CommandResender,
@@ -224,6 +226,26 @@ export class CommandRunner
     return replies.mustReadBeforeWrite || (client.transaction.hasLateCommands && replies.count > 0);
   }
 
+  get tracksKeys(): boolean {
+    return this.client.tracking?.options.isBroadcast === false;
+  }
+
+  get scriptsEnabled(): boolean {
+    return this.server.scriptsEnabled();
+  }
+
+  get clusterVersion(): number {
+    return this.server.clusterVersion();
+  }
+
+  contextErrorOf(command: Command, args: Arguments): string {
+    return contextErrorOf(this.server.commands[this.commandIndex] as CommandSpec, command, args, this.client);
+  }
+
+  denialOf(command: Command, args: Arguments): string {
+    return this.login.isNeededFor(command) ? this.login.rejectionOf(command, args) : '';
+  }
+
   /** Call this before `run` whenever bytes have been read. Commands are timed from this point. */
   startClock(): void {
     this.nowMs = this.server.clock.monoMs();
@@ -247,17 +269,12 @@ export class CommandRunner
       return this.retryAfter('pause');
     if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownCommandText(args));
     const command = spec.command.resolve(args);
-    const rejection = rejectionOf(spec, command, args, client);
-    if (rejection !== '') return this.reject(rejection);
+    const monitorError = monitorErrorOf(spec, client);
+    if (monitorError !== '') return this.reject(monitorError);
+    const error = validateCommand(command, args, this);
+    if (error?.check === 'size' || error?.check === 'permission') return this.deny(spec, error.text);
+    if (error !== null) return this.reject(error.text);
     const isChecked = this.login.isNeededFor(command);
-    const denial =
-      command.sizeErrorOf(args, client.tracking?.options.isBroadcast === false) ||
-      (isChecked ? this.login.rejectionOf(command, args) : '');
-    if (denial !== '') return this.deny(spec, denial);
-    const disabled = scriptRejectionOf(spec, args, server);
-    if (disabled !== '') return this.reject(disabled);
-    if (command.clusterVersion > KNOWN_VERSIONS.min && command.clusterVersion > server.clusterVersion())
-      return this.reject(notServedYetText(command.name));
     this.flags = readFlags(Consistency.linearizable);
     if (this.routing.mode === 'moved') {
       const anyReplica = client.readOnly && command.flags.includes('readonly');
@@ -506,10 +523,6 @@ export class CommandRunner
     request.mayBlock = true;
     this.waitingFor = 'blockingCommand';
     server.gateway.submit(this, request);
-  }
-
-  denialOf(command: Command, args: Arguments): string {
-    return this.login.isNeededFor(command) ? this.login.rejectionOf(command, args) : '';
   }
 
   isPaused(command: Command): boolean {

@@ -16,12 +16,14 @@ import {
   failureText,
   finishTransaction,
   isWriteOp,
+  needsScripts,
   parseInteger,
   putDatabase,
+  SCRIPTS_DISABLED,
   type Script,
 } from '../../../kv/index.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from '../command-context.js';
-import { dispatch, scriptRejectionOf } from '../dispatch.js';
+import { dispatch } from '../dispatch.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
 import type { WatchedKeys } from './client-transaction.js';
 import { LateCommands } from './late-commands.js';
@@ -184,7 +186,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.commandIndex = commandIndex;
     const { spec } = this;
     // Scripts may have been disabled since the command was queued.
-    this.rejection = scriptRejectionOf(spec, args, server);
+    this.rejection =
+      needsScripts(spec.command.resolve(args)) && !server.scriptsEnabled() ? SCRIPTS_DISABLED : '';
     if (this.rejection !== '') return;
     this.replyElements += args.count >> 1;
     const runsInPlace = spec.node?.selectsDatabase ?? spec.node?.usesScriptStore;
