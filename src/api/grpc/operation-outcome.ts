@@ -10,6 +10,7 @@ import {
 } from '../../base/index.js';
 import {
   encodeError,
+  envelopeLengthOf,
   KEY_INFO,
   OperationKind,
   type PipelineResponseWriter,
@@ -241,6 +242,9 @@ export class OperationOutcome {
         if ((flags & ResultFlag.withMeta) !== 0) {
           expectPair(tag, reader, 3);
           this.readValue(reader.u8(), reader);
+          if ((flags & ResultFlag.envelopeOnly) !== 0)
+            this.valueEnd =
+              this.valueStart + envelopeLengthOf(reader.buffer.subarray(this.valueStart, this.valueEnd));
           this.version = this.readNumber(reader);
           this.readTtl(expectSafeInt(reader.u8(), reader, TTL_OF_ABSENT));
         } else this.readValue(tag, reader);

@@ -7,6 +7,7 @@ import {
   CacheExpiryKind,
   CacheSetCondition,
   Consistency,
+  ENVELOPE_BYTES_MAX,
   isReadKind,
   OperationKind,
   type PipelineRequestReader,
@@ -39,6 +40,7 @@ export interface OperationFields {
   readonly valueEnd: number;
   readonly withMeta: boolean;
   readonly ttlOnly: boolean;
+  readonly envelopeOnly: boolean;
   readonly condition: number;
   readonly keepTtl: boolean;
   readonly expiryKind: CacheExpiryKind;
@@ -185,10 +187,11 @@ export function readFlagsOf({ consistency, maxStalenessMs }: RequestHeader): num
 }
 
 /** The properties of an operation that `OperationOutcome.read` needs. */
-export const ResultFlag = { withMeta: 1, expectsAbsent: 2, ttlOnly: 4, nested: 8 } as const;
+export const ResultFlag = { withMeta: 1, expectsAbsent: 2, ttlOnly: 4, nested: 8, envelopeOnly: 16 } as const;
 
 export function resultFlags(op: OperationFields): number {
   if (op.ttlOnly) return ResultFlag.ttlOnly | (op.withMeta ? ResultFlag.withMeta : 0);
+  if (op.envelopeOnly) return ResultFlag.envelopeOnly | ResultFlag.withMeta;
   return (op.withMeta ? ResultFlag.withMeta : 0) | (op.expectedVersion === 0 ? ResultFlag.expectsAbsent : 0);
 }
 
@@ -212,7 +215,10 @@ export function encodeOperation(
   switch (op.kind) {
     case OperationKind.get:
       if (op.ttlOnly) beginKeyCall(w, op.withMeta ? KEY_INFO : PTTL, 0, op, keySource);
-      else beginKeyCall(w, op.withMeta ? GET_WITH_META : GET, 0, op, keySource);
+      else if (op.envelopeOnly) {
+        beginKeyCall(w, GET_WITH_META, 0, op, keySource);
+        putNumber(w, ENVELOPE_BYTES_MAX);
+      } else beginKeyCall(w, op.withMeta ? GET_WITH_META : GET, 0, op, keySource);
       return null;
     case OperationKind.set:
     case OperationKind.compareAndSet: {

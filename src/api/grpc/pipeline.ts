@@ -96,7 +96,7 @@ export interface PipelineDeps extends CallDeps {
  */
 const NO_TOKEN = -1;
 /** A pending operation's flags are its `ResultFlag`s, with its `ResultOf` in the bits above them. */
-const RESULT_OF_SHIFT = 4;
+const RESULT_OF_SHIFT = 5;
 
 /**
  * Reading the clock is expensive compared to a small operation, so small operations are timed in groups of this many.

@@ -296,7 +296,7 @@ export class ShardOperation {
       let { kind } = step;
       let flags = resultFlags(step);
       this.keys.push(body.subarray(keyStart, keyEnd));
-      this.hasVersions ||= !isRead && (step.withMeta || comparesVersion(kind));
+      this.hasVersions ||= !isRead && (step.withMeta || step.envelopeOnly || comparesVersion(kind));
       const pieceKind =
         kind === OperationKind.set ? (pieceKinds[this.steps.length] ?? PieceKind.none) : PieceKind.none;
       const valueBytesMax = pieceKind === PieceKind.none ? deps.limits.valueBytesMax : Infinity;

@@ -123,6 +123,7 @@ function requestOf(
       valueEnd: value.length,
       withMeta: false,
       ttlOnly: false,
+      envelopeOnly: false,
       condition: 0,
       keepTtl: false,
       expiryKind: expiry.kind,

@@ -36,6 +36,7 @@ export class Call<T> implements ClientOperation {
   delta: number | bigint = 0;
   withMeta = false;
   ttlOnly = false;
+  envelopeOnly = false;
   isReadCommand = false;
   consistency: Consistency = Consistency.linearizable;
   maxStalenessMs = 0;

@@ -63,6 +63,7 @@ export interface ClientOperation {
   readonly delta: number | bigint;
   readonly withMeta: boolean;
   readonly ttlOnly?: boolean;
+  readonly envelopeOnly?: boolean;
   /** True for a `call` whose command is known not to write. */
   readonly isReadCommand?: boolean;
   readonly consistency: Consistency;
@@ -123,7 +124,7 @@ export function writeOperation(w: PipelineRequestWriter, id: number, operation: 
     operation;
   switch (kind) {
     case OperationKind.get:
-      w.get(id, key, withMeta, operation.ttlOnly);
+      w.get(id, key, withMeta, operation.ttlOnly, operation.envelopeOnly);
       return;
     case OperationKind.set:
       w.set(id, key, value, expiryKind, expiryMs, condition, keepTtl);

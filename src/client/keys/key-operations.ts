@@ -1,5 +1,4 @@
 /** Implements the client's key-value methods, which key-client.ts documents. */
-import { QuorateError } from '../../base/index.js';
 import { CacheSetCondition } from '../../codec/cache/index.js';
 import { checkOptions, invalidArgument, listOf, type Duration } from '../arguments.js';
 import { BatchError, type ItemResult } from '../calls/batch-call.js';
@@ -41,7 +40,7 @@ const INCREMENT_OPTIONS = [...CALL_OPTIONS, 'ttl'];
 type GetOptions = ReadOptions & FormOptions;
 type SetOptions = WriteOptions & FormOptions;
 
-/** Returns the remaining TTL without decoding the value. */
+/** Returns the remaining TTL. */
 const TTL_READER: LiveReader<number | undefined> = {
   missing: () => undefined,
   bare: (_bytes, _version, freshMs) => freshMs,
@@ -98,14 +97,19 @@ export class KeyOperations implements KeyClient {
     return ttlMs === 'opaque' ? ((await stored) ?? undefined) : ttlMs;
   }
 
-  /** Resolves to `opaque` for a key that exists but can't be read as a value, such as a collection. */
+  /**
+   * Resolves to `opaque` for a key that exists but can't be read as a value, such as a collection. It reads the value's
+   * envelope, which says whether the key counts as missing, but not the payload.
+   */
   private readTtl(name: string, key: Key, options?: ReadOptions): Promise<number | 'opaque' | undefined> {
-    return this.run(name, options, TTL_OPTIONS, () => liveCall(this.deps, key, options, TTL_READER)).catch(
-      (error: unknown) => {
-        if (isWrongType(error) || (QuorateError.is(error) && error.code === 'TOO_LARGE')) return 'opaque';
-        throw error;
-      },
-    );
+    return this.run(name, options, TTL_OPTIONS, () => {
+      const call = liveCall(this.deps, key, options, TTL_READER);
+      call.envelopeOnly = true;
+      return call;
+    }).catch((error: unknown) => {
+      if (isWrongType(error)) return 'opaque';
+      throw error;
+    });
   }
 
   set(key: Key, value: Value, options?: SetOptions): Promise<Written> {

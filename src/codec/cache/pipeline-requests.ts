@@ -91,10 +91,12 @@ export class PipelineRequestWriter {
     this.isResolve = isResolve;
   }
 
-  get(id: number, key: Uint8Array, withMeta: boolean, ttlOnly = false): void {
-    let at = this.open(id, key, OperationKind.get, flagFieldBytes(withMeta) + flagFieldBytes(ttlOnly));
+  get(id: number, key: Uint8Array, withMeta: boolean, ttlOnly = false, envelopeOnly = false): void {
+    const bytes = flagFieldBytes(withMeta) + flagFieldBytes(ttlOnly) + flagFieldBytes(envelopeOnly);
+    let at = this.open(id, key, OperationKind.get, bytes);
     at = putFlagField(this.w.buffer, at, GetOperationTag.withMeta, withMeta);
-    this.close(putFlagField(this.w.buffer, at, GetOperationTag.ttlOnly, ttlOnly));
+    at = putFlagField(this.w.buffer, at, GetOperationTag.ttlOnly, ttlOnly);
+    this.close(putFlagField(this.w.buffer, at, GetOperationTag.envelopeOnly, envelopeOnly));
   }
 
   /** `condition` is a `CacheSetCondition`. `expiryMs` is ignored if `expiryKind` is `none`. */
@@ -257,6 +259,7 @@ export class PipelineRequestReader implements ExpirySlots {
   valueEnd = 0;
   withMeta = false;
   ttlOnly = false;
+  envelopeOnly = false;
   /** A `CacheSetCondition`, or an unknown number from a newer client. */
   condition = 0;
   keepTtl = false;
@@ -359,6 +362,7 @@ export class PipelineRequestReader implements ExpirySlots {
       case OperationKind.get:
         if (tag === GetOperationTag.withMeta) this.withMeta = r.bool();
         else if (tag === GetOperationTag.ttlOnly) this.ttlOnly = r.bool();
+        else if (tag === GetOperationTag.envelopeOnly) this.envelopeOnly = r.bool();
         else return false;
         return true;
       case OperationKind.set:
@@ -410,6 +414,7 @@ export class PipelineRequestReader implements ExpirySlots {
     this.valueEnd = 0;
     this.withMeta = false;
     this.ttlOnly = false;
+    this.envelopeOnly = false;
     this.condition = 0;
     this.keepTtl = false;
     this.expiryKind = CacheExpiryKind.none;

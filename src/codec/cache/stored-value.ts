@@ -1,9 +1,14 @@
 /** The bytes that the SDK stores for a value: bare text, or an envelope (docs/decisions/0119-sdk-values.md). */
 import { concatBytes } from '../../base/index.js';
+import { MalformedMessage, WireReader } from '../../base/protobuf/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js';
 
 /** The first bytes of an envelope. No UTF-8 text starts with them. */
 const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
+/** The field number of `StoredEntry.payload`, which is written last. */
+const PAYLOAD_FIELD = 6;
+/** The limit on an envelope without its payload. The SDK's limits on tags and codec names keep it below this size. */
+export const ENVELOPE_BYTES_MAX = 16 * 1024;
 const NUMBER_LENGTH_MAX = 25;
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
@@ -13,6 +18,26 @@ export function hasEnvelope(bytes: Uint8Array): boolean {
 
 export function encodeEnvelope(entry: Partial<StoredEntry>): Uint8Array {
   return concatBytes([ENVELOPE_MARK, STORED_ENTRY.encode(entry)]);
+}
+
+/**
+ * Given the start of a stored value, returns how many of its bytes come before the payload. That is 0 for a bare value,
+ * and all bytes for a corrupt envelope.
+ */
+export function envelopeLengthOf(bytes: Uint8Array): number {
+  if (!hasEnvelope(bytes)) return 0;
+  const r = new WireReader().reset(bytes.subarray(ENVELOPE_MARK.length));
+  try {
+    while (!r.atEnd) {
+      const fieldAt = r.position;
+      const tag = r.tag();
+      if (tag >>> 3 === PAYLOAD_FIELD) return ENVELOPE_MARK.length + fieldAt;
+      r.skip(tag);
+    }
+  } catch (error) {
+    if (!(error instanceof MalformedMessage)) throw error;
+  }
+  return bytes.length;
 }
 
 /** A bare value becomes an entry with an empty codec name. The payload is a view of `bytes`. Throws `MalformedMessage`. */

@@ -338,13 +338,15 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Appends the value to the result. Call it before the command changes anything.
+   * Appends the value, or its first `bytesMax` bytes, to the result. Call it before the command changes anything.
    * @throws BudgetExceededError
    */
-  putFoundValue(): void {
+  putFoundValue(bytesMax?: number): void {
     const { found, work } = this.state;
-    work.ensure(stepsForBytes(found.valueEnd - found.valueStart));
-    putBytes(this.out, found.valueBytes, found.valueStart, found.valueEnd);
+    const end =
+      bytesMax === undefined ? found.valueEnd : Math.min(found.valueEnd, found.valueStart + bytesMax);
+    work.ensure(stepsForBytes(end - found.valueStart));
+    putBytes(this.out, found.valueBytes, found.valueStart, end);
   }
 
   deleteFound(): void {

@@ -419,9 +419,10 @@ function runIncrbyfloat(c: CommandContext): void {
 // changed. Version 0 means that the key is absent.
 
 function runGetWithMeta(c: CommandContext): void {
+  const bytesMax = c.args.count > 2 ? Math.max(0, integerAt(c.args, 2)) : undefined;
   if (!c.findString(1)) return putNil(c.out);
   putArray(c.out, 3);
-  c.putFoundValue();
+  c.putFoundValue(bytesMax);
   putInt(c.out, c.state.found.version);
   putInt(c.out, ttlMsOfFound(c));
 }
@@ -734,8 +735,9 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     id: 25,
     name: 'get-with-meta',
     isInternal: true,
-    arity: 2,
-    summary: 'KEY: nil, or [value, version, time to live in milliseconds or -1]',
+    arity: -2,
+    summary:
+      'KEY [BYTES]: nil, or [the value or its first BYTES bytes, version, time to live in milliseconds or -1]',
     run: runGetWithMeta,
   },
   {

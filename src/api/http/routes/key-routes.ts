@@ -1,7 +1,7 @@
 /** Routes for single keys, scans and batches. Each key is a resource whose ETag is its version. */
 import type * as z from 'zod';
 
-import { EMPTY_BYTES, SLOT_COUNT } from '../../../base/index.js';
+import { EMPTY_BYTES, QuorateError, SLOT_COUNT } from '../../../base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
@@ -158,9 +158,19 @@ export async function runOne(
   return result;
 }
 
+/** Reads the value. For HEAD, it reads only the value's length, and leaves `value` empty. */
+async function readKey(call: RouteCall): Promise<OperationResult & { readonly length: number }> {
+  const isHead = call.request.method === 'HEAD';
+  const result = await runOne(call, (w) => w.get(0, call.key, true, isHead));
+  if (!isHead || !result.found) return { ...result, length: result.value.length };
+  const { type, bytes } = KEY_INFO.decode(result.value);
+  if (type !== 'string') throw new QuorateError('WRONG_TYPE', `the key holds a ${type}`);
+  return { ...result, value: EMPTY_BYTES, length: bytes };
+}
+
 async function getKey(call: RouteCall): Promise<HttpResponse> {
-  const { request, key } = call;
-  const { found, value, version, ttlMs } = await runOne(call, (w) => w.get(0, key, true));
+  const { request } = call;
+  const { found, value, length, version, ttlMs } = await readKey(call);
   if (!found) return ABSENT;
   const etag = etagOf(version);
   const headers = { etag, 'accept-ranges': 'bytes', ...(ttlMs > 0 && { 'quorate-ttl-ms': String(ttlMs) }) };
@@ -168,6 +178,8 @@ async function getKey(call: RouteCall): Promise<HttpResponse> {
   const known = request.header('if-none-match').split(/\s*,\s*/);
   if (known.some((tag) => tag === '*' || tag === etag || tag === `W/${etag}`))
     return { ...whole, status: 304 };
+  if (request.method === 'HEAD')
+    return { ...whole, headers: { ...headers, 'content-length': String(length) } };
   // Only `bytes=FROM-TO` and `bytes=FROM-` are supported. Other ranges get the whole value, which HTTP allows.
   const [, from, to] = /^bytes=(\d+)-(\d*)$/.exec(request.header('range')) ?? [];
   const [first, last] = [Number(from), Math.min(Number(to || Infinity), value.length - 1)];

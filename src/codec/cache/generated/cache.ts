@@ -132,7 +132,7 @@ export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, comp
 export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15, call: 16 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
-export const GetOperationTag = { withMeta: 8, ttlOnly: 16, fieldMax: 2 } as const;
+export const GetOperationTag = { withMeta: 8, ttlOnly: 16, envelopeOnly: 24, fieldMax: 3 } as const;
 
 export interface KeyInfo {
   /** The data type, as returned by the Redis TYPE command. */
