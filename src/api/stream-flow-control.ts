@@ -17,7 +17,7 @@
  */
 import type { MonoMs } from '../base/index.js';
 import type { CommandGateway } from '../gateway/port.js';
-import type { Clock, Timers } from '../ports/index.js';
+import type { Clock, Timers, WriteListener } from '../ports/index.js';
 
 /** Reading pauses when a stream has this many pending commands. */
 export const PENDING_COMMANDS_MAX = 10_000;
@@ -33,7 +33,7 @@ export const OUTPUT_SOFT_MS = 10_000;
 
 /** What the streams of both protocols have in common (ports/listeners.ts, ports/cache-calls.ts). */
 export interface ClientStream {
-  write(bytes: Uint8Array): boolean;
+  write(bytes: Uint8Array, onWritten?: WriteListener): boolean;
   bufferedBytes(): number;
   pause(): void;
   resume(): void;
@@ -120,9 +120,9 @@ export class StreamFlowControl {
 
   // Output.
 
-  write(bytes: Uint8Array): void {
+  write(bytes: Uint8Array, onWritten?: WriteListener): void {
     const { stream } = this.deps;
-    const hasRoom = stream.write(bytes);
+    const hasRoom = stream.write(bytes, onWritten);
     this.streamBytes = stream.bufferedBytes();
     // A stream that has passed everything on immediately can accept more, however large the write was.
     this.isFull = !hasRoom && this.streamBytes > 0;

@@ -1,6 +1,7 @@
 /** The public API of `quorate/client`, the class that implements it, and `connectWith`, which builds a client. */
 /// <reference lib="esnext.disposable" preserve="true" />
 import { QuorateError } from '../base/index.js';
+import { BlockingCalls } from './blocking/blocking-calls.js';
 import { CallRunner } from './calls/call-runner.js';
 import { KeyedQueue } from './calls/multi-step.js';
 import { ShardBreakers } from './calls/shard-breakers.js';
@@ -66,6 +67,7 @@ export interface CacheClient extends KeyClient {
   /**
    * Runs any Redis data command that takes keys, such as `call('SETRANGE', key, 5, 'x')`. The last argument may be an
    * options object. A write is applied at most once. An error reply rejects with Redis' error text as the message.
+   * A blocking command, such as BLPOP, waits for its own timeout, like a method with `WaitOptions`.
    */
   call<T = Reply<Uint8Array>>(
     command: string,
@@ -204,6 +206,7 @@ export interface CacheClient extends KeyClient {
 export class ConnectedClient extends KeyOperations implements CacheClient {
   private readonly namespaces: Namespaces;
   private readonly wrappers: Wrappers;
+  private readonly blocking: BlockingCalls;
   private readonly commands: CommandCalls;
   private readonly updates = new KeyedQueue();
   private readonly onCommand: WriteListener = (keys, isDone) => this.namespaces.onCommand(keys, isDone);
@@ -212,7 +215,8 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     super(deps);
     this.namespaces = new Namespaces(deps);
     this.wrappers = new Wrappers(this.namespaces);
-    this.commands = new CommandCalls(deps, this.onCommand);
+    this.blocking = new BlockingCalls(deps);
+    this.commands = new CommandCalls(deps, this.blocking, this.onCommand);
   }
 
   /** Gives inspect-key.ts and bulk-client.ts access to the client's internals. */
@@ -263,7 +267,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 
   private collectionKey<T>(key: Key, options: CollectionOptions | undefined): CollectionKey<T> {
-    return new CollectionKey(this.deps.runner, this.onCommand, key, options);
+    return new CollectionKey(this.deps.runner, this.blocking, this.onCommand, key, options);
   }
 
   namespace<T>(name: string, options?: NamespaceOptions<T>): Namespace<T> {
@@ -354,7 +358,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 
   get pendingCount(): number {
-    return this.deps.runner.pendingCount;
+    return this.deps.runner.pendingCount + this.blocking.count;
   }
 
   close(): Promise<void> {

@@ -46,7 +46,7 @@ export type {
   ReadOptions,
   WriteOptions,
 } from './client-options.js';
-export type { ElementScanOptions } from './collections/collection-key.js';
+export type { ElementScanOptions, WaitOptions } from './collections/collection-key.js';
 export type { Hash } from './collections/hash.js';
 export type { List, ListEnd, MoveOptions } from './collections/list.js';
 export type {
@@ -66,6 +66,7 @@ export type {
   StreamAddOptions,
   StreamEntry,
   StreamRangeOptions,
+  StreamReadOptions,
 } from './collections/stream.js';
 export type { UnorderedSet } from './collections/unordered-set.js';
 export type { CampaignOptions, Election, ElectionOptions, Leader } from './coordination/election.js';

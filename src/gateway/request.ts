@@ -59,7 +59,8 @@ export class Request {
   span: Span | null = null;
   /**
    * Lets a command wait until its keys are ready, as BLPOP does. The command's own timeout then replaces `deadline`.
-   * Set this only if `CommandGateway.mayBlock` returned true. It must be the client's only pending request.
+   * Set this only if `CommandGateway.mayBlock` or `Command.blocks` returned true. It must be the client's only pending
+   * request.
    */
   mayBlock = false;
 

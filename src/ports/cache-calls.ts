@@ -28,6 +28,12 @@ export interface CacheFailure {
   readonly details: Uint8Array;
 }
 
+/**
+ * Called exactly once: with true when the operating system has accepted a whole response, or with false if that will
+ * never happen.
+ */
+export type WriteListener = (isWritten: boolean) => void;
+
 /** A stream of messages to one client. */
 export interface MessageStream {
   readonly remoteAddress: string;
@@ -44,7 +50,7 @@ export interface MessageStream {
    * Queues one message, which must not be modified afterward. Returns false if the queue is full, in which case the
    * caller must wait for `onDrain`.
    */
-  write(bytes: Uint8Array): boolean;
+  write(bytes: Uint8Array, onWritten?: WriteListener): boolean;
   /** Returns the number of queued bytes. */
   bufferedBytes(): number;
   /** Stops reading from the client, which applies backpressure to its writes. */
@@ -74,7 +80,7 @@ export interface CacheHandler {
     method: CacheUnaryMethod,
     request: Uint8Array,
     deadlineMs: number,
-    reply: (failure: CacheFailure | null, response: Uint8Array | null) => void,
+    reply: (failure: CacheFailure | null, response: Uint8Array | null, onWritten?: WriteListener) => void,
     traceParent?: string,
   ): () => void;
   pipeline(stream: MessageStream): MessageStreamHandler;

@@ -1,4 +1,5 @@
 /** Listeners for clients: byte streams (RESP), and HTTP (health, metrics, the API and the console). */
+import type { WriteListener } from './cache-calls.js';
 
 /** A stream copies writes smaller than this, so the caller can reuse their memory. */
 export const COPIED_WRITE_BYTES = 8 * 1024;
@@ -110,6 +111,7 @@ export interface HttpResponse {
   readonly body: string | Uint8Array;
   /** Additional headers, with lowercase names. */
   readonly headers?: Readonly<Record<string, string>>;
+  readonly onWritten?: WriteListener | undefined;
 }
 
 export interface HttpListeners {

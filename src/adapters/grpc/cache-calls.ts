@@ -14,6 +14,7 @@ import type {
   CacheUnaryMethod,
   MessageStream,
   MessageStreamHandler,
+  WriteListener,
 } from '../../ports/index.js';
 import { toBuffer } from '../tcp/buffers.js';
 import { readRequest, rejectEmptyRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
@@ -75,11 +76,11 @@ function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMet
       method,
       request,
       timeToReplyMs(call),
-      (failure, response) => {
+      (failure, response, onWritten) => {
         hasReply = true;
         if (failure !== null) fail(call, failure);
         else if (response === null) call.finish(status.INTERNAL, 'no response');
-        else call.reply(response);
+        else call.reply(response, onWritten);
       },
       call.header('traceparent'),
     );
@@ -154,8 +155,8 @@ class StreamCall implements MessageStream, MessageStreamHandler {
     return this.call.header('traceparent');
   }
 
-  write(bytes: Uint8Array): boolean {
-    return this.call.write(bytes);
+  write(bytes: Uint8Array, onWritten?: WriteListener): boolean {
+    return this.call.write(bytes, onWritten);
   }
 
   bufferedBytes(): number {

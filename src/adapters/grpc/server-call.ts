@@ -7,7 +7,7 @@
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { Metadata, status, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import { EMPTY_BYTES, type InputBudget } from '../../base/index.js';
-import type { Caller, CallHandlers, MessageStreamHandler } from '../../ports/index.js';
+import type { Caller, CallHandlers, MessageStreamHandler, WriteListener } from '../../ports/index.js';
 import { plainBytes } from '../tcp/buffers.js';
 import { RequestReader } from './internals.js';
 import { MessageInput, type MessageReceiver } from './message-input.js';
@@ -66,6 +66,8 @@ export class ServerCall implements MessageReceiver {
   private isClosed = false;
   private isFull = false;
   private wantsInput = false;
+  /** The listeners of queued messages. */
+  private unwritten: Set<WriteListener> | null = null;
 
   constructor(
     private readonly call: ServerInterceptingCallInterface,
@@ -147,13 +149,17 @@ export class ServerCall implements MessageReceiver {
   }
 
   /** Queues a message. Returns false if the caller should wait for `onDrain`. */
-  write(message: Uint8Array): boolean {
+  write(message: Uint8Array, onWritten?: WriteListener): boolean {
     const { length } = message;
     const { messageBytesMax } = this.connection.options;
     if (length - this.connection.keptBytes > messageBytesMax)
       this.finish(status.RESOURCE_EXHAUSTED, `the response is larger than ${messageBytesMax} bytes`);
-    if (this.isOver) return false;
-    this.call.sendMessage(message, () => this.onSent(length));
+    if (this.isOver) {
+      onWritten?.(false);
+      return false;
+    }
+    if (onWritten !== undefined) (this.unwritten ??= new Set()).add(onWritten);
+    this.call.sendMessage(message, () => this.onSent(length, onWritten));
     this.countOutput(length);
     this.countAnonymous(length + QUEUED_MESSAGE_BYTES);
     this.isFull = this.queuedBytes > HIGH_WATER_BYTES;
@@ -161,8 +167,8 @@ export class ServerCall implements MessageReceiver {
   }
 
   /** Sends the call's only message and finishes it. */
-  reply(message: Uint8Array): void {
-    this.write(message);
+  reply(message: Uint8Array, onWritten?: WriteListener): void {
+    this.write(message, onWritten);
     this.finish(status.OK, '');
   }
 
@@ -193,8 +199,11 @@ export class ServerCall implements MessageReceiver {
 
   // Called by grpc-js and the stream.
 
-  private onSent(bytes: number): void {
+  private onSent(bytes: number, onWritten: WriteListener | undefined): void {
     if (this.isClosed) return;
+    // Node.js also reports success for the writes that it discards when the stream is reset.
+    if (onWritten !== undefined && this.unwritten?.delete(onWritten) === true)
+      onWritten(!this.stream.destroyed && !this.stream.rstCode);
     this.countOutput(-bytes);
     this.countAnonymous(-bytes - QUEUED_MESSAGE_BYTES);
     if (!this.isFull || this.queuedBytes > HIGH_WATER_BYTES) return;
@@ -220,6 +229,7 @@ export class ServerCall implements MessageReceiver {
     // A call that closes unfinished counts toward the rate limit on stream resets, even if its deadline expired.
     // Otherwise, a client could use short deadlines to bypass that limit.
     if (!this.isFinished) this.connection.spend();
+    for (const onWritten of this.unwritten ?? []) onWritten(false);
     this.handler?.onClose();
   }
 

@@ -6,7 +6,14 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { ByteWriter, SMALL_INPUT_BYTES, type InputBudget } from '../../base/index.js';
-import type { Caller, CallerOutput, HttpRequest, HttpResponse, HttpStream } from '../../ports/index.js';
+import type {
+  Caller,
+  CallerOutput,
+  HttpRequest,
+  HttpResponse,
+  HttpStream,
+  WriteListener,
+} from '../../ports/index.js';
 
 /** Browsers must not execute, frame, cache or share these responses. The console's page has its own policy. */
 const HEADERS: OutgoingHttpHeaders = {
@@ -94,9 +101,10 @@ export class HttpExchange implements HttpRequest {
     else response.once('close', () => void (response.writableEnded || listener()));
   }
 
-  reply({ status, contentType, body, headers }: HttpResponse): void {
+  reply({ status, contentType, body, headers, onWritten }: HttpResponse): void {
     const { response, request } = this;
-    if (response.headersSent || request.socket.destroyed) return;
+    if (response.headersSent || request.socket.destroyed) return onWritten?.(false);
+    if (onWritten !== undefined) this.reportWrite(onWritten);
     // Discard the rest of the body, because many clients don't read the response until they have sent everything.
     request.resume();
     const bytes = typeof body === 'string' ? Buffer.from(body, 'utf8') : body;
@@ -114,6 +122,19 @@ export class HttpExchange implements HttpRequest {
     }
     this.deps.unsent.add(socket, bytes.length);
     response.end(bytes, () => this.deps.unsent.add(socket, -bytes.length));
+  }
+
+  private reportWrite(onWritten: WriteListener): void {
+    const { response, request } = this;
+    const { socket } = request;
+    // Node.js also emits 'finish' if the write fails. Its own listener may then close the socket, so this one goes first.
+    const report = (isWritten: boolean): void => {
+      response.off('finish', onFinish).off('close', onClose);
+      onWritten(isWritten);
+    };
+    const onFinish = (): void => report(!socket.destroyed && socket.errored === null);
+    const onClose = (): void => report(false);
+    response.prependListener('finish', onFinish).on('close', onClose);
   }
 
   openStream(contentType: string, handler: Parameters<HttpRequest['openStream']>[1]): HttpStream {

@@ -6,6 +6,7 @@ import type { CommandGateway, Request } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { SessionFieldsSlot } from '../../kv/index.js';
 import type { Clock, Tracer } from '../../ports/index.js';
+import type { BlockingCalls } from './blocking-call.js';
 import type { GrpcMetrics } from './metrics.js';
 import type { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
 
@@ -52,6 +53,7 @@ export interface SlowOperationLog {
 export interface CallDeps {
   readonly slowLog: SlowOperationLog;
   readonly gateway: CommandGateway;
+  readonly blockingCalls: BlockingCalls;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
   readonly limits: GrpcLimits;
@@ -76,6 +78,10 @@ export interface CallDeps {
 
 /** Returns a request's deadline. `callMs` is the time left until the gRPC deadline, or Infinity if there is none. */
 export function deadlineOf(deps: CallDeps, header: RequestHeader, nowMs: MonoMs, callMs: number): MonoMs {
-  const askedMs = header.deadlineMs === 0 ? Infinity : header.deadlineMs;
-  return nowMs + Math.min(askedMs, callMs, deps.limits.requestTimeoutMs);
+  return nowMs + Math.min(askedMsOf(header, callMs), deps.limits.requestTimeoutMs);
+}
+
+/** Returns how long the caller is willing to wait, or Infinity if it has set no limit. */
+export function askedMsOf(header: RequestHeader, callMs: number): number {
+  return Math.min(header.deadlineMs === 0 ? Infinity : header.deadlineMs, callMs);
 }

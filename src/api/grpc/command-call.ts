@@ -63,6 +63,8 @@ import { invalid, SESSION_ACROSS_SHARDS, type Rejection } from './operation.js';
 const NAME_LENGTH_MAX = 128;
 const EXACT_DIGITS_MAX = 15;
 
+const BLOCKS_IN_SESSION = invalid('a blocking command cannot use a session: send it without a sequence');
+
 const REASONS: Readonly<Record<CommandError['check'], ErrorReason>> = {
   arity: 'INVALID_ARGUMENT',
   subcommand: 'INVALID_ARGUMENT',
@@ -83,6 +85,8 @@ export class CommandCall implements CallCounts, CommandCaller {
   key: Uint8Array = EMPTY_BYTES;
   keyAt = 0;
   isWrite = false;
+  /** True if the command has to be submitted as a `BlockingCall`. */
+  blocks = false;
   /**
    * True if the client routed the call by a key other than the command's first key. Such a call must not be submitted.
    */
@@ -155,6 +159,9 @@ export class CommandCall implements CallCounts, CommandCaller {
       this.slot = ACROSS_SHARDS;
     this.isMisrouted = routedBy !== null && !equalBytes(routedBy, this.key);
     if (this.isMisrouted) return null;
+    this.blocks = command.blocks(args);
+    if (this.blocks && command.isWrite && headerFlags !== 0) return BLOCKS_IN_SESSION;
+    if (this.blocks && deps.blockingCalls.rejection !== null) return deps.blockingCalls.rejection;
     if (this.slot === ACROSS_SHARDS && command.isWrite && headerFlags !== 0) return SESSION_ACROSS_SHARDS;
     const excess = guard.charge(bytes, nowMs);
     if (excess !== null) return excess;

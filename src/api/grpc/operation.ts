@@ -67,6 +67,8 @@ export function invalid(message: string): Rejection {
   return { reason: 'INVALID_ARGUMENT', message };
 }
 
+export const STOPPING: Rejection = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
+
 /** The default staleness bound of a `stale` read. */
 const STALENESS_MS_DEFAULT = 10_000;
 

@@ -32,6 +32,7 @@ import {
   internalClient,
   Request,
   type GatewayClient,
+  type Pop,
 } from '../../gateway/port.js';
 import {
   beginCommand,
@@ -48,7 +49,8 @@ import {
   type StreamTurns,
   type TurnTaker,
 } from '../stream-flow-control.js';
-import { deadlineOf, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
+import { BlockingCall, type BlockingCallOwner } from './blocking-call.js';
+import { askedMsOf, deadlineOf, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
@@ -61,13 +63,14 @@ import {
   rejectionOfHeader,
   routingRejection,
   resultFlags,
+  STOPPING,
   type Rejection,
 } from './operation.js';
+import { PipelineBlocking } from './pipeline-blocking.js';
 import { admitResult, hasRoomForWrite, ResultOf, resultOfCommand } from './result-admission.js';
 import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
-const STOPPING: Rejection = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
 const OLD_MAP: Rejection = {
   reason: 'STALE_MAP',
   message: 'keys have moved to another shard: fetch the new shard map',
@@ -95,6 +98,8 @@ export interface PipelineDeps extends CallDeps {
  * instead.
  */
 const NO_TOKEN = -1;
+/** The generation of a blocking call (see pipeline-blocking.ts). */
+const NO_GENERATION = -1;
 /** A pending operation's flags are its `ResultFlag`s, with its `ResultOf` in the bits above them. */
 const RESULT_OF_SHIFT = 5;
 
@@ -108,7 +113,7 @@ const ANNOUNCED_BYTES_MIN = 2 * RESPONSE_BYTES_FLUSH;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
-export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker {
+export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCallOwner, TurnTaker {
   readonly queue = new ClientQueue();
   readonly atomicity = 'cluster';
   isTurnScheduled = false;
@@ -121,6 +126,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
   private readonly reader = new PipelineRequestReader();
   private readonly responses = new PipelineResponseWriter();
   private operations = new PendingOperations();
+  private readonly blocking: PipelineBlocking;
   /**
    * The messages queued after the current one. There are at most one or two, because a paused stream delivers no more.
    */
@@ -173,6 +179,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
   ) {
     guard.streams.add(this.onLoginEnded);
     this.requestSpan = stream.span;
+    this.blocking = new PipelineBlocking(deps.limits.outputBytesMax);
     const { turns, gateway, clock } = deps;
     // `admitResult` bounds the unread results, and the connection closes if its client stops reading.
     this.flow = new StreamFlowControl(
@@ -233,15 +240,18 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
   /** Sends the results that are ready, resumes reading if possible, and ends the stream if nothing is left to do. */
   turn(): void {
     this.flush();
+    this.blocking.startReady();
     const mayRead = this.waitsForTurn || this.mayReadAgain();
     this.waitsForTurn = false;
     if (this.phase === 'open' && !this.flow.isReading && mayRead) this.readOperations();
     if (this.operations.count > 0 || this.responses.count > 0) return;
     const isIdle = this.phase === 'open' && !this.isInMessage && this.inbox.length === 0;
+    // Ending the stream now would requeue elements that the client is about to confirm.
+    const awaitsClient = this.blocking.hasUnconfirmedPops && this.guard.ended === null;
     if (isIdle && this.isHalfClosed) {
       this.phase = 'ended';
       this.stream.end(null);
-    } else if (this.phase === 'stopping' || (isIdle && this.closesWhenIdle)) {
+    } else if (this.phase === 'stopping' || (isIdle && this.closesWhenIdle && !awaitsClient)) {
       const { reason, message } = this.guard.ended ?? STOPPING;
       this.fail(reason, message);
     }
@@ -268,7 +278,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
     turns.startTiming();
     let quickCount = 0;
     while (this.phase === 'open') {
-      if (this.flow.mustPause(this.operations.count, this.operations.bytes, this.responses.byteLength)) {
+      if (this.flow.mustPause(this.operations.count, this.pendingBytes, this.responses.byteLength)) {
         return this.flow.pause();
       }
       if (turns.isWorkDone && (this.isInMessage || this.inbox.length > 0)) {
@@ -301,8 +311,13 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
     return this.isInMessage && isSmall && !isShardKind(kind) && !this.guard.login.principal.isChecked;
   }
 
+  /** A blocking call counts only until it starts. The gateway then charges it to the node's input budget. */
+  private get pendingBytes(): number {
+    return this.operations.bytes + this.blocking.waitingBytes;
+  }
+
   private mayReadAgain(): boolean {
-    return this.flow.mayResume(this.operations.count, this.operations.bytes, this.responses.byteLength);
+    return this.flow.mayResume(this.operations.count, this.pendingBytes, this.responses.byteLength);
   }
 
   private beginMessage(message: Uint8Array): void {
@@ -312,8 +327,18 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
       clusterRejection(header.clusterId, this.deps.directory) ?? rejectionOfHeader(header, true);
     this.readFlags = readFlagsOf(header);
     if (header.releaseBelow !== 0 && this.rejection === null) this.release(header);
+    if (header.confirmId !== 0 || header.cancelId !== 0) this.endDelivery(header);
     if (!header.wantSession || this.rejection?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
+    this.deps.turns.schedule(this);
+  }
+
+  private endDelivery({ confirmId, cancelId }: RequestHeader): void {
+    if (cancelId !== 0) this.blocking.cancel(cancelId);
+    if (confirmId !== 0) {
+      this.blocking.confirm(confirmId);
+      this.responses.result(confirmId, false, false, null, 0, 0, 0, 0, 0);
+    }
     this.deps.turns.schedule(this);
   }
 
@@ -344,11 +369,14 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
     const rejection =
       this.rejection ??
       (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard)) ??
+      (call?.blocks === true ? this.blocking.rejectionOf(reader.id, reader.header.confirmsPops) : null) ??
       this.shardRejection(ofShard);
     if (rejection !== null) {
       span?.endWithReply(rejection.reason);
       outcome.reject(rejection);
-      return this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs);
+      this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs);
+      if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
+      return;
     }
     if (call?.isMisrouted === true) {
       span?.endWithReply(null);
@@ -368,7 +396,16 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
     if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     this.lastShard = shard;
     const flags = resultFlags(reader) | (resultOfCommand(scratch.buffer) << RESULT_OF_SHIFT);
-    const token = this.operations.add(reader.id, reader.kind, flags, shard, scratch.length, this.nowMs);
+    const blocks = call?.blocks === true;
+    const token = this.operations.add(
+      reader.id,
+      reader.kind,
+      flags,
+      shard,
+      blocks ? 0 : scratch.length,
+      this.nowMs,
+    );
+    this.operations.setGeneration(token, blocks ? NO_GENERATION : this.blocking.onSubmitted());
     if (ofShard === null) {
       const event = this.guard.sample(this, reader, reader.bytes);
       if (event !== null) this.audited.set(token, [event]);
@@ -380,10 +417,30 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
       this.slowKeys.set(token, copyBytes(reader.bytes, reader.keyStart, reader.keyEnd));
     if (span !== null) this.spans.set(token, span);
     else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
+    if (blocks) return this.addBlocking(call, token);
     const request = deps.request.reset(scratch.buffer, 0, scratch.length, token, this.deadline);
     request.with(this.readFlags, span ?? this.requestSpan);
     if (isAcrossShards) gateway.submit(this.separateClient(), request);
     else gateway.submit(this, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard));
+  }
+
+  /** The call starts in a later turn. */
+  private addBlocking(call: CommandCall, token: number): void {
+    const { deps, guard } = this;
+    const { id, header } = this.reader;
+    const command = deps.scratch.view();
+    const span = this.span ?? this.requestSpan ?? null;
+    const options = {
+      owner: this,
+      guard,
+      call,
+      command,
+      token,
+      deadlineMs: askedMsOf(header, Infinity),
+      span,
+    };
+    this.blocking.add(id, new BlockingCall(deps.blockingCalls, options), command.length, header.confirmsPops);
+    deps.turns.schedule(this);
   }
 
   /**
@@ -482,8 +539,12 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
     return leader !== 0 && leader !== directory.nodeId;
   }
 
-  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
-    if (this.phase === 'closed' || this.phase === 'ended') return;
+  onUnblocked(token: number, wokenMs: MonoMs): void {
+    this.operations.setStartedMs(token, wokenMs);
+  }
+
+  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+    if (this.phase === 'closed' || this.phase === 'ended') return pop?.requeue();
     const { operations, deps } = this;
     const kind = operations.kindOf(token);
     let call: CommandCall | null = null;
@@ -510,6 +571,10 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
       call?.key ?? key,
       call,
     );
+    const generation = operations.generationOf(token);
+    if (generation === NO_GENERATION) this.blocking.onResult(operations.idOf(token), pop, end - start);
+    else this.blocking.onFinished(generation);
+    if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
     if (isAudited) this.audited.delete(token);
     if (this.traceParents.size > 0) this.traceParents.delete(token);
     if (this.spans.size === 0) return;
@@ -554,7 +619,6 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
     else deps.metrics.completedCall(call, outcome.failure ?? call.error, durationMs);
     if (deps.slowLog.isSlow(durationMs))
       deps.slowLog.onSlowOperation(call?.name ?? OPERATION_NAMES[kind], key, durationMs, this.guard.login);
-    if (responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
     if (this.phase === 'open' || this.phase === 'stopping') deps.turns.schedule(this);
   }
 
@@ -588,7 +652,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
     if (bytes.length > ANNOUNCED_BYTES_MIN) this.flow.write(responses.announce(bytes.length));
     responses.begin();
     deps.metrics.bytesOut.inc(bytes.length);
-    this.flow.write(bytes);
+    this.flow.write(bytes, this.blocking.takeDelivery());
   }
 
   /** Ends the stream with an error. The client can't know the outcome of the pending operations. */
@@ -607,6 +671,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, TurnTaker 
     this.guard.streams.delete(this.onLoginEnded);
     for (const client of [this, ...this.separateClients]) this.deps.gateway.forget(client);
     this.separateClients.clear();
+    this.blocking.close();
     for (const span of this.spans.values()) span.end('CANCELLED');
     this.spans.clear();
     this.traceParents.clear();
@@ -633,6 +698,7 @@ class PendingOperations {
   private shards = new Int32Array(0);
   private sizes = new Float64Array(0);
   private startedMs = new Float64Array(0);
+  private generations = new Float64Array(0);
   private free = new Int32Array(0);
   private freeCount = 0;
   /** The number of pending operations, and the total size of their commands. */
@@ -680,6 +746,18 @@ class PendingOperations {
     return this.startedMs[token] as number;
   }
 
+  setStartedMs(token: number, startedMs: MonoMs): void {
+    this.startedMs[token] = startedMs;
+  }
+
+  generationOf(token: number): number {
+    return this.generations[token] as number;
+  }
+
+  setGeneration(token: number, generation: number): void {
+    this.generations[token] = generation;
+  }
+
   private grow(): void {
     const from = this.capacity;
     assert(from < PENDING_COMMANDS_MAX, 'a stream has too many operations');
@@ -690,6 +768,7 @@ class PendingOperations {
     this.shards = grown(new Int32Array(to), this.shards);
     this.sizes = grown(new Float64Array(to), this.sizes);
     this.startedMs = grown(new Float64Array(to), this.startedMs);
+    this.generations = grown(new Float64Array(to), this.generations);
     this.free = new Int32Array(to);
     this.freeCount = 0;
     for (let token = to - 1; token >= from; token--) this.free[this.freeCount++] = token;

@@ -22,6 +22,7 @@ import type {
 } from '../../ports/index.js';
 import { StreamTurns, type TurnTaker } from '../stream-flow-control.js';
 import { BatchCall } from './batch-call.js';
+import { BlockingCalls } from './blocking-call.js';
 import type { GrpcLimits, SlowOperationLog } from './call-deps.js';
 import { GrpcMetrics } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
@@ -50,7 +51,10 @@ export interface CacheServerDeps {
 export interface CacheServer {
   /** Returns a handler for the calls of one client identity. `guard` checks that client's permissions. */
   handlerFor(guard: OperationGuard): CacheHandler;
-  /** Stops accepting streams, and ends each open stream as soon as it is idle. Unary calls are still served. */
+  /**
+   * Stops accepting streams, fails blocking calls, and ends each open stream as soon as it is idle. Other unary calls are
+   * still served.
+   */
   closeWhenIdle(): void;
   /**
    * Stops accepting calls and operations, finishes the pending ones, and ends the streams. Calls `done` when all
@@ -82,6 +86,7 @@ class Server implements CacheServer, PipelineDeps {
   readonly outcome = new OperationOutcome();
   readonly sessionFields = new SessionFieldsSlot();
   readonly turns: StreamTurns;
+  readonly blockingCalls: BlockingCalls;
   scratch = new ByteWriter(1024);
   readonly request = new Request();
 
@@ -109,6 +114,7 @@ class Server implements CacheServer, PipelineDeps {
       timers,
       afterTurn: () => this.shrinkScratch(),
     });
+    this.blockingCalls = new BlockingCalls(gateway, deps.clock, timers, deps.limits.requestTimeoutMs);
     this.largeCalls = new LargeCalls(this.turns, deps.clock);
     this.maps = new ShardMapCalls({ directory, timers, encoder: this.encoder });
     this.watches = new Watches(this, deps);
@@ -235,6 +241,7 @@ class Server implements CacheServer, PipelineDeps {
     this.acceptsStreams = false;
     this.maps.stop();
     this.watches.stop();
+    this.blockingCalls.stop();
     for (const pipeline of this.pipelines) pipeline.closeWhenIdle();
   }
 
@@ -244,6 +251,7 @@ class Server implements CacheServer, PipelineDeps {
     this.onAllClosed = done;
     this.maps.stop();
     this.watches.stop();
+    this.blockingCalls.stop();
     for (const pipeline of this.pipelines) pipeline.quit();
     if (this.pipelines.size === 0) return this.deps.timers.soon(() => this.reportClosed());
     this.deps.timers.after(CLOSE_WAIT_MS, () => this.reportClosed());

@@ -23,9 +23,10 @@ import {
   type RequestHeader,
 } from '../../codec/cache/index.js';
 import { hasSession, HeaderFlag, putSessionFields } from '../../kv/index.js';
-import type { CacheFailure, CacheUnaryMethod, Span } from '../../ports/index.js';
-import { ACROSS_SHARDS, ClientQueue, type GatewayClient } from '../../gateway/port.js';
-import { deadlineOf, type CallDeps } from './call-deps.js';
+import type { CacheFailure, CacheUnaryMethod, Span, WriteListener } from '../../ports/index.js';
+import { ACROSS_SHARDS, ClientQueue, type GatewayClient, type Pop } from '../../gateway/port.js';
+import { BlockingCall, deliveryOf, type BlockingCallOwner } from './blocking-call.js';
+import { askedMsOf, deadlineOf, type CallDeps } from './call-deps.js';
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
@@ -42,7 +43,11 @@ import {
 import { admitResult, hasRoomForWrite, ResultOf, resultOfCommand } from './result-admission.js';
 import type { OperationGuard } from './operation-guard.js';
 
-export type Reply = (failure: CacheFailure | null, response: Uint8Array | null) => void;
+export type Reply = (
+  failure: CacheFailure | null,
+  response: Uint8Array | null,
+  onWritten?: WriteListener,
+) => void;
 
 /** Methods with one operation. */
 export type SingleMethod = Exclude<
@@ -162,7 +167,7 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Ar
   }
 }
 
-export class SingleCall implements GatewayClient {
+export class SingleCall implements GatewayClient, BlockingCallOwner {
   readonly queue = new ClientQueue();
   readonly atomicity = 'cluster';
   private startedMs: MonoMs = 0;
@@ -178,6 +183,7 @@ export class SingleCall implements GatewayClient {
   private isOver = false;
   private audited: AuditEvent | null = null;
   private call: CommandCall | null = null;
+  private blocking: BlockingCall | null = null;
 
   constructor(
     private readonly deps: CallDeps,
@@ -238,6 +244,13 @@ export class SingleCall implements GatewayClient {
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
     if (slot !== ACROSS_SHARDS) this.shard = deps.directory.map().shardIdOfSlot(slot);
+    if (this.call?.blocks === true) {
+      const { guard, call, span } = this;
+      const deadlineMs = askedMsOf(header, callMs);
+      const options = { owner: this, guard, call, command: scratch.view(), token: 0, deadlineMs, span };
+      this.blocking = new BlockingCall(deps.blockingCalls, options);
+      return this.blocking.start();
+    }
     deps.request.reset(scratch.buffer, 0, scratch.length, 0, deadline).toSlot(slot);
     deps.gateway.submit(this, deps.request.with(readFlagsOf(header), this.span));
   }
@@ -267,8 +280,12 @@ export class SingleCall implements GatewayClient {
     return hasRoomForWrite(output, output?.fillRatio ?? 0);
   }
 
-  onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
-    if (this.isOver) return;
+  onUnblocked(_token: number, wokenMs: MonoMs): void {
+    this.startedMs = wokenMs;
+  }
+
+  onResult(_token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+    if (this.isOver) return pop?.requeue();
     const { deps, call } = this;
     const { outcome } = deps;
     if (call === null) outcome.read(this.kind, this.flags, bytes, start, end);
@@ -284,7 +301,7 @@ export class SingleCall implements GatewayClient {
     const response = writeResponse(this.method, outcome);
     deps.metrics.bytesOut.inc(response.length);
     this.end();
-    this.reply(null, response);
+    this.reply(null, response, pop && deliveryOf([pop]));
     this.span?.endWithReply(call?.error ?? null);
   }
 
@@ -292,6 +309,7 @@ export class SingleCall implements GatewayClient {
   cancel(): void {
     if (this.isOver) return;
     this.guard.record(this.audited, 'OUTCOME_UNKNOWN');
+    this.blocking?.close();
     this.deps.gateway.forget(this);
     this.span?.end('CANCELLED');
     this.end();

@@ -7,9 +7,10 @@ import type { Action } from '../../access/index.js';
 import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';
 import {
   decodeMapMessage,
+  OperationKind,
+  PipelineRequestWriter,
   PipelineResponseReader,
   type MapMessage,
-  type PipelineRequestWriter,
 } from '../../codec/cache/index.js';
 import type {
   CacheFailure,
@@ -19,6 +20,7 @@ import type {
   MessageStream,
   MessageStreamHandler,
   Timers,
+  WriteListener,
 } from '../../ports/index.js';
 import type { ApiSession } from './deps.js';
 import type { RouteCall } from './route.js';
@@ -60,8 +62,8 @@ export function shardMap({ deps, session }: Caller): Promise<MapMessage> {
 }
 
 export interface StreamListener {
-  /** Returns false to pause messages until `resume` is called. */
-  onMessage(bytes: Uint8Array): boolean;
+  /** Returns false to pause messages until `resume` is called. Only the result of a blocking pop has `onWritten`. */
+  onMessage(bytes: Uint8Array, onWritten?: WriteListener): boolean;
   /** Called when the node ends the stream. */
   onEnd(failure: CacheFailure | null): void;
 }
@@ -86,7 +88,10 @@ export class CacheStream {
         remoteAddress: request.caller.address,
         span,
         correlationId: session.correlationId,
-        write: (bytes) => !this.isClosed && listener.onMessage(bytes),
+        write: (bytes, onWritten) => {
+          if (this.isClosed) onWritten?.(false);
+          return !this.isClosed && listener.onMessage(bytes, onWritten);
+        },
         bufferedBytes: () => 0,
         pause: () => undefined,
         resume: () => undefined,
@@ -124,13 +129,37 @@ export interface OperationResult extends Pick<
 > {
   readonly error: QuorateError | null;
   readonly value: Uint8Array;
+  /** Set if a blocking call has popped elements. It must be told whether the HTTP response was written. */
+  readonly onWritten?: WriteListener | undefined;
+}
+
+const CALL_ID = 1;
+
+/** Runs an encoded `CallOperation`. If it blocks, the wait ends when the client disconnects. Rejects if it fails. */
+export async function runCall(caller: Caller, operation: Uint8Array): Promise<OperationResult> {
+  const writer = new PipelineRequestWriter();
+  writer.begin({});
+  writer.ofShard(CALL_ID, EMPTY_BYTES, OperationKind.call, operation);
+  const results = await runOperations(caller, writer, (stream) =>
+    caller.request.onAbandoned(() => {
+      writer.begin({ cancelId: CALL_ID });
+      stream.send(writer.finish());
+    }),
+  );
+  const result = results[CALL_ID] as OperationResult;
+  if (result.error !== null) throw result.error;
+  return result;
 }
 
 /**
- * Runs the writer's operations, whose IDs must count up from 0. Once the values total `limits.outputBytesMax`, further
+ * Runs the writer's operations, and returns their results by ID. Once the values total `limits.outputBytesMax`, further
  * reads fail with `TOO_LARGE`.
  */
-export function runOperations(caller: Caller, writer: PipelineRequestWriter): Promise<OperationResult[]> {
+export function runOperations(
+  caller: Caller,
+  writer: PipelineRequestWriter,
+  onOpened?: (stream: CacheStream) => void,
+): Promise<OperationResult[]> {
   const results: OperationResult[] = [];
   let missing = writer.count;
   let bytesLeft = caller.deps.limits.outputBytesMax;
@@ -150,9 +179,9 @@ export function runOperations(caller: Caller, writer: PipelineRequestWriter): Pr
   if (missing === 0) return Promise.resolve(results);
   return new Promise((resolve, reject) => {
     const stream = new CacheStream(caller, 'pipeline', writer.finish(), {
-      onMessage(bytes) {
+      onMessage(bytes, onWritten) {
         const reader = new PipelineResponseReader().reset(bytes);
-        for (; reader.nextResult(); missing--) results[reader.id] = resultOf(reader);
+        for (; reader.nextResult(); missing--) results[reader.id] = { ...resultOf(reader), onWritten };
         if (missing > 0) return true;
         stream.close();
         resolve(results);
@@ -164,5 +193,6 @@ export function runOperations(caller: Caller, writer: PipelineRequestWriter): Pr
         reject(new QuorateError(code, failure?.message ?? 'the node is shutting down'));
       },
     });
+    onOpened?.(stream);
   });
 }

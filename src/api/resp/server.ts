@@ -177,7 +177,7 @@ class Server implements RespServer, ConnectionDeps {
     this.metrics = new RespMetrics(deps.metrics, this.commands, () => this.connections.size);
     deps.metrics.gaugeValue(
       'blocked_clients',
-      'Redis clients waiting in a blocking command',
+      'Redis clients and SDK, gRPC and HTTP calls waiting in a blocking command',
       () => gateway.blockedCount,
     );
     this.settings = new RuntimeSettings(deps.limits.connectionsMax);

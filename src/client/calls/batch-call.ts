@@ -102,7 +102,7 @@ export class BatchCall<T> {
    * Given a later call, first submits this batch's waiting items on the same keys, so that the call can't overtake
    * them. If the call is a scan, all items are submitted, because a scan may see any key.
    */
-  submitBefore({ kind, key, otherKeys }: Call<unknown>): void {
+  submitBefore({ kind, key, otherKeys }: Pick<Call<unknown>, 'kind' | 'key' | 'otherKeys'>): void {
     if (kind === OperationKind.scan) return this.submitAll();
     for (const one of [key, ...otherKeys]) {
       for (let item = this.waiting.takeOfKey(one); item !== NO_ITEM; item = this.waiting.takeOfKey(one))

@@ -6,6 +6,7 @@
  * enclosing function is called, even if the closure isn't created.
  */
 import type { QuorateError } from '../../base/index.js';
+import { OperationKind } from '../../codec/cache/index.js';
 import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
 import { DEADLINE_MS_MAX, readSignal, type CallOptions, type ManyOptions } from '../client-options.js';
@@ -135,6 +136,19 @@ export class CallRunner {
   runAsBarrier(work: (barrier: number) => Promise<unknown>): Promise<void> {
     for (const earlier of this.batchCalls) earlier.submitAll();
     return this.deps.dispatcher.withBarrier(work);
+  }
+
+  /** Runs a call that doesn't use the dispatcher, and reports it to traces and listeners. */
+  runApart<T>(name: string, work: (traceParent: string) => Promise<T>): Promise<T> {
+    const span = this.deps.tracer?.begin(name) ?? null;
+    return this.observe(name, span, work(span?.traceParent ?? ''));
+  }
+
+  /** Returns a function that tells whether all calls made so far on these keys have ended. */
+  watchCallsOn(keys: readonly Uint8Array[]): () => boolean {
+    for (const earlier of this.batchCalls)
+      for (const key of keys) earlier.submitBefore({ kind: OperationKind.call, key, otherKeys: [] });
+    return this.deps.dispatcher.watchOperationsOn(keys);
   }
 
   /** Fails the batch items that haven't been passed to the dispatcher yet. */

@@ -4,13 +4,23 @@
  * collection's methods know each command's keys and whether it writes. So their reads are retried like any other read,
  * and each call stays in order with all other calls on its keys.
  */
-import { equalBytes, QuorateError } from '../../base/index.js';
+import { equalBytes, must, QuorateError } from '../../base/index.js';
 import { CALL_OPERATION, errorOfReply, type DecodedReply } from '../../codec/cache/index.js';
-import { checkOptions, invalidArgument, readChoice, readInteger } from '../arguments.js';
+import {
+  checkOptions,
+  invalidArgument,
+  parseDuration,
+  readChoice,
+  readInteger,
+  type Duration,
+} from '../arguments.js';
+import type { BlockingCalls } from '../blocking/blocking-calls.js';
+import { blockingCommandOf } from '../blocking/blocking-commands.js';
 import type { CallRunner } from '../calls/call-runner.js';
 import type { Call } from '../calls/call.js';
 import {
   CALL_OPTIONS,
+  DEADLINE_MS_MAX,
   readConsistency,
   readMaxStaleness,
   type CallOptions,
@@ -25,6 +35,15 @@ type ElementForm = 'string' | 'bytes' | 'json';
 export interface CollectionOptions {
   /** The format of the elements. Default `'string'`. */
   readonly as?: ElementForm;
+}
+
+export interface WaitOptions extends CallOptions {
+  /**
+   * How long to wait for an element if there is none: at most 1 day, or Infinity. Default: no wait. The client's default
+   * `deadline` doesn't apply to a call that waits, and an outage doesn't end the wait. If a waiting pop rejects or is
+   * aborted, any element that it has taken is requeued.
+   */
+  readonly wait?: Duration;
 }
 
 export interface ElementScanOptions extends ReadOptions {
@@ -63,6 +82,7 @@ export class CollectionKey<T> {
   /** Throws INVALID_ARGUMENT. */
   constructor(
     private readonly runner: CallRunner,
+    private readonly blocking: BlockingCalls,
     private readonly onWrite: WriteListener,
     key: Key,
     options: CollectionOptions | undefined,
@@ -95,6 +115,31 @@ export class CollectionKey<T> {
       return call;
     });
     return reply.finally(() => this.onWrite(keys, true));
+  }
+
+  /** Runs a blocking command. `options.wait` must be set. `words` gets it in milliseconds, or 0 for no limit. */
+  wait<Result>(
+    command: Omit<CollectionCommand<Result>, 'words' | 'otherKey'> & {
+      readonly options: WaitOptions;
+      readonly words: (waitMs: number) => readonly [string, ...CommandArgument[]];
+    },
+  ): Promise<Result> {
+    const { method, options, result, ownOptions = [] } = command;
+    return this.runner.runApart(method, async (traceParent) => {
+      checkOptions(options, [...CALL_OPTIONS, 'wait', ...ownOptions]);
+      const { wait } = options;
+      const [name, ...args] = command.words(
+        wait === Infinity ? 0 : parseDuration('wait', wait, DEADLINE_MS_MAX),
+      );
+      const blocking = must(blockingCommandOf(name, args.map(encodeArgument)), 'a blocking command');
+      if (blocking.effect === 'read') return result(await this.blocking.run(blocking, options, traceParent));
+      this.onWrite(blocking.keys, false);
+      try {
+        return resultOfWrite(await this.blocking.run(blocking, options, traceParent), result);
+      } finally {
+        this.onWrite(blocking.keys, true);
+      }
+    });
   }
 
   /** Runs HSCAN, SSCAN or ZSCAN to completion. `itemsIn` converts the elements of one page. */

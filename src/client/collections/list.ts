@@ -2,18 +2,29 @@
 import { readChoice, readInteger } from '../arguments.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
 import { encodeKey, type Key } from '../keys-and-values.js';
-import { ignore, numberOf, readIndex, type CollectionKey, type PublicPart } from './collection-key.js';
+import type { CommandArgument } from '../keys/command-calls.js';
+import {
+  ignore,
+  itemsOf,
+  numberOf,
+  orMissing,
+  pairOf,
+  readIndex,
+  type CollectionKey,
+  type PublicPart,
+  type WaitOptions,
+} from './collection-key.js';
 
 export type ListEnd = 'left' | 'right';
 
-export interface MoveOptions extends CallOptions {
+export interface MoveOptions extends WaitOptions {
   /** Default: `'left'`. */
   readonly from?: ListEnd;
   /** Default: `'right'`. */
   readonly to?: ListEnd;
 }
 
-type PopOptions = CallOptions & { readonly count?: number };
+type PopOptions = WaitOptions & { readonly count?: number };
 
 /** Index 0 is the left end, and -1 is the right end. A missing key acts as an empty list. */
 export type List<T> = PublicPart<ListMethods<T>>;
@@ -31,37 +42,36 @@ export class ListMethods<T> {
     return this.push('list.pushRight', 'RPUSH', elements, options);
   }
 
-  /** LPOP. Removes and returns the first element, or up to `count` elements. It doesn't block on an empty list. */
-  popLeft(options: CallOptions & { readonly count: number }): Promise<T[]>;
-  popLeft(options?: CallOptions): Promise<T | undefined>;
+  /** LPOP, or BLPOP with `wait`. Removes and returns the first element, or up to `count` elements. */
+  popLeft(options: WaitOptions & { readonly count: number }): Promise<T[]>;
+  popLeft(options?: WaitOptions): Promise<T | undefined>;
   popLeft(options?: PopOptions): Promise<T[] | T | undefined> {
     return this.pop('list.popLeft', 'LPOP', options);
   }
 
-  /** RPOP. Removes and returns the last element, or up to `count` elements. It doesn't block on an empty list. */
-  popRight(options: CallOptions & { readonly count: number }): Promise<T[]>;
-  popRight(options?: CallOptions): Promise<T | undefined>;
+  /** RPOP, or BRPOP with `wait`. Removes and returns the last element, or up to `count` elements. */
+  popRight(options: WaitOptions & { readonly count: number }): Promise<T[]>;
+  popRight(options?: WaitOptions): Promise<T | undefined>;
   popRight(options?: PopOptions): Promise<T[] | T | undefined> {
     return this.pop('list.popRight', 'RPOP', options);
   }
 
-  /** LMOVE. Atomically moves one element to another list. Returns the element, or undefined if this list is empty. */
+  /**
+   * LMOVE, or BLMOVE with `wait`. Atomically moves one element to another list. Returns the element, or undefined if this
+   * list is empty. If a waiting move is aborted or its node fails, it may have moved an element that it doesn't return.
+   */
   move(destination: Key, options?: MoveOptions): Promise<T | undefined> {
     const { at } = this;
-    return at.write({
-      method: 'list.move',
-      options,
-      ownOptions: ['from', 'to'],
-      otherKey: destination,
-      words: () => [
-        'LMOVE',
-        at.key,
-        encodeKey(destination, 'destination'),
-        readChoice('from', options?.from, ['left', 'right']),
-        readChoice('to', options?.to, ['right', 'left']),
-      ],
-      result: at.elementOrMissing,
-    });
+    const command = { method: 'list.move', ownOptions: ['from', 'to', 'wait'], result: at.elementOrMissing };
+    const args = (): CommandArgument[] => [
+      at.key,
+      encodeKey(destination, 'destination'),
+      readChoice('from', options?.from, ['left', 'right']),
+      readChoice('to', options?.to, ['right', 'left']),
+    ];
+    return options?.wait === undefined
+      ? at.write({ ...command, options, otherKey: destination, words: () => ['LMOVE', ...args()] })
+      : at.wait({ ...command, options, words: (waitMs) => ['BLMOVE', ...args(), waitMs / 1000] });
   }
 
   /** LINDEX. Returns undefined if the index is out of range. */
@@ -142,10 +152,27 @@ export class ListMethods<T> {
   private pop(method: string, name: string, options?: PopOptions): Promise<T[] | T | undefined> {
     const { at } = this;
     const count = options?.count;
+    if (options?.wait !== undefined) {
+      const end = name === 'LPOP' ? 'LEFT' : 'RIGHT';
+      return at.wait<T[] | T | undefined>({
+        method,
+        options,
+        ownOptions: ['count'],
+        words: (waitMs) =>
+          count === undefined
+            ? [`B${name}`, at.key, waitMs / 1000]
+            : ['BLMPOP', waitMs / 1000, 1, at.key, end, 'COUNT', readInteger('count', count, 1)],
+        // The reply starts with the key.
+        result: (reply) =>
+          count === undefined
+            ? orMissing(reply, (popped) => at.elementOf(pairOf(popped)[1]))
+            : itemsOf(reply).slice(1).flatMap(at.elementsOf),
+      });
+    }
     return at.write<T[] | T | undefined>({
       method,
       options,
-      ownOptions: ['count'],
+      ownOptions: ['count', 'wait'],
       words: () => (count === undefined ? [name, at.key] : [name, at.key, readInteger('count', count, 0)]),
       result: count === undefined ? at.elementOrMissing : at.elementsOf,
     });

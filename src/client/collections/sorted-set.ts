@@ -13,6 +13,7 @@ import {
   type CollectionKey,
   type PublicPart,
   type ElementScanOptions,
+  type WaitOptions,
 } from './collection-key.js';
 
 export interface ScoredMember<T> {
@@ -44,7 +45,7 @@ export interface ScoreRangeOptions extends RankOptions {
 
 const CONDITIONS = { absent: 'NX', present: 'XX', greater: 'GT', less: 'LT' } as const;
 
-type PopOptions = CallOptions & { readonly count?: number };
+type PopOptions = WaitOptions & { readonly count?: number };
 
 /**
  * Members are ordered by score, then by their bytes. Rank 0 is the first, and -1 is the last. A missing key acts as an
@@ -112,21 +113,19 @@ export class SortedSetMethods<T> {
   }
 
   /**
-   * ZPOPMIN. Removes and returns the member with the lowest score, or up to `count` members. It doesn't block on an
-   * empty set.
+   * ZPOPMIN, or BZPOPMIN with `wait`. Removes and returns the member with the lowest score, or up to `count` members.
    */
-  popMin(options: CallOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
-  popMin(options?: CallOptions): Promise<ScoredMember<T> | undefined>;
+  popMin(options: WaitOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
+  popMin(options?: WaitOptions): Promise<ScoredMember<T> | undefined>;
   popMin(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | undefined> {
     return this.pop('sortedSet.popMin', 'ZPOPMIN', options);
   }
 
   /**
-   * ZPOPMAX. Removes and returns the member with the highest score, or up to `count` members. It doesn't block on an
-   * empty set.
+   * ZPOPMAX, or BZPOPMAX with `wait`. Removes and returns the member with the highest score, or up to `count` members.
    */
-  popMax(options: CallOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
-  popMax(options?: CallOptions): Promise<ScoredMember<T> | undefined>;
+  popMax(options: WaitOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
+  popMax(options?: WaitOptions): Promise<ScoredMember<T> | undefined>;
   popMax(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | undefined> {
     return this.pop('sortedSet.popMax', 'ZPOPMAX', options);
   }
@@ -226,10 +225,36 @@ export class SortedSetMethods<T> {
   ): Promise<ScoredMember<T>[] | ScoredMember<T> | undefined> {
     const { at } = this;
     const count = options?.count;
+    if (options?.wait !== undefined) {
+      return at.wait<ScoredMember<T>[] | ScoredMember<T> | undefined>({
+        method,
+        options,
+        ownOptions: ['count'],
+        words: (waitMs) =>
+          count === undefined
+            ? [`B${name}`, at.key, waitMs / 1000]
+            : [
+                'BZMPOP',
+                waitMs / 1000,
+                1,
+                at.key,
+                name.slice('ZPOP'.length),
+                'COUNT',
+                readInteger('count', count, 1),
+              ],
+        // The reply starts with the key.
+        result: (reply) => {
+          const items = itemsOf(reply).slice(1);
+          return count === undefined
+            ? inPairs({ type: 'array', items }).map(this.memberOf)[0]
+            : items.flatMap(this.membersOf);
+        },
+      });
+    }
     return at.write({
       method,
       options,
-      ownOptions: ['count'],
+      ownOptions: ['count', 'wait'],
       words: () => [name, at.key, readInteger('count', count ?? 1, 0)],
       result: (reply) => (count === undefined ? this.membersOf(reply)[0] : this.membersOf(reply)),
     });

@@ -3,6 +3,7 @@ import { QuorateError } from '../../base/index.js';
 import type { DecodedReply } from '../../codec/cache/index.js';
 import { invalidArgument, parseDuration, readFlag, readInteger, type Duration } from '../arguments.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
+import type { CommandArgument } from '../keys/command-calls.js';
 import {
   inPairs,
   isPositive,
@@ -14,6 +15,7 @@ import {
   textOf,
   type CollectionKey,
   type PublicPart,
+  type WaitOptions,
 } from './collection-key.js';
 
 export interface StreamEntry<T> {
@@ -48,7 +50,12 @@ export interface CreateGroupOptions extends CallOptions {
   readonly after?: string;
 }
 
-export interface ReadGroupOptions extends CallOptions {
+export interface StreamReadOptions extends WaitOptions {
+  /** Default: 100. */
+  readonly limit?: number;
+}
+
+export interface ReadGroupOptions extends WaitOptions {
   /** Default: 100. */
   readonly limit?: number;
   /** Returns this consumer's unacknowledged entries after this ID, instead of new entries. Start with `'0'`. */
@@ -71,7 +78,7 @@ export interface ClaimedEntries<T> {
 const LIMIT_DEFAULT = 100;
 const ID_FORM = /^\d+(-(\d+|\*))?$/;
 
-/** Fields are strings, and values have the type `T`. No method blocks to wait for entries. */
+/** Fields are strings, and values have the type `T`. */
 export type Stream<T> = PublicPart<StreamMethods<T>>;
 
 export class StreamMethods<T> {
@@ -111,6 +118,16 @@ export class StreamMethods<T> {
       },
       result: this.entriesOf,
     });
+  }
+
+  /** XREAD. Returns the entries after this ID. Use `'0'` to start at the oldest entry. */
+  read(after: string, options?: StreamReadOptions): Promise<StreamEntry<T>[]> {
+    const { at } = this;
+    const command = { method: 'stream.read', ownOptions: ['limit', 'wait'], result: this.entriesOfRead };
+    const args = (): CommandArgument[] => this.readArguments(options, readId('after', after));
+    return options?.wait === undefined
+      ? at.read({ ...command, options, words: () => ['XREAD', ...args()] })
+      : at.wait({ ...command, options, words: (waitMs) => ['XREAD', 'BLOCK', waitMs, ...args()] });
   }
 
   /** XDEL. Returns how many of the entries existed. */
@@ -180,26 +197,26 @@ export class StreamMethods<T> {
 
   /**
    * XREADGROUP. Returns entries that haven't been delivered to the group yet. They stay pending until `acknowledge`.
+   * If a waiting read is aborted or its node fails, entries that it doesn't return may be pending.
    */
   readGroup(group: string, consumer: string, options?: ReadGroupOptions): Promise<StreamEntry<T>[]> {
     const { at } = this;
-    return at.write({
+    const command = {
       method: 'stream.readGroup',
-      options,
-      ownOptions: ['limit', 'pendingAfter'],
-      words: () => [
-        'XREADGROUP',
-        'GROUP',
-        group,
-        consumer,
-        'COUNT',
-        readInteger('limit', options?.limit ?? LIMIT_DEFAULT, 1),
-        'STREAMS',
-        at.key,
-        options?.pendingAfter ?? '>',
-      ],
-      result: (reply) => inPairs(reply).flatMap(([, entries]) => this.entriesOf(entries)),
-    });
+      ownOptions: ['limit', 'pendingAfter', 'wait'],
+      result: this.entriesOfRead,
+    };
+    const words = (...block: CommandArgument[]): [string, ...CommandArgument[]] => [
+      'XREADGROUP',
+      'GROUP',
+      group,
+      consumer,
+      ...block,
+      ...this.readArguments(options, options?.pendingAfter ?? '>'),
+    ];
+    return options?.wait === undefined
+      ? at.write({ ...command, options, words })
+      : at.wait({ ...command, options, words: (waitMs) => words('BLOCK', waitMs) });
   }
 
   /** XACK. Returns how many of the entries were pending. */
@@ -241,6 +258,13 @@ export class StreamMethods<T> {
       },
     });
   }
+
+  private readArguments(options: StreamReadOptions | undefined, id: string): CommandArgument[] {
+    return ['COUNT', readInteger('limit', options?.limit ?? LIMIT_DEFAULT, 1), 'STREAMS', this.at.key, id];
+  }
+
+  private readonly entriesOfRead = (reply: DecodedReply): StreamEntry<T>[] =>
+    inPairs(reply).flatMap(([, entries]) => this.entriesOf(entries));
 
   private readonly entriesOf = (reply: DecodedReply): StreamEntry<T>[] =>
     itemsOf(reply)

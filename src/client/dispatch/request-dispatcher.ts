@@ -206,6 +206,30 @@ export class RequestDispatcher {
     }
   }
 
+  /** See `ShardQueues.watchOperationsOn`. */
+  watchOperationsOn(keys: readonly Uint8Array[]): () => boolean {
+    return this.queues.watchOperationsOn(keys);
+  }
+
+  /**
+   * Returns the address of the node that an operation on the key would be sent to, or '' if none is reachable yet.
+   * Throws if the client is closed or its login is rejected.
+   */
+  addressOf(key: Uint8Array): string {
+    if (this.isClosed) throw clientIsClosed();
+    if (this.loginRejection !== null) throw this.loginRejection;
+    if (!this.routes.isKnown) return '';
+    const now = this.ports.clock.monoMs();
+    this.streamTimer.fireBy(now + CHECK_STREAMS_MS);
+    return this.links.choose(this.routes.shardOfKey(key), null, now)?.address ?? '';
+  }
+
+  /** Prefers other nodes until this one responds again. */
+  avoid(address: string): void {
+    for (const link of this.links)
+      if (link.address === address && link.state === 'open') link.isSuspect = true;
+  }
+
   /**
    * Fails all operations. Writes that were already sent fail with OUTCOME_UNKNOWN, and everything else fails with
    * UNAVAILABLE.

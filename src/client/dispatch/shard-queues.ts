@@ -38,6 +38,7 @@
  * Reads that any replica can serve have a separate queue for each shard, and aren't ordered with other operations.
  */
 import {
+  equalBytes,
   NO_PLACEMENTS,
   SLOT_COUNT,
   type ErrorReason,
@@ -230,6 +231,22 @@ export class ShardQueues<Stream> {
     this.barriers.push(barrier);
     this.sendableUpTo = Math.min(this.sendableUpTo, barrier);
     return barrier;
+  }
+
+  /** Returns a function that tells whether the present operations on these keys, and the present barriers, are gone. */
+  watchOperationsOn(keys: readonly Uint8Array[]): () => boolean {
+    const { table } = this;
+    const number = table.takeNumber();
+    const isWatched = (key: Uint8Array): boolean => keys.some((watched) => equalBytes(watched, key));
+    const earlier: [pendingIndex: number, operation: ClientOperation][] = [];
+    if (table.count > 0) {
+      table.visitDue(Infinity, (pendingIndex) => {
+        const operation = table.operation(pendingIndex);
+        if (isWatched(operation.key) || operation.otherKeys?.some(isWatched) === true)
+          earlier.push([pendingIndex, operation]);
+      });
+    }
+    return () => this.sendableUpTo > number && !earlier.some((each) => table.holds(...each));
   }
 
   lowerBarrier(barrier: number): void {

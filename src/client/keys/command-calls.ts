@@ -4,7 +4,7 @@
  *
  * Ordering and sessions are per shard, so a call must wait in the queue of its first key's shard. The client guesses
  * that the first argument is that key. If it isn't, the server runs nothing and returns the key's position, and the
- * client sends the call again. Every call is treated as a write.
+ * client sends the call again. Every call is treated as a write. Blocking commands take another path (blocking/).
  */
 import { copyBytes, EMPTY_BYTES, isBytes, QuorateError } from '../../base/index.js';
 import {
@@ -16,6 +16,8 @@ import {
   type DecodedReply,
 } from '../../codec/cache/index.js';
 import { checkOptions, invalidArgument, readChoice } from '../arguments.js';
+import type { BlockingCalls } from '../blocking/blocking-calls.js';
+import { blockingCommandOf } from '../blocking/blocking-commands.js';
 import { Call } from '../calls/call.js';
 import { sharedDeadline } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -58,6 +60,7 @@ export class CommandCalls {
    */
   constructor(
     private readonly deps: ClientDeps,
+    private readonly blocking: BlockingCalls,
     private readonly onWrite: (args: readonly Uint8Array[], isDone: boolean) => void,
   ) {}
 
@@ -75,9 +78,14 @@ export class CommandCalls {
       this.deps.runner.run('call', whole, () => commandCall(args[keyAt - 1] ?? EMPTY_BYTES, body));
 
     const name = command.toLowerCase();
+    const blocking = blockingCommandOf(command, args);
     this.onWrite(args, false);
     try {
-      let reply = await send(this.keyPositions.get(name) ?? 1);
+      let reply = await (blocking === null
+        ? send(this.keyPositions.get(name) ?? 1)
+        : this.deps.runner.runApart('call', (traceParent) =>
+            this.blocking.run(blocking, options, traceParent),
+          ));
       if (typeof reply === 'number') {
         if (reply > 0) this.keyPositions.set(name, reply);
         reply = await send(reply);

@@ -4,7 +4,7 @@
  */
 import { KNOWN_VERSIONS, MatchBudget } from '../../base/index.js';
 import { KeyUse, type Action, type Grant, type Permissions } from '../acl/index.js';
-import { isWord, lengthOf, parseInteger, type Arguments } from '../encoding/arguments.js';
+import { ArgumentError, isWord, lengthOf, parseInteger, type Arguments } from '../encoding/arguments.js';
 import type { RemainingWork } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
 
@@ -368,6 +368,16 @@ export class Command implements Action {
   hasWholeKeys(count: number): boolean {
     const spec = this.keys[this.keys.length - 1];
     return spec === undefined || spec.last >= 0 || (count + spec.last + 1 - spec.firstAt) % spec.step === 0;
+  }
+
+  /** Whether the command waits for its keys with these arguments, which must fit the arity. False if they are invalid. */
+  blocks(args: Arguments): boolean {
+    try {
+      return (this.waitOf?.(args)?.timeoutMs ?? null) !== null;
+    } catch (error) {
+      if (error instanceof ArgumentError) return false;
+      throw error;
+    }
   }
 
   /** The subcommand that the arguments name, or else this command. */

@@ -28,6 +28,7 @@ import type {
   MessageStreamHandler,
   RpcHandlers,
   StreamHandler,
+  WriteListener,
 } from '../../../src/ports/index.js';
 import type { Owner } from './loop.js';
 import type { SimStreamWorld } from './network-streams.js';
@@ -102,7 +103,9 @@ class ServerCall implements MessageStream, StreamHandler {
     this.caller.close();
   }
 
-  write(bytes: Uint8Array): boolean {
+  write(bytes: Uint8Array, onWritten?: WriteListener): boolean {
+    // The SDK is the only client here, and it confirms its pops instead.
+    if (onWritten !== undefined) throw new Error('simulated streams do not report when a message is written');
     if (this.over) return false;
     const message = frame(Kind.message, bytes);
     this.writtenBytes += message.length;

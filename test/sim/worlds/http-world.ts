@@ -16,6 +16,8 @@ export class HttpCall {
   status = 0;
   text = '';
   readonly caller = new FakeCaller('127.0.0.1:1');
+  /** Set if the node wants to know whether the response was written. */
+  onWritten: HttpResponse['onWritten'];
   onAbandoned = (): void => undefined;
 
   get json(): unknown {
@@ -78,8 +80,8 @@ export class HttpWorld extends DoctorWorld {
       },
       { host: 'localhost', 'content-type': 'application/json', ...headers },
     );
-    this.handlers.get(machine.settings.http)?.(request, ({ status, body: text }: HttpResponse) =>
-      Object.assign(call, { status, text: Buffer.from(text).toString() }),
+    this.handlers.get(machine.settings.http)?.(request, ({ status, body: text, onWritten }: HttpResponse) =>
+      Object.assign(call, { status, onWritten, text: Buffer.from(text).toString() }),
     );
     return call;
   }

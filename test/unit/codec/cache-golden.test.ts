@@ -43,6 +43,9 @@ const HEADER: RequestHeader = {
   sessionRoutingVersion: 0,
   releaseShard: 0,
   releaseBelow: 0,
+  confirmsPops: false,
+  confirmId: 0,
+  cancelId: 0,
   wantSession: false,
   clusterId: '',
 };

@@ -1,16 +1,16 @@
 /** `POST /v1/call` runs any Redis data command, and returns the reply as a tree of typed JSON objects. */
 import * as z from 'zod';
 
-import { EMPTY_BYTES, QuorateError } from '../../../base/index.js';
+import { QuorateError } from '../../../base/index.js';
 import { LIST_ITEMS_MAX } from '../../../base/protobuf/index.js';
 import {
   CALL_OPERATION,
   decodeReplyLazily,
   errorOfReply,
-  OperationKind,
   type LazyReply,
 } from '../../../codec/cache/index.js';
 import { DATABASE_COUNT } from '../../../kv/index.js';
+import { runCall } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import { SlicedBody } from '../responses.js';
 import {
@@ -24,7 +24,7 @@ import {
   type Route,
   type RouteCall,
 } from '../route.js';
-import { RESPONSE_RATIO_MAX, runOne } from './key-routes.js';
+import { RESPONSE_RATIO_MAX } from './key-routes.js';
 
 const UTF8 = new TextEncoder();
 /** How many of a reply's items are encoded before yielding to the event loop. */
@@ -57,7 +57,7 @@ export const callRoute = (): Route =>
     tag: 'Keys',
     summary: 'Run a Redis command',
     description:
-      'Atomically runs any data command that has keys. An error reply is returned as an HTTP error, with the Redis error text as its message.',
+      'Atomically runs any data command that has keys. A blocking command, such as `BLPOP`, waits until its timeout. An error reply is returned as an HTTP error, with the Redis error text as its message.',
     body: object(
       { command: text("The command's name, such as `SETRANGE`.") },
       {
@@ -73,14 +73,20 @@ export const callRoute = (): Route =>
         throw invalidArgument('expected either args or argsBase64');
       const bytes = argsBase64 ?? (args ?? []).map((argument) => UTF8.encode(argument));
       const operation = CALL_OPERATION.encode({ command, args: bytes, database });
-      const result = await runOne(call, (w) => w.ofShard(0, EMPTY_BYTES, OperationKind.call, operation));
-      const reply = decodeReplyLazily(result.value);
-      if (reply.type === 'error') throw errorOfReply(reply.text);
-      return {
-        status: 200,
-        contentType: 'application/json',
-        body: await toJson(call, reply, result.applied),
-      };
+      const { value, applied, onWritten } = await runCall(call, operation);
+      try {
+        const reply = decodeReplyLazily(value);
+        if (reply.type === 'error') throw errorOfReply(reply.text);
+        return {
+          status: 200,
+          contentType: 'application/json',
+          body: await toJson(call, reply, applied),
+          onWritten,
+        };
+      } catch (error) {
+        onWritten?.(false);
+        throw error;
+      }
     },
   });
 

@@ -8,7 +8,7 @@ export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 
 /** Options that apply to a whole request. All fields are optional. */
 export interface RequestHeader {
-  /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. */
+  /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. The server's limit doesn't apply to a blocking call. */
   readonly deadlineMs: number;
   /** These three fields make a write safe to retry. Reads don't need them. - `session` is the ID from OpenSession, or 0 for no session. - `sequence` numbers the session's writes, starting at 1. A retry uses the same number. - `lowest_pending` is the lowest sequence on the same shard whose result the client is still waiting for. In a batch or a Pipeline, leave the last two at 0 and set them in each Operation instead. */
   readonly session: number;
@@ -34,9 +34,15 @@ export interface RequestHeader {
   /** Pipeline only, with `session`. Tells the shard `release_shard` that the client has the results of all writes below the sequence `release_below`, as `lowest_pending` in the next write would. Send it after large results if no write follows, because the space for stored results is shared. It has no result, and is ignored unless this stream has returned a write's value from that shard since the last release. */
   readonly releaseShard: number;
   readonly releaseBelow: number;
+  /** Pipeline only. If a blocking call in this request pops elements, they count as delivered only once the client sends `confirm_id`. They are requeued if it sends `cancel_id` instead, or if the stream ends first. Without this flag, they count as delivered once the node has written the result to its socket. */
+  readonly confirmsPops: boolean;
+  /** Pipeline only. The ID of a call whose result the client has received, or 0. The node responds with an empty result that has this ID. */
+  readonly confirmId: number;
+  /** Pipeline only. The ID of a blocking call to end, or 0. If the call has no result yet, it gets nil, or OUTCOME_UNKNOWN if the command was running in its shard. */
+  readonly cancelId: number;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0 }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0 }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -54,6 +60,9 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 13: m.sessionRoutingVersion = r.expect(tag, 0).uint64(); return;
       case 14: m.releaseShard = r.expect(tag, 0).uint32(); return;
       case 15: m.releaseBelow = r.expect(tag, 0).uint64(); return;
+      case 16: m.confirmsPops = r.expect(tag, 0).bool(); return;
+      case 17: m.confirmId = r.expect(tag, 0).uint32(); return;
+      case 18: m.cancelId = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
@@ -73,6 +82,9 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeUint64(w, 13, m.sessionRoutingVersion);
     pb.writeUint32(w, 14, m.releaseShard);
     pb.writeUint64(w, 15, m.releaseBelow);
+    pb.writeBool(w, 16, m.confirmsPops);
+    pb.writeUint32(w, 17, m.confirmId);
+    pb.writeUint32(w, 18, m.cancelId);
   },
 });
 
@@ -1306,7 +1318,7 @@ export const CACHE_SERVICE = {
   touch: { path: '/quorate.v1.Cache/Touch', request: TOUCH_REQUEST, response: TOUCH_RESPONSE },
   /** Removes a key's TTL, so that the key never expires. */
   persist: { path: '/quorate.v1.Cache/Persist', request: PERSIST_REQUEST, response: PERSIST_RESPONSE },
-  /** Runs any Redis data command that has keys. The command is atomic, even if its keys are in different shards. */
+  /** Runs any Redis data command that has keys. The command is atomic, even if its keys are in different shards. A blocking command, such as BLPOP, waits until its timeout, and can't use a session. */
   call: { path: '/quorate.v1.Cache/Call', request: CALL_REQUEST },
   /** Reads up to 4,096 keys. Keys in the same shard are read atomically, unless `with_meta` is set. Reads of different shards aren't atomic. */
   batchGet: { path: '/quorate.v1.Cache/BatchGet', request: BATCH_GET_REQUEST },
@@ -1318,7 +1330,7 @@ export const CACHE_SERVICE = {
   watchShardMap: { path: '/quorate.v1.Cache/WatchShardMap', request: GET_SHARD_MAP_REQUEST, response: MAP_MESSAGE },
   /** Opens a session. A write in a session can be retried without being applied twice. */
   openSession: { path: '/quorate.v1.Cache/OpenSession', request: OPEN_SESSION_REQUEST, response: SESSION_MESSAGE },
-  /** Streams operations to the node and returns each result as soon as it is ready. Match results to operations by `id`. Operations on the same shard are applied in the order they were sent, except for FOLLOWER and STALE reads (see Consistency). An operation with keys in multiple shards isn't ordered with other operations. */
+  /** Streams operations to the node and returns each result as soon as it is ready. Match results to operations by `id`. Operations on the same shard are applied in the order they were sent, except for FOLLOWER and STALE reads (see Consistency). An operation with keys in multiple shards isn't ordered with other operations. A blocking call starts after all earlier operations, and doesn't hold back later ones. */
   pipeline: { path: '/quorate.v1.Cache/Pipeline' },
   /** Streams key changes from all shards until the call ends. The first request selects the keys and the starting positions. Each shard's changes arrive in order, without gaps or duplicates, unless `resync` is set. */
   watch: { path: '/quorate.v1.Cache/Watch', request: WATCH_REQUEST, response: WATCH_RESPONSE },

@@ -27,6 +27,9 @@ import { batch, GrpcHarness, utf8 } from './grpc-harness.js';
 const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'latin1'));
 const operationOf = ([command = '', ...args]: readonly string[]) => ({ command, args: args.map(bytesOf) });
 
+/** Stands for the reply to a command that blocks. It is what the command would return at its timeout. */
+const BLOCKED = '_\r\n';
+
 function toResp3(reply: DecodedReply): string {
   if ('items' in reply) {
     const { type, items } = reply;
@@ -57,7 +60,11 @@ function call(
 ): string {
   const operation = operationOf(typeof line === 'string' ? words(line) : line);
   const request = UNARY_REQUESTS.Call.encode({ ...operation, header: header as RequestHeader, database });
-  const { failure, response } = harness.call('Call', request);
+  const { failure, response, replies, cancel } = harness.call('Call', request);
+  if (replies === 0) {
+    cancel();
+    return BLOCKED;
+  }
   if (failure === null) return replyIn(response);
   return withReason ? `${failure.code}: ${failure.message}` : `-${failure.message}\r\n`;
 }
@@ -109,7 +116,7 @@ describe('every command with keys', () => {
     const command = kv.COMMANDS[kv.findCommandIndex(args)]?.resolve(args);
     return COMMANDS.find((each) => each === command);
   };
-  /** A call never blocks, so a blocking command is compared with its form in a transaction. */
+  /** A blocking command is compared with its form in a transaction, which returns at once. */
   const askAtOnce = (
     server: RespHarness,
     client: ReturnType<RespHarness['connect']>,
@@ -190,8 +197,7 @@ describe('every command with keys', () => {
             restrict(harness, rules);
             const client = reference.connect();
             reference.ask(client, multibulk('HELLO', '3'));
-            // Where a Redis client would block, a call returns null.
-            const expected = reference.ask(client, multibulk(...line)) || '_\r\n';
+            const expected = reference.ask(client, multibulk(...line)) || BLOCKED;
             expect([line, rules, call(harness, line, { withReason: false })]).toEqual([
               line,
               rules,

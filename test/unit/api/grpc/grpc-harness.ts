@@ -27,6 +27,7 @@ import type {
   Logger,
   MessageStream,
   MessageStreamHandler,
+  WriteListener,
 } from '../../../../src/ports/index.js';
 import { FakeDirectory } from '../resp/fake-directory.js';
 import { FakeBuses } from '../resp/fake-bus.js';
@@ -58,10 +59,13 @@ export class FakeMessageStream implements MessageStream {
   ended: { readonly failure: CacheFailure | null } | null = null;
   handler: MessageStreamHandler | null = null;
   private waiting = 0;
+  private readonly unwritten: WriteListener[] = [];
 
-  write(bytes: Uint8Array): boolean {
+  write(bytes: Uint8Array, onWritten?: WriteListener): boolean {
     if (this.ended) throw new Error('write after the end');
     this.writes.push(bytes);
+    if (this.takes) onWritten?.(true);
+    else if (onWritten !== undefined) this.unwritten.push(onWritten);
     if (this.takes) return true;
     this.waiting += bytes.length;
     return this.waiting <= MARK_BYTES;
@@ -75,6 +79,7 @@ export class FakeMessageStream implements MessageStream {
   drain(): void {
     this.takes = true;
     this.waiting = 0;
+    for (const onWritten of this.unwritten.splice(0)) onWritten(true);
     this.handler?.onDrain();
   }
 
@@ -96,6 +101,7 @@ export class FakeMessageStream implements MessageStream {
   close(): void {
     const { handler } = this;
     this.handler = null;
+    for (const onWritten of this.unwritten.splice(0)) onWritten(false);
     handler?.onClose();
   }
 }
@@ -140,10 +146,13 @@ export class GrpcHarness {
   readonly access: AccessControl;
   /** The handler for the user `default`. */
   readonly handler: CacheHandler;
+  readonly guard: OperationGuard;
   readonly log: unknown[] = [];
   /** Whether every operation counts as slow, and the operations that were logged as slow. */
   isSlow = false;
   readonly slowOperations: string[] = [];
+  /** The longest duration of an operation so far. */
+  longestMs = 0;
   clusterVersion = KNOWN_VERSIONS.max;
 
   constructor(
@@ -156,7 +165,10 @@ export class GrpcHarness {
     const { requestTimeoutMs } = { ...LIMITS, ...limits };
     this.server = createCacheServer({
       slowLog: {
-        isSlow: () => this.isSlow,
+        isSlow: (durationMs) => {
+          this.longestMs = Math.max(this.longestMs, durationMs);
+          return this.isSlow;
+        },
         remembersKeys: () => this.slowOperations.length > 0,
         onSlowOperation: (name, key) =>
           void this.slowOperations.push(`${name} ${key && new TextDecoder().decode(key)}`),
@@ -183,7 +195,7 @@ export class GrpcHarness {
       subject: '',
       onLoginEnded,
     });
-    const guard = new OperationGuard(this.access, login as Login);
+    const guard = (this.guard = new OperationGuard(this.access, login as Login));
     this.handler = this.server.handlerFor(guard);
   }
 

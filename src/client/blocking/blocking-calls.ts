@@ -1,0 +1,174 @@
+/**
+ * Runs blocking commands (docs/decisions/0097-generic-call.md). A call waits for the client's earlier calls on its keys,
+ * and is then sent to a node. If that node fails, the call is sent to another node with the rest of its timeout.
+ *
+ * These calls bypass the dispatcher, because they need none of its sessions, deadlines and circuit breakers, and would
+ * hold up its queues.
+ */
+import { QuorateError, type ErrorReason, type MonoMs } from '../../base/index.js';
+import { decodeReply, errorOfReply, MalformedMessage, type DecodedReply } from '../../codec/cache/index.js';
+import { Polling } from '../calls/multi-step.js';
+import type { AbortSource } from '../calls/waits.js';
+import type { ClientDeps } from '../client-deps.js';
+import { messageOf } from '../client-events.js';
+import { DEADLINE_MS_MAX, readSignal, type CallOptions } from '../client-options.js';
+import { deadlinePassed } from '../connections/operation.js';
+import { checkFitsMessage } from '../dispatch/operation-table.js';
+import type { BlockingCommand } from './blocking-commands.js';
+import { BlockingStream, type Outcome } from './blocking-stream.js';
+
+/** The maximum number of blocking calls of one client. A node accepts this many on one stream. */
+const CALLS_MAX = 4096;
+/** A call tries to reach a node for at least this long, however short its timeout is. */
+const ATTEMPTS_MS_MIN = 1000;
+/**
+ * After these errors, the wait continues. UNAUTHENTICATED means that a login has ended, and the next stream logs in
+ * again.
+ */
+const TRANSIENT: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
+  'UNAVAILABLE',
+  'OUTCOME_UNKNOWN',
+  'OVERLOADED',
+  'QUOTA_EXCEEDED',
+  'NOT_INITIALIZED',
+  'WRONG_CLUSTER',
+  'UNAUTHENTICATED',
+]);
+const NIL: DecodedReply = { type: 'nil' };
+
+/** One call, across its attempts. */
+interface Wait {
+  readonly command: BlockingCommand;
+  readonly signal: AbortSource | null;
+  readonly traceParent: string;
+  /** When the command's timeout expires. */
+  readonly endsAt: MonoMs;
+  /** When the client stops waiting for a node's response. */
+  readonly givesUpAt: MonoMs;
+}
+
+export class BlockingCalls {
+  /** The number of calls in progress. */
+  count = 0;
+  private readonly streams = new Map<string, BlockingStream>();
+
+  constructor(private readonly deps: ClientDeps) {
+    deps.waits.onClose(() => {
+      for (const stream of [...this.streams.values()]) stream.close('the client was closed');
+    });
+  }
+
+  /** Resolves to the command's reply, which is nil after its timeout. An error reply rejects. */
+  async run(
+    command: BlockingCommand,
+    options: CallOptions | undefined,
+    traceParent: string,
+  ): Promise<DecodedReply> {
+    const { clock, dispatcher, runner } = this.deps;
+    const signal = readSignal(options?.signal);
+    const deadlineMs = options?.deadline === undefined ? Infinity : runner.timeoutOf(options);
+    if (signal?.aborted === true) throw signal.reason;
+    if (this.count >= CALLS_MAX)
+      throw new QuorateError('OVERLOADED', `${CALLS_MAX} calls are already blocked`);
+    const startMs = clock.monoMs();
+    const attemptsMs = Math.max(command.timeoutMs, ATTEMPTS_MS_MIN);
+    const givesUpAt = startMs + Math.min(deadlineMs, attemptsMs + runner.timeoutOf(undefined));
+    const wait = { command, signal, traceParent, endsAt: startMs + command.timeoutMs, givesUpAt };
+    const polling = new Polling(this.deps, Math.min(deadlineMs, attemptsMs), signal);
+    const haveEarlierCallsEnded = runner.watchCallsOn(command.keys);
+    this.count++;
+    try {
+      do {
+        const address = haveEarlierCallsEnded() ? dispatcher.addressOf(command.keys[0] as Uint8Array) : '';
+        const reply = address === '' ? null : await this.attempt(wait, address);
+        if (reply !== null) return reply;
+      } while (await polling.next());
+    } finally {
+      this.count--;
+    }
+    if (deadlineMs > command.timeoutMs) return NIL;
+    throw deadlinePassed('while the command was blocked', dispatcher.whyUnreachable);
+  }
+
+  /** Resolves to null if there was no reply, and the wait may continue. */
+  private async attempt(wait: Wait, address: string): Promise<DecodedReply | null> {
+    const { command } = wait;
+    const call = command.encode(wait.endsAt - this.deps.clock.monoMs());
+    checkFitsMessage(call.length);
+    const stream = this.streamTo(address);
+    const { id, outcome: sent } = stream.send(call, wait.traceParent);
+    let reply: DecodedReply | null = null;
+    try {
+      const outcome = await this.outcomeOf(wait, sent);
+      if (outcome === null) stream.cancel(id);
+      else if ('reply' in outcome) reply = readReply(outcome.reply);
+      else this.checkResumable(command, outcome);
+    } catch (error) {
+      stream.cancel(id);
+      throw error;
+    }
+    if (reply?.type === 'error') throw errorOfReply(reply.text);
+    // From here on, the call can't be aborted. If the confirmation gets no response, the node may or may not have
+    // requeued the elements. They are returned anyway, because running a job twice is better than losing it.
+    if (command.effect === 'pop' && reply !== null && reply.type !== 'nil') await stream.confirm(id);
+    return reply;
+  }
+
+  /** Resolves to null if the node takes too long, unless the command may have written something. */
+  private async outcomeOf(
+    { command, signal, givesUpAt }: Wait,
+    sent: Promise<Outcome>,
+  ): Promise<Outcome | null> {
+    const { waits, clock } = this.deps;
+    const leftMs = Math.max(0, givesUpAt - clock.monoMs());
+    let late: Error | undefined;
+    try {
+      return await (leftMs > DEADLINE_MS_MAX
+        ? waits.race(sent, signal)
+        : waits.within(sent, leftMs, () => (late = deadlinePassed('before the node replied', '')), signal));
+    } catch (cause) {
+      if (signal?.aborted === true || (command.effect !== 'write' && cause !== late)) throw cause;
+      if (command.effect !== 'write') return null;
+      throw new QuorateError(
+        'OUTCOME_UNKNOWN',
+        `${messageOf(cause)}; the command may have taken effect`,
+        {},
+        { cause },
+      );
+    }
+  }
+
+  /** Throws unless the command can be sent again. */
+  private checkResumable(
+    { mayResume }: BlockingCommand,
+    outcome: Exclude<Outcome, { reply: Uint8Array }>,
+  ): void {
+    const { wrongCluster } = this.deps.dispatcher;
+    if (wrongCluster !== null) throw wrongCluster;
+    if ('error' in outcome) {
+      if (!mayResume || !TRANSIENT.has(outcome.error.code)) throw outcome.error;
+    } else if (outcome.wasOpen ? !mayResume : outcome.lost.code === 'UNAUTHENTICATED')
+      throw new QuorateError(outcome.lost.code, outcome.lost.message);
+  }
+
+  private streamTo(address: string): BlockingStream {
+    let stream = this.streams.get(address);
+    if (stream === undefined) {
+      stream = new BlockingStream(this.deps, address, () => this.streams.delete(address));
+      this.streams.set(address, stream);
+    }
+    return stream;
+  }
+}
+
+function readReply(bytes: Uint8Array): DecodedReply {
+  try {
+    return decodeReply(bytes);
+  } catch (error) {
+    if (!(error instanceof MalformedMessage)) throw error;
+    throw new QuorateError(
+      'OUTCOME_UNKNOWN',
+      `the command ran, but its reply is unreadable: ${error.message}`,
+    );
+  }
+}

@@ -1,0 +1,138 @@
+/**
+ * The Pipeline stream that carries a client's blocking calls to one node. Closing it loses no popped element, because
+ * the node requeues every pop that hasn't been confirmed.
+ *
+ * A blocked call gets no response for a long time. So while calls are pending, the stream sends probes to check that
+ * the node still responds.
+ */
+import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';
+import {
+  MalformedMessage,
+  OperationKind,
+  PipelineRequestWriter,
+  PipelineResponseReader,
+  type RequestHeader,
+} from '../../codec/cache/index.js';
+import type { CancelTimer, ClientStream, ClientStreamHandler, TransportFailure } from '../../ports/index.js';
+import type { ClientDeps } from '../client-deps.js';
+
+const PROBE_MS = 2000;
+/** Probes are counted instead of measuring time, so that a client whose own event loop stalls doesn't blame the node. */
+const MISSED_PROBES_MAX = 2;
+/** A node that has announced a large response gets one more probe for each such part of it. */
+const BYTES_PER_PROBE = 2_000_000;
+const ID_MAX = 2 ** 32 - 1;
+
+/** The encoded `Reply`, the node's error, or the reason why the stream ended. */
+export type Outcome =
+  | { readonly reply: Uint8Array }
+  | { readonly error: QuorateError }
+  | { readonly lost: TransportFailure; readonly wasOpen: boolean };
+
+export class BlockingStream implements ClientStreamHandler {
+  isEnded = false;
+  private isOpen = false;
+  private readonly stream: ClientStream;
+  private readonly writer = new PipelineRequestWriter();
+  private readonly reader = new PipelineResponseReader();
+  private readonly pending = new Map<number, (outcome: Outcome) => void>();
+  private lastId = 0;
+  private probesLeft = MISSED_PROBES_MAX;
+  private cancelProbe: CancelTimer | null = null;
+
+  constructor(
+    private readonly deps: ClientDeps,
+    private readonly address: string,
+    private readonly onEnded: () => void,
+  ) {
+    this.stream = deps.transport.openPipeline(address, this);
+  }
+
+  /** Sends an encoded `CallOperation`. `outcome` never rejects. */
+  send(call: Uint8Array, traceParent: string): { readonly id: number; readonly outcome: Promise<Outcome> } {
+    const { writer } = this;
+    const id = (this.lastId = (this.lastId % ID_MAX) + 1);
+    writer.begin({ clusterId: this.deps.dispatcher.routes.clusterId, traceParent, confirmsPops: true });
+    writer.ofShard(id, EMPTY_BYTES, OperationKind.call, call);
+    this.stream.write(writer.finish());
+    return { id, outcome: this.outcomeOf(id) };
+  }
+
+  /** Tells the node that a pop has arrived. Resolves once the node knows, or the stream has ended. */
+  async confirm(id: number): Promise<void> {
+    this.sendHeader({ confirmId: id });
+    if (!this.isEnded) await this.outcomeOf(id);
+  }
+
+  /** Ends a call. If it has popped something, the node requeues it. */
+  cancel(id: number): void {
+    this.pending.delete(id);
+    this.sendHeader({ cancelId: id });
+  }
+
+  close(message: string): void {
+    if (!this.isEnded) this.stream.close();
+    this.onEnd({ code: 'UNAVAILABLE', message });
+  }
+
+  private sendHeader(header: Partial<RequestHeader>): void {
+    if (this.isEnded) return;
+    this.writer.begin(header);
+    this.stream.write(this.writer.finish());
+  }
+
+  private outcomeOf(id: number): Promise<Outcome> {
+    this.cancelProbe ??= this.deps.timers.after(PROBE_MS, () => this.probe());
+    return new Promise((resolve) => this.pending.set(id, resolve));
+  }
+
+  private probe(): void {
+    this.cancelProbe = null;
+    if (this.pending.size === 0) return;
+    if (this.probesLeft-- <= 0) {
+      this.deps.dispatcher.avoid(this.address);
+      return this.close('the node stopped responding');
+    }
+    // A request for a session always gets a response, and involves no shard.
+    this.sendHeader({ wantSession: true });
+    this.cancelProbe = this.deps.timers.after(PROBE_MS, () => this.probe());
+  }
+
+  // Called by the transport.
+
+  onOpen(): void {
+    this.isOpen = true;
+  }
+
+  onDrain(): void {
+    // The limit on blocking calls bounds what is written.
+  }
+
+  onMessage(bytes: Uint8Array): void {
+    const { reader, pending } = this;
+    try {
+      this.probesLeft = MISSED_PROBES_MAX + Math.floor(reader.reset(bytes).nextBytes / BYTES_PER_PROBE);
+      while (reader.nextResult()) {
+        const { id, errorReason, error, valueStart, valueEnd } = reader;
+        pending.get(id)?.(
+          errorReason === 0
+            ? { reply: copyBytes(bytes, valueStart, valueEnd) }
+            : { error: new QuorateError(reasonFromNumber(errorReason), error.message) },
+        );
+        pending.delete(id);
+      }
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      this.close(`malformed response: ${error.message}`);
+    }
+  }
+
+  onEnd(lost: TransportFailure): void {
+    if (this.isEnded) return;
+    this.isEnded = true;
+    this.cancelProbe?.();
+    for (const resolve of this.pending.values()) resolve({ lost, wasOpen: this.isOpen });
+    this.pending.clear();
+    this.onEnded();
+  }
+}
