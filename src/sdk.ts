@@ -37,6 +37,7 @@ export type {
   ElectionOptions,
   ElementScanOptions,
   Entry,
+  EvalOptions,
   ExpiryOptions,
   FormOptions,
   GetOptions,

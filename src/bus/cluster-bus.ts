@@ -30,7 +30,7 @@ export const BusTopic = {
   interestsKnown: 2,
   // requests.ts
   reply: REPLY_TOPIC,
-  // api/resp/script-store.ts
+  // api/script-store.ts
   script: 16,
   scriptQuery: 12,
   scriptsFlushed: 19,

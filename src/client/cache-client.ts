@@ -43,7 +43,13 @@ import {
 import { RequestDispatcher } from './dispatch/request-dispatcher.js';
 import type { Key, Value } from './keys-and-values.js';
 import { clear, deletePrefix, scan, type ClearOptions, type ScanOptions } from './keys/all-shards.js';
-import { CommandCalls, type CommandArgument, type CommandOptions, type Reply } from './keys/command-calls.js';
+import {
+  CommandCalls,
+  type CommandArgument,
+  type CommandOptions,
+  type EvalOptions,
+  type Reply,
+} from './keys/command-calls.js';
 import type { AsBytes, AsJson, AsString, FormOptions, KeyClient, Written } from './keys/key-client.js';
 import { KeyOperations } from './keys/key-operations.js';
 import { Namespaces } from './namespaces/cached-namespace.js';
@@ -77,6 +83,12 @@ export interface CacheClient extends KeyClient {
     command: string,
     ...args: CommandArgument[] | [...CommandArgument[], CommandOptions]
   ): Promise<T>;
+  /**
+   * Runs a Lua script atomically, and returns its reply as `call` does. A script runs at most once. If its keys are in
+   * several shards and the response is lost, the call rejects with OUTCOME_UNKNOWN instead of retrying.
+   */
+  eval<T = Reply<Uint8Array>>(script: string, options: EvalOptions & { readonly as: 'bytes' }): Promise<T>;
+  eval<T = Reply>(script: string, options?: EvalOptions): Promise<T>;
 
   /** Returns a handle to the list at this key. It sends no request. Throws INVALID_ARGUMENT. */
   list(key: Key, options?: AsString): List<string>;
@@ -244,6 +256,10 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
 
   call<T>(command: string, ...args: unknown[]): Promise<T> {
     return this.commands.call(command, args) as Promise<T>;
+  }
+
+  eval<T>(script: string, options?: EvalOptions): Promise<T> {
+    return this.commands.eval(script, options) as Promise<T>;
   }
 
   list<T>(key: Key, options?: CollectionOptions): List<T> {

@@ -77,7 +77,7 @@ export type { RateLimitOptions, RateLimitResult } from './coordination/rate-limi
 export type { Transaction, UpdateOptions, Updater } from './coordination/transaction.js';
 export type { Duration } from './arguments.js';
 export type { ClearOptions, ScanOptions } from './keys/all-shards.js';
-export type { CommandArgument, CommandOptions, Reply } from './keys/command-calls.js';
+export type { CommandArgument, CommandOptions, EvalOptions, Reply } from './keys/command-calls.js';
 export type * from './keys/key-client.js';
 export type { Key, Value } from './keys-and-values.js';
 export type * from './namespaces/namespace.js';

@@ -47,6 +47,7 @@ export {
 } from './commands/registry.js';
 export { encodePublishWith } from './commands/publishing.js';
 export * from './commands/validation.js';
+export { CR, FORMAT_BYTES, RespType } from './scripts/lua/codecs/resp-types.js';
 export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';
 export * from './encoding/arguments.js';
 export * from './encoding/command-encoding.js';

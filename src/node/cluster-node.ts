@@ -57,7 +57,7 @@ export interface ClusterNodeOptions extends ReplicaOptions {
   readonly settings: NodeSettings;
   readonly access: NodeAccess;
   readonly store: LogStore;
-  /** The script runner's cache of compiled scripts. The Redis server adds to it when it validates a script. */
+  /** The script runner's cache of compiled scripts. The front ends add to it when they validate a script. */
   readonly compiledScripts: CompiledScripts;
   readonly clusterId: string;
   readonly nodeId: NodeId;
@@ -231,6 +231,8 @@ export class ClusterNode {
       logger: ports.logger.child({ component: 'clients' }),
       clusterVersion: (): number => view.state.clusterVersion,
       limits: settings.limits,
+      scripts: new ScriptStore({ compiled: options.compiledScripts, bus }),
+      scriptsEnabled: (): boolean => clusterSettingsOf(view.state).scriptsEnabled,
     };
     const resp = createRespServer({
       ...frontEnd,
@@ -239,9 +241,7 @@ export class ClusterNode {
       shardMessages,
       entropy,
       input: ports.input,
-      scripts: new ScriptStore({ compiled: options.compiledScripts, bus }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
-      scriptsEnabled: () => clusterSettingsOf(view.state).scriptsEnabled,
       access: access.control,
       node: admin.redisOperations,
     });

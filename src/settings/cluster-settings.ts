@@ -85,7 +85,7 @@ export interface ClusterSettings {
   readonly samplesKeys: boolean;
   /** The key prefixes that the `prefix_*` metrics report. Prefixes with a rule (`quorate rules`) are reported too. */
   readonly metricsPrefixes: readonly string[];
-  /** Whether Redis clients may load and run scripts. Only the listeners check this, never the state machine. */
+  /** Whether clients may load and run scripts. Only the listeners check this, never the state machine. */
   readonly scriptsEnabled: boolean;
   /** The networks that may connect to each listener. Null allows all networks. */
   readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
@@ -318,7 +318,7 @@ export const CLUSTER_SETTINGS = {
     read: wordOr(OFF, parseMetricsPrefixes),
   },
   'scripts.enabled': {
-    help: 'whether Redis clients may run Lua scripts (EVAL, EVALSHA, their _RO forms, SCRIPT LOAD)',
+    help: 'whether clients may run Lua scripts (EVAL, EVALSHA, their _RO forms, SCRIPT LOAD)',
     fallback: 'true',
     ...oneOf(['true', 'false']),
   },

@@ -6,6 +6,7 @@ import type { CommandGateway, Request } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { SessionFieldsSlot } from '../../kv/index.js';
 import type { Clock, Tracer } from '../../ports/index.js';
+import type { ScriptStore } from '../script-store.js';
 import type { BlockingCalls } from './blocking-call.js';
 import type { GrpcMetrics } from './metrics.js';
 import type { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
@@ -71,6 +72,8 @@ export interface CallDeps {
   readonly sessionFields: SessionFieldsSlot;
   /** The most recently decoded outcome. Valid until the next one is decoded. */
   readonly outcome: OperationOutcome;
+  readonly scripts: ScriptStore;
+  scriptsEnabled(): boolean;
   clusterVersion(): number;
   /** Writes one line to the debug log. */
   logFailure(call: string, reason: ErrorReason, message: string, correlationId: string): void;

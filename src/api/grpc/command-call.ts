@@ -1,7 +1,7 @@
 /**
- * The generic call, which runs any registered data command that has keys (docs/decisions/0097-generic-call.md). The
- * command gets the same checks as one from a Redis client, and its result is converted to a `Reply`. Nothing here is
- * specific to a particular command.
+ * The generic call, which runs a script or any registered data command that has keys
+ * (docs/decisions/0097-generic-call.md). The command gets the same checks as one from a Redis client, and its result is
+ * converted to a `Reply`. Nothing here is specific to a particular data command.
  */
 import type { AuditEvent } from '../../access/index.js';
 import {
@@ -30,7 +30,7 @@ import {
   type CallOperation,
   type PipelineRequestReader,
 } from '../../codec/cache/index.js';
-import { ACROSS_SHARDS } from '../../gateway/port.js';
+import { ACROSS_SHARDS, READS_IN_LOG } from '../../gateway/port.js';
 import {
   argumentsFrom,
   COMMANDS,
@@ -53,17 +53,23 @@ import {
 } from '../../kv/index.js';
 import { argumentBytesMaxOf, countKeys, unknownCommandText } from '../command-checks.js';
 import type { CacheUse } from '../front-end-metrics.js';
+import { encodeScript, runsAsRead, ScriptError, scriptOfCall } from '../script-calls.js';
+import type { StoredScript } from '../script-store.js';
 import type { CallDeps } from './call-deps.js';
 import type { CallCounts } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
 import { COMMAND_ERRORS, KV_REJECTIONS, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
 import { invalid, SESSION_ACROSS_SHARDS, type Rejection } from './operation.js';
+import { EXACT_DIGITS_MAX, open, putScriptReply, scriptErrorOf } from './script-reply.js';
 
 /** A command name is cut off at this length. No real name is that long, and error messages quote no more than this. */
 const NAME_LENGTH_MAX = 128;
-const EXACT_DIGITS_MAX = 15;
 
 const BLOCKS_IN_SESSION = invalid('a blocking command cannot use a session: send it without a sequence');
+
+const SCRIPT_ELSEWHERE = invalid(
+  'ERR the script must run in another shard than its request was sent to: make its first key a key that it uses',
+);
 
 const REASONS: Readonly<Record<CommandError['check'], ErrorReason>> = {
   arity: 'INVALID_ARGUMENT',
@@ -101,7 +107,9 @@ export class CommandCall implements CallCounts, CommandCaller {
   misses = 0;
   /** The rejection behind the last error that `denialOf` returned, or null. */
   denial: Rejection | null = null;
-  readonly scriptsEnabled = false;
+  private script: StoredScript | null = null;
+  /** True if the client has chosen the shard, by the call's first key. */
+  private hasShard = false;
 
   constructor(
     private readonly deps: CallDeps,
@@ -116,6 +124,7 @@ export class CommandCall implements CallCounts, CommandCaller {
    * afterward.
    */
   encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Rejection | null {
+    this.hasShard = op.shard !== 0;
     const isRouted = op.sequence !== 0 || op.keyEnd > op.keyStart;
     try {
       const call = CALL_OPERATION.decode(op.bytes.subarray(op.valueStart, op.valueEnd));
@@ -155,31 +164,58 @@ export class CommandCall implements CallCounts, CommandCaller {
     this.keyAt = command.firstKeyIn(args);
     if (this.keyAt !== 0) this.key = copyBytes(args.bytes, args.start(this.keyAt), args.end(this.keyAt));
     this.slot = deps.gateway.placements.slotOf(call.database, this.key);
-    if (this.checksShards && deps.gateway.locate(call.database, command, args) === ACROSS_SHARDS)
-      this.slot = ACROSS_SHARDS;
+    const located = this.checksShards ? deps.gateway.locate(call.database, command, args) : this.slot;
+    // Only a script can run apart from its first key, if that key is empty or missing.
+    const isElsewhere =
+      located !== ACROSS_SHARDS && deps.gateway.commonSlot(located, this.slot) === ACROSS_SHARDS;
+    if (located === ACROSS_SHARDS || isElsewhere) this.slot = located;
     this.isMisrouted = routedBy !== null && !equalBytes(routedBy, this.key);
     if (this.isMisrouted) return null;
+    if (isElsewhere && (this.hasShard || headerFlags !== 0)) return SCRIPT_ELSEWHERE;
+    const isWrite = this.script === null ? command.isWrite : !runsAsRead(command, this.script);
+    const flags = isWrite ? headerFlags : 0;
     this.blocks = command.blocks(args);
-    if (this.blocks && command.isWrite && headerFlags !== 0) return BLOCKS_IN_SESSION;
+    if (this.blocks && flags !== 0) return BLOCKS_IN_SESSION;
     if (this.blocks && deps.blockingCalls.rejection !== null) return deps.blockingCalls.rejection;
-    if (this.slot === ACROSS_SHARDS && command.isWrite && headerFlags !== 0) return SESSION_ACROSS_SHARDS;
+    if (this.slot === ACROSS_SHARDS && flags !== 0) return SESSION_ACROSS_SHARDS;
     const excess = guard.charge(bytes, nowMs);
     if (excess !== null) return excess;
 
     const event = guard.onCommand(request, command, args, call.database, nowMs);
     if (event !== null) this.audited.push(event);
-    this.isWrite = command.isWrite;
+    this.isWrite = isWrite;
     this.use = command.definition?.metric ?? 'none';
     this.keyCount = countKeys(command, args);
-    encodeCall(w, command, args, command.isWrite ? headerFlags : 0);
+    // A script always includes its text, so that a retry doesn't depend on which scripts the shard still stores.
+    if (this.script === null) encodeCall(w, command, args, flags);
+    else encodeScript(w, this.script, args, guard.login.principal.permissions, !isWrite, true, flags);
     putDatabase(w.buffer, 0, call.database);
     return null;
   }
 
   private check(command: Command, args: Arguments): Rejection | null {
+    const { deps } = this;
     const error =
-      validateCommand(command, args, this) ?? validateData(command, args, this.deps.limits.valueBytesMax);
-    return error && (this.denial ?? { reason: REASONS[error.check], message: fromByteText(error.text) });
+      validateCommand(command, args, this) ??
+      (isScript(command) ? null : validateData(command, args, deps.limits.valueBytesMax));
+    if (error !== null)
+      return this.denial ?? { reason: REASONS[error.check], message: fromByteText(error.text) };
+    if (!isScript(command)) return null;
+    const script = scriptOfCall(deps.scripts, command, args);
+    if (script instanceof ScriptError)
+      return (script.isLimit ? tooLarge : invalid)(fromByteText(script.text));
+    this.script = script;
+    return null;
+  }
+
+  /** Returns the gateway flags for the call, given those of the request's reads. */
+  flagsOf(readFlags: number): number {
+    // Only the log can put a read-only script's time in order with the times of other scripts.
+    return this.script?.namesTime === true ? READS_IN_LOG : readFlags;
+  }
+
+  get scriptsEnabled(): boolean {
+    return this.deps.scriptsEnabled();
   }
 
   get clusterVersion(): number {
@@ -187,7 +223,7 @@ export class CommandCall implements CallCounts, CommandCaller {
   }
 
   contextErrorOf(command: Command): string {
-    return command.id !== 0 && command.keys.length > 0 ? '' : notCallableText(command);
+    return (command.id !== 0 && command.keys.length > 0) || isScript(command) ? '' : notCallableText(command);
   }
 
   denialOf(command: Command, args: Arguments): string {
@@ -207,6 +243,8 @@ export class CommandCall implements CallCounts, CommandCaller {
     const w = new WireWriter(end - start + 32);
     try {
       if (tag === Tag.error) this.putError(w, errorTextOf(new ByteReader(bytes, start + 1, end)));
+      else if (tag === Tag.reply && this.script !== null)
+        this.putScriptResult(w, new ByteReader(bytes, start + 1, end));
       else this.putReply(w, new ByteReader(bytes, start, end));
     } catch (error) {
       // A client that reuses a sequence number gets the result of the first write with that number. That write may have
@@ -221,6 +259,13 @@ export class CommandCall implements CallCounts, CommandCaller {
     this.error = reasonOfErrorReply(text);
     w.u8(ReplyTag.error);
     w.text(text);
+  }
+
+  private putScriptResult(w: WireWriter, r: ByteReader): void {
+    r.skip(4); // the reply's length
+    const error = scriptErrorOf(r);
+    if (error === null) putScriptReply(w, r);
+    else this.putError(w, error);
   }
 
   /** Converts the result at the reader (kv/encoding/result.ts) to the fields of a `Reply`. */
@@ -304,11 +349,6 @@ function readDouble(r: ByteReader): number {
   return digits;
 }
 
-function open(w: WireWriter, fieldTag: number): number {
-  w.u8(fieldTag);
-  return w.openNested();
-}
-
 function argumentsOf({ command, args }: CallOperation, bytes: number): Arguments {
   const name = encodeUtf8(command.slice(0, NAME_LENGTH_MAX));
   const w = new ByteWriter(name.length + bytes + 4 * (args.length + 1));
@@ -321,6 +361,11 @@ function tooLarge(message: string): Rejection {
   return { reason: 'TOO_LARGE', message };
 }
 
+/** EVALSHA isn't included, because it may have to wait while the node fetches the script from other nodes. */
+function isScript({ name }: Command): boolean {
+  return name === 'eval' || name === 'eval_ro';
+}
+
 function notCallableText({ name, id, categories }: Command): string {
   const alternative =
     id !== 0 && !name.includes('|')
@@ -328,7 +373,7 @@ function notCallableText({ name, id, categories }: Command): string {
       : categories.includes('transaction')
         ? 'use the transaction operation, or a Redis client'
         : 'use a Redis client';
-  return `ERR the generic call runs only data commands with keys; for '${name}' ${alternative}`;
+  return `ERR the generic call runs only EVAL, EVAL_RO and data commands with keys; for '${name}' ${alternative}`;
 }
 
 /**

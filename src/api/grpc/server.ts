@@ -20,6 +20,7 @@ import type {
   Timers,
   Tracer,
 } from '../../ports/index.js';
+import type { ScriptStore } from '../script-store.js';
 import { StreamTurns, type TurnTaker } from '../stream-flow-control.js';
 import { BatchCall } from './batch-call.js';
 import { BlockingCalls } from './blocking-call.js';
@@ -45,6 +46,9 @@ export interface CacheServerDeps {
   readonly sessions: SessionGrants;
   readonly slowLog: SlowOperationLog;
   readonly changes: WatchesDeps['changes'];
+  readonly scripts: ScriptStore;
+  /** The `scripts.enabled` setting. */
+  readonly scriptsEnabled: () => boolean;
   readonly clusterVersion: () => number;
 }
 
@@ -264,6 +268,14 @@ class Server implements CacheServer, PipelineDeps {
   }
 
   // Called by calls and streams.
+
+  get scripts(): ScriptStore {
+    return this.deps.scripts;
+  }
+
+  scriptsEnabled(): boolean {
+    return this.deps.scriptsEnabled();
+  }
 
   clusterVersion(): number {
     return this.deps.clusterVersion();

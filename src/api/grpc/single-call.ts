@@ -252,7 +252,8 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
       return this.blocking.start();
     }
     deps.request.reset(scratch.buffer, 0, scratch.length, 0, deadline).toSlot(slot);
-    deps.gateway.submit(this, deps.request.with(readFlagsOf(header), this.span));
+    const flags = readFlagsOf(header);
+    deps.gateway.submit(this, deps.request.with(this.call?.flagsOf(flags) ?? flags, this.span));
   }
 
   private encodeOperation({ header, key, value, fields }: SingleRequest): Rejection | null {

@@ -28,7 +28,7 @@ import type { CommandGateway } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { QueryingCommand } from './scans/multi-shard-command.js';
-import type { ScriptStore, ShardScripts } from './script-store.js';
+import type { ScriptStore, ShardScripts } from '../script-store.js';
 import type { ClientConnection, ClientState } from './client-state.js';
 import type { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { Redirects } from './pubsub/redirects.js';

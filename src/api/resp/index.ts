@@ -1,6 +1,5 @@
 /** The RESP front end for Redis clients. Networking is in adapters/tcp, which passes streams to `accept`. */
 export type * from './node-operations.js';
-export { ScriptStore } from './script-store.js';
 export {
   createRespServer,
   TOO_MANY_CLIENTS,

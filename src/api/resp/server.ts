@@ -24,7 +24,7 @@ import { RuntimeSettings, type NodeOperations } from './node-operations.js';
 import { RespMetrics } from './stats/metrics.js';
 import { RequestClock, ResultEncoder, type ScriptObserver } from '../../kv/index.js';
 import { createScriptObserver } from './connection/command-observer.js';
-import { ShardScripts, type ScriptStore } from './script-store.js';
+import { ShardScripts, type ScriptStore } from '../script-store.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
 import { MonitorFeed } from './stats/monitor-feed.js';
 import { ServerStatistics, type Totals, type TrafficTotals } from './stats/statistics.js';

@@ -5,7 +5,7 @@
  * and each call stays in order with all other calls on its keys.
  */
 import { equalBytes, must, QuorateError } from '../../base/index.js';
-import { CALL_OPERATION, errorOfReply, type DecodedReply } from '../../codec/cache/index.js';
+import type { DecodedReply } from '../../codec/cache/index.js';
 import {
   checkOptions,
   invalidArgument,
@@ -27,7 +27,7 @@ import {
   type ReadOptions,
 } from '../client-options.js';
 import { decodeValue, encodeKey, exactTextOf, isPlainObject, type Key } from '../keys-and-values.js';
-import { commandCall, encodeArgument, resultOfWrite, type CommandArgument } from '../keys/command-calls.js';
+import { encodeArgument, knownCall, resultOfWrite, type CommandArgument } from '../keys/command-calls.js';
 import { encodeBare } from '../value-forms.js';
 
 type ElementForm = 'string' | 'bytes' | 'json';
@@ -210,16 +210,7 @@ export class CollectionKey<T> {
   private callOf(command: CollectionCommand<unknown>, usualOptions: readonly string[]): Call<DecodedReply> {
     checkOptions(command.options, [...usualOptions, ...(command.ownOptions ?? [])]);
     const [name, ...args] = command.words();
-    const body = CALL_OPERATION.encode({ command: name, args: args.map(encodeArgument) });
-    return commandCall(this.key, body).map((reply) => {
-      if (typeof reply === 'number')
-        throw new QuorateError(
-          'INTERNAL',
-          `${name} was not run, because the server expects a different first key`,
-        );
-      if (reply.type === 'error') throw errorOfReply(reply.text);
-      return reply;
-    });
+    return knownCall(this.key, name, args.map(encodeArgument));
   }
 }
 

@@ -6,7 +6,7 @@
  * that the first argument is that key. If it isn't, the server runs nothing and returns the key's position, and the
  * client sends the call again. Every call is treated as a write. Blocking commands take another path (blocking/).
  */
-import { copyBytes, EMPTY_BYTES, isBytes, QuorateError } from '../../base/index.js';
+import { copyBytes, EMPTY_BYTES, equalBytes, isBytes, QuorateError } from '../../base/index.js';
 import {
   CALL_OPERATION,
   decodeReply,
@@ -15,7 +15,7 @@ import {
   OperationKind,
   type DecodedReply,
 } from '../../codec/cache/index.js';
-import { checkOptions, invalidArgument, readChoice } from '../arguments.js';
+import { checkOptions, invalidArgument, listOf, readChoice, readFlag } from '../arguments.js';
 import type { BlockingCalls } from '../blocking/blocking-calls.js';
 import { blockingCommandOf } from '../blocking/blocking-commands.js';
 import { Call } from '../calls/call.js';
@@ -23,7 +23,15 @@ import { sharedDeadline } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
-import { decodeString, encodeValue, exactTextOf, isPlainObject, KEY_BYTES_MAX } from '../keys-and-values.js';
+import {
+  decodeString,
+  encodeKey,
+  encodeValue,
+  exactTextOf,
+  isPlainObject,
+  KEY_BYTES_MAX,
+  type Key,
+} from '../keys-and-values.js';
 
 /** A string is sent as UTF-8, and a number as decimal text. */
 export type CommandArgument = string | Uint8Array | number | bigint;
@@ -31,6 +39,15 @@ export type CommandArgument = string | Uint8Array | number | bigint;
 export interface CommandOptions extends CallOptions {
   /** The format of the strings in the reply. Default `'string'`, which requires them to be valid UTF-8. */
   readonly as?: 'string' | 'bytes';
+}
+
+export interface EvalOptions extends CommandOptions {
+  /** The script's `KEYS`. They decide which shards it runs in. */
+  readonly keys?: readonly Key[];
+  /** The script's `ARGV`. */
+  readonly args?: readonly CommandArgument[];
+  /** Runs the script with EVAL_RO. It then can't write, and is retried like any read. Default false. */
+  readonly readOnly?: boolean;
 }
 
 /**
@@ -49,6 +66,7 @@ export type Reply<Text = string> =
   | Map<Reply<Text>, Reply<Text>>;
 
 const OPTIONS = [...CALL_OPTIONS, 'as'];
+const EVAL_OPTIONS = [...OPTIONS, 'keys', 'args', 'readOnly'];
 
 export class CommandCalls {
   /** For commands whose first key isn't their first argument, the key's last known position (starting at 1). */
@@ -101,6 +119,30 @@ export class CommandCalls {
       this.onWrite(args, true);
     }
   }
+
+  /** Unlike `call`, this knows the script's keys, so it is ordered with the other calls on all of them. */
+  eval(script: string, options: EvalOptions | undefined): Promise<Reply<string | Uint8Array>> {
+    let written: readonly Uint8Array[] = [];
+    const result = this.deps.runner.run('eval', options, () => {
+      checkOptions(options, EVAL_OPTIONS);
+      if (typeof script !== 'string') throw invalidArgument('script', script, 'Lua source code');
+      const asBytes = readChoice('as', options?.as, ['string', 'bytes']) === 'bytes';
+      const isReadOnly = readFlag('readOnly', options?.readOnly, false);
+      const keys = listOf('keys', options?.keys ?? []).map((key, i) => encodeKey(key, `keys[${i}]`));
+      const given = listOf('args', options?.args ?? []).map(encodeArgument);
+      const args = [encodeValue(script, 'script'), encodeValue(String(keys.length)), ...keys, ...given];
+      const [key = EMPTY_BYTES] = keys;
+      const convert = (reply: DecodedReply): Reply<string | Uint8Array> => valueOf(reply, asBytes);
+      const call = knownCall(key, isReadOnly ? 'EVAL_RO' : 'EVAL', args).map((reply) =>
+        isReadOnly ? convert(reply) : resultOfWrite(reply, convert),
+      );
+      call.isReadCommand = isReadOnly;
+      call.otherKeys = keys.filter((other) => !equalBytes(other, key));
+      if (!isReadOnly) this.onWrite((written = keys), false);
+      return call;
+    });
+    return result.finally(() => this.onWrite(written, true));
+  }
 }
 
 /**
@@ -122,6 +164,19 @@ export function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedRepl
   });
   call.value = body;
   return call;
+}
+
+/** Builds a generic call whose first key is known. An error reply rejects. */
+export function knownCall(key: Uint8Array, command: string, args: readonly Uint8Array[]): Call<DecodedReply> {
+  return commandCall(key, CALL_OPERATION.encode({ command, args })).map((reply) => {
+    if (typeof reply === 'number')
+      throw new QuorateError(
+        'INTERNAL',
+        `${command} was not run, because the server expects a different first key`,
+      );
+    if (reply.type === 'error') throw errorOfReply(reply.text);
+    return reply;
+  });
 }
 
 /**

@@ -6,8 +6,8 @@ import { QuorateError, type ErrorReason } from '../../base/index.js';
 import { MalformedMessage, WireReader } from '../../base/protobuf/index.js';
 import { ReplyEntryTag, ReplyListTag, ReplyMapTag, ReplyTag } from './generated/cache.js';
 
-/** The maximum nesting depth, which is far deeper than any command's reply. */
-const DEPTH_MAX = 32;
+/** The maximum nesting depth, which is far deeper than any data command's reply. */
+export const REPLY_DEPTH_MAX = 32;
 
 type ScalarReply =
   | { readonly type: 'nil' }
@@ -44,7 +44,8 @@ function decodeItems(reply: LazyReply): DecodedReply {
 }
 
 function readReply(r: WireReader, depth: number): LazyReply {
-  if (depth > DEPTH_MAX) throw new MalformedMessage(`a reply is nested more than ${DEPTH_MAX} levels deep`);
+  if (depth > REPLY_DEPTH_MAX)
+    throw new MalformedMessage(`a reply is nested more than ${REPLY_DEPTH_MAX} levels deep`);
   let reply: LazyReply | null = null;
   while (!r.atEnd) reply = readKind(r, r.tag(), depth) ?? reply;
   if (reply === null) throw new MalformedMessage('the reply has a type that this client does not support');

@@ -515,8 +515,9 @@ export function beginScript(
   argumentCount: number,
   script: Script,
   withText = true,
+  headerFlags = 0,
 ): void {
-  beginCommand(w, isRead ? Op.evalRead : Op.eval);
+  beginCommand(w, isRead ? Op.evalRead : Op.eval, headerFlags);
   putScript(w, script, withText);
   w.u32(keyCount);
   w.u32(argumentCount);

@@ -1,6 +1,6 @@
-/** `cache.call`, on real nodes in simulated time. */
+/** `cache.call` and `cache.eval`, on real nodes in simulated time. */
 import { expect, test } from 'vitest';
-import { playing } from '../worlds/cache-world.js';
+import { playing, type CacheWorld } from '../worlds/cache-world.js';
 
 test(
   'converts arguments and replies, and rejects with Redis errors',
@@ -44,20 +44,23 @@ test(
   playing(async (cache, world) => {
     const tags = ['{a}', '{b}', '{c}', '{d}'];
     const options = { deadline: 60_000 };
-    // The first argument of BITOP is not a key. Applying either write twice would show in a reply.
+    // The first argument of BITOP is not a key. Applying any of these writes twice would show in a reply.
     const append = async (tag: string, count: number): Promise<void> =>
       expect(await cache.call('APPEND', `${tag}log`, 'x', options)).toBe(count);
     const flip = async (tag: string, count: number): Promise<void> => {
       await cache.call('BITOP', 'NOT', `${tag}bits`, `${tag}bits`, options);
       expect(await cache.call('GETBIT', `${tag}bits`, 0, options)).toBe(count % 2);
     };
+    const script = "return redis.call('INCRBY', KEYS[1], ARGV[1])";
+    const add = async (tag: string, count: number): Promise<void> =>
+      expect(await cache.eval(script, { ...options, keys: [`${tag}sum`], args: [2] })).toBe(2 * count);
     for (const tag of tags) await cache.set(`${tag}bits`, Uint8Array.of(0), { as: 'bytes' });
     let count = 0;
     for (const victim of [...tags, ...tags]) {
       const done = (async () => {
         for (let round = 0; round < 5; round++) {
           count++;
-          await Promise.all(tags.flatMap((tag) => [append(tag, count), flip(tag, count)]));
+          await Promise.all(tags.flatMap((tag) => [append(tag, count), flip(tag, count), add(tag, count)]));
         }
       })();
       await world.sleep(1 + world.prng.below(15));
@@ -83,3 +86,50 @@ test(
     expect(await rows.get('{t}1')).toBe('new');
   }),
 );
+
+test(
+  'runs scripts in one shard or several, and delivers what they publish',
+  playing(async (cache, world) => {
+    expect(world.shardOfKey('a')).not.toBe(world.shardOfKey('b'));
+    const subscriber = subscribe(world, 'news');
+    await world.sleep(500);
+    const swap = `
+      local a, b = redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2])
+      redis.call('MSET', KEYS[1], b, KEYS[2], a)
+      redis.call('PUBLISH', 'news', ARGV[1])
+      return {a, b}`;
+    await cache.setMany([
+      ['a', 'x'],
+      ['b', 'y'],
+      ['{a}2', 'z'],
+    ]);
+    expect(await cache.eval(swap, { keys: ['a', 'b'], args: ['first'] })).toEqual(['x', 'y']);
+    expect(await cache.call('EVAL', swap, 2, 'a', '{a}2', 'second')).toEqual(['y', 'z']);
+    const read = "return {redis.call('MGET', unpack(KEYS)), #redis.call('TIME')}";
+    expect(await cache.eval(read, { keys: ['a', 'b'], readOnly: true })).toEqual([['z', 'x'], 2]);
+    expect(await cache.eval(read, { keys: ['a'], readOnly: true })).toEqual([['z'], 2]);
+    expect(await cache.eval("return '\\255'", { as: 'bytes' })).toEqual(Uint8Array.of(255));
+    expect(await cache.call('EVAL', 'return 1', 0)).toBe(1);
+    await expect(cache.eval(swap, { keys: ['a', '{a}2'], readOnly: true })).rejects.toThrow(
+      'not allowed from read-only',
+    );
+    await expect(cache.eval('return 1', { keys: ['', 'a'] })).rejects.toMatchObject({
+      code: 'INVALID_ARGUMENT',
+    });
+    await world.sleep(500);
+    expect(subscriber().match(/first|second/g)).toEqual(['first', 'second']);
+  }),
+);
+
+/** Subscribes as a Redis client. Returns a function that returns everything received so far. */
+function subscribe(world: CacheWorld, channel: string): () => string {
+  let text = '';
+  const address = world.cluster.machines[0]?.settings.resp[0]?.address ?? '';
+  const stream = world.network.connectStream(world.loop.owner(), address, {
+    onData: (bytes) => void (text += Buffer.from(bytes).toString()),
+    onDrain: () => undefined,
+    onClose: () => undefined,
+  });
+  stream.write(Buffer.from(`SUBSCRIBE ${channel}\r\n`));
+  return () => text;
+}

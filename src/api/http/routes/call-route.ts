@@ -57,7 +57,7 @@ export const callRoute = (): Route =>
     tag: 'Keys',
     summary: 'Run a Redis command',
     description:
-      'Atomically runs any data command that has keys. A blocking command, such as `BLPOP`, waits until its timeout. An error reply is returned as an HTTP error, with the Redis error text as its message.',
+      'Atomically runs `EVAL`, `EVAL_RO` or any data command that has keys. A blocking command, such as `BLPOP`, waits until its timeout. An error reply is returned as an HTTP error, with the Redis error text as its message.',
     body: object(
       { command: text("The command's name, such as `SETRANGE`.") },
       {

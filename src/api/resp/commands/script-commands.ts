@@ -6,94 +6,54 @@
 import { assert, gather } from '../../../base/index.js';
 import { ACROSS_SHARDS, severalShardsText } from '../../../gateway/port.js';
 import {
-  beginScript,
   commandNamed,
   isWord,
-  isCompileLimit,
-  KEY_BYTES_MAX,
-  KEY_TOO_LONG,
-  lengthOf,
-  NO_SCRIPT,
-  NOT_AN_INTEGER,
   Outcome,
-  parseInteger,
-  putValue,
-  SCRIPT_BYTES_MAX,
   textOf,
   writeArray,
   writeBulkText,
   writeInt,
   writeSimple,
   type Arguments,
+  type Command,
 } from '../../../kv/index.js';
+import {
+  encodeScript,
+  isReadOnly,
+  keyCountOf,
+  runsAsRead,
+  ScriptError,
+  scriptOfCall,
+} from '../../script-calls.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
-import type { StoredScript } from '../script-store.js';
 
 const DIGEST_LENGTH = 40;
-const EVAL_COMMAND = commandNamed('eval');
-const FIRST_KEY = 3;
 
-function runEval(c: CommandContext, isReadOnly: boolean): void {
-  const { args } = c;
-  const keyCount = readKeyCount(c);
-  if (keyCount < 0) return;
-  const script = c.server.scripts.learn(args.bytes, args.start(1), args.end(1));
-  if (script !== undefined) submitScript(c, script, keyCount, isReadOnly);
-  else if (lengthOf(args, 1) > SCRIPT_BYTES_MAX || isCompileLimit(c.server.scripts.error))
-    c.replyLimitError(c.server.scripts.error);
-  else c.replyErrorBytes(c.server.scripts.error);
+/** Returns the `run` function of EVAL, EVALSHA or one of their read-only forms. */
+function runnerOf(name: string): (c: CommandContext) => void {
+  const command = commandNamed(name);
+  return (c) => submitScript(c, command);
 }
 
-function runEvalSha(c: CommandContext, isReadOnly: boolean): void {
-  const keyCount = readKeyCount(c);
-  if (keyCount < 0) return;
-  const { scripts } = c.server;
-  const script = scripts.find(textOf(c.args, 1));
-  if (script === undefined) return c.replyError(NO_SCRIPT);
-  submitScript(c, script, keyCount, isReadOnly);
-}
-
-/** Returns the number of keys from argument 2, or -1 after replying with an error. */
-function readKeyCount(c: CommandContext): number {
-  const { args } = c;
-  const count = parseInteger(args.bytes, args.start(2), args.end(2));
-  if (count >= 0 && count <= args.count - FIRST_KEY) return count;
-  if (Number.isNaN(count)) c.replyError(NOT_AN_INTEGER);
-  else if (count < 0) c.replyError("ERR Number of keys can't be negative");
-  else c.replyError("ERR Number of keys can't be greater than number of args");
-  return -1;
-}
-
-function submitScript(c: CommandContext, script: StoredScript, keyCount: number, isReadOnly: boolean): void {
+function submitScript(c: CommandContext, command: Command): void {
   const { args, server } = c;
-  if (isReadOnly && script.mayWrite) {
-    return c.replyError('ERR Can not execute a script with write flag using *_ro command.');
-  }
-  const firstArgument = FIRST_KEY + keyCount;
-  for (let i = FIRST_KEY; i < firstArgument; i++) {
-    if (args.end(i) - args.start(i) > KEY_BYTES_MAX) {
-      return c.replyLimitError(KEY_TOO_LONG);
-    }
-  }
-  const { database } = c.client;
-  const slot = server.gateway.locate(database, EVAL_COMMAND, args);
+  const script = scriptOfCall(server.scripts, command, args);
+  if (script instanceof ScriptError)
+    return script.isLimit ? c.replyLimitError(script.text) : c.replyErrorBytes(script.text);
+  const { database, user } = c.client;
+  assert(user !== null, 'a script was sent by a client that is not logged in');
+  const slot = server.gateway.locate(database, command, args);
   if (slot === ACROSS_SHARDS && !c.routing.isAtomic)
-    return c.replyLimitError(severalShardsText(EVAL_COMMAND, args, database));
-  const { scratch } = server;
-  const argumentCount = args.count - firstArgument;
+    return c.replyLimitError(severalShardsText(command, args, database));
   // A cross-shard script always includes its text, because it isn't known yet which shard will run it.
   const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(script, slot, c.nowMs);
   const isKnown = isStored || c.sharesScript?.(slot, script) === true;
-  beginScript(scratch, isReadOnly || script.writesNothing, keyCount, argumentCount, script, !isKnown);
-  for (let i = FIRST_KEY; i < args.count; i++) putValue(scratch, args.bytes, args.start(i), args.end(i));
-  const { user } = c.client;
-  assert(user !== null, 'a script was sent by a client that is not logged in');
-  if (!user.permissions.allowsEverything) putValue(scratch, user.permissions.encodedText);
+  encodeScript(server.scratch, script, args, user.permissions, runsAsRead(command, script), !isKnown);
   // Only the log can put a read-only script's time in order with the times of other scripts.
   if (script.namesTime) c.sendThroughLog?.();
-  if (!isReadOnly && slot !== ACROSS_SHARDS)
+  if (!isReadOnly(command) && slot !== ACROSS_SHARDS)
     (c.client.scriptShards ??= new Set()).add(server.directory.map().shardIdOfSlot(slot));
-  c.submit(slot, keyCount);
+  c.submit(slot, keyCountOf(args));
 }
 
 function runLoad(c: CommandContext): void {
@@ -195,28 +155,28 @@ export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
     name: 'eval',
     mayWrite: true,
     summary: 'Run a Lua script atomically',
-    run: (c) => runEval(c, false),
+    run: runnerOf('eval'),
   },
   {
     ...EVAL,
     name: 'eval_ro',
     since: '7.0.0',
     summary: 'Run a read-only Lua script',
-    run: (c) => runEval(c, true),
+    run: runnerOf('eval_ro'),
   },
   {
     ...EVALSHA,
     name: 'evalsha',
     mayWrite: true,
     summary: 'Run a cached Lua script atomically, by its SHA-1 digest',
-    run: (c) => runEvalSha(c, false),
+    run: runnerOf('evalsha'),
   },
   {
     ...EVALSHA,
     name: 'evalsha_ro',
     since: '7.0.0',
     summary: 'Run a cached read-only Lua script, by its SHA-1 digest',
-    run: (c) => runEvalSha(c, true),
+    run: runnerOf('evalsha_ro'),
   },
   {
     ...EVAL,

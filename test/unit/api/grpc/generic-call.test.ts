@@ -283,7 +283,11 @@ it.for<[readonly string[], RegExp]>([
   [['OBJECT', 'HELP'], /use a Redis client/],
   [['FLUSHALL'], /'flushall' use the scan or clear operation/],
   [['MULTI'], /'multi' use the transaction operation/],
-  [['EVAL', 'return 1', '1', 'k'], /'eval' use a Redis client/],
+  [['EVALSHA', 'abc', '1', 'k'], /'evalsha' use a Redis client/],
+  [['EVAL', 'return 1', '2', 'k'], /^INVALID_ARGUMENT: ERR Number of keys can't be greater/],
+  [['EVAL', 'return (', '0'], /^INVALID_ARGUMENT: ERR Error compiling script/],
+  [['EVAL', 'return 1', '1', 'k'.repeat(65_536)], /^TOO_LARGE: ERR key/],
+  [['EVAL_RO', '#!lua\nreturn 1', '0'], /^INVALID_ARGUMENT: ERR Can not execute a script with write flag/],
   [['CONFIG', 'SET', 'a', 'b'], /'config\|set' use a Redis client/],
   [['GET', 'k'.repeat(65_536)], /^TOO_LARGE: ERR key/],
   [['SET', 'k', 'v'.repeat(1001)], /^TOO_LARGE: ERR value is longer than 1000/],
@@ -393,4 +397,55 @@ it('a command with keys in several shards is atomic, and a write of that kind ha
   expect(stream(harness, 'a', 'RENAME a c')).toBe('+OK\r\n');
   expect(call(harness, 'MGET a b c')).toBe('*3\r\n_\r\n$1\r\n2\r\n$1\r\n1\r\n');
   expect(harness.gateway.atomicCount).toBe(4);
+});
+
+describe('a script', () => {
+  it.each([
+    'return nil',
+    "return {1, -2, 2^60, 'a\\r\\nb', '', {}, {ok='fine'}, {err='ERR nested'}, {{3}}}",
+    'return {{double=1.5}, {double=-1/0}, {map={a={1}}}, {set={b=true}}}',
+    "return redis.error_reply('CUSTOM failed')",
+    "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('INCR', KEYS[1])",
+    "return redis.call('NOPE')",
+  ])('gives the same reply as to a Redis client: %s', (script) => {
+    const reference = new RespHarness();
+    const client = reference.connect();
+    reference.ask(client, multibulk('HELLO', '3'));
+    for (const name of ['EVAL', 'EVAL_RO']) {
+      const line = [name, script, '1', 'k', '41'];
+      expect(call(new GrpcHarness(), line)).toBe(reference.ask(client, multibulk(...line)));
+    }
+  });
+
+  it('returns the types that a Reply lacks as in RESP2, and cuts off deep nesting', () => {
+    const run = (script: string): string => call(new GrpcHarness(), ['EVAL', script, '0']);
+    expect(
+      run(
+        "redis.setresp(3) return {true, false, {big_number='12'}, {verbatim_string={format='txt', string='v'}}}",
+      ),
+    ).toBe('*4\r\n:1\r\n:0\r\n$2\r\n12\r\n$1\r\nv\r\n');
+    expect(run("local t = {'x', {map={a=1}}} for i = 1, 40 do t = {t} end return {t, 7}")).toBe(
+      `*2\r\n${'*1\r\n'.repeat(31)}-ERR the reply is nested more than 32 levels deep\r\n:7\r\n`,
+    );
+  });
+
+  it("obeys scripts.enabled and the user's permissions, also inside the script", () => {
+    const harness = new GrpcHarness();
+    restrict(harness, '+@all -del ~ok*');
+    expect(call(harness, ['EVAL', 'return 1', '1', 'secret'])).toMatch(/^PERMISSION_DENIED/);
+    expect(call(harness, ['EVAL', "return redis.call('DEL', KEYS[1])", '1', 'ok'])).toMatch(
+      /^-ERR The user executing/,
+    );
+    harness.scriptsEnabled = false;
+    expect(call(harness, ['EVAL', 'return 1', '1', 'ok'])).toMatch(/^REJECTED: ERR scripts are disabled/);
+  });
+
+  it('runs once in a session', () => {
+    const harness = new GrpcHarness();
+    const body = CALL_OPERATION.encode(
+      operationOf(['EVAL', "return {redis.call('INCR', KEYS[1])}", '1', 'n']),
+    );
+    const replies = [1, 2].map(() => stream(harness, 'n', body, sessionOf(harness)));
+    expect([...replies, call(harness, 'GET n')]).toEqual(['*1\r\n:1\r\n', '*1\r\n:1\r\n', '$1\r\n1\r\n']);
+  });
 });

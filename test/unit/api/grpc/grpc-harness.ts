@@ -6,6 +6,7 @@ import {
   type CacheServer,
   type GrpcLimits,
 } from '../../../../src/api/grpc/index.js';
+import { ScriptStore } from '../../../../src/api/script-store.js';
 import {
   InputBudget,
   type Counter,
@@ -35,6 +36,7 @@ import { KvGateway } from '../resp/kv-gateway.js';
 import { INPUT_BYTES_MAX, ManualTime } from '../resp/resp-harness.js';
 import type { AccessControl, Login } from '../../../../src/access/index.js';
 import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
+import { compiledScripts } from '../../../support/script-engine.js';
 
 export const LIMITS: GrpcLimits = {
   valueBytesMax: 8 * 1024 * 1024,
@@ -153,6 +155,7 @@ export class GrpcHarness {
   readonly slowOperations: string[] = [];
   /** The longest duration of an operation so far. */
   longestMs = 0;
+  scriptsEnabled = true;
   clusterVersion = KNOWN_VERSIONS.max;
 
   constructor(
@@ -163,7 +166,10 @@ export class GrpcHarness {
     this.directory = directory;
     const input = new InputBudget(INPUT_BYTES_MAX, (ms, run) => void this.time.after(ms, run));
     const { requestTimeoutMs } = { ...LIMITS, ...limits };
+    const bus = new FakeBuses().bus(directory.nodeId).withTimers(this.time);
     this.server = createCacheServer({
+      scripts: new ScriptStore({ compiled: compiledScripts, bus }),
+      scriptsEnabled: () => this.scriptsEnabled,
       slowLog: {
         isSlow: (durationMs) => {
           this.longestMs = Math.max(this.longestMs, durationMs);
@@ -173,7 +179,7 @@ export class GrpcHarness {
         onSlowOperation: (name, key) =>
           void this.slowOperations.push(`${name} ${key && new TextDecoder().decode(key)}`),
       },
-      gateway: gateway.createGateway(this.time, new FakeBuses().bus(directory.nodeId), {
+      gateway: gateway.createGateway(this.time, bus, {
         input,
         requestTimeoutMs,
       }).gateway,

@@ -18,7 +18,6 @@ import {
 } from '../../../../src/ports/index.js';
 import {
   createRespServer,
-  ScriptStore,
   type ConfigRow,
   type DatabaseFacts,
   type NodeFacts,
@@ -33,6 +32,7 @@ import { Interests } from '../../../../src/bus/cluster-bus.js';
 import { KeyChanges, KeyChangeStreams } from '../../../../src/bus/key-changes.js';
 import { ShardMessages } from '../../../../src/bus/shard-messages.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
+import { ScriptStore } from '../../../../src/api/script-store.js';
 import { compiledScripts } from '../../../support/script-engine.js';
 import { FakeBuses, type FakeBus } from './fake-bus.js';
 import { FakeDirectory } from './fake-directory.js';

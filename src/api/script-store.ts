@@ -20,10 +20,10 @@ import {
   type NodeId,
   type Slot,
   type Term,
-} from '../../base/index.js';
-import { internalClient, Request, type CommandGateway } from '../../gateway/port.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../bus/index.js';
-import { type ClusterDirectory } from '../../topology/index.js';
+} from '../base/index.js';
+import { internalClient, Request, type CommandGateway } from '../gateway/port.js';
+import { BusTopic, type BusListener, type MessageBus } from '../bus/index.js';
+import { type ClusterDirectory } from '../topology/index.js';
 import {
   encodeStoreScript,
   SCRIPT_BYTES_MAX,
@@ -31,8 +31,8 @@ import {
   Tag,
   type CompiledScripts,
   type Script,
-} from '../../kv/index.js';
-import type { Clock, CreateSha1 } from '../../ports/index.js';
+} from '../kv/index.js';
+import type { Clock, CreateSha1 } from '../ports/index.js';
 
 /** Beyond these limits, the least recently used scripts are evicted. */
 const SCRIPTS_MAX = 10_000;
