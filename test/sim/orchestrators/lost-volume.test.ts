@@ -199,7 +199,7 @@ function expectReadyAt(world: PlainWorld, moved: Machine, { settings }: Machine)
   expect(cluster.failure).toBeNull();
 }
 
-test("E305 a member that moves to a replaced node's address doesn't wait for that node's replicas", () => {
+test("E303 a member that moves to a replaced node's address doesn't wait for that node's replicas", () => {
   const world = new PlainWorld(1, 11, { nodes: 5, replicas: 5 });
   const [lost, moved] = [world.machineOf(3), world.machineOf(5)];
   const empty = loseVolume(world, lost);
@@ -209,7 +209,7 @@ test("E305 a member that moves to a replaced node's address doesn't wait for tha
   expectReadyAt(world, moved, lost);
 });
 
-test("E305 a replaced node that returns at a failed node's address doesn't wait for that node's replicas", () => {
+test("E303 a replaced node that returns at a failed node's address doesn't wait for that node's replicas", () => {
   const world = new PlainWorld(1, 12, { nodes: 5, replicas: 5 });
   const [lost, moved] = [world.machineOf(3), world.machineOf(5)];
   world.cluster.leaveOut(lost);

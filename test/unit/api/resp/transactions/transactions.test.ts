@@ -188,7 +188,7 @@ describe('WATCH', () => {
     );
   });
 
-  it('E306 sees a missing key that existed in between, because the client may have read it', () => {
+  it('E304 sees a missing key that existed in between, because the client may have read it', () => {
     const harness = oneShard();
     const client = harness.connect();
     const other = harness.connect();
