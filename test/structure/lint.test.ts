@@ -13,6 +13,7 @@ const VIOLATIONS: Readonly<Record<string, string>> = {
   'ban-ts-comment': '// @ts-ignore\nexport const a = 1;',
   'consistent-type-imports': "import { A } from './no-misused-new.js'; export type B = A;",
   eqeqeq: 'export const f = (a: unknown) => a == null;',
+  'max-params': 'export const f = (a: 1, b: 1, c: 1, d: 1, e: 1, g: 1, h: 1) => [a, b, c, d, e, g, h];',
   'no-array-constructor': 'export const a = new Array(1, 2);',
   'no-console': 'console.log(1);',
   'no-duplicate-enum-values': 'export enum E { A = 1, B = 1 }',
@@ -50,11 +51,11 @@ let report = '';
 
 beforeAll(() => {
   const tree = mkdtempSync(path.join(os.tmpdir(), 'quorate-lint-'));
-  mkdirSync(path.join(tree, 'src', 'kv'), { recursive: true });
+  mkdirSync(path.join(tree, 'src', 'gateway'), { recursive: true });
   copyFileSync(CONFIG, path.join(tree, CONFIG));
   writeFileSync(path.join(tree, 'tsconfig.json'), JSON.stringify({ compilerOptions: { strict: true } }));
   for (const [rule, code] of Object.entries(VIOLATIONS))
-    writeFileSync(path.join(tree, 'src', 'kv', `${rule}.ts`), code);
+    writeFileSync(path.join(tree, 'src', 'gateway', `${rule}.ts`), code);
   const tools = path.resolve('node_modules', '.bin');
   const oxlint = path.resolve('node_modules', 'oxlint', 'bin', 'oxlint');
   const { stdout, stderr } = spawnSync(process.execPath, [oxlint, '--format', 'unix'], {
