@@ -307,7 +307,8 @@ function runKeyMissingSince(c: CommandContext): void {
   if (local === null) return putInt(c.out, version === state.lastVersion ? 1 : 0);
   const { feed } = local.state;
   state.work.spend(Math.min(feed.eventCount, Math.abs(state.lastVersion - version)));
-  putInt(c.out, feed.mayHaveCreated(version, state.database, state.lookupHash) ? 0 : 1);
+  const keyBytes = c.keyBytes.subarray(c.keyStart, c.keyEnd);
+  putInt(c.out, feed.mayHaveCreated(version, state.database, keyBytes, state.lookupHash) ? 0 : 1);
 }
 
 function putKeyInfo(c: CommandContext): void {

@@ -10,6 +10,7 @@
  */
 import {
   assert,
+  hasKey,
   type ByteWriter,
   type LogIndex,
   type MapVersion,
@@ -237,17 +238,18 @@ export class ChangeFeed {
   }
 
   /**
-   * Whether a key with this hash may have appeared in the database after `version`, because it was written, swapped in
-   * or migrated. Also true if the events after `version` are no longer retained.
+   * Whether the key may have existed in the database after `version`, because it was written or swapped in, or because
+   * another shard owned it. Also true if the events after `version` are no longer retained.
    */
-  mayHaveCreated(version: number, database: number, hash: number): boolean {
+  mayHaveCreated(version: number, database: number, key: Uint8Array, hash: number): boolean {
     const { window } = this;
+    for (const each of this.recordedSlotMigrations)
+      if (each.version > version && !hasKey(each.before, database, key, 0, key.length)) return true;
     return this.mayHaveEventAfter(version, (n) => {
       const kind = window.kindAt(n);
       if (kind === EventKind.set) return window.hashAt(n) === hash && window.databaseAt(n) === database;
-      if (kind === EventKind.swapped)
-        return window.databaseAt(n) === database || window.firstKeyByteAt(n) === database;
-      return kind === EventKind.slotMigration;
+      if (kind !== EventKind.swapped) return false;
+      return window.databaseAt(n) === database || window.firstKeyByteAt(n) === database;
     });
   }
 

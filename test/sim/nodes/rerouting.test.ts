@@ -82,6 +82,8 @@ class ModelClient {
     }
     if (kind === 9) {
       const key = prng.pick(KEYS);
+      // A missing key would count as changed if it moved.
+      if (!values.has(key)) this.send(['INCR', key], this.increment(key));
       this.send(['WATCH', key], 'OK');
       this.send(['MULTI'], 'OK');
       this.send(['INCR', key], 'QUEUED');
@@ -295,7 +297,7 @@ test.each(['merge', 'split'] as const)(
   },
 );
 
-test('WATCH survives a placement, and shard channel subscriptions survive a merge', async () => {
+test('E304 WATCH of existing keys survives a placement, and shard channel subscriptions survive a merge', async () => {
   const world = new SlotMigrationWorld(6);
   world.ask(['MSET', 'app:1', 'a', 'app:2', 'b']);
   const [quiet, disturbed, subscriber] = world.three.map((via) => new Client(world, via)) as [
@@ -303,18 +305,23 @@ test('WATCH survives a placement, and shard channel subscriptions survive a merg
     Client,
     Client,
   ];
-  quiet.send(['WATCH', 'app:1', 'app:3']);
+  const misled = new Client(world, world.three[0] as Machine).send(['WATCH', 'app:3']);
+  quiet.send(['WATCH', 'app:1']);
   disturbed.send(['WATCH', 'app:2']);
   subscriber.send(['SSUBSCRIBE', '{a}news']);
   world.run(50);
+  // The key's next shard knows nothing about this.
+  world.ask(['SET', 'app:3', 'c']);
+  world.ask(['DEL', 'app:3']);
   await world.json('place prefix app: --shard 2');
   world.ask(['SET', 'app:2', 'b']);
   await world.json('shard merge 1 2');
   world.ask(['SPUBLISH', '{a}news', 'hello']);
-  for (const client of [quiet, disturbed]) client.send(['MULTI'], ['APPEND', 'app:1', '!'], ['EXEC']);
+  for (const client of [quiet, disturbed, misled]) client.send(['MULTI'], ['APPEND', 'app:1', '!'], ['EXEC']);
   world.run(100);
-  expect([quiet, disturbed, subscriber].map(({ replies }) => replies.at(-1))).toEqual([
+  expect([quiet, disturbed, misled, subscriber].map(({ replies }) => replies.at(-1))).toEqual([
     '[2]',
+    '[]',
     '[]',
     '[smessage {a}news hello]',
   ]);
