@@ -14,7 +14,7 @@ import {
   type ReportedFault,
 } from './reported-outages.js';
 import { secondsOf, type Second } from './seconds.js';
-import { groupsServing, voterNodesOf, plansOf, leadershipsOf, type PlanSpan } from './run-events.js';
+import { groupsServing, votersDuring, plansOf, leadershipsOf, type PlanSpan } from './run-events.js';
 
 /**
  * Nodes are identified by their 1-based positions in the run's list of servers, not by their node IDs. A replacement
@@ -72,10 +72,13 @@ function rangeReports(
   return ranges.map((range, i) => {
     const { longest, outages } = availability[i] as Availability;
     const described = (span: Span): Outage => {
-      const groups = groupsServing(range.firstSlot, samples, span).map((shard) => {
-        const homes = voterNodesOf(shard, samples, span.fromMs).map(placeOf);
-        return { shard, replicas: homes.length, faulty: maxFaultyAtOnce(homes, harmful, span) };
-      });
+      const groups = groupsServing(range.firstSlot, samples, span).flatMap((shard) =>
+        votersDuring(shard, samples, span).map((voters) => ({
+          shard,
+          replicas: voters.nodes.length,
+          faulty: maxFaultyAtOnce(voters.nodes.map(placeOf), harmful, voters),
+        })),
+      );
       const [worst] = groups.sort((a, b) => b.faulty * a.replicas - a.faulty * b.replicas);
       return { ...span, ...(worst ?? { shard: 0, replicas: 0, faulty: 0 }) };
     };

@@ -35,15 +35,27 @@ export function leadershipsOf(slot: number, samples: readonly Sample[], duration
   return leaderships;
 }
 
+export interface Voters extends Span {
+  readonly nodes: readonly number[];
+}
+
 /**
- * The nodes that had voters of the shard in the last sample before `atMs`, or in the first sample if none is that
- * early. Learners are left out, because they can't make up a majority.
+ * Divides the span by which nodes had voters of the shard. Each sample is assumed to hold until the next one, and the
+ * first sample also holds before it. Learners are left out, because they can't make up a majority.
  */
-export function voterNodesOf(shard: number, samples: readonly Sample[], atMs: number): number[] {
-  const seen = samples.filter(({ cluster }) => cluster?.shards.some(({ id }) => id === shard));
-  const sample = seen.filter((candidate) => candidate.atMs <= atMs).pop() ?? seen[0];
-  const replicas = sample?.cluster?.shards.find(({ id }) => id === shard)?.replicas ?? [];
-  return replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
+export function votersDuring(shard: number, samples: readonly Sample[], { fromMs, untilMs }: Span): Voters[] {
+  const periods: Voters[] = [];
+  for (const { atMs, cluster } of samples) {
+    const last = periods.at(-1);
+    if (last !== undefined && atMs >= untilMs) break;
+    const replicas = cluster?.shards.find(({ id }) => id === shard)?.replicas;
+    if (replicas === undefined) continue;
+    const nodes = replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
+    if (last === undefined || atMs <= fromMs) periods[0] = { nodes, fromMs, untilMs };
+    else if (nodes.join() !== last.nodes.join())
+      periods.splice(-1, 1, { ...last, untilMs: atMs }, { nodes, fromMs: atMs, untilMs });
+  }
+  return periods;
 }
 
 /**

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { availabilityOf, during, maxFaultyAtOnce, lengthOf } from '../../../chaos/report/outages.js';
 import { hasPassed } from '../../../chaos/report/report.js';
 import { secondsOf } from '../../../chaos/report/seconds.js';
-import { groupsServing, voterNodesOf, plansOf, leadershipsOf } from '../../../chaos/report/run-events.js';
+import { groupsServing, votersDuring, plansOf, leadershipsOf } from '../../../chaos/report/run-events.js';
 import { pausesOf, summaryOf } from '../../../chaos/report/summary.js';
 import { ownerOf, rangesOf, shardsWithSlots, slotOf, tagsOf } from '../../../chaos/slot-ranges.js';
 import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-replies.js';
@@ -82,7 +82,14 @@ test('a shard is located where it was last seen', () => {
     { atMs: 2_000, cluster: null },
     { atMs: 3_000, cluster: at(8) },
   ];
-  expect([500, 2_500, 3_000].map((atMs) => voterNodesOf(1, samples, atMs))).toEqual([[7], [7], [8]]);
+  const nodesAt = (fromMs: number): unknown =>
+    votersDuring(1, samples, { fromMs, untilMs: fromMs + 100 }).map(({ nodes }) => nodes);
+  expect([500, 2_500, 3_000].map(nodesAt)).toEqual([[[7]], [[7]], [[8]]]);
+  // Its voters may change during an outage.
+  expect(votersDuring(1, samples, { fromMs: 2_500, untilMs: 9_000 })).toEqual([
+    { nodes: [7], fromMs: 2_500, untilMs: 3_000 },
+    { nodes: [8], fromMs: 3_000, untilMs: 9_000 },
+  ]);
 });
 
 test('leaders are reported as observed, and as unknown while no node was reachable', () => {
@@ -153,7 +160,8 @@ test("learners don't count toward a shard's majority", () => {
     ...shard,
     replicas: shard.replicas.map((replica) => ({ ...replica, isLearner: replica.node === 2 })),
   }));
-  expect(voterNodesOf(1, [{ atMs: 0, cluster: { ...cluster, shards } }], 0)).toEqual([1, 3]);
+  const samples = [{ atMs: 0, cluster: { ...cluster, shards } }];
+  expect(votersDuring(1, samples, { fromMs: 0, untilMs: 1 })).toMatchObject([{ nodes: [1, 3] }]);
 });
 
 test('the summary of a run that passed', () => {
