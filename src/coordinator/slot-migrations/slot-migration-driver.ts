@@ -54,6 +54,8 @@ export class SlotMigrationDriver {
   private sealedMsMax = SEALED_MS;
   /** When to next check whether each merged shard can be retired. */
   private readonly retireAtMs = new Map<GroupId, MonoMs>();
+  /** When this coordinator first saw that each shard was merged. */
+  private readonly mergeSeenAtMs = new Map<GroupId, MonoMs>();
 
   constructor(private readonly ports: CoordinatorPorts) {}
 
@@ -62,6 +64,7 @@ export class SlotMigrationDriver {
     this.attempt?.cancel();
     this.attempt = null;
     this.retireAtMs.clear();
+    this.mergeSeenAtMs.clear();
   }
 
   poll(state: MetaState, nowMs: MonoMs): void {
@@ -214,12 +217,16 @@ export class SlotMigrationDriver {
    * example) may have to be redelivered, or while it has an unfinished cross-shard transaction.
    */
   private retireMergedShards(state: MetaState, open: SlotMigrationPlan | undefined, nowMs: MonoMs): void {
-    const { ports, retireAtMs } = this;
-    const mergedByMs = ports.wallMs() - ports.settings().retireAfterMs;
+    const { ports, retireAtMs, mergeSeenAtMs } = this;
     for (const shard of state.shards) {
-      const { id, mergedAtMs = Infinity } = shard;
+      const { id, mergedAtMs } = shard;
+      if (mergedAtMs === undefined) continue;
+      // After the wall clock has stepped back, the time of the merge may be in its future.
+      const seenAtMs = mergeSeenAtMs.get(id) ?? nowMs;
+      mergeSeenAtMs.set(id, seenAtMs);
+      const ageMs = Math.max(ports.wallMs() - mergedAtMs, nowMs - seenAtMs);
       if (
-        mergedAtMs > mergedByMs ||
+        ageMs < ports.settings().retireAfterMs ||
         id === open?.slotMigration.source ||
         nowMs < (retireAtMs.get(id) ?? nowMs)
       )
@@ -228,7 +235,9 @@ export class SlotMigrationDriver {
       this.sendOwnership(state, shard, (status) => {
         if (status?.unacknowledgedCount !== 0 || isRecovering(ports.state() ?? state, id)) return;
         ports.propose(encodeRetire(id), (rejection) => {
-          if (rejection === null) retireAtMs.delete(id);
+          if (rejection !== null) return;
+          retireAtMs.delete(id);
+          mergeSeenAtMs.delete(id);
         });
       });
     }

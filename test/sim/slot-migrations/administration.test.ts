@@ -102,3 +102,11 @@ test('a merged shard without a majority is reported with an explanation, and is 
   });
   world.until('retired', 30_000, () => (world.look()?.shards.length === 2 ? null : 'no'));
 });
+
+test('a merged shard is retired although the wall clocks have stepped back', () => {
+  const world = new ReshardingWorld(2, 1);
+  world.merge(1, 2);
+  for (const { clock } of world.cluster.machines) clock.wallOffsetMs -= 86_400_000;
+  world.set('shards.retireAfterMs', '300');
+  world.until('retired', 30_000, () => (world.look()?.shards.length === 2 ? null : 'no'));
+});
