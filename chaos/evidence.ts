@@ -20,8 +20,15 @@ import type { QueueFindings } from './verdict/check-queues.js';
 export interface ChaosOptions {
   readonly nodes: number;
   readonly seconds: number;
-  /** The run continues past `seconds` until it reaches these counts, for up to two more minutes. */
-  readonly atLeast?: { readonly faults: number; readonly acknowledged: number };
+  /**
+   * The run continues past `seconds` until it reaches these counts, for up to half as long again, or two minutes if
+   * that is more.
+   */
+  readonly atLeast?: {
+    readonly faults?: number;
+    readonly faultsOfEachKind?: number;
+    readonly acknowledged?: number;
+  };
   readonly seed: number;
   readonly faults: readonly FaultName[];
   readonly workloads: readonly WorkloadName[];

@@ -57,6 +57,19 @@ export interface PlayedFault {
   untilMs: number;
 }
 
+export function countOfKind(played: readonly PlayedFault[], kind: FaultName): number {
+  return played.filter((fault) => fault.kind === kind).length;
+}
+
+/** Returns those of `kinds` that were injected fewer than `timesMin` times. */
+export function rareKinds(
+  kinds: readonly FaultName[],
+  played: readonly PlayedFault[],
+  timesMin: number,
+): FaultName[] {
+  return kinds.filter((kind) => countOfKind(played, kind) < timesMin);
+}
+
 type Range = readonly [number, number];
 const DOWN_MS: Range = [300, 4_000];
 const CUT_MS: Range = [500, 6_000];
@@ -128,9 +141,14 @@ export class Nemesis {
     this.weak = prng.between(1, cluster.size);
   }
 
-  /** Starts one fault, unless too many are already active. */
-  strike(): void {
-    const kind = this.draw();
+  /**
+   * Starts one fault, unless too many are already active. Kinds that were injected fewer than `timesMin` times come
+   * first. On a slow machine, rolling restarts and blackouts would otherwise leave little time for the other kinds,
+   * because they wait for their turn instead of being skipped.
+   */
+  strike(timesMin: number): void {
+    const rare = rareKinds(this.kinds, this.played, timesMin);
+    const kind = rare.length > 0 ? this.prng.pick(rare) : this.draw();
     this.track(kind, this.play(kind));
   }
 
@@ -147,9 +165,8 @@ export class Nemesis {
   private draw(): FaultName {
     const { prng, kinds, played } = this;
     if (prng.chance(0.5)) return prng.pick(kinds);
-    const countOf = (kind: FaultName): number => played.filter((fault) => fault.kind === kind).length;
-    const least = Math.min(...kinds.map(countOf));
-    return prng.pick(kinds.filter((kind) => countOf(kind) === least));
+    const least = Math.min(...kinds.map((kind) => countOfKind(played, kind)));
+    return prng.pick(rareKinds(kinds, played, least + 1));
   }
 
   /** Resolves when all faults have ended. */

@@ -6,7 +6,7 @@
 import { parseArgs } from 'node:util';
 
 import { WORKLOADS } from './clients/workloads.js';
-import { FAULTS } from './faults.js';
+import { countOfKind, FAULTS, rareKinds, type FaultName } from './faults.js';
 import { readCommandLine, type CommandLine } from './options.js';
 import { play } from './play.js';
 import { hasPassed } from './report/report.js';
@@ -35,12 +35,12 @@ if (own === undefined) {
 }
 
 const args = ['--seed', seed, '--minutes', minutes, '--report', report ?? `data/chaos-${run}`, ...own];
-const outcome = await play(readCommandLine(args, () => 0) as CommandLine);
+const { options, directory } = readCommandLine(args, () => 0) as CommandLine;
+const outcome = await play({ options: { ...options, atLeast: { faultsOfEachKind: TIMES_MIN } }, directory });
 
-const played = outcome.faults.map(({ kind }) => kind);
-const counts = FAULTS.map((kind) => ({ kind, times: played.filter((other) => other === kind).length }));
-const rare = counts.filter(({ times }) => times < TIMES_MIN);
-process.stdout.write(`faults: ${counts.map(({ kind, times }) => `${kind} ${times}`).join(', ')}\n`);
-for (const { kind, times } of rare)
-  process.stdout.write(`${kind} was injected only ${times} times; expected at least ${TIMES_MIN}\n`);
+const timesOf = (kind: FaultName): number => countOfKind(outcome.faults, kind);
+const rare = rareKinds(FAULTS, outcome.faults, TIMES_MIN);
+process.stdout.write(`faults: ${FAULTS.map((kind) => `${kind} ${timesOf(kind)}`).join(', ')}\n`);
+for (const kind of rare)
+  process.stdout.write(`${kind} was injected only ${timesOf(kind)} times; expected at least ${TIMES_MIN}\n`);
 process.exitCode = hasPassed(outcome) && rare.length === 0 ? 0 : 1;

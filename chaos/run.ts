@@ -36,7 +36,7 @@ import { ChaosCluster } from './cluster/cluster.js';
 import type { ChaosOptions, Evidence } from './evidence.js';
 import { readEvictions } from './cluster/evictions.js';
 import { FeedReaders } from './feeds/feed-readers.js';
-import { Nemesis } from './faults.js';
+import { Nemesis, rareKinds, type PlayedFault } from './faults.js';
 import { isEnded } from './report/run-events.js';
 import { isSlotMigrationFault } from './cluster/slot-migrations.js';
 import { rangesOf, shardsWithSlots, tagsOf } from './slot-ranges.js';
@@ -70,7 +70,8 @@ const RETIRE_AFTER_MS = 40_000;
 const RETIRE_SOON_MS = 1_000;
 /** The maximum time between two faults. */
 const FAULT_MS_MAX = 3_000;
-const OVERTIME_MS_MAX = 120_000;
+/** The time that even a short run may add to reach its minimum counts. */
+const OVERTIME_MS = 120_000;
 export const OPERATIONS_MAX = 5_000_000;
 /** A cluster that hasn't started a plan for this long has settled, and has also deleted the data that it moved away. */
 const REST_MS = 10_000;
@@ -279,17 +280,22 @@ export function workersOf(context: ClientContext, prng: Prng, options: ChaosOpti
 async function injectFaults(
   nemesis: Nemesis,
   history: History,
-  { seconds, faults, atLeast = { faults: 0, acknowledged: 0 } }: ChaosOptions,
+  { seconds, faults, atLeast = {} }: ChaosOptions,
   times: Prng,
   nowMs: () => number,
 ): Promise<void> {
+  const { faults: faultsMin = 0, faultsOfEachKind = 0, acknowledged = 0 } = atLeast;
   // Only count finished faults, because a fault that is still in progress may turn out to have had no effect.
+  const finished = (): PlayedFault[] => nemesis.played.filter(({ untilMs }) => untilMs > 0);
   const needsFaults = (): boolean =>
-    nowMs() < seconds * 1000 || nemesis.played.filter(({ untilMs }) => untilMs > 0).length < atLeast.faults;
-  const isDone = (): boolean => !needsFaults() && history.acknowledged >= atLeast.acknowledged;
-  while (!isDone() && nowMs() < seconds * 1000 + OVERTIME_MS_MAX) {
+    nowMs() < seconds * 1000 ||
+    finished().length < faultsMin ||
+    rareKinds(faults, finished(), faultsOfEachKind).length > 0;
+  const isDone = (): boolean => !needsFaults() && history.acknowledged >= acknowledged;
+  const endMs = seconds * 1000 + Math.max(OVERTIME_MS, (seconds * 1000) / 2);
+  while (!isDone() && nowMs() < endMs) {
     await sleep(times.between(200, FAULT_MS_MAX));
-    if (faults.length > 0 && needsFaults()) nemesis.strike();
+    if (faults.length > 0 && needsFaults()) nemesis.strike(faultsOfEachKind);
   }
 }
 

@@ -47,7 +47,7 @@ export function reportOf(run: Evidence, checks: readonly Check[]): Report {
     seed: options.seed,
     nodes: options.nodes,
     durationMs,
-    faultsMs: options.seconds * 1000,
+    faultsMs: Math.max(options.seconds * 1000, ...faults.map(({ fromMs }) => fromMs)),
     repeat: repeatLine(options),
     checks,
     seconds: secondsOf(run.history.operations, Math.ceil(durationMs / 1000)),
