@@ -57,14 +57,14 @@ export interface PlayedFault {
   untilMs: number;
 }
 
-export function countOfKind(played: readonly PlayedFault[], kind: FaultName): number {
+export function countOfKind(played: readonly { readonly kind: string }[], kind: FaultName): number {
   return played.filter((fault) => fault.kind === kind).length;
 }
 
 /** Returns those of `kinds` that were injected fewer than `timesMin` times. */
 export function rareKinds(
   kinds: readonly FaultName[],
-  played: readonly PlayedFault[],
+  played: readonly { readonly kind: string }[],
   timesMin: number,
 ): FaultName[] {
   return kinds.filter((kind) => countOfKind(played, kind) < timesMin);
