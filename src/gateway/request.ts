@@ -153,6 +153,11 @@ export interface GatewayClient {
   denialOf?(command: Command, args: Arguments): string;
   /** Whether the blocked command must keep waiting even if its keys are ready, as it must during CLIENT PAUSE. */
   isPaused?(command: Command): boolean;
+  /**
+   * Like `hasRoomForReply`, for a blocking command. A client needs this if it shares its output with other clients, whose
+   * commands may all take elements at once.
+   */
+  hasRoomForElements?(): boolean;
   /** If true, the client may have disconnected. A write that would block ends instead, with an empty result. */
   readonly hasInputEnded?: boolean;
   /** Called just before the result of a command that had to wait. `wokenMs` is when it stopped waiting. */

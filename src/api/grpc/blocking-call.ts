@@ -35,7 +35,7 @@ const UNKNOWN: Rejection = {
 
 /** The unary call or the stream that a blocking call belongs to. */
 export interface BlockingCallOwner {
-  hasRoomForReply(): boolean;
+  hasRoomForElements(): boolean;
   /** Called just before the result of a call that had to wait. The time until `wokenMs` isn't part of its duration. */
   onUnblocked(token: number, wokenMs: MonoMs): void;
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
@@ -173,9 +173,13 @@ export class BlockingCall implements GatewayClient {
     return this.call.denialOf(command, args);
   }
 
-  /** A client that doesn't read its results takes no more elements. */
+  hasRoomForElements(): boolean {
+    return this.owner.hasRoomForElements();
+  }
+
+  /** A client that doesn't read or confirm its results takes no more elements. */
   isPaused({ isWrite }: Command): boolean {
-    return isWrite && !this.owner.hasRoomForReply();
+    return isWrite && !this.hasRoomForElements();
   }
 
   onUnblocked(_token: number, wokenMs: MonoMs): void {

@@ -55,6 +55,11 @@ export class PipelineBlocking {
     return this.unconfirmed.size > 0;
   }
 
+  /** The node keeps a copy of each unconfirmed pop's elements. */
+  get hasRoomForPops(): boolean {
+    return this.unconfirmedBytes <= this.unconfirmedBytesMax;
+  }
+
   // Order.
 
   /** Counts an ordinary operation, and returns its generation. */
@@ -74,9 +79,7 @@ export class PipelineBlocking {
     if (calls.has(id) || unconfirmed.has(id) || (confirms && id === 0)) return BAD_ID;
     // A canceled call stays in `waiting` until its turn.
     const count = Math.max(calls.size, this.waiting.length) + unconfirmed.size;
-    return count < STREAM_BLOCKING_CALLS_MAX && this.unconfirmedBytes <= this.unconfirmedBytesMax
-      ? null
-      : TOO_MANY;
+    return count < STREAM_BLOCKING_CALLS_MAX && this.hasRoomForPops ? null : TOO_MANY;
   }
 
   add(id: number, call: BlockingCall, bytes: number, confirms: boolean): void {

@@ -626,6 +626,10 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     return hasRoomForWrite(this.guard.output, this.fillRatio);
   }
 
+  hasRoomForElements(): boolean {
+    return this.blocking.hasRoomForPops && this.hasRoomForReply();
+  }
+
   /** The size of the unread results as a fraction of their limit, for this stream or its whole connection. */
   private get fillRatio(): number {
     const unsentBytes = this.responses.byteLength + this.stream.bufferedBytes();

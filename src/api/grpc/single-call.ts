@@ -281,6 +281,10 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     return hasRoomForWrite(output, output?.fillRatio ?? 0);
   }
 
+  hasRoomForElements(): boolean {
+    return this.hasRoomForReply();
+  }
+
   onUnblocked(_token: number, wokenMs: MonoMs): void {
     this.startedMs = wokenMs;
   }

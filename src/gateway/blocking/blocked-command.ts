@@ -284,6 +284,10 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return this.round?.kind === 'try' && this.command.isWrite;
   }
 
+  hasRoomForReply(): boolean {
+    return this.client.hasRoomForElements?.() ?? true;
+  }
+
   unblock(withError: boolean): boolean {
     if (!this.isBlocked || this.ending !== undefined) return false;
     this.endWith(withError ? errorOf(UNBLOCKED) : TIMED_OUT);

@@ -114,6 +114,27 @@ test("E286 an idle SDK client doesn't occupy the shard's space for replies", asy
   });
 });
 
+test('E305 waiting pops take no more elements than their client has room for', async () => {
+  const POPS = 30;
+  const { world, via } = setUp('leader');
+  await world.play(async () => {
+    const client = await world.connect();
+    await client.list('other').popLeft({ wait: 1 });
+    const pops = Array.from({ length: POPS }, () => client.list('q').popLeft({ wait: Infinity }));
+    await world.sleep(0);
+    world.loop.pause(world.ownerOf(client));
+    // This is longer than a request's timeout.
+    await world.sleep(6000);
+    const taken = BATCHES - Number(askRedis(world, via, ['LLEN', 'q']));
+    expect(taken).toBeGreaterThan(0);
+    expect(taken).toBeLessThan(POPS / 3);
+    world.loop.resume(world.ownerOf(client));
+    const numbers = (await Promise.all(pops)).map((element) => Number(element?.replace(BATCH, '')));
+    expect(numbers.sort((a, b) => a - b)).toEqual(Array.from({ length: POPS }, (_, i) => i));
+    expect(Number(askRedis(world, via, ['LLEN', 'q']))).toBe(BATCHES - POPS);
+  });
+});
+
 test('E287 the SDK waits for a large reply on a slow link', async () => {
   const BYTES_PER_MS = 1500;
   const world = new CacheWorld({ shards: 1 });

@@ -265,6 +265,21 @@ describe('a stream', () => {
     expect(fates).toEqual([expected[0] ?? 'requeued']);
   });
 
+  it('E305 takes no more elements while too many are unconfirmed, but runs other writes', () => {
+    const h = new Harness({ outputBytesMax: 64 * 1024 });
+    const stream = h.open();
+    h.ask(stream, ['BLPOP q 0', 'BLPOP other 0'], { confirmsPops: true });
+    h.pushUntilTried(`RPUSH q ${'x'.repeat(64 * 1024)}`);
+    h.gateway.deliver(0, { acknowledge: () => undefined, requeue: () => undefined });
+    h.settle();
+    h.ask(stream, ['RPUSH other x y', 'RPOP other'], {}, 3);
+    h.pass(1000);
+    expect([resultsOf(stream).slice(1), h.elements('other')]).toEqual([['3: 2', '4: y'], 'x']);
+    h.ask(stream, [], { confirmId: 1 });
+    h.pass(1000);
+    expect(resultsOf(stream).slice(3)).toEqual(['1: confirmed', '2: other x']);
+  });
+
   it('cancels a call, whether it is waiting or popping', () => {
     const h = new Harness();
     const stream = h.open();
