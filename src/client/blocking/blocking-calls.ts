@@ -5,9 +5,9 @@
  * These calls bypass the dispatcher, because they need none of its sessions, deadlines and circuit breakers, and would
  * hold up its queues.
  */
-import { QuorateError, type ErrorReason, type MonoMs } from '../../base/index.js';
+import { QuorateError, toHex, type ErrorReason, type MonoMs } from '../../base/index.js';
 import { decodeReply, errorOfReply, MalformedMessage, type DecodedReply } from '../../codec/cache/index.js';
-import { Polling } from '../calls/multi-step.js';
+import { KeyedQueue, Polling } from '../calls/multi-step.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
@@ -51,6 +51,8 @@ export class BlockingCalls {
   /** The number of calls in progress. */
   count = 0;
   private readonly streams = new Map<string, BlockingStream>();
+  /** The calls that haven't been sent yet, by their first key. */
+  private readonly unsent = new KeyedQueue();
 
   constructor(private readonly deps: ClientDeps) {
     deps.waits.onClose(() => {
@@ -76,10 +78,13 @@ export class BlockingCalls {
     const wait = { command, signal, traceParent, endsAt: startMs + command.timeoutMs, givesUpAt };
     const polling = new Polling(this.deps, Math.min(deadlineMs, attemptsMs), signal);
     const haveEarlierCallsEnded = runner.watchCallsOn(command.keys);
+    const addressOf = (): string =>
+      haveEarlierCallsEnded() ? dispatcher.addressOf(command.keys[0] as Uint8Array) : '';
     this.count++;
     try {
+      await this.awaitTurn(wait, polling, addressOf);
       do {
-        const address = haveEarlierCallsEnded() ? dispatcher.addressOf(command.keys[0] as Uint8Array) : '';
+        const address = addressOf();
         const reply = address === '' ? null : await this.attempt(wait, address);
         if (reply !== null) return reply;
       } while (await polling.next());
@@ -88,6 +93,44 @@ export class BlockingCalls {
     }
     if (deadlineMs > command.timeoutMs) return NIL;
     throw deadlinePassed('while the command was blocked', dispatcher.whyUnreachable);
+  }
+
+  /**
+   * Resolves once the call can be sent, or its time is up. Only a key's oldest call polls. If all of them did, they would
+   * be sent in a random order.
+   */
+  private async awaitTurn(
+    { command, signal }: Wait,
+    polling: Polling,
+    addressOf: () => string,
+  ): Promise<void> {
+    let late: Error | undefined;
+    const onLate = (): Error => (late = deadlinePassed('behind earlier calls', ''));
+    try {
+      await this.unsent.run(
+        toHex(command.keys[0] as Uint8Array),
+        (turn) => this.within(turn, polling.waitMs, onLate, signal),
+        async () => {
+          let hasTime = true;
+          while (hasTime && addressOf() === '') hasTime = await polling.next();
+        },
+      );
+    } catch (cause) {
+      if (cause !== late) throw cause;
+    }
+  }
+
+  /** Like `Waits.within`, but a timeout that is too long for a timer means no limit. */
+  private within<T>(
+    work: Promise<T>,
+    timeoutMs: number,
+    late: () => Error,
+    signal: AbortSource | null,
+  ): Promise<T> {
+    const { waits } = this.deps;
+    return timeoutMs > DEADLINE_MS_MAX
+      ? waits.race(work, signal)
+      : waits.within(work, timeoutMs, late, signal);
   }
 
   /** Resolves to null if there was no reply, and the wait may continue. */
@@ -119,13 +162,15 @@ export class BlockingCalls {
     { command, signal, givesUpAt }: Wait,
     sent: Promise<Outcome>,
   ): Promise<Outcome | null> {
-    const { waits, clock } = this.deps;
-    const leftMs = Math.max(0, givesUpAt - clock.monoMs());
+    const leftMs = Math.max(0, givesUpAt - this.deps.clock.monoMs());
     let late: Error | undefined;
     try {
-      return await (leftMs > DEADLINE_MS_MAX
-        ? waits.race(sent, signal)
-        : waits.within(sent, leftMs, () => (late = deadlinePassed('before the node replied', '')), signal));
+      return await this.within(
+        sent,
+        leftMs,
+        () => (late = deadlinePassed('before the node replied', '')),
+        signal,
+      );
     } catch (cause) {
       if (signal?.aborted === true || (command.effect !== 'write' && cause !== late)) throw cause;
       if (command.effect !== 'write') return null;

@@ -41,7 +41,8 @@ export interface WaitOptions extends CallOptions {
   /**
    * How long to wait for an element if there is none: at most 1 day, or Infinity. Default: no wait. The client's default
    * `deadline` doesn't apply to a call that waits, and an outage doesn't end the wait. If a waiting pop rejects or is
-   * aborted, any element that it has taken is requeued.
+   * aborted, any element that it has taken is requeued. The exception is an element that can't be decoded, which is in the
+   * error's `details.reply`.
    */
   readonly wait?: Duration;
 }

@@ -83,6 +83,35 @@ test(
   }),
 );
 
+test(
+  "E306 a client's waiting pops keep their order if they can't be sent at once",
+  playing(async (cache, world) => {
+    const jobs = ['a', 'b', 'c', 'd', 'e', 'f'];
+    // A new client has no stream yet. The second time, the pops wait for the earlier call on their key.
+    const list = (await world.connect()).list('q');
+    for (const hasEarlierCall of [false, true]) {
+      const earlier = hasEarlierCall ? list.size() : null;
+      const abort = new AbortController();
+      const aborted = Promise.allSettled([
+        list.popLeft({ ...FOREVER, signal: abort.signal }),
+        list.popLeft({ ...FOREVER, deadline: 1 }),
+      ]);
+      const pops = jobs.map(() => list.popLeft(FOREVER));
+      abort.abort();
+      await Promise.all([earlier, world.sleep(500)]);
+      expect(await aborted).toMatchObject([
+        { reason: abort.signal.reason as unknown },
+        { reason: { code: 'DEADLINE_EXCEEDED' } },
+      ]);
+      for (const job of jobs) {
+        await cache.list('q').pushRight([job]);
+        await world.sleep(50);
+      }
+      expect(await Promise.all(pops)).toEqual(jobs);
+    }
+  }),
+);
+
 test.each(['kill', 'stop', 'pause'] as const)('a wait continues on another node: %s', (fault) =>
   playing(async (cache, world) => {
     const job = cache.list('q').popLeft(FOREVER);
