@@ -83,6 +83,9 @@ export class ClientQueue {
    * are cheap.
    */
   private counters: Uint32Array | null = null;
+  /** The number of committed cross-shard transactions that some of their shards have yet to apply. */
+  private finishingCount = 0;
+  private onFinished: (() => void) | null = null;
 
   // Pending requests.
 
@@ -123,6 +126,31 @@ export class ClientQueue {
     counters[at] = (counters[at] as number) - 1;
     if (isOrdered) this.ordered--;
     else this.reads--;
+  }
+
+  // A cross-shard transaction has its result once it is committed. Its other shards apply it afterward.
+
+  get isFinishing(): boolean {
+    return this.finishingCount > 0;
+  }
+
+  beginFinishing(): void {
+    this.finishingCount++;
+  }
+
+  endFinishing(): void {
+    assert(this.isFinishing, 'a transaction was finished twice');
+    if (--this.finishingCount > 0) return;
+    const { onFinished } = this;
+    this.onFinished = null;
+    onFinished?.();
+  }
+
+  /** Calls `done` once the shards have applied the committed transactions or have timed out, which may be at once. */
+  afterFinishing(done: () => void): void {
+    assert(this.onFinished === null, 'two commands are waiting for transactions to finish');
+    if (this.isFinishing) this.onFinished = done;
+    else done();
   }
 
   // Held requests.

@@ -9,6 +9,9 @@ import type { ClientSubscriptions, PushReceiver } from './pubsub/subscriptions.j
 import type { TrackingClient } from './pubsub/tracking-client.js';
 import { ClientTransaction } from './transactions/client-transaction.js';
 
+/** Stands for the shard of a script in a cross-shard request, which the gateway chooses. No shard has this ID. */
+export const ANY_SHARD: GroupId = 0;
+
 /**
  * The CLIENT REPLY mode. `on` and `off` last until the next change. `skip` suppresses the replies to the current
  * command (CLIENT REPLY SKIP itself) and to the next command. `skipLast` suppresses only the current command's reply.
@@ -48,7 +51,10 @@ export class ClientState {
   isMonitor = false;
   /** Null until the first SUBSCRIBE. */
   subscriptions: ClientSubscriptions | null = null;
-  /** The shards in which the client has run scripts that may write since its last PUBLISH. Null if there are none. */
+  /**
+   * The shards in which the client has run scripts that may write since its last PUBLISH. Null if there are none. It may
+   * contain `ANY_SHARD`.
+   */
   scriptShards: Set<GroupId> | null = null;
   /** Null unless CLIENT TRACKING is on. */
   tracking: TrackingClient | null = null;

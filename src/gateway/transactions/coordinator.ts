@@ -94,6 +94,8 @@ export interface Attempt {
   readonly flags: number;
   /** The parent span of the steps, if the request is traced. */
   readonly span?: Span | null;
+  /** The client's queue, which counts the transaction while it is committed but unfinished. */
+  readonly queue?: ClientQueue;
 }
 
 /**
@@ -131,6 +133,7 @@ interface Transaction {
   /** The shards that may have locks. */
   readonly locked: Set<GroupId>;
   readonly latch: Latch | null;
+  readonly queue: Attempt['queue'];
   /** Empty after the first round, because the locks then keep the keys from moving. */
   routingEpochs: Attempt['routingEpochs'];
   phase: 'locking' | 'inDoubt' | 'rejected' | 'committed' | 'aborted';
@@ -171,11 +174,11 @@ export class TransactionCoordinator {
   }
 
   private *commit(attempt: Attempt, latch: Latch | null): Steps<Outcome> {
-    const { map, isRead, routingEpochs } = attempt;
+    const { map, isRead, routingEpochs, queue } = attempt;
     const { clock } = this.deps;
     const id = this.nextId();
     const primary = (partsOf(attempt.plan, map).at(-1) as Part).shard;
-    const transaction: Transaction = { id, locked: new Set(), latch, routingEpochs, phase: 'locking' };
+    const transaction: Transaction = { id, locked: new Set(), latch, queue, routingEpochs, phase: 'locking' };
     for (let round = attempt.plan; ; transaction.routingEpochs = new Map()) {
       const isFirst = round === attempt.plan;
       const flags =
@@ -267,6 +270,8 @@ export class TransactionCoordinator {
     const { clock, submit } = this.deps;
     const w = new ByteWriter(32);
     encodeFinish(w, id, isCommitted);
+    const queue = isCommitted ? transaction.queue : undefined;
+    queue?.beginFinishing();
     let missing = shards.length;
     let isFinished = true;
     const client = internalClient((_token, bytes, start) => {
@@ -274,6 +279,7 @@ export class TransactionCoordinator {
       if (--missing > 0) return;
       if (isFinished && primary !== null) this.forgetSoon(primary, id);
       this.unlatch(transaction);
+      queue?.endFinishing();
     });
     for (const shard of shards)
       submit(client, Request.of(w.view(), clock.monoMs() + FINISH_MS).toShard(shard));

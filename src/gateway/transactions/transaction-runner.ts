@@ -97,6 +97,7 @@ export class TransactionRunner {
       isRead,
       isOrdered: first.isOrdered,
       span: spans?.spanOf(first.handle) ?? null,
+      queue: table.queueOf(firstIndex),
       deadline: table.deadlineOf(firstIndex),
       flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
     };

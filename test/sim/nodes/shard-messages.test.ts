@@ -1,7 +1,7 @@
 /** Messages that are published inside a shard: their order across nodes, and how often they arrive after faults. */
 import { expect, test } from 'vitest';
 import { NumberSender, NumberSubscriber } from '../clients/message-clients.js';
-import { askRedis, show } from '../clients/resp-call.js';
+import { askRedis, sendRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -100,6 +100,31 @@ test("PS1 a connection's messages stay in order when it pipelines scripts and PU
   sender.stop();
   world.run(5000);
   for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(sender.sent));
+});
+
+test("E307 PUBLISH doesn't overtake the messages of an earlier script or transaction across shards", () => {
+  const world = new PlainWorld(3, 8, { network: UNEVEN });
+  const { machines } = world.cluster;
+  const subscribers = subscribe(world, machines);
+  let number = 0;
+  const script = (...keys: string[]): string[] => [
+    'EVAL',
+    `redis.call('PUBLISH', 'numbers', ${++number})`,
+    String(keys.length),
+    ...keys,
+  ];
+  for (const via of machines) {
+    for (const commandsOf of [
+      () => [script('a', 'b')],
+      () => [['MULTI'], script('b'), ['INCR', 'a'], ['EXEC']],
+      // This transaction runs in a shard that isn't the script's.
+      () => [['MULTI'], script('c'), ['COPY', 'b', 'a'], ['EXEC']],
+    ]) {
+      sendRedis(world, via, [...commandsOf(), ['PUBLISH', 'numbers', String(++number)]])();
+      world.run(200);
+    }
+  }
+  for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(number));
 });
 
 test('PS6 PUBLISH in a transaction arrives in the order of the writes, and counts its receivers', () => {

@@ -25,6 +25,7 @@ import {
   ScriptError,
   scriptOfCall,
 } from '../../script-calls.js';
+import { ANY_SHARD } from '../client-state.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
 
 const DIGEST_LENGTH = 40;
@@ -51,8 +52,10 @@ function submitScript(c: CommandContext, command: Command): void {
   encodeScript(server.scratch, script, args, user.permissions, runsAsRead(command, script), !isKnown);
   // Only the log can put a read-only script's time in order with the times of other scripts.
   if (script.namesTime) c.sendThroughLog?.();
-  if (!isReadOnly(command) && slot !== ACROSS_SHARDS)
-    (c.client.scriptShards ??= new Set()).add(server.directory.map().shardIdOfSlot(slot));
+  if (!isReadOnly(command)) {
+    const shard = slot === ACROSS_SHARDS ? ANY_SHARD : server.directory.map().shardIdOfSlot(slot);
+    (c.client.scriptShards ??= new Set()).add(shard);
+  }
   c.submit(slot, keyCountOf(args));
 }
 

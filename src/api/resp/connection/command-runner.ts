@@ -43,7 +43,7 @@ import {
 import type { Tracer } from '../../../ports/index.js';
 import { countKeys, unknownCommandText } from '../../command-checks.js';
 import { ClientAccess } from './client-access.js';
-import { ClientState } from '../client-state.js';
+import { ANY_SHARD, ClientState } from '../client-state.js';
 import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from '../command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
 import { contextErrorOf, dispatch, monitorErrorOf } from '../dispatch.js';
@@ -347,7 +347,7 @@ export class CommandRunner
    * is requeued until it can.
    */
   private keepsMessageOrder({ publishes, mayWrite, runsCommands }: NodeCommand): boolean {
-    const { client, server } = this;
+    const { client, server, queue } = this;
     const shards = publishes ? client.scriptShards : null;
     const followsOtherKind = shards !== null || (this.hasPublished && (mayWrite ?? runsCommands) === true);
     if (followsOtherKind && server.shardMessages.isWanted && this.replies.count > 0) {
@@ -358,15 +358,18 @@ export class CommandRunner
     if (shards === null) return true;
     client.scriptShards = null;
     if (!server.shardMessages.isWanted) return true;
-    const leaders = new Set([...shards].map((shard) => server.directory.leaderOf(shard)));
+    const ids = shards.has(ANY_SHARD) ? server.gateway.shards().map(({ shard }) => shard) : [...shards];
+    const leaders = new Set(ids.map((shard) => server.directory.leaderOf(shard)));
     // This node's own shards use the same links as the PUBLISH.
     leaders.delete(server.directory.nodeId);
-    if (leaders.size === 0) return true;
+    if (leaders.size === 0 && !queue.isFinishing) return true;
     const sync = (leader: NodeId, done: () => void): void => server.shardMessages.sync(leader, 0, done);
-    gather([...leaders], sync, () => {
+    const resume = (): void => {
       this.waitingFor = 'nothing';
       if (!this.isClosed) this.source.onReply();
-    });
+    };
+    // A shard sends the messages of a cross-shard request when it applies the request, which may be after the reply.
+    queue.afterFinishing(() => gather([...leaders], sync, resume));
     this.retryAfter('otherNodes');
     return false;
   }
@@ -454,6 +457,7 @@ export class CommandRunner
     const token = replies.addPart();
     if (slot === NO_SLOT) return this.onResult(token, builder.isAborted ? NIL_RESULT : OK_RESULT, 0, 1);
     if (slot === ACROSS_SHARDS && !this.routing.isAtomic) server.metrics.crossShardTransactions.inc();
+    if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
     const request = this.requestOf(encoded, token).toSlot(slot);
     request.slots = slots;
     server.gateway.submit(this, request);
