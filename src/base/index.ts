@@ -27,3 +27,4 @@ export * from './prng.js';
 export * from './sequence-window.js';
 export * from './shapes.js';
 export { isSystemFile } from './system-files.js';
+export * from './work-limits.js';

@@ -20,6 +20,7 @@ import type {
   ShardTransactions,
   ValueLengths,
   ReadOnlyMode,
+  ShardWorkLimits,
   ReadStatus,
 } from '../kv/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
@@ -140,6 +141,7 @@ export interface Machine extends StateMachine {
 /** The information that a leader needs to keep a shard within its memory budget (writes/write-admission.ts). */
 export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
+  readonly workLimits: ShardWorkLimits;
   readonly ownership: Ownership;
   /**
    * Each link records that one request used keys from different slots together (base/linked-keys.ts). Expired links are

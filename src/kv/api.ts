@@ -11,6 +11,7 @@ import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseStats } from './state/databases.js';
 import type { SessionPops } from './state/unacknowledged-pops.js';
 import type { ReadOnlyMode } from './state/read-only.js';
+import type { ShardWorkLimits } from './state/work-limits.js';
 import type { ShardLimits } from './state/shard-state.js';
 import type { ScriptRunner } from './scripts/script-runner.js';
 import type { ItemRef } from './table/table.js';
@@ -155,6 +156,7 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly budget: Budget;
   readonly rules: ShardRules;
   readonly readOnly: ReadOnlyMode;
+  readonly workLimits: ShardWorkLimits;
   readonly ownership: Ownership;
   /**
    * A link records that a request used keys from different slots together (state/key-links.ts). This list includes

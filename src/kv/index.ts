@@ -110,6 +110,7 @@ export {
 } from './sessions.js';
 export type { SessionPops } from './state/unacknowledged-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
+export { encodeSetWorkLimits, type ShardWorkLimits } from './state/work-limits.js';
 export { databaseOfCursor, firstCursorOf, type DatabaseStats } from './state/databases.js';
 export { SnapshotReader } from './state/snapshot.js';
 export { Item, STRING_TYPE } from './table/item.js';

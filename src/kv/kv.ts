@@ -45,6 +45,7 @@ import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseStats, Databases } from './state/databases.js';
 import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher.js';
 import type { ReadOnlyMode } from './state/read-only.js';
+import type { ShardWorkLimits } from './state/work-limits.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
 import type { SessionPops } from './state/unacknowledged-pops.js';
 import type { ItemRef } from './table/table.js';
@@ -441,6 +442,10 @@ class ShardKv implements Kv, LocalState {
 
   get readOnly(): ReadOnlyMode {
     return this.state.readOnly;
+  }
+
+  get workLimits(): ShardWorkLimits {
+    return this.state.workLimits;
   }
 
   get ownership(): Ownership {

@@ -6,16 +6,11 @@
  * instruction, or about 10 ns of other work. The limits and all charges affect command results, so changing them
  * requires a new cluster version.
  */
+import { DEFAULT_WORK_LIMITS, HIGHEST_WORK_LIMITS, type WorkLimits } from '../base/index.js';
+import { HashSet } from './hash-set.js';
 import type { StoredItem } from './table/item.js';
 import { DEFERRED_DIGEST_BYTES_MAX } from './table/large-items.js';
 
-/** Steps that one request may use. */
-export const REQUEST_STEPS_MAX = 100_000_000;
-/**
- * Bytes that one request may allocate in total, for its scripts and its undo journal. Garbage counts too, since garbage
- * collection isn't deterministic.
- */
-export const REQUEST_MEMORY_BYTES_MAX = 256 * 1024 * 1024;
 /**
  * A request pauses after this many steps, so that the node can send heartbeats. The work between two pauses is called a
  * slice. Pausing has no effect on results.
@@ -39,8 +34,28 @@ export class BudgetExceededError extends Error {
   }
 }
 
+/** This many bytes of stored data earn as much as one element. */
+const STORED_BYTES_PER_ELEMENT = 256;
+/** This many bytes of a command's arguments earn as much as one element. */
+const ARGUMENT_BYTES_PER_ELEMENT = 64;
+/** The memory that remembers one key as found. */
+const FOUND_KEY_BYTES = 24;
+/** A script's live memory is measured after it has doubled, but not before it has grown by this much. */
+const COLLECTION_INTERVAL_BYTES_MIN = 32 * 1024 * 1024;
+/** With less than this share of its memory left, a script would spend most of its steps on measuring. */
+const COLLECTION_SHARE_MIN = 1 / 8;
+
+/**
+ * A request starts with a fixed number of steps, and earns more for the stored data that it works through. The first
+ * time that it finds a key that is older than the request, the key's contents become *unearned steps*. It earns them as
+ * it reads or removes elements. So a request that does a bounded amount of work per element finishes, and an endless
+ * one is stopped.
+ *
+ * Memory is either *retained* until the request ends, such as the undo journal, or part of the *heap*, which may
+ * become garbage. Garbage counts until `setHeapBytes` is called.
+ */
 export class WorkBudget {
-  /** Negative once the budget is exceeded. */
+  /** Negative once the budget is exceeded. It stays below 2^31, so that V8 stores it as an integer. */
   stepsLeft = 0;
   /**
    * The current slice ends when `stepsLeft` drops below this value. It is at least 0, unless the budget was already
@@ -48,17 +63,40 @@ export class WorkBudget {
    */
   sliceEnd = 0;
   memoryBytesLeft = 0;
+  /** Whether a running script should measure its live memory before its next instruction. */
+  isCollectionDue = false;
   /** The steps that were cut from the current slice because the budget had less than a full slice left. Usually 0. */
   private spareSliceSteps = 0;
+  private startSteps = 0;
+  private stepsPerElement = 0;
+  private unearnedSteps = 0;
+  /** Steps that were earned, but not yet added to `stepsLeft`. */
+  private savedSteps = 0;
+  /** All earned steps that were added to `stepsLeft`. */
+  private addedSteps = 0;
+  private readonly foundKeys = new HashSet();
   private memoryBytesMax = 0;
+  private retainedBytes = 0;
+  private collectedBytes = 0;
+  /** A collection is due once `memoryBytesLeft` drops below this value. It is at least 0. */
+  private collectBelowBytes = 0;
 
-  constructor(steps = REQUEST_STEPS_MAX, memoryBytes = REQUEST_MEMORY_BYTES_MAX) {
+  constructor(
+    steps = DEFAULT_WORK_LIMITS.requestStepsMax,
+    memoryBytes = DEFAULT_WORK_LIMITS.requestMemoryBytesMax,
+  ) {
     this.reset(steps, memoryBytes);
   }
 
-  reset(steps: number, memoryBytes = REQUEST_MEMORY_BYTES_MAX): void {
-    this.stepsLeft = steps;
+  /** @param stepsPerElement 0 if the request can't earn steps. */
+  reset(steps: number, memoryBytes = DEFAULT_WORK_LIMITS.requestMemoryBytesMax, stepsPerElement = 0): void {
+    this.stepsLeft = this.startSteps = steps;
+    this.stepsPerElement = stepsPerElement;
+    this.unearnedSteps = this.savedSteps = this.addedSteps = 0;
+    this.foundKeys.clear();
     this.memoryBytesLeft = this.memoryBytesMax = memoryBytes;
+    this.retainedBytes = this.collectedBytes = 0;
+    this.scheduleCollection(0);
     this.beginSlice();
   }
 
@@ -68,9 +106,12 @@ export class WorkBudget {
     this.spareSliceSteps = this.sliceEnd - end;
   }
 
-  /** What the request has allocated so far, including garbage. */
-  get allocatedBytes(): number {
-    return this.memoryBytesMax - this.memoryBytesLeft;
+  /**
+   * The steps that the request has used, but no more than it was given. How far a request exceeds its budget depends on
+   * where it pauses.
+   */
+  get usedSteps(): number {
+    return this.startSteps + this.addedSteps - Math.max(0, this.stepsLeft);
   }
 
   /** The steps left until the next pause. When a request ends, the next request continues the same slice. */
@@ -97,24 +138,32 @@ export class WorkBudget {
   }
 
   /**
-   * Checks that the request can afford this many steps, without charging them. Call this before work that can't be
-   * stopped halfway and is charged afterward.
+   * Checks that the request can afford this many steps, without charging them. Call this before work on stored data
+   * that can't be stopped halfway and is charged afterward. The request earns the steps in advance if it has to.
    * @throws BudgetExceededError
    */
   ensure(steps: number): void {
-    if (this.stepsLeft < steps) throw new BudgetExceededError('steps');
+    if (this.stepsLeft >= steps) return;
+    this.earn(steps);
+    this.addEarnedSteps();
+    if (this.stepsLeft < 0 || this.stepsLeft + this.savedSteps < steps)
+      throw new BudgetExceededError('steps');
   }
 
   /**
-   * Charges for work that can't stop halfway, without throwing. If this exceeds the budget, the next `check` throws.
+   * Charges for work that can't stop halfway, and for memory that is retained until the request ends, without throwing.
+   * If this exceeds the budget, the next `check` throws.
    */
-  spend(steps: number, memoryBytes = 0): void {
+  spend(steps: number, retainedBytes = 0): void {
     this.stepsLeft -= steps;
-    this.memoryBytesLeft -= memoryBytes;
+    if (retainedBytes === 0) return;
+    this.memoryBytesLeft -= retainedBytes;
+    this.retainedBytes += retainedBytes;
   }
 
   /** @throws BudgetExceededError */
   check(): void {
+    this.addEarnedSteps();
     if (this.stepsLeft < 0) throw new BudgetExceededError('steps');
     if (this.memoryBytesLeft < 0) throw new BudgetExceededError('memory');
   }
@@ -127,13 +176,119 @@ export class WorkBudget {
     this.charge(Math.ceil(bytes / BYTES_PER_STEP));
   }
 
+  // Earning steps.
+
   /**
-   * Charges for memory, and for the steps to fill it. Call it before allocating.
+   * Call it when the request finds stored data that is older than the request. Only the first call with each `hash`
+   * counts. Returns whether this is the first.
+   */
+  onFound(hash: number, elements: number, bytes: number): boolean {
+    if (this.stepsPerElement === 0) return false;
+    const isNew = this.foundKeys.add(hash);
+    this.spend(this.foundKeys.collisions >>> 2, isNew ? FOUND_KEY_BYTES : 0);
+    if (isNew) this.unearnedSteps += this.worthOf(elements, bytes);
+    return isNew;
+  }
+
+  /** Call it when the request reads or removes elements. */
+  onVisited(elements: number, bytes: number): void {
+    if (this.unearnedSteps > 0) this.earn(this.worthOf(elements, bytes));
+  }
+
+  /** Call it for a command that the client has sent. Its work may be linear in the size of its arguments. */
+  onArguments(bytes: number): void {
+    this.savedSteps += (this.stepsPerElement * bytes) / ARGUMENT_BYTES_PER_ELEMENT;
+    this.addEarnedSteps();
+  }
+
+  /**
+   * Makes the earned steps available. Only commands call it, and they fill `stepsLeft` only up to the highest budget
+   * that a request can start with. That limits how long a script can run without calling a command.
+   */
+  addEarnedSteps(): void {
+    // An exceeded budget stays exceeded, because replicas may notice it at different points.
+    if (this.savedSteps < 1 || this.stepsLeft < 0) return;
+    const ceiling = Math.max(this.startSteps, HIGHEST_WORK_LIMITS.requestStepsMax);
+    const steps = Math.min(this.savedSteps, ceiling - this.stepsLeft) | 0;
+    const { sliceStepsLeft } = this;
+    this.savedSteps -= steps;
+    this.addedSteps += steps;
+    this.stepsLeft += steps;
+    this.beginSlice(sliceStepsLeft);
+  }
+
+  /** The divisors are powers of two, so fractions of a step are exact. */
+  private worthOf(elements: number, bytes: number): number {
+    return this.stepsPerElement * (elements + bytes / STORED_BYTES_PER_ELEMENT);
+  }
+
+  private earn(steps: number): void {
+    const earned = Math.min(steps, this.unearnedSteps);
+    this.unearnedSteps -= earned;
+    this.savedSteps += earned;
+  }
+
+  // Memory.
+
+  /** The memory that counts against the budget now. */
+  get usedBytes(): number {
+    return this.memoryBytesMax - this.memoryBytesLeft;
+  }
+
+  get heapBytes(): number {
+    return this.usedBytes - this.retainedBytes;
+  }
+
+  /** All heap memory so far, including garbage. Scripts can see it, so it must not depend on the limits. */
+  get allocatedBytes(): number {
+    return this.heapBytes + this.collectedBytes;
+  }
+
+  /**
+   * Charges for heap memory, and for the steps to fill it. Call it before allocating. The memory must either belong to
+   * a Lua value (scripts/lua/vm/collector.ts), or be garbage once the running command or library function has finished.
    * @throws BudgetExceededError
    */
   allocate(bytes: number): void {
-    if ((this.memoryBytesLeft -= bytes) < 0) throw new BudgetExceededError('memory');
+    if ((this.memoryBytesLeft -= bytes) < this.collectBelowBytes) this.onLowMemory();
     this.chargeBytes(bytes);
+  }
+
+  /** Like `allocate`, but charges no steps and doesn't throw. If this exceeds the budget, the next `check` throws. */
+  spendHeap(bytes: number): void {
+    this.memoryBytesLeft -= bytes;
+  }
+
+  /**
+   * Like `allocate`, for memory that is needed until the request ends.
+   * @throws BudgetExceededError
+   */
+  retain(bytes: number): void {
+    this.retainedBytes += bytes;
+    this.allocate(bytes);
+  }
+
+  /** Returns the heap's garbage to the budget. `liveBytes` is at most `heapBytes`. */
+  setHeapBytes(liveBytes: number): void {
+    const garbageBytes = this.heapBytes - liveBytes;
+    this.memoryBytesLeft += garbageBytes;
+    this.collectedBytes += garbageBytes;
+    this.scheduleCollection(liveBytes);
+  }
+
+  private scheduleCollection(liveBytes: number): void {
+    const left = this.memoryBytesLeft;
+    const intervalBytes = Math.min(Math.max(liveBytes, COLLECTION_INTERVAL_BYTES_MIN), Math.floor(left / 2));
+    this.collectBelowBytes = left < COLLECTION_SHARE_MIN * this.memoryBytesMax ? 0 : left - intervalBytes;
+    this.isCollectionDue = false;
+  }
+
+  private onLowMemory(): void {
+    if (this.memoryBytesLeft < 0) throw new BudgetExceededError('memory');
+    this.isCollectionDue = true;
+    this.collectBelowBytes = 0;
+    // Ending the slice stops the interpreter after this instruction, so every replica collects at the same point.
+    this.beginSlice(Math.min(-1, this.sliceStepsLeft));
   }
 }
 
@@ -141,45 +296,58 @@ export class WorkBudget {
  * Work debt limits the total work of all requests in a log entry, and of entries that follow each other closely
  * (docs/decisions/0072-work-budget.md).
  *
- * Every request gets `FREE_STEPS`. Whatever it uses beyond that is debt. The debt is paid off over time, as measured by
- * the log entries' timestamps. As the debt approaches `DEBT_STEPS_MAX`, requests get smaller budgets.
+ * Every request gets `freeSteps`. Whatever it uses beyond that is debt. The debt is paid off over time, as measured by
+ * the log entries' timestamps. As the debt approaches `debtStepsMax`, requests start with smaller budgets. Earned steps
+ * are a separate debt, so that one request that clears a backlog doesn't lower the budgets of those behind it.
  */
-
-/** Enough for a script or a transaction of about a hundred commands. */
-const FREE_STEPS = 50_000;
-const DEBT_STEPS_MAX = 3 * REQUEST_STEPS_MAX;
-/**
- * The rate at which debt is paid off. No CPU runs steps this fast, so a client that waits for its replies never hits
- * the limit.
- */
-const PAID_STEPS_PER_MS = 500_000;
-
 export const WORK_LIMITS = {
-  requestStepsMax: REQUEST_STEPS_MAX,
-  requestMemoryBytesMax: REQUEST_MEMORY_BYTES_MAX,
-  freeSteps: FREE_STEPS,
-  debtStepsMax: DEBT_STEPS_MAX,
-  paidStepsPerMs: PAID_STEPS_PER_MS,
+  ...DEFAULT_WORK_LIMITS,
+  /** Enough for a script or a transaction of about a hundred commands. */
+  freeSteps: 50_000,
+  /** It grows in proportion if `requestStepsMax` is raised. */
+  debtStepsMax: 3 * DEFAULT_WORK_LIMITS.requestStepsMax,
+  /** Requests earn nothing while the debt of earned steps is higher than this. */
+  earnedDebtStepsMax: 20 * DEFAULT_WORK_LIMITS.requestStepsMax,
+  /**
+   * The rate at which debt is paid off. No CPU runs steps this fast, so a client that waits for its replies never hits
+   * the limit.
+   */
+  paidStepsPerMs: 500_000,
 };
 
 export class WorkDebt {
   steps = 0;
+  earnedSteps = 0;
 
   constructor(private readonly limits: Readonly<typeof WORK_LIMITS> = WORK_LIMITS) {}
 
-  /** The budget of the next request, in steps. */
-  get allowance(): number {
-    const { requestStepsMax, freeSteps, debtStepsMax } = this.limits;
-    return Math.min(requestStepsMax, freeSteps + Math.max(0, debtStepsMax - this.steps));
+  /** The steps that the next request starts with. */
+  allowance(current: WorkLimits): number {
+    const stepsLeft = Math.max(0, this.stepsMax(current) - this.steps);
+    return Math.min(current.requestStepsMax, this.limits.freeSteps + stepsLeft) | 0;
   }
 
-  onRequest(usedSteps: number): void {
-    const { freeSteps, debtStepsMax } = this.limits;
-    if (usedSteps > freeSteps) this.steps = Math.min(debtStepsMax, this.steps + usedSteps - freeSteps);
+  get allowsEarning(): boolean {
+    return this.earnedSteps <= this.limits.earnedDebtStepsMax;
+  }
+
+  /** @param allowance The steps that the request started with. */
+  onRequest(usedSteps: number, allowance: number, current: WorkLimits): void {
+    const { freeSteps } = this.limits;
+    if (usedSteps <= freeSteps) return;
+    this.steps = Math.min(this.stepsMax(current), this.steps + Math.min(usedSteps, allowance) - freeSteps);
+    this.earnedSteps += Math.max(0, usedSteps - allowance);
   }
 
   onTime(elapsedMs: number): void {
-    if (this.steps > 0) this.steps = Math.max(0, this.steps - elapsedMs * this.limits.paidStepsPerMs);
+    if (this.steps === 0 && this.earnedSteps === 0) return;
+    const paidSteps = elapsedMs * this.limits.paidStepsPerMs;
+    this.steps = Math.max(0, this.steps - paidSteps);
+    this.earnedSteps = Math.max(0, this.earnedSteps - paidSteps);
+  }
+
+  private stepsMax({ requestStepsMax }: WorkLimits): number {
+    return this.limits.debtStepsMax * Math.ceil(requestStepsMax / this.limits.requestStepsMax);
   }
 }
 

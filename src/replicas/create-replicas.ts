@@ -21,7 +21,7 @@ import { ReplicaChecks } from './replica-checks.js';
 import { ReplicaLoader } from './replica-loader.js';
 import { ShardCheckpoints } from './shard-checkpoints.js';
 import { ShardOwnership } from './shard-ownership.js';
-import { PrefixRules, ReadOnlySwitch, ShardVersions } from './shard-settings.js';
+import { PrefixRules, ShardSwitches, ShardVersions } from './shard-settings.js';
 import { ShardVerifier } from './shard-verify.js';
 
 /** What replicas are built from. */
@@ -128,7 +128,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     new ShardVersions(host, view.state.clusterVersion),
     rules,
     new ShardOwnership(context),
-    new ReadOnlySwitch(context),
+    new ShardSwitches(context),
     new MetaBootstrap(host, view.state),
     new ClusterLoss({
       ...context,

@@ -1,9 +1,11 @@
 /**
- * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode and the
- * cluster version. This way, all of a shard's replicas apply them at the same index.
+ * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode, work
+ * limits and the cluster version. This way, all of a shard's replicas apply them at the same index.
  */
 import {
+  areSameWorkLimits,
   ByteWriter,
+  DEFAULT_WORK_LIMITS,
   encodeUtf8,
   SLOT_COUNT,
   hasSlot,
@@ -24,6 +26,7 @@ import {
   encodeRaiseVersion,
   encodeSetReadOnly,
   encodeSetRules,
+  encodeSetWorkLimits,
   type Rule,
   type RuleOptions,
   type ShardRules,
@@ -52,6 +55,13 @@ const RETRY_MS = 2000;
 const FULL_MS = 60_000;
 /** Matches a prefix that contains a complete hash tag. All keys with such a prefix are in one slot. */
 const HASH_TAG = /^[^{]*\{[^}]+\}/;
+
+/** Proposes a command in a log entry of its own. */
+function submitAlone(replica: Replica, encode: (w: ByteWriter) => void): void {
+  const w = new ByteWriter(256);
+  encode(w);
+  replica.submitWrite(w.buffer, 0, w.length, NO_REPLY, 0, CommandFlag.alone);
+}
 
 export interface PrefixRulesDeps {
   readonly host: Pick<Host, 'all'>;
@@ -180,9 +190,7 @@ export class PrefixRules {
       rules.every((wanted) => hasOptions(applied.withPrefix(wanted.prefix), wanted));
     this.compareAtMs.set(replica, { version: applied.version, atMs: isEqual ? Infinity : nowMs + RETRY_MS });
     if (isEqual) return;
-    const w = new ByteWriter(256);
-    encodeSetRules(w, { version: mapVersion, rules });
-    replica.submitWrite(w.buffer, 0, w.length, NO_REPLY, 0, CommandFlag.alone);
+    submitAlone(replica, (w) => encodeSetRules(w, { version: mapVersion, rules }));
   }
 
   private optionsOf(rule: PrefixRule, group: GroupId): Required<RuleOptions> {
@@ -246,13 +254,13 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
 }
 
 /**
- * The commands that update a shard's rules, read-only mode and cluster version to this state. During a slot migration,
+ * The commands that update a shard's copies of the settings to this state. During a slot migration,
  * the coordinator sends these commands to the target shards. Otherwise, a target might take over keys before its leader
  * has copied the settings.
  */
 export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings {
   const { mapVersion: version, clusterVersion } = state;
-  const { readOnly } = clusterSettingsOf(state);
+  const { readOnly, workLimits } = clusterSettingsOf(state);
   const rules = rulesOf(state.settings).map((rule) => ruleOptionsOf(state, rule, shard));
   const mode = { isOn: readOnly !== null, writer: readOnly?.writer ?? 0 };
   const commands: Uint8Array[] = [];
@@ -264,7 +272,9 @@ export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettin
   if (clusterVersion > shard.initialClusterVersion) add((w) => encodeRaiseVersion(w, clusterVersion));
   if (rules.length > 0) add((w) => encodeSetRules(w, { version, rules }));
   if (mode.isOn) add((w) => encodeSetReadOnly(w, { version, ...mode }));
-  return { key: JSON.stringify([clusterVersion, rules, mode]), commands };
+  if (!areSameWorkLimits(workLimits, DEFAULT_WORK_LIMITS))
+    add((w) => encodeSetWorkLimits(w, { version, ...workLimits }));
+  return { key: JSON.stringify([clusterVersion, rules, mode, workLimits]), commands };
 }
 
 function hasOptions(
@@ -281,9 +291,9 @@ function hasOptions(
 }
 
 /** Time until the command is proposed again. */
-const READ_ONLY_RETRY_MS = 1000;
+const SWITCH_RETRY_MS = 1000;
 
-export interface ReadOnlySwitchDeps {
+export interface ShardSwitchesDeps {
   readonly host: Pick<Host, 'all'>;
   readonly view: ClusterView;
   readonly clock: Clock;
@@ -291,13 +301,13 @@ export interface ReadOnlySwitchDeps {
 }
 
 /**
- * Writes the `readOnly` cluster setting to the logs of the shards that this node leads, and exports it as a metric
- * (docs/decisions/0057-read-only-cluster.md).
+ * Writes the cluster settings `readOnly` (docs/decisions/0057-read-only-cluster.md) and `work.*`
+ * (docs/decisions/0072-work-budget.md) to the logs of the shards that this node leads. Exports the first as a metric.
  */
-export class ReadOnlySwitch {
+export class ShardSwitches {
   private retryAtMs = new WeakMap<Replica, MonoMs>();
 
-  constructor(private readonly deps: ReadOnlySwitchDeps) {
+  constructor(private readonly deps: ShardSwitchesDeps) {
     const { metrics, clock } = deps;
     metrics.gauge(
       'read_only',
@@ -321,20 +331,22 @@ export class ReadOnlySwitch {
   }
 
   poll(nowMs: MonoMs): void {
-    const { readOnly } = this.settings;
+    const { readOnly, workLimits } = this.settings;
     const { mapVersion: version } = this.deps.view.state;
     const isOn = readOnly !== null;
     const writer = readOnly?.writer ?? 0;
     for (const replica of this.deps.host.all()) {
       const { memory } = replica.machine;
-      const applied = memory?.readOnly;
-      if (applied === undefined || (applied.isOn === isOn && applied.writer === writer)) continue;
-      if (!replica.serves || applied.version >= version) continue;
-      if (nowMs < (this.retryAtMs.get(replica) ?? -Infinity)) continue;
-      this.retryAtMs.set(replica, nowMs + READ_ONLY_RETRY_MS);
-      const w = new ByteWriter(32);
-      encodeSetReadOnly(w, { version, isOn, writer });
-      replica.submitWrite(w.buffer, 0, w.length, NO_REPLY, 0, CommandFlag.alone);
+      if (memory === undefined || !replica.serves) continue;
+      const { readOnly: mode, workLimits: limits } = memory;
+      const needsMode = mode.version < version && (mode.isOn !== isOn || mode.writer !== writer);
+      const needsLimits =
+        limits.version < version &&
+        !areSameWorkLimits(limits.version === 0 ? DEFAULT_WORK_LIMITS : limits, workLimits);
+      if (!(needsMode || needsLimits) || nowMs < (this.retryAtMs.get(replica) ?? -Infinity)) continue;
+      this.retryAtMs.set(replica, nowMs + SWITCH_RETRY_MS);
+      if (needsMode) submitAlone(replica, (w) => encodeSetReadOnly(w, { version, isOn, writer }));
+      if (needsLimits) submitAlone(replica, (w) => encodeSetWorkLimits(w, { version, ...workLimits }));
     }
   }
 

@@ -3,6 +3,12 @@
  * node as soon as it receives the change. One table lists every setting with its accepted values and its default.
  * Settings that this version doesn't know are stored but ignored.
  */
+import {
+  DEFAULT_WORK_LIMITS,
+  HIGHEST_WORK_LIMITS,
+  LOWEST_WORK_LIMITS,
+  type WorkLimits,
+} from '../base/index.js';
 import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
 import {
   METRICS_PREFIXES_MAX,
@@ -87,6 +93,7 @@ export interface ClusterSettings {
   readonly metricsPrefixes: readonly string[];
   /** Whether clients may load and run scripts. Only the listeners check this, never the state machine. */
   readonly scriptsEnabled: boolean;
+  readonly workLimits: WorkLimits;
   /** The networks that may connect to each listener. Null allows all networks. */
   readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
   readonly auditRules: readonly AuditRule[];
@@ -141,6 +148,16 @@ function allowList(listener: string): Row {
     read: wordOr(ALL, parseNetworks),
   };
 }
+
+/** A work limit that is a number of steps. */
+function stepsLimit(name: keyof WorkLimits, help: string): Row {
+  const [min, max] = [LOWEST_WORK_LIMITS[name], HIGHEST_WORK_LIMITS[name]];
+  const fallback = String(DEFAULT_WORK_LIMITS[name]);
+  return { help, fallback, accepts: `a number from ${min} to ${max}`, read: wholeNumber(min, max) };
+}
+
+const WORK_MEMORY_BYTES_MIN = LOWEST_WORK_LIMITS.requestMemoryBytesMax;
+const WORK_MEMORY_BYTES_MAX = HIGHEST_WORK_LIMITS.requestMemoryBytesMax;
 
 /** A setting that takes a duration from one second to 30 days, or `off`. */
 const TIME_OR_OFF: Pick<Row, 'accepts' | 'read'> = {
@@ -322,6 +339,23 @@ export const CLUSTER_SETTINGS = {
     fallback: 'true',
     ...oneOf(['true', 'false']),
   },
+  'work.stepsMax': stepsLimit(
+    'requestStepsMax',
+    'the work that a command, script or transaction may do regardless of its data, in steps of about 10 ns; an endless loop is stopped after this many',
+  ),
+  'work.stepsPerElement': stepsLimit(
+    'stepsPerElement',
+    'the additional steps that a request gets for each stored key or element that it reads or removes, and for each 256 bytes of them',
+  ),
+  'work.memoryMax': {
+    help: 'the memory that one script or transaction may use at a time; every process needs this much in addition to memory.max',
+    fallback: describeByteSize(DEFAULT_WORK_LIMITS.requestMemoryBytesMax),
+    accepts: `a size from ${describeByteSize(WORK_MEMORY_BYTES_MIN)} to ${describeByteSize(WORK_MEMORY_BYTES_MAX)}`,
+    read: (text) => {
+      const bytes = parseByteSize(text) ?? 0;
+      return bytes < WORK_MEMORY_BYTES_MIN || bytes > WORK_MEMORY_BYTES_MAX ? null : describeByteSize(bytes);
+    },
+  },
   'chaos.allowed': {
     help: 'whether quorate chaos may generate load and inject faults in this cluster',
     fallback: OFF,
@@ -447,6 +481,12 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
     samplesKeys: textOf('keys.sampling') !== OFF,
     metricsPrefixes: parseMetricsPrefixes(textOf('metrics.prefixes')) ?? [],
     scriptsEnabled: textOf('scripts.enabled') === 'true',
+    workLimits: {
+      requestStepsMax: Number(textOf('work.stepsMax')),
+      stepsPerElement: Number(textOf('work.stepsPerElement')),
+      requestMemoryBytesMax:
+        parseByteSize(textOf('work.memoryMax')) ?? DEFAULT_WORK_LIMITS.requestMemoryBytesMax,
+    },
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],
     readOnly,

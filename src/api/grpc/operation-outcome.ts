@@ -57,11 +57,13 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   },
   [KvError.tooMuchWork]: {
     reason: 'TOO_LARGE',
-    message: 'the request exceeded its work budget; split it into smaller requests',
+    message:
+      'the request exceeded its work budget; split it into smaller requests, or raise work.stepsMax or work.stepsPerElement',
   },
   [KvError.tooMuchMemory]: {
     reason: 'TOO_LARGE',
-    message: 'the request exceeded its memory budget; split it into smaller requests',
+    message:
+      'the request exceeded its memory budget; split it into smaller requests, or raise work.memoryMax',
   },
   [KvError.shardBusy]: {
     reason: 'OVERLOADED',

@@ -195,7 +195,7 @@ function* runBitop(c: CommandContext): Pausable<void> {
   if (!c.hasMemoryFor(length)) return putError(out, KvError.outOfMemory);
 
   const value = c.scratch(length);
-  c.state.work.spend(0, length);
+  c.state.work.spendHeap(length);
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
     // It is safe to keep `source` across a pause. Only a value larger than `PIECE_BYTES` is read again after a pause,
     // and such a value has its own buffer, which stays valid.

@@ -36,6 +36,7 @@ import {
   type RemainingWork,
   type WorkBudget,
 } from '../work-budget.js';
+import { PACKED_COUNT_MAX } from '../types/records.js';
 import { UsedKeys } from '../state/key-links.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
 
@@ -44,6 +45,9 @@ const SCRATCH_KEPT_MAX = 16 * 1024;
 /** A command with up to this many arguments and bytes runs without pausing, and so without allocating. */
 const SHORT_ARGUMENTS_MAX = 17;
 const SHORT_BYTES_MAX = 1024 * 1024;
+
+/** Outside a script, the work on a string up to this size is too little to need earned steps. */
+const SMALL_VALUE_BYTES_MAX = 1024;
 
 /** A command may open this many collections without being charged for their memory. */
 const FREE_COLLECTIONS = 4;
@@ -236,9 +240,24 @@ export class CommandContext implements CollectionHost {
     const { state } = this;
     const isThere = state.find(bytes, start, end, this.nowMs);
     state.work.spend(stepsForLookup(end - start, state.lookupWasCold));
+    if (isThere) this.earnForFound();
     if (isThere && state.lookupWasCold) this.loadFound();
     if (isSampled) state.onLookup(this, isThere);
     return isThere;
+  }
+
+  /** A key and a string value earn their steps at once. A collection's elements earn theirs when they are visited. */
+  private earnForFound(): void {
+    const { found, work, database, lookupHash } = this.state;
+    const bytes = this.foundLength;
+    const isString = found.type === STRING_TYPE;
+    if (isString && bytes <= SMALL_VALUE_BYTES_MAX && this.script === null) return;
+    if (found.version > this.versionBefore) return;
+    let elements = isString ? 0 : Math.min(PACKED_COUNT_MAX, bytes >>> 1);
+    if (found.forest !== null) elements = found.forest.recordCount;
+    if (!work.onFound(lookupHash ^ database, 1 + elements, bytes)) return;
+    work.onVisited(1, isString ? bytes : 0);
+    work.addEarnedSteps();
   }
 
   private loadFound(): void {
@@ -437,7 +456,7 @@ export class CommandContext implements CollectionHost {
     const { found, work } = this.state;
     if (found.type !== type.code) throw WRONG_TYPE;
     if (this.opened.length >= FREE_COLLECTIONS)
-      work.spend(0, COLLECTION_BYTES + (found.forest === null ? this.foundLength : 0));
+      work.spendHeap(COLLECTION_BYTES + (found.forest === null ? this.foundLength : 0));
     const collection = takeCollection(type, this, found);
     this.opened.push(collection);
     collection.keyAt = keyAt;
@@ -645,6 +664,7 @@ export class CommandContext implements CollectionHost {
   shouldPause(): boolean {
     const { work } = this.state;
     if (this.canStop) work.check();
+    else work.addEarnedSteps();
     return work.shouldPause;
   }
 

@@ -177,7 +177,7 @@ function* readWholeString(c: CommandContext, reader: ByteReader): Pausable<Uint8
   const stored = reader.view(storedLength);
   if (encoding === 'plain') return stored;
   c.state.work.charge(Math.ceil(length / EXPANDED_BYTES_PER_STEP));
-  c.state.work.spend(0, length);
+  c.state.work.spendHeap(length);
   return (yield* decompressLzfInPieces(stored, 0, storedLength, length)) ?? reject(BAD_FORMAT);
 }
 

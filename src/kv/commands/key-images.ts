@@ -76,7 +76,7 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
   w.u64(exists && found.expiryMs !== 0 ? Math.max(1, found.expiryMs - c.aheadOfWallMs) : 0);
   w.u64(c.clock.lastUs);
   if (!exists || !hasValue) return w.view();
-  c.work.allocate(c.foundLength);
+  c.work.retain(c.foundLength);
   if (isString) {
     w.bytes(c.foundValue);
     return w.view();

@@ -180,6 +180,8 @@ function* scanPage(
   const { state } = c;
   const { found, work, database } = state;
   c.checkWholeShard();
+  // All of a request's scans together can earn for each key once. Keys may be long, so the whole shard's size counts.
+  work.onFound(~database, state.table.itemCount, state.charge);
   const { endHash, hashStep } = bounds;
   const hasOtherSlots = !containsSlots(bounds, state.ownership);
   const isInBounds = (): boolean =>

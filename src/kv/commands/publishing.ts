@@ -27,7 +27,7 @@ function runPublishWith(c: CommandContext): void {
   c.find(1);
   // A request that only reads runs on a single replica, and has no position in the log.
   if (state.canRollBack) {
-    state.work.allocate(args.end(2) - args.start(2));
+    state.work.retain(args.end(2) - args.start(2));
     const messages = copyBytes(args.bytes, args.start(2), args.end(2));
     // Malformed messages must fail here, and not on the nodes that receive them.
     readMessages(new ByteReader(messages), () => undefined);

@@ -20,6 +20,7 @@
  *   reap, evict, evictForRules, demote: u32 count | (u64 hash | u64 version)…
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
+ *   setWorkLimits: state/work-limits.ts
  *   setOwnership, seal, receive, dropOrphans, and the read readBatch: slot-migration-encoding.ts
  *   addLinks: base/linked-keys.ts                skipVersions: u64 version
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
@@ -93,6 +94,8 @@ export const Op = {
   forget: 214,
   /** Returns the version of the current read-only mode. */
   setReadOnly: 220,
+  /** Returns the version of the current limits. */
+  setWorkLimits: 221,
   /** Returns the number of items removed, not counting those that moved to disk. */
   demote: 230,
   /** Returns the number of items moved back into memory. */
@@ -563,6 +566,18 @@ export {
   finishEntry,
 } from '../../base/index.js';
 
+/** Whether the op runs a client's commands, so that the `work.*` settings apply to it. */
+export function isSubjectToWorkSettings(op: number): boolean {
+  return (
+    isCall(op) ||
+    isScript(op) ||
+    isTransaction(op) ||
+    op === Op.prepare ||
+    op === Op.decide ||
+    op === Op.readPart
+  );
+}
+
 const COORDINATOR_OPS: readonly number[] = [
   Op.setOwnership,
   Op.readBatch,
@@ -570,6 +585,7 @@ const COORDINATOR_OPS: readonly number[] = [
   Op.receive,
   Op.setRules,
   Op.setReadOnly,
+  Op.setWorkLimits,
   Op.raiseVersion,
 ];
 

@@ -42,6 +42,7 @@ import { putInt, putOk } from '../encoding/result.js';
 import { chargeOfItem, type Budget } from '../eviction/budget.js';
 import { EventKind } from '../feed/feed-events.js';
 import { readReadOnlyMode } from '../state/read-only.js';
+import { readWorkLimits } from '../state/work-limits.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { StoredItem } from '../table/item.js';
 import type { ItemRef } from '../table/table.js';
@@ -156,6 +157,14 @@ export function runSetReadOnly(context: CommandContext, state: ShardState): void
     state.readOnly = mode;
   }
   putInt(context.out, state.readOnly.version);
+}
+
+/** The result is the version of the current limits. */
+export function runSetWorkLimits({ reader, out }: CommandContext, state: ShardState): void {
+  const limits = readWorkLimits(reader);
+  expectEnd(reader);
+  if (limits.version > state.workLimits.version) state.workLimits = limits;
+  putInt(out, state.workLimits.version);
 }
 
 export function runMark(context: CommandContext): void {

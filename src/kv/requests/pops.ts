@@ -40,7 +40,7 @@ import {
 import { putArray, putInt, Tag } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
 import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../state/unacknowledged-pops.js';
-import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
+import { WORK_LIMITS, type Pausable } from '../work-budget.js';
 import { commandOfCall } from './admission.js';
 
 /**
@@ -200,7 +200,7 @@ function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausa
     }
     args.read(w.buffer, 0, w.length);
     const { sliceStepsLeft } = work;
-    work.reset(REQUEST_STEPS_MAX);
+    work.reset(WORK_LIMITS.requestStepsMax);
     work.beginSlice(sliceStepsLeft);
     ignored.reset();
     beginNested(c, database, true);

@@ -19,6 +19,7 @@ import {
   HeaderFlag,
   isCall,
   isClientWrite,
+  isSubjectToWorkSettings,
   isWriteOp,
   malformed,
   Op,
@@ -63,6 +64,7 @@ import {
   runRemoveItems,
   runSetBudget,
   runSetReadOnly,
+  runSetWorkLimits,
   runSkipVersions,
 } from './internal-commands.js';
 import { recordPop, runRequeue, runRedeliver, runAcknowledge, Taking, takingOf } from './pops.js';
@@ -81,6 +83,9 @@ const RECLAIMED_BLOCKS = 16;
 const STEPS_PER_RECLAIMED_BLOCK = 256;
 const RECLAIMED_BLOCKS_MAX = 8192;
 
+/** A shorter command doesn't need the steps that its arguments would earn. */
+const SHORT_COMMAND_BYTES_MAX = 4096;
+
 export class RequestRunner {
   /** The number of steps until the next pause. The caller sets it, and all requests before that pause share it. */
   sliceSteps = 0;
@@ -95,7 +100,10 @@ export class RequestRunner {
   /** Where the result begins in `out`. */
   private mark = 0;
   private debt: WorkDebt | null = null;
+  /** The steps that the request started with. */
   private allowedSteps = 0;
+  /** Whether the debt has lowered the request's budget. */
+  private isBudgetReduced = false;
   /** The shard's latest tick when the request began. */
   private clockBeforeUs = 0;
   private isInSession = false;
@@ -128,9 +136,9 @@ export class RequestRunner {
     return this.rest !== null;
   }
 
-  /** The bytes that a paused request has allocated so far, including its result. 0 if no request is paused. */
+  /** The bytes that a paused request uses, including its result. 0 if no request is paused. */
   get memoryBytes(): number {
-    return this.rest === null ? 0 : this.state.work.allocatedBytes + this.out.length - this.mark;
+    return this.rest === null ? 0 : this.state.work.usedBytes + this.out.length - this.mark;
   }
 
   /** Drops a paused request without undoing it. Later requests run on `state`. */
@@ -172,9 +180,7 @@ export class RequestRunner {
     this.clockBeforeUs = state.clock.lastUs;
     context.beginRequest(out, nowMs);
     context.usedKeys.isTracking = false;
-    this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
-    state.work.reset(this.allowedSteps, state.limits.requestMemoryBytesMax);
-    state.work.beginSlice(this.sliceSteps);
+    this.resetBudget(bytes[start] ?? 0);
     let rest: RemainingWork = undefined;
     try {
       rest = this.run(bytes, start, end, isSkipped);
@@ -195,6 +201,17 @@ export class RequestRunner {
     this.context.forgetLookup();
     state.work.beginSlice(this.sliceSteps);
     return this.proceed(this.rest as Pausable<void>);
+  }
+
+  private resetBudget(op: number): void {
+    const { state, debt } = this;
+    // An operator's low limits must not stop the shard's own work, such as a slot migration.
+    const limits = isSubjectToWorkSettings(op) ? state.workLimits : state.limits;
+    this.allowedSteps = debt?.allowance(limits) ?? limits.requestStepsMax;
+    this.isBudgetReduced = this.allowedSteps < limits.requestStepsMax || debt?.allowsEarning === false;
+    const stepsPerElement = debt?.allowsEarning === false ? 0 : limits.stepsPerElement;
+    state.work.reset(this.allowedSteps, limits.requestMemoryBytesMax, stepsPerElement);
+    state.work.beginSlice(this.sliceSteps);
   }
 
   private run(bytes: Uint8Array, start: number, end: number, isSkipped: boolean): RemainingWork {
@@ -248,6 +265,8 @@ export class RequestRunner {
         return runRecovered(context);
       case Op.setReadOnly:
         return runSetReadOnly(context, state);
+      case Op.setWorkLimits:
+        return runSetWorkLimits(context, state);
       case Op.setRules:
         return runSetRules(context);
       case Op.setOwnership:
@@ -310,6 +329,8 @@ export class RequestRunner {
   private call(op: number, wantsVersion: boolean): RemainingWork {
     const { context } = this;
     const args = context.decodedArgs;
+    const { remaining } = context.reader;
+    if (remaining > SHORT_COMMAND_BYTES_MAX) context.work.onArguments(remaining);
     const command = readCall(context.reader, op, args);
     if (wantsVersion && command !== undefined) {
       if (command.onlyKeyAt === 0) throw malformed(`${command.name} with a version`);
@@ -399,7 +420,7 @@ export class RequestRunner {
 
   private errorFor({ resource }: BudgetExceededError): KvError {
     if (resource === 'memory') return KvError.tooMuchMemory;
-    return this.allowedSteps < this.state.limits.requestStepsMax ? KvError.shardBusy : KvError.tooMuchWork;
+    return this.isBudgetReduced ? KvError.shardBusy : KvError.tooMuchWork;
   }
 
   /**
@@ -435,7 +456,7 @@ export class RequestRunner {
     // A request that fails changes nothing, so don't record that it used its keys together.
     if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLink();
     work.spend(stepsForBytes(out.length - mark));
-    this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));
+    this.debt?.onRequest(work.usedSteps, this.allowedSteps, state.workLimits);
     state.isReading = false;
     this.context.closeCollections();
     this.reclaim();

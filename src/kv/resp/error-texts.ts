@@ -101,9 +101,9 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
     'TRYAGAIN the cluster is being upgraded, and does not serve this command yet; nothing was applied',
   [KvError.noSuchKey]: 'ERR no such key',
   [KvError.tooMuchWork]:
-    'ERR the request exceeded its work budget; nothing was applied. Split it into smaller scripts or transactions',
+    'ERR the request exceeded its work budget; nothing was applied. Split it into smaller scripts or transactions, or raise work.stepsMax or work.stepsPerElement',
   [KvError.tooMuchMemory]:
-    'ERR the request exceeded its memory budget; nothing was applied. Split it into smaller scripts or transactions',
+    'ERR the request exceeded its memory budget; nothing was applied. Split it into smaller scripts or transactions, or raise work.memoryMax',
   [KvError.shardBusy]: 'TRYAGAIN the shard is busy with long scripts or transactions; nothing was applied',
   [KvError.valueTooLong]: 'ERR the values are too long for this command',
   [KvError.scriptMissing]: 'TRYAGAIN the shard no longer has the script; nothing was applied',

@@ -54,8 +54,8 @@ import type { ScriptHost, ScriptInput } from './lua/host.js';
 import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/key-links.js';
 
-/** The maximum total size of the messages that a script publishes. */
-const MESSAGES_BYTES_MAX = 1024 * 1024;
+/** The maximum total size of the messages that a script publishes. They travel to other nodes in one frame. */
+const MESSAGES_BYTES_MAX = 64 * 1024 * 1024;
 /**
  * How far a script may exceed the shard's memory budget. The leader only frees enough memory for the script's keys and
  * arguments, but a script may write more than that.
@@ -66,6 +66,7 @@ const CALL_STEPS = 100;
 const ARGUMENT_STEPS = 10;
 /** If a result is longer than this, the script can pause before encoding it. */
 const LONG_RESULT_BYTES = 1024 * 1024;
+const MESSAGE_HEAD_BYTES = 9;
 
 const NOT_ALLOWED = 'ERR This Redis command is not allowed from script';
 const UNKNOWN = 'ERR Unknown Redis command called from script';
@@ -392,7 +393,7 @@ function publisher(toShardChannel: boolean): NodeCommand {
     const length = lengthOf(args, 1) + lengthOf(args, 2);
     if ((host.messages?.length ?? 0) + length > MESSAGES_BYTES_MAX)
       rejectOverLimit(`ERR a script may publish at most ${MESSAGES_BYTES_MAX} bytes`);
-    state.work.allocate(2 * length);
+    state.work.retain(2 * (MESSAGE_HEAD_BYTES + length));
     putMessage((host.messages ??= new ByteWriter(64)), toShardChannel, args);
     putInt(out, 0);
   };

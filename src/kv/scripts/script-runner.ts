@@ -101,7 +101,7 @@ export class TransactionScripts {
     let compiled = this.kept.get(script);
     if (compiled === undefined) {
       this.kept.set(script, (compiled = runner.compile(script, budget)));
-      if (typeof compiled !== 'string') budget.allocate(compiled.memoryBytes);
+      if (typeof compiled !== 'string') budget.retain(compiled.memoryBytes);
     }
     return compiled;
   }
@@ -189,6 +189,7 @@ export function* runEval(
     if (error !== null) rejectOverLimit(error);
   }
   if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
-  if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);
+  if (savepoint !== null && succeeded) state.releaseSavepoint(savepoint);
+  else if (savepoint !== null) yield* state.rollBack(savepoint);
   if (succeeded && host.messages !== null) state.messages.push(host.messages.view());
 }

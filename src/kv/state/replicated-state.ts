@@ -84,6 +84,7 @@ type Request =
   | 'messages'
   | 'canRollBack'
   | 'savepoint'
+  | 'releaseSavepoint'
   | 'rollBack'
   | 'countReads'
   | 'onLookup';

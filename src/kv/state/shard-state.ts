@@ -73,6 +73,7 @@ import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
 import { RequestClock } from './request-clock.js';
 import { NO_LINKS } from './key-links.js';
+import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
 
 /** The initial parameters of a shard's state. */
@@ -133,6 +134,8 @@ export class ShardState {
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;
+  /** The limits for clients' requests. Until they are changed, they are those in `limits`. */
+  workLimits: ShardWorkLimits;
   links = NO_LINKS;
   readonly hashSeed: number;
   ownership: Ownership;
@@ -208,6 +211,8 @@ export class ShardState {
     this.ownership = initialOwnership(seed);
     this.sessions = new Sessions(limits.longReplyBytesMax);
     this.scripts = new ScriptTable(limits);
+    const { requestStepsMax, stepsPerElement, requestMemoryBytesMax } = limits;
+    this.workLimits = { version: 0, requestStepsMax, stepsPerElement, requestMemoryBytesMax };
     this.debt = new WorkDebt(limits);
     this.hasher = new KeyHasher(seed.hashSeed);
     this.prefetcher = new KeyPrefetcher(this.hasher);
@@ -469,6 +474,7 @@ export class ShardState {
     work.spend(SCAN_START_STEPS);
     const chargedVisit = (): boolean => {
       work.spend(stepsForScannedItem(found));
+      work.onVisited(1, found.keyEnd - found.keyStart);
       return visit();
     };
     this.databases.toRead(database).scan(fromHash, found, chargedVisit, false);
@@ -693,6 +699,11 @@ export class ShardState {
       messageCount: this.messages.length,
       lastVersion: this.lastVersion,
     };
+  }
+
+  /** Frees the memory that only a rollback to this savepoint needs. The outermost savepoint still works. */
+  releaseSavepoint({ changeCount }: Savepoint): void {
+    this.journal?.releaseSince(changeCount);
   }
 
   /** Undoes the changes since the savepoint. The caller must select a database again afterward. */

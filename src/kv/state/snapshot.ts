@@ -12,7 +12,8 @@
  *   if it ever lost writes:  u8 30 | u64 history (base/ids.ts)
  *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
  *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
- *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
+ *   if it has work debt:  u8 10 | u64 steps | u64 earned steps (work-budget.ts)
+ *   if its work limits were ever changed:  u8 31 | the limits (work-limits.ts)
  *   if a request has taken a tick:  u8 14 | u64 the latest tick (request-clock.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if it has cold items (items on disk):  u8 6 | u64 number of cold items
@@ -66,6 +67,7 @@ import { valueTypeWithCode } from '../types/value-types.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
+import { putWorkLimits, readWorkLimits } from './work-limits.js';
 import { KeyLinks } from './key-links.js';
 
 const CHUNK_HEADER = 1;
@@ -73,6 +75,7 @@ const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_READ_ONLY = 9;
 const CHUNK_WORK_DEBT = 10;
+const CHUNK_WORK_LIMITS = 31;
 const CHUNK_SCRIPT = 11;
 const CHUNK_CLOCK = 14;
 const CHUNK_OWNERSHIP = 20;
@@ -107,6 +110,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
       ...encodeClock(state),
+      ...encodeWorkLimits(state),
       ...encodeWorkDebt(state),
       ...encodeTransactions(state).reverse(),
       ...encodeLinks(state),
@@ -251,7 +255,11 @@ export class KvSnapshotLoader implements SnapshotLoader {
       this.state.transactions.load(copyBytes(chunk, 1, chunk.length));
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
+      this.state.debt.earnedSteps = reader.u64();
       rejectIf(reader.remaining !== 0, 'the work debt has the wrong length');
+    } else if (kind === CHUNK_WORK_LIMITS) {
+      this.state.workLimits = readWorkLimits(reader);
+      rejectIf(reader.remaining !== 0, 'the work limits have the wrong length');
     } else if (kind === CHUNK_CLOCK) {
       this.state.clock.lastUs = reader.u64();
       rejectIf(reader.remaining !== 0, 'the clock has the wrong length');
@@ -505,10 +513,19 @@ function encodeTransactions({ transactions }: ShardState): Uint8Array[] {
 }
 
 function encodeWorkDebt({ debt }: ShardState): Uint8Array[] {
-  if (debt.steps === 0) return [];
-  const w = new ByteWriter(16);
+  if (debt.steps === 0 && debt.earnedSteps === 0) return [];
+  const w = new ByteWriter(32);
   w.u8(CHUNK_WORK_DEBT);
   w.u64(debt.steps);
+  w.u64(debt.earnedSteps);
+  return [w.take()];
+}
+
+function encodeWorkLimits({ workLimits }: ShardState): Uint8Array[] {
+  if (workLimits.version === 0) return [];
+  const w = new ByteWriter(32);
+  w.u8(CHUNK_WORK_LIMITS);
+  putWorkLimits(w, workLimits);
   return [w.take()];
 }
 

@@ -39,6 +39,13 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.word(state.links.digest.b);
   }
   if (state.debt.steps !== 0) digest.integer(state.debt.steps);
+  if (state.debt.earnedSteps !== 0) digest.integer(state.debt.earnedSteps);
+  if (state.workLimits.version !== 0) {
+    digest.integer(state.workLimits.version);
+    digest.integer(state.workLimits.requestStepsMax);
+    digest.integer(state.workLimits.stepsPerElement);
+    digest.integer(state.workLimits.requestMemoryBytesMax);
+  }
   if (state.clock.lastUs !== 0) digest.integer(state.clock.lastUs);
   if (state.transactions.isUsed) {
     digest.integer(state.transactions.floor);

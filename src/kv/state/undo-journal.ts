@@ -8,10 +8,11 @@
  *   u8 event kind | u8 event name | u8 database | u64 version | u32 hash | key | u8 `Undo` | data for that undo
  *
  * The journal isn't replicated state. However, its memory is charged to the request's budget, which can make the
- * request fail, so the charge must be the same on every replica.
+ * request fail, so the charge must be the same on every replica. An item that is older than the request and is removed
+ * only moves from the table to the journal. It is charged only if the request fills the table's space again.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../base/index.js';
-import { EventName, type EventKind } from '../feed/feed-events.js';
+import { EventKind, EventName } from '../feed/feed-events.js';
 import type { ChangeFeed } from '../feed/feed.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import { Item, STRING_TYPE } from '../table/item.js';
@@ -38,6 +39,8 @@ const RECORD_BYTES = 64;
  */
 const FOREST_STEPS = 200;
 const FOREST_BYTES = 8 * 1024;
+/** The memory of a clone whose pages are never copied. */
+const CLONE_BYTES = 512;
 
 const Undo = {
   /** The key was absent. */
@@ -78,7 +81,12 @@ export class UndoJournal {
   private readonly starts: number[] = [];
   /** Saved values that are too large for a page, in the order of their records. */
   private readonly largeValues: Uint8Array[] = [];
-  private readonly forests: Forest[] = [];
+  /** Null if a forest has been released, because an earlier record restores its key. */
+  private readonly forests: (Forest | null)[] = [];
+  /** The saved forests that the request itself had written: the number of the change, and the position in `forests`. */
+  private readonly intermediateForests: { readonly change: number; readonly at: number }[] = [];
+  /** The memory of removed items that hasn't been charged. */
+  private movedBytes = 0;
   private readonly callbacks: (() => void)[] = [];
   private committedCount = 0;
   /** Items up to this version existed before the request. */
@@ -109,26 +117,66 @@ export class UndoJournal {
   saveItem(kind: EventKind, name: EventName, changed: Item): void {
     const { item, state } = this;
     const page = this.beginRecord(kind, state.database, changed, name);
-    if (!state.table.find(changed.hash, changed.keyBytes, changed.keyStart, changed.keyEnd, item))
-      return page.u8(Undo.remove);
-    if (this.hasSaved(item)) return page.u8(Undo.nothing);
+    const { hash, keyBytes, keyStart, keyEnd } = changed;
+    const exists = state.table.find(hash, keyBytes, keyStart, keyEnd, item);
+    const recordBytes = RECORD_BYTES + keyEnd - keyStart;
+    const isRemoval = kind !== EventKind.set && kind !== EventKind.expiry;
+    const length = exists ? item.valueEnd - item.valueStart : 0;
+    if (!isRemoval)
+      this.onGrowth(changed.valueEnd - changed.valueStart - length + (exists ? 0 : recordBytes));
+    let valueBytes = 0;
+    if (!exists) page.u8(Undo.remove);
+    else if (this.hasSaved(item)) page.u8(Undo.nothing);
+    else valueBytes = this.saveValue(item, isRemoval);
+    const isMoved = exists && isRemoval && !item.isCold && item.version <= this.versionBefore;
+    if (isMoved) this.movedBytes += recordBytes + valueBytes;
+    else state.work.spend(0, recordBytes + valueBytes);
+    item.release();
+  }
+
+  /** Returns the memory that the saved value takes in addition to what the table has used for it. */
+  private saveValue(item: Item, isRemoval: boolean): number {
+    const { page, state } = this;
     page.u8(item.forest !== null ? Undo.putForest : item.isCold ? Undo.putCold : Undo.putHot);
     page.u64(item.version);
     page.u64(item.expiryMs);
     page.u8(item.type);
     const length = item.valueEnd - item.valueStart;
+    const isIntermediate = item.version > this.versionBefore;
     if (item.forest !== null) {
+      if (isIntermediate) this.intermediateForests.push({ change: this.length - 1, at: this.forests.length });
       this.forests.push(item.forest.clone());
-      state.work.spend(FOREST_STEPS, FOREST_BYTES);
-    } else if (length > SMALL_BYTES_MAX && !item.isCold) {
-      // No copy is needed, because a large item has its own buffer, which is never written to after the item is
-      // replaced.
-      page.u32(length);
-      this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
-      // An undo would have to copy the value, so charge for that now.
-      state.work.spend(Math.ceil(length / BYTES_PER_STEP), item.version > this.versionBefore ? length : 0);
-    } else this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
-    item.release();
+      state.work.spend(FOREST_STEPS);
+      return isRemoval ? CLONE_BYTES : FOREST_BYTES;
+    }
+    if (length <= SMALL_BYTES_MAX || item.isCold)
+      return this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
+    // No copy is needed, because a large item has its own buffer, which is never written to after the item is replaced.
+    page.u32(length);
+    this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
+    // An undo would have to copy the value, so charge for that now.
+    state.work.spend(Math.ceil(length / BYTES_PER_STEP));
+    return isIntermediate ? length : 0;
+  }
+
+  /** Charges for the removed items whose space in the table is now used again. */
+  private onGrowth(bytes: number): void {
+    const refilledBytes = Math.min(this.movedBytes, Math.max(0, bytes));
+    this.movedBytes -= refilledBytes;
+    this.state.work.spend(0, refilledBytes);
+  }
+
+  /**
+   * Releases the forests that were saved only so that the changes from `changeCount` onward could be undone on their
+   * own. Otherwise each script of a transaction could keep another version of a large collection.
+   */
+  releaseSince(changeCount: number): void {
+    const { forests, intermediateForests } = this;
+    while ((intermediateForests.at(-1)?.change ?? -1) >= changeCount) {
+      const { at } = intermediateForests.pop() as { at: number };
+      forests[at]?.release();
+      forests[at] = null;
+    }
   }
 
   /**
@@ -142,11 +190,14 @@ export class UndoJournal {
     page.u64(found.version);
     page.u32(length);
     page.u32(from);
-    this.saveBytes(
-      found.valueBytes,
-      found.valueStart + from,
-      found.valueStart + Math.min(offset + count, length),
+    const { valueBytes, valueStart, keyStart, keyEnd } = found;
+    const savedBytes = this.saveBytes(
+      valueBytes,
+      valueStart + from,
+      valueStart + Math.min(offset + count, length),
     );
+    this.state.work.spend(0, RECORD_BYTES + keyEnd - keyStart + savedBytes);
+    this.onGrowth(offset + count - length);
   }
 
   /**
@@ -156,6 +207,7 @@ export class UndoJournal {
   saveCallback(kind: EventKind, database: number, event: Item, undo: () => void): void {
     this.beginRecord(kind, database, event).u8(Undo.call);
     this.callbacks.push(undo);
+    this.state.work.spend(0, RECORD_BYTES);
   }
 
   /** Undoes the newest change. Leaves its database selected. */
@@ -167,6 +219,9 @@ export class UndoJournal {
     const undo = reader.u8();
     if (undo === Undo.nothing) return;
     if (undo === Undo.call) return this.callbacks.pop()?.();
+    if (this.intermediateForests.at(-1)?.change === this.length) this.intermediateForests.pop();
+    const forest = undo === Undo.putForest ? (this.forests.pop() as Forest | null) : undefined;
+    if (forest === null) return;
     const { table, rules } = state;
     const { hash, keyBytes, keyStart, keyEnd } = item;
     const exists = table.find(hash, keyBytes, keyStart, keyEnd, present);
@@ -186,7 +241,7 @@ export class UndoJournal {
     item.version = reader.u64();
     item.expiryMs = reader.u64();
     const type = reader.u8();
-    if (undo === Undo.putForest) item.setForest(type, this.forests.pop() as Forest);
+    if (forest !== undefined) item.setForest(type, forest);
     else this.readValue();
     item.type = type;
     rules.count(database, item, 1);
@@ -230,16 +285,18 @@ export class UndoJournal {
     page.u32(changed.hash);
     page.u32(keyLength);
     page.bytes(changed.keyBytes, changed.keyStart, changed.keyEnd);
-    state.work.spend(CHANGE_STEPS + stepsForBytes(keyLength), RECORD_BYTES + keyLength);
+    state.work.spend(CHANGE_STEPS + stepsForBytes(keyLength));
     return page;
   }
 
-  private saveBytes(bytes: Uint8Array, start: number, end: number): void {
+  /** Returns the number of bytes. */
+  private saveBytes(bytes: Uint8Array, start: number, end: number): number {
     const length = end - start;
     this.page.u32(length);
     if (length > SMALL_BYTES_MAX) this.largeValues.push(copyBytes(bytes, start, end));
     else this.page.bytes(bytes, start, end);
-    this.state.work.spend(stepsForBytes(length), length);
+    this.state.work.spend(stepsForBytes(length));
+    return length;
   }
 
   /** Fills `item` with a change's key and version, and leaves the reader just after them. */
@@ -274,7 +331,8 @@ export class UndoJournal {
     this.item.release();
     this.present.release();
     this.reader.reset(EMPTY_BYTES);
-    this.starts.length = this.committedCount = 0;
+    this.starts.length = this.committedCount = this.movedBytes = 0;
+    if (this.intermediateForests.length > 0) this.intermediateForests.length = 0;
     if (this.largeValues.length + this.callbacks.length > 0)
       this.largeValues.length = this.callbacks.length = 0;
     this.page.reset();

@@ -546,6 +546,13 @@ export class Forest {
     return charge;
   }
 
+  /** The number of records in the largest tree. */
+  get recordCount(): number {
+    let count = 0;
+    for (const tree of this.trees) count = Math.max(count, tree.count);
+    return count;
+  }
+
   /** Takes constant time. Each clone must be released. */
   clone(): Forest {
     return new Forest(this.trees.map((tree) => tree.clone()));

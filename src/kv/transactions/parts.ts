@@ -8,7 +8,13 @@
  * fail, so it ignores limits such as the memory budget. If a limit affects the first run, the two runs could differ, so
  * `prepare` rejects the part.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  HIGHEST_WORK_LIMITS,
+  type WorkLimits,
+} from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { beginNested, readCall, runCommand } from '../commands/registry.js';
 import {
@@ -52,10 +58,14 @@ const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
 const PREPARED_MAX = 16_384;
 const COMMITS_MAX = 65_536;
 /**
- * The budget for a part's second run, in steps and in bytes. Both runs cost about the same, and this is several times
- * the first run's budget, so the second run won't exhaust it.
+ * The budget for a part's second run. Both runs cost about the same, and this is twice the highest budget that the
+ * first run can have had, so the second run won't exhaust it.
  */
-const SECOND_RUN_BUDGET = 2 ** 30 - 1;
+const SECOND_RUN: WorkLimits = {
+  requestStepsMax: 2 * HIGHEST_WORK_LIMITS.requestStepsMax,
+  stepsPerElement: 2 * HIGHEST_WORK_LIMITS.stepsPerElement,
+  requestMemoryBytesMax: 2 * HIGHEST_WORK_LIMITS.requestMemoryBytesMax - 1,
+};
 
 const BUSY = new Rejection(KvError.shardBusy);
 const READ_ONLY = new Rejection(KvError.readOnly);
@@ -235,7 +245,7 @@ export class PartRunner {
     const { work } = state;
     const { length: mark } = out;
     const { sliceStepsLeft } = work;
-    work.reset(SECOND_RUN_BUDGET, SECOND_RUN_BUDGET);
+    work.reset(SECOND_RUN.requestStepsMax, SECOND_RUN.requestMemoryBytesMax, SECOND_RUN.stepsPerElement);
     work.beginSlice(sliceStepsLeft);
     c.reader.reset(prepared.part);
     c.setIgnoresLimits(true);
@@ -329,6 +339,7 @@ export class PartRunner {
     if (isCall(op)) {
       if ((this.flags & PartFlag.drains) !== 0) c.beginDraining();
       state.isDraining = (this.flags & PartFlag.drains) !== 0;
+      state.work.onArguments(reader.remaining);
       const rest = runCommand(c, readCall(reader, op, c.decodedArgs), c.decodedArgs);
       if (rest !== undefined) yield* rest;
     } else if (isTransaction(op)) yield* runTransaction(c, !isWrite, this.scripts);

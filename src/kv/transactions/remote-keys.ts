@@ -131,6 +131,11 @@ export function* runWithRemoteKeys(c: CommandContext, state: ShardState, run: Ne
       if (c.shouldPause()) yield;
     }
     keys.loads = null;
+    // The remote keys' memory isn't garbage, and what the request adds to the scratch state counts toward no shard.
+    const { heapBytes } = work;
+    work.setHeapBytes(0);
+    work.spend(0, heapBytes);
+    scratch.budget = { ...scratch.budget, bytesMax: scratch.charge + Math.max(1, work.memoryBytesLeft) };
 
     putArray(out, 2);
     inner.out = out;
@@ -157,7 +162,7 @@ function shareOwnKey(c: CommandContext, inner: CommandContext): void {
   inner.findKey(name, 0, name.length);
   state.select(database, true);
   if (!c.findKey(name, 0, name.length)) return;
-  if (state.found.forest === null) c.work.allocate(c.foundLength);
+  if (state.found.forest === null) c.work.retain(c.foundLength);
   copyFound(c, inner, name, EventName.ofKind);
 }
 

@@ -64,7 +64,10 @@ export function* runTransaction(
     const op = readOp(reader.reset(buffer, commandEnd - length, commandEnd));
     state.select(databaseOf(buffer, commandEnd - length), true);
     if (isScript(op)) (scripts ??= new TransactionScripts()).noteText(reader);
-    else checkCall(c, op);
+    else {
+      work.onArguments(length);
+      checkCall(c, op);
+    }
     reader.reset(buffer, commandEnd, end);
     work.charge(CHECK_STEPS);
     if (work.shouldPause) yield;
@@ -98,6 +101,7 @@ export function* runTransaction(
       reader.reset(buffer, start, at);
       const rest = runNested(c, at - start, out, runNext);
       if (rest !== undefined) yield* rest;
+      work.setHeapBytes(0);
     }
     isFull ||= out.length - mark > c.replyBytesMax;
     if (isFull) {

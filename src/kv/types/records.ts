@@ -100,13 +100,16 @@ export class Records implements RecordView {
 
   /** Moves to the record with this rank, which must be less than `count`. */
   read(rank: number): this {
+    const { work } = this.owner;
     if (this.tree === null) {
-      this.owner.work.spend(1);
-      return this.readPacked(rank);
+      work.spend(1);
+      this.readPacked(rank);
+    } else {
+      work.spend(Math.abs(rank - this.lastRank) <= 1 ? NEXT_STEPS : SEEK_STEPS);
+      this.lastRank = rank;
+      this.reader.read(rank, this);
     }
-    this.owner.work.spend(Math.abs(rank - this.lastRank) <= 1 ? NEXT_STEPS : SEEK_STEPS);
-    this.lastRank = rank;
-    this.reader.read(rank, this);
+    work.onVisited(1, this.end - this.start);
     return this;
   }
 
@@ -172,6 +175,7 @@ export class Records implements RecordView {
     this.owner.beforeEdit();
     const { tree, offsets } = this;
     this.owner.work.spend(EDIT_STEPS + this.extraStepsOf(from, to));
+    this.owner.work.onVisited(to - from, 0);
     if (tree !== null) {
       tree.remove(from, to);
       return this.useTree(tree);

@@ -2,7 +2,7 @@
  * Random Lua programs that try to crash the interpreter, exceed its budget, or leave state behind for the next script.
  */
 import { Prng } from '../../../src/base/index.js';
-import { REQUEST_MEMORY_BYTES_MAX, REQUEST_STEPS_MAX } from '../../../src/kv/work-budget.js';
+import { WORK_LIMITS } from '../../../src/kv/work-budget.js';
 import { bytesOf, mutateBytes, mutateText } from '../mutations.js';
 import { Expander, repeated, type Rules } from './grammar.js';
 import { prelude, PROGRAM_RULES } from './programs.js';
@@ -18,9 +18,13 @@ export const LARGE_STEPS = 2_000_000;
 /** Most limits are small, so that many programs run and the budget runs out at many different points. */
 export function limitsOf(seed: number): Limits {
   const prng = new Prng(seed).stream('limits');
-  if (prng.chance(0.004)) return { steps: REQUEST_STEPS_MAX, memoryBytes: REQUEST_MEMORY_BYTES_MAX };
+  if (prng.chance(0.004))
+    return { steps: WORK_LIMITS.requestStepsMax, memoryBytes: WORK_LIMITS.requestMemoryBytesMax };
   const steps = prng.between(1, prng.chance(0.05) ? 10_000_000 : 400_000) + 5000;
-  return { steps, memoryBytes: Math.min(REQUEST_MEMORY_BYTES_MAX, steps * prng.pick([3, 3, 10, 40])) };
+  return {
+    steps,
+    memoryBytes: Math.min(WORK_LIMITS.requestMemoryBytesMax, steps * prng.pick([3, 3, 10, 40])),
+  };
 }
 
 /** Lists every library function, so that new ones are attacked too. */

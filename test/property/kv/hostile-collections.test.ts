@@ -26,7 +26,7 @@ import { chunksOf, cmd, encodeEntry, loadedFrom } from '../../unit/kv/kv-driver.
 import { isCorrupt, liveBlocks, stateOf, TypesDriver } from '../../unit/kv/types/types-driver.js';
 
 const MIB = 1024 * 1024;
-const LIMITS = { requestStepsMax: 1_000_000, requestMemoryBytesMax: 4 * MIB };
+const LIMITS = { requestStepsMax: 1_000_000, stepsPerElement: 50, requestMemoryBytesMax: 4 * MIB };
 const OPTIONS = { valueBytesMax: MIB, scripts: scriptRunner, limits: LIMITS };
 const PAUSING = { ...OPTIONS, sliceSteps: 500 };
 const CALLS_PER_ROUND = 60;
@@ -206,7 +206,7 @@ test('a scan is charged for its pattern, and rejects a match that would take too
   const allBytes = Uint8Array.from({ length: 256 }, (_, i) => i);
   for (let i = 0; i < 5; i++) d.do('sadd varied', [allBytes.with(0, i)]);
   expect(d.do('sscan varied 0 match', [`*[${'a'.repeat(1000)}][b]*`])).not.toBe('-tooMuchWork');
-  expect(LIMITS.requestStepsMax - stateOf(d.kv).work.stepsLeft).toBeGreaterThan(5 * 97 * 1000);
+  expect(stateOf(d.kv).work.usedSteps).toBeGreaterThan(5 * 97 * 1000);
   d.do('sadd long', [new Uint8Array(200_000)]);
   expect(d.do('sscan long 0 match a*')).toEqual(['$0', []]);
   expect(d.do('sscan long 0 match', [`*${'a'.repeat(1000)}*`])).toMatch(/^-ERR the pattern is too long/);

@@ -6,7 +6,7 @@
  */
 import type { Prng } from '../../../src/base/index.js';
 import type { Kv, KvOptions } from '../../../src/kv/index.js';
-import { REQUEST_MEMORY_BYTES_MAX } from '../../../src/kv/work-budget.js';
+import { WORK_LIMITS } from '../../../src/kv/work-budget.js';
 import type { Clock, Timers } from '../../../src/ports/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
 import type { CreateSimNode } from '../world/cluster.js';
@@ -14,6 +14,8 @@ import type { CreateSimNode } from '../world/cluster.js';
 /** The requests of ordinary clients fit into `freeSteps`, even if their keys are on disk. */
 export const SMALL_LIMITS = {
   requestStepsMax: 80_000,
+  stepsPerElement: 200,
+  earnedDebtStepsMax: 20_000,
   requestMemoryBytesMax: 512 * 1024,
   freeSteps: 40_000,
   debtStepsMax: 120_000,
@@ -91,7 +93,7 @@ function limitSlices(kv: Kv, clock: Clock, speedup: number, onPause: () => void)
 
 /** Reports memory as if the budget had its real size, so that requests compete for the node's `LargeRequestSlot`. */
 function scaleRequestMemory(kv: Kv): void {
-  const scale = REQUEST_MEMORY_BYTES_MAX / SMALL_LIMITS.requestMemoryBytesMax;
+  const scale = WORK_LIMITS.requestMemoryBytesMax / SMALL_LIMITS.requestMemoryBytesMax;
   const original = Object.getPrototypeOf(kv) as Kv;
   Object.defineProperty(kv, 'requestMemoryBytes', {
     get: () => scale * Reflect.get(original, 'requestMemoryBytes', kv),

@@ -18,6 +18,7 @@ import {
   encodeRaiseVersion,
   encodeRedeliver,
   encodeSetReadOnly,
+  encodeSetWorkLimits,
   encodeAcknowledge,
   encodeSkipVersions,
   encodeStoreScript,
@@ -259,6 +260,13 @@ function versions(): Uint8Array[] {
   return [encodeEntry(NOW_MS, [skipTo(2 ** 33), skipTo(5), cmd.versioned(cmd.set('a', '1'))])];
 }
 
+/** The script needs more steps than it starts with, and earns them. */
+function workLimits(): Uint8Array[] {
+  const limits = { version: 5, requestStepsMax: 1e6, stepsPerElement: 1e6, requestMemoryBytesMax: 2 ** 24 };
+  const script = evalCommand("local a = redis.call('GET', 'a') for i = 1, 1500000 do end return a");
+  return [encodeEntry(NOW_MS, [encoded((w) => encodeSetWorkLimits(w, limits)), cmd.set('a', '1'), script])];
+}
+
 const LOGS = {
   commands,
   transactions,
@@ -269,6 +277,7 @@ const LOGS = {
   'read-only': readOnly,
   'across-shards': acrossShards,
   versions,
+  'work-limits': workLimits,
 };
 
 interface Sample {

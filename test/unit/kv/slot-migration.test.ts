@@ -261,7 +261,7 @@ test.each([1, 6, 2, 5, 3, 4].slice(0, 2 * seedsToPlay(3)))(
     const prng = new Prng(seed);
     const blocksBefore = liveBlocks();
     const isMerge = seed % 2 === 0;
-    const pair = new Pair(isMerge, { limits: { requestStepsMax: 400_000 } });
+    const pair = new Pair(isMerge, { limits: { requestStepsMax: 400_000, stepsPerElement: 0 } });
     const { source, target } = pair;
     const keys = [...'vvlhszx'].flatMap((type, i) => numbers(10 * i, 4).map((name) => `${type}${name}`));
     const ownerOf = (key: string): KvDriver => (isMerge && !moves(key) ? target : source);

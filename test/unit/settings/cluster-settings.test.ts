@@ -87,6 +87,11 @@ describe('cluster settings', () => {
       repairAfterMs: 300_000,
       verifyCompareMs: 60_000,
       verifyRehashMs: 600_000,
+      workLimits: {
+        requestStepsMax: 100_000_000,
+        stepsPerElement: 5000,
+        requestMemoryBytesMax: 256 * 2 ** 20,
+      },
       keyspaceEvents: '',
       samplesKeys: true,
       metricsPrefixes: [],

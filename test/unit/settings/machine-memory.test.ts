@@ -1,7 +1,7 @@
 /** A node fits in the memory of its machine or container, or reports that it doesn't. */
 import { expect, it } from 'vitest';
 
-import { REQUEST_MEMORY_BYTES_MAX } from '../../../src/kv/work-budget.js';
+import { WORK_LIMITS } from '../../../src/kv/work-budget.js';
 import { checkMemory, defaultMemoryMax, nodeSettingsSchema } from '../../../src/settings/index.js';
 
 const MIB = 1024 * 1024;
@@ -24,7 +24,7 @@ it.each([
     let before = 0;
     for (let mib = 320; mib <= 4096; mib += 16) {
       const max = defaultMemoryMax(storage, mib * MIB);
-      const scriptBytes = mib < 1024 ? 0 : REQUEST_MEMORY_BYTES_MAX + 64 * MIB;
+      const scriptBytes = mib < 1024 ? 0 : WORK_LIMITS.requestMemoryBytesMax + 64 * MIB;
       expect(max * factor + 256 * MIB + scriptBytes).toBeLessThanOrEqual(mib * MIB);
       expect(max).toBeGreaterThanOrEqual(before);
       before = max;

@@ -69,6 +69,7 @@ export function* runScript(
   let error: LuaError | null;
   try {
     [globals.keys, globals.argv] = yield* readArguments(machine, input);
+    machine.roots.push(globals.keys, globals.argv);
     while (!interpreter.run()) yield;
     error = interpreter.error;
     if (error === null) yield* writeReply(machine, interpreter.result, reply);

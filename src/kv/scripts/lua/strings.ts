@@ -3,7 +3,9 @@ import type { ByteWriter } from '../../../base/index.js';
 import type { WorkBudget } from '../../work-budget.js';
 
 /** V8's memory overhead per string. */
-const STRING_OVERHEAD_BYTES = 32;
+export const STRING_OVERHEAD_BYTES = 32;
+/** A shorter string never shares memory with other strings. */
+export const SHARING_BYTES_MIN = 13;
 /** The maximum string length. It bounds the work of operations that can't pause, such as concatenation. */
 export const STRING_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -13,6 +15,11 @@ export const STRING_BYTES_MAX = 32 * 1024 * 1024;
  */
 export function allocateString(budget: WorkBudget, length: number): void {
   budget.allocate(length > STRING_BYTES_MAX ? Infinity : length + STRING_OVERHEAD_BYTES);
+}
+
+/** Returns an equal string that keeps no other string alive. Charges nothing. */
+export function copyOfString(text: string): string {
+  return [text.charAt(0), text.slice(1)].join('');
 }
 
 /** The maximum number of arguments for one `String.fromCharCode` call. They are passed on V8's stack. */

@@ -8,7 +8,7 @@ import type { WorkBudget } from '../../work-budget.js';
 import { LuaObject, SHARED_ID, type LuaValue, type Runtime } from './values.js';
 
 /** Upper estimates of the memory that V8 uses, including spare capacity. */
-const TABLE_BYTES = 128;
+const TABLE_BYTES = 136;
 const PART_BYTES = 160;
 const ELEMENT_BYTES = 24;
 const ENTRY_BYTES = 48;
@@ -17,7 +17,7 @@ const ENTRY_BYTES = 48;
  * elements than this therefore counts as exceeding the memory budget.
  */
 const ELEMENTS_MAX = 4 * 1024 * 1024;
-const ENTRIES_MAX = 512 * 1024;
+const ENTRIES_MAX = 2 * 1024 * 1024;
 /** Up to this many entries are searched without an index. */
 const UNINDEXED_ENTRIES_MAX = 8;
 /** For a key longer than this, each comparison is charged by the byte. */
@@ -40,7 +40,7 @@ export class LuaTable extends LuaObject {
    */
   array = EMPTY;
   /** The hash part, as alternating keys and values. A removed key stays, with a nil value, until the next rebuild. */
-  private entries = EMPTY;
+  entries = EMPTY;
   /**
    * Slots 0 to `mask` form an open-addressing index that is at most half full. Each slot holds 1 + the position of a
    * key in `entries`, or 0 if it is empty. The rest of this array holds each entry's hash.
@@ -55,6 +55,16 @@ export class LuaTable extends LuaObject {
 
   get type(): 'table' {
     return 'table';
+  }
+
+  get memoryBytes(): number {
+    const { array, entries, slots } = this;
+    return (
+      TABLE_BYTES +
+      (array === EMPTY ? 0 : PART_BYTES + ELEMENT_BYTES * array.length) +
+      (entries === EMPTY ? 0 : PART_BYTES + (ENTRY_BYTES * entries.length) / 2) +
+      (slots === null ? 0 : PART_BYTES + slots.byteLength)
+    );
   }
 
   /** Lua's `rawget`. */

@@ -9,6 +9,9 @@ export type LuaValue = undefined | boolean | number | string | LuaObject;
 
 /** A value with an identity: a table, a function, a coroutine, or the userdata `cjson.null`. */
 export abstract class LuaObject {
+  /** The number of the last traversal that has visited it (vm/collector.ts). */
+  mark = 0;
+
   /**
    * @param id Takes the place of the object's memory address in `tostring` and in hash tables. It comes from
    * `Runtime.newId`, or is `SHARED_ID` for the library objects that all scripts share.
@@ -16,6 +19,9 @@ export abstract class LuaObject {
   constructor(readonly id: number) {}
 
   abstract get type(): 'table' | 'function' | 'thread' | 'userdata';
+
+  /** An upper estimate of V8's memory for it, not counting the values that it refers to. */
+  abstract get memoryBytes(): number;
 }
 
 export const SHARED_ID = 0;
@@ -30,6 +36,10 @@ class LightUserdata extends LuaObject {
   get type(): 'userdata' {
     return 'userdata';
   }
+
+  get memoryBytes(): number {
+    return 0;
+  }
 }
 
 /** `cjson.null`, the only userdata. */
@@ -41,9 +51,14 @@ export const NO_RESULTS: readonly LuaValue[] = [];
 
 /** Yielded by a `Task` to call a Lua value. */
 export class Call {
+  /**
+   * @param kept The only values, apart from `callee`, that the task refers to while it waits. The task must not copy
+   *   strings from this array into variables. If it is null, the script's garbage isn't collected during the call.
+   */
   constructor(
     readonly callee: LuaValue,
     readonly args: readonly LuaValue[],
+    readonly kept: LuaValue[] | null = null,
   ) {}
 }
 
@@ -58,14 +73,23 @@ export type Task<T = Results> = Generator<Call | undefined, T, LuaValue[]>;
 /** A library function. It owns `args`. If it returns a `Task` (a generator), that task finishes the call. */
 export type NativeBody = (runtime: Runtime, args: LuaValue[]) => Results | Task;
 
+/** An upper estimate of V8's memory for a library function that a script creates, including its JavaScript closures. */
+export const NATIVE_FUNCTION_BYTES = 384;
+
 export class NativeFunction extends LuaFunction {
   constructor(
     /** The function's name in error messages. */
     readonly name: string,
     readonly body: NativeBody,
     id = SHARED_ID,
+    /** The only Lua values that `body` refers to. It must read strings from this array on every call. */
+    readonly captured: LuaValue[] = [],
   ) {
     super(id);
+  }
+
+  get memoryBytes(): number {
+    return NATIVE_FUNCTION_BYTES;
   }
 }
 

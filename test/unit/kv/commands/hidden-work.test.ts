@@ -12,7 +12,8 @@ import { call, cmd, KvDriver } from '../kv-driver.js';
 import { RuleDriver } from '../rules/rule-driver.js';
 
 const MIB = 1024 * 1024;
-const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner };
+/** Without earned steps, these requests need less data to reach the end of their budget. */
+const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner, limits: { stepsPerElement: 0 } };
 const times = (count: number, ...commands: Uint8Array[]): Uint8Array[] =>
   Array.from({ length: count }, () => commands).flat();
 /** Each search is charged a hundredth of a budget, but finishes instantly. */
@@ -110,9 +111,9 @@ describe('commands of a script', () => {
     const restore = "redis.pcall('RESTORE', 'k', 0, redis.call('GET', 'payload'))";
     d.run(cmd.set('payload', payloadOf(16 * MIB)));
     const loop = evalCommand(`for i = 1, 30 do ${restore} end`);
-    expect(d.run(loop)).toBe('-tooMuchMemory');
-    const roomy = new KvDriver({ ...OPTIONS, limits: { requestMemoryBytesMax: 2 ** 40 } });
-    expect(roomy.apply(cmd.set('payload', payloadOf(16 * MIB)), loop)).toEqual(['OK', '-tooMuchWork']);
+    expect(d.run(loop)).toBe('-tooMuchWork');
+    const small = new KvDriver({ ...OPTIONS, limits: { requestMemoryBytesMax: 15 * MIB } });
+    expect(small.apply(cmd.set('payload', payloadOf(16 * MIB)), loop)).toEqual(['OK', '-tooMuchMemory']);
     d.run(cmd.set('payload', payloadOf(64 * MIB + 1)));
     expect(d.run(evalCommand(`return ${restore}`))).toContain('longer than 67108864 bytes');
   });

@@ -137,7 +137,7 @@ test('a request that exceeds its budget takes one tick, wherever it was stopped'
   const other = shard();
   other.run(TIME);
   for (const request of [early, late, cmd.transaction([TIME, TIME, late])]) {
-    const d = shard({ limits: { requestStepsMax: 10_000 } });
+    const d = shard({ limits: { requestStepsMax: 10_000, stepsPerElement: 0 } });
     expect(d.run(request)).toBe('-tooMuchWork');
     expect(d.kv.stateHash()).toBe(other.kv.stateHash());
   }
@@ -150,7 +150,7 @@ test.each([
 ])(
   "E253 a script that is rolled back by %s doesn't pass its random numbers on to the next",
   (_what, code) => {
-    const options = { limits: { requestStepsMax: 100_000 } };
+    const options = { limits: { requestStepsMax: 100_000, stepsPerElement: 0 } };
     const toss = (onTails: string): boolean[] =>
       shard(options)
         .apply(...times(100, () => evalCommand(`if math.random() < 0.1 then ${onTails} end return 1`)))

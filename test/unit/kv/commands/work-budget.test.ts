@@ -9,7 +9,8 @@ import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, call, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
 
 const MIB = 1024 * 1024;
-const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner };
+/** These tests are about the steps that a request starts with. See earned-steps.test.ts for those that it earns. */
+const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner, limits: { stepsPerElement: 0 } };
 /** Uses a whole budget instantly: BITPOS is charged for the entire range but stops at the first bit. */
 const SEARCH = call('bitpos', 'long', 0);
 const times = (count: number, ...commands: Uint8Array[]): Uint8Array[] =>

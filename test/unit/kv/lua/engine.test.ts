@@ -66,7 +66,8 @@ describe('the budget', () => {
     ['coroutine.resume(coroutine.create(function() for i = 1, 0, 0 do end end))', 'steps'],
     ['local s = "x" pcall(function() while true do s = s .. s end end)', 'memory'],
     ['local f while true do local g = f f = function() return g end end', 'memory'],
-    ['while true do coroutine.create(function() end) end', 'memory'],
+    ['while true do coroutine.create(function() end) end', 'steps'],
+    ['local t = {} while true do t[#t + 1] = coroutine.create(function() end) end', 'memory'],
     ['while true do loadstring("") end', 'memory'],
   ])('stops %s', (source, resource) => {
     expect(runLua(source, { steps: 1_000_000, memoryBytes: 1_000_000 }).exceeded).toBe(resource);

@@ -3,13 +3,7 @@ import { createSha1 } from '../../../../src/adapters/hashes.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { compileScript, runScript, type CompiledScript } from '../../../../src/kv/scripts/lua/engine.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/lua/host.js';
-import {
-  BudgetExceededError,
-  REQUEST_MEMORY_BYTES_MAX,
-  REQUEST_STEPS_MAX,
-  SLICE_STEPS,
-  WorkBudget,
-} from '../../../../src/kv/work-budget.js';
+import { BudgetExceededError, SLICE_STEPS, WORK_LIMITS, WorkBudget } from '../../../../src/kv/work-budget.js';
 
 export interface LuaOptions {
   readonly keys?: readonly string[];
@@ -71,8 +65,8 @@ export function* startLua(
   options: LuaOptions = {},
 ): Generator<void, LuaOutcome> {
   const {
-    steps = REQUEST_STEPS_MAX,
-    memoryBytes = REQUEST_MEMORY_BYTES_MAX,
+    steps = WORK_LIMITS.requestStepsMax,
+    memoryBytes = WORK_LIMITS.requestMemoryBytesMax,
     sliceSteps = SLICE_STEPS,
   } = options;
   const script = typeof source === 'string' ? compileScript(Buffer.from(source, 'latin1'), DIGEST) : source;
@@ -89,7 +83,7 @@ export function* startLua(
     isOk,
     exceeded,
     steps: steps - budget.stepsLeft,
-    memoryBytes: memoryBytes - budget.memoryBytesLeft,
+    memoryBytes: budget.usedBytes,
     pauses,
   });
   try {

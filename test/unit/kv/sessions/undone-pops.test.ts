@@ -83,7 +83,7 @@ test.each(POPS)('E204 E205 %s is undone exactly, in its database', (pop, fill, s
 test('E204 elements are requeued despite a full prefix, a full shard or the work budget', () => {
   const d = new RuleDriver(REDELIVERS, {
     sliceSteps: 1e9,
-    limits: { requestStepsMax: 400_000, paidStepsPerMs: 1e9 },
+    limits: { requestStepsMax: 400_000, stepsPerElement: 0, paidStepsPerMs: 1e9 },
   });
   const elements = Array.from({ length: 3000 }, (_, i) => `element ${i}`);
   d.run(cmd.many('rpush', ['q', ...elements]));

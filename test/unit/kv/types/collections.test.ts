@@ -208,7 +208,7 @@ test('E191 removing most of a collection is done in slices, or takes constant ti
   d.fill('list', 'l', 60_000);
   const kv = loadedFrom(chunksOf(d.kv, 1 << 20), {
     sliceSteps: SLICE_STEPS / 10,
-    limits: { requestStepsMax: 100_000 },
+    limits: { requestStepsMax: 100_000, stepsPerElement: 0 },
   });
   let index = 100;
   const slicesOf = (text: string): number => {
@@ -262,7 +262,7 @@ test.each([
     30,
   ],
 ])('a script pays for %s', (_name, call, count) => {
-  const d = new TypesDriver({}, { limits: { requestStepsMax: 10_000_000 } });
+  const d = new TypesDriver({}, { limits: { requestStepsMax: 10_000_000, stepsPerElement: 0 } });
   d.do('sadd big', [new Uint8Array(1024 * 1024)]);
   d.fill('set', 'small', 999);
   // Only a read-only script continues after a reply that is too large.

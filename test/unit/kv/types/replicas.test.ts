@@ -102,7 +102,7 @@ test.each<[string, Rules, number]>([
   (_name, rules, seed) => {
     const blocks = liveBlocks();
     const random = new Prng(seed);
-    const limits = { requestStepsMax: 120_000, freeSteps: 1000 };
+    const limits = { requestStepsMax: 120_000, stepsPerElement: 20, freeSteps: 1000 };
     const plain = new TypesDriver(rules, { limits });
     const options: Partial<KvOptions> = {
       valueBytesMax: 1 << 20,

@@ -98,7 +98,7 @@ describe('trimming', () => {
   test('and destroying a group take few steps, whatever they remove', () => {
     const d = withStreams(['s'], 20_000);
     d.do('xreadgroup group g c streams s >');
-    const kv = loadedFrom(chunksOf(d.kv, 1 << 20), { limits: { requestStepsMax: 5000 } });
+    const kv = loadedFrom(chunksOf(d.kv, 1 << 20), { limits: { requestStepsMax: 5000, stepsPerElement: 0 } });
     const both = cmd.transaction([command('xtrim s minid 19999'), command('xgroup destroy s g')]);
     expect(applyTo(kv, encodeEntry(d.nowMs, [both]), 100)).toEqual([[19_998n, 1n]]);
     expect(kv.charge).toBeLessThan(5000);
@@ -181,7 +181,7 @@ describe('consumer groups', () => {
 describe('limits', () => {
   test('a read that exceeds its budget in the second stream delivers nothing from the first, and leaks no page', () => {
     const blocks = liveBlocks();
-    const d = new TypesDriver({}, { limits: { requestStepsMax: 100_000 } });
+    const d = new TypesDriver({}, { limits: { requestStepsMax: 100_000, stepsPerElement: 0 } });
     withStreams(['b'], 2000, withStreams(['a'], 5, d));
     const described = (): unknown => [
       d.kv.lastVersion,

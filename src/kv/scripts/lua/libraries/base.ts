@@ -1,7 +1,7 @@
 /** The subset of Lua's basic functions that Redis provides. */
 import { compile, isCompileLimit, SCRIPT_BYTES_MAX } from '../compiler/parser.js';
 import { numberToString } from '../numbers.js';
-import { allocateString, StringBuilder } from '../strings.js';
+import { allocateString, copyOfString, StringBuilder } from '../strings.js';
 import { LuaTable } from '../table.js';
 import {
   Call,
@@ -53,7 +53,7 @@ function caught(error: unknown): LuaValue {
 function* pcall(runtime: Runtime, args: LuaValue[]): Task {
   checkAny(runtime, args, 0);
   try {
-    return [true, ...(yield new Call(args.shift(), args))];
+    return [true, ...(yield new Call(args.shift(), args, args))];
   } catch (error) {
     // As in Redis, if the error is a table with an `err` field, as from `redis.call`, return just that field's text.
     const value = caught(error);
@@ -67,14 +67,15 @@ function* pcall(runtime: Runtime, args: LuaValue[]): Task {
  * the difference.
  */
 function* xpcall(runtime: Runtime, args: LuaValue[]): Task {
-  const handler = checkAny(runtime, args, 1);
+  checkAny(runtime, args, 1);
   let value: LuaValue;
   try {
-    return [true, ...(yield new Call(args[0], NO_RESULTS))];
+    return [true, ...(yield new Call(args[0], NO_RESULTS, args))];
   } catch (error) {
     value = caught(error);
   }
   // An error in the handler goes to the handler again, which counts as recursion.
+  const handler = args[1];
   let { depth } = machineOf(runtime);
   for (; handler instanceof LuaFunction && depth <= DEPTH_MAX; depth += DepthCost.native) {
     try {
@@ -208,14 +209,15 @@ function displayName(name: string, limit: number): string {
 
 function loadSource(runtime: Runtime, source: string, name: string): Results {
   const machine = machineOf(runtime);
+  // The compiled code refers to these strings, which could keep much longer ones alive.
   const { result, steps, memoryBytes } = compile(
-    source,
-    displayName(name, RUNTIME_NAME_BYTES),
+    source.length > SCRIPT_BYTES_MAX ? source : copyOfString(source),
+    copyOfString(displayName(name, RUNTIME_NAME_BYTES)),
     machine.depth,
   );
   // The script's budget is charged only after compiling. While the compiler runs, it has a separate budget.
   runtime.budget.charge(steps);
-  runtime.budget.allocate(memoryBytes);
+  runtime.budget.retain(memoryBytes);
   if (typeof result === 'string' && isCompileLimit(result)) runtime.host.onLimit(`load${result}`);
   return typeof result === 'string'
     ? [undefined, displayName(name, SYNTAX_NAME_BYTES) + result]

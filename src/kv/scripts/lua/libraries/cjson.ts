@@ -574,7 +574,7 @@ function membersOf(settingsOf: (runtime: Runtime) => JsonSettings): [string, Nat
 /** A copy of the library with its own settings. */
 function newInstance(runtime: Runtime): LuaTable {
   const { budget } = runtime;
-  budget.allocate(INSTANCE_BYTES);
+  budget.retain(INSTANCE_BYTES);
   budget.charge(INSTANCE_STEPS);
   const settings = new JsonSettings();
   const instance = newTable(runtime);

@@ -1,10 +1,14 @@
 /** Lua's `coroutine` library. The interpreter switches between coroutines when a task yields `Resume` or `Suspend`. */
-import { LuaError, NativeFunction, type LuaValue, type Runtime, type Task } from '../values.js';
+import {
+  LuaError,
+  NATIVE_FUNCTION_BYTES,
+  NativeFunction,
+  type LuaValue,
+  type Runtime,
+  type Task,
+} from '../values.js';
 import { Closure, machineOf, Resume, Suspend, Thread } from '../vm/machine.js';
 import { defineLibrary } from '../library.js';
-
-/** An upper estimate of V8's memory for the function that `wrap` returns. */
-const WRAPPER_BYTES = 192;
 
 function create(runtime: Runtime, [body]: LuaValue[]): Thread {
   if (!(body instanceof Closure)) throw runtime.argumentError(0, 'Lua function expected');
@@ -20,7 +24,7 @@ function* resume(runtime: Runtime, args: LuaValue[]): Task {
   const coroutine = checkCoroutine(runtime, args.shift());
   if (coroutine.status !== 'suspended') return [false, `cannot resume ${coroutine.status} coroutine`];
   try {
-    const results = yield new Resume(coroutine, args);
+    const results = yield new Resume(coroutine, args, args);
     return [true, ...results];
   } catch (error) {
     if (!(error instanceof LuaError)) throw error;
@@ -31,7 +35,7 @@ function* resume(runtime: Runtime, args: LuaValue[]): Task {
 function* resumeWrapped(runtime: Runtime, coroutine: Thread, args: LuaValue[]): Task {
   if (coroutine.status !== 'suspended') throw runtime.error(`cannot resume ${coroutine.status} coroutine`);
   try {
-    return yield new Resume(coroutine, args);
+    return yield new Resume(coroutine, args, args);
   } catch (error) {
     if (!(error instanceof LuaError)) throw error;
     throw machineOf(runtime).raise(1, error.value);
@@ -40,18 +44,19 @@ function* resumeWrapped(runtime: Runtime, coroutine: Thread, args: LuaValue[]): 
 
 function wrap(runtime: Runtime, args: LuaValue[]): NativeFunction {
   const coroutine = create(runtime, args);
-  runtime.budget.allocate(WRAPPER_BYTES);
+  runtime.budget.allocate(NATIVE_FUNCTION_BYTES);
   return new NativeFunction(
     'wrap',
     (_, values) => resumeWrapped(runtime, coroutine, values),
     runtime.newId(),
+    [coroutine],
   );
 }
 
 function* suspend(runtime: Runtime, args: LuaValue[]): Task {
   if (machineOf(runtime).thread.frame?.canYield !== true)
     throw new LuaError('attempt to yield across metamethod/C-call boundary');
-  return yield new Suspend(undefined, args);
+  return yield new Suspend(undefined, args, args);
 }
 
 export const COROUTINE_LIBRARY = defineLibrary({

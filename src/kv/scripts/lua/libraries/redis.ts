@@ -49,11 +49,6 @@ export class RedisSession {
   /** Set by the engine before the script starts. */
   host: ScriptHost | null = null;
   version: 2 | 3 = 2;
-  /**
-   * The command size that the script's memory budget already covers. Only the largest command is charged, because only
-   * one is in memory at a time.
-   */
-  commandBytesCharged = KEPT_BYTES_MAX;
 }
 
 /**
@@ -178,7 +173,6 @@ class Command implements Job {
   }
 
   private reserve(bytes: number): void {
-    const { session } = this;
     const { budget } = this.runtime;
     const total = this.buffers.command.length + bytes;
     budget.charge(ARGUMENT_STEPS);
@@ -187,11 +181,8 @@ class Command implements Job {
       this.runtime.host.onLimit(this.problem);
       return;
     }
-    if (total > session.commandBytesCharged) {
-      // The buffer grows by doubling.
-      budget.allocate(2 * (total - session.commandBytesCharged));
-      session.commandBytesCharged = total;
-    }
+    // The buffer grows by doubling.
+    if (total > KEPT_BYTES_MAX) budget.allocate(2 * Math.min(bytes, total - KEPT_BYTES_MAX));
     this.buffers.command.reserve(bytes);
   }
 }

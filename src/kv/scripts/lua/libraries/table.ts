@@ -15,8 +15,8 @@ import {
 } from '../values.js';
 import { checkFunction, checkInteger, checkString, checkTable, defineLibrary } from '../library.js';
 
-/** The maximum number of elements to move before checking whether the script should pause. */
-const MOVE_ELEMENTS_MAX = 16_384;
+/** V8 moves about this many elements of an array in one step. */
+const MOVED_ELEMENTS_PER_STEP = 8;
 /** The memory needed to sort one element: two copies of it, and a boxed number. */
 const SORT_ELEMENT_BYTES = 32;
 /** The cost, in work budget steps, of starting and finishing a `Task` (a library function that can pause). */
@@ -50,27 +50,9 @@ function* concat(runtime: Runtime, args: LuaValue[]): Task {
   return out.finish();
 }
 
-/**
- * Closes or opens a gap by moving `count` elements one position. Starts at index `start`, and overwrites each
- * `array[i]` with `array[i + direction]`.
- */
-function shift(array: LuaValue[], start: number, count: number, direction: 1 | -1, budget: WorkBudget): void {
-  budget.charge(count >> 1);
-  for (let at = start, end = start + count * direction; at !== end; at += direction)
-    array[at] = array[at + direction];
-}
-
-function* shiftSlowly(
-  array: LuaValue[],
-  start: number,
-  count: number,
-  direction: 1 | -1,
-  budget: WorkBudget,
-): Task<void> {
-  for (let done = 0; done < count; done += MOVE_ELEMENTS_MAX) {
-    shift(array, start + done * direction, Math.min(count - done, MOVE_ELEMENTS_MAX), direction, budget);
-    if (budget.shouldPause) yield;
-  }
+/** Charges for moving the elements after `position`, which V8 does natively. */
+function chargeMove({ array }: LuaTable, position: number, budget: WorkBudget): void {
+  budget.charge(TASK_STEPS + Math.floor((array.length - position) / MOVED_ELEMENTS_PER_STEP));
 }
 
 function insert(runtime: Runtime, args: LuaValue[]): Results | Task {
@@ -83,15 +65,21 @@ function insert(runtime: Runtime, args: LuaValue[]): Results | Task {
   checkWritable(runtime, table);
   if (position <= length) {
     table.put(length + 1, table.get(length, budget), budget);
-    if (position < 1 || length - position > MOVE_ELEMENTS_MAX)
-      return insertSlowly(table, length, position, value, budget);
-    shift(table.array, length - 1, length - position, -1, budget);
+    const from = Math.max(position, 1);
+    if (from < length) {
+      // The last element has been copied already. Dropping its old place keeps any later elements where they are.
+      chargeMove(table, from, budget);
+      table.array.splice(length - 1, 1);
+      table.array.splice(from - 1, 0, undefined);
+    }
+    if (position < 1) return insertBelowArray(table, length, position, value, budget);
   }
   table.put(position, value, budget);
   return NO_RESULTS;
 }
 
-function* insertSlowly(
+/** If the position is below 1, Lua also shifts the keys between that position and 1. */
+function* insertBelowArray(
   table: LuaTable,
   length: number,
   position: number,
@@ -99,8 +87,6 @@ function* insertSlowly(
   budget: WorkBudget,
 ): Task {
   budget.charge(TASK_STEPS);
-  yield* shiftSlowly(table.array, length - 1, length - Math.max(position, 1), -1, budget);
-  // If the position is below 1, Lua also shifts the keys between that position and 1.
   for (let key = Math.min(length, 1); key > position; key--) {
     budget.charge(4);
     table.put(key, table.get(key - 1, budget), budget);
@@ -110,24 +96,20 @@ function* insertSlowly(
   return NO_RESULTS;
 }
 
-function remove(runtime: Runtime, args: LuaValue[]): Results | Task {
+function remove(runtime: Runtime, args: LuaValue[]): Results {
   const { budget } = runtime;
   const table = checkTable(runtime, args, 0);
   const { array, length } = table;
   const position = checkInteger(runtime, args, 1, length);
   if (position < 1 || position > length) return NO_RESULTS;
   checkWritable(runtime, table);
-  if (length - position > MOVE_ELEMENTS_MAX) return removeSlowly(table, position, budget);
   const value = array[position - 1];
-  shift(array, position - 1, length - position, 1, budget);
+  if (position < length) {
+    chargeMove(table, position, budget);
+    array.splice(position - 1, 1);
+    array.push(undefined);
+  }
   table.put(length, undefined, budget);
-  return value;
-}
-
-function* removeSlowly(table: LuaTable, position: number, budget: WorkBudget): Task {
-  const value = table.array[position - 1];
-  yield* shiftSlowly(table.array, position - 1, table.length - position, 1, budget);
-  table.put(table.length, undefined, budget);
   return value;
 }
 

@@ -11,6 +11,7 @@ import {
   Call,
   isTruthy,
   LuaFunction,
+  NATIVE_FUNCTION_BYTES,
   NativeFunction,
   NO_RESULTS,
   typeName,
@@ -25,8 +26,6 @@ import { Matcher, PATTERN_BYTES_MAX } from './matcher.js';
 
 // The functions that take a pattern: `find`, `match`, `gmatch` and `gsub`.
 
-/** The memory for a `gmatch` iterator and its closures. */
-const ITERATOR_BYTES = 320;
 const GSUB_STEPS = 16;
 
 const IS_SPECIAL = new Uint8Array(256);
@@ -85,9 +84,11 @@ function nextStart(matcher: Matcher): number {
 }
 
 function gmatch(runtime: Runtime, args: LuaValue[]): Results {
-  const subject = checkString(runtime, args, 0);
-  const pattern = checkString(runtime, args, 1);
-  runtime.budget.allocate(ITERATOR_BYTES);
+  const texts: [subject: string, pattern: string] = [
+    checkString(runtime, args, 0),
+    checkString(runtime, args, 1),
+  ];
+  runtime.budget.allocate(NATIVE_FUNCTION_BYTES);
   let start = 0;
   const results = (matcher: Matcher): Results => {
     if (!matcher.isFound) return NO_RESULTS;
@@ -95,10 +96,10 @@ function gmatch(runtime: Runtime, args: LuaValue[]): Results {
     return matcher.addCaptures([]);
   };
   const iterate = (): Results | Task =>
-    start > subject.length
+    start > texts[0].length
       ? NO_RESULTS
-      : search(new Matcher(runtime, subject, pattern, 'unanchored'), start, results);
-  return new NativeFunction('?', iterate, runtime.newId());
+      : search(new Matcher(runtime, texts[0], texts[1], 'unanchored'), start, results);
+  return new NativeFunction('?', iterate, runtime.newId(), texts);
 }
 
 function* gsub(runtime: Runtime, args: LuaValue[]): Task {

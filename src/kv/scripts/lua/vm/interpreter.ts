@@ -2,9 +2,11 @@
  * The loop that runs a script. It advances the top frame of the call stack, and unwinds the stack after errors. A frame
  * runs either a Lua function or a task. A task is library code that is written as a generator (`Task`).
  */
+import type { Pausable } from '../../../work-budget.js';
 import { ALL, INSTRUCTION_WORDS, Op, OP_MASK, REGISTER_MASK, type Ops } from '../compiler/bytecode.js';
 import { LuaTable, newTable } from '../table.js';
 import { Call, LuaError, type LuaValue, type Results, type Task } from '../values.js';
+import { collectGarbage } from './collector.js';
 import {
   Resume,
   Suspend,
@@ -46,6 +48,8 @@ export class Interpreter {
    * amount of its budget however often it is paused.
    */
   private isTaskPaused = false;
+  /** The garbage collection that has paused, if any. */
+  private collection: Pausable<void> | null = null;
 
   constructor(private readonly machine: Machine) {}
 
@@ -90,6 +94,10 @@ export class Interpreter {
       } else if (this.isUnwinding || frame.closure === null) {
         budget.charge(1);
         machine.popFrame(frame);
+      } else if (budget.isCollectionDue && machine.opaqueTasks === 0) {
+        this.collection ??= collectGarbage(machine);
+        if (this.collection.next().done !== true) return false;
+        this.collection = null;
       } else {
         runInstructions(machine, frame, frame.closure);
       }
@@ -117,6 +125,8 @@ export class Interpreter {
     // Detach the task while it runs. If it throws, it has finished, and unwinding must pop its frame instead of
     // resuming it.
     frame.task = null;
+    if (frame.waitsFor?.kept === null) machine.opaqueTasks--;
+    frame.waitsFor = null;
     let step: IteratorResult<Call | undefined, Results>;
     if (isUnwinding) step = task.throw(error);
     else step = task.next(isTaskPaused ? [] : machine.readValues(frame.base, machine.thread.top));
@@ -125,6 +135,8 @@ export class Interpreter {
     frame.task = task;
 
     const request = step.value;
+    frame.waitsFor = request ?? null;
+    if (request?.kept === null) machine.opaqueTasks++;
     if (request === undefined) {
       this.isTaskPaused = true;
     } else if (request instanceof Resume) {

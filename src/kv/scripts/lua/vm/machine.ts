@@ -40,13 +40,23 @@ import { getIndex, less, metamethod, operandError, UNNAMED, type OperatorRuntime
 /** A local that a closure has captured. It stays in its register until its scope ends. */
 export class Upvalue {
   value: LuaValue = undefined;
+  /** See `LuaObject.mark`. */
+  mark = 0;
+  /** The stack of `thread`. Both are null once the upvalue is closed. */
+  stack: LuaValue[] | null;
 
   /** @param next The frame's next open upvalue. */
   constructor(
-    public stack: LuaValue[] | null,
+    public thread: Thread | null,
     readonly slot: number,
     public next: Upvalue | null,
-  ) {}
+  ) {
+    this.stack = thread?.stack ?? null;
+  }
+
+  get memoryBytes(): number {
+    return UPVALUE_BYTES;
+  }
 }
 
 export class Closure extends LuaFunction {
@@ -58,6 +68,10 @@ export class Closure extends LuaFunction {
   ) {
     super(id);
   }
+
+  get memoryBytes(): number {
+    return CLOSURE_BYTES + POINTER_BYTES * this.upvalues.length;
+  }
 }
 
 /** A call in progress. "Slots" are positions in the thread's stack. */
@@ -67,6 +81,8 @@ export class Frame {
   native: NativeFunction | null = null;
   /** The generator that `native` returned to finish its work, if any (see `Task`). */
   task: Task | null = null;
+  /** The call whose results `task` waits for. */
+  waitsFor: Call | null = null;
   /** The position of the next instruction. */
   pc = 0;
   /** The extra arguments are in the slots just below `base`. */
@@ -131,6 +147,10 @@ export class Thread extends LuaObject {
   get type(): 'thread' {
     return 'thread';
   }
+
+  get memoryBytes(): number {
+    return THREAD_BYTES + SLOT_BYTES * this.stack.length + FRAME_BYTES * this.chargedFrameCount;
+  }
 }
 
 /**
@@ -154,9 +174,9 @@ const STACK_SLOTS_MAX = 1_000_000;
 
 /** Upper estimates of the memory that V8 uses. A slot includes spare capacity and a boxed number. */
 const SLOT_BYTES = 32;
-const FRAME_BYTES = 128;
-const CLOSURE_BYTES = 128;
-const UPVALUE_BYTES = 72;
+const FRAME_BYTES = 136;
+const CLOSURE_BYTES = 136;
+const UPVALUE_BYTES = 88;
 const POINTER_BYTES = 8;
 /** The memory of a thread, including the task of a pending `coroutine.yield`. */
 const THREAD_BYTES = 768;
@@ -177,6 +197,12 @@ const NO_UPVALUES: readonly Upvalue[] = [];
 export class Machine implements OperatorRuntime {
   /** The running thread. */
   thread: Thread;
+  /** The values that the script can reach without a variable. */
+  readonly roots: LuaValue[] = [];
+  /** The number of waiting tasks that don't say which values they refer to (`Call.kept`). */
+  opaqueTasks = 0;
+  /** The number of the last traversal (collector.ts). */
+  lastMark = 0;
   private lastId = SHARED_ID;
   private readonly stateKinds: unknown[] = [];
   private readonly states: unknown[] = [];
@@ -308,7 +334,7 @@ export class Machine implements OperatorRuntime {
     this.budget.charge(1 + (visited >> 2));
     if (upvalue !== null) return upvalue;
     this.budget.allocate(UPVALUE_BYTES);
-    return (frame.openUpvalues = new Upvalue(this.thread.stack, slot, frame.openUpvalues));
+    return (frame.openUpvalues = new Upvalue(this.thread, slot, frame.openUpvalues));
   }
 
   /** Moves the captured locals at `firstSlot` and above out of their registers. */
@@ -322,7 +348,7 @@ export class Machine implements OperatorRuntime {
         kept = upvalue;
       } else {
         upvalue.value = this.thread.stack[upvalue.slot];
-        upvalue.stack = upvalue.next = null;
+        upvalue.thread = upvalue.stack = upvalue.next = null;
       }
       upvalue = next;
     }

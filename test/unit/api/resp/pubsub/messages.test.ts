@@ -192,7 +192,7 @@ describe('in a script', () => {
     expect(harness.ask(client, evalText(failing).replace('$4\r\nEVAL', '$7\r\nEVAL_RO'))).toContain(
       'Write commands are not allowed from read-only scripts',
     );
-    const long = "for i = 1, 3 do redis.call('PUBLISH', 'c', string.rep('x', 500000)) end";
+    const long = "for i = 1, 3 do redis.call('PUBLISH', 'c', string.rep('x', 22 * 2^20)) end";
     expect(harness.ask(client, evalText(long))).toContain('may publish at most');
     expect(news()).toBe('');
   });

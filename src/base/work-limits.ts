@@ -1,0 +1,36 @@
+/** The limits on one request's work that an operator can change (docs/decisions/0072-work-budget.md). */
+
+export interface WorkLimits {
+  /** The steps that a request starts with. A step is one Lua instruction, or about 10 ns of other work. */
+  readonly requestStepsMax: number;
+  /** The steps that a request earns for each stored key or element that it reads or removes. */
+  readonly stepsPerElement: number;
+  /** The memory that a request's scripts and undo journal may use at one time. */
+  readonly requestMemoryBytesMax: number;
+}
+
+export const DEFAULT_WORK_LIMITS: WorkLimits = {
+  requestStepsMax: 100_000_000,
+  stepsPerElement: 5000,
+  requestMemoryBytesMax: 256 * 1024 * 1024,
+};
+
+export const LOWEST_WORK_LIMITS: WorkLimits = {
+  requestStepsMax: 1_000_000,
+  stepsPerElement: 0,
+  requestMemoryBytesMax: 16 * 1024 * 1024,
+};
+
+export const HIGHEST_WORK_LIMITS: WorkLimits = {
+  requestStepsMax: 1_000_000_000,
+  stepsPerElement: 1_000_000,
+  requestMemoryBytesMax: 1024 * 1024 * 1024,
+};
+
+export function areSameWorkLimits(a: WorkLimits, b: WorkLimits): boolean {
+  return (
+    a.requestStepsMax === b.requestStepsMax &&
+    a.stepsPerElement === b.stepsPerElement &&
+    a.requestMemoryBytesMax === b.requestMemoryBytesMax
+  );
+}
