@@ -106,7 +106,7 @@ export class ShardMessages implements BusListener {
     if (!this.isWanted) return;
     this.onRole(replica);
     if (replica.raft.role === 'leader') return this.send(replica, position, messages);
-    if (this.keptBytes > KEPT_BYTES_MAX) this.keepOnly(this.kept.slice(Math.ceil(this.kept.length / 2)));
+    while (this.keptBytes > KEPT_BYTES_MAX) this.keepOnly(this.kept.slice(Math.ceil(this.kept.length / 2)));
     this.kept.push({ shard: replica.group, position, messages, sinceMs: this.deps.clock.monoMs() });
     this.keptBytes += KEPT_OVERHEAD_BYTES + messages.buffer.byteLength;
   }
