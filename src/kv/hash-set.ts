@@ -4,6 +4,8 @@
  */
 
 const INITIAL_SLOTS = 128;
+/** Random hashes never collide this often. Growing can't pause, and repeats the collisions of all hashes in the set. */
+const COLLISIONS_MAX = 256;
 
 export class HashSet {
   /** The occupied slots that the last `add` had to pass. */
@@ -13,14 +15,20 @@ export class HashSet {
   /** An open-addressing table that is at most half full. 0 marks an empty slot. */
   private slots = this.initialSlots;
 
-  /** Returns false if the set already has the hash. The hashes 0 and 1 count as the same. */
+  /**
+   * Returns false if the set already has the hash, or if the hash collides too often to be added. The hashes 0 and 1
+   * count as the same.
+   */
   add(hash: number): boolean {
+    const value = hash | 0 || 1;
     this.collisions = 0;
-    if (!this.insert(hash | 0 || 1)) return false;
+    const slot = this.slotOf(value);
+    if (this.slots[slot] === value || this.collisions > COLLISIONS_MAX) return false;
+    this.slots[slot] = value;
     if (2 * ++this.count <= this.slots.length) return true;
     const old = this.slots;
     this.slots = new Int32Array(2 * old.length);
-    for (const each of old) if (each !== 0) this.insert(each);
+    for (const each of old) if (each !== 0) this.slots[this.slotOf(each)] = each;
     return true;
   }
 
@@ -30,13 +38,12 @@ export class HashSet {
     this.slots = this.initialSlots.fill(0);
   }
 
-  private insert(hash: number): boolean {
+  /** The slot that holds the hash, or else the empty slot where it belongs. */
+  private slotOf(hash: number): number {
     const { slots } = this;
     const mask = slots.length - 1;
     let slot = hash & mask;
-    for (; slots[slot] !== 0; slot = (slot + 1) & mask, this.collisions++)
-      if (slots[slot] === hash) return false;
-    slots[slot] = hash;
-    return true;
+    for (; slots[slot] !== 0 && slots[slot] !== hash; slot = (slot + 1) & mask) this.collisions++;
+    return slot;
   }
 }

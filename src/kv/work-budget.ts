@@ -6,7 +6,12 @@
  * instruction, or about 10 ns of other work. The limits and all charges affect command results, so changing them
  * requires a new cluster version.
  */
-import { DEFAULT_WORK_LIMITS, HIGHEST_WORK_LIMITS, type WorkLimits } from '../base/index.js';
+import {
+  DEFAULT_WORK_LIMITS,
+  HIGHEST_WORK_LIMITS,
+  LOWEST_WORK_LIMITS,
+  type WorkLimits,
+} from '../base/index.js';
 import { HashSet } from './hash-set.js';
 import type { StoredItem } from './table/item.js';
 import { DEFERRED_DIGEST_BYTES_MAX } from './table/large-items.js';
@@ -42,6 +47,8 @@ const ARGUMENT_BYTES_PER_ELEMENT = 64;
 const FOUND_KEY_BYTES = 24;
 /** A script's live memory is measured after it has doubled, but not before it has grown by this much. */
 const COLLECTION_INTERVAL_BYTES_MIN = 32 * 1024 * 1024;
+/** The same for a request that runs twice. It has to suit every memory limit. */
+const REPEATABLE_INTERVAL_BYTES_MIN = LOWEST_WORK_LIMITS.requestMemoryBytesMax / 4;
 /** With less than this share of its memory left, a script would spend most of its steps on measuring. */
 const COLLECTION_SHARE_MIN = 1 / 8;
 
@@ -78,8 +85,9 @@ export class WorkBudget {
   private memoryBytesMax = 0;
   private retainedBytes = 0;
   private collectedBytes = 0;
-  /** A collection is due once `memoryBytesLeft` drops below this value. It is at least 0. */
-  private collectBelowBytes = 0;
+  /** A collection is due once this is negative. */
+  private bytesUntilCollection = 0;
+  private isRepeatable = false;
 
   constructor(
     steps = DEFAULT_WORK_LIMITS.requestStepsMax,
@@ -96,8 +104,19 @@ export class WorkBudget {
     this.foundKeys.clear();
     this.memoryBytesLeft = this.memoryBytesMax = memoryBytes;
     this.retainedBytes = this.collectedBytes = 0;
+    this.isRepeatable = false;
     this.scheduleCollection(0);
     this.beginSlice();
+  }
+
+  /**
+   * Call it before each run of a request that runs twice. Garbage is then collected at points that depend only on the
+   * heap, and not on the limits. How much a collection frees depends on the point, so a run with a higher limit could
+   * otherwise run out of memory.
+   */
+  makeRepeatable(): void {
+    this.isRepeatable = true;
+    this.scheduleCollection(0);
   }
 
   beginSlice(steps = SLICE_STEPS): void {
@@ -152,13 +171,14 @@ export class WorkBudget {
 
   /**
    * Charges for work that can't stop halfway, and for memory that is retained until the request ends, without throwing.
-   * If this exceeds the budget, the next `check` throws.
+   * If this exceeds the budget, the next `check` throws. A negative `retainedBytes` returns memory.
    */
   spend(steps: number, retainedBytes = 0): void {
     this.stepsLeft -= steps;
     if (retainedBytes === 0) return;
     this.memoryBytesLeft -= retainedBytes;
     this.retainedBytes += retainedBytes;
+    if (!this.isRepeatable) this.bytesUntilCollection -= retainedBytes;
   }
 
   /** @throws BudgetExceededError */
@@ -250,13 +270,15 @@ export class WorkBudget {
    * @throws BudgetExceededError
    */
   allocate(bytes: number): void {
-    if ((this.memoryBytesLeft -= bytes) < this.collectBelowBytes) this.onLowMemory();
+    if ((this.memoryBytesLeft -= bytes) < 0) throw new BudgetExceededError('memory');
+    if ((this.bytesUntilCollection -= bytes) < 0 && !this.isCollectionDue) this.requestCollection();
     this.chargeBytes(bytes);
   }
 
   /** Like `allocate`, but charges no steps and doesn't throw. If this exceeds the budget, the next `check` throws. */
   spendHeap(bytes: number): void {
     this.memoryBytesLeft -= bytes;
+    this.bytesUntilCollection -= bytes;
   }
 
   /**
@@ -279,14 +301,13 @@ export class WorkBudget {
   private scheduleCollection(liveBytes: number): void {
     const left = this.memoryBytesLeft;
     const intervalBytes = Math.min(Math.max(liveBytes, COLLECTION_INTERVAL_BYTES_MIN), Math.floor(left / 2));
-    this.collectBelowBytes = left < COLLECTION_SHARE_MIN * this.memoryBytesMax ? 0 : left - intervalBytes;
+    if (this.isRepeatable) this.bytesUntilCollection = Math.max(liveBytes, REPEATABLE_INTERVAL_BYTES_MIN);
+    else this.bytesUntilCollection = left < COLLECTION_SHARE_MIN * this.memoryBytesMax ? left : intervalBytes;
     this.isCollectionDue = false;
   }
 
-  private onLowMemory(): void {
-    if (this.memoryBytesLeft < 0) throw new BudgetExceededError('memory');
+  private requestCollection(): void {
     this.isCollectionDue = true;
-    this.collectBelowBytes = 0;
     // Ending the slice stops the interpreter after this instruction, so every replica collects at the same point.
     this.beginSlice(Math.min(-1, this.sliceStepsLeft));
   }

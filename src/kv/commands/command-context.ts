@@ -248,14 +248,15 @@ export class CommandContext implements CollectionHost {
 
   /** A key and a string value earn their steps at once. A collection's elements earn theirs when they are visited. */
   private earnForFound(): void {
-    const { found, work, database, lookupHash } = this.state;
+    const { found, work, lookupHash } = this.state;
     const bytes = this.foundLength;
     const isString = found.type === STRING_TYPE;
     if (isString && bytes <= SMALL_VALUE_BYTES_MAX && this.script === null) return;
     if (found.version > this.versionBefore) return;
     let elements = isString ? 0 : Math.min(PACKED_COUNT_MAX, bytes >>> 1);
     if (found.forest !== null) elements = found.forest.recordCount;
-    if (!work.onFound(lookupHash ^ database, 1 + elements, bytes)) return;
+    // The version tells equal keys in different databases apart, and SWAPDB doesn't change it.
+    if (!work.onFound(lookupHash ^ found.version, 1 + elements, bytes)) return;
     work.onVisited(1, isString ? bytes : 0);
     work.addEarnedSteps();
   }

@@ -180,8 +180,7 @@ function* scanPage(
   const { state } = c;
   const { found, work, database } = state;
   c.checkWholeShard();
-  // All of a request's scans together can earn for each key once. Keys may be long, so the whole shard's size counts.
-  work.onFound(~database, state.table.itemCount, state.charge);
+  state.earnForScans();
   const { endHash, hashStep } = bounds;
   const hasOtherSlots = !containsSlots(bounds, state.ownership);
   const isInBounds = (): boolean =>

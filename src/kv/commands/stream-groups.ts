@@ -126,6 +126,7 @@ function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable<void> 
     yield* c.state.rollBack(savepoint);
     throw error;
   }
+  c.state.releaseSavepoint(savepoint);
 }
 
 /**
@@ -396,9 +397,11 @@ function* runXautoclaim(c: CommandContext): Pausable<void> {
   for (; rank < to && claimed.length + deleted.length < countMax; rank++) {
     const pending = groups.pendingAt(group, rank);
     const index = stream.find(pending.id);
-    c.work.allocate(2 * ID_OBJECT_BYTES);
-    if (index < 0) deleted.push(pending.id);
-    else if (idleMsOf(pending, nowMs) >= idleMsMin) claimed.push([pending, index]);
+    if (index < 0 || idleMsOf(pending, nowMs) >= idleMsMin) {
+      c.work.allocate(2 * ID_OBJECT_BYTES);
+      if (index < 0) deleted.push(pending.id);
+      else claimed.push([pending, index]);
+    }
     if (c.shouldPause()) yield;
   }
   putArray(out, 3);

@@ -370,7 +370,8 @@ export class RequestRunner {
     } catch (error) {
       this.putFailure(error);
       const lastVersion = this.context.versionBefore;
-      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, messageCount: 0, lastVersion });
+      const start = { changeCount: 0, messageCount: 0, lastVersion, outerVersion: lastVersion };
+      if (state.canRollBack) yield* state.rollBack(start);
     }
     while (!state.commit()) yield;
   }

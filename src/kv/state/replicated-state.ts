@@ -67,7 +67,8 @@ type Reads =
   | 'findStored'
   | 'findVersion'
   | 'isLive'
-  | 'scan';
+  | 'scan'
+  | 'earnForScans';
 type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory';
 type ItemWrites =
   | 'putDraft'

@@ -92,6 +92,8 @@ export const SHARD_LIMITS = {
 export type ShardLimits = Readonly<typeof SHARD_LIMITS>;
 
 const NO_ITEM = new Item();
+/** Stands for all of the shard's keys in `WorkBudget.onFound`. */
+const ALL_KEYS_HASH = -1;
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 /**
  * To undo a flush, a request needs memory for an empty table and for a copy of each rule's usage. That memory is
@@ -113,6 +115,8 @@ export interface Savepoint {
   readonly changeCount: number;
   readonly messageCount: number;
   readonly lastVersion: number;
+  /** The `lastVersion` of the enclosing savepoint, or of this one if it is the outermost. */
+  readonly outerVersion: number;
 }
 
 export class ShardState {
@@ -199,6 +203,9 @@ export class ShardState {
   /** Set from the first `savepoint` of a request until its `commit`. */
   private journal: UndoJournal | null = null;
   private keptJournal: UndoJournal | null = null;
+  /** The shard's size before the running request's first change. See `noteSize`. */
+  private itemCountBefore = 0;
+  private chargeBefore = 0;
 
   constructor(
     seed: StateSeed,
@@ -481,6 +488,22 @@ export class ShardState {
   }
 
   /**
+   * Lets the request's scans together earn as many steps as the keys that are older than the request are worth. Keys
+   * may be long, so the whole shard's size counts.
+   */
+  earnForScans(): void {
+    this.noteSize();
+    this.work.onFound(ALL_KEYS_HASH, this.itemCountBefore, this.chargeBefore);
+  }
+
+  /** A request that both scans and writes has a savepoint before its first change. */
+  private noteSize(): void {
+    if (this.journal !== null) return;
+    this.itemCountBefore = this.databases.itemCount;
+    this.chargeBefore = this.charge;
+  }
+
+  /**
    * Finds the item with this key and hash in a database, even if it is expired. For a cold value, only the length is
    * loaded.
    */
@@ -635,6 +658,7 @@ export class ShardState {
       if (this.slotMigration.mayHaveOrphans) undoSteps.push(this.slotMigration.onCleared(database));
       this.sender?.onReplaced(database);
       if (table.itemCount === 0) continue;
+      journal?.onDetached(table.contentBytes);
       if (journal === null) table.clear();
       else undoSteps.push(databases.detach(database));
       if (journal !== null) this.work.spend(DETACH_STEPS, DETACHED_TABLE_BYTES);
@@ -692,28 +716,34 @@ export class ShardState {
 
   /** Allows the following changes to be rolled back, until the request calls `commit`. Savepoints may be nested. */
   savepoint(): Savepoint {
+    this.noteSize();
+    const outerVersion = this.journal?.savepointVersion ?? this.lastVersion;
     this.journal = this.keptJournal ??= new UndoJournal(this);
     this.journal.savepointVersion = this.lastVersion;
     return {
       changeCount: this.journal.length,
       messageCount: this.messages.length,
       lastVersion: this.lastVersion,
+      outerVersion,
     };
   }
 
-  /** Frees the memory that only a rollback to this savepoint needs. The outermost savepoint still works. */
-  releaseSavepoint({ changeCount }: Savepoint): void {
-    this.journal?.releaseSince(changeCount);
+  /** Ends the innermost savepoint, and frees the memory that only it needs. The enclosing savepoints still work. */
+  releaseSavepoint({ changeCount, outerVersion }: Savepoint): void {
+    const journal = this.journal as UndoJournal;
+    journal.savepointVersion = outerVersion;
+    journal.releaseSince(changeCount);
   }
 
-  /** Undoes the changes since the savepoint. The caller must select a database again afterward. */
-  *rollBack({ changeCount, messageCount, lastVersion }: Savepoint): Pausable<void> {
+  /** Undoes the changes since the savepoint, and ends it. The caller must select a database again afterward. */
+  *rollBack({ changeCount, messageCount, lastVersion, outerVersion }: Savepoint): Pausable<void> {
     this.messages.length = messageCount;
     const journal = this.journal as UndoJournal;
     while (journal.length > changeCount) {
       journal.undoLast();
       if (this.work.shouldPause) yield;
     }
+    journal.savepointVersion = outerVersion;
     this.lastVersion = lastVersion;
     this.sender?.onRollBack(lastVersion);
   }

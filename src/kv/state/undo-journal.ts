@@ -69,10 +69,20 @@ interface JournaledState {
   select(database: number): void;
 }
 
+/** A saved forest that the request itself had written. Only an inner savepoint needs it. */
+interface IntermediateForest {
+  /** The number of the change that saved it. */
+  readonly change: number;
+  /** Its position in `forests`. */
+  readonly at: number;
+  readonly version: number;
+  readonly chargedBytes: number;
+}
+
 export class UndoJournal {
   /**
-   * The shard's `lastVersion` when the newest savepoint was set. A savepoint is a point that a request can roll back
-   * to.
+   * The shard's `lastVersion` when the innermost open savepoint was set. A savepoint is a point that a request can roll
+   * back to.
    */
   savepointVersion = 0;
   private page = new ByteWriter(INITIAL_BYTES);
@@ -83,8 +93,7 @@ export class UndoJournal {
   private readonly largeValues: Uint8Array[] = [];
   /** Null if a forest has been released, because an earlier record restores its key. */
   private readonly forests: (Forest | null)[] = [];
-  /** The saved forests that the request itself had written: the number of the change, and the position in `forests`. */
-  private readonly intermediateForests: { readonly change: number; readonly at: number }[] = [];
+  private readonly intermediateForests: IntermediateForest[] = [];
   /** The memory of removed items that hasn't been charged. */
   private movedBytes = 0;
   private readonly callbacks: (() => void)[] = [];
@@ -144,10 +153,12 @@ export class UndoJournal {
     const length = item.valueEnd - item.valueStart;
     const isIntermediate = item.version > this.versionBefore;
     if (item.forest !== null) {
-      if (isIntermediate) this.intermediateForests.push({ change: this.length - 1, at: this.forests.length });
-      this.forests.push(item.forest.clone());
+      const chargedBytes = isRemoval ? CLONE_BYTES : FOREST_BYTES;
+      const at = this.forests.push(item.forest.clone()) - 1;
+      if (isIntermediate)
+        this.intermediateForests.push({ change: this.length - 1, at, version: item.version, chargedBytes });
       state.work.spend(FOREST_STEPS);
-      return isRemoval ? CLONE_BYTES : FOREST_BYTES;
+      return chargedBytes;
     }
     if (length <= SMALL_BYTES_MAX || item.isCold)
       return this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
@@ -167,16 +178,28 @@ export class UndoJournal {
   }
 
   /**
-   * Releases the forests that were saved only so that the changes from `changeCount` onward could be undone on their
-   * own. Otherwise each script of a transaction could keep another version of a large collection.
+   * Releases the forests that were saved from `changeCount` onward, unless a savepoint that is still open needs them.
+   * Otherwise each inner savepoint could keep another version of a large collection.
    */
   releaseSince(changeCount: number): void {
     const { forests, intermediateForests } = this;
-    while ((intermediateForests.at(-1)?.change ?? -1) >= changeCount) {
-      const { at } = intermediateForests.pop() as { at: number };
-      forests[at]?.release();
-      forests[at] = null;
+    let first = intermediateForests.length;
+    while (first > 0 && (intermediateForests[first - 1] as IntermediateForest).change >= changeCount) first--;
+    if (first === intermediateForests.length) return;
+    for (const saved of intermediateForests.splice(first)) {
+      if (saved.version <= this.savepointVersion) {
+        intermediateForests.push(saved);
+        continue;
+      }
+      forests[saved.at]?.release();
+      forests[saved.at] = null;
+      this.state.work.spend(0, -saved.chargedBytes);
     }
+  }
+
+  /** Call when a flush keeps a table with this much content for the undo. */
+  onDetached(bytes: number): void {
+    this.movedBytes += bytes;
   }
 
   /**
@@ -213,7 +236,12 @@ export class UndoJournal {
   /** Undoes the newest change. Leaves its database selected. */
   undoLast(): void {
     const { item, present, reader, state } = this;
-    this.readRecord(this.starts.pop() as number);
+    const start = this.starts.pop() as number;
+    this.readRecord(start);
+    // The record may not have been charged, so its space must be reused. It stays readable until the next change.
+    while (this.pages.length > 1 + start / PAGE_BYTES) this.pages.pop();
+    this.page = this.pages.at(-1) as ByteWriter;
+    this.page.length = start % PAGE_BYTES;
     const { database } = this;
     state.select(database);
     const undo = reader.u8();

@@ -94,6 +94,7 @@ export class PartRunner {
     if (transactions.preparedBytes + part.length > PREPARED_BYTES_MAX) throw BUSY;
     if (earlier === null && transactions.prepared.size >= PREPARED_MAX) throw BUSY;
     state.work.charge(2 * stepsForBytes(part.length));
+    state.work.makeRepeatable();
 
     const moment = this.firstRunMoment(earlier);
     const keys = new LockCollector(state, isRead, earlier);
@@ -247,6 +248,7 @@ export class PartRunner {
     const { sliceStepsLeft } = work;
     work.reset(SECOND_RUN.requestStepsMax, SECOND_RUN.requestMemoryBytesMax, SECOND_RUN.stepsPerElement);
     work.beginSlice(sliceStepsLeft);
+    work.makeRepeatable();
     c.reader.reset(prepared.part);
     c.setIgnoresLimits(true);
     try {

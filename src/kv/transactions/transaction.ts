@@ -78,7 +78,8 @@ export function* runTransaction(
   if (!isRead && state.rules.hasLimits && !(yield* commandsFit(c, buffer, commandsAt, end)))
     return putError(out, KvError.prefixFull);
 
-  if (!isRead) state.savepoint();
+  // A transaction that fails takes its whole request with it, so it needs no savepoint inside another one.
+  if (!isRead && !state.canRollBack) state.savepoint();
   const mark = out.length;
   const runNext = (): RemainingWork => {
     const start = reader.position;

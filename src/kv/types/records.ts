@@ -100,6 +100,13 @@ export class Records implements RecordView {
 
   /** Moves to the record with this rank, which must be less than `count`. */
   read(rank: number): this {
+    this.peek(rank);
+    this.owner.work.onVisited(1, this.end - this.start);
+    return this;
+  }
+
+  /** Like `read`, but earns no steps. */
+  peek(rank: number): this {
     const { work } = this.owner;
     if (this.tree === null) {
       work.spend(1);
@@ -109,7 +116,6 @@ export class Records implements RecordView {
       this.lastRank = rank;
       this.reader.read(rank, this);
     }
-    work.onVisited(1, this.end - this.start);
     return this;
   }
 

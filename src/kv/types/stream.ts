@@ -81,13 +81,14 @@ export class Stream extends Collection {
     this.removedCount = this.nextNumber = 0;
     this.isLastIdImplied = false;
     if (this.tagged.count === 0) return;
-    const head = this.shown.reset(this.tagged.read(0), 1);
+    const head = this.shown.reset(this.tagged.peek(0), 1);
     head.id(this.lastId);
     head.id(this.maxDeletedId);
     this.removedCount = head.number();
     this.nextNumber = head.number();
     this.isLastIdImplied = this.lastId.isZero;
-    if (this.isLastIdImplied && this.size > 0) this.lastId.copy(this.at(this.size - 1));
+    if (this.isLastIdImplied && this.size > 0)
+      this.lastId.copy(this.shown.reset(this.records.peek(this.size - 1)).id(this.shownId));
   }
 
   override close(): void {

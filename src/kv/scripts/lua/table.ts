@@ -4,7 +4,7 @@
  * It has its own hash index instead of a `Map`, because collisions have to be charged to the script's work budget. A
  * script can choose keys that all collide, and V8 neither reports that nor bounds it.
  */
-import type { WorkBudget } from '../../work-budget.js';
+import { BudgetExceededError, type WorkBudget } from '../../work-budget.js';
 import { LuaObject, SHARED_ID, type LuaValue, type Runtime } from './values.js';
 
 /** Upper estimates of the memory that V8 uses, including spare capacity. */
@@ -18,6 +18,11 @@ const ENTRY_BYTES = 48;
  */
 const ELEMENTS_MAX = 4 * 1024 * 1024;
 const ENTRIES_MAX = 2 * 1024 * 1024;
+/**
+ * Only keys that were chosen to collide fill this many slots in a row. A resize or `unpack` searches many times without
+ * a pause, so a longer search counts as exceeding the budget of steps.
+ */
+const COLLISIONS_MAX = 256;
 /** Up to this many entries are searched without an index. */
 const UNINDEXED_ENTRIES_MAX = 8;
 /** For a key longer than this, each comparison is charged by the byte. */
@@ -172,14 +177,14 @@ export class LuaTable extends LuaObject {
     }
     const { mask } = this;
     const hash = hashOf(key, budget);
-    for (let slot = hash & mask; ; slot = (slot + 1) & mask) {
+    for (let slot = hash & mask, collisions = 0; ; slot = (slot + 1) & mask) {
       const at = (slots[slot] as number) - 1;
       if (at < 0) return -1;
       if (slots[mask + 1 + at / 2] === hash) {
         if (isLong) budget.chargeBytes(key.length);
         if (entries[at] === key) return at;
       }
-      budget.charge(2);
+      chargeCollision(budget, 2, ++collisions);
     }
   }
 
@@ -222,7 +227,8 @@ export class LuaTable extends LuaObject {
   private addToIndex(slots: Int32Array, at: number, hash: number, budget: WorkBudget): void {
     const { mask } = this;
     let slot = hash & mask;
-    for (; slots[slot] !== 0; slot = (slot + 1) & mask) budget.charge(1);
+    for (let collisions = 0; slots[slot] !== 0; slot = (slot + 1) & mask)
+      chargeCollision(budget, 1, ++collisions);
     slots[slot] = at + 1;
     slots[mask + 1 + at / 2] = hash;
   }
@@ -232,6 +238,11 @@ export class LuaTable extends LuaObject {
 export function newTable(runtime: Runtime): LuaTable {
   runtime.budget.allocate(TABLE_BYTES);
   return new LuaTable(runtime.newId());
+}
+
+function chargeCollision(budget: WorkBudget, steps: number, collisions: number): void {
+  if (collisions > COLLISIONS_MAX) throw new BudgetExceededError('steps');
+  budget.charge(steps);
 }
 
 const numberBits = new DataView(new ArrayBuffer(8));

@@ -2,10 +2,12 @@
 import { describe, expect, test } from 'vitest';
 import { DEFAULT_WORK_LIMITS, LOWEST_WORK_LIMITS } from '../../../../src/base/index.js';
 import { createKv, encodeSetWorkLimits, type KvOptions } from '../../../../src/kv/index.js';
+import { HashSet } from '../../../../src/kv/hash-set.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, type Shown } from '../kv-driver.js';
 import { encoded } from '../rules/rule-driver.js';
-import { command, liveBlocks, range, stateOf, TypesDriver } from '../types/types-driver.js';
+import { step } from '../transactions/part-requests.js';
+import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from '../types/types-driver.js';
 
 const COUNT = 3000;
 /** None of the requests below fits into the steps that it starts with. */
@@ -19,8 +21,22 @@ function shard(limits: KvOptions['limits'] = {}): TypesDriver {
   return d;
 }
 
+/** A shard that allows a request little memory. */
+function withStream(count: number): TypesDriver {
+  const d = new TypesDriver({}, { limits: { requestMemoryBytesMax: 500_000 } });
+  d.apply(...range(count, (i) => command(`xadd stream ${i + 1} f v`)), command('xgroup create stream g 0'));
+  return d;
+}
+
 function usedSteps({ kv }: TypesDriver): number {
   return stateOf(kv).work.usedSteps;
+}
+
+/** Finishes the paused entry, and returns the highest value that `measure` had at a pause. */
+function peakOf({ kv }: TypesDriver, measure: () => number): number {
+  let peak = 0;
+  for (; kv.isApplying; kv.continueApply()) peak = Math.max(peak, measure());
+  return peak;
 }
 
 const sizeOf = (result: Shown): number => (Array.isArray(result) ? result.length : Number(result));
@@ -74,6 +90,7 @@ describe('K9 an endless script is stopped', () => {
   test.each([
     ['does nothing', ''],
     ['only asks for the length of a backlog', "redis.call('LLEN', 'list')"],
+    ['only asks for the length of a stream', "redis.call('XLEN', 'stream')"],
     ['works on its own data', "redis.call('RPUSH', 'own', 1) redis.call('LRANGE', 'own', 0, -1)"],
     ['reads one small key', "redis.call('HGETALL', 'job:m1')"],
   ])('soon, if it %s', (_name, body) => {
@@ -96,6 +113,31 @@ describe('K9 an endless script is stopped', () => {
     expect(usedSteps(d)).toBeLessThan(LIMITS.requestStepsMax + 1200 * COUNT);
   });
 
+  test('soon, if it scans keys that it has created', () => {
+    const d = new TypesDriver({}, { limits: LIMITS });
+    const source = "redis.call('SETRANGE', 'own', 50000, 'x') while true do redis.call('SCAN', 0) end";
+    expect(d.run(evalCommand(source))).toBe('-tooMuchWork');
+    expect(usedSteps(d)).toBe(LIMITS.requestStepsMax);
+  });
+
+  describe('after it has earned for a key once', () => {
+    const WORTH = 100 * DEFAULT_WORK_LIMITS.stepsPerElement;
+    const scans = `for i = 1, 15 do redis.call('SELECT', i) redis.call('SCAN', 0) end
+      redis.call('SELECT', 0) while true do redis.call('SCAN', 0) end`;
+    const swaps = range(4, (i) => [cmd.inDatabase(i, command('exists key')), cmd.swapDatabases(i, i + 1)]);
+
+    test.each([
+      ['if it scans every database', evalCommand(scans)],
+      ['if SWAPDB moves the key', cmd.transaction([...swaps.flat(), evalCommand('while true do end')])],
+    ])('%s', (_name, request) => {
+      const d = new TypesDriver({}, { limits: LIMITS });
+      d.run(cmd.set('key', 'v'.repeat(100 * 256)));
+      expect(d.run(request)).toBe('-tooMuchWork');
+      expect(usedSteps(d)).toBeGreaterThan(WORTH);
+      expect(usedSteps(d)).toBeLessThan(2 * WORTH);
+    });
+  });
+
   test('at the same point, wherever a replica pauses', () => {
     const limits = { ...LIMITS, stepsPerElement: 100, requestMemoryBytesMax: 2 ** 20, paidStepsPerMs: 1 };
     const d = new TypesDriver({}, { limits });
@@ -115,6 +157,12 @@ describe('K9 an endless script is stopped', () => {
       expect(replica.stateHash()).toBe(d.kv.stateHash());
     }
   });
+});
+
+test('the set of found keys ignores hashes that were chosen to collide', () => {
+  const set = new HashSet();
+  expect(range(1000, (i) => set.add((i + 1) << 16)).filter(Boolean)).toHaveLength(257);
+  expect([set.add(1 << 16), set.add(500), set.add(500)]).toEqual([false, true, false]);
 });
 
 test('K8 earned steps are a debt that stops further earning, but lowers no other budget', () => {
@@ -160,11 +208,7 @@ describe('the undo journal', () => {
   test("keeps no intermediate version of a collection for a transaction's finished scripts", () => {
     const blocksBefore = liveBlocks();
     const d = new TypesDriver({}, { sliceSteps: 100_000 });
-    const finish = (): number => {
-      let blocksMax = 0;
-      for (; d.kv.isApplying; d.kv.continueApply()) blocksMax = Math.max(blocksMax, liveBlocks());
-      return blocksMax - blocksBefore;
-    };
+    const finish = (): number => peakOf(d, liveBlocks) - blocksBefore;
     d.fill('set', 'set', COUNT);
     d.do('copy set d');
     finish();
@@ -180,6 +224,119 @@ describe('the undo journal', () => {
       BigInt(COUNT),
       setBlocks,
     ]);
+  });
+
+  const REBUILD = command('sunionstore d set');
+  test.each([
+    ['a script that succeeds', cmd.transaction(range(8, () => [REBUILD, evalCommand('return 1')]).flat())],
+    ['a script that fails', cmd.transaction(range(8, () => [REBUILD, evalCommand("error('no')")]).flat())],
+    [
+      'a stream delivery',
+      evalCommand(`for i = 1, 8 do
+        redis.call('SUNIONSTORE', 'd', 'set') redis.pcall('XCLAIM', 'none', 'g', 'c', 0, 1) end`),
+    ],
+    [
+      'a transaction in a cross-shard part',
+      step.decide(
+        1,
+        range(8, () => cmd.transaction([REBUILD])),
+      ),
+    ],
+  ])('keeps no intermediate version of a collection that is rebuilt after %s', (_name, request) => {
+    const blocksBefore = liveBlocks();
+    const d = new TypesDriver({}, { sliceSteps: 50_000 });
+    d.fill('set', 'set', 1000);
+    peakOf(d, liveBlocks);
+    const setBlocks = liveBlocks() - blocksBefore;
+    d.run(request);
+    expect(d.kv.isApplying).toBe(true);
+    expect(peakOf(d, liveBlocks) - blocksBefore).toBeLessThan(4 * setBlocks);
+    expect(d.do('scard d')).toBe(1000n);
+  });
+
+  test('restores the state of each enclosing savepoint after an inner one has ended', () => {
+    const [d, expected] = range(2, () => withStream(300)) as [TypesDriver, TypesDriver];
+    const contents = (each: TypesDriver): Shown[] => [each.do('dump set'), each.do('dump stream')];
+    const deliver = "redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 1, 'STREAMS', 'stream', '>')";
+    const work = `for i = 1, 3 do ${deliver} redis.call('SPOP', 'set') redis.call('XDEL', 'stream', 9 + i) end`;
+    const before = [command('sadd set first'), evalCommand(deliver), command('xdel stream 5')];
+    const failing = evalCommand(`${work} redis.call('DEL', 'set') error('no')`);
+    const after = [command('sadd set last'), evalCommand(deliver)];
+    for (const each of [d, expected]) each.fill('set', 'set', 300);
+    const tooLarge = evalCommand("return ('x'):rep(2 ^ 30)");
+    expect(d.run(cmd.transaction([...before, failing, evalCommand(work), ...after, tooLarge]))).toBe(
+      '-tooMuchMemory',
+    );
+    expect(contents(d)).toEqual(contents(expected));
+    d.run(cmd.transaction([...before, failing, ...after]));
+    expected.apply(...before, ...after);
+    expect(contents(d)).toEqual(contents(expected));
+    expect(isCorrupt(d.kv)).toBe(false);
+  });
+
+  test('is not charged for a stream again with each delivery', () => {
+    const source = `for i = 1, 300 do
+      redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 1, 'STREAMS', 'stream', '>') end return 1`;
+    expect(withStream(300).run(evalCommand(source))).toBe('=:1\r\n');
+  });
+
+  test('reuses the space of changes that were undone', () => {
+    const d = new TypesDriver({}, { sliceSteps: 100_000 });
+    const journal = (): { pages: unknown[] } =>
+      (stateOf(d.kv) as unknown as { keptJournal: { pages: unknown[] } }).keptJournal;
+    d.apply(...range(300, (i) => cmd.set(`old:${i}`, VALUE.repeat(2))));
+    peakOf(d, () => 0);
+    const failing = evalCommand("for i = 0, 299 do redis.call('DEL', 'old:' .. i) end error('no')");
+    d.run(cmd.transaction(range(6, () => failing)));
+    expect(peakOf(d, () => journal().pages.length)).toBe(2);
+    expect(d.apply(cmd.dbsize(), cmd.get('old:0'))).toEqual([300n, `$${VALUE.repeat(2)}`]);
+  });
+
+  test('is charged for flushed items that make room for others', () => {
+    const d = new TypesDriver({}, { limits: { requestMemoryBytesMax: 6 * 2 ** 20 } });
+    const rounds = (length: number): Uint8Array =>
+      cmd.transaction(
+        range(4, () => [...range(3, (i) => cmd.setRange(`k${i}`, length, 'x')), cmd.flush()]).flat(),
+      );
+    expect(d.run(rounds(10))).toHaveLength(16);
+    expect(d.run(rounds(1e6))).toBe('-tooMuchMemory');
+  });
+});
+
+test('XAUTOCLAIM needs no memory for the entries that it skips', () => {
+  const d = withStream(2500);
+  d.do('xreadgroup group g c streams stream >');
+  expect(d.do('xautoclaim stream g other 60000 0 count 250')).toEqual(['$0-0', [], []]);
+});
+
+describe('garbage collection', () => {
+  test('happens at the same points in both runs of a prepared part, although their limits differ', () => {
+    const d = new TypesDriver({}, { limits: { requestMemoryBytesMax: 16 * 2 ** 20 } });
+    const source = `local kept = {} for i = 1, 5000 do kept[i] = i end
+      for i = 1, 200 do local garbage = ('x'):rep(2e5) end return redis.call('SET', KEYS[1], 'done')`;
+    expect(d.run(step.prepare(1, [evalCommand(source, ['key'])]))).toEqual(['=+OK\r\n']);
+    const firstSteps = usedSteps(d);
+    d.run(step.finish(1));
+    expect(Math.abs(usedSteps(d) - firstSteps)).toBeLessThan(500);
+    expect(d.do('get key')).toBe('$done');
+  });
+
+  test("pauses between a function's long strings", () => {
+    const d = new TypesDriver({}, { limits: { requestMemoryBytesMax: 4 * 2 ** 20 }, sliceSteps: 1000 });
+    const names = range(40, (i) => `v${i}`).join();
+    const results = d.apply(
+      evalCommand(`local function hold(s) local ${names} = ${range(40, () => 's').join()}
+        return function() return ${names} end end
+        local kept = hold(('x'):rep(1e5)) for i = 1, 250 do local garbage = ('y'):rep(1e4) end return 1`),
+    );
+    let lastSteps = 0;
+    const sliceSteps = (): number => {
+      const steps = usedSteps(d) - lastSteps;
+      lastSteps += steps;
+      return steps;
+    };
+    expect(peakOf(d, sliceSteps)).toBeLessThan(20_000);
+    expect(results).toEqual(['=:1\r\n']);
   });
 });
 

@@ -105,6 +105,13 @@ test.each<[string, string]>([...HOLDERS, ['loaded code', 'return loadstring(s, s
   },
 );
 
+test('a table rejects many keys that were chosen to collide, since its resizes would be long', () => {
+  const source = (count: number): string => `local t = {} for i = 1, ${count} do
+    local key = struct.unpack('>d', struct.pack('>I4I4', i * 0x9e3779b1 % 2 ^ 32, i))
+    if key == key then t[key] = i end end return 1`;
+  expect([evalLua(source(200)), evalLua(source(300))]).toEqual(['1', 'exceeded: steps']);
+});
+
 describe('common idioms fit into the default budget', () => {
   test('building 160 KB by concatenation', () => {
     expect(evalLua("local s = '' for i = 1, 8000 do s = s .. ('x'):rep(20) end return #s")).toBe('160000');

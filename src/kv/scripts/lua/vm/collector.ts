@@ -10,7 +10,7 @@ import type { Pausable, WorkBudget } from '../../../work-budget.js';
 import { copyOfString, SHARING_BYTES_MIN, STRING_OVERHEAD_BYTES } from '../strings.js';
 import { LuaTable } from '../table.js';
 import { NativeFunction, SHARED_ID, type LuaObject, type LuaValue } from '../values.js';
-import { Closure, Thread, type Machine } from './machine.js';
+import { Closure, Thread, type Machine, type Upvalue } from './machine.js';
 
 const OBJECT_STEPS = 6;
 const COPY_STEPS = 8;
@@ -44,6 +44,8 @@ class Traversal {
   private readonly mark: number;
   /** The lists whose values haven't been visited yet. */
   private readonly pending: LuaValue[][];
+  /** The upvalues whose strings haven't been visited yet. A closure can have too many to visit without a pause. */
+  private readonly pendingUpvalues: Upvalue[] = [];
   private readonly recent = new Array<string>(RECENT_STRINGS).fill('');
 
   constructor(
@@ -57,7 +59,7 @@ class Traversal {
 
   /** Returns false, without finishing, if the values need more than `bytesMax`. */
   *run(bytesMax: number): Pausable<boolean> {
-    const { budget, pending, mark } = this;
+    const { budget, pending, pendingUpvalues, mark } = this;
     for (let values = pending.pop(); values !== undefined; values = pending.pop()) {
       for (let i = 0; i < values.length; i++) {
         const value = values[i];
@@ -65,6 +67,11 @@ class Traversal {
         if (typeof value === 'string') values[i] = this.visitString(value);
         else if (typeof value === 'object' && value.mark !== mark && value.id !== SHARED_ID)
           this.visitObject(value);
+        while (pendingUpvalues.length > 0) {
+          const upvalue = pendingUpvalues.pop() as Upvalue;
+          upvalue.value = this.visitString(upvalue.value as string);
+          if (budget.shouldPause) yield;
+        }
         if (this.bytes > bytesMax || this.comparedBytes > COMPARED_FACTOR_MAX * bytesMax) return false;
         if (budget.shouldPause) yield;
       }
@@ -115,7 +122,7 @@ class Traversal {
       this.bytes += upvalue.memoryBytes;
       // An open upvalue keeps its thread's whole stack alive.
       if (upvalue.thread !== null) this.addValue(upvalue.thread);
-      else if (typeof upvalue.value === 'string') upvalue.value = this.visitString(upvalue.value);
+      else if (typeof upvalue.value === 'string') this.pendingUpvalues.push(upvalue);
       else this.addValue(upvalue.value);
     }
   }
