@@ -57,6 +57,9 @@ export const BusTopic = {
   waiterPark: 26,
   waiterLeave: 27,
   waiterUpdate: 28,
+  // gateway/busy-shards.ts
+  shardBusy: 31,
+  transactionWaiting: 32,
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 

@@ -7,6 +7,7 @@ import type { ClusterDirectory, Reachability } from '../topology/index.js';
 import { WaitQueues } from './blocking/wait-queues.js';
 import { WaiterBus } from './blocking/waiter-messages.js';
 import { Waiters } from './blocking/waiters.js';
+import { BusyAnnouncer } from './busy-shards.js';
 import { ForwardServer } from './forwarding/forward-server.js';
 import { Relays } from './forwarding/relays.js';
 import { createGatewayMetrics } from './gateway-metrics.js';
@@ -72,6 +73,13 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     requestTimeoutMs: settings.limits.requestTimeoutMs,
     onMapChange: (listener) => directory.onChange(listener),
   });
-  const services = [dispatcher.strandedPops, dispatcher.transactions, waitQueues];
+  const announcer = new BusyAnnouncer({
+    busy: dispatcher.busy,
+    bus: deps.bus,
+    now: () => clock.monoMs(),
+    replicas: () => host.all(),
+    waitingTransactions: () => dispatcher.coordinator.waitingFor(dispatcher.busy),
+  });
+  const services = [announcer, dispatcher.strandedPops, dispatcher.transactions, waitQueues];
   return { gateway, dispatcher, forwardServer, relays, sessions, services };
 }

@@ -138,6 +138,8 @@ export interface GatewayClient {
    * keeps its deadline.
    */
   readonly extendedDeadline?: MonoMs | undefined;
+  /** If true, the time in which a request's shard is busy (busy-shards.ts) doesn't count toward its deadline. */
+  readonly waitsForBusyShards?: boolean | undefined;
   /**
    * How many bytes the gateway may buffer for a read that is divided among shards, including the `bufferedBytes` that
    * it has already. Beyond that, a transaction fails with `KvError.transactionTooLarge`. A command fails with

@@ -239,6 +239,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return machine.isPaused === true ? (machine.hashAt?.(this.appliedIndex) ?? '') : machine.stateHash();
   }
 
+  /** Whether this replica is the leader, and a long entry or read has paused. */
+  get isLeadingLongRequest(): boolean {
+    return this.raft.role === 'leader' && (this.machine.isPaused === true || this.reads.isPaused);
+  }
+
   get configuration(): Configuration {
     return this.raft.configuration;
   }

@@ -56,6 +56,10 @@ export class JoinedResult implements GatewayClient {
     return this.client.extendedDeadline;
   }
 
+  get waitsForBusyShards(): boolean | undefined {
+    return this.client.waitsForBusyShards;
+  }
+
   /** A piece may be divided again. Pieces of a write are never dropped, because it may have removed what they read. */
   dividedBytesMax(_index: number, bufferedBytes: number): number {
     if (this.isWrite || this.client.dividedBytesMax === undefined) return Infinity;

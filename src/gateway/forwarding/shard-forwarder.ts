@@ -36,7 +36,7 @@ const BATCH_COMMANDS_MAX = 4096;
  */
 const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 const BATCH_NUMBERS = 1 << 20;
-/** A batch is dropped this long after its last deadline. */
+/** A batch is dropped this long after its last deadline, unless one of its commands is still pending. */
 const BATCH_GRACE_MS = 2000;
 
 /** The commands of one frame. */
@@ -233,11 +233,13 @@ export class ShardForwarder {
     return receiver(handle, batch.frame as Uint8Array, start, end);
   }
 
-  /** Drops batches whose deadlines passed long ago. The gateway has already responded to their commands. */
+  /** Drops batches whose deadlines passed long ago, once the gateway has responded to their commands. */
   sweep(nowMs: MonoMs): void {
+    const isPending = (handle: number): boolean => handle >= 0 && this.deps.table.indexOf(handle) >= 0;
     for (const batch of this.batches.values()) {
-      if (batch.frame !== null && nowMs > batch.lastDeadlineMs + BATCH_GRACE_MS)
-        this.batches.delete(batch.number);
+      if (batch.frame === null || nowMs <= batch.lastDeadlineMs + BATCH_GRACE_MS) continue;
+      if (batch.handles.some(isPending)) batch.lastDeadlineMs = nowMs;
+      else this.batches.delete(batch.number);
     }
   }
 

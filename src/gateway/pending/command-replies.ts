@@ -15,18 +15,21 @@ import {
 } from '../../base/index.js';
 import { putFailed, Tag } from '../../kv/index.js';
 import type { Timers } from '../../ports/index.js';
+import type { BusyShards } from '../busy-shards.js';
 import type { GatewayClient, Pop } from '../request.js';
 import type { CommandSpans } from './command-spans.js';
 import { Mark, type PendingTable } from './pending-table.js';
 
 /** Paused front ends resume when usage drops to this fraction of the limit. */
 const RESUME_RATIO = 0.8;
+export const SHARD_IS_BUSY = 'the shard is busy with a long request';
 const IN_DOUBT = 'a write that may have been applied got a definite failure';
 
 export interface CommandRepliesDeps {
   readonly table: PendingTable;
   readonly spans: CommandSpans | null;
   readonly timers: Timers;
+  readonly busy: BusyShards;
   /** Counts the commands that were rejected because the table was full. */
   readonly overloaded: () => Counter;
   /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
@@ -87,11 +90,12 @@ export class CommandReplies {
 
   /** Fails a command that couldn't be sent in time. */
   failUnsent(pendingIndex: number): void {
-    const { table } = this.deps;
+    const { table, busy } = this.deps;
     const handle = table.handleOf(pendingIndex);
     if (table.has(pendingIndex, Mark.waitsForClient)) this.failUnread(handle);
     else if (table.has(pendingIndex, Mark.waitsForRoom))
       this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
+    else if (busy.has(table.shardOf(pendingIndex))) this.fail(handle, 'OVERLOADED', SHARD_IS_BUSY);
     else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(pendingIndex)} has no leader`);
   }
 

@@ -8,6 +8,7 @@ import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '.
 import type { Host } from '../../host/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints } from '../../topology/index.js';
+import type { BusyShards } from '../busy-shards.js';
 import { QUEUE_ID_COUNT } from '../client-queue.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import type { CommandSpans } from '../pending/command-spans.js';
@@ -33,6 +34,7 @@ export interface CommandRouterDeps {
   readonly sessionWrites: SessionWrites;
   /** Receives the results from local replicas. */
   readonly sink: CommandSink;
+  readonly busy: BusyShards;
   /** Whether the shard has been retired. */
   readonly isGone: (shard: GroupId) => boolean;
 }
@@ -132,9 +134,10 @@ export class CommandRouter {
   }
 
   private takeBack(pendingIndex: number, suggested: NodeId | null): ShardRoute {
-    const { table, clock } = this.deps;
+    const { table, clock, busy } = this.deps;
     const route = this.routeOf(table.shardOf(pendingIndex));
     route.onRejected(suggested, clock.monoMs());
+    if (busy.has(route.shard)) route.onBusy(clock.monoMs());
     this.rerouting.add(route);
     table.setHeld(pendingIndex);
     return route;
@@ -362,8 +365,10 @@ export class CommandRouter {
     const target = this.leaderOf(route);
     // Keep waiting for the local replica while no other leader is known. It learns whether its entries were committed
     // as soon as a leader contacts it.
-    const { nodeId } = this.deps;
-    if (route.target === nodeId && (target === 0 || target === nodeId)) route.restartGrace(nowMs);
+    // Do the same for a leader that is known to be busy.
+    const { nodeId, busy } = this.deps;
+    const isAlive = route.target === nodeId || busy.has(route.shard);
+    if (isAlive && (target === 0 || target === route.target)) route.restartGrace(nowMs);
     return route.step(target, this.viaOf(target), nowMs);
   }
 
@@ -389,13 +394,14 @@ export class CommandRouter {
 
   /** Returns whether the command may still be sent. If not, the command is failed here. */
   private isStillWanted(route: ShardRoute, { handle, sequence }: HeldCommand, nowMs: MonoMs): boolean {
-    const { table, replies } = this.deps;
+    const { table, replies, busy } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return false;
     const isSuperseded = route.isSuperseded(table.queueOf(pendingIndex), sequence);
     if (table.has(pendingIndex, Mark.waitsForRoom)) table.extendDeadline(pendingIndex);
     if (!isSuperseded && nowMs < table.deadlineOf(pendingIndex)) return true;
-    if (!isSuperseded || table.has(pendingIndex, Mark.waitsForRoom)) replies.failUnsent(pendingIndex);
+    if (!isSuperseded || table.has(pendingIndex, Mark.waitsForRoom) || busy.has(route.shard))
+      replies.failUnsent(pendingIndex);
     else replies.fail(handle, 'UNAVAILABLE', "the shard's leader changed, and the command was not run");
     return false;
   }

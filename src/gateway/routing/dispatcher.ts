@@ -6,7 +6,7 @@
  *
  * Invariants:
  * - Each request gets exactly one result, never from inside `submit`. The result arrives by the deadline, unless the
- *   request has `AWAITS_OUTCOME` or its client extends the deadline.
+ *   request has `AWAITS_OUTCOME`, or its client extends the deadline or waits for a busy shard.
  * - A request is resent only if its last attempt can never be applied.
  * - If a write's result is lost, the dispatcher looks it up in this node's session, where the shard stores the replies
  *   to the node's writes (sessions/session-writes.ts). If that isn't possible, the result is OUTCOME_UNKNOWN.
@@ -53,10 +53,11 @@ import {
 } from '../../kv/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints, ShardMap } from '../../topology/index.js';
+import { BusyShards } from '../busy-shards.js';
 import { ShardForwarder } from '../forwarding/shard-forwarder.js';
 import type { Relays } from '../forwarding/relays.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
-import { CommandReplies } from '../pending/command-replies.js';
+import { CommandReplies, SHARD_IS_BUSY } from '../pending/command-replies.js';
 import { CommandSpans, shardAttributes } from '../pending/command-spans.js';
 import { Mark, PendingState, PendingTable } from '../pending/pending-table.js';
 import {
@@ -82,6 +83,8 @@ import { ShardViews } from './shard-views.js';
 const POLL_MS = 10;
 /** How often deadlines are checked. */
 const SWEEP_MS = 20;
+/** The most that one check adds to a deadline. The last check may have been long ago, if nothing was pending. */
+const STOPPED_MS_MAX = 1000;
 /**
  * The timeout of the node's own writes. For example, after a pop such as LPOP, the node either confirms that the reply
  * was delivered or undoes the pop. Both of those writes are retried if they time out.
@@ -134,6 +137,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   readonly strandedPops: StrandedPops;
   /** The node must poll this. */
   readonly transactions: TransactionResolver;
+  readonly coordinator: TransactionCoordinator;
+  /** The node must keep this up to date. */
+  readonly busy = new BusyShards();
   private readonly table = new PendingTable();
   private readonly replies: CommandReplies;
   private readonly forwarder: ShardForwarder;
@@ -152,7 +158,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   private readonly isGone = (shard: GroupId): boolean => this.deps.map().shard(shard) === null;
 
   constructor(private readonly deps: DispatcherDeps) {
-    const { table } = this;
+    const { table, busy } = this;
     const { clock, timers, metrics } = deps;
     const spans = deps.host.stages === null ? null : new CommandSpans(this, deps.host.stages);
     this.spans = spans;
@@ -160,6 +166,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       table,
       spans,
       timers,
+      busy,
       overloaded: () => metrics.overloaded('pending'),
       pendingBytesMax: deps.inflightBytesMax,
       release: (pendingIndex) => this.release(pendingIndex),
@@ -215,22 +222,24 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       forwarder: this.forwarder,
       sessionWrites: this.sessionWrites,
       sink: this,
+      busy,
       isGone: this.isGone,
     });
     const submitStep: SubmitStep = (client, request) => this.submit(client, request);
-    const coordinator = new TransactionCoordinator({
+    const coordinator = (this.coordinator = new TransactionCoordinator({
       clock,
       timers,
       metrics,
       submit: submitStep,
       coordinatorId: deps.coordinatorId,
-    });
+    }));
     this.transactions = new TransactionResolver({
       replicas: () => deps.host.all(),
       map: deps.map,
       now,
       submit: submitStep,
       coordinator,
+      busy,
       metrics,
     });
     const views = (this.views = new ShardViews({
@@ -488,16 +497,19 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       !table.has(pendingIndex, Mark.inDoubt)
     )
       return this.reroute(pendingIndex, command, start, end);
+    const isBusy = reason === 'OVERLOADED' && this.busy.has(table.shardOf(pendingIndex));
     // A caller that specified the shard handles STALE_MAP itself.
-    const mayRepeat =
-      reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
+    const mayRepeat = isBusy
+      ? table.clientOf(pendingIndex).waitsForBusyShards === true && this.replies.hasRoom
+      : reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
     if (table.has(pendingIndex, Mark.inDoubt)) {
       const isStillResolving = mayRepeat
         ? sessionWrites.onLost(pendingIndex, leaderNode)
         : sessionWrites.onResolveRejected(pendingIndex);
       if (!isStillResolving) this.replies.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost', leaderNode);
     } else if (!mayRepeat || !sessionWrites.mayRepeat(pendingIndex)) {
-      this.replies.fail(handle, isStopped ? 'UNAVAILABLE' : reason, 'the command was not run', leaderNode);
+      const message = isBusy ? SHARD_IS_BUSY : 'the command was not run';
+      this.replies.fail(handle, isStopped ? 'UNAVAILABLE' : reason, message, leaderNode);
     } else if (table.stateOf(pendingIndex) === PendingState.local) {
       this.router.sendToLeader(pendingIndex, command, start, end);
     } else if (table.sessionOf(pendingIndex) === null) {
@@ -577,10 +589,29 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.router.poll();
     this.sequencer.poll();
     if (nowMs - this.lastSweepMs < SWEEP_MS) return;
+    if (this.busy.hasAny) this.stopClocks(Math.min(nowMs - this.lastSweepMs, STOPPED_MS_MAX));
     this.lastSweepMs = nowMs;
     this.router.followLeaders();
     this.failOverdue(nowMs);
     this.forwarder.sweep(nowMs);
+  }
+
+  /** Moves the deadlines of the requests that are waiting for a busy shard. */
+  private stopClocks(elapsedMs: number): void {
+    const { table, busy } = this;
+    const { hasRoom } = this.replies;
+    for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
+      const state = table.stateOf(pendingIndex);
+      if (state === PendingState.free || table.clientOf(pendingIndex).waitsForBusyShards !== true) continue;
+      const isUnsent = state === PendingState.held || state === PendingState.queued;
+      // These wait for other requests, which have their own deadlines.
+      const { waitingFor } = table.queueOf(pendingIndex);
+      const waitsForOthers =
+        state === PendingState.transaction ||
+        (state === PendingState.queued && (waitingFor === 'responses' || waitingFor === 'transaction'));
+      if ((waitsForOthers || busy.has(table.shardOf(pendingIndex))) && (hasRoom || !isUnsent))
+        table.setDeadline(pendingIndex, table.deadlineOf(pendingIndex) + elapsedMs);
+    }
   }
 
   private failOverdue(nowMs: MonoMs): void {

@@ -23,6 +23,8 @@ import type { ClientQueue } from '../client-queue.js';
 const REROUTE_GRACE_MS = 1000;
 /** How long to avoid a target that rejected a command. Commands can still go to another leader during that time. */
 const AVOID_MS = 25;
+/** How long to wait before resending the commands that a busy shard has rejected. */
+const BUSY_RETRY_MS = 250;
 /**
  * Rejected commands are normally resent as soon as all responses have arrived. After this many reroutes in a row, they
  * wait for the gateway's timer, because two nodes may each believe that the other is the leader.
@@ -59,6 +61,7 @@ export class ShardRoute {
   private avoidedUntilMs: MonoMs = 0;
   /** The leader that `avoided` suggested, or 0 if it suggested none. */
   private suggestedLeader: NodeId = 0;
+  private resendAtMs: MonoMs = -Infinity;
   private rejected: HeldCommand[] = [];
   private held: HeldCommand[] = [];
   /** Handles of the writes that wait to be resolved. */
@@ -128,6 +131,11 @@ export class ShardRoute {
     this.avoided = this.target;
     this.avoidedUntilMs = nowMs + AVOID_MS;
     this.suggestedLeader = suggested;
+  }
+
+  /** The shard was busy with a long request when it rejected a command. */
+  onBusy(nowMs: MonoMs): void {
+    this.resendAtMs = nowMs + BUSY_RETRY_MS;
   }
 
   /** A command ran. */
@@ -213,7 +221,8 @@ export class ShardRoute {
    * leader is known.
    */
   step(target: NodeId, via: NodeId, nowMs: MonoMs): RouteStep {
-    if (this.pending === 0) return this.waiting > 0 && target === 0 ? 'wait' : 'resume';
+    if (this.pending === 0)
+      return this.waiting > 0 && (target === 0 || nowMs < this.resendAtMs) ? 'wait' : 'resume';
     // Keep waiting for the outcomes of the writes in doubt. Requesting them again wouldn't make a slow leader any
     // faster.
     if (this.isResolving && target === this.target) return 'wait';

@@ -41,6 +41,7 @@ import {
 import type { Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
+import type { BusyShards } from '../busy-shards.js';
 import { ClientQueue } from '../client-queue.js';
 import { elementsOf } from '../fan-out/results.js';
 import { isDefiniteFailure } from '../pending/command-replies.js';
@@ -89,7 +90,10 @@ export interface Attempt {
    * True if an earlier attempt had a conflict. This attempt then takes its locks in shard order, and waits for them.
    */
   readonly isOrdered: boolean;
+  /** It is read for each step, because it moves while a shard is busy. */
   readonly deadline: MonoMs;
+  /** See `GatewayClient.waitsForBusyShards`. */
+  readonly waitsForBusyShards?: boolean | undefined;
   /** See `Request.flags`. */
   readonly flags: number;
   /** The parent span of the steps, if the request is traced. */
@@ -142,6 +146,8 @@ interface Transaction {
 export class TransactionCoordinator {
   private readonly latches: Latches;
   private lastSequence = 0;
+  /** The running attempts that may hold locks. */
+  private readonly running = new Map<Attempt, TransactionId>();
   /** The commits that all participants have finished, by primary shard. */
   private readonly finished = new Map<GroupId, TransactionId[]>();
 
@@ -153,6 +159,7 @@ export class TransactionCoordinator {
   run(attempt: Attempt, done: (outcome: Outcome) => void): void {
     const { deps } = this;
     const onOutcome = (outcome: Outcome): void => {
+      this.running.delete(attempt);
       deps.metrics.transactions[labelOf(outcome, attempt.isRead)].inc();
       done(outcome);
     };
@@ -168,6 +175,12 @@ export class TransactionCoordinator {
     this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);
   }
 
+  /** Yields the running transactions that use one of these shards. */
+  *waitingFor(busy: BusyShards): Iterable<TransactionId> {
+    for (const [{ routingEpochs }, id] of this.running)
+      if ([...routingEpochs.keys()].some((shard) => busy.has(shard))) yield id;
+  }
+
   private nextId(): TransactionId {
     this.lastSequence = Math.max(this.lastSequence + 1, Math.floor(this.deps.clock.wallMs()) * 1000);
     return { coordinator: this.deps.coordinatorId, sequence: this.lastSequence };
@@ -177,6 +190,7 @@ export class TransactionCoordinator {
     const { map, isRead, routingEpochs, queue } = attempt;
     const { clock } = this.deps;
     const id = this.nextId();
+    this.running.set(attempt, id);
     const primary = (partsOf(attempt.plan, map).at(-1) as Part).shard;
     const transaction: Transaction = { id, locked: new Set(), latch, queue, routingEpochs, phase: 'locking' };
     for (let round = attempt.plan; ; transaction.routingEpochs = new Map()) {
@@ -448,6 +462,10 @@ class StepRunner implements GatewayClient {
     private readonly submit: SubmitStep,
     private readonly done: (outcome: Outcome) => void,
   ) {}
+
+  get waitsForBusyShards(): boolean | undefined {
+    return this.attempt.waitsForBusyShards;
+  }
 
   advance(replies: readonly Uint8Array[]): void {
     const next = this.steps.next(replies);

@@ -15,6 +15,7 @@ import {
   type ShardTransactions,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
+import type { BusyShards } from '../busy-shards.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { internalClient, Request } from '../request.js';
 import { FINISH_MS, type SubmitStep, type TransactionCoordinator } from './coordinator.js';
@@ -31,6 +32,7 @@ export interface ResolverDeps {
   readonly now: () => MonoMs;
   readonly submit: SubmitStep;
   readonly coordinator: Pick<TransactionCoordinator, 'forgetSoon'>;
+  readonly busy: BusyShards;
   readonly metrics: GatewayMetrics;
 }
 
@@ -92,8 +94,10 @@ export class TransactionResolver {
     const dueOf = (key: string, part: PreparedPart | null): Watched | null => {
       const known = former.get(key);
       // Each round of `prepare` requests replaces the part. A new part shows that the node running the transaction is
-      // alive, so the timeout restarts.
-      const watched = known?.part === part ? known : { shard, sinceMs: nowMs, part, isAsking: false };
+      // alive, and so does that node's announcement that it is waiting. The timeout then restarts.
+      const isWaiting = part !== null && known?.isAsking !== true && this.deps.busy.isWaiting(part.id);
+      const watched =
+        known?.part === part && !isWaiting ? known : { shard, sinceMs: nowMs, part, isAsking: false };
       this.watched.set(key, watched);
       return watched.isAsking || nowMs - watched.sinceMs < RESOLVE_AFTER_MS ? null : watched;
     };

@@ -90,6 +90,7 @@ export class TransactionRunner {
     const asksQuorum = indexes.some((index) => consistencyOf(table.flagsOf(index)) === Consistency.quorum);
     const writeFlags = table.has(firstIndex, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
     const plans = batch.map(({ division }) => division as Round);
+    let deadline = table.deadlineOf(firstIndex);
     return {
       plan: plans.length === 1 ? (first.division as Round) : combine(plans),
       map: this.deps.views.map,
@@ -98,7 +99,11 @@ export class TransactionRunner {
       isOrdered: first.isOrdered,
       span: spans?.spanOf(first.handle) ?? null,
       queue: table.queueOf(firstIndex),
-      deadline: table.deadlineOf(firstIndex),
+      get deadline() {
+        const pendingIndex = table.indexOf(first.handle);
+        return pendingIndex < 0 ? deadline : (deadline = table.deadlineOf(pendingIndex));
+      },
+      waitsForBusyShards: table.clientOf(firstIndex).waitsForBusyShards,
       flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
     };
   }

@@ -79,6 +79,51 @@ test('a long script causes no election, and another shard keeps serving', () => 
   world.untilConverged();
 });
 
+/** At the slow pace, it runs for longer than a request's timeout. */
+const SPIN = 'for i = 1, 75000 do end';
+
+test.each(['leader', 'follower'])(
+  'C7 through the %s, a long script and the requests behind it get their results',
+  (role) => {
+    const world = new SlowWorld({}, () => ({ ...SLOW, turnMs: 24, sliceSteps: 200 }));
+    const via = role === 'leader' ? world.leaderOf(1) : world.followerOf(1);
+    const { elections } = world.checkers;
+    const long = sendRedis(world, via, [['EVAL', `${SPIN} return redis.call('INCR', KEYS[1])`, '1', KEY]]);
+    world.untilPaused(world.leaderOf(1), true);
+    const inLog = sendRedis(world, via, [['INCR', KEY]]);
+    const read = sendRedis(world, via, [['EXISTS', KEY]]);
+    // The leader now rejects new writes.
+    world.run(3500);
+    const later = sendRedis(world, via, [
+      ['INCR', KEY],
+      ['INCRBY', KEY, '10'],
+      ['GET', KEY],
+    ]);
+    expect(world.askAt(via, 'INCR', KEY_OF_SHARD_2)).toBe('1');
+    world.run(5000);
+    expect(firstShard(world.leaderOf(1)).isPaused).toBe(true);
+    expect([long(), inLog(), read(), later()]).toEqual([['1'], ['2'], ['1'], ['3', '13', '13']]);
+    expect(world.checkers.elections).toBe(elections);
+  },
+);
+
+test('C7 a long script with keys in two shards runs to its end', () => {
+  const world = new SlowWorld({}, () => ({ ...SLOW, turnMs: 24, sliceSteps: 200 }));
+  const via = world.followerOf(1);
+  const script = `for i = 1, 55000 do end return redis.call('INCR', KEYS[1]) + redis.call('INCR', KEYS[2])`;
+  expect(world.askAt(via, 'EVAL', script, '2', KEY, KEY_OF_SHARD_2)).toBe('2');
+  expect(world.askAt(via, 'MGET', KEY, KEY_OF_SHARD_2)).toBe('[1 1]');
+});
+
+test('requests time out once a busy shard is cut off', () => {
+  const world = new SlowWorld();
+  const via = world.followerOf(1);
+  const long = sendRedis(world, via, [['EVAL', WRITE_FOREVER, '1', KEY]]);
+  world.run(2000);
+  world.network.isolate(via.nodeId);
+  expect(long()[0]).toMatch(/^OUTCOMEUNKNOWN/);
+});
+
 test('a snapshot replaces an entry that is paused', () => {
   const world = new SlowWorld({ checkpointEntries: 16 }, ({ grpc }) =>
     grpc.startsWith('n3:') ? SLOW : FAST,

@@ -201,6 +201,10 @@ export class CommandRunner
     return this.replies.dividedBytesMax(token, bufferedBytes);
   }
 
+  get waitsForBusyShards(): boolean {
+    return true;
+  }
+
   /** A pipeline may take longer than one timeout, as long as it advances or waits for its client. */
   get extendedDeadline(): MonoMs {
     return this.progressMs + this.server.limits.requestTimeoutMs;
