@@ -36,10 +36,13 @@ import type { Databases } from './databases.js';
 import type { KeyLinks } from './key-links.js';
 
 /**
- * The work limits per batch, in items or records. They allow a millisecond or two for the walk, and a few
- * milliseconds for changes.
+ * The work limits per batch, in items or records. The walk gets a millisecond or two for a batch of the usual size. Its
+ * limit grows with the requested size, or else small and cold items would be copied slowly however large the batches
+ * are. Changes get a few milliseconds.
  */
-const COPY_WORK_MAX = 2048;
+const COPY_WORK_MIN = 2048;
+const COPY_WORK_MAX = 32_768;
+const COPY_BYTES_PER_WORK = 16;
 const CHANGES_WORK_MAX = 16_384;
 const CHANGES_BYTES_MAX = 1024 * 1024;
 /** Reading a cold (on-disk) item costs as much as reading this many in-memory items. */
@@ -246,7 +249,11 @@ export class KeySender {
     this.sendChanges();
     const hasRoom = changes.out.length <= 2 * CHANGES_BYTES_MAX;
     this.isCopyDue = !hasRoom && this.isCopying;
-    copy.begin(hasRoom ? copyBytesMax : 0, COPY_WORK_MAX);
+    const work = Math.min(
+      Math.max(COPY_WORK_MIN, Math.floor(copyBytesMax / COPY_BYTES_PER_WORK)),
+      COPY_WORK_MAX,
+    );
+    copy.begin(hasRoom ? copyBytesMax : 0, work);
     this.sendNewKeys();
     if (!this.isCopying) this.queuePostponed();
     this.item.release();

@@ -504,6 +504,18 @@ function mergeTwins(stays: Uint8Array, database: number, rule: Uint8Array): { pa
 
 const TIERED = { bytesMax: 1, diskBytesMax: 2 ** 30 };
 
+test('a larger batch holds more cold keys', () => {
+  const [usual, large] = [32 * 1024, 512 * 1024].map((copyBytes) => {
+    const pair = new Pair();
+    pair.source.run(setRule(1, { ...TIERED, prefix: toBytes('{a}') }));
+    pair.source.apply(...Array.from({ length: 2000 }, (_, i) => cmd.set(`{a}${i}`, 'v')));
+    expect(pair.source.kv.figures().coldItems).toBe(2000);
+    return pair.begin().read(copyBytes)?.copiedKeys;
+  });
+  expect(usual).toBeLessThan(100);
+  expect(large).toBeGreaterThan(500);
+});
+
 test('replicas evict the same one of two cold keys with the same hash and version', () => {
   const { pair, hash } = mergeTwins(cmd.set('{b}47006', 'v'), 0, setRule(1, TIERED));
   const other = new KvDriver(ALL);
