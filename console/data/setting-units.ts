@@ -15,9 +15,10 @@ function exact(value: number, units: readonly (readonly [string, number])[], bas
 const FORMATS: readonly (readonly [RegExp, (value: number) => string])[] = [
   [/Ms(Max)?$/, (ms) => exact(ms, TIME_UNITS, 'ms')],
   [/bytesPerSecond/i, (bytes) => `${exact(bytes, SIZE_UNITS, 'B')}/s`],
-  [/Bytes$|^memory\.max$/, (bytes) => exact(bytes, SIZE_UNITS, 'B')],
+  [/Bytes$|^memory\.max$|^work\.memoryMax$/, (bytes) => exact(bytes, SIZE_UNITS, 'B')],
   [/\.loadMin$|\.splitLoad$/, (rate) => `${whole(rate)} operations/s`],
   [/\.maxItems$/, (keys) => `${keysText(keys)}`],
+  [/^work\.steps/, (steps) => `${whole(steps)} steps`],
   [/^replicas$/, (replicas) => count(replicas, 'replica')],
   [/^moves\.perNodeMax$/, (moves) => count(moves, 'move')],
   [/\.copiedUpTo$/, time],

@@ -184,7 +184,7 @@ test.each([
 
 test.each([
   ['a key that is too long', "redis.pcall('SET', string.rep('k', 70000), job)"],
-  ['a message that is too long', "redis.pcall('PUBLISH', 'jobs', string.rep(job, 200))"],
+  ['a message that is too long', "for i = 1, 3 do redis.pcall('PUBLISH', 'jobs', ('x'):rep(22 * 2^20)) end"],
   ['too many arguments', "redis.pcall('INFO', unpack({string.byte(job, 1, 2000)}))"],
   ['a string that grows too long', "redis.pcall('SETRANGE', 'log', 100000000, job)"],
   ['a bitmap that grows too long', "redis.pcall('SETBIT', 'seen', 4000000000, 1)"],

@@ -143,6 +143,11 @@ describe('cluster settings', () => {
       repairAfterMs: Infinity,
       verifyCompareMs: 60_000,
       verifyRehashMs: 600_000,
+      workLimits: {
+        requestStepsMax: 100_000_000,
+        stepsPerElement: 5000,
+        requestMemoryBytesMax: 256 * 2 ** 20,
+      },
       keyspaceEvents: 'xE',
       allowed: { resp: null, grpc: null, http: null, peer: null },
       auditRules: [],
