@@ -160,7 +160,9 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     arena: CRASHES,
     file: COORDINATOR,
     find: "      return { kind: 'done', result: reply };",
-    replace: "      return this.abort(transaction, { kind: 'done', result: reply });",
+    // The coordinator's own assertion would otherwise stop the run before a checker could.
+    replace:
+      "      return this.abort(Object.assign(transaction, { phase: 'rejected' }), { kind: 'done', result: reply });",
   },
   {
     name: 'parallel-attempt-waits',
