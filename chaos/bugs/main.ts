@@ -5,7 +5,7 @@
 import { parseArgs } from 'node:util';
 
 import { Sandbox } from '../processes/process-cluster.js';
-import { CLIENT_WORKLOADS } from '../clients/workloads.js';
+import { ATOMIC_WORKLOADS, CLIENT_WORKLOADS } from '../clients/workloads.js';
 import type { ChaosOptions } from '../evidence.js';
 import { runChaos } from '../run.js';
 import { checkRun } from '../verdict/check-run.js';
@@ -73,7 +73,9 @@ async function unmodifiedBuildPasses(): Promise<boolean> {
   const faults = [...new Set(BUGS.flatMap((name) => PLANTED_BUGS[name].faults))];
   let hasPassed = true;
   for (const evicts of [false, true]) {
-    const chosen = { bug: null, faults, workloads: CLIENT_WORKLOADS, evicts };
+    // As with --evict, the keys of a transaction would otherwise be evicted one at a time.
+    const workloads = CLIENT_WORKLOADS.filter((name) => !(evicts && ATOMIC_WORKLOADS.includes(name)));
+    const chosen = { bug: null, faults, workloads, evicts };
     const failed = await failedChecks(chosen, Number(values.seed));
     const name = evicts ? 'unmodified (--evict)' : 'unmodified';
     const verdict = failed.length === 0 ? 'passed' : `FAILED: ${failed.join(', ')}`;
