@@ -9,12 +9,14 @@ import { ATOMIC_WORKLOADS, CLIENT_WORKLOADS } from '../clients/workloads.js';
 import type { ChaosOptions } from '../evidence.js';
 import { runChaos } from '../run.js';
 import { checkRun } from '../verdict/check-run.js';
+import type { Check } from '../verdict/check.js';
 import { BUGS, PLANTED_BUGS, type BugName } from './planted-bugs.js';
 
 /** The runs in which a bug must be found. A time limit wouldn't do, because a broken cluster takes minutes to give up on. */
 const RUNS_MAX = 4;
+const NO_BUG = 'none';
 const HELP = `npm run chaos:bugs -- [options]
-  --only BUG     one of ${BUGS.join(', ')}; may be repeated (default: all, then the unmodified build)
+  --only BUG     one of ${BUGS.join(', ')}, or ${NO_BUG} for the unmodified build; may be repeated (default: all, then the unmodified build)
   --seconds N    how long each run injects faults (default 30)
   --seed N       seed of each bug's first run (default 1); each bug gets up to ${RUNS_MAX} runs
   --help
@@ -30,18 +32,15 @@ const { values } = parseArgs({
   },
 });
 
-/** Returns the names of the checks that failed. */
 async function failedChecks(
   chosen: Pick<ChaosOptions, 'bug' | 'faults' | 'workloads' | 'evicts'>,
   seed: number,
-): Promise<string[]> {
+): Promise<Check[]> {
   const sandbox = new Sandbox();
   try {
     const seconds = Number(values.seconds);
     const run = await runChaos(sandbox, { nodes: NODES, seconds, seed, note: () => undefined, ...chosen });
-    return checkRun(run)
-      .filter(({ problems }) => problems.length > 0)
-      .map(({ name }) => name);
+    return checkRun(run).filter(({ problems }) => problems.length > 0);
   } finally {
     await sandbox.close();
   }
@@ -57,7 +56,8 @@ async function hunt(name: BugName): Promise<boolean> {
   let witnesses: string[] = [];
   let failed: string[] = [];
   for (let run = 0; run < RUNS_MAX && witnesses.length === 0; run++) {
-    failed = await failedChecks({ bug: name, faults, workloads, evicts }, Number(values.seed) + run);
+    const checks = await failedChecks({ bug: name, faults, workloads, evicts }, Number(values.seed) + run);
+    failed = checks.map((check) => check.name);
     witnesses = failed.filter((check) => seenBy.includes(check));
   }
   const seconds = ((performance.now() - beganMs) / 1000).toFixed(0);
@@ -78,8 +78,8 @@ async function unmodifiedBuildPasses(): Promise<boolean> {
     const chosen = { bug: null, faults, workloads, evicts };
     const failed = await failedChecks(chosen, Number(values.seed));
     const name = evicts ? 'unmodified (--evict)' : 'unmodified';
-    const verdict = failed.length === 0 ? 'passed' : `FAILED: ${failed.join(', ')}`;
-    process.stdout.write(`${name.padEnd(21)} ${verdict}\n`);
+    process.stdout.write(`${name.padEnd(21)} ${failed.length === 0 ? 'passed' : 'FAILED'}\n`);
+    for (const check of failed) process.stdout.write(`  ${check.name}: ${check.problems[0]}\n`);
     hasPassed &&= failed.length === 0;
   }
   return hasPassed;
@@ -88,7 +88,7 @@ async function unmodifiedBuildPasses(): Promise<boolean> {
 if (values.help) {
   process.stdout.write(`${HELP}\n`);
 } else {
-  const unknown = values.only?.find((name) => !BUGS.some((bug) => bug === name));
+  const unknown = values.only?.find((name) => name !== NO_BUG && !BUGS.some((bug) => bug === name));
   if (unknown !== undefined) {
     process.stderr.write(`chaos:bugs: unknown bug "${unknown}"; valid values are ${BUGS.join(', ')}\n`);
     process.exit(2);
@@ -96,7 +96,7 @@ if (values.help) {
   const chosen = BUGS.filter((name) => values.only?.includes(name) ?? true);
   let missed = 0;
   for (const name of chosen) if (!(await hunt(name))) missed++;
-  const isWhole = values.only !== undefined || (await unmodifiedBuildPasses());
+  const isWhole = values.only?.includes(NO_BUG) === false || (await unmodifiedBuildPasses());
   process.stdout.write(`${chosen.length - missed} bugs found, ${missed} missed\n`);
   process.exitCode = missed === 0 && isWhole ? 0 : 1;
 }
