@@ -12,7 +12,7 @@
  * - A `prepare` counts as a lock as soon as it leaves the queue. Reads that left before the `prepare` are answered
  *   before the `prepare` is applied.
  * - A `prepare` doesn't overtake a command that is waiting for the same key, unless that command is blocked by a stuck
- *   transaction (see `STUCK_AFTER_MS`).
+ *   transaction (see `STUCK_AFTER_MS` and `SEAL_WAITS_FOR_MS`).
  * - A `prepare` that waited for a stuck transaction from the same coordinator is returned to the coordinator to be
  *   resent. A dead coordinator won't resend it. Without this rule, that coordinator's queued transactions would each
  *   take the lock and get stuck.
@@ -44,6 +44,11 @@ import type { ReplicaContext } from './replica-context.js';
 export const LOCK_WAIT_MS_MAX = 4000;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
+/**
+ * A slot migration's `seal` keeps new transactions out even if others are stuck, unless one has held its locks this long.
+ * On an overloaded cluster, some transaction is always slow enough to count as stuck.
+ */
+const SEAL_WAITS_FOR_MS = 2 * LOCK_WAIT_MS_MAX;
 /**
  * While the shard has locks, a connection's scripts leave the queue one at a time, so a backlog can build up. If a
  * script is queued behind this many commands in its connection queue, new `prepare` requests must wait. The shard thus
@@ -141,6 +146,8 @@ export class LockQueue {
   private readonly claimed = new LockTable();
   private readonly wanted = new LockTable();
   private readonly stuck = new LockTable();
+  /** Whether a transaction has held its locks for `SEAL_WAITS_FOR_MS`. */
+  private isStuckForLong = false;
   /**
    * The shard's count of lock releases (`transactions.releaseCount`) when the waiting commands were last checked. Null
    * forces another check.
@@ -252,7 +259,8 @@ export class LockQueue {
     if (isBlocked && queued.mayWait) {
       this.waiting.push(queued);
       if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);
-      this.want(needs);
+      if (queued.command[0] === Op.seal && !this.isStuckForLong) this.wanted.add(needs);
+      else this.want(needs);
     } else {
       this.rejected.push(queued);
       this.replica.markDirty();
@@ -335,11 +343,13 @@ export class LockQueue {
   /** Called on every tick. Detects stuck transactions and times out commands that have waited too long. */
   tick(nowMs: MonoMs): void {
     this.stuck.clear();
+    this.isStuckForLong = false;
     if (this.waiting.length === 0) return;
-    const stuckBeforeMs = this.replica.logTimeMs() - STUCK_AFTER_MS;
+    const logTimeMs = this.replica.logTimeMs();
     const coordinators = new Set<number>();
     for (const part of this.transactions.prepared.values()) {
-      if (part.timeMs >= stuckBeforeMs) continue;
+      if (logTimeMs - part.timeMs <= STUCK_AFTER_MS) continue;
+      this.isStuckForLong ||= logTimeMs - part.timeMs > SEAL_WAITS_FOR_MS;
       this.stuck.add(part);
       coordinators.add(part.id.coordinator);
     }

@@ -326,7 +326,13 @@ export class Attempt {
     this.sealedAtMs = this.ports.monoMs();
     const { sealedMsMax } = this;
     const step = sealedMsMax < SEALED_MS_MAX ? 'attempt' : 'abort';
-    this.after(sealedMsMax, () => this.end(step, `the last step took longer than ${sealedMsMax} ms`));
+    this.after(sealedMsMax, () => {
+      const unsealed = this.sources.find(({ isSealed }) => !isSealed);
+      const cause = unsealed
+        ? `; shard ${unsealed.id} had no leader, or was locked by cross-shard transactions`
+        : '';
+      this.end(step, `the last step took longer than ${sealedMsMax} ms${cause}`);
+    });
     const w = new ByteWriter(16);
     encodeSeal(w, this.epoch, this.maySeparate);
     gather(

@@ -28,3 +28,5 @@ test("E231 a dead coordinator's waiting transactions don't take the lock in turn
 test('E231 a node that stops leaves no locks', () => scenarios.coordinatorStops(1));
 test('E234 conflicting transactions over many shards complete on a slow network', () =>
   scenarios.slowNetwork(1));
+test("E234 a stream of slow transactions doesn't keep a split from sealing its shard", () =>
+  scenarios.splitAmongSlowTransactions(1));

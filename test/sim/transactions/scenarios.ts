@@ -10,7 +10,7 @@ import { multi, script, type RespRequest } from '../../../chaos/workloads/worklo
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { commandsOf, submitTo } from '../faults/late-commands.js';
-import { merging } from '../slot-migrations/requests.js';
+import { merging, splitting } from '../slot-migrations/requests.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
 import { whatIsUnfinished } from './cross-shard-clients.js';
@@ -360,6 +360,22 @@ function slowNetwork(seed: number): void {
   );
 }
 
+/** The transactions overlap, and each holds its lock long enough to count as stuck. */
+function splitAmongSlowTransactions(seed: number): void {
+  const CLIENTS = 8;
+  const world = new CacheWorld({ shards: SHARDS, seed, requestTimeoutMs: 5_000 });
+  world.network.setQuality({ delayMs: [60, 65] });
+  const [first = [], last = []] = [PARTICIPANT, PRIMARY].map((shard) => keysOf(shard, SHARDS, CLIENTS));
+  for (const [i, key] of first.entries()) {
+    const request = script(INCREMENT_ALL, [key, last[i] as string]);
+    sendRedis(world, must(world.cluster.machines[i % 3], 'a node'), Array(100).fill(request));
+    world.run(130);
+  }
+  const { slotMigration } = world.finish(world.beginSlotMigration(splitting(PARTICIPANT)));
+  assert.ok(slotMigration?.isCommitted);
+  assert.ok(slotMigration.attempts <= 2, `${slotMigration.attempts} attempts: ${slotMigration.note}`);
+}
+
 function coordinatorStops(seed: number): void {
   const world = new TransactionWorld(seed);
   for (const request of BOTH_FORMS) {
@@ -379,6 +395,7 @@ function coordinatorStops(seed: number): void {
 export const TRANSACTION_SCENARIOS = {
   coordinatorDiesWithWaiters,
   slowNetwork,
+  splitAmongSlowTransactions,
   coordinatorStops,
   coordinatorDies,
   primaryLosesMajority,
