@@ -16,6 +16,7 @@ export * from './gather.js';
 export * from './glob.js';
 export * from './ids.js';
 export * from './correlation-ids.js';
+export * from './client-memory.js';
 export * from './input-budget.js';
 export * from './key-placements.js';
 export * from './linked-keys.js';

@@ -77,6 +77,11 @@ export class InputBudget {
     return this.heldBytes;
   }
 
+  /** Like `bytes`, but without the one command and transaction that may exceed the budget. */
+  get bytesWithinLimit(): number {
+    return Math.min(this.heldBytes, this.bytesMax);
+  }
+
   /**
    * Records how many bytes of an incomplete command the sender holds. Returns false if the sender must stop reading
    * until `resumeInput` is called.
