@@ -15,7 +15,7 @@
  * RESP drops the reply and reads the value again later (resp/connection/reply-queue.ts). A write's reply is always buffered, and
  * the gateway delays further writes instead (docs/decisions/0029-replies-that-wait.md).
  */
-import type { MonoMs } from '../base/index.js';
+import { WRITE_GRACE_MS, type MonoMs } from '../base/index.js';
 import type { CommandGateway } from '../gateway/port.js';
 import type { Clock, Timers, WriteListener } from '../ports/index.js';
 
@@ -26,10 +26,13 @@ export const PENDING_COMMANDS_MAX = 10_000;
  * else is pending.
  */
 export const PENDING_BYTES_MAX = 4 * 1024 * 1024;
-/** Reading pauses when the client has more than this many bytes of unread replies. */
+/**
+ * Reading pauses when the client has more than this many bytes of unread replies. While the node's memory for clients is
+ * full, it pauses when the client has any.
+ */
 export const UNSENT_BYTES_PAUSE = 1024 * 1024;
 /** A client above the soft output limit is too slow if it reads nothing for this long. */
-export const OUTPUT_SOFT_MS = 10_000;
+export const OUTPUT_SOFT_MS = WRITE_GRACE_MS;
 
 /** What the streams of both protocols have in common (ports/listeners.ts, ports/cache-calls.ts). */
 export interface ClientStream {
@@ -49,7 +52,7 @@ export interface FlowControlDeps {
   /** The connection or pipeline that reads from the stream. Its `turn` method is called when reading can resume. */
   readonly owner: TurnTaker;
   readonly turns: StreamTurns;
-  readonly gateway: Pick<CommandGateway, 'hasRoom' | 'onRoom'>;
+  readonly gateway: Pick<CommandGateway, 'hasRoom' | 'onRoom' | 'memory'>;
   readonly clock: Clock;
 }
 
@@ -99,7 +102,8 @@ export class StreamFlowControl {
   hasTooMuchUnsent(keptBytes: number): boolean {
     // Count the stream's buffer only if it is full. Otherwise no `onDrain` call would come to end the pause.
     const streamBytes = this.isFull ? this.deps.stream.bufferedBytes() : 0;
-    return keptBytes + streamBytes > UNSENT_BYTES_PAUSE;
+    if (keptBytes + streamBytes === 0) return false;
+    return keptBytes + streamBytes > (this.deps.gateway.memory.isFull ? 0 : UNSENT_BYTES_PAUSE);
   }
 
   pause(): void {
@@ -138,6 +142,11 @@ export class StreamFlowControl {
   /** An upper bound on the size of the unread replies. It uses the cached size of the stream's buffer. */
   unsentBytes(keptBytes: number): number {
     return keptBytes + this.streamBytes;
+  }
+
+  /** Like `unsentBytes`, but without a stream buffer that has since been drained. */
+  heldBytes(keptBytes: number): number {
+    return this.isFull ? keptBytes + this.streamBytes : keptBytes;
   }
 
   /**
@@ -180,6 +189,9 @@ const STEP_WORK_BYTES = 64;
 /** Some commands cost much more than their size suggests, such as INFO or RESTORE. So the elapsed time counts, too. */
 export const TURN_WORK_MS = 10;
 
+/** How many slices of long replies are encoded per turn. They have their own budget, so that they don't delay commands. */
+const TURN_SLICES_MAX = 4;
+
 export interface TurnTaker {
   /** Maintained by `StreamTurns`. */
   isTurnScheduled: boolean;
@@ -218,6 +230,7 @@ export class StreamTurns {
   private readonly paused = new Set<TurnTaker>();
   private workBytes = 0;
   private workMs = 0;
+  private sliceCount = 0;
   private timedUpToMs: MonoMs = 0;
   private turnCount = 0;
   private readonly runTurn = (): void => this.turn();
@@ -297,6 +310,12 @@ export class StreamTurns {
     this.workBytes += STEP_WORK_BYTES + bytes;
   }
 
+  /** Whether the stream may encode a slice of a long reply now. Either way, it runs again in the next turn. */
+  takeSlice(stream: TurnTaker): boolean {
+    this.schedule(stream);
+    return this.sliceCount++ < TURN_SLICES_MAX;
+  }
+
   /** Whether further commands have to wait for the next turn. */
   get isWorkDone(): boolean {
     return this.workBytes >= TURN_WORK_BYTES || this.workMs >= TURN_WORK_MS;
@@ -310,7 +329,7 @@ export class StreamTurns {
 
   private turn(): void {
     this.isTurnScheduled = false;
-    this.workBytes = this.workMs = 0;
+    this.workBytes = this.workMs = this.sliceCount = 0;
     this.runStreams();
   }
 

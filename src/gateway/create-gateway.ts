@@ -1,5 +1,5 @@
 /** Creates a node's gateway, and the parts that serve other nodes' gateways. */
-import type { GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId } from '../base/index.js';
+import type { ClientMemory, GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId } from '../base/index.js';
 import type { MessageBus } from '../bus/index.js';
 import type { Entropy, Logger, PeerNetwork, Tracer } from '../ports/index.js';
 import { memoryPlan, type NodeSettings } from '../settings/index.js';
@@ -14,10 +14,12 @@ import { createGatewayMetrics } from './gateway-metrics.js';
 import { Gateway } from './gateway.js';
 import { Dispatcher, type DispatcherDeps } from './routing/dispatcher.js';
 import { SessionGrants } from './sessions/sessions.js';
+import type { ResultSources } from './streams/result-sources.js';
+import { ResultStreams } from './streams/result-streams.js';
 
 export interface CreateGatewayDeps extends Omit<
   DispatcherDeps,
-  'relays' | 'metrics' | 'sessions' | 'firstBatch' | 'coordinatorId' | 'inflightBytesMax'
+  'relays' | 'streams' | 'metrics' | 'sessions' | 'firstBatch' | 'coordinatorId' | 'inflightBytesMax'
 > {
   readonly bootNumber: number;
   readonly settings: NodeSettings;
@@ -26,6 +28,9 @@ export interface CreateGatewayDeps extends Omit<
   readonly logger: Logger;
   readonly tracer: Tracer | undefined;
   readonly input: InputBudget;
+  readonly memory: ClientMemory;
+  /** The replicas put the long results of their reads here. */
+  readonly sources: ResultSources;
   readonly peers: PeerNetwork;
   readonly bus: MessageBus;
   readonly directory: ClusterDirectory;
@@ -39,6 +44,7 @@ export interface GatewayParts {
   readonly dispatcher: Dispatcher;
   readonly forwardServer: ForwardServer;
   readonly relays: Relays;
+  readonly streams: ResultStreams;
   readonly sessions: SessionGrants;
   /** The node must poll these a few times a second. */
   readonly services: readonly { poll(nowMs: MonoMs): void; stop?(): void }[];
@@ -51,9 +57,16 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()),
   );
   const relays = new Relays({ ...deps, metrics, now: () => clock.monoMs() });
+  const streams = new ResultStreams({
+    ...deps,
+    now: () => clock.monoMs(),
+    send: (node, frame) => void relays.send(node, relays.viaOf(node), 0, frame),
+    timeoutMs: settings.limits.requestTimeoutMs,
+  });
   const dispatcher = new Dispatcher({
     ...deps,
     relays,
+    streams,
     sessions,
     metrics,
     firstBatch: entropy.u32(),
@@ -69,6 +82,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
   const gateway = new Gateway({
     ...deps,
     dispatcher,
+    streams,
     waiters: new Waiters({ bus, directory, bootNumber }),
     requestTimeoutMs: settings.limits.requestTimeoutMs,
     onMapChange: (listener) => directory.onChange(listener),
@@ -80,6 +94,51 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     replicas: () => host.all(),
     waitingTransactions: () => dispatcher.coordinator.waitingFor(dispatcher.busy),
   });
-  const services = [announcer, dispatcher.strandedPops, dispatcher.transactions, waitQueues];
-  return { gateway, dispatcher, forwardServer, relays, sessions, services };
+  const memory = watchClientMemory(deps);
+  const services = [announcer, dispatcher.strandedPops, dispatcher.transactions, waitQueues, streams, memory];
+  return { gateway, dispatcher, forwardServer, relays, streams, sessions, services };
+}
+
+/** Lends the memory that the shards don't use to the node's clients, and reports how much the clients use. */
+function watchClientMemory({
+  memory,
+  sources,
+  host,
+  settings,
+  metrics,
+}: CreateGatewayDeps): GatewayParts['services'][number] {
+  metrics.gaugeValue(
+    'client_memory_bytes',
+    'Memory that this node holds for its clients',
+    () => memory.bytes,
+  );
+  metrics.gaugeValue(
+    'client_memory_limit_bytes',
+    'Limit on the memory that this node holds for its clients (0 means no limit)',
+    () => (memory.limitBytes === Infinity ? 0 : memory.limitBytes),
+  );
+  metrics.gaugeValue(
+    'streamed_results',
+    'Long results that this node has produced and that are still being read',
+    () => sources.count,
+  );
+  metrics.gaugeValue(
+    'streamed_results_old_version_bytes',
+    'Overwritten or deleted data that is kept in memory until streamed reads have finished',
+    () => sources.oldVersionBytes,
+  );
+  const evictions = metrics.counter(
+    'client_evictions_total',
+    'Connections and streamed reads that were closed because the memory for clients was full',
+  );
+  const dataBytesMax = settings.memory.max === 'auto' ? 0 : settings.memory.max;
+  return {
+    poll(nowMs) {
+      let usedBytes = 0;
+      for (const { machine } of host.all()) usedBytes += machine.memory?.heldBytes ?? 0;
+      sources.poll(nowMs, Math.max(0, dataBytesMax - usedBytes));
+      evictions.inc(memory.evictedCount - evictions.value);
+    },
+    stop: () => sources.stop(),
+  };
 }

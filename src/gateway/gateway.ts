@@ -6,7 +6,14 @@
  *   several shards, atomically        the client's queue, and then transactions/
  *   several shards, each by itself    fan-out/, which makes one request per shard
  */
-import { ALL_SLOTS, assert, EMPTY_BYTES, type KeyPlacements, type Slot } from '../base/index.js';
+import {
+  ALL_SLOTS,
+  assert,
+  EMPTY_BYTES,
+  type ClientMemory,
+  type KeyPlacements,
+  type Slot,
+} from '../base/index.js';
 import { KvError, Tag, type Arguments, type Command } from '../kv/index.js';
 import { BlockedCommand, BlockedCommands, mayBlock, type BlockingDeps } from './blocking/blocked-command.js';
 import { divide, type Piece } from './fan-out/division.js';
@@ -14,18 +21,25 @@ import { JoinedResult } from './fan-out/joined-result.js';
 import { commonSlot, locate } from './fan-out/locate.js';
 import type { CommandGateway, ShardRange } from './port.js';
 import { Request, type GatewayClient } from './request.js';
+import type { ResultStreams } from './streams/result-streams.js';
 
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
 
 export interface GatewayDeps extends BlockingDeps {
   /** Calls the listener whenever the map may have changed. */
   readonly onMapChange: (listener: () => void) => void;
+  readonly streams: ResultStreams;
+  readonly memory: ClientMemory;
 }
 
 export class Gateway implements CommandGateway {
+  readonly streams: ResultStreams;
+  readonly memory: ClientMemory;
   private readonly blocked: BlockedCommands;
 
   constructor(private readonly deps: GatewayDeps) {
+    this.streams = deps.streams;
+    this.memory = deps.memory;
     this.blocked = new BlockedCommands(deps);
     deps.onMapChange(() => this.blocked.followMap());
   }

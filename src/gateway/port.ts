@@ -2,9 +2,10 @@
  * Everything that the front ends may know of the gateway. They parse, authenticate and encode. The gateway does the
  * rest: ordering, routing, fan-out, transactions, blocking, retries, and requeueing undelivered pops.
  */
-import type { GroupId, KeyPlacements, Slot } from '../base/index.js';
+import type { ClientMemory, GroupId, KeyPlacements, Slot } from '../base/index.js';
 import type { Arguments, Command } from '../kv/index.js';
 import type { GatewayClient, Request } from './request.js';
+import type { ResultStreams } from './streams/result-streams.js';
 
 export { ClientQueue, type BlockingRequest } from './client-queue.js';
 export type { Atomicity } from './fan-out/division.js';
@@ -18,6 +19,7 @@ export {
 export { joinResults, problemOf } from './fan-out/results.js';
 export { internalClient, READS_IN_LOG, Request, type GatewayClient, type Pop } from './request.js';
 export { SESSION_LIFETIME_MS, type SessionGrants } from './sessions/sessions.js';
+export type { ResultStream } from './streams/result-streams.js';
 
 /** A shard and its slots, for commands that go to every shard, such as DBSIZE and FLUSHALL. */
 export interface ShardRange {
@@ -44,6 +46,10 @@ export interface CommandGateway {
    */
   readonly hasRoom: boolean;
   onRoom(listener: () => void): void;
+  /** The budget for everything that the node holds for its clients. */
+  readonly memory: ClientMemory;
+  /** Reads long results. A client that sets `HeaderFlag.sliced` must `open` or `discard` each result that `isLong`. */
+  readonly streams: Pick<ResultStreams, 'isLong' | 'open' | 'discard' | 'sliceBytes'>;
 
   /**
    * Returns a slot of the shard that runs a command or script, or `ACROSS_SHARDS` if its keys are in several shards.

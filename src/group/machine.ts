@@ -168,6 +168,8 @@ export interface MachineMemory extends ValueLengths {
   readonly memoryBytes: number;
   /** The part of `memoryBytes` used by overwritten or removed items that a checkpoint in progress still needs. */
   readonly pinnedBytes: number;
+  /** `memoryBytes` plus the long replies that sessions keep. */
+  readonly heldBytes: number;
   readonly budget: Budget;
   /** The key prefix rules and their current usage. */
   readonly rules: ShardRules;

@@ -15,7 +15,7 @@ import {
   type Term,
   type WallMs,
 } from '../base/index.js';
-import { isLockedResult, type ReadStatus } from '../kv/index.js';
+import { isLockedResult, releaseResult, type ReadStatus } from '../kv/index.js';
 import type { Entry, ReadOutcome } from '../raft/index.js';
 import {
   replyWithInternalError,
@@ -611,11 +611,6 @@ const SHORT_READS_PER_CLOCK = 16;
  * A long-running read is rejected if its batch has already waited this long, so that a backlog can't block the shard.
  */
 const LONG_READ_WAIT_MS_MAX = 3000;
-/**
- * A result buffer above this size is released after its batch. Otherwise each replica would keep its largest buffer
- * forever.
- */
-const OUT_BYTES_KEPT_MAX = 1024 * 1024;
 
 /** The queue in which time reads wait for the next entry. Implemented by the replica's `WriteQueue`. */
 export interface TimeReadQueue {
@@ -746,8 +741,8 @@ export class ReadExecutor {
       } else {
         sink.onRejected(token, 'NOT_LEADER', replica.leaderNode, batch.commands.buffer, start, end);
       }
+      if (!batch.isPaused) releaseResult(out);
     }
-    if (!batch.isPaused && out.buffer.length > OUT_BYTES_KEPT_MAX) out.buffer = new Uint8Array(1024);
     if (timeReads !== null) {
       this.writes.addTimeReads(timeReads);
       replica.markDirty();

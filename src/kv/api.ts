@@ -1,4 +1,5 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
+import type { StreamOpener } from './encoding/result.js';
 import type { ByteWriter, LinkedKeys, LogIndex, Ownership, Term, VersionRange } from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
@@ -49,6 +50,8 @@ export interface KvOptions {
    * between starts. Default: 0.
    */
   readonly readSalt?: number;
+  /** Takes over the long results of reads with `HeaderFlag.sliced`. Default: they are returned whole. */
+  readonly streams?: StreamOpener;
   /** Where cold items are kept; not part of the state. Default: in memory. */
   readonly cold?: ColdTierDeps;
   /**
@@ -151,6 +154,8 @@ export interface Kv extends StateMachine, ValueLengths {
    * The part of `memoryBytes` that is garbage, but can't be freed while a snapshot or a verification still reads it.
    */
   readonly pinnedBytes: number;
+  /** `memoryBytes` plus the long replies that sessions keep. */
+  readonly heldBytes: number;
   /** The sum of the items' charges. An item's charge is the bytes that it counts toward the budget. */
   readonly charge: number;
   readonly budget: Budget;

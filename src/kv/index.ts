@@ -115,6 +115,8 @@ export { databaseOfCursor, firstCursorOf, type DatabaseStats } from './state/dat
 export { SnapshotReader } from './state/snapshot.js';
 export { Item, STRING_TYPE } from './table/item.js';
 export { typeNameOf } from './types/value-types.js';
+export { bytesOnlyHeldBy } from './table/tree.js';
+export { SlicedEncoder } from './resp/sliced-encoder.js';
 export type { ItemRef } from './table/table.js';
 export {
   KEY_BYTES_SHOWN_MAX,

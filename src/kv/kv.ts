@@ -39,7 +39,7 @@ import { Item } from './table/item.js';
 import { hashState, hashText, KvRehash, StateHashHistory } from './state/state-hash.js';
 import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-commands.js';
 import type { MessageListener } from './encoding/messages.js';
-import { KvError, Tag } from './encoding/result.js';
+import { KvError, releaseResult, Tag, type StreamOpener } from './encoding/result.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseStats, Databases } from './state/databases.js';
@@ -67,8 +67,6 @@ export function createKv(options: KvOptions): Kv {
   return new ShardKv(options);
 }
 
-/** A result buffer that has grown beyond this size is replaced after the entry. */
-const OUT_BYTES_KEPT_MAX = 1024 * 1024;
 const SHORT_READ_STEPS_MAX = 1000;
 /** Each command in an entry is prefixed with its u32 length. */
 const LENGTH_BYTES = 4;
@@ -99,6 +97,7 @@ class ShardKv implements Kv, LocalState {
   aheadOfWallMs = 0;
   readonly readClock = new RequestClock();
   readonly readSalt: number;
+  readonly streams: StreamOpener | null;
   private readonly writes: RequestRunner;
   private readonly reads: RequestRunner;
   private readonly versions: VersionRange;
@@ -133,6 +132,7 @@ class ShardKv implements Kv, LocalState {
     const { initialClusterVersion = versions.max } = options;
     assert(Number.isSafeInteger(hashSeed) && hashSeed >= 0, `hash seed ${hashSeed}`);
     this.readSalt = options.readSalt ?? 0;
+    this.streams = options.streams ?? null;
     this.feed = new ChangeFeed(options.feed ?? DEFAULT_FEED);
     const limits = { ...SHARD_LIMITS, ...options.limits };
     this.readDebt = new WorkDebt(limits);
@@ -272,6 +272,7 @@ class ShardKv implements Kv, LocalState {
         sliceSteps = runner.sliceSteps;
         if (state.messages.length > 0) this.publish(entry);
         results?.onResult(entry.position, out.buffer, 0, out.length);
+        releaseResult(out);
       }
       entry.at = end;
     }
@@ -328,7 +329,6 @@ class ShardKv implements Kv, LocalState {
     state.prefetcher.release();
     if (state.rules !== rules) this.onRules(rules);
     if (state.budget !== budget) this.onBudget();
-    if (this.applyOut.buffer.length > OUT_BYTES_KEPT_MAX) this.applyOut.buffer = new Uint8Array(4096);
   }
 
   private recordHash(): void {
@@ -426,6 +426,10 @@ class ShardKv implements Kv, LocalState {
   get memoryBytes(): number {
     const { databases, evictor, rules, scripts } = this.state;
     return databases.memoryBytes + (evictor?.memoryBytes ?? 0) + rules.memoryBytes + scripts.bytes;
+  }
+
+  get heldBytes(): number {
+    return this.memoryBytes + this.state.sessions.longBytes;
   }
 
   get pinnedBytes(): number {

@@ -28,7 +28,14 @@ import {
   type LogIndex,
 } from '../base/index.js';
 import { putValue, SessionFieldsSlot, type SessionGrant } from './encoding/command-encoding.js';
-import { KvError, putError, Tag } from './encoding/result.js';
+import {
+  KvError,
+  LONG_RESULT_BYTES,
+  putError,
+  RESULT_BYTES_MAX,
+  SLICED_RESULT_BYTES_MAX,
+  Tag,
+} from './encoding/result.js';
 import { UnacknowledgedPops } from './state/unacknowledged-pops.js';
 import { Digest } from './table/hashing.js';
 
@@ -90,6 +97,8 @@ export class Sessions {
   private timestampMs = 0;
   /** The session last found in `byNumber`. The next write usually belongs to the same session. */
   private lastFound: Session | undefined = undefined;
+  /** The reply whose pieces are being read from a snapshot. */
+  private restoring: ByteWriter | null = null;
 
   constructor(private readonly longBytesMax = LONG_REPLY_BYTES_MAX) {}
 
@@ -152,7 +161,10 @@ export class Sessions {
     const place = session.find(fields.sequence);
     if (place >= 0) {
       this.duplicates++;
-      out.bytes(session.bytesOf(place), session.replyStart(place), session.replyEnd(place));
+      if (session.isSeparate(place) && out.length === 0) {
+        out.buffer = session.bytesOf(place);
+        out.length = out.buffer.length;
+      } else out.bytes(session.bytesOf(place), session.replyStart(place), session.replyEnd(place));
       return false;
     }
     const window = isNodeSession ? NODE_SESSION_WINDOW : SESSION_WINDOW;
@@ -173,7 +185,7 @@ export class Sessions {
     return false;
   }
 
-  /** Keeps `bytes[start, end)` as the reply of the write that was admitted last. */
+  /** Keeps `bytes[start, end)` as the reply of the write that was admitted last. A long result isn't copied. */
   keep(bytes: Uint8Array, start: number, end: number): void {
     const session = this.current as Session;
     const { sequence } = this.fields;
@@ -240,7 +252,7 @@ export class Sessions {
     return opened;
   }
 
-  /** Adds a reply from a snapshot. Returns false if the reply isn't valid for its session. */
+  /** Adds a reply from a snapshot, and may keep its buffer. Returns false if the reply isn't valid for its session. */
   restoreReply(number: number, sequence: number, reply: Uint8Array, keptAtMs: number): boolean {
     const session = this.byNumber.get(number);
     if (session === undefined || session.count >= NODE_SESSION_WINDOW) return false;
@@ -248,6 +260,23 @@ export class Sessions {
     this.addReply(session, sequence, reply, 0, reply.length, keptAtMs);
     if (equalBytes(reply, REPLIES_FULL)) session.rejectedSequence = sequence;
     return true;
+  }
+
+  /** Like `restoreReply`, for the next piece of a reply of `length` bytes. */
+  restorePiece(
+    number: number,
+    sequence: number,
+    length: number,
+    piece: Uint8Array,
+    keptAtMs: number,
+  ): boolean {
+    if (length > 2 * SLICED_RESULT_BYTES_MAX) return false;
+    const w = (this.restoring ??= new ByteWriter(length));
+    if (w.buffer.length !== length || w.length + piece.length > length) return false;
+    w.bytes(piece);
+    if (w.length < length) return true;
+    this.restoring = null;
+    return this.restoreReply(number, sequence, w.buffer, keptAtMs);
   }
 
   private limitOf(limitForClients: number): number {
@@ -341,6 +370,8 @@ const SHORT_REPLY_BYTES_MAX = 31;
  */
 const PLACE_BYTES = 1 + SHORT_REPLY_BYTES_MAX;
 const LONG = 255;
+/** Replaces `LONG` for a reply above `LONG_RESULT_BYTES`, which keeps the buffer that it was written in. */
+const SEPARATE = 254;
 const TWO_32 = 4294967296;
 /**
  * The size that a session's long-reply buffer may keep while unused, in bytes per spare slot (see `SPARE_PLACES`). A
@@ -375,8 +406,11 @@ class Session implements SessionGrant {
   sumB = 0;
   /** Number of replies. Their sequence numbers are `sequences[first, first + count)`. */
   count = 0;
-  /** Bytes of the long replies. They are in `long[0, longEnd)`, with gaps. */
+  /** Bytes of the long replies. `packedBytes` of them are in `long[0, longEnd)`, with gaps. */
   longBytes = 0;
+  private packedBytes = 0;
+  /** The other long replies, by sequence number. */
+  private separate: Map<number, Uint8Array> | null = null;
   private long: Uint8Array = EMPTY_BYTES;
   private longEnd = 0;
   private first = 0;
@@ -428,7 +462,7 @@ class Session implements SessionGrant {
     let places = this.sequences.length;
     while (places > placesMin && this.count * 8 <= places) places /= 4;
     if (places !== this.sequences.length) this.move(places);
-    if (this.long.length > Math.max(8 * this.longBytes, LONG_SPARE_BYTES_PER_PLACE * placesKept))
+    if (this.long.length > Math.max(8 * this.packedBytes, LONG_SPARE_BYTES_PER_PLACE * placesKept))
       this.moveLong(0);
   }
 
@@ -439,10 +473,15 @@ class Session implements SessionGrant {
   }
 
   isLong(place: number): boolean {
-    return this.places[place * PLACE_BYTES] === LONG;
+    return (this.places[place * PLACE_BYTES] as number) >= SEPARATE;
+  }
+  /** Whether the reply has a buffer of its own, which never changes. */
+  isSeparate(place: number): boolean {
+    return this.places[place * PLACE_BYTES] === SEPARATE;
   }
   /** The reply in a slot is `bytesOf(slot)[replyStart(slot), replyEnd(slot))`. */
   bytesOf(place: number): Uint8Array {
+    if (this.isSeparate(place)) return this.separate?.get(this.sequenceAt(place)) as Uint8Array;
     return this.isLong(place) ? this.long : this.places;
   }
   replyStart(place: number): number {
@@ -471,7 +510,8 @@ class Session implements SessionGrant {
   /** Keeps the reply `bytes[start, end)`. The session must not have a reply for this sequence yet. */
   keep(sequence: number, bytes: Uint8Array, start: number, end: number, nowMs: number, digest: Digest): void {
     const length = end - start;
-    if (length > SHORT_REPLY_BYTES_MAX && this.longEnd + length > this.long.length) this.moveLong(length);
+    const isPacked = length > SHORT_REPLY_BYTES_MAX && length <= LONG_RESULT_BYTES;
+    if (isPacked && this.longEnd + length > this.long.length) this.moveLong(length);
     if (this.first + this.count === this.sequences.length) this.makeRoom();
     const place = this.firstFrom(sequence);
     const behind = this.first + this.count;
@@ -508,17 +548,27 @@ class Session implements SessionGrant {
       places[at++] = length;
       for (let i = start; i < end; i++) places[at++] = bytes[i] as number;
     } else {
-      places[at] = LONG;
-      writeU32(places, at + 1, this.longEnd);
+      const isSeparate = length > LONG_RESULT_BYTES;
+      places[at] = isSeparate ? SEPARATE : LONG;
+      writeU32(places, at + 1, isSeparate ? 0 : this.longEnd);
       writeU32(places, at + 5, length);
       writeU32(places, at + 9, Math.floor(nowMs / TWO_32));
       writeU32(places, at + 13, nowMs >>> 0);
-      copyInto(this.long, this.longEnd, bytes, start, end);
-      this.longEnd += length;
+      if (isSeparate)
+        (this.separate ??= new Map<number, Uint8Array>()).set(
+          this.sequenceAt(place),
+          bytes.subarray(start, end),
+        );
+      else {
+        copyInto(this.long, this.longEnd, bytes, start, end);
+        this.longEnd += length;
+        this.packedBytes += length;
+      }
       this.longBytes += length;
       digest.integer(nowMs);
     }
-    digest.bytes(bytes, start, end);
+    // Hashing can't pause, so it leaves out the end of a very long reply.
+    digest.bytes(bytes, start, Math.min(end, start + RESULT_BYTES_MAX));
     digest.end();
     this.sums[2 * place] = digest.a;
     this.sums[2 * place + 1] = digest.b;
@@ -536,16 +586,19 @@ class Session implements SessionGrant {
     this.sumA = (this.sumA - (this.sums[2 * place] as number)) | 0;
     this.sumB = (this.sumB - (this.sums[2 * place + 1] as number)) | 0;
     if (this.longBytes === 0 || !this.isLong(place)) return;
-    this.longBytes -= readU32(this.places, place * PLACE_BYTES + 5);
-    if (this.longBytes === 0) this.longEnd = 0;
+    const length = readU32(this.places, place * PLACE_BYTES + 5);
+    this.longBytes -= length;
+    if (this.isSeparate(place)) this.separate?.delete(this.sequenceAt(place));
+    else this.packedBytes -= length;
+    if (this.packedBytes === 0) this.longEnd = 0;
   }
 
   /** Copies the long replies to a new buffer without gaps, with space for `moreBytes`. */
   private moveLong(moreBytes: number): void {
-    const long = new Uint8Array(2 * this.longBytes + moreBytes);
+    const long = new Uint8Array(2 * this.packedBytes + moreBytes);
     let end = 0;
-    for (let place = this.first; end < this.longBytes; place++) {
-      if (!this.isLong(place)) continue;
+    for (let place = this.first; end < this.packedBytes; place++) {
+      if (!this.isLong(place) || this.isSeparate(place)) continue;
       const from = this.replyStart(place);
       const to = this.replyEnd(place);
       copyInto(long, end, this.long, from, to);
@@ -611,18 +664,22 @@ class Session implements SessionGrant {
 // with the short replies, followed by chunks of
 //
 //   u8 21 (kept) | (u8 0 (long reply) | u64 session | u64 sequence | u64 keptAtMs | value reply
-//                  or u8 1 (unacknowledged pop) | u64 session | u64 sequence | u64 heardAt | value undo)…
+//                  or u8 1 (unacknowledged pop) | u64 session | u64 sequence | u64 heardAt | value undo
+//                  or u8 2 (next piece of a reply) | u64 session | u64 sequence | u64 keptAtMs | u32 length | value piece)…
 //
-// All sessions are copied when the snapshot starts, because they keep changing.
+// All sessions are copied when the snapshot starts, because they keep changing. The exception is a reply above
+// `LONG_RESULT_BYTES`, which never changes. Its pieces are encoded when they are needed.
 
 export const CHUNK_SESSIONS = 3;
 export const CHUNK_KEPT = 21;
-const Kept = { longReply: 0, unacknowledgedPop: 1 } as const;
+const Kept = { longReply: 0, unacknowledgedPop: 1, replyPiece: 2 } as const;
 /** A chunk ends after the session or record that makes it this long. */
 const CHUNK_BYTES = 64 * 1024;
 
-export function encodeSessions(sessions: Sessions): Uint8Array[] {
+/** Returns the chunks. A function stands for a chunk that it encodes. */
+export function encodeSessions(sessions: Sessions): (Uint8Array | (() => Uint8Array))[] {
   const chunks: Uint8Array[] = [];
+  const pieces: (() => Uint8Array)[] = [];
   const w = new ByteWriter(256);
   const endChunk = (bytesMin: number): void => {
     if (w.length < bytesMin) return;
@@ -648,13 +705,27 @@ export function encodeSessions(sessions: Sessions): Uint8Array[] {
     for (let place = session.firstPlace; place < session.firstPlace + session.count; place++) {
       if (!session.isLong(place)) continue;
       const reply = session.bytesOf(place).subarray(session.replyStart(place), session.replyEnd(place));
-      putKept(Kept.longReply, session.session, session.sequenceAt(place), session.keptAtMs(place), reply);
+      const head = [session.session, session.sequenceAt(place), session.keptAtMs(place)] as const;
+      if (!session.isSeparate(place)) putKept(Kept.longReply, ...head, reply);
+      else
+        for (let at = 0; at < reply.length; at += LONG_RESULT_BYTES)
+          pieces.push(() => encodePiece(head, reply, at));
     }
   }
   for (const [session, { heardAt, undos }] of sessions.pops.bySession)
     for (const [sequence, undo] of undos) putKept(Kept.unacknowledgedPop, session, sequence, heardAt, undo);
   endChunk(1);
-  return chunks;
+  return [...chunks, ...pieces];
+}
+
+function encodePiece(head: readonly number[], reply: Uint8Array, at: number): Uint8Array {
+  const w = new ByteWriter(LONG_RESULT_BYTES + 64);
+  w.u8(CHUNK_KEPT);
+  w.u8(Kept.replyPiece);
+  for (const number of head) w.u64(number);
+  w.u32(reply.length);
+  putValue(w, reply, at, Math.min(reply.length, at + LONG_RESULT_BYTES));
+  return w.view();
 }
 
 function putSession(w: ByteWriter, session: Session): void {
@@ -695,7 +766,9 @@ export function readKept(reader: ByteReader, into: Sessions): boolean {
   const session = reader.u64();
   const sequence = reader.u64();
   const at = reader.u64();
+  if (kind === Kept.replyPiece)
+    return into.restorePiece(session, sequence, reader.u32(), reader.view(reader.u32()), at);
   const bytes = reader.view(reader.u32());
   if (kind === Kept.unacknowledgedPop) return into.pops.add(session, sequence, copyBytes(bytes), at);
-  return kind === Kept.longReply && into.restoreReply(session, sequence, bytes, at);
+  return kind === Kept.longReply && into.restoreReply(session, sequence, copyBytes(bytes), at);
 }

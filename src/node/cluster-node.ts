@@ -13,7 +13,7 @@ import {
   type QuorateError,
 } from '../base/index.js';
 import { createCacheServer, createRespServer, ScriptStore, type CacheServer } from '../api/index.js';
-import { createGateway, type Dispatcher, type ForwardServer } from '../gateway/index.js';
+import { createGateway, ResultSources, type Dispatcher, type ForwardServer } from '../gateway/index.js';
 import { createBus, type ShardMessages } from '../bus/index.js';
 import { Host } from '../host/index.js';
 import type { CompiledScripts } from '../kv/index.js';
@@ -165,8 +165,17 @@ export class ClusterNode {
     this.calls = context.calls;
     this.served = membership.served;
 
+    const { clientMemory } = ports;
+    const sources = new ResultSources({
+      nodeId,
+      bootNumber,
+      memory: clientMemory,
+      outputBytesMax: settings.limits.outputBytesMax,
+      now: () => clock.monoMs(),
+    });
     const replicas = (this.replicas = createReplicas(context, {
       options,
+      streams: sources,
       served: this.served,
       onClusterLost: options.onClusterLost,
       shutdown: () => this.shutdown,
@@ -191,7 +200,9 @@ export class ClusterNode {
       directory,
       tracer,
       writeRejection,
+      sources,
       input: ports.input,
+      memory: clientMemory,
       logger: ports.logger,
       hints: view.hints,
       map: () => view.map,
@@ -200,7 +211,7 @@ export class ClusterNode {
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
       isRestoring: () => this.admin.isRestoring(),
     });
-    const { gateway, dispatcher, forwardServer, relays, sessions } = routing;
+    const { gateway, dispatcher, forwardServer, relays, streams, sessions } = routing;
     this.dispatcher = dispatcher;
     this.forwardServer = forwardServer;
 
@@ -286,6 +297,7 @@ export class ClusterNode {
       gossip,
       forwardServer,
       dispatcher,
+      streams,
       memory,
       shutdown,
     });

@@ -103,6 +103,8 @@ export interface HttpStream {
   /** Returns false if the queue is full, in which case the caller must wait for `onDrain`. */
   write(data: string): boolean;
   end(): void;
+  /** Closes the connection, so that the client can tell that the response is incomplete. */
+  abort(): void;
 }
 
 export interface HttpResponse {

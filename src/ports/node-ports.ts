@@ -1,5 +1,5 @@
 /** All of the ports that a node is created from. */
-import type { Fatal, InputBudget, MetricsRegistry } from '../base/index.js';
+import type { ClientMemory, Fatal, InputBudget, MetricsRegistry } from '../base/index.js';
 import type { Compressor, Crc32, CreateSha1, PasswordHasher } from './bytes-tools.js';
 import type { Clock, Entropy, Timers } from './clock.js';
 import type { ControlClient, NodeCallServer, RpcServer } from './control-calls.js';
@@ -26,6 +26,8 @@ export interface NodePorts {
   readonly metrics: MetricsRegistry;
   /** The memory budget for partially received requests, shared with the gRPC server. */
   readonly input: InputBudget;
+  /** The budget for everything that the node holds for its clients, including `input`. */
+  readonly clientMemory: ClientMemory;
   readonly openStore: OpenOrderedStore;
   /** Absent if the stores have no files that could be repaired. */
   readonly repairStore?: RepairOrderedStore;

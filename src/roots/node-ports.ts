@@ -37,7 +37,7 @@ import {
 } from '../adapters/index.js';
 import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
 import { TOO_MANY_CLIENTS } from '../api/index.js';
-import { InputBudget } from '../base/index.js';
+import { ClientMemory, InputBudget } from '../base/index.js';
 import type { ListenerKind, NodePorts } from '../ports/index.js';
 import { defaultMemoryMax, isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js';
 
@@ -121,7 +121,9 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     logger,
     clock,
   });
-  const input = new InputBudget(plan.inputBytesMax, (ms, run) => void timers.after(ms, run));
+  const after = (ms: number, run: () => void): void => void timers.after(ms, run);
+  const input = new InputBudget(plan.inputBytesMax, after);
+  const clientMemory = new ClientMemory(plan.clientBytesMax, input, after);
   const authenticator = createAuthenticator(settings, deps);
   const allowLists = new SocketAllowLists({ metrics, logger });
   const admit = (listener: ListenerKind, socket: Socket): boolean =>
@@ -134,6 +136,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     logger,
     metrics,
     input,
+    clientMemory,
     ...(isInMemory
       ? createMemoryStorage()
       : {
@@ -166,6 +169,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
       connectionsMax: openFiles.httpConnectionsMax,
       unsentBytesMax: Math.max(HTTP_UNSENT_BYTES_MIN, 4 * settings.limits.outputBytesMax),
       input,
+      clientMemory,
       protect: tls.http,
       admit: (socket) => admit('http', socket),
     }),
@@ -174,6 +178,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
       metrics,
       admit: (socket) => admit('grpc', socket) && clients.admit('grpc', socket, null),
       input,
+      clientMemory,
       protect: tls.grpc,
     }),
     nodeCallServer: createGrpcNodeServer(port),

@@ -72,6 +72,8 @@ export interface MemoryPlan {
   readonly inflightBytesMax: number;
   /** The total for partially received commands on all connections. */
   readonly inputBytesMax: number;
+  /** The total for all clients, including `inputBytesMax`, while the data uses all of `memory.max`. */
+  readonly clientBytesMax: number;
   /** Whether V8's young generation is kept small, which costs CPU time. */
   readonly keepsYoungGenerationSmall: boolean;
   /** Whether V8's old generation may grow more between collections, which saves CPU time. */
@@ -92,6 +94,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
       feedsBytes: Infinity,
       inflightBytesMax: Infinity,
       inputBytesMax: INPUT_BYTES_MAX,
+      clientBytesMax: Infinity,
       keepsYoungGenerationSmall: false,
       collectsOldGenerationRarely: true,
       deadBufferBytesMax: Infinity,
@@ -105,6 +108,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
     feedsBytes: Math.floor(divided / 16),
     inflightBytesMax: Math.max(INFLIGHT_BYTES_MIN, Math.floor(divided / 8)),
     inputBytesMax: Math.min(INPUT_BYTES_MAX, Math.floor(divided / 8)),
+    clientBytesMax: Math.floor(divided / 2),
     keepsYoungGenerationSmall: isTight,
     collectsOldGenerationRarely: memoryMax >= RARE_COLLECTIONS_FROM_BYTES,
     deadBufferBytesMax: isTight ? Math.floor(divided / 8) : Infinity,

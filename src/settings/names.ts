@@ -284,7 +284,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'limits.outputBytesMax': tuning(
     'integer',
     'BYTES',
-    'maximum size of the unread replies to reads for one client; above it, writes that return data wait',
+    "maximum size of one client's unread replies and messages; above it, writes that return data wait, and a subscriber is disconnected",
   ),
   'limits.outputSoftBytesMax': tuning(
     'integer',

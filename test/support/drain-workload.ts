@@ -139,7 +139,10 @@ export class DrainWorkload {
 
   /** Records a reply, in any text form. */
   onReply(text: string): void {
-    assert.doesNotMatch(text, /OUTCOME_?UNKNOWN/, 'an outcome is unknown, although there was no fault');
+    assert.ok(
+      !/OUTCOME_?UNKNOWN/.test(text),
+      `an outcome is unknown, although there was no fault: ${text.slice(0, 300)}`,
+    );
     for (const [, number] of text.matchAll(/<(\d+)>/g))
       this.seen.set(Number(number), (this.seen.get(Number(number)) ?? 0) + 1);
   }

@@ -10,6 +10,7 @@ import { status } from '@grpc/grpc-js';
 import {
   ERROR_REASONS,
   InputBudget,
+  type ClientMemory,
   parseTraceParent,
   SMALL_INPUT_BYTES,
   withCorrelationId,
@@ -76,12 +77,20 @@ export interface GrpcServerOptions {
   readonly admit: Admit;
   /** The budget for partially received messages. */
   readonly input: InputBudget;
+  readonly clientMemory?: ClientMemory;
   /** Omit for plaintext. */
   readonly protect?: Protect | null;
 }
 
 /** The listener for clients. */
-export function createGrpcServer({ limits, metrics, admit, input, protect }: GrpcServerOptions): RpcServer {
+export function createGrpcServer({
+  limits,
+  metrics,
+  admit,
+  input,
+  clientMemory,
+  protect,
+}: GrpcServerOptions): RpcServer {
   return {
     listen(address, handlers, done) {
       const logIn: LogIn = (call, then) => {
@@ -105,6 +114,7 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
         messageBytesMax: limits.grpcMessageBytesMax,
         outputBytesMax: limits.outputBytesMax,
         input,
+        clientMemory,
         onCutOff: (reason) => countCutOff(metrics, reason),
       });
       const connections = acceptGrpcConnections(
@@ -257,7 +267,7 @@ interface Options {
   readonly serve: (socket: Socket, caller: Caller) => void;
 }
 
-type CutOffReason = 'protocol' | 'no_login' | 'output_limit';
+type CutOffReason = 'protocol' | 'no_login' | 'output_limit' | 'client_memory';
 
 function countCutOff(metrics: MetricsRegistry, reason: CutOffReason): void {
   metrics.counter('connections_cut_off_total', 'Client connections closed by the node', { reason }).inc();

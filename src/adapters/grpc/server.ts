@@ -19,7 +19,15 @@ import {
   type ConnectionInjector,
   type ServerInterceptor,
 } from '@grpc/grpc-js';
-import { must, type InputBudget } from '../../base/index.js';
+import {
+  must,
+  READ_GRACE_MS,
+  WRITE_GRACE_MS,
+  type ClientMemory,
+  type InputBudget,
+  type MemoryAccount,
+  type MemoryConsumer,
+} from '../../base/index.js';
 import type { Caller, CallerOutput } from '../../ports/index.js';
 import { asIs, toBuffer } from '../tcp/buffers.js';
 import { countHeaderGarbage, detachStreamHandler } from './internals.js';
@@ -77,8 +85,10 @@ export interface ServerOptions {
   readonly outputBytesMax: number;
   /** The budget for partially received messages. */
   readonly input: InputBudget;
+  /** The budget for unread responses. Without it, only `outputBytesMax` limits them. */
+  readonly clientMemory?: ClientMemory | undefined;
   /** Called when the server closes a connection because of its client's behavior. */
-  readonly onCutOff: (reason: 'protocol' | 'no_login' | 'output_limit') => void;
+  readonly onCutOff: (reason: 'protocol' | 'no_login' | 'output_limit' | 'client_memory') => void;
 }
 
 export class GrpcServer {
@@ -164,11 +174,12 @@ export class GrpcServer {
   }
 }
 
-class Connection implements CallConnection, CallerOutput {
+class Connection implements CallConnection, CallerOutput, MemoryConsumer {
   isCutOff = false;
   readonly caller: Caller;
   keptBytes = 0;
   private queuedBytes = 0;
+  private account: MemoryAccount | undefined;
   private stalledChecks = 0;
   private writtenBytesAtCheck = 0;
   private anonymousBytes = 0;
@@ -184,6 +195,7 @@ class Connection implements CallConnection, CallerOutput {
     private readonly anonymous: AnonymousBudget,
   ) {
     this.caller = Object.assign(caller, { output: this });
+    this.account = options.clientMemory?.account(this);
     if (!hasLogin) {
       const windowBytes = Math.floor(WINDOWS_BEFORE_LOGIN_BYTES / options.streamsMax);
       session.settings({ initialWindowSize: Math.min(STREAM_WINDOW_BYTES, windowBytes) });
@@ -201,6 +213,8 @@ class Connection implements CallConnection, CallerOutput {
     socket.once('close', () => {
       clearInterval(check);
       anonymous.remove(this);
+      this.account?.close();
+      this.account = undefined;
     });
   }
 
@@ -223,6 +237,20 @@ class Connection implements CallConnection, CallerOutput {
     this.queuedBytes += bytes;
     if (bytes < 0) this.keptBytes = Math.min(this.keptBytes, this.queuedBytes);
     else if (this.queuedBytes - this.keptBytes > this.options.outputBytesMax) this.cutOff('output_limit');
+    this.account?.set(this.isCutOff ? 0 : this.queuedBytes);
+  }
+
+  get readProgress(): number {
+    return Math.floor(this.socket.bytesWritten / PROGRESS_BYTES_MIN);
+  }
+
+  get graceMs(): number {
+    return this.keptBytes > 0 ? WRITE_GRACE_MS : READ_GRACE_MS;
+  }
+
+  evict(): void {
+    this.cutOff('client_memory');
+    this.account?.set(0);
   }
 
   private checkProgress(): void {

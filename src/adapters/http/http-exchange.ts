@@ -5,7 +5,14 @@
  */
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { ByteWriter, SMALL_INPUT_BYTES, type InputBudget } from '../../base/index.js';
+import {
+  ByteWriter,
+  SMALL_INPUT_BYTES,
+  WRITE_GRACE_MS,
+  type ClientMemory,
+  type InputBudget,
+  type MemoryAccount,
+} from '../../base/index.js';
 import type {
   Caller,
   CallerOutput,
@@ -22,9 +29,6 @@ const HEADERS: OutgoingHttpHeaders = {
   'content-security-policy': "default-src 'none'; frame-ancestors 'none'; sandbox",
   'cross-origin-resource-policy': 'same-origin',
 };
-
-/** A client that reads nothing of a write's response for this long is disconnected. */
-const STALL_MS_MAX = 10_000;
 
 export class HttpExchange implements HttpRequest {
   readonly method: string;
@@ -115,9 +119,9 @@ export class HttpExchange implements HttpRequest {
     const { socket } = request;
     if (this.deps.output.takeKeep()) {
       // The socket times out only if the client reads nothing.
-      response.setTimeout(STALL_MS_MAX, () => socket.destroy());
-      this.deps.unsent.keptBytes += bytes.length;
-      response.once('close', () => (this.deps.unsent.keptBytes -= bytes.length));
+      response.setTimeout(WRITE_GRACE_MS, () => socket.destroy());
+      this.deps.unsent.addKept(bytes.length);
+      response.once('close', () => this.deps.unsent.addKept(-bytes.length));
       return void response.end(bytes);
     }
     this.deps.unsent.add(socket, bytes.length);
@@ -154,13 +158,16 @@ export class HttpExchange implements HttpRequest {
       'x-accel-buffering': 'no',
     });
     response.flushHeaders();
+    const isKept = this.deps.output.takeKeep();
     return {
       write: (data) => {
         if (response.writableEnded || socket.destroyed) return false;
+        if (isKept) return response.write(data);
         this.deps.unsent.add(socket, data.length);
         return response.write(data, () => this.deps.unsent.add(socket, -data.length));
       },
       end: () => void response.end(),
+      abort: () => void socket.destroy(),
     };
   }
 }
@@ -188,15 +195,33 @@ export class HttpOutput implements CallerOutput {
   }
 }
 
-/** Tracks unsent response bytes. Over the limit, the connections with the most unread bytes are closed. */
+/**
+ * Tracks unsent response bytes. Over the listener's limit, the connections with the most unread bytes are closed. They also
+ * count toward the node's memory for clients.
+ */
 export class UnsentResponses {
   /** The unsent responses to writes. They are counted separately, and never make room for other responses. */
   keptBytes = 0;
-  private readonly bySocket = new Map<Socket, number>();
+  private readonly bySocket = new Map<
+    Socket,
+    { bytes: number; readonly account: MemoryAccount | undefined }
+  >();
   private readonly watched = new WeakSet<Socket>();
   private totalBytes = 0;
+  /** A write's response has a timeout of its own. */
+  private readonly keptAccount: MemoryAccount | undefined;
 
-  constructor(readonly bytesMax: number) {}
+  constructor(
+    readonly bytesMax: number,
+    private readonly memory?: ClientMemory,
+  ) {
+    this.keptAccount = memory?.account({ readProgress: 0, graceMs: Infinity, evict: () => undefined });
+  }
+
+  addKept(bytes: number): void {
+    this.keptBytes += bytes;
+    this.keptAccount?.set(this.keptBytes);
+  }
 
   /** `bytes` is negative for bytes that have been sent. */
   add(socket: Socket, bytes: number): void {
@@ -204,19 +229,37 @@ export class UnsentResponses {
     if (!this.watched.has(socket)) socket.once('close', () => this.forget(socket));
     this.watched.add(socket);
     while (bytes > 0 && this.totalBytes + bytes > this.bytesMax && this.bySocket.size > 0) {
-      const [largest] = [...this.bySocket].reduce((most, each) => (each[1] > most[1] ? each : most));
-      this.forget(largest);
-      largest.destroy();
+      const [largest] = [...this.bySocket].reduce((most, each) =>
+        each[1].bytes > most[1].bytes ? each : most,
+      );
+      this.close(largest);
       if (largest === socket) return;
     }
-    const held = (this.bySocket.get(socket) ?? 0) + bytes;
+    // Node.js doesn't report how much of one response has been read, so every response gets the longer grace period.
+    const held = this.bySocket.get(socket) ?? {
+      bytes: 0,
+      account: this.memory?.account({
+        readProgress: 0,
+        graceMs: WRITE_GRACE_MS,
+        evict: () => this.close(socket),
+      }),
+    };
+    this.bySocket.set(socket, held);
     this.totalBytes += bytes;
-    if (held > 0) this.bySocket.set(socket, held);
-    else this.bySocket.delete(socket);
+    held.bytes += bytes;
+    if (held.bytes > 0) held.account?.set(held.bytes);
+    else this.forget(socket);
+  }
+
+  private close(socket: Socket): void {
+    this.forget(socket);
+    socket.destroy();
   }
 
   private forget(socket: Socket): void {
-    this.totalBytes -= this.bySocket.get(socket) ?? 0;
+    const held = this.bySocket.get(socket);
+    this.totalBytes -= held?.bytes ?? 0;
     this.bySocket.delete(socket);
+    held?.account?.close();
   }
 }

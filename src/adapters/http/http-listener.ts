@@ -12,7 +12,7 @@ import { createServer, type Server } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { InputBudget } from '../../base/index.js';
+import type { ClientMemory, InputBudget } from '../../base/index.js';
 import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tcp/listen.js';
@@ -48,6 +48,8 @@ export interface HttpListenerOptions {
   readonly unsentBytesMax: number;
   /** The budget for partially received bodies. */
   readonly input: InputBudget;
+  /** The budget for unread responses. Without it, only `unsentBytesMax` limits them. */
+  readonly clientMemory?: ClientMemory;
   /** Null or absent for plaintext. */
   readonly protect?: Protect | null;
   readonly admit?: Admit;
@@ -64,6 +66,7 @@ function listen(
     connectionsMax,
     unsentBytesMax,
     input,
+    clientMemory,
     protect = null,
     admit = () => true,
     bodyMsMax = BODY_MS_MAX,
@@ -74,7 +77,7 @@ function listen(
 ): void {
   const asked = parseAddress(address);
   const connections = new Connections(connectionsMax);
-  const unsent = new UnsentResponses(unsentBytesMax);
+  const unsent = new UnsentResponses(unsentBytesMax, clientMemory);
   const clients = new WeakMap<
     Socket,
     { readonly caller: Caller & { readonly output: HttpOutput }; openCount: number }

@@ -261,7 +261,7 @@ export class BatchCall implements GatewayClient {
     const { outcome } = deps;
     const { output } = this.guard;
     const of = this.method === 'BatchGet' ? ResultOf.read : ResultOf.write;
-    const rejection = admitResult(deps.limits, output, output?.fillRatio ?? 0, of, results.length);
+    const rejection = admitResult(deps, output, output?.fillRatio ?? 0, of, results.length);
     if (rejection !== null) for (const item of items) item.rejection ??= rejection;
     const response = new PipelineResponseWriter();
     response.begin();

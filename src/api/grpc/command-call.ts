@@ -32,6 +32,7 @@ import {
 } from '../../codec/cache/index.js';
 import { ACROSS_SHARDS, READS_IN_LOG } from '../../gateway/port.js';
 import {
+  allowSlices,
   argumentsFrom,
   COMMANDS,
   encodeCall,
@@ -81,6 +82,8 @@ const REASONS: Readonly<Record<CommandError['check'], ErrorReason>> = {
   version: 'UNSUPPORTED_VERSION',
 };
 
+export type NamedCommand = Pick<CallOperation, 'command' | 'args' | 'database'>;
+
 /** One generic call, from its request to its result. */
 export class CommandCall implements CallCounts, CommandCaller {
   /** What the audit trail records once the call has its result. */
@@ -93,6 +96,8 @@ export class CommandCall implements CallCounts, CommandCaller {
   isWrite = false;
   /** True if the command has to be submitted as a `BlockingCall`. */
   blocks = false;
+  /** True if a long reply may be sent in parts (reply-parts.ts). */
+  acceptsParts = false;
   /**
    * True if the client routed the call by a key other than the command's first key. Such a call must not be submitted.
    */
@@ -129,7 +134,10 @@ export class CommandCall implements CallCounts, CommandCaller {
     try {
       const call = CALL_OPERATION.decode(op.bytes.subarray(op.valueStart, op.valueEnd));
       const routedBy = isRouted ? op.bytes.subarray(op.keyStart, op.keyEnd) : null;
-      return this.encodeCommand(w, call, headerFlags, nowMs, routedBy);
+      const rejection = this.encodeCommand(w, call, headerFlags, nowMs, routedBy);
+      this.acceptsParts = call.acceptsParts && rejection === null && !this.isMisrouted && !this.blocks;
+      if (this.acceptsParts) allowSlices(w.buffer, 0);
+      return rejection;
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
       return invalid(`malformed operation: ${error.message}`);
@@ -142,7 +150,7 @@ export class CommandCall implements CallCounts, CommandCaller {
    */
   encodeCommand(
     w: ByteWriter,
-    call: CallOperation,
+    call: NamedCommand,
     headerFlags: number,
     nowMs: MonoMs,
     routedBy: Uint8Array | null = null,
@@ -255,6 +263,20 @@ export class CommandCall implements CallCounts, CommandCaller {
     outcome.succeed(this.isWrite && this.error === null, w.view());
   }
 
+  /**
+   * Whether a long result can be this call's. A client that reuses a sequence number gets the result of the first write
+   * with that number.
+   */
+  mayHaveResult(tag: number): boolean {
+    return tag !== Tag.failed && tag !== Tag.error && (tag === Tag.reply) === (this.script !== null);
+  }
+
+  /** Call this before a script's reply is sent in parts. */
+  onScriptReply(r: ByteReader): void {
+    const error = scriptErrorOf(r);
+    if (error !== null) this.error = reasonOfErrorReply(error);
+  }
+
   private putError(w: WireWriter, text: string): void {
     this.error = reasonOfErrorReply(text);
     w.u8(ReplyTag.error);
@@ -269,7 +291,7 @@ export class CommandCall implements CallCounts, CommandCaller {
   }
 
   /** Converts the result at the reader (kv/encoding/result.ts) to the fields of a `Reply`. */
-  private putReply(w: WireWriter, r: ByteReader): void {
+  putReply(w: WireWriter, r: ByteReader): void {
     const tag = r.u8();
     switch (tag) {
       case Tag.nil:
@@ -349,7 +371,7 @@ function readDouble(r: ByteReader): number {
   return digits;
 }
 
-function argumentsOf({ command, args }: CallOperation, bytes: number): Arguments {
+function argumentsOf({ command, args }: NamedCommand, bytes: number): Arguments {
   const name = encodeUtf8(command.slice(0, NAME_LENGTH_MAX));
   const w = new ByteWriter(name.length + bytes + 4 * (args.length + 1));
   putValue(w, name);

@@ -9,14 +9,25 @@
  *      \--canceled, expired or broken------------------------------------> closed
  *
  * Invariants:
- * - Every operation that was read gets exactly one result, unless the stream ends first.
+ * - Every operation that was read gets exactly one result, unless the stream ends first. The parts of a long reply count
+ *   as one result.
  * - The stream sends the results of one event loop turn in one message, unless that message would get large.
  * - It stops reading while too many operations are pending, too many results are unread, or the gateway is full
  *   (stream-flow-control.ts). It resumes automatically.
  * - A closed stream holds no memory.
  */
 import type { AuditEvent } from '../../access/index.js';
-import { assert, copyBytes, type ErrorReason, type MonoMs } from '../../base/index.js';
+import {
+  assert,
+  copyBytes,
+  EMPTY_BYTES,
+  READ_GRACE_MS,
+  WRITE_GRACE_MS,
+  type ErrorReason,
+  type MemoryAccount,
+  type MemoryConsumer,
+  type MonoMs,
+} from '../../base/index.js';
 import {
   isShardKind,
   MalformedMessage,
@@ -67,7 +78,14 @@ import {
   type Rejection,
 } from './operation.js';
 import { PipelineBlocking } from './pipeline-blocking.js';
-import { admitResult, hasRoomForWrite, ResultOf, resultOfCommand } from './result-admission.js';
+import { ReplyInParts } from './reply-parts.js';
+import {
+  admitLongResult,
+  admitResult,
+  hasRoomForWrite,
+  ResultOf,
+  resultOfCommand,
+} from './result-admission.js';
 import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
@@ -82,6 +100,10 @@ const UNKNOWN_SHARD: Rejection = {
 const RETIRED_SHARD: Rejection = {
   reason: 'SESSION_EXPIRED',
   message: 'the shard was merged into another shard, and its sessions no longer exist',
+};
+const PARTS_LOST: Rejection = {
+  reason: 'UNAVAILABLE',
+  message: 'the node that has the reply has dropped it, or is unreachable',
 };
 const NOTHING_TO_RESOLVE = invalid('resolve requires a shard and a write with a sequence');
 
@@ -113,10 +135,14 @@ const ANNOUNCED_BYTES_MIN = 2 * RESPONSE_BYTES_FLUSH;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
-export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCallOwner, TurnTaker {
+export class Pipeline
+  implements MessageStreamHandler, GatewayClient, BlockingCallOwner, TurnTaker, MemoryConsumer
+{
   readonly queue = new ClientQueue();
   readonly atomicity = 'cluster';
   isTurnScheduled = false;
+  /** The number of parts of long replies that have been sent. */
+  readProgress = 0;
 
   private phase: Phase = 'open';
   private closesWhenIdle = false;
@@ -127,6 +153,11 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private readonly responses = new PipelineResponseWriter();
   private operations = new PendingOperations();
   private readonly blocking: PipelineBlocking;
+  /** The long replies, in the order in which they are sent. Their operations are still pending. */
+  private readonly longReplies: ReplyInParts[] = [];
+  /** Has the memory that the long replies hold. The connection accounts for the messages that were written. */
+  private readonly account: MemoryAccount;
+  private readonly wake = (): void => this.deps.turns.schedule(this);
   /**
    * The messages queued after the current one. There are at most one or two, because a paused stream delivers no more.
    */
@@ -181,6 +212,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.requestSpan = stream.span;
     this.blocking = new PipelineBlocking(deps.limits.outputBytesMax);
     const { turns, gateway, clock } = deps;
+    this.account = gateway.memory.account(this);
     // `admitResult` bounds the unread results, and the connection closes if its client stops reading.
     this.flow = new StreamFlowControl(
       { stream, owner: this, turns, gateway, clock },
@@ -239,6 +271,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   /** Sends the results that are ready, resumes reading if possible, and ends the stream if nothing is left to do. */
   turn(): void {
+    if (this.longReplies.length > 0) this.sendPart();
     this.flush();
     this.blocking.startReady();
     const mayRead = this.waitsForTurn || this.mayReadAgain();
@@ -544,18 +577,40 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
-    if (this.phase === 'closed' || this.phase === 'ended') return pop?.requeue();
     const { operations, deps } = this;
+    if (this.phase === 'closed' || this.phase === 'ended') {
+      deps.gateway.streams.discard(bytes, start);
+      return pop?.requeue();
+    }
     const kind = operations.kindOf(token);
     let call: CommandCall | null = null;
     if (isShardKind(kind)) {
       const operation = this.shardOperations.get(token);
-      operation?.readResult(bytes, start, end);
       if (operation instanceof CommandCall) call = operation;
       this.shardOperations.delete(token);
+      if (
+        call?.acceptsParts === true &&
+        deps.gateway.streams.isLong(bytes, start, end) &&
+        call.mayHaveResult(bytes[start] as number)
+      )
+        return this.beginParts(token, call, bytes, start, end);
+      operation?.readResult(bytes, start, end);
     } else deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
+    this.finish(token, call, end - start, pop);
+  }
+
+  /** Ends an operation with the current outcome (`deps.outcome`), which is `lastPart` of a long reply unless that is 0. */
+  private finish(
+    token: number,
+    call: CommandCall | null,
+    resultBytes: number,
+    pop?: Pop,
+    lastPart = 0,
+  ): void {
+    const { operations, deps } = this;
+    const kind = operations.kindOf(token);
     operations.remove(token);
-    this.guard.chargeReply(end - start);
+    this.guard.chargeReply(resultBytes);
     const isAudited = this.audited.size > 0;
     if (isAudited)
       for (const event of this.audited.get(token) ?? [])
@@ -570,9 +625,10 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       operations.startedMsOf(token),
       call?.key ?? key,
       call,
+      lastPart,
     );
     const generation = operations.generationOf(token);
-    if (generation === NO_GENERATION) this.blocking.onResult(operations.idOf(token), pop, end - start);
+    if (generation === NO_GENERATION) this.blocking.onResult(operations.idOf(token), pop, resultBytes);
     else this.blocking.onFinished(generation);
     if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
     if (isAudited) this.audited.delete(token);
@@ -591,6 +647,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     startedMs: MonoMs,
     key: Uint8Array | null = null,
     call: CommandCall | null = null,
+    lastPart = 0,
   ): void {
     const { deps, responses } = this;
     const { outcome } = deps;
@@ -598,13 +655,14 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     // Send a large value by itself, because two may not fit in a message.
     if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush();
     if (valueBytes > 0) {
-      const of = (this.operations.flagsOf(token) >> RESULT_OF_SHIFT) as ResultOf;
-      const rejection = admitResult(deps.limits, this.guard.output, this.fillRatio, of, valueBytes);
+      const of = this.resultOf(token);
+      const rejection =
+        lastPart > 0 ? null : admitResult(deps, this.guard.output, this.fillRatio, of, valueBytes);
       if (rejection !== null) outcome.reject(rejection);
       else if (of === ResultOf.sessionWrite) this.shardsWithKeptResults.add(shard);
     }
     if (isShardKind(kind) && outcome.bytes !== null)
-      responses.resultOfShard(id, kind, outcome.applied, outcome.bytes);
+      responses.resultOfShard(id, kind, outcome.applied, outcome.bytes, lastPart);
     else deps.encoder.writeOutcome(responses, id, outcome, shard);
     if (outcome.failure !== null) {
       deps.logFailure(
@@ -622,8 +680,80 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     if (this.phase === 'open' || this.phase === 'stopping') deps.turns.schedule(this);
   }
 
+  private resultOf(token: number): ResultOf {
+    return (this.operations.flagsOf(token) >> RESULT_OF_SHIFT) as ResultOf;
+  }
+
+  // Long replies.
+
+  private beginParts(token: number, call: CommandCall, bytes: Uint8Array, start: number, end: number): void {
+    const { deps } = this;
+    const rejection = admitLongResult(deps, this.resultOf(token), end - start, this.account.bytes);
+    if (rejection !== null) {
+      deps.gateway.streams.discard(bytes, start);
+      deps.outcome.reject(rejection);
+      return this.finish(token, call, 0);
+    }
+    const stream = deps.gateway.streams.open(bytes, start, end, this.wake);
+    this.longReplies.push(new ReplyInParts(token, call, stream));
+    this.responses.resultOfShard(
+      this.operations.idOf(token),
+      OperationKind.call,
+      false,
+      EMPTY_BYTES,
+      0,
+      true,
+    );
+    this.wake();
+    this.account.set(this.account.bytes + stream.heldBytes);
+  }
+
+  /** Sends the next part of the oldest long reply, if the part has arrived and the client has read the previous one. */
+  private sendPart(): void {
+    const { deps } = this;
+    const reply = this.longReplies[0] as ReplyInParts;
+    const { token, call, stream } = reply;
+    if (this.flow.isFull) return;
+    if (stream.fill()) {
+      if (!deps.turns.takeSlice(this)) return;
+      const part = reply.nextPart(Math.min(RESPONSE_BYTES_FLUSH, deps.gateway.streams.sliceBytes));
+      this.readProgress++;
+      this.flush();
+      // A part with one large element may exceed the limits on messages.
+      if (call.isWrite || part.length > deps.gateway.streams.sliceBytes) this.guard.output?.keep(part.length);
+      if (!reply.isComplete) {
+        stream.fill();
+        const id = this.operations.idOf(token);
+        return this.responses.resultOfShard(
+          id,
+          OperationKind.call,
+          call.isWrite,
+          part,
+          reply.partCount,
+          true,
+        );
+      }
+      deps.outcome.succeed(call.isWrite && call.error === null, part);
+    } else if (stream.hasFailed) deps.outcome.reject(PARTS_LOST);
+    else return;
+    stream.close();
+    this.longReplies.shift();
+    this.account.set(this.longReplies.reduce((sum, each) => sum + each.stream.heldBytes, 0));
+    this.finish(token, call, reply.resultBytes, undefined, reply.partCount);
+  }
+
+  get graceMs(): number {
+    if (!this.flow.isFull) return Infinity;
+    return this.longReplies.some(({ call }) => call.isWrite) ? WRITE_GRACE_MS : READ_GRACE_MS;
+  }
+
+  evict(): void {
+    this.fail('OVERLOADED', "the client didn't read its results while the node's memory for them was full");
+  }
+
   hasRoomForReply(): boolean {
-    return hasRoomForWrite(this.guard.output, this.fillRatio);
+    const heldRatio = this.account.bytes / this.deps.limits.outputBytesMax;
+    return hasRoomForWrite(this.deps, this.guard.output, this.fillRatio + heldRatio);
   }
 
   hasRoomForElements(): boolean {
@@ -676,6 +806,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     for (const client of [this, ...this.separateClients]) this.deps.gateway.forget(client);
     this.separateClients.clear();
     this.blocking.close();
+    for (const { stream } of this.longReplies.splice(0)) stream.close();
+    this.account.close();
     for (const span of this.spans.values()) span.end('CANCELLED');
     this.spans.clear();
     this.traceParents.clear();

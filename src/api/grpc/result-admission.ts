@@ -6,6 +6,7 @@
  * A read whose value doesn't fit is rejected, and the client retries it. A write's value is sent whatever its size,
  * because it may be the only copy. Instead, the gateway delays further writes while `hasRoomForWrite` is false.
  */
+import type { ClientMemory } from '../../base/index.js';
 import { hasSession, isWriteOp } from '../../kv/index.js';
 import type { CallerOutput } from '../../ports/index.js';
 import { MESSAGE_MARGIN_BYTES, type GrpcLimits } from './call-deps.js';
@@ -25,9 +26,21 @@ const EMPTY_RATIO = 1 / 32;
  */
 const SESSION_WRITES_RATIO = 4;
 
+/** A shorter value is sent even if the node's memory for clients is full. */
+const CHECKED_BYTES_MIN = 64 * 1024;
+
+export interface AdmissionDeps {
+  readonly limits: GrpcLimits;
+  readonly gateway: { readonly memory: ClientMemory };
+}
+
 const TOO_MUCH_UNREAD: Rejection = {
   reason: 'OVERLOADED',
   message: 'the client has too many unread results: read them, then retry this operation',
+};
+const NODE_IS_FULL: Rejection = {
+  reason: 'OVERLOADED',
+  message: "the node's memory for unread results is full: retry this operation later",
 };
 const RESULT_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
@@ -45,8 +58,12 @@ export function resultOfCommand(command: Uint8Array): ResultOf {
 }
 
 /** `fillRatio` is the size of the client's unread results as a fraction of their limit. */
-export function hasRoomForWrite(output: CallerOutput | undefined, fillRatio: number): boolean {
-  return Math.max(fillRatio, output?.sharedFillRatio ?? 0) <= FULL_RATIO;
+export function hasRoomForWrite(
+  { gateway }: AdmissionDeps,
+  output: CallerOutput | undefined,
+  fillRatio: number,
+): boolean {
+  return Math.max(fillRatio, output?.sharedFillRatio ?? 0) <= FULL_RATIO && !gateway.memory.isFull;
 }
 
 /**
@@ -54,7 +71,7 @@ export function hasRoomForWrite(output: CallerOutput | undefined, fillRatio: num
  * `output` about a write's result, so that the result doesn't make the connection exceed its limit.
  */
 export function admitResult(
-  limits: GrpcLimits,
+  { limits, gateway }: AdmissionDeps,
   output: CallerOutput | undefined,
   fillRatio: number,
   of: ResultOf,
@@ -66,6 +83,7 @@ export function admitResult(
     const valueRatio = valueBytes / limits.outputBytesMax;
     if (valueBytes + MESSAGE_MARGIN_BYTES > limits.grpcMessageBytesMax || valueRatio > 1 - 2 * EMPTY_RATIO)
       return RESULT_TOO_LARGE;
+    if (valueBytes >= CHECKED_BYTES_MIN && !gateway.memory.hasRoomFor(valueBytes)) return NODE_IS_FULL;
     return isShort || fillRatio <= EMPTY_RATIO || fillRatio + valueRatio <= FULL_RATIO
       ? null
       : TOO_MUCH_UNREAD;
@@ -73,4 +91,21 @@ export function admitResult(
   if (of === ResultOf.sessionWrite && !isShort && fillRatio > SESSION_WRITES_RATIO) return RESULT_KEPT;
   output?.keep(valueBytes);
   return null;
+}
+
+/**
+ * Like `admitResult`, for a result of `resultBytes` that is sent in parts. `heldBytes` is the size of the stream's other
+ * such results.
+ */
+export function admitLongResult(
+  { limits, gateway }: AdmissionDeps,
+  of: ResultOf,
+  resultBytes: number,
+  heldBytes: number,
+): Rejection | null {
+  if (of === ResultOf.write || resultBytes <= MESSAGE_MARGIN_BYTES) return null;
+  if (of === ResultOf.sessionWrite)
+    return heldBytes > SESSION_WRITES_RATIO * limits.outputBytesMax ? RESULT_KEPT : null;
+  if (heldBytes > 0 && heldBytes + resultBytes > FULL_RATIO * limits.outputBytesMax) return TOO_MUCH_UNREAD;
+  return gateway.memory.hasRoomFor(resultBytes) ? null : NODE_IS_FULL;
 }

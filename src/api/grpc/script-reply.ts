@@ -62,6 +62,21 @@ export function putScriptReply(w: WireWriter, r: ByteReader, depth = 0): void {
   }
 }
 
+/** Like `putScriptReply`, for a part of a long reply. A collection becomes its size, and its elements stay unread. */
+export function putFlatScriptReply(w: WireWriter, r: ByteReader): void {
+  const type = r.buffer[r.position];
+  if (type !== RespType.array && type !== RespType.set && type !== RespType.map) return putScriptReply(w, r);
+  const tag =
+    type === RespType.map ? ReplyTag.mapSize : type === RespType.set ? ReplyTag.setSize : ReplyTag.arraySize;
+  putSize(w, tag, parseDigits(r.buffer, r.position + 1, skipLine(r)));
+}
+
+/** Appends the field of a `Reply` that gives a collection's size. */
+export function putSize(w: WireWriter, sizeTag: number, size: number): void {
+  w.u8(sizeTag);
+  w.uint32(size);
+}
+
 function putCollection(w: WireWriter, r: ByteReader, type: number, count: number, depth: number): void {
   const isMap = type === RespType.map;
   if (depth === REPLY_DEPTH_MAX) {

@@ -17,7 +17,6 @@ import {
   OperationKind,
   UNARY_REQUESTS,
   UNARY_RESPONSES,
-  type CallOperation,
   type Expiry,
   type KeyRequest,
   type RequestHeader,
@@ -27,7 +26,7 @@ import type { CacheFailure, CacheUnaryMethod, Span, WriteListener } from '../../
 import { ACROSS_SHARDS, ClientQueue, type GatewayClient, type Pop } from '../../gateway/port.js';
 import { BlockingCall, deliveryOf, type BlockingCallOwner } from './blocking-call.js';
 import { askedMsOf, deadlineOf, type CallDeps } from './call-deps.js';
-import { CommandCall } from './command-call.js';
+import { CommandCall, type NamedCommand } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
 import {
@@ -64,7 +63,7 @@ interface SingleRequest {
    * Set only for the `Call` method, which runs a Redis command. In that case, `key` above is empty, because the key
    * isn't known until the command has been looked up.
    */
-  readonly command?: CallOperation;
+  readonly command?: NamedCommand;
 }
 
 /** Decodes a request. Throws `MalformedMessage` if it can't be parsed. */
@@ -266,7 +265,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     return rejection;
   }
 
-  private encodeCommand({ session }: RequestHeader, command: CallOperation): Rejection | null {
+  private encodeCommand({ session }: RequestHeader, command: NamedCommand): Rejection | null {
     const call = (this.call = new CommandCall(this.deps, this.guard, this));
     const flags = session === 0 ? 0 : HeaderFlag.session;
     const rejection = call.encodeCommand(this.deps.scratch, command, flags, this.startedMs);
@@ -278,7 +277,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
 
   hasRoomForReply(): boolean {
     const { output } = this.guard;
-    return hasRoomForWrite(output, output?.fillRatio ?? 0);
+    return hasRoomForWrite(this.deps, output, output?.fillRatio ?? 0);
   }
 
   hasRoomForElements(): boolean {
@@ -300,7 +299,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     if (outcome.failure !== null) return this.fail(outcome.failure, outcome.message, outcome.suggestedLeader);
     const { output } = this.guard;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
-    const rejection = admitResult(deps.limits, output, output?.fillRatio ?? 0, this.resultOf, valueBytes);
+    const rejection = admitResult(deps, output, output?.fillRatio ?? 0, this.resultOf, valueBytes);
     if (rejection !== null) return this.fail(rejection.reason, rejection.message);
     this.count(null, outcome.found);
     const response = writeResponse(this.method, outcome);

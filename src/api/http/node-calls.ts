@@ -74,6 +74,8 @@ export type StreamMethod = 'pipeline' | 'watch' | 'watchShardMap';
 export class CacheStream {
   private handler: MessageStreamHandler | null = null;
   private isClosed = false;
+  /** The size of the message after which the listener paused the stream, or 0. */
+  private unreadBytes = 0;
   private readonly timers: Timers;
 
   constructor(
@@ -90,9 +92,11 @@ export class CacheStream {
         correlationId: session.correlationId,
         write: (bytes, onWritten) => {
           if (this.isClosed) onWritten?.(false);
-          return !this.isClosed && listener.onMessage(bytes, onWritten);
+          const hasRoom = !this.isClosed && listener.onMessage(bytes, onWritten);
+          if (!hasRoom && method === 'pipeline') this.unreadBytes = bytes.length;
+          return hasRoom;
         },
-        bufferedBytes: () => 0,
+        bufferedBytes: () => this.unreadBytes,
         pause: () => undefined,
         resume: () => undefined,
         end: (failure) => {
@@ -113,6 +117,7 @@ export class CacheStream {
   }
 
   resume(): void {
+    this.unreadBytes = 0;
     this.timers.soon(() => void (this.isClosed || this.handler?.onDrain()));
   }
 
@@ -129,37 +134,72 @@ export interface OperationResult extends Pick<
 > {
   readonly error: QuorateError | null;
   readonly value: Uint8Array;
-  /** Set if a blocking call has popped elements. It must be told whether the HTTP response was written. */
-  readonly onWritten?: WriteListener | undefined;
 }
 
 const CALL_ID = 1;
 
-/** Runs an encoded `CallOperation`. If it blocks, the wait ends when the client disconnects. Rejects if it fails. */
-export async function runCall(caller: Caller, operation: Uint8Array): Promise<OperationResult> {
+/** A whole `Reply`, or a part of one. */
+export interface CallPart {
+  readonly value: Uint8Array;
+  readonly isWhole: boolean;
+  /** Set if a blocking call has popped elements. It must be told whether the HTTP response was written. */
+  readonly onWritten: WriteListener | undefined;
+}
+
+/**
+ * Runs an encoded `CallOperation`, and yields its reply. The next part is fetched only when it is asked for. If the call
+ * blocks, the wait ends when the client disconnects. Throws a `QuorateError` if the call fails.
+ */
+export async function* runCall(caller: Caller, operation: Uint8Array): AsyncGenerator<CallPart, void> {
   const writer = new PipelineRequestWriter();
   writer.begin({});
   writer.ofShard(CALL_ID, EMPTY_BYTES, OperationKind.call, operation);
-  const results = await runOperations(caller, writer, (stream) =>
-    caller.request.onAbandoned(() => {
-      writer.begin({ cancelId: CALL_ID });
-      stream.send(writer.finish());
-    }),
-  );
-  const result = results[CALL_ID] as OperationResult;
-  if (result.error !== null) throw result.error;
-  return result;
+  const arrived: ((CallPart & { readonly more: boolean }) | QuorateError)[] = [];
+  let wake = (): void => undefined;
+  const stream = new CacheStream(caller, 'pipeline', writer.finish(), {
+    onMessage(bytes, onWritten) {
+      for (const reader = new PipelineResponseReader().reset(bytes); reader.nextResult();) {
+        const { errorReason, applied, part, more, valueStart, valueEnd } = reader;
+        if (applied) caller.request.caller.output?.keep(0);
+        if (errorReason !== 0)
+          arrived.push(new QuorateError(reasonFromNumber(errorReason), reader.error.message));
+        else if (part > 0 || !more)
+          arrived.push({ value: bytes.subarray(valueStart, valueEnd), isWhole: part === 0, more, onWritten });
+      }
+      wake();
+      return arrived.length === 0;
+    },
+    onEnd(failure) {
+      arrived.push(
+        new QuorateError(failure?.code ?? 'OUTCOME_UNKNOWN', failure?.message ?? 'the node is shutting down'),
+      );
+      wake();
+    },
+  });
+  caller.request.onAbandoned(() => {
+    writer.begin({ cancelId: CALL_ID });
+    stream.send(writer.finish());
+  });
+  try {
+    for (;;) {
+      while (arrived.length === 0) await new Promise<void>((resolve) => (wake = resolve));
+      const next = arrived.shift() as (typeof arrived)[number];
+      if (next instanceof QuorateError) throw next;
+      if (next.more && arrived.length === 0) stream.resume();
+      else if (!next.more) stream.close();
+      yield next;
+      if (!next.more) return;
+    }
+  } finally {
+    stream.close();
+  }
 }
 
 /**
  * Runs the writer's operations, and returns their results by ID. Once the values total `limits.outputBytesMax`, further
  * reads fail with `TOO_LARGE`.
  */
-export function runOperations(
-  caller: Caller,
-  writer: PipelineRequestWriter,
-  onOpened?: (stream: CacheStream) => void,
-): Promise<OperationResult[]> {
+export function runOperations(caller: Caller, writer: PipelineRequestWriter): Promise<OperationResult[]> {
   const results: OperationResult[] = [];
   let missing = writer.count;
   let bytesLeft = caller.deps.limits.outputBytesMax;
@@ -179,9 +219,9 @@ export function runOperations(
   if (missing === 0) return Promise.resolve(results);
   return new Promise((resolve, reject) => {
     const stream = new CacheStream(caller, 'pipeline', writer.finish(), {
-      onMessage(bytes, onWritten) {
+      onMessage(bytes) {
         const reader = new PipelineResponseReader().reset(bytes);
-        for (; reader.nextResult(); missing--) results[reader.id] = { ...resultOf(reader), onWritten };
+        for (; reader.nextResult(); missing--) results[reader.id] = resultOf(reader);
         if (missing > 0) return true;
         stream.close();
         resolve(results);
@@ -193,6 +233,5 @@ export function runOperations(
         reject(new QuorateError(code, failure?.message ?? 'the node is shutting down'));
       },
     });
-    onOpened?.(stream);
   });
 }

@@ -158,10 +158,26 @@ export class EventStream {
 }
 
 /** The work per turn, in bytes or characters. It is a multiple of three, so that Base64 slices need no padding. */
-const SLICE_LENGTH = 3 * 64 * 1024;
+export const SLICE_LENGTH = 3 * 64 * 1024;
 /** The bytes copied per turn. This limit is higher because copying is much faster than encoding. */
 const COPIED_BYTES_PER_TURN = 4 * 1024 * 1024;
 const UTF8 = new TextEncoder();
+
+/** Yields the JSON of an object with these fields plus `value`, or `valueBase64` if the bytes aren't UTF-8, in slices. */
+export function* jsonWithValue(fields: object, value: Uint8Array): Generator<string, void> {
+  const text = textOf(value);
+  const { length } = text ?? value;
+  let piece = `${JSON.stringify(fields).slice(0, -1)},"${text === null ? 'valueBase64' : 'value'}":"`;
+  for (let at = 0; ; piece = '') {
+    const end = at + SLICE_LENGTH;
+    // If this splits a surrogate pair, its halves are written as escapes, which parsers rejoin.
+    piece +=
+      text === null ? toBase64(value.subarray(at, end)) : JSON.stringify(text.slice(at, end)).slice(1, -1);
+    if (end >= length) return yield `${piece}"}`;
+    yield piece;
+    at = end;
+  }
+}
 
 /**
  * Builds a large response body over many event loop turns. A multi-megabyte value takes too long to encode as JSON in
@@ -194,17 +210,12 @@ export class SlicedBody {
   async addWithValue(fields: object, value: Uint8Array): Promise<boolean> {
     const [pieceCount, bytes] = [this.pieces.length, this.bytes];
     await this.pace(value.length);
-    const text = textOf(value);
-    this.add(`${JSON.stringify(fields).slice(0, -1)},"${text === null ? 'valueBase64' : 'value'}":"`);
-    for (let at = 0; at < (text ?? value).length && this.bytes <= this.bytesMax; at += SLICE_LENGTH) {
-      if (at > 0) await this.nextTurn();
-      const end = at + SLICE_LENGTH;
-      // If this splits a surrogate pair, its halves are written as escapes, which parsers rejoin.
-      this.add(
-        text === null ? toBase64(value.subarray(at, end)) : JSON.stringify(text.slice(at, end)).slice(1, -1),
-      );
+    let count = 0;
+    for (const piece of jsonWithValue(fields, value)) {
+      if (this.bytes > this.bytesMax) break;
+      if (count++ > 0) await this.nextTurn();
+      this.add(piece);
     }
-    this.add('"}');
     if (this.bytes <= this.bytesMax) return true;
     this.pieces.length = pieceCount;
     this.bytes = bytes;

@@ -29,7 +29,7 @@ export const NAME_BYTES_MAX = 1024;
 
 /** The fraction of `limits.outputBytesMax` that one client's buffered replies may use. */
 export const KEPT_REPLIES_SHARE = 3 / 8;
-/** The fraction of `limits.outputBytesMax` that a single read's reply may use. The two fractions add up to less than 1. */
+/** The fraction of `limits.outputBytesMax` that a reply may use if it is joined from several results. The two fractions add up to less than 1. */
 export const SINGLE_REPLY_SHARE = 1 / 2;
 /**
  * A read can't be repeated if a write follows it, and that write may have removed what it read. So the replies to such
@@ -55,7 +55,7 @@ export const ASSUMED_VALUE_BYTES = 48 * 1024;
 // Subscriptions.
 
 /** The memory limit for one client's subscriptions, which allows about 100,000 of them. */
-export const SUBSCRIPTION_BYTES_MAX = 16 * 1024 * 1024;
+export const SUBSCRIPTION_BYTES_MAX = 48 * 1024 * 1024;
 
 /**
  * The longest channel or tracked key that is used as a Map key. V8 hashes strings of more than 16,383 characters by

@@ -9,6 +9,7 @@ import { Backoff, type MonoMs } from '../../base/index.js';
 import { PipelineRequestWriter, type SessionMessage } from '../../codec/cache/index.js';
 import type { ClientStream, ClientTransport, Clock, Entropy } from '../../ports/index.js';
 import { isRead, operationBytes, writeOperation, type ClientOperation } from './operation.js';
+import { ReplyParts } from './reply-parts.js';
 
 const BATCH_OPERATIONS_MAX = 1024;
 const BATCH_BYTES_MAX = 256 * 1024;
@@ -66,6 +67,8 @@ export class NodeLink {
   waitingSince: MonoMs = 0;
   /** The size of the message that the node has announced and is sending, or 0. */
   arrivingBytes = 0;
+  /** The long replies that are arriving on the current stream. */
+  parts = new ReplyParts();
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
   /** The stream's buffer is full. */
@@ -171,6 +174,7 @@ export class NodeLink {
     this.attempt++;
     this.stream?.close();
     this.stream = null;
+    this.parts = new ReplyParts();
     this.state = 'idle';
     this.isSuspect = false;
   }

@@ -198,6 +198,10 @@ export class OperationTable {
     return this.deadlines[pendingIndex] as number;
   }
 
+  setDeadline(pendingIndex: number, deadline: MonoMs): void {
+    this.deadlines[pendingIndex] = deadline;
+  }
+
   /**
    * Returns false if the operation's deadline has passed. For a batch without an explicit deadline, it first moves the
    * deadline to `timeoutMs` after the batch's last response.

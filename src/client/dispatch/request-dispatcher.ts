@@ -161,7 +161,7 @@ export class RequestDispatcher {
 
   /**
    * Accepts an operation, and returns a handle for `cancel`. The operation's callback runs within `timeoutMs`, though
-   * an operation in a batch may get more time.
+   * an operation in a batch, or one whose long reply is arriving, may get more time.
    *
    * If the operation isn't accepted, this throws instead: OVERLOADED at the limits on pending operations, TOO_LARGE if
    * it doesn't fit into a message, or UNAVAILABLE if the client is closed.
@@ -381,6 +381,7 @@ export class RequestDispatcher {
         queues.wakeAll();
       }
       while (reader.nextResult()) {
+        if (!link.parts.take(reader)) continue;
         const pendingIndex = queues.sentOn(link, reader.id);
         if (pendingIndex !== NO_INDEX) this.onResult(pendingIndex, link);
       }
@@ -503,6 +504,7 @@ export class RequestDispatcher {
     const now = this.ports.clock.monoMs();
     const next = table.visitDue(now, (pendingIndex) => {
       if (table.renewDeadline(pendingIndex, now)) return;
+      if (this.isReplyArriving(pendingIndex)) return table.setDeadline(pendingIndex, now + CHECK_STREAMS_MS);
       const wasSent = table.placeOf(pendingIndex) === Place.sent;
       const rejection = table.rejectionOf(pendingIndex) ?? this.loginRejection;
       const address = queues.queueOf(pendingIndex).stream?.address ?? '';
@@ -513,6 +515,13 @@ export class RequestDispatcher {
     });
     this.deadlineTimer.fireBy(Math.max(next, now + SWEEP_MS_MIN));
     this.scheduleTurn();
+  }
+
+  /** A deadline doesn't interrupt a long reply, which may be the only copy of what a write has removed. */
+  private isReplyArriving(pendingIndex: number): boolean {
+    const { table } = this.queues;
+    const link = table.placeOf(pendingIndex) === Place.sent ? this.queues.queueOf(pendingIndex).stream : null;
+    return link !== null && link.isUsable && link.parts.isArriving(table.idOf(pendingIndex));
   }
 
   // The shard map

@@ -507,6 +507,9 @@ export class ShardQueues<Stream> {
       this.leaveSession(pendingIndex, queue);
     } else if (!mayRepeat(table.operation(pendingIndex), reason, session !== null)) {
       return doubt === null ? error : errorInDoubt(error, doubt);
+    } else if (reason === 'OVERLOADED' && doubt === null) {
+      // The shard keeps the replies to later writes while this number is pending, and may have no room because of them.
+      this.leaveSession(pendingIndex, queue);
     }
     table.setRejection(pendingIndex, error);
     if (table.isInDoubt(pendingIndex)) this.markSuperseded(pendingIndex, queue);

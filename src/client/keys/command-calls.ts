@@ -90,7 +90,7 @@ export class CommandCalls {
     checkOptions(options, OPTIONS);
     const asBytes = readChoice('as', options?.as, ['string', 'bytes']) === 'bytes';
     const args = (options === undefined ? given : given.slice(0, -1)).map(encodeArgument);
-    const body = CALL_OPERATION.encode({ command, args });
+    const body = CALL_OPERATION.encode({ command, args, acceptsParts: true });
     const whole = sharedDeadline(this.deps, options);
     const send = (keyAt: number): Promise<DecodedReply | number> =>
       this.deps.runner.run('call', whole, () => commandCall(args[keyAt - 1] ?? EMPTY_BYTES, body));
@@ -168,7 +168,7 @@ export function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedRepl
 
 /** Builds a generic call whose first key is known. An error reply rejects. */
 export function knownCall(key: Uint8Array, command: string, args: readonly Uint8Array[]): Call<DecodedReply> {
-  return commandCall(key, CALL_OPERATION.encode({ command, args })).map((reply) => {
+  return commandCall(key, CALL_OPERATION.encode({ command, args, acceptsParts: true })).map((reply) => {
     if (typeof reply === 'number')
       throw new QuorateError(
         'INTERNAL',

@@ -103,10 +103,19 @@ export class PipelineResponseWriter {
 
   /**
    * Adds the result of a transaction, scan or call. `body` is the encoded `TransactionResult`, `ScanPage` or `Reply`.
+   * `part` and `more` are for a long reply (see `OperationResult` in cache.proto).
    */
-  resultOfShard(id: number, kind: OperationKind, applied: boolean, body: Uint8Array): void {
+  resultOfShard(
+    id: number,
+    kind: OperationKind,
+    applied: boolean,
+    body: Uint8Array,
+    part = 0,
+    more = false,
+  ): void {
     const w = this.w;
-    const bytes = integerFieldBytes(id) + flagFieldBytes(applied) + bytesFieldBytes(body.length);
+    const partBytes = integerFieldBytes(part) + flagFieldBytes(more);
+    const bytes = integerFieldBytes(id) + flagFieldBytes(applied) + bytesFieldBytes(body.length) + partBytes;
     w.reserve(1 + varintBytes(bytes) + bytes);
     const target = w.buffer;
     target[w.length] = PipelineResponseTag.results;
@@ -115,7 +124,9 @@ export class PipelineResponseWriter {
     at = putFlagField(target, at, OperationResultTag.applied, applied);
     const { page, reply, transaction } = OperationResultTag;
     const tag = kind === OperationKind.scan ? page : kind === OperationKind.call ? reply : transaction;
-    w.length = putBytesField(target, at, tag, body, 0, body.length);
+    at = putBytesField(target, at, tag, body, 0, body.length);
+    at = putUint32Field(target, at, OperationResultTag.part, part);
+    w.length = putFlagField(target, at, OperationResultTag.more, more);
     this.results++;
   }
 
@@ -194,8 +205,9 @@ export class PipelineResponseWriter {
  * hints can be read before or after the results, and a truncated message is rejected as a whole.
  */
 export class PipelineResponseReader {
-  /** The message. The offsets below refer to it. */
+  /** The message, unless `showValue` was called for the current result. The offsets below refer to it. */
   bytes: Uint8Array = EMPTY_BYTES;
+  private message: Uint8Array = EMPTY_BYTES;
   /** The version of the server's shard map, or 0 if it wasn't sent. */
   mapVersion = 0;
   /** The size of the next message if the server announced it, and otherwise 0. */
@@ -221,6 +233,9 @@ export class PipelineResponseReader {
   /** A number if it is a safe integer, otherwise a bigint. */
   number: number | bigint = 0;
   ttlMs = 0;
+  /** For a long reply, the number of this part, and whether more results follow. */
+  part = 0;
+  more = false;
 
   // The current hint.
   hintShard = 0;
@@ -233,7 +248,7 @@ export class PipelineResponseReader {
   /** Starts reading a message, which must not be modified in the meantime. Throws `MalformedMessage`. */
   reset(message: Uint8Array): this {
     const r = this.r.reset(message);
-    this.bytes = message;
+    this.bytes = this.message = message;
     this.mapVersion = 0;
     this.nextBytes = 0;
     this.resultCount = 0;
@@ -272,11 +287,20 @@ export class PipelineResponseReader {
     this.valueEnd = 0;
     this.version = 0;
     this.number = 0;
-    this.ttlMs = 0;
+    this.ttlMs = this.part = 0;
+    this.more = false;
+    this.bytes = this.message;
     const outerEnd = r.enter();
     while (!r.atEnd) this.readResultField(r, r.tag());
     r.leave(outerEnd);
     return true;
+  }
+
+  /** Replaces the current result's value. */
+  showValue(value: Uint8Array): void {
+    this.bytes = value;
+    this.valueStart = 0;
+    this.valueEnd = value.length;
   }
 
   /**
@@ -337,6 +361,12 @@ export class PipelineResponseReader {
         return;
       case OperationResultTag.ttlMs:
         this.ttlMs = r.uint64();
+        return;
+      case OperationResultTag.part:
+        this.part = r.uint32();
+        return;
+      case OperationResultTag.more:
+        this.more = r.bool();
         return;
       default:
         r.skipUnknown(tag, OperationResultTag.fieldMax);

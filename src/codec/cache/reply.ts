@@ -21,26 +21,91 @@ export type DecodedReply =
   | ScalarReply
   | { readonly type: 'array' | 'set' | 'map'; readonly items: readonly DecodedReply[] };
 
-/** A reply whose items are decoded during iteration. They can be iterated only once. */
-export type LazyReply =
-  | ScalarReply
-  | { readonly type: 'array' | 'set' | 'map'; readonly items: Iterable<LazyReply> };
+type CollectionType = 'array' | 'set' | 'map';
 
-/** Strings in the result are views into `bytes`. Throws `MalformedMessage`. */
-export function decodeReply(bytes: Uint8Array): DecodedReply {
-  return decodeItems(decodeReplyLazily(bytes));
-}
+/** A reply whose items are decoded during iteration. They can be iterated only once. */
+type LazyReply = ScalarReply | { readonly type: CollectionType; readonly items: Iterable<LazyReply> };
+
+/** A reply without nesting is a series of these. A collection is its `begin`, its items and its `end`. */
+export type ReplyEvent =
+  | ScalarReply
+  | { readonly type: 'begin'; readonly of: CollectionType }
+  | { readonly type: 'end' };
+
+const END = { type: 'end' } as const;
 
 /**
- * Like `decodeReply`, but decodes items only as they are iterated. A node uses this, because decoding millions of items
- * at once would block its event loop. Iteration can throw `MalformedMessage` too.
+ * Decodes a whole reply, or the concatenation of a long reply's parts. Strings in the result are views into `bytes`.
+ * Throws `MalformedMessage`.
  */
-export function decodeReplyLazily(bytes: Uint8Array): LazyReply {
-  return readReply(new WireReader().reset(bytes), 0);
+export function decodeReply(bytes: Uint8Array): DecodedReply {
+  if (bytes[0] !== ReplyTag.flat) return decodeItems(readReply(new WireReader().reset(bytes), 0));
+  const outer: DecodedReply[] = [];
+  const open = [outer];
+  for (const event of new ReplyEvents().of(bytes)) {
+    const items = open[open.length - 1] as DecodedReply[];
+    if (event.type === 'end') open.pop();
+    else if (event.type !== 'begin') items.push(event);
+    else items.push({ type: event.of, items: open[open.push([]) - 1] as DecodedReply[] });
+  }
+  if (open.length > 1 || outer.length !== 1) throw new MalformedMessage('the parts are not one whole reply');
+  return outer[0] as DecodedReply;
 }
 
 function decodeItems(reply: LazyReply): DecodedReply {
   return 'items' in reply ? { type: reply.type, items: Array.from(reply.items, decodeItems) } : reply;
+}
+
+/**
+ * Decodes one reply as it is iterated. A node uses this, because decoding millions of items at once would block its event
+ * loop.
+ */
+export class ReplyEvents {
+  /** For each collection that continues in a later part, how many items it still lacks. */
+  private readonly missing: number[] = [];
+
+  /** `bytes` is the whole reply or its next parts. Iteration throws `MalformedMessage`. */
+  *of(bytes: Uint8Array): Generator<ReplyEvent, void> {
+    const { missing } = this;
+    const r = new WireReader().reset(bytes);
+    if (bytes[0] !== ReplyTag.flat) return yield* eventsOf(readReply(r, 0));
+    while (!r.atEnd) {
+      expectTag(r, ReplyTag.flat);
+      const partEnd = r.enter();
+      while (!r.atEnd) {
+        expectTag(r, ReplyListTag.items);
+        const itemEnd = r.enter();
+        const tag = r.tag();
+        const of = COLLECTIONS_BY_SIZE_TAG.get(tag);
+        if (missing.length > 0) (missing[missing.length - 1] as number)--;
+        if (of !== undefined) missing.push(r.uint32() * (of === 'map' ? 2 : 1));
+        const event = of === undefined ? readKind(r, tag, 0) : { type: 'begin' as const, of };
+        if (event === null || 'items' in event || !r.atEnd)
+          throw new MalformedMessage('a part has an invalid item');
+        r.leave(itemEnd);
+        yield event;
+        for (; missing.length > 0 && missing[missing.length - 1] === 0; missing.pop()) yield END;
+      }
+      r.leave(partEnd);
+    }
+  }
+}
+
+const COLLECTIONS_BY_SIZE_TAG = new Map<number, CollectionType>([
+  [ReplyTag.arraySize, 'array'],
+  [ReplyTag.setSize, 'set'],
+  [ReplyTag.mapSize, 'map'],
+]);
+
+function expectTag(r: WireReader, tag: number): void {
+  if (r.tag() !== tag) throw new MalformedMessage('a part has an unexpected field');
+}
+
+function* eventsOf(reply: LazyReply): Generator<ReplyEvent, void> {
+  if (!('items' in reply)) return yield reply;
+  yield { type: 'begin', of: reply.type };
+  for (const item of reply.items) yield* eventsOf(item);
+  yield END;
 }
 
 function readReply(r: WireReader, depth: number): LazyReply {

@@ -8,6 +8,7 @@
  *   gossip       u32 node | u64 mapVersion | u32 count | (u32 group | u64 term | u64 configuration | u32 leader)…
  *   map request  u64 the version that the sender has
  *   map          u64 version | u32 length | encoded map
+ *   stream       a message about a long result (gateway/streams/result-streams.ts)
  *
  * If the highest bit of a request's length is set, the command is preceded by the client request's trace context as a
  * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes directly
@@ -61,6 +62,7 @@ export const ForwardKind = {
   relayed: 10,
   undelivered: 11,
   bus: 13,
+  stream: 14,
 } as const;
 
 /** Resets a reused writer and starts a frame in it. */
@@ -107,6 +109,8 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
   onGossip(node: NodeId, mapVersion: MapVersion): void;
   onGossipGroup(group: GroupId, term: Term, configurationVersion: number, leader: NodeId): void;
   /** A peer that has map version `known` requests a newer map. */
+  /** `bytes[start, end)` is the content of a `stream` frame. */
+  onStream(bytes: Uint8Array, start: number, end: number): void;
   onMapRequest(known: MapVersion): void;
   onMap(version: MapVersion, bytes: Uint8Array, start: number, end: number): void;
 }
@@ -238,9 +242,19 @@ export function encodeMap(w: ByteWriter, version: MapVersion, map: Uint8Array): 
   return w.view();
 }
 
+export const STREAM_FRAME_HEAD_BYTES = 2;
+
+/** Starts a `stream` frame in an empty writer. The caller appends its content. */
+export function beginStreamFrame(w: ByteWriter): void {
+  w.u8(FORWARD_VERSION);
+  w.u8(ForwardKind.stream);
+}
+
 /** Whether a frame has commands or their results. */
 export function carriesCommands(frame: Uint8Array): boolean {
-  return frame[1] === ForwardKind.request || frame[1] === ForwardKind.response;
+  return (
+    frame[1] === ForwardKind.request || frame[1] === ForwardKind.response || frame[1] === ForwardKind.stream
+  );
 }
 
 /** Throws `MalformedFrame`. Any items visited before the error are valid. */
@@ -290,6 +304,9 @@ export function decodeForwardFrame(frame: Uint8Array, visitor: ForwardVisitor): 
         break;
       case ForwardKind.undelivered:
         readUndelivered(reader, visitor);
+        break;
+      case ForwardKind.stream:
+        visitor.onStream(frame, reader.position, frame.length);
         break;
       case ForwardKind.bus:
         readBusFrame(reader, visitor);

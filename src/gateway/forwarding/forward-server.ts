@@ -10,11 +10,20 @@ import { ByteWriter, copyBytes, type ErrorReason, type GroupId, type NodeId } fr
 import { ForwardResponseWriter, type ForwardedRequest } from '../../codec/index.js';
 import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { completesWrites, isWriteOp, Op, putFailed, isCoordinatorOp } from '../../kv/index.js';
+import {
+  completesWrites,
+  isCoordinatorOp,
+  isWriteOp,
+  keepResult,
+  Op,
+  putFailed,
+  Tag,
+} from '../../kv/index.js';
 import type { Tracer } from '../../ports/index.js';
 import { QUEUE_ID_COUNT } from '../client-queue.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending/command-spans.js';
+import type { ResultSources } from '../streams/result-sources.js';
 import { decodeHops, hopCountOf } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
 
@@ -50,6 +59,7 @@ const UNIT_FACTOR = 4294967296;
 export interface ForwardServerDeps {
   readonly host: Host;
   readonly relays: Relays;
+  readonly sources: ResultSources;
   readonly metrics: GatewayMetrics;
   readonly tracer?: Tracer | undefined;
   readonly mapVersion: () => number;
@@ -92,10 +102,12 @@ class PeerReplies implements CommandSink {
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
     this.spans?.onReply(token, bytes, start);
     const id = this.finish(token);
-    if (this.heldBytes <= HELD_BYTES_MAX || end - start <= SHORT_RESULT_BYTES_MAX)
-      return this.add(id, bytes, start, end);
+    const { sources } = this.server;
+    const heldBytes = this.heldBytes + (end - start > sources.wholeBytesMax ? sources.heldBytes : 0);
+    if (heldBytes <= HELD_BYTES_MAX || end - start <= SHORT_RESULT_BYTES_MAX)
+      return this.addResult(id, bytes, start, end);
     const isWrite = ((token - id) / UNIT_FACTOR) % 2 === 1;
-    if (isWrite && this.heldBytes <= HELD_BYTES_MAX_FOR_WRITES) return this.add(id, bytes, start, end);
+    if (isWrite && heldBytes <= HELD_BYTES_MAX_FOR_WRITES) return this.addResult(id, bytes, start, end);
     this.server.onResultNotSent();
     this.reject(id, isWrite ? 'OUTCOME_UNKNOWN' : 'OVERLOADED', 0);
   }
@@ -144,6 +156,16 @@ class PeerReplies implements CommandSink {
       sent++;
     }
     this.held.splice(0, sent);
+  }
+
+  /** A long result stays here until the other node has fetched it, so that it doesn't hold up other responses. */
+  private addResult(id: number, bytes: Uint8Array, start: number, end: number): void {
+    const { scratch, server } = this;
+    const mayBeLong = bytes[start] !== Tag.failed && bytes[start] !== Tag.stream && !this.dead;
+    if (end - start <= server.sources.wholeBytesMax || !mayBeLong) return this.add(id, bytes, start, end);
+    scratch.reset();
+    server.sources.openWhole(keepResult(bytes, start, end), scratch);
+    this.add(id, scratch.buffer, 0, scratch.length);
   }
 
   private add(id: number, bytes: Uint8Array, start: number, end: number): void {
@@ -238,6 +260,10 @@ export class ForwardServer {
     for (const replies of this.replies.values()) replies.flush();
   }
 
+  get sources(): ResultSources {
+    return this.deps.sources;
+  }
+
   mapVersion(): number {
     return this.deps.mapVersion();
   }
@@ -270,7 +296,7 @@ export class ForwardServer {
   get hasPending(): boolean {
     for (const replies of this.replies.values())
       if (replies.pendingUnits > 0 || replies.heldBytes > 0) return true;
-    return false;
+    return this.sources.isActive;
   }
 
   stop(): void {

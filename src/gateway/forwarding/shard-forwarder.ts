@@ -20,9 +20,11 @@ import {
 import { ForwardRequestWriter } from '../../codec/index.js';
 import { CommandFlag, consistencyOf, hasFlag, type CommandSink } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { isWriteOp, KvError, Tag } from '../../kv/index.js';
+import { isWriteOp, KvError, readStreamHandle, Tag, type StreamHandle } from '../../kv/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import type { PendingTable } from '../pending/pending-table.js';
+import type { ResultStreams } from '../streams/result-streams.js';
+import { WholeResults } from '../streams/whole-results.js';
 import { firstHop, type Relays } from './relays.js';
 
 /**
@@ -38,6 +40,8 @@ const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 const BATCH_NUMBERS = 1 << 20;
 /** A batch is dropped this long after its last deadline, unless one of its commands is still pending. */
 const BATCH_GRACE_MS = 2000;
+/** While a long result is being fetched, its command's deadline is at least this long after the last slice. */
+const FETCH_GRACE_MS = 2000;
 
 /** The commands of one frame. */
 class Batch {
@@ -75,6 +79,7 @@ interface Outbox {
 export interface ShardForwarderDeps {
   readonly table: PendingTable;
   readonly relays: Relays;
+  readonly streams: ResultStreams;
   readonly timers: Timers;
   readonly host: Pick<Host, 'atTurnEnd' | 'replica'>;
   readonly mapVersion: () => number;
@@ -103,10 +108,12 @@ export class ShardForwarder {
   private nextNumber: number;
   private flushScheduled = false;
   private readonly reader = new ByteReader(new Uint8Array(0));
+  private readonly wholeResults: WholeResults;
   stopped = false;
 
   constructor(private readonly deps: ShardForwarderDeps) {
     this.nextNumber = deps.firstBatch % BATCH_NUMBERS;
+    this.wholeResults = new WholeResults(deps.streams);
   }
 
   /** The number of commands without a response, including those in unsent frames. */
@@ -174,9 +181,10 @@ export class ShardForwarder {
   onResponse(from: NodeId, id: number, bytes: Uint8Array, start: number, end: number): void {
     const position = id & (BATCH_COMMANDS_MAX - 1);
     const batch = this.batches.get((id - position) / BATCH_COMMANDS_MAX);
-    if (batch === undefined || batch.node !== from) return;
-    const handle = batch.handles[position];
-    if (handle === undefined || handle < 0) return;
+    const handle = batch?.node === from ? (batch.handles[position] ?? -1) : -1;
+    if (batch === undefined || handle < 0) return this.deps.streams.discard(bytes, start);
+    const stream = bytes[start] === Tag.stream ? readStreamHandle(bytes, start) : null;
+    if (stream !== null && stream.wholeBytes > 0) return this.fetch(batch, position, stream);
     batch.handles[position] = -1;
     batch.pending--;
     this.deps.latency.observe((this.deps.now() - batch.sentAtMs) / 1000);
@@ -186,6 +194,29 @@ export class ShardForwarder {
       this.deps.sink.onResult(handle, bytes, start, end);
     }
     if (batch.pending === 0) this.batches.delete(batch.number);
+  }
+
+  /** Fetches a long result, which then counts as the command's response. */
+  private fetch(batch: Batch, position: number, stream: StreamHandle): void {
+    const { table, now, onLost } = this.deps;
+    const handle = batch.handles[position] as number;
+    const isAwaited = (): boolean => batch.handles[position] === handle;
+    const onProgress = (): boolean => {
+      const pendingIndex = isAwaited() ? table.indexOf(handle) : -1;
+      if (pendingIndex < 0) return false;
+      table.setDeadline(pendingIndex, Math.max(table.deadlineOf(pendingIndex), now() + FETCH_GRACE_MS));
+      return true;
+    };
+    const onFetched = (result: Uint8Array | null): void => {
+      if (!isAwaited()) return;
+      const id = batch.number * BATCH_COMMANDS_MAX + position;
+      if (result !== null) return this.onResponse(batch.node, id, result, 0, result.length);
+      batch.handles[position] = -1;
+      if (--batch.pending === 0) this.batches.delete(batch.number);
+      this.handTo(onLost, batch, position, handle);
+    };
+    onProgress();
+    this.wholeResults.fetch(stream, { onProgress, onFetched });
   }
 
   onLinkDown(node: NodeId): void {

@@ -6,7 +6,7 @@
  *
  * Invariants:
  * - Each request gets exactly one result, never from inside `submit`. The result arrives by the deadline, unless the
- *   request has `AWAITS_OUTCOME`, or its client extends the deadline or waits for a busy shard.
+ *   request has `AWAITS_OUTCOME`, its client extends the deadline or waits for a busy shard, or a long result is arriving.
  * - A request is resent only if its last attempt can never be applied.
  * - If a write's result is lost, the dispatcher looks it up in this node's session, where the shard stores the replies
  *   to the node's writes (sessions/session-writes.ts). If that isn't possible, the result is OUTCOME_UNKNOWN.
@@ -72,6 +72,7 @@ import { mayGetSession, SessionWrites } from '../sessions/session-writes.js';
 import { NodeSessions, type SessionGrants, type SubmitOwnWrite } from '../sessions/sessions.js';
 import { StrandedPops } from '../sessions/stranded-pops.js';
 import type { ShardView } from '../shard-view.js';
+import type { ResultStreams } from '../streams/result-streams.js';
 import { TransactionCoordinator, type SubmitStep } from '../transactions/coordinator.js';
 import { TransactionResolver } from '../transactions/resolver.js';
 import { TransactionRunner } from '../transactions/transaction-runner.js';
@@ -98,6 +99,7 @@ export interface DispatcherDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly relays: Relays;
+  readonly streams: ResultStreams;
   readonly hints: LeaderHints;
   readonly map: () => ShardMap;
   /** Returns what a shard should own according to `map`. */
@@ -174,6 +176,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.forwarder = new ShardForwarder({
       table,
       relays: deps.relays,
+      streams: deps.streams,
       timers,
       host: deps.host,
       mapVersion: () => deps.map().version,
@@ -457,7 +460,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   onResult(handle: number, bytes: Uint8Array, start: number, end: number): void {
     const { table } = this;
     const pendingIndex = table.indexOf(handle);
-    if (pendingIndex < 0) return;
+    if (pendingIndex < 0) return this.deps.streams.discard(bytes, start);
     if (table.stateOf(pendingIndex) !== PendingState.local) {
       if (
         table.sessionOf(pendingIndex) !== null &&

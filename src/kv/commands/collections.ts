@@ -21,9 +21,10 @@ import { chargeOfRecord } from '../table/tree.js';
 import type { Collection, ValueType } from '../types/collection.js';
 import type { Members } from '../types/members.js';
 import { stepsForBytes, type Pausable } from '../work-budget.js';
-import type { CommandContext } from './command-context.js';
+import type { CommandContext, ReplyContext } from './command-context.js';
 import { key, type CommandDefinition, type Wait } from './command.js';
 import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
+import { putOrStream } from './streamed-result.js';
 
 // Parts of definitions.
 
@@ -214,34 +215,27 @@ export function* openFirst<C extends Collection>(
 // Replies. A command writes its reply before it removes anything, so no data is lost if the reply is too large.
 
 /**
- * The node that the client is connected to encodes a whole reply in one event loop turn, so the element count is
- * limited as well as the size.
+ * The overhead of each element of a pop, in a gRPC message or in the command that undoes the pop. A pop of only one
+ * element is exempt from `popBytesMax`. Otherwise, an oversized element could never be popped and would block its queue.
  */
-const REPLY_ELEMENTS_MAX = 2_000_000;
-/**
- * A pop's reply must fit into a gRPC message of the default size, counting up to `FRAMING_BYTES` of overhead per
- * element, because a gRPC client may reject a larger message. A reply with only one element is exempt. Otherwise, an
- * oversized element could never be popped and would block its queue.
- */
-const POP_BYTES_MAX = 15 * 1024 * 1024;
 const FRAMING_BYTES = 8;
 
 /** @throws REPLY_TOO_LARGE */
-export function putElement(c: CommandContext, bytes: Uint8Array, start: number, end: number): void {
+export function putElement(c: ReplyContext, bytes: Uint8Array, start: number, end: number): void {
   const replyBytes = c.out.length - c.resultAt + end - start;
-  const count = replyCount(++c.replyElements);
+  const count = replyCount(c, ++c.replyElements);
   if (replyBytes > c.replyBytesMax) throw REPLY_TOO_LARGE;
-  if (c.isPop && count > 1 && replyBytes + FRAMING_BYTES * count > POP_BYTES_MAX) throw REPLY_TOO_LARGE;
+  if (count > 1 && replyBytes + FRAMING_BYTES * count > c.popBytesMax) throw REPLY_TOO_LARGE;
   putBytes(c.out, bytes, start, end);
-  c.state.work.shortenSlice(stepsForBytes(end - start));
+  c.work.shortenSlice(stepsForBytes(end - start));
 }
 
 /**
  * Returns `count`, after checking it against the limit on reply elements.
  * @throws REPLY_TOO_LARGE
  */
-export function replyCount(count: number): number {
-  if (count > REPLY_ELEMENTS_MAX) throw REPLY_TOO_LARGE;
+export function replyCount(c: ReplyContext, count: number): number {
+  if (count > c.replyElementsMax) throw REPLY_TOO_LARGE;
   return count;
 }
 
@@ -250,23 +244,18 @@ export function putArgument(c: CommandContext, at: number): void {
 }
 
 /** Appends a result for the current member of `members`. */
-export type PutMember<M extends Members> = (c: CommandContext, members: M) => void;
+export type PutMember<M extends Members> = (c: ReplyContext, members: M) => void;
 
-export function putMember(c: CommandContext, { bytes, memberStart, memberEnd }: Members): void {
+export function putMember(c: ReplyContext, { bytes, memberStart, memberEnd }: Members): void {
   putElement(c, bytes, memberStart, memberEnd);
 }
 
-/** Calls `put` for each member, in the order of a scan. */
-export function* putEach<M extends Members>(
-  c: CommandContext,
-  members: M,
-  put: PutMember<M>,
-): Pausable<void> {
-  for (let rank = 0, size = replyCount(members.size); rank < size; rank++) {
-    members.read(rank);
-    put(c, members);
-    if (c.shouldPause()) yield;
-  }
+/** Calls `put` for each member, in the order of a scan. The members must be the end of the result. */
+export function putEach<M extends Members>(c: CommandContext, members: M, put: PutMember<M>): Pausable<void> {
+  return putOrStream(c, members, members.size, (reply, each, rank) => {
+    each.read(rank);
+    put(reply, each);
+  });
 }
 
 /** Positions `members` on the member in argument `at`. Returns its rank, or `ABSENT`. */
@@ -316,7 +305,7 @@ export function* runRandomMembers<M extends Members>(
   const members = c.open(1, type);
   const { size } = members;
   if (size === 0) return args.count === 2 ? putNil(out) : putArray(out, 0);
-  const count = replyCount(exact < 0 ? -Number(exact) : Math.min(size, Number(exact)));
+  const count = replyCount(c, exact < 0 ? -Number(exact) : Math.min(size, Number(exact)));
   const put = hasValues ? putPair : putMember;
   if (args.count > 2) (hasValues ? putPairs : putArray)(out, count);
   if (exact >= size) return yield* putEach(c, members, put);

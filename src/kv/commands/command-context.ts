@@ -17,7 +17,14 @@ import {
 } from '../../base/index.js';
 import { EncodedArguments, lengthOf, rejectOverLimit, type Arguments } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
-import { OUT_OF_MEMORY, PREFIX_FULL, putBytes, WRONG_TYPE } from '../encoding/result.js';
+import {
+  OUT_OF_MEMORY,
+  PREFIX_FULL,
+  putBytes,
+  RESULT_BYTES_MAX,
+  WRONG_TYPE,
+  type StreamOpener,
+} from '../encoding/result.js';
 import { chargeLimit } from '../eviction/budget.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
@@ -60,6 +67,15 @@ const COLLECTION_BYTES = 1024;
  */
 const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
 
+/** The limit on a result's elements, unless it is sent in slices. Other results are encoded in one event loop turn. */
+const REPLY_ELEMENTS_MAX = 2_000_000;
+/** The size of an empty string in a result. */
+const ELEMENT_BYTES_MIN = 5;
+/** A result that is sent in slices may take this fraction of the shard's memory budget. Every replica keeps a write's. */
+const SLICED_REPLY_SHARE = 1 / 4;
+/** The limit on a pop's result, unless it is sent in slices. It then fits into a gRPC message of the default size. */
+const POP_BYTES_MAX = 15 * 1024 * 1024;
+
 export const KEY_TOO_LONG = `ERR key is longer than ${KEY_BYTES_MAX} bytes`;
 
 export function valueTooLongText(bytesMax: number): string {
@@ -101,7 +117,15 @@ export interface LocalState {
   readonly readClock: RequestClock;
   /** Gives this replica's reads different random numbers than other replicas' reads. It is below 2^32. */
   readonly readSalt: number;
+  /** Null if long results can't be streamed. */
+  readonly streams: StreamOpener | null;
 }
+
+/** What is needed to append a collection's elements to a result. */
+export type ReplyContext = Pick<
+  CommandContext,
+  'out' | 'work' | 'resultAt' | 'replyElements' | 'replyElementsMax' | 'replyBytesMax' | 'popBytesMax'
+>;
 
 /**
  * Replaces the lock check while the shard runs its part of a cross-shard transaction. Its methods may throw, like
@@ -157,6 +181,10 @@ export class CommandContext implements CollectionHost {
   replyElements = 0;
   /** Whether the running command is a pop that can be undone (its definition has `requeue`). */
   isPop = false;
+  /** Whether the request has `HeaderFlag.sliced`. */
+  isSliced = false;
+  /** Set if the request is a single read, whose result may be streamed. */
+  streams: StreamOpener | null = null;
   /** Whether the running command must run even when memory is full (its definition has `growth: null`). */
   needsNoMemory = false;
 
@@ -191,7 +219,8 @@ export class CommandContext implements CollectionHost {
     this.out = out;
     this.nowMs = nowMs;
     this.versionBefore = this.state.lastVersion;
-    this.script = null;
+    this.script = this.streams = null;
+    this.isSliced = false;
     this.largeScratch = null;
     this.state.isDraining = false;
     // The replica's own ticks may coincide with the shard's, so they need another salt.
@@ -630,9 +659,24 @@ export class CommandContext implements CollectionHost {
       rejectOverLimit(valueTooLongText(this.valueBytesMax));
   }
 
-  /** The size limit of a request's result. */
+  /** The size limit of a request's result, or of a result that a script receives. */
   get replyBytesMax(): number {
-    return this.state.limits.replyBytesMax;
+    const { limits, budget } = this.state;
+    if (!this.isSliced || this.script !== null) return limits.replyBytesMax;
+    const shareBytes = (budget.bytesMax || Infinity) * SLICED_REPLY_SHARE;
+    return Math.max(limits.replyBytesMax, Math.min(limits.slicedReplyBytesMax, shareBytes));
+  }
+
+  /** The limit on the elements of the running command's result. Undoing a pop takes one event loop turn. */
+  get replyElementsMax(): number {
+    const isSliced = this.isSliced && this.script === null && !this.isPop;
+    return isSliced ? this.state.limits.slicedReplyBytesMax / ELEMENT_BYTES_MIN : REPLY_ELEMENTS_MAX;
+  }
+
+  /** A further size limit if the running command is a pop. The command that undoes a pop must fit into a log entry. */
+  get popBytesMax(): number {
+    if (!this.isPop) return Infinity;
+    return this.isSliced ? RESULT_BYTES_MAX : POP_BYTES_MAX;
   }
 
   /** The longest value that a command may build. A few bytes of arguments can request a very long value. */

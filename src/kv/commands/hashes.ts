@@ -38,16 +38,16 @@ import {
   UNORDERED,
   type PutMember,
 } from './collections.js';
-import type { CommandContext } from './command-context.js';
+import type { CommandContext, ReplyContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 import { parseDecimal, SUM_TEXT_BYTES_MAX } from './decimal.js';
 import { addFloat, addInt64 } from './strings.js';
 
-function putValue(c: CommandContext, { bytes, valueStart, valueEnd }: Hash): void {
+function putValue(c: ReplyContext, { bytes, valueStart, valueEnd }: Hash): void {
   putElement(c, bytes, valueStart, valueEnd);
 }
 
-function putPair(c: CommandContext, hash: Hash): void {
+function putPair(c: ReplyContext, hash: Hash): void {
   putMember(c, hash);
   putValue(c, hash);
 }

@@ -41,8 +41,9 @@ import {
   waitsForMany,
   waitsForOne,
 } from './collections.js';
-import type { CommandContext } from './command-context.js';
+import type { CommandContext, ReplyContext } from './command-context.js';
 import { countedKeys, key, type CommandDefinition, type Push } from './command.js';
+import { putOrStream } from './streamed-result.js';
 
 const ENDS = ['left', 'right'] as const;
 
@@ -54,7 +55,7 @@ function isArgumentAt({ args }: CommandContext, list: List, index: number, at: n
   return list.isAt(index, args.bytes, args.start(at), args.end(at));
 }
 
-function putAt(c: CommandContext, list: List, index: number): void {
+function putAt(c: ReplyContext, list: List, index: number): void {
   const { bytes, start, end } = list.at(index);
   putElement(c, bytes, start, end);
 }
@@ -86,7 +87,7 @@ function popOne(c: CommandContext, list: List, isLeft: boolean): void {
 }
 
 function* popMany(c: CommandContext, list: List, isLeft: boolean, countMax: number): Pausable<void> {
-  const count = replyCount(Math.min(countMax, list.size));
+  const count = replyCount(c, Math.min(countMax, list.size));
   putArray(c.out, count);
   for (let i = 0; i < count; i++) {
     putAt(c, list, isLeft ? i : list.size - 1 - i);
@@ -182,11 +183,8 @@ function* runLrange(c: CommandContext): Pausable<void> {
   const [first, last] = [integerAt(c.args, 2), integerAt(c.args, 3)];
   const list = c.open(1, LIST);
   const [from, to] = rangeOf(first, last, list.size);
-  putArray(c.out, replyCount(to - from));
-  for (let index = from; index < to; index++) {
-    putAt(c, list, index);
-    if (c.shouldPause()) yield;
-  }
+  putArray(c.out, to - from);
+  yield* putOrStream(c, list, to - from, (reply, each, position) => putAt(reply, each, from + position));
 }
 
 function runLtrim(c: CommandContext): void {
@@ -265,7 +263,7 @@ function* runLpos(c: CommandContext): Pausable<void> {
   }
   const search = { isBackwards: rank < 0, skipped: Math.abs(rank) - 1, countMax: count ?? 1, comparedMax };
   const indexes = yield* indexesOf(c, c.open(1, LIST), 2, search);
-  if (count !== null) putArray(out, replyCount(indexes.length));
+  if (count !== null) putArray(out, replyCount(c, indexes.length));
   else if (indexes.length === 0) putNil(out);
   for (const index of indexes) {
     putInt(out, index);

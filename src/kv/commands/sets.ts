@@ -94,7 +94,7 @@ function* runSpop(c: CommandContext): Pausable<void> {
   const countMax = hasCount ? integerFrom(args, 2, 0, MUST_BE_POSITIVE) : 1;
   const set = c.open(1, SET);
   if (!hasCount && !set.exists) return putNil(out);
-  const count = replyCount(Math.min(countMax, set.size));
+  const count = replyCount(c, Math.min(countMax, set.size));
   if (hasCount) putSet(out, count);
   if (count === set.size) {
     yield* putEach(c, set, putMember);

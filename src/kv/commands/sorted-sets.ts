@@ -55,31 +55,32 @@ import {
   waitsForOne,
   type PutMember,
 } from './collections.js';
-import type { CommandContext } from './command-context.js';
+import type { CommandContext, ReplyContext } from './command-context.js';
 import { countedKeys, key, type CommandDefinition } from './command.js';
+import { putOrStream } from './streamed-result.js';
 
 /** The cost of formatting a score that isn't an integer. */
 const PRINT_STEPS = 60;
 
-function putScore(c: CommandContext, score: number): void {
-  c.state.work.spend(Number.isSafeInteger(score) ? 8 : PRINT_STEPS);
-  replyCount(++c.replyElements);
+function putScore(c: ReplyContext, score: number): void {
+  c.work.spend(Number.isSafeInteger(score) ? 8 : PRINT_STEPS);
+  replyCount(c, ++c.replyElements);
   putDouble(c.out, score);
 }
 
-function putPair(c: CommandContext, zset: SortedSet): void {
+function putPair(c: ReplyContext, zset: SortedSet): void {
   putMember(c, zset);
   putScore(c, zset.score);
 }
 
-function putNestedPair(c: CommandContext, zset: SortedSet): void {
+function putNestedPair(c: ReplyContext, zset: SortedSet): void {
   putArray(c.out, 2);
   putPair(c, zset);
 }
 
-function putScannedPair(c: CommandContext, zset: SortedSet): void {
+function putScannedPair(c: ReplyContext, zset: SortedSet): void {
   putMember(c, zset);
-  c.state.work.spend(PRINT_STEPS);
+  c.work.spend(PRINT_STEPS);
   putString(c.out, formatDouble(zset.score));
 }
 
@@ -108,8 +109,12 @@ export function putRange(
   isReversed: boolean,
   hasScores: boolean,
 ): Pausable<void> {
-  (hasScores ? putPairs : putArray)(c.out, replyCount(to - from));
-  return forEachIn(c, zset, from, to, isReversed, hasScores ? putPair : putMember);
+  (hasScores ? putPairs : putArray)(c.out, to - from);
+  const put = hasScores ? putPair : putMember;
+  return putOrStream(c, zset, to - from, (reply, each, position) => {
+    each.at(isReversed ? to - 1 - position : from + position);
+    put(reply, each);
+  });
 }
 
 // Adding and removing members.
@@ -398,7 +403,7 @@ function runPop(c: CommandContext, isMin: boolean): RemainingWork {
   if (args.count > 3) reject(SYNTAX_ERROR);
   const countMax = args.count === 3 ? integerFrom(args, 2, 0, MUST_BE_POSITIVE) : 1;
   const zset = c.open(1, SORTED_SET);
-  const count = replyCount(Math.min(countMax, zset.size));
+  const count = replyCount(c, Math.min(countMax, zset.size));
   if (args.count === 3) putPairs(out, count);
   else putArray(out, 2 * count);
   return pop(c, zset, isMin, count, putPair);
@@ -423,7 +428,7 @@ function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
   if (hasTimeout) timeoutMsAt(c.args, 1);
   const zset = yield* openFirst(c, firstAt, endAt, SORTED_SET);
   if (zset === null) return putNullArray(c.out);
-  const count = replyCount(Math.min(countMax, zset.size));
+  const count = replyCount(c, Math.min(countMax, zset.size));
   putArray(c.out, 2);
   putArgument(c, zset.keyAt);
   putArray(c.out, count);

@@ -13,8 +13,9 @@ import { PAGE_BYTES } from '../table/pages.js';
 import { ID_TEXT_BYTES_MAX, StreamId } from '../types/stream-id.js';
 import { STREAM, type Stream } from '../types/stream.js';
 import type { Pausable } from '../work-budget.js';
-import { putElement, replyCount } from './collections.js';
-import type { CommandContext } from './command-context.js';
+import { putElement } from './collections.js';
+import type { CommandContext, ReplyContext } from './command-context.js';
+import { putOrStream } from './streamed-result.js';
 import { key, type Growth, type KeySpec, type Wait } from './command.js';
 
 export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
@@ -194,22 +195,22 @@ const ID_STEPS = 12;
 const STRING_STEPS = 3;
 const idText = new Uint8Array(ID_TEXT_BYTES_MAX);
 
-export function putId(c: CommandContext, id: StreamId): void {
+export function putId(c: ReplyContext, id: StreamId): void {
   c.work.spend(ID_STEPS);
   putElement(c, idText, id.print(idText), idText.length);
 }
 
 /** Starts an array (or the type that `put` writes), and returns the position to pass to `setCount`. */
-export function beginCounted({ out }: CommandContext, put = putArray): number {
+export function beginCounted({ out }: ReplyContext, put = putArray): number {
   put(out, 0);
   return out.length - 4;
 }
 
-export function setCount({ out }: CommandContext, begunAt: number, count: number): void {
+export function setCount({ out }: ReplyContext, begunAt: number, count: number): void {
   out.putU32(begunAt, count);
 }
 
-export function putEntry(c: CommandContext, stream: Stream, index: number): void {
+export function putEntry(c: ReplyContext, stream: Stream, index: number): void {
   putArray(c.out, 2);
   putId(c, stream.at(index));
   const begunAt = beginCounted(c);
@@ -222,17 +223,19 @@ export function putEntry(c: CommandContext, stream: Stream, index: number): void
   setCount(c, begunAt, count);
 }
 
-/** An array of `count` entries from the index `first` on, in the direction of `step`. */
-export function* putEntries(
+/**
+ * An array of `count` entries from the index `first` on, in the direction of `step`. Unless the array is the end of the
+ * result, clear `c.streams` first.
+ */
+export function putEntries(
   c: CommandContext,
   stream: Stream,
   first: number,
   count: number,
   step: 1 | -1 = 1,
 ): Pausable<void> {
-  putArray(c.out, replyCount(count));
-  for (let i = 0; i < count; i++) {
-    putEntry(c, stream, first + step * i);
-    if (c.shouldPause()) yield;
-  }
+  putArray(c.out, count);
+  return putOrStream(c, stream, count, (reply, each, position) =>
+    putEntry(reply, each, first + step * position),
+  );
 }

@@ -264,6 +264,7 @@ function* runXread(c: CommandContext): Pausable<void> {
   const { firstAt, keyCount, countMax } = readOptionsOf(args, false);
   const begunAt = beginCounted(c, putTable);
   let served = 0;
+  if (keyCount > 1) c.streams = null;
   for (let at = firstAt; at < firstAt + keyCount; at++) {
     const stream = findStream(c, at);
     if (isWord(args, at + keyCount, '>'))
@@ -273,14 +274,14 @@ function* runXread(c: CommandContext): Pausable<void> {
     const after = isWord(args, at + keyCount, '$') ? null : idAt(args, at + keyCount);
     if (after !== null && stream?.hasEntriesAfter(after) === true) {
       const from = stream.indexOf(after, true);
+      setCount(c, begunAt, ++served);
       putArgument(c, at);
       yield* putEntries(c, stream, from, Math.min(countMax, stream.size - from));
-      served++;
     }
     c.closeCollections();
     if (c.shouldPause()) yield;
   }
-  if (served > 0) return setCount(c, begunAt, served);
+  if (served > 0) return;
   out.length = c.resultAt;
   putNullArray(out);
 }

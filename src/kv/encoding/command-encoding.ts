@@ -167,9 +167,11 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *   (requests/pops.ts). A shard's limits on sessions and stored replies are higher for nodes than for clients.
  * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
  *   keys that should stay in one shard (base/linked-keys.ts).
+ * - `sliced`: the caller sends long replies to its client in slices. A read may then return the handle of a stream, and
+ *   other results may be larger (docs/decisions/0133-streamed-replies.md). It has no effect on a nested command.
  */
-export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8, batch: 16 } as const;
-const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.nodeSession | HeaderFlag.batch;
+export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8, batch: 16, sliced: 32 } as const;
+const HEADER_FLAGS = Object.values(HeaderFlag).reduce((all: number, flag) => all | flag, 0);
 /** The length of a header without session fields. */
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
@@ -193,6 +195,19 @@ export function beginCommand(w: ByteWriter, op: Op, headerFlags = 0): void {
 /** Changes the database of the request that starts at `commandStart`. */
 export function putDatabase(bytes: Uint8Array, commandStart: number, database: number): void {
   bytes[commandStart + DATABASE_AT] = database;
+}
+
+/** Sets `HeaderFlag.sliced` in the request that starts at `commandStart`. */
+export function allowSlices(bytes: Uint8Array, commandStart: number): void {
+  (bytes[commandStart + 1] as number) |= HeaderFlag.sliced;
+}
+
+/** Whether the header of a command in a transaction has flags or a routing epoch, which only a request may have. */
+export function hasRequestFields(bytes: Uint8Array, commandStart: number): boolean {
+  return (
+    ((bytes[commandStart + 1] as number) & ~HeaderFlag.sliced) !== 0 ||
+    routingEpochOf(bytes, commandStart) !== 0
+  );
 }
 
 export function databaseOf(bytes: Uint8Array, commandStart: number): number {

@@ -13,18 +13,22 @@
  *     reply: u32 length + a script's reply in RESP3
  *     unacknowledged: the result of a pop, such as LPOP. The pop can be undone until the node that the client is
  *       connected to confirms delivery. The gateway removes this tag.
+ *     stream: u32 node | u64 id | u32 size, the handle of a long result that this node has yet to send
+ *       (docs/decisions/0133-streamed-replies.md). The size is 0 if the result is produced as it is read.
  *
  * `error` comes from the state machine, which processed the command and returned an error. `failed` comes from the
  * cluster: the command was not applied, or its outcome is unknown.
  */
 import {
+  ByteReader,
+  copyBytes,
   ERROR_REASONS,
   writeU32,
-  type ByteReader,
   type ByteWriter,
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
+import type { Forest } from '../table/tree.js';
 
 export const Tag = {
   ok: 0,
@@ -43,6 +47,7 @@ export const Tag = {
   pairs: 14,
   table: 15,
   unacknowledged: 21,
+  stream: 22,
 } as const;
 export type Tag = (typeof Tag)[keyof typeof Tag];
 
@@ -140,6 +145,10 @@ export function outcomeOf(reason: ErrorReason): Outcome {
  * as large as its request. Every front end can deliver a write's result of this size.
  */
 export const RESULT_BYTES_MAX = 64 * 1024 * 1024;
+/** The limit for a request with `HeaderFlag.sliced`, if the shard has enough memory (`CommandContext.replyBytesMax`). */
+export const SLICED_RESULT_BYTES_MAX = 256 * 1024 * 1024;
+/** The buffer of a longer result is never overwritten, so that its receivers don't have to copy it. */
+export const LONG_RESULT_BYTES = 1024 * 1024;
 const ERROR_TEXT_BYTES_MAX = 1024;
 
 export function putOk(w: ByteWriter): void {
@@ -298,7 +307,7 @@ export function skipResult(reader: ByteReader): void {
     case Tag.map:
     case Tag.pairs:
     case Tag.table: {
-      const count = reader.u32() * (tag === Tag.array || tag === Tag.set ? 1 : 2);
+      const count = reader.u32() * resultsIn(tag);
       for (let i = 0; i < count; i++) skipResult(reader);
       return;
     }
@@ -316,5 +325,93 @@ export function skipResult(reader: ByteReader): void {
       return;
     default:
       throw new RangeError(`unknown result tag ${tag}`);
+  }
+}
+
+// Long results.
+
+/** Returns the result `bytes[start, end)` in a form that stays valid. */
+export function keepResult(bytes: Uint8Array, start: number, end: number): Uint8Array {
+  return end - start > LONG_RESULT_BYTES ? bytes.subarray(start, end) : copyBytes(bytes, start, end);
+}
+
+/** Call this after delivering the result in `w`. If the result is long, it leaves the buffer to the receiver. */
+export function releaseResult(w: ByteWriter): void {
+  if (w.buffer.length > LONG_RESULT_BYTES) w.buffer = new Uint8Array(4096);
+  w.reset();
+}
+
+/** A result that can be read in slices. The first slice is at position 0. */
+export interface ResultSource {
+  /** The version of a collection that the source holds, if any. */
+  readonly forest: Forest | null;
+  /** The result's size if the source holds all of it, and otherwise 0. */
+  readonly heldBytes: number;
+  /** Appends a slice of about `bytesEnough` bytes, and returns the position of the next one. */
+  read(position: number, bytesEnough: number, out: ByteWriter): number;
+  close(): void;
+}
+
+/** Takes over the long results of a node's reads. */
+export interface StreamOpener {
+  /** A result up to this size isn't streamed. */
+  readonly wholeBytesMax: number;
+  /** Appends the handle with which the source can be read. */
+  open(source: ResultSource, out: ByteWriter): void;
+}
+
+export interface StreamHandle {
+  readonly node: NodeId;
+  readonly id: number;
+  /** See `ResultSource.heldBytes`. */
+  readonly wholeBytes: number;
+}
+
+export function putStreamHandle(w: ByteWriter, { node, id, wholeBytes }: StreamHandle): void {
+  w.u8(Tag.stream);
+  w.u32(node);
+  w.u64(id);
+  w.u32(wholeBytes);
+}
+
+export function readStreamHandle(bytes: Uint8Array, start: number): StreamHandle {
+  const reader = new ByteReader(bytes, start + 1);
+  return { node: reader.u32(), id: reader.u64(), wholeBytes: reader.u32() };
+}
+
+/** How many results each item of a collection with this tag has. 0 if the tag isn't a collection's. */
+export function resultsIn(tag: number): number {
+  if (tag === Tag.array || tag === Tag.set) return 1;
+  return tag === Tag.map || tag === Tag.pairs || tag === Tag.table ? 2 : 0;
+}
+
+/** Tracks the nesting of a result that is read one head or element at a time. */
+export class ResultWalk {
+  /** For each open collection, its tag and the number of results that it still lacks. */
+  private readonly tags: number[] = [Tag.array];
+  private readonly missing = [1];
+
+  get isDone(): boolean {
+    return this.missing.length === 0;
+  }
+
+  /** If the next result would begin a pair, the tag of its collection. Otherwise -1. */
+  get pairTag(): number {
+    const depth = this.missing.length - 1;
+    return (this.missing[depth] as number) % 2 === 0 ? (this.tags[depth] as number) : -1;
+  }
+
+  /** Call this after reading an element, or the head of a collection that contains `count` results. */
+  step(tag: number, count: number): void {
+    const { tags, missing } = this;
+    (missing[missing.length - 1] as number)--;
+    if (count > 0) {
+      tags.push(tag);
+      missing.push(count);
+    }
+    while (missing.length > 0 && missing[missing.length - 1] === 0) {
+      tags.pop();
+      missing.pop();
+    }
   }
 }

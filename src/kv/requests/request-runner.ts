@@ -227,6 +227,7 @@ export class RequestRunner {
     if (routingEpoch !== state.slotMigration.routingEpoch && routingEpoch !== 0) return this.rejectStale();
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
+    context.isSliced = ((bytes[start + 1] as number) & HeaderFlag.sliced) !== 0;
     if (isCall(op)) return this.call(op, wantsVersion);
     if (wantsVersion) throw malformed(`op ${op} with a version`);
     switch (op) {
@@ -337,7 +338,7 @@ export class RequestRunner {
       this.versionedKeyAt = command.onlyKeyAt;
       context.storedVersion = -1;
       putArray(this.out, 2);
-    }
+    } else if (op === Op.callRead && context.isSliced) context.streams = context.local?.streams ?? null;
     if (command?.needsOneShard === true) context.usedKeys.begin();
     return runCommand(context, command, args);
   }

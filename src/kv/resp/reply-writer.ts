@@ -11,7 +11,7 @@ import {
   type ByteWriter,
   type ErrorReason,
 } from '../../base/index.js';
-import { KvError, Outcome, outcomeOf, readErrorText, Tag } from '../encoding/result.js';
+import { KvError, Outcome, outcomeOf, readErrorText, resultsIn, Tag } from '../encoding/result.js';
 import { failureText, kvErrorText } from './error-texts.js';
 
 /** The version of the protocol: 2 until `HELLO 3`. */
@@ -37,7 +37,7 @@ const LF = 10;
 const DIGIT_0 = 48;
 const DIGITS_MAX = 20;
 
-function crlf(w: ByteWriter): void {
+export function writeLineEnd(w: ByteWriter): void {
   w.u8(CR);
   w.u8(LF);
 }
@@ -65,21 +65,21 @@ function writeDecimal(w: ByteWriter, value: number): void {
 function writeHeader(w: ByteWriter, kind: number, value: number): void {
   w.u8(kind);
   writeDecimal(w, value);
-  crlf(w);
+  writeLineEnd(w);
 }
 
 /** `text` is ASCII without line breaks. */
 export function writeSimple(w: ByteWriter, text: string): void {
   w.u8(STATUS);
   writeLatin1(w, text);
-  crlf(w);
+  writeLineEnd(w);
 }
 
 /** `text` starts with the error code. Line breaks are replaced with spaces, since they would terminate the reply. */
 export function writeError(w: ByteWriter, text: string): void {
   w.u8(ERROR);
   w.utf8(oneLine(text));
-  crlf(w);
+  writeLineEnd(w);
 }
 
 /** Removes trailing line breaks and replaces the others with spaces, as Redis does. */
@@ -91,7 +91,7 @@ function oneLine(text: string): string {
 export function writeErrorBytes(w: ByteWriter, text: string): void {
   w.u8(ERROR);
   writeLatin1(w, oneLine(text));
-  crlf(w);
+  writeLineEnd(w);
 }
 
 export function writeInt(w: ByteWriter, value: number): void {
@@ -101,13 +101,18 @@ export function writeInt(w: ByteWriter, value: number): void {
 function writeBigInt(w: ByteWriter, value: bigint): void {
   w.u8(INTEGER);
   writeLatin1(w, value.toString());
-  crlf(w);
+  writeLineEnd(w);
+}
+
+/** Starts a bulk string. Its bytes and a line end must follow. */
+export function writeBulkHeader(w: ByteWriter, length: number): void {
+  writeHeader(w, BULK, length);
 }
 
 export function writeBulk(w: ByteWriter, source: Uint8Array, start: number, end: number): void {
   writeHeader(w, BULK, end - start);
   w.bytes(source, start, end);
-  crlf(w);
+  writeLineEnd(w);
 }
 
 export function writeBulkText(w: ByteWriter, text: string): void {
@@ -118,7 +123,7 @@ export function writeBulkText(w: ByteWriter, text: string): void {
 export function writeBulkBytes(w: ByteWriter, text: string): void {
   writeHeader(w, BULK, text.length);
   writeLatin1(w, text);
-  crlf(w);
+  writeLineEnd(w);
 }
 
 /** A floating-point number: a double in RESP3, and a bulk string in RESP2. */
@@ -126,7 +131,7 @@ export function writeDouble(w: ByteWriter, version: RespVersion, value: number |
   if (version === 2) return writeBulkText(w, String(value));
   w.u8(DOUBLE);
   writeLatin1(w, String(value));
-  crlf(w);
+  writeLineEnd(w);
 }
 
 /** Human-readable text: a bulk string in RESP2, and a verbatim string in RESP3. */
@@ -149,7 +154,7 @@ export function writeVerbatimPieces(
   );
   writeLatin1(w, prefix);
   for (const piece of pieces) w.bytes(piece);
-  crlf(w);
+  writeLineEnd(w);
 }
 
 function writeBulkOf(w: ByteWriter, kind: number, prefix: string, text: string): void {
@@ -159,7 +164,7 @@ function writeBulkOf(w: ByteWriter, kind: number, prefix: string, text: string):
   writeHeader(w, kind, bytes);
   writeLatin1(w, prefix);
   w.utf8(text);
-  crlf(w);
+  writeLineEnd(w);
 }
 
 function utf8Length(codePoint: number): number {
@@ -174,7 +179,7 @@ export function writeNull(w: ByteWriter, version: RespVersion): void {
     w.u8(MINUS);
     w.u8(DIGIT_0 + 1);
   }
-  crlf(w);
+  writeLineEnd(w);
 }
 
 /** A null array, such as the reply to an EXEC that was aborted because a watched key changed. */
@@ -183,7 +188,7 @@ export function writeNullArray(w: ByteWriter, version: RespVersion): void {
   w.u8(ARRAY);
   w.u8(MINUS);
   w.u8(DIGIT_0 + 1);
-  crlf(w);
+  writeLineEnd(w);
 }
 
 /** Writes an out-of-band message. `bytes[0, end)` is encoded as an array, and gets the push type in RESP3. */
@@ -221,6 +226,18 @@ function writeLatin1(w: ByteWriter, text: string): void {
 }
 
 // Encodes the state machine's results (encoding/result.ts) as RESP replies, for clients and for scripts.
+
+/** Whether each pair of a collection with this tag is an array of its own. */
+export function hasNestedPairs(tag: number, version: RespVersion): boolean {
+  return tag === (version === 3 ? Tag.pairs : Tag.table);
+}
+
+/** Starts the reply for a collection of `count` items. */
+export function writeCollectionHeader(w: ByteWriter, tag: number, count: number, version: RespVersion): void {
+  if (tag === Tag.array || hasNestedPairs(tag, version)) writeArray(w, count);
+  else if (tag === Tag.set) writeSet(w, version, count);
+  else writeMap(w, version, count);
+}
 
 /** One encoder serves all connections of a server. Its fields describe the result that was encoded last. */
 export class ResultEncoder {
@@ -275,24 +292,14 @@ export class ResultEncoder {
       }
       case Tag.array:
       case Tag.set:
-      case Tag.map: {
-        const count = reader.u32();
-        if (tag === Tag.array) writeArray(w, count);
-        else if (tag === Tag.set) writeSet(w, version, count);
-        else writeMap(w, version, count);
-        for (let left = tag === Tag.map ? 2 * count : count; left > 0; left--)
-          this.encodeOne(w, reader, version, name);
-        return Outcome.ok;
-      }
+      case Tag.map:
       case Tag.pairs:
       case Tag.table: {
         const count = reader.u32();
-        const isNested = version === (tag === Tag.pairs ? 3 : 2);
-        if (isNested) writeArray(w, count);
-        else writeMap(w, version, count);
-        for (let left = count; left > 0; left--) {
-          if (isNested) writeArray(w, 2);
-          this.encodeOne(w, reader, version, name);
+        const isNested = hasNestedPairs(tag, version);
+        writeCollectionHeader(w, tag, count, version);
+        for (let left = count * resultsIn(tag); left > 0; left--) {
+          if (isNested && left % 2 === 0) writeArray(w, 2);
           this.encodeOne(w, reader, version, name);
         }
         return Outcome.ok;
@@ -309,7 +316,7 @@ export class ResultEncoder {
         if (version === 2) writeHeader(w, BULK, length);
         else w.u8(DOUBLE);
         w.bytes(reader.buffer, reader.position - length, reader.position);
-        crlf(w);
+        writeLineEnd(w);
         return Outcome.ok;
       }
       case Tag.reply: {
@@ -367,18 +374,35 @@ function writeScriptReply(
   version: RespVersion,
 ): boolean {
   if (version === 3) w.bytes(bytes, start, end);
-  else writeAsResp2(w, bytes, start, end);
+  else writeAsResp2(w, bytes, start, end, end);
+  return isErrorReply(bytes, start);
+}
+
+export function isErrorReply(bytes: Uint8Array, start: number): boolean {
   return bytes[start] === ERROR;
 }
+
+/** The result of the last call of `writeAsResp2`. */
+const progress = { convertedTo: 0, unchangedTo: 0 };
 
 /**
  * Converts a RESP3 reply to RESP2 in one pass. Nested arrays, maps and sets need no stack, because their elements
  * simply follow their header. Consecutive elements that are the same in both versions are copied together, since a
  * reply may have millions of them.
+ *
+ * It stops at about `stopAt`, and returns how far it got. The caller must copy the bytes from `convertedTo` to
+ * `unchangedTo`, which are the rest of a long element. The next element begins at `unchangedTo`.
  */
-function writeAsResp2(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
+export function writeAsResp2(
+  w: ByteWriter,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  stopAt: number,
+): Readonly<typeof progress> {
   let copiedTo = start;
-  for (let at = start; at < end;) {
+  let at = start;
+  while (at < end && at < stopAt) {
     const type = bytes[at];
     let lineEnd = at + 1;
     while (lineEnd < end && bytes[lineEnd] !== CR) lineEnd++;
@@ -391,7 +415,10 @@ function writeAsResp2(w: ByteWriter, bytes: Uint8Array, start: number, end: numb
       at = copiedTo = writeConverted(w, bytes, at, lineEnd);
     }
   }
-  w.bytes(bytes, copiedTo, end);
+  progress.convertedTo = Math.max(copiedTo, Math.min(at, stopAt));
+  progress.unchangedTo = at;
+  w.bytes(bytes, copiedTo, progress.convertedTo);
+  return progress;
 }
 
 /** Appends the element at `at`, whose type RESP2 doesn't have, and returns the position after it. */

@@ -38,6 +38,7 @@ import {
   beginReply,
   endReply,
   KvError,
+  LONG_RESULT_BYTES,
   putArray,
   putBytes,
   putError,
@@ -48,6 +49,7 @@ import {
 } from '../encoding/result.js';
 import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
 import { ResultEncoder, writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
+import { SlicedEncoder } from '../resp/sliced-encoder.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
 import type { ScriptHost, ScriptInput } from './lua/host.js';
@@ -64,8 +66,8 @@ const OVERDRAFT_BYTES = 1024 * 1024;
 /** The cost of looking up the command and encoding its reply. */
 const CALL_STEPS = 100;
 const ARGUMENT_STEPS = 10;
-/** If a result is longer than this, the script can pause before encoding it. */
-const LONG_RESULT_BYTES = 1024 * 1024;
+/** A long result is encoded in slices of this size, between which the script can pause. Each byte takes about a step. */
+const ENCODED_SLICE_BYTES = 64 * 1024;
 const MESSAGE_HEAD_BYTES = 9;
 
 const NOT_ALLOWED = 'ERR This Redis command is not allowed from script';
@@ -292,8 +294,19 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
 
   private *finish(rest: RemainingWork, version: RespVersion, reply: ByteWriter): Pausable<void> {
     if (rest !== undefined) yield* rest;
-    if (this.context.state.work.shouldPause) yield;
-    encoder.encode(reply, this.result.buffer, 0, this.result.length, version, this.command.name);
+    const { result, command } = this;
+    const { work } = this.context.state;
+    if (work.shouldPause) yield;
+    if (result.length <= LONG_RESULT_BYTES) {
+      encoder.encode(reply, result.buffer, 0, result.length, version, command.name);
+      return;
+    }
+    const reader = new ByteReader(result.buffer, 0, result.length);
+    for (const sliced = new SlicedEncoder(version, command.name); !sliced.isDone;) {
+      sliced.encode(reply, reply.length + ENCODED_SLICE_BYTES, reader, encoder);
+      work.shortenSlice(ENCODED_SLICE_BYTES);
+      if (work.shouldPause) yield;
+    }
   }
 }
 

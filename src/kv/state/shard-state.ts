@@ -45,7 +45,7 @@ import { SCRIPT_LIMITS, ScriptTable } from './script-table.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { KeyHasher } from '../table/hashing.js';
 import { SEGMENT_BYTES } from '../table/arenas.js';
-import { RESULT_BYTES_MAX } from '../encoding/result.js';
+import { RESULT_BYTES_MAX, SLICED_RESULT_BYTES_MAX } from '../encoding/result.js';
 import { LONG_REPLY_BYTES_MAX, Sessions } from '../sessions.js';
 import type { Table } from '../table/table.js';
 import type { Forest } from '../table/tree.js';
@@ -86,6 +86,7 @@ export const SHARD_LIMITS = {
   ...WORK_LIMITS,
   ...SCRIPT_LIMITS,
   replyBytesMax: RESULT_BYTES_MAX,
+  slicedReplyBytesMax: SLICED_RESULT_BYTES_MAX,
   longReplyBytesMax: LONG_REPLY_BYTES_MAX,
 };
 /** These limits affect command results, so they must be the same on all of a shard's replicas. */

@@ -96,7 +96,7 @@ const CHUNK_COLD_ITEMS_MAX = 512;
 /** Reads a frozen view of the state while the state continues to change. */
 export class KvSnapshotSource implements SnapshotSource {
   /** Chunks that come before the items, in reverse order. */
-  private readonly head: Uint8Array[];
+  private readonly head: (Uint8Array | (() => Uint8Array))[];
   private readonly items: FrozenDatabases;
   private readonly item = new Item();
   private readonly writer = new ByteWriter(4096);
@@ -124,7 +124,7 @@ export class KvSnapshotSource implements SnapshotSource {
 
   next(bytesMax: number): Uint8Array | null {
     const before = this.head.pop();
-    if (before !== undefined) return before;
+    if (before !== undefined) return typeof before === 'function' ? before() : before;
     for (const { items } = this; items.part !== undefined; items.nextPart())
       if (this.writeItems(items.part, bytesMax)) return this.writer.view();
     return null;

@@ -106,6 +106,16 @@ export class Page extends Block {
     }
   }
 
+  /** Calls `visit` for each child or blob, with its size. */
+  forEachReference(visit: (number: number, bytes: number, isBlob: boolean) => void): void {
+    if (this.isLeaf && this.field(BLOBS_AT) === 0) return;
+    for (let i = 0; i < this.count; i++) {
+      if (!this.isLeaf) visit(this.get(Column.child, i), PAGE_BYTES, false);
+      else if (this.blobOf(i) !== 0)
+        visit(this.blobOf(i), this.view.getInt32(this.cellAt(i) + 5, true), true);
+    }
+  }
+
   /** Appends `source`'s cells or children, starting at `from`. They must fit. Reference counts aren't changed. */
   append(source: Page, from: number): void {
     const { count } = this;

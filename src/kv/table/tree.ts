@@ -573,6 +573,30 @@ export class Forest {
   }
 }
 
+/**
+ * Returns how many bytes each forest would free, if the forests were released in this order. It visits only the pages
+ * that would be freed.
+ */
+export function bytesOnlyHeldBy(forests: readonly (Forest | null)[]): number[] {
+  /** For each shared block, how many of its references would have been released. */
+  const released = new Map<number, number>();
+  const pages: number[] = [];
+  let freedBytes = 0;
+  const visit = (number: number, bytes: number, isBlob: boolean): void => {
+    const references = addReferences(number, 0);
+    const count = references === 1 ? 1 : (released.get(number) ?? 0) + 1;
+    if (count < references) return void released.set(number, count);
+    freedBytes += bytes;
+    if (!isBlob) pages.push(number);
+  };
+  return forests.map((forest) => {
+    freedBytes = 0;
+    for (const { root } of forest?.trees ?? []) if (root !== NO_BLOCK) visit(root, PAGE_BYTES, false);
+    while (pages.length > 0) probed.open(pages.pop() as number).forEachReference(visit);
+    return freedBytes;
+  });
+}
+
 /** Visits the records of all of a forest's trees, in order. The forest must not change during the walk. */
 export class ForestWalk {
   /** The index of the tree that the last returned record belongs to. */

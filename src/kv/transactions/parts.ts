@@ -29,7 +29,7 @@ import {
   Op,
   readFlag,
   readOp,
-  routingEpochOf,
+  hasRequestFields,
 } from '../encoding/command-encoding.js';
 import {
   KvError,
@@ -334,7 +334,7 @@ export class PartRunner {
     const { buffer, position: start, end } = reader;
     const op = readOp(reader);
     const isWrite = isWriteOp(op);
-    if (buffer[start + 1] !== 0 || routingEpochOf(buffer, start) !== 0) throw malformed('flags in a part');
+    if (hasRequestFields(buffer, start)) throw malformed('flags in a part');
     if (isWrite && !c.isWrite) throw malformed('a write in a transaction of reads');
     if (state.readOnly.isOn && !c.ignoresLimits && isClientWrite(buffer, start, end)) throw READ_ONLY;
     beginNested(c, databaseOf(buffer, start), isWrite);

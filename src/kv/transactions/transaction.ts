@@ -22,7 +22,7 @@ import {
   Op,
   readKey,
   readOp,
-  routingEpochOf,
+  hasRequestFields,
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError, putNil, Rejection } from '../encoding/result.js';
@@ -84,8 +84,7 @@ export function* runTransaction(
   const runNext = (): RemainingWork => {
     const start = reader.position;
     const op = readOp(reader);
-    if (buffer[start + 1] !== 0 || routingEpochOf(buffer, start) !== 0)
-      throw malformed('flags of a nested command');
+    if (hasRequestFields(buffer, start)) throw malformed('flags of a nested command');
     if (isRead && isWriteOp(op)) throw malformed('a write in a transaction of reads');
     beginNested(c, databaseOf(buffer, start), isWriteOp(op));
     if (isScript(op)) return runEval(c, op === Op.evalRead, runner, scripts);

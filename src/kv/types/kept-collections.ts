@@ -19,12 +19,12 @@ function onlyReads(): never {
   throw new Error('a collection outside of a command can only be read in order');
 }
 
-const OUTSIDE: CollectionHost = {
-  work: new WorkBudget(Infinity, Infinity),
-  hash: onlyReads,
-  beginEdit: onlyReads,
-  shouldPause: () => false,
-};
+/** The host for reading a collection in order, outside a command. */
+export function hostForReading(work: WorkBudget): CollectionHost {
+  return { work, hash: onlyReads, beginEdit: onlyReads, shouldPause: () => false };
+}
+
+const OUTSIDE = hostForReading(new WorkBudget(Infinity, Infinity));
 
 export interface ReadPiece {
   readonly bytes: Uint8Array;

@@ -6,7 +6,7 @@ import {
   MalformedFrame,
   type ForwardVisitor,
 } from '../../codec/index.js';
-import type { ForwardServer, Dispatcher, Relays } from '../../gateway/index.js';
+import type { ForwardServer, Dispatcher, Relays, ResultStreams } from '../../gateway/index.js';
 import type { ClusterBus } from '../../bus/index.js';
 import type { Host } from '../../host/index.js';
 import type { Logger, PeerChannel, PeerHandlers, PeerIdentity } from '../../ports/index.js';
@@ -102,6 +102,7 @@ export interface ForwardFramesDeps {
   readonly gossip: Gossip;
   readonly forwardServer: ForwardServer;
   readonly dispatcher: Dispatcher;
+  readonly streams: ResultStreams;
   readonly memory: Memory;
   readonly shutdown: GracefulShutdown;
   readonly logger: Logger;
@@ -119,12 +120,13 @@ export class ForwardFrames {
   private readonly visitor: ForwardVisitor;
 
   constructor(private readonly deps: ForwardFramesDeps) {
-    const { gossip, forwardServer, dispatcher, memory, shutdown, bus } = deps;
+    const { gossip, forwardServer, dispatcher, streams, memory, shutdown, bus } = deps;
     this.visitor = {
       onRequests: (version) => gossip.onMapVersion(this.from, version),
       onRequest: (request) => forwardServer.onRequest(this.from, this.via, request),
       onResponses: (version) => gossip.onMapVersion(this.from, version),
       onResponse: (id, bytes, start, end) => dispatcher.onResponse(this.from, id, bytes, start, end),
+      onStream: (bytes, start, end) => streams.onFrame(this.from, bytes, start, end),
       onGossip: (_node, version) => gossip.onMapVersion(this.from, version),
       onGossipGroup: (group, term, configurationVersion, leader) =>
         gossip.onHint(group, term, configurationVersion, leader),

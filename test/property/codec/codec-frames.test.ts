@@ -116,6 +116,7 @@ const NOTHING: ForwardVisitor = {
   onLeaving: () => undefined,
   onRelayed: () => undefined,
   onUndelivered: () => undefined,
+  onStream: () => undefined,
   onBusFrame: () => undefined,
   onBusMessage: () => undefined,
   onMap: () => undefined,

@@ -24,6 +24,8 @@ const REPLY_RATIO = 3;
 const TAKES_PER_CLIENT = 40;
 /** Longer than a request's timeout, and shorter than the grace period of a client that reads nothing. */
 const PAUSE_MS_MAX = 8000;
+/** An idle session may keep a fixed share of replies. Here that can fill the shard's limit, until they are dropped. */
+const DEADLINE_MS = 2 * LONG_REPLY_KEPT_MS;
 
 /** Unlike JSON, this shows the contents of sets and maps. */
 const textOf = (reply: unknown): string =>
@@ -40,6 +42,8 @@ export class TinyWorld extends CacheWorld {
     shards: number,
     seed: number,
     outputBytesMax = OUTPUT_BYTES_MAX,
+    /** The size limit of a result that is sent in slices. */
+    slicedReplyBytesMax = REPLY_RATIO * outputBytesMax,
     readonly httpHandlers = new Map<string, HttpHandler>(),
   ) {
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) => {
@@ -60,7 +64,11 @@ export class TinyWorld extends CacheWorld {
         onRaft,
         onKv,
         {
-          limits: { replyBytesMax: REPLY_RATIO * outputBytesMax, longReplyBytesMax: OUTPUT_BYTES_MAX },
+          limits: {
+            replyBytesMax: REPLY_RATIO * outputBytesMax,
+            slicedReplyBytesMax,
+            longReplyBytesMax: OUTPUT_BYTES_MAX,
+          },
         },
       );
     };
@@ -88,20 +96,32 @@ export class TinyWorld extends CacheWorld {
     });
   }
 
-  /** Runs a command with `POST /v1/call`, and returns the response's body. */
-  post(via: Machine, [command, ...args]: Command): Promise<string> {
+  /** Runs a command with `POST /v1/call`, and returns the response's body. Pauses after each piece of a streamed body. */
+  post(via: Machine, [command, ...args]: Command, pauseMs = 0): Promise<string> {
     const handle = this.httpHandlers.get(via.settings.http) ?? assert.fail('no HTTP listener');
     const body = Buffer.from(JSON.stringify({ command, args }));
-    const request = fakeHttpRequest(
-      {
-        method: 'POST',
-        path: '/v1/call',
-        caller: new FakeCaller('127.0.0.1:1'),
-        readBody: (_max, done) => done(body),
-      },
-      { host: 'localhost', 'content-type': 'application/json' },
-    );
-    return new Promise((resolve) => handle(request, ({ body }) => resolve(Buffer.from(body).toString())));
+    return new Promise((resolve) => {
+      let streamed = '';
+      const request = fakeHttpRequest(
+        {
+          method: 'POST',
+          path: '/v1/call',
+          caller: new FakeCaller('127.0.0.1:1'),
+          readBody: (_max, done) => done(body),
+          openStream: (_type, handler) => ({
+            write: (text) => {
+              streamed += text;
+              void this.sleep(pauseMs).then(() => handler.onDrain());
+              return false;
+            },
+            end: () => resolve(streamed),
+            abort: () => resolve('aborted'),
+          }),
+        },
+        { host: 'localhost', 'content-type': 'application/json' },
+      );
+      handle(request, ({ body }) => resolve(Buffer.from(body).toString()));
+    });
   }
 }
 
@@ -125,7 +145,7 @@ export async function runDrains(seed: number): Promise<string[]> {
     return replies;
   };
   const sdkClient = async (): Promise<string[]> => {
-    const client = await world.connect({ deadline: '60s' });
+    const client = await world.connect({ deadline: DEADLINE_MS });
     const calls = takes(() => workload.singleTake()).map(([name = '', ...args]) =>
       client.call(name, ...args).then(textOf, (error: unknown) => {
         if (!(error instanceof QuorateError)) throw error;
@@ -150,8 +170,7 @@ export async function runDrains(seed: number): Promise<string[]> {
       httpClient(prng.pick(cluster.machines)),
     ];
     const taken = (await Promise.all(clients)).flat();
-    // An idle session may keep a fixed share of replies. Here that can fill the shard's limit, until they are dropped.
-    const reader = await world.connect({ deadline: 2 * LONG_REPLY_KEPT_MS });
+    const reader = await world.connect({ deadline: DEADLINE_MS });
     for (const [name = '', ...args] of workload.leftovers)
       workload.onReply(textOf(await reader.call(name, ...args)));
     return taken;

@@ -9,6 +9,7 @@
  */
 import { crc32, createSha1 } from '../../../src/adapters/hashes.js';
 import {
+  ClientMemory,
   InputBudget,
   MetricsRegistry,
   must,
@@ -230,6 +231,8 @@ export class SimCluster {
     const kvs: Kv[] = [];
     const metrics = new MetricsRegistry();
     const timers = new NodeTimers(loop, owner, machine.clock, `timer ${machine.name}`);
+    const after = (ms: number, run: () => void): void => void timers.after(ms, run);
+    const input = new InputBudget(INPUT_BYTES_MAX, after);
     const node = this.createNode(
       {
         clock: machine.clock,
@@ -237,7 +240,8 @@ export class SimCluster {
         entropy: new SeededEntropy(this.prng.stream(`entropy ${machine.name} ${life}`)),
         logger: machine.log.logger(),
         metrics,
-        input: new InputBudget(INPUT_BYTES_MAX, (ms, run) => void timers.after(ms, run)),
+        input,
+        clientMemory: new ClientMemory(Infinity, input, after),
         openStore: machine.disk.openStore(owner),
         logSizes: SIM_LOG_SIZES,
         openColdDisk: () =>

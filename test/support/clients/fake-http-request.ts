@@ -11,7 +11,7 @@ export function fakeHttpRequest(
     header: (name) => headers[name] ?? '',
     setResponseHeader: () => undefined,
     readBody: (_bytesMax, done) => done(new Uint8Array(0)),
-    openStream: () => ({ write: () => true, end: () => undefined }),
+    openStream: () => ({ write: () => true, end: () => undefined, abort: () => undefined }),
     onAbandoned: () => undefined,
     ...given,
   };

@@ -2,12 +2,16 @@
  * A gateway on a fake host. Each fake replica queues the commands that it receives, and replies when the test decides.
  */
 import {
+  ClientMemory,
+  InputBudget,
   ByteWriter,
   MetricsRegistry,
   type ErrorReason,
   type GroupId,
   type NodeId,
 } from '../../../src/base/index.js';
+import { ResultSources } from '../../../src/gateway/streams/result-sources.js';
+import { ResultStreams } from '../../../src/gateway/streams/result-streams.js';
 import { ForwardServer } from '../../../src/gateway/forwarding/forward-server.js';
 import { Relays } from '../../../src/gateway/forwarding/relays.js';
 import { createGatewayMetrics } from '../../../src/gateway/gateway-metrics.js';
@@ -194,7 +198,15 @@ export class GatewayNode {
     });
     const { relays } = this;
     for (const node of state.nodes) if (node.id !== id) relays.onLinkUp(node.id);
+    const now = (): number => clock.monoMs();
+    const after = (ms: number, run: () => void): void => void timers.after(ms, run);
+    const memory = new ClientMemory(Infinity, new InputBudget(Infinity, after), after);
+    const sources = new ResultSources({ nodeId: id, bootNumber: 1, memory, outputBytesMax: Infinity, now });
+    const send = (node: NodeId, frame: Uint8Array): void =>
+      void relays.send(node, relays.viaOf(node), 0, frame);
+    const streams = new ResultStreams({ nodeId: id, sources, timers, now, send, timeoutMs: 5000 });
     this.dispatcher = new Dispatcher({
+      streams,
       nodeId: id,
       host,
       clock,
@@ -216,6 +228,7 @@ export class GatewayNode {
       sessions: new SessionGrants(id, world.entropy, () => clock.wallMs()),
     });
     this.server = new ForwardServer({
+      sources,
       host,
       relays,
       metrics,
@@ -233,6 +246,7 @@ export class GatewayNode {
       gossip,
       dispatcher,
       forwardServer,
+      streams,
       logger: quietLogger,
       bus: {} as ForwardFramesDeps['bus'],
       memory: {} as ForwardFramesDeps['memory'],

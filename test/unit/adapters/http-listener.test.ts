@@ -10,7 +10,7 @@ import { createHttpListeners, PIPELINED_MAX } from '../../../src/adapters/http/h
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
 import { admitResult, hasRoomForWrite, ResultOf } from '../../../src/api/grpc/result-admission.js';
 import type { GrpcLimits } from '../../../src/api/grpc/call-deps.js';
-import { InputBudget, QuorateError } from '../../../src/base/index.js';
+import { ClientMemory, InputBudget, QuorateError } from '../../../src/base/index.js';
 import type { CloseListener } from '../../../src/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
 
@@ -156,8 +156,10 @@ describe('the HTTP listener', () => {
     const unsent = new UnsentResponses(limits.outputBytesMax);
     unsent.keptBytes = 60_000;
     const other = new HttpOutput(unsent);
-    expect(admitResult(limits, other, other.fillRatio, ResultOf.read, 10_000)).toBeNull();
-    expect(hasRoomForWrite(other, other.fillRatio)).toBe(false);
+    const memory = new ClientMemory(Infinity, new InputBudget(1024, () => undefined), () => undefined);
+    const deps = { limits, gateway: { memory } };
+    expect(admitResult(deps, other, other.fillRatio, ResultOf.read, 10_000)).toBeNull();
+    expect(hasRoomForWrite(deps, other, other.fillRatio)).toBe(false);
   });
 
   it('closes the connection with the most unread bytes, and not a stream that has waited longer', () => {

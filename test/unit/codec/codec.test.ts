@@ -73,6 +73,7 @@ function readForward(bytes: Uint8Array): unknown[] {
     onLeaving: (node) => seen.push(['leaving', node]),
     onRelayed: (from, to, batch, b, start, end) =>
       seen.push(['relayed', from, to, batch, [...b.subarray(start, end)]]),
+    onStream: (bytes, start, end) => seen.push(['stream', [...bytes.subarray(start, end)]]),
     onUndelivered: (to, batch) => seen.push(['undelivered', to, batch]),
     onBusFrame: (number) => seen.push(['bus', number]),
     onBusMessage: (topic, b, start, end) => seen.push([topic, [...b.subarray(start, end)]]),

@@ -237,6 +237,7 @@ describe('version 1 on the wire', () => {
       onLeaving: note('leaving'),
       onRelayed: (from, to, batch, bytes, start, end) =>
         void heard.push(['relayed', from, to, batch, copyBytes(bytes, start, end)]),
+      onStream: note('stream'),
       onUndelivered: note('undelivered'),
       onBusFrame: note('bus'),
       onBusMessage: (topic, bytes, start, end) => void heard.push([topic, copyBytes(bytes, start, end)]),

@@ -29,6 +29,7 @@ function repliesOf(w: GatewayWorld, from: number): { id: number; text: string; h
     onLeaving: () => undefined,
     onRelayed: () => undefined,
     onUndelivered: () => undefined,
+    onStream: () => undefined,
     onBusFrame: () => undefined,
     onBusMessage: () => undefined,
     onMap: () => undefined,

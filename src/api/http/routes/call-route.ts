@@ -1,18 +1,13 @@
 /** `POST /v1/call` runs any Redis data command, and returns the reply as a tree of typed JSON objects. */
 import * as z from 'zod';
 
-import { QuorateError } from '../../../base/index.js';
 import { LIST_ITEMS_MAX } from '../../../base/protobuf/index.js';
-import {
-  CALL_OPERATION,
-  decodeReplyLazily,
-  errorOfReply,
-  type LazyReply,
-} from '../../../codec/cache/index.js';
+import { CALL_OPERATION, errorOfReply, ReplyEvents, type ReplyEvent } from '../../../codec/cache/index.js';
 import { DATABASE_COUNT } from '../../../kv/index.js';
-import { runCall } from '../node-calls.js';
+import type { HttpResponse, HttpStream } from '../../../ports/index.js';
+import { runCall, type CallPart } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
-import { SlicedBody } from '../responses.js';
+import { jsonWithValue, SLICE_LENGTH, SlicedBody } from '../responses.js';
 import {
   base64,
   defineRoute,
@@ -24,11 +19,9 @@ import {
   type Route,
   type RouteCall,
 } from '../route.js';
-import { RESPONSE_RATIO_MAX } from './key-routes.js';
 
 const UTF8 = new TextEncoder();
-/** How many of a reply's items are encoded before yielding to the event loop. */
-const ITEMS_PER_TURN = 2048;
+const JSON_TYPE = 'application/json';
 
 const REPLY_TYPES = ['nil', 'status', 'integer', 'double', 'string', 'array', 'set', 'map', 'error'];
 
@@ -57,7 +50,7 @@ export const callRoute = (): Route =>
     tag: 'Keys',
     summary: 'Run a Redis command',
     description:
-      'Atomically runs `EVAL`, `EVAL_RO` or any data command that has keys. A blocking command, such as `BLPOP`, waits until its timeout. An error reply is returned as an HTTP error, with the Redis error text as its message.',
+      "Atomically runs `EVAL`, `EVAL_RO` or any data command that has keys. A blocking command, such as `BLPOP`, waits until its timeout. An error reply is returned as an HTTP error, with the Redis error text as its message. A long reply is streamed, and the connection is closed if it can't be completed.",
     body: object(
       { command: text("The command's name, such as `SETRANGE`.") },
       {
@@ -72,57 +65,97 @@ export const callRoute = (): Route =>
       if (args !== undefined && argsBase64 !== undefined)
         throw invalidArgument('expected either args or argsBase64');
       const bytes = argsBase64 ?? (args ?? []).map((argument) => UTF8.encode(argument));
-      const operation = CALL_OPERATION.encode({ command, args: bytes, database });
-      const { value, applied, onWritten } = await runCall(call, operation);
+      const parts = runCall(
+        call,
+        CALL_OPERATION.encode({ command, args: bytes, database, acceptsParts: true }),
+      );
+      const first = (await parts.next()).value as CallPart;
       try {
-        const reply = decodeReplyLazily(value);
-        if (reply.type === 'error') throw errorOfReply(reply.text);
-        return {
-          status: 200,
-          contentType: 'application/json',
-          body: await toJson(call, reply, applied),
-          onWritten,
-        };
+        return await (first.isWhole ? respondWhole(call, first) : respondInParts(call, first, parts));
       } catch (error) {
-        onWritten?.(false);
+        first.onWritten?.(false);
         throw error;
+      } finally {
+        void parts.return();
       }
     },
   });
 
-/** Encodes the reply over several turns of the event loop. A write's reply is returned whatever its size. */
-async function toJson(
-  { deps, nextTurn }: RouteCall,
-  reply: LazyReply,
-  isApplied: boolean,
-): Promise<Uint8Array> {
-  const body = new SlicedBody(
-    nextTurn,
-    isApplied ? Infinity : RESPONSE_RATIO_MAX * deps.limits.outputBytesMax,
-  );
+async function respondWhole({ nextTurn }: RouteCall, { value, onWritten }: CallPart): Promise<HttpResponse> {
+  const body = new SlicedBody(nextTurn, Infinity);
   let count = 0;
-  const add = async (item: LazyReply): Promise<void> => {
-    const { type } = item;
-    let fits = true;
-    if (++count % ITEMS_PER_TURN === 0) await nextTurn();
-    if ('items' in item) {
-      body.add(`{"type":"${type}","items":[`);
-      let added = 0;
-      for (const inner of item.items) {
-        if (added++ > 0) body.add(',');
-        await add(inner);
-      }
-      body.add(']}');
-    } else if (type === 'string') fits = await body.addWithValue({ type }, item.bytes);
-    else body.add(JSON.stringify({ type, value: scalarTextOf(item) }));
-    if (!fits || body.isFull) throw new QuorateError('TOO_LARGE', 'the reply is too large to return as JSON');
-  };
-  await add(reply);
+  for (const slice of new ReplyJson().slicesOf(value)) {
+    if (count++ > 0) await nextTurn();
+    body.add(slice);
+  }
   body.add('\n');
-  return body.finish();
+  return { status: 200, contentType: JSON_TYPE, body: await body.finish(), onWritten };
 }
 
-function scalarTextOf(reply: LazyReply): string | undefined {
-  if ('number' in reply) return String(reply.number).replace('Infinity', 'inf').toLowerCase();
-  return 'text' in reply ? reply.text : undefined;
+/** Streams the response, at the pace of the client. */
+async function respondInParts(
+  { request, nextTurn }: RouteCall,
+  first: CallPart,
+  rest: AsyncIterator<CallPart, void>,
+): Promise<null> {
+  const json = new ReplyJson();
+  let stream: HttpStream | null = null;
+  let isClosed = false;
+  let wake = (): void => undefined;
+  const onClose = (): void => {
+    isClosed = true;
+    wake();
+  };
+  try {
+    for (let part: CallPart | void = first; part !== undefined; part = (await rest.next()).value) {
+      for (const slice of json.slicesOf(part.value)) {
+        if (isClosed) return null;
+        stream ??= request.openStream(JSON_TYPE, { onDrain: () => wake(), onClose });
+        if (!stream.write(slice)) await new Promise<void>((resolve) => (wake = resolve));
+        await nextTurn();
+      }
+    }
+  } catch (error) {
+    stream?.abort();
+    throw error;
+  }
+  stream?.write('\n');
+  stream?.end();
+  return null;
+}
+
+/** Converts one reply to JSON, in slices that each take a short time. */
+class ReplyJson {
+  private readonly events = new ReplyEvents();
+  private depth = 0;
+  private needsComma = false;
+
+  /** `bytes` is the whole reply or its next part. Throws the reply if it is an error. */
+  *slicesOf(bytes: Uint8Array): Generator<string, void> {
+    let slice = '';
+    for (const event of this.events.of(bytes)) {
+      if (event.type === 'error' && this.depth === 0) throw errorOfReply(event.text);
+      if (this.needsComma && event.type !== 'end') slice += ',';
+      this.needsComma = event.type !== 'begin';
+      this.depth += event.type === 'begin' ? 1 : event.type === 'end' ? -1 : 0;
+      for (const piece of event.type === 'string' ? jsonWithValue(STRING, event.bytes) : [jsonOf(event)]) {
+        slice += piece;
+        if (slice.length < SLICE_LENGTH) continue;
+        yield slice;
+        slice = '';
+      }
+    }
+    if (slice !== '') yield slice;
+  }
+}
+
+const STRING = { type: 'string' };
+
+function jsonOf(event: ReplyEvent): string {
+  const { type } = event;
+  if (type === 'begin') return `{"type":"${event.of}","items":[`;
+  if (type === 'end') return ']}';
+  if ('number' in event)
+    return JSON.stringify({ type, value: String(event.number).replace('Infinity', 'inf').toLowerCase() });
+  return JSON.stringify({ type, value: 'text' in event ? event.text : undefined });
 }

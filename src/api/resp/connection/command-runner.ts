@@ -26,6 +26,7 @@ import {
 } from '../../../gateway/port.js';
 import { readFlags } from '../../../group/index.js';
 import {
+  allowSlices,
   encodeCall,
   findCommandIndex,
   isWord,
@@ -42,6 +43,7 @@ import {
 } from '../../../kv/index.js';
 import type { Tracer } from '../../../ports/index.js';
 import { countKeys, unknownCommandText } from '../../command-checks.js';
+import type { TurnTaker } from '../../stream-flow-control.js';
 import { ClientAccess } from './client-access.js';
 import { ANY_SHARD, ClientState } from '../client-state.js';
 import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from '../command-context.js';
@@ -154,6 +156,7 @@ export class CommandRunner
   private readonly deferred: Deferred[] = [];
   private readonly observer: CommandObserver;
   private readonly spans: RequestSpans | null;
+  private readonly wake = (): void => void (this.isClosed || this.source.onReply());
 
   // These fields describe the current command.
   private commandIndex = UNKNOWN_COMMAND;
@@ -179,7 +182,7 @@ export class CommandRunner
       source,
       audit: this.login.audit,
     });
-    this.replies = new ReplyQueue(server, this.observer, this.queue);
+    this.replies = new ReplyQueue(server, this.observer, this.queue, this.wake);
     this.nowMs = server.clock.monoMs();
   }
 
@@ -462,6 +465,7 @@ export class CommandRunner
     if (slot === NO_SLOT) return this.onResult(token, builder.isAborted ? NIL_RESULT : OK_RESULT, 0, 1);
     if (slot === ACROSS_SHARDS && !this.routing.isAtomic) server.metrics.crossShardTransactions.inc();
     if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
+    allowSlices(encoded.buffer, 0);
     const request = this.requestOf(encoded, token).toSlot(slot);
     request.slots = slots;
     server.gateway.submit(this, request);
@@ -504,6 +508,18 @@ export class CommandRunner
     return !this.replies.isStuck(this.nowMs, this.server.limits.requestTimeoutMs);
   }
 
+  /** Encodes the next slice of a long reply, if it is due. Returns false if the reply can't be completed. */
+  continueLongReply(stream: TurnTaker): boolean {
+    const { replies, server } = this;
+    const nowMs = server.clock.monoMs();
+    const state = replies.prepareSlice(nowMs);
+    if (state !== 'ready' || !server.turns.takeSlice(stream)) return state !== 'failed';
+    replies.writeSlice(nowMs);
+    this.progressMs = nowMs;
+    if (this.deferred.length > 0) this.startDeferred();
+    return true;
+  }
+
   /** Drops all commands in progress and their replies. */
   close(): void {
     this.isClosed = true;
@@ -513,10 +529,10 @@ export class CommandRunner
     this.client.isClosed = true;
     this.login.close();
     this.server.gateway.forget(this);
-    this.replies.pops?.close(this.replies.output.takenBytes);
+    this.replies.close();
     this.spans?.close();
     this.server.monitors.remove(this);
-    this.replies = new ReplyQueue(this.server, this.observer, this.queue);
+    this.replies = new ReplyQueue(this.server, this.observer, this.queue, this.wake);
   }
 
   // Blocking commands.
@@ -527,6 +543,7 @@ export class CommandRunner
     scratch.reset();
     encodeCall(scratch, command, args);
     putDatabase(scratch.buffer, 0, this.client.database);
+    allowSlices(scratch.buffer, 0);
     const request = this.requestOf(scratch, this.addCommand(countKeys(command, args), args.argumentBytes));
     request.mayBlock = true;
     this.waitingFor = 'blockingCommand';
@@ -555,6 +572,7 @@ export class CommandRunner
   submit(slot: Slot, keys: number): void {
     const { scratch } = this.server;
     putDatabase(scratch.buffer, 0, this.client.database);
+    allowSlices(scratch.buffer, 0);
     const sequence = this.addCommand(keys, scratch.length);
     this.replies.keepCommand(sequence, slot, scratch);
     const { tracking } = this.client;
@@ -611,7 +629,10 @@ export class CommandRunner
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
-    if (this.isClosed) return pop?.requeue();
+    if (this.isClosed) {
+      this.server.gateway.streams.discard(bytes, start);
+      return pop?.requeue();
+    }
     const nowMs = this.server.clock.monoMs();
     if (this.waitingFor === 'blockingCommand') {
       this.waitingFor = 'nothing';

@@ -11,7 +11,15 @@
  *   (stream-flow-control.ts). The gateway routes commands to shard leaders. Reading resumes automatically.
  * - A closed connection holds no memory.
  */
-import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../../base/index.js';
+import {
+  READ_GRACE_MS,
+  SMALL_INPUT_BYTES,
+  WRITE_GRACE_MS,
+  type MemoryAccount,
+  type MemoryConsumer,
+  type MonoMs,
+  type PartialInput,
+} from '../../../base/index.js';
 import type { BlockingRequest } from '../../../gateway/port.js';
 import type { ByteStream, StreamHandler, Timers } from '../../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../../stream-flow-control.js';
@@ -59,7 +67,9 @@ export const PROBE_MS = 80;
 
 type Phase = 'open' | 'draining' | 'ended' | 'closed';
 
-export class Connection implements StreamHandler, CommandSource, ClientConnection, TurnTaker, PartialInput {
+export class Connection
+  implements StreamHandler, CommandSource, ClientConnection, TurnTaker, PartialInput, MemoryConsumer
+{
   isTurnScheduled = false;
   readonly id: number;
   readonly connectedMs: MonoMs;
@@ -75,6 +85,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   private readonly parser: RespParser;
   private readonly runner: CommandRunner;
   private readonly flow: StreamFlowControl;
+  private readonly account: MemoryAccount;
   /** True if reading stopped only because the turn's work budget was used up. */
   private waitsForTurn = false;
   /** True if input is being buffered behind a blocking command. The buffered commands haven't run yet. */
@@ -103,6 +114,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.parser = new RespParser(limits);
     this.runner = new CommandRunner(deps, routing, this.parser, this);
     this.flow = new StreamFlowControl({ stream, owner: this, turns, gateway, clock }, limits);
+    this.account = gateway.memory.account(this);
     this.connectedMs = clock.monoMs();
   }
 
@@ -194,6 +206,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase === 'closed') return;
     this.phase = 'closed';
     this.runner.close();
+    this.account.close();
     this.releaseInput();
     this.parser.release();
     this.deps.turns.onResumed(this);
@@ -207,8 +220,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
    */
   turn(): void {
     if (!this.holdsReplies()) this.flush();
+    if (this.runner.replies.hasLongReplies) this.continueLongReply();
     if (this.phase === 'closed') return;
     if (!this.runner.continueCommands()) return this.cutOff('half_reply');
+    this.reportMemory();
     const mayRead = this.waitsForTurn || this.mayReadAgain();
     this.waitsForTurn = false;
     const hasCommands = this.flow.isReading ? this.readsAhead && this.blocking === null : mayRead;
@@ -217,6 +232,14 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (replies.count > 0 || replies.output.length > 0) return;
     if (this.closesWhenIdle && this.phase === 'open' && this.parser.buffered === 0) this.phase = 'draining';
     if (this.phase === 'draining') this.end();
+  }
+
+  private continueLongReply(): void {
+    this.mayHoldReplies = false;
+    this.flush();
+    if (this.phase === 'closed' || this.flow.isFull) return;
+    if (this.runner.continueLongReply(this)) this.flush();
+    else this.cutOff('half_reply');
   }
 
   /** Keeps serving, but ends the connection as soon as it is idle or a command would block. */
@@ -254,7 +277,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     return state === 'slow';
   }
 
-  private cutOff(reason: 'half_reply' | 'output_limit' | 'output_soft_limit'): void {
+  private cutOff(reason: 'half_reply' | 'output_limit' | 'output_soft_limit' | 'client_memory'): void {
     this.deps.metrics.cutOff(reason);
     this.destroy();
   }
@@ -465,14 +488,14 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   /**
    * The size of the replies that are waiting only for the client to read them. While the stream is full, it also
-   * includes read results that were dropped for lack of space and will be fetched again. If those weren't counted, a
+   * includes long replies, and read results that were dropped for lack of space and will be fetched again. If those weren't counted, a
    * client that reads nothing might never be disconnected, depending on the size of the kernel's buffers. A connection
    * that is closing counts as above the soft limit, however little is left.
    */
   private get readyBytes(): number {
-    const { output, droppedBytes } = this.runner.replies;
+    const { output, droppedBytes, longBytes } = this.runner.replies;
     if (this.phase === 'draining' && this.flow.isFull) return Infinity;
-    return output.length + (this.flow.isFull ? droppedBytes : 0);
+    return output.length + (this.flow.isFull ? droppedBytes + longBytes : 0);
   }
 
   private checkOutput(): void {
@@ -482,17 +505,48 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       this.readyBytes,
     );
     if (state === 'slow') this.deps.onSlow(this);
-    else if (state === 'tooMuch') this.onOverflow();
+    else if (state === 'tooMuch') this.onOverflow('output_limit');
+    this.reportMemory();
+  }
+
+  // The node's memory budget for clients.
+
+  private reportMemory(): void {
+    if (this.phase === 'closed') return;
+    const { replies, client } = this.runner;
+    const subscriptionBytes = client.subscriptions?.bytes ?? 0;
+    this.account.set(this.flow.heldBytes(replies.keptBytes) + replies.reservedBytes + subscriptionBytes);
+  }
+
+  get readProgress(): number {
+    return this.runner.replies.output.takenBytes;
+  }
+
+  get graceMs(): number {
+    const { replies } = this.runner;
+    if (this.getsMessages && replies.longBytes === 0 && replies.reservedBytes === 0) return 0;
+    if (!this.flow.isFull) return Infinity;
+    return replies.mayOweWriteReplies ? WRITE_GRACE_MS : READ_GRACE_MS;
+  }
+
+  private get getsMessages(): boolean {
+    const { subscriptions, isMonitor } = this.runner.client;
+    return (subscriptions !== null || isMonitor) && !this.isOverflowing;
+  }
+
+  evict(): void {
+    if (this.graceMs === 0) this.onOverflow('client_memory');
+    else this.cutOff('client_memory');
   }
 
   /**
    * Closes the connection of a client that has too many unread push messages. If writes still have replies to deliver,
    * it only stops the messages, and closes the connection after those replies.
    */
-  private onOverflow(): void {
+  private onOverflow(reason: 'output_limit' | 'client_memory'): void {
     const { runner } = this;
-    if (!runner.replies.mayOweWriteReplies) return this.cutOff('output_limit');
-    this.deps.metrics.cutOff('output_limit');
+    if (!runner.replies.mayOweWriteReplies) return this.cutOff(reason);
+    this.deps.metrics.cutOff(reason);
     this.isOverflowing = true;
     runner.expel();
   }

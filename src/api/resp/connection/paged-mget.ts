@@ -71,6 +71,11 @@ export class PagedMget {
     return w.view();
   }
 
+  /** Whether the current page has more than one key. */
+  get canShrink(): boolean {
+    return this.count > 1;
+  }
+
   private get hasBegun(): boolean {
     return this.next > 0;
   }
@@ -99,7 +104,7 @@ export class PagedMget {
     nowMs: MonoMs,
   ): PageResult {
     this.isReading = false;
-    if (page === null && this.count > 1) {
+    if (page === null && this.canShrink) {
       this.count = Math.ceil(this.count / SMALLER_PAGE_DIVISOR);
       return PageResult.again;
     }

@@ -79,6 +79,11 @@ export class PendingReplies {
     return this.tail;
   }
 
+  /** The sequence of the oldest command. */
+  get first(): number {
+    return this.head;
+  }
+
   get count(): number {
     return (this.tail - this.head) & SEQUENCE_MASK;
   }
@@ -99,7 +104,7 @@ export class PendingReplies {
     slots.startMs[slot] = startMs;
     slots.values[slot] = 0;
     slots.commandBytes[slot] = 0;
-    slots.resent[slot] = 0;
+    slots.resent[slot] = slots.needsPages[slot] = 0;
     this.pendingCount++;
     this.commandBytes += bytes;
     this.endsWithPush = false;
@@ -149,10 +154,12 @@ export class PendingReplies {
 
   /**
    * Postpones a resendable read whose result had `bytes` bytes. Later reads that already have early replies are
-   * postponed too. Otherwise they would show an older state than this read does when it is resent.
+   * postponed too. Otherwise they would show an older state than this read does when it is resent. `needsPages` means
+   * that the result was rejected as too large.
    */
-  postpone(sequence: number, bytes: number): void {
+  postpone(sequence: number, bytes: number, needsPages = false): void {
     const slot = this.waitingSlot(sequence);
+    this.slots.needsPages[slot] = Number(needsPages);
     this.countCompleted(slot);
     this.setPostponed(slot, bytes);
     if (this.isBehindPostponed(sequence)) return;
@@ -174,11 +181,9 @@ export class PendingReplies {
       : (this.slots.earlyEnd[this.firstPostponed & (this.slots.capacity - 1)] as number);
   }
 
-  /** The first postponed read's index in the command table, or -1 if no read is postponed. */
-  get postponedCommandIndex(): number {
-    return this.firstPostponed === NONE
-      ? NONE
-      : (this.slots.commandIndex[this.firstPostponed & (this.slots.capacity - 1)] as number);
+  /** Whether the first postponed read has to be divided into pages. */
+  get postponedNeedsPages(): boolean {
+    return this.slots.needsPages[this.firstPostponed & (this.slots.capacity - 1)] === 1;
   }
 
   /** Resends the first postponed read. */
@@ -399,6 +404,7 @@ class Slots {
   readonly keySlot: Uint16Array;
   /** 1 if the read has been resent. */
   readonly resent: Uint8Array;
+  readonly needsPages: Uint8Array;
 
   constructor(readonly capacity: number) {
     this.state = new Uint8Array(capacity);
@@ -414,6 +420,7 @@ class Slots {
     this.commandBytes = new Uint32Array(capacity);
     this.keySlot = new Uint16Array(capacity);
     this.resent = new Uint8Array(capacity);
+    this.needsPages = new Uint8Array(capacity);
   }
 
   copy(to: number, from: Slots, at: number): void {
@@ -430,6 +437,7 @@ class Slots {
     this.commandBytes[to] = from.commandBytes[at] as number;
     this.keySlot[to] = from.keySlot[at] as number;
     this.resent[to] = from.resent[at] as number;
+    this.needsPages[to] = from.needsPages[at] as number;
   }
 }
 

@@ -8,6 +8,8 @@
  * (docs/decisions/0029-replies-that-wait.md). If an MGET's reply is too large to buffer even by itself, the MGET is
  * read in pages, and each page is sent before the next page is read. A write's reply is never dropped. Instead, the
  * gateway delays further writes while there is no space.
+ *
+ * A long result isn't encoded when it arrives. It waits for its turn, and is then encoded in slices (long-reply.ts).
  */
 import {
   assert,
@@ -22,6 +24,7 @@ import {
 import {
   KvError,
   Outcome,
+  putFailed,
   Tag,
   writeError,
   writePush,
@@ -31,7 +34,7 @@ import {
 import { COPIED_WRITE_BYTES } from '../../../ports/index.js';
 import { UNSENT_BYTES_PAUSE } from '../../stream-flow-control.js';
 import { isMuted, type ReplyForm } from '../client-state.js';
-import { ACROSS_SHARDS, type ClientQueue, type Pop } from '../../../gateway/port.js';
+import { ACROSS_SHARDS, type ClientQueue, type CommandGateway, type Pop } from '../../../gateway/port.js';
 import { ShardAccess, type CommandSpec } from '../command-context.js';
 import {
   ASSUMED_VALUE_BYTES,
@@ -43,6 +46,7 @@ import {
 } from '../limits.js';
 import type { RespMetrics } from '../stats/metrics.js';
 import type { MultiShardCommand, QueryingCommand } from '../scans/multi-shard-command.js';
+import { LongCommandReply, type LongReply, type LongReplyState } from '../long-reply.js';
 import { PagedMget, PageResult } from './paged-mget.js';
 import type { RuntimeSettings } from '../node-operations.js';
 import {
@@ -61,6 +65,10 @@ const TOO_MUCH_UNREAD =
   'read them before you send more commands';
 /** A result up to this size is never replaced with an error, which wouldn't be any shorter. */
 const SHORT_RESULT_BYTES_MAX = 128;
+/** A shorter result is accepted even if the node's memory for clients is full. */
+const CHECKED_RESULT_BYTES_MIN = 64 * 1024;
+/** Room for a slice's last element, which usually exceeds the slice's size. */
+const SLICE_MARGIN_BYTES = 4096;
 const NOT_WRITING = -1;
 /** The size of an error's tag and number. */
 const ERROR_BYTES = 2;
@@ -69,6 +77,7 @@ const UNKNOWN_BYTES = 2 ** 32 - 1;
 
 /** What the queue needs from its server. */
 export interface ReplyQueueDeps {
+  readonly gateway: CommandGateway;
   readonly encoder: ResultEncoder;
   readonly metrics: RespMetrics;
   readonly commands: readonly CommandSpec[];
@@ -82,6 +91,17 @@ export interface ReplyListener {
   onLongCommand(commandIndex: number, sequence: number, durationMs: number): void;
   /** Called when a reply has been written at `start`. `sequence` is null for the current command. */
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void;
+}
+
+/** A long reply, and what the metrics need to know when it is complete. */
+interface PendingLongReply {
+  readonly reply: LongReply;
+  /** The part of `ReplyQueue.longBytes` that belongs to this reply. */
+  heldBytes: number;
+  /** The time until its first slice was written. NaN until then. */
+  durationMs: number;
+  values: number;
+  nulls: number;
 }
 
 export class ReplyQueue {
@@ -102,13 +122,23 @@ export class ReplyQueue {
   private writesCompletedTo = 0;
   /** See `exemptBytes`. */
   private exemptBytesMax = 0;
+  /** Like `exemptBytesMax`, for the slices of the long replies to reads. */
+  private sliceBytesMax = 0;
   /** The MGET that is being read page by page. */
   private pagedMget: PagedMget | null = null;
+  /** The long replies by sequence, or null if there are none. Their commands count as waiting for a result. */
+  private long: Map<number, PendingLongReply> | null = null;
+  /** The memory that the long replies hold. */
+  longBytes = 0;
+  /** The size of the first command's result, if memory was reserved for it before it was resent. */
+  reservedBytes = 0;
 
+  /** `wake` asks for a turn of the connection. */
   constructor(
     private readonly deps: ReplyQueueDeps,
     private readonly listener: ReplyListener,
     private readonly queue: Pick<ClientQueue, 'bufferedBytes'>,
+    private readonly wake: () => void,
   ) {
     this.budget = new ReplyBudget(deps.limits.outputBytesMax);
   }
@@ -130,7 +160,8 @@ export class ReplyQueue {
 
   /** The size of all buffered replies, whether ready, early or incomplete. */
   get keptBytes(): number {
-    return this.output.length + this.pending.earlyBytes + this.parts.keptBytes + this.queue.bufferedBytes;
+    const { output, pending, parts, queue } = this;
+    return output.length + pending.earlyBytes + parts.keptBytes + queue.bufferedBytes + this.longBytes;
   }
 
   /**
@@ -138,7 +169,7 @@ export class ReplyQueue {
    * fetched again. This is an upper bound, which returns to 0 when the client has read everything.
    */
   get exemptBytes(): number {
-    return this.exemptBytesMax + this.queue.bufferedBytes;
+    return this.exemptBytesMax + this.sliceBytesMax + this.queue.bufferedBytes + this.longBytes;
   }
 
   /** Whether a write may be waiting for its result, or for its reply to be sent. */
@@ -149,6 +180,7 @@ export class ReplyQueue {
   /** Call this when bytes have been sent. `streamBytes` is how many of them the stream still buffers. */
   onSent(streamBytes: number): void {
     this.exemptBytesMax = Math.min(this.exemptBytesMax, this.keptBytes + streamBytes);
+    this.sliceBytesMax = Math.min(this.sliceBytesMax, this.output.length + streamBytes);
   }
 
   /** The size of the dropped replies, which are read again once the client has caught up. */
@@ -215,13 +247,14 @@ export class ReplyQueue {
    * after the replies to all commands so far, and never in the middle of a reply.
    *
    * @param isUrgent If replies are pending, send the message twice: immediately, and again after those replies. The
-   *   first copy is skipped while an MGET is being read in pages.
+   *   first copy is skipped while a reply has been partly written.
    * @param isWaiting The client is in a blocking command, so the message goes before that command's reply.
    */
   push(version: RespVersion, bytes: Uint8Array, end: number, isUrgent: boolean, isWaiting = false): void {
     const { pending, output } = this;
     const isNext = pending.count === 0 || isWaiting;
-    if (isUrgent && !isNext && this.pagedMget === null) writePush(output.writer, version, bytes, end);
+    if (isUrgent && !isNext && this.pagedMget === null && this.long === null)
+      writePush(output.writer, version, bytes, end);
     const w = isNext ? output.writer : pending.beginPush();
     writePush(w, version, bytes, end);
     if (!isNext) pending.endPush();
@@ -316,21 +349,28 @@ export class ReplyQueue {
       end = start + ERROR_BYTES;
     }
     const size = end - start;
-    const isTooLarge = isRejected || size > budget.replyBytesMax;
-    if (this.pagedMget !== null)
+    if (this.pagedMget !== null) {
+      const isTooLarge = isRejected || (size > budget.replyBytesMax && this.pagedMget.canShrink);
       return this.onPage(this.pagedMget, isTooLarge ? null : bytes.subarray(start, end), nowMs);
+    }
     const spec = this.spec(pending.commandIndexOf(token));
     if (spec.returnsValues) budget.onRead(size, pending.keysOf(token));
     const failure = bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null;
-    if (
-      this.isWorthResending(token, failure) ||
-      this.mustPostpone(token, size, spec.canBePaged && isTooLarge)
-    )
-      return pending.postpone(token, isRejected ? rejectedBytes : size);
+    const needsPages = spec.canBePaged && isRejected;
+    const mustPostpone = this.isWorthResending(token, failure) || this.mustPostpone(token, size, needsPages);
+    if (this.reservedBytes > 0 && pending.isFirst(token)) this.reservedBytes = 0;
+    if (mustPostpone) {
+      deps.gateway.streams.discard(bytes, start);
+      return this.postpone(token, isRejected ? rejectedBytes : size, needsPages);
+    }
     const isRepeatable = pending.canResend(token);
-    const bytesMax = spec.isWrite ? Infinity : isRepeatable ? budget.replyBytesMax : this.roomForRead;
+    const bytesMax = spec.isWrite ? Infinity : this.bytesMaxOfRead(token, isRepeatable);
     if (size > bytesMax && size > SHORT_RESULT_BYTES_MAX)
-      return this.replyWithError(token, isRepeatable ? budget.tooLargeText : TOO_MUCH_UNREAD, nowMs);
+      return this.replyWithError(token, TOO_MUCH_UNREAD, nowMs);
+    if (deps.gateway.streams.isLong(bytes, start, end) && spec.access !== ShardAccess.none) {
+      const stream = deps.gateway.streams.open(bytes, start, end, this.wake);
+      return this.addLong(token, new LongCommandReply(stream, pending.versionOf(token), spec.name), nowMs);
+    }
     const w = this.beginReply(token);
     const outcome = deps.encoder.encode(w, bytes, start, end, pending.versionOf(token), spec.name);
     if (!isRepeatable) this.exemptBytesMax += w.length - this.replyStart;
@@ -358,6 +398,11 @@ export class ReplyQueue {
     return pops;
   }
 
+  /** A read that can be repeated has been postponed if it doesn't fit. */
+  private bytesMaxOfRead(sequence: number, isRepeatable: boolean): number {
+    return isRepeatable || this.pending.isFirst(sequence) ? Infinity : this.roomForRead;
+  }
+
   /** The size limit for the result of a read that can't be repeated. */
   private get roomForRead(): number {
     return this.budget.unrepeatableBytesMax - this.keptBytes;
@@ -365,7 +410,8 @@ export class ReplyQueue {
 
   /** See `GatewayClient.hasRoomForReply`. */
   hasRoomForReply(token: number): boolean {
-    return this.hasRoomFor(token < FIRST_PART_TOKEN ? token : this.parts.commandOf(token).sequence, 0);
+    const sequence = token < FIRST_PART_TOKEN ? token : this.parts.commandOf(token).sequence;
+    return this.hasRoomFor(sequence, 0) && !this.deps.gateway.memory.isFull;
   }
 
   private onPart(token: number, reader: ByteReader, nowMs: MonoMs): void {
@@ -378,6 +424,8 @@ export class ReplyQueue {
     parts.takeResult(token, reader, this.roomFor(command, command.keptBytes));
     if (!command.isComplete) return;
     const { sequence } = command;
+    if (command instanceof TransactionReply && command.isLong)
+      return this.addLong(sequence, command.inSlices(pending.versionOf(sequence)), nowMs);
     const { name } = this.spec(pending.commandIndexOf(sequence));
     const w = this.beginReply(sequence);
     const { encoder, metrics } = this.deps;
@@ -421,18 +469,32 @@ export class ReplyQueue {
   }
 
   private endReply(sequence: number, outcome: Outcome, nowMs: MonoMs): void {
-    const { pending, deps } = this;
-    const commandIndex = pending.commandIndexOf(sequence);
-    const durationMs = nowMs - pending.startOf(sequence);
-    const keys = pending.keysOf(sequence);
-    deps.metrics.replied(commandIndex, outcome, keys, durationMs, deps.encoder);
-    if (durationMs >= deps.settings.longMs) this.listener.onLongCommand(commandIndex, sequence, durationMs);
+    const { pending } = this;
     const isFirst = pending.isFirst(sequence);
-    const w = isFirst ? this.output.writer : pending.early;
-    this.listener.onReply(sequence, w.buffer, this.replyStart);
-    this.finishReply(w, outcome);
+    const durationMs = nowMs - pending.startOf(sequence);
+    this.countReply(sequence, outcome, durationMs);
+    this.reportReply(sequence, isFirst ? this.output.writer : pending.early, outcome, durationMs);
     if (!isFirst) return pending.endEarlyReply(sequence);
     this.completeFirst(sequence);
+  }
+
+  private countReply(sequence: number, outcome: Outcome, durationMs: number): void {
+    const { pending, deps } = this;
+    deps.metrics.replied(
+      pending.commandIndexOf(sequence),
+      outcome,
+      pending.keysOf(sequence),
+      durationMs,
+      deps.encoder,
+    );
+  }
+
+  /** Call this when at least the start of the reply has been written to `w`. */
+  private reportReply(sequence: number, w: ByteWriter, outcome: Outcome, durationMs: number): void {
+    if (durationMs >= this.deps.settings.longMs)
+      this.listener.onLongCommand(this.pending.commandIndexOf(sequence), sequence, durationMs);
+    this.listener.onReply(sequence, w.buffer, this.replyStart);
+    this.finishReply(w, outcome);
   }
 
   private completeFirst(sequence: number): void {
@@ -441,16 +503,119 @@ export class ReplyQueue {
     this.pending.moveReadyInto(this.output.writer, this.onOutput);
   }
 
+  // Long replies.
+
+  private addLong(sequence: number, reply: LongReply, nowMs: MonoMs): void {
+    if (this.pending.isMuted(sequence)) {
+      reply.close();
+      this.deps.encoder.values = this.deps.encoder.nulls = 0;
+      return this.reply(sequence, () => Outcome.ok, nowMs);
+    }
+    const { heldBytes } = reply;
+    (this.long ??= new Map<number, PendingLongReply>()).set(sequence, {
+      reply,
+      heldBytes,
+      durationMs: NaN,
+      values: 0,
+      nulls: 0,
+    });
+    this.longBytes += heldBytes;
+  }
+
+  private removeLong(sequence: number, { reply, heldBytes }: PendingLongReply): void {
+    reply.close();
+    this.longBytes -= heldBytes;
+    this.long?.delete(sequence);
+    if (this.long?.size === 0) this.long = null;
+  }
+
+  get hasLongReplies(): boolean {
+    return this.long !== null;
+  }
+
+  /**
+   * If the next reply is a long one, and the output has room, prepares the reply's next slice. `failed` means that the
+   * reply has begun and can't be completed.
+   */
+  prepareSlice(nowMs: MonoMs): LongReplyState {
+    const { first } = this.pending;
+    const long = this.long?.get(first);
+    if (long === undefined || this.output.length > 0) return 'waiting';
+    const state = long.reply.prepare();
+    if (state !== 'failed' || !Number.isNaN(long.durationMs)) return state;
+    this.removeLong(first, long);
+    const w = new ByteWriter();
+    putFailed(w, 'UNAVAILABLE', 'the node that has the reply has dropped it, or is unreachable', 0);
+    this.onResult(first, w.buffer, 0, w.length, nowMs);
+    this.wake();
+    return 'waiting';
+  }
+
+  /** Writes the slice that `prepareSlice` has found `ready`. */
+  writeSlice(nowMs: MonoMs): void {
+    const { pending, deps } = this;
+    const { encoder } = deps;
+    const { first } = pending;
+    const { sliceBytes } = deps.gateway.streams;
+    const long = this.long?.get(first) as PendingLongReply;
+    const { reply } = long;
+    const w = this.beginReply(first);
+    w.reserve(sliceBytes + SLICE_MARGIN_BYTES);
+    encoder.values = long.values;
+    encoder.nulls = long.nulls;
+    reply.writeSlice(w, sliceBytes, encoder);
+    long.values = encoder.values;
+    long.nulls = encoder.nulls;
+    if (pending.canResend(first)) this.sliceBytesMax += w.length - this.replyStart;
+    else this.exemptBytesMax += w.length - this.replyStart;
+    // The time that the client takes to read the reply doesn't count toward the command's duration.
+    if (Number.isNaN(long.durationMs))
+      this.reportReply(first, w, reply.outcome, (long.durationMs = nowMs - pending.startOf(first)));
+    if (!reply.isComplete) {
+      // The next slice can travel while the client reads this one.
+      reply.prepare();
+      this.longBytes += reply.heldBytes - long.heldBytes;
+      long.heldBytes = reply.heldBytes;
+      return;
+    }
+    this.removeLong(first, long);
+    if (!(reply instanceof LongCommandReply)) deps.metrics.countReads(long.values, long.nulls);
+    this.countReply(first, reply.outcome, long.durationMs);
+    this.completeFirst(first);
+  }
+
+  /** Call this when the connection is closed. */
+  close(): void {
+    for (const [sequence, long] of this.long ?? []) this.removeLong(sequence, long);
+    this.pops?.close(this.output.takenBytes);
+  }
+
   // Resending reads.
+
+  private postpone(sequence: number, bytes: number, needsPages: boolean): void {
+    const { pending } = this;
+    pending.postpone(sequence, bytes, needsPages);
+    for (const [later, long] of this.long ?? []) {
+      if (!pending.isBehindPostponed(later)) continue;
+      this.removeLong(later, long);
+      pending.postpone(later, long.heldBytes);
+    }
+  }
 
   /**
    * Whether to drop a result and resend its read later. `needsPages` means that the result is too large for one reply.
    */
   private mustPostpone(sequence: number, bytes: number, needsPages: boolean): boolean {
     const { pending } = this;
-    const fits = !needsPages && this.hasRoomFor(sequence, bytes);
+    const isReserved = this.reservedBytes > 0 && pending.isFirst(sequence);
+    const fits =
+      !needsPages && this.hasRoomFor(sequence, bytes) && (isReserved || this.nodeHasRoomFor(bytes));
     if (fits && pending.postponedCount === 0) return false;
     return pending.canResend(sequence) && (!fits || pending.isBehindPostponed(sequence));
+  }
+
+  private nodeHasRoomFor(bytes: number): boolean {
+    return bytes < CHECKED_RESULT_BYTES_MIN || this.deps.gateway.memory.hasRoomFor(bytes);
   }
 
   private hasRoomFor(sequence: number, bytes: number): boolean {
@@ -480,12 +645,15 @@ export class ReplyQueue {
     while (pending.postponedCount > 0) {
       const isFirst = pending.pendingCount === 0;
       const bytes = pending.postponedBytes;
-      if (this.spec(pending.postponedCommandIndex).canBePaged) {
+      if (pending.postponedNeedsPages) {
         if (isFirst) this.beginPages(resender, bytes);
         return;
       }
       room -= bytes;
       if (room < 0 && !isFirst) return;
+      if (!this.nodeHasRoomFor(budget.keptBytesMax - room))
+        return isFirst ? this.deps.gateway.memory.waitForRoom(bytes, this.wake) : undefined;
+      if (isFirst) this.reservedBytes = bytes;
       pending.resendNext(resender);
     }
   }
@@ -550,7 +718,7 @@ const ESTIMATE_DECAY = 1 / 16;
 class ReplyBudget {
   /** The limit for all buffered replies. */
   readonly keptBytesMax: number;
-  /** The limit for a single reply to a read that can be repeated. */
+  /** The limit for a reply that is joined from several results, or for one page of an MGET. */
   readonly replyBytesMax: number;
   /** The limit for all buffered replies, if a read can't be repeated. */
   readonly unrepeatableBytesMax: number;
@@ -563,10 +731,6 @@ class ReplyBudget {
     this.replyBytesMax = outputBytesMax * SINGLE_REPLY_SHARE;
     this.unrepeatableBytesMax = outputBytesMax * UNREPEATABLE_READS_SHARE;
     this.readyBytesEnough = Math.min(UNSENT_BYTES_PAUSE, this.keptBytesMax / 2);
-  }
-
-  get tooLargeText(): string {
-    return `ERR the reply is larger than ${Math.floor(this.replyBytesMax)} bytes, half of the setting limits.outputBytesMax`;
   }
 
   /** Records that `keys` values with a total of `bytes` bytes were read. */

@@ -57,8 +57,8 @@ export class ClientSubscriptions {
 /** The prefixes of the keyspace notification channels. */
 const KEYSPACE_CHANNELS = ['__keyspace@', '__keyevent@'];
 
-/** A subscription's memory overhead for its entries in two sets and a map. */
-export const SUBSCRIPTION_BYTES = 128;
+/** A subscription's memory overhead for its entries in a set and two maps, if it is its channel's only one. */
+export const SUBSCRIPTION_BYTES = 400;
 
 /** The fixed cost of each message and of each pattern check, in units of work (sliced-work.ts). */
 const MESSAGE_UNITS = 128;

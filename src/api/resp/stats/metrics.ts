@@ -65,7 +65,9 @@ export class RespMetrics extends FrontEndMetrics {
   }
 
   /** Counts a connection that the node closed because of the client's behavior. */
-  cutOff(reason: 'protocol' | 'slow_input' | 'output_limit' | 'output_soft_limit' | 'half_reply'): void {
+  cutOff(
+    reason: 'protocol' | 'slow_input' | 'output_limit' | 'output_soft_limit' | 'half_reply' | 'client_memory',
+  ): void {
     this.registry
       .counter('connections_cut_off_total', 'Client connections closed by the node', { reason })
       .inc();

@@ -85,7 +85,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.args = commands;
     this.watched = watched;
     this.database = caller.client.database;
-    this.reply = new TransactionReply(this.server.commands);
+    this.reply = new TransactionReply(this.server.commands, this.server.gateway.streams);
     this.rejection = '';
     this.needsLog = this.isAborted = false;
     this.slot = this.firstKeySlot = NO_SLOT;

@@ -2,9 +2,11 @@
 import { assert, ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../../base/index.js';
 import {
   ARRAY_HEAD_BYTES,
+  keepResult,
   KvError,
   Outcome,
   skipResult,
+  SlicedEncoder,
   Tag,
   writeArray,
   writeError,
@@ -12,8 +14,10 @@ import {
   type RespVersion,
   type ResultEncoder,
 } from '../../../kv/index.js';
+import type { CommandGateway } from '../../../gateway/port.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
 import type { CommandSpec } from '../command-context.js';
+import type { LongReply } from '../long-reply.js';
 import type { MultiShardCommand, QueryingCommand } from '../scans/multi-shard-command.js';
 
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.transactionTooLarge);
@@ -52,8 +56,15 @@ export class TransactionReply implements MultiShardCommand {
   /** Hits and misses of the encoded elements. */
   private values = 0;
   private nulls = 0;
+  /** Whether the results are long. */
+  private hasLongResults = false;
+  /** Encodes the current element of a long reply. */
+  private sliced: SlicedEncoder | null = null;
 
-  constructor(private readonly specs: readonly CommandSpec[]) {}
+  constructor(
+    private readonly specs: readonly CommandSpec[],
+    private readonly streams: Pick<CommandGateway['streams'], 'isLong'>,
+  ) {}
 
   /** Number of queued commands. */
   get length(): number {
@@ -112,11 +123,12 @@ export class TransactionReply implements MultiShardCommand {
 
   /** Keeps the commands' results. They need no copy if the reply is written immediately. */
   private keep({ buffer, position, end }: ByteReader, bytesMax: number): void {
+    this.hasLongResults = this.streams.isLong(buffer, position, end);
     if (end - position > bytesMax) this.problem = TOO_LARGE;
-    else if (this.remaining === 0 && this.onDecided === null)
+    else if (this.remaining === 0 && this.onDecided === null && !this.hasLongResults)
       this.results = new ByteReader(buffer, position + ARRAY_HEAD_BYTES, end);
     else {
-      this.results = new ByteReader(copyBytes(buffer, position, end), ARRAY_HEAD_BYTES);
+      this.results = new ByteReader(keepResult(buffer, position, end), ARRAY_HEAD_BYTES);
       this.keptBytes = end - position;
     }
   }
@@ -143,7 +155,7 @@ export class TransactionReply implements MultiShardCommand {
    * turn allows, and returns whether all are done.
    */
   encodeAhead(version: RespVersion, encoder: ResultEncoder, turns: StreamTurns): boolean {
-    while (this.hasRun && this.encodedCount < this.length) {
+    while (this.hasRun && !this.hasLongResults && this.encodedCount < this.length) {
       if (turns.isWorkDone) return false;
       const w = (this.ahead ??= new ByteWriter());
       const start = w.length;
@@ -151,6 +163,45 @@ export class TransactionReply implements MultiShardCommand {
       turns.addStep(w.length - start);
     }
     return true;
+  }
+
+  /** Whether the reply must be written with `inSlices` instead of `encode`. */
+  get isLong(): boolean {
+    return this.hasLongResults && this.hasRun;
+  }
+
+  inSlices(version: RespVersion): LongReply {
+    const isComplete = (): boolean => this.encodedCount === this.length;
+    return {
+      heldBytes: this.results.end,
+      get isComplete() {
+        return isComplete();
+      },
+      outcome: Outcome.ok,
+      prepare: () => 'ready',
+      writeSlice: (w, bytesEnough, encoder) => this.writeSlice(w, w.length + bytesEnough, version, encoder),
+      close: () => undefined,
+    };
+  }
+
+  private writeSlice(w: ByteWriter, endBytes: number, version: RespVersion, encoder: ResultEncoder): void {
+    if (this.encodedCount === 0 && this.sliced === null) writeArray(w, this.length);
+    do {
+      const spec = this.specs[this.commandIndexes[this.encodedCount] as number];
+      if (spec === undefined) {
+        this.encodeNext(w, version, encoder);
+        continue;
+      }
+      encoder.values = encoder.nulls = 0;
+      this.sliced ??= new SlicedEncoder(this.version ?? version, spec.name);
+      this.sliced.encode(w, Math.max(endBytes, w.length + 1), this.results, encoder);
+      if (spec.cache === 'get') this.countReads(encoder);
+      if (!this.sliced.isDone) break;
+      this.sliced = null;
+      this.encodedCount++;
+    } while (w.length < endBytes && this.encodedCount < this.length);
+    encoder.values = this.values;
+    encoder.nulls = this.nulls;
   }
 
   private encodeNext(w: ByteWriter, firstVersion: RespVersion, encoder: ResultEncoder): void {
@@ -169,6 +220,10 @@ export class TransactionReply implements MultiShardCommand {
       // Only reads count as hits and misses.
       if (cache !== 'get') return;
     }
+    this.countReads(encoder);
+  }
+
+  private countReads(encoder: ResultEncoder): void {
     this.values += encoder.values;
     this.nulls += encoder.nulls;
   }

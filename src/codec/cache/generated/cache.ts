@@ -428,14 +428,17 @@ export interface CallOperation {
   readonly command: string;
   readonly args: readonly Uint8Array[];
   readonly database: number;
+  /** Lets the node send a long reply in parts (see `OperationResult.part`), so that it needn't fit in one message. It has no effect on a blocking call. */
+  readonly acceptsParts: boolean;
 }
 export const CALL_OPERATION: pb.MessageType<CallOperation> = /* @__PURE__ */ pb.messageType({
-  create: (): CallOperation => ({ command: '', args: [], database: 0 }),
+  create: (): CallOperation => ({ command: '', args: [], database: 0, acceptsParts: false }),
   readField(m: pb.Draft<CallOperation>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 2: m.command = r.expect(tag, 2).text(); return;
       case 3: m.args = pb.append(m.args, r.expect(tag, 2).view()); return;
       case 4: m.database = r.expect(tag, 0).uint32(); return;
+      case 5: m.acceptsParts = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -443,11 +446,12 @@ export const CALL_OPERATION: pb.MessageType<CallOperation> = /* @__PURE__ */ pb.
     pb.writeString(w, 2, m.command);
     pb.writeBytesList(w, 3, m.args);
     pb.writeUint32(w, 4, m.database);
+    pb.writeBool(w, 5, m.acceptsParts);
   },
 });
 
-export const ReplyTag = { nil: 8, status: 18, integer: 24, real: 33, value: 42, array: 50, set: 58, map: 66, error: 74, fieldMax: 9 } as const;
-export const ReplyKind = { none: 0, nil: 1, status: 2, integer: 3, real: 4, value: 5, array: 6, set: 7, map: 8, error: 9 } as const;
+export const ReplyTag = { nil: 8, status: 18, integer: 24, real: 33, value: 42, array: 50, set: 58, map: 66, error: 74, flat: 82, arraySize: 88, setSize: 96, mapSize: 104, fieldMax: 13 } as const;
+export const ReplyKind = { none: 0, nil: 1, status: 2, integer: 3, real: 4, value: 5, array: 6, set: 7, map: 8, error: 9, flat: 10, arraySize: 11, setSize: 12, mapSize: 13 } as const;
 export type ReplyKind = (typeof ReplyKind)[keyof typeof ReplyKind];
 
 export const ReplyListTag = { items: 10, fieldMax: 1 } as const;
@@ -456,7 +460,7 @@ export const ReplyMapTag = { entries: 10, fieldMax: 1 } as const;
 
 export const ReplyEntryTag = { key: 10, value: 18, fieldMax: 2 } as const;
 
-export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, fieldMax: 11 } as const;
+export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, part: 96, more: 104, fieldMax: 13 } as const;
 
 export const PipelineRequestTag = { header: 10, operations: 18, fieldMax: 2 } as const;
 

@@ -165,7 +165,7 @@ export class GrpcHarness {
   ) {
     this.directory = directory;
     const input = new InputBudget(INPUT_BYTES_MAX, (ms, run) => void this.time.after(ms, run));
-    const { requestTimeoutMs } = { ...LIMITS, ...limits };
+    const { requestTimeoutMs, outputBytesMax } = { ...LIMITS, ...limits };
     const bus = new FakeBuses().bus(directory.nodeId).withTimers(this.time);
     this.server = createCacheServer({
       scripts: new ScriptStore({ compiled: compiledScripts, bus }),
@@ -182,6 +182,7 @@ export class GrpcHarness {
       gateway: gateway.createGateway(this.time, bus, {
         input,
         requestTimeoutMs,
+        outputBytesMax,
       }).gateway,
       directory,
       clock: this.time,

@@ -296,12 +296,12 @@ describe('limits', () => {
     expect(harness.ask(client, 'PING\r\n')).toContain('+PONG');
   });
 
-  it('E96 a value beyond half the output limit is rejected with an error that names the setting', () => {
+  it('E96 a value beyond the output limit is delivered to a client that reads it', () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(4));
     const client = harness.connect();
-    const error = '-ERR the reply is larger than 524288 bytes, half of the setting limits.outputBytesMax\r\n';
-    harness.ask(client, multibulk('SET', 'big', 'x'.repeat(600_000)));
-    expect(harness.ask(client, multibulk('GET', 'big'))).toBe(error);
+    const value = 'x'.repeat(3_000_000);
+    harness.ask(client, multibulk('SET', 'big', value));
+    expect(harness.ask(client, multibulk('GET', 'big')) === `$3000000\r\n${value}\r\n`).toBe(true);
     expect(harness.ask(client, 'PING\r\n')).toBe('+PONG\r\n');
   });
 

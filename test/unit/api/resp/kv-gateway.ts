@@ -4,6 +4,8 @@
  * result, which is never delivered inside `submit` or to a forgotten client.
  */
 import {
+  ClientMemory,
+  InputBudget,
   ByteWriter,
   Counter,
   KNOWN_VERSIONS,
@@ -13,6 +15,8 @@ import {
   type KeyPlacements,
   type Slot,
 } from '../../../../src/base/index.js';
+import { ResultSources } from '../../../../src/gateway/streams/result-sources.js';
+import { ResultStreams } from '../../../../src/gateway/streams/result-streams.js';
 import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../src/group/index.js';
 import { Gateway, type GatewayDeps } from '../../../../src/gateway/gateway.js';
 import type { GatewayClient, Pop, Request, ShardRange } from '../../../../src/gateway/index.js';
@@ -21,6 +25,8 @@ import {
   appendCommand,
   beginEntry,
   createKv,
+  LONG_RESULT_BYTES,
+  type StreamOpener,
   encodeSetOwnership,
   finishEntry,
   isWriteOp,
@@ -81,6 +87,13 @@ export class KvGateway implements ShardDispatcher {
   private knownMap: ShardMap | null = null;
   private roomListener: () => void = () => undefined;
 
+  /** The limit on the memory for clients. Set it before the server is created. */
+  clientBytesMax = Infinity;
+  /** The node's long results. `createGateway` sets it. */
+  sources!: ResultSources;
+  memory = new ClientMemory(Infinity, new InputBudget(Infinity, () => undefined), () => undefined);
+  private readonly opener = openerOf(() => this.sources);
+
   constructor(
     readonly shardCount = 4,
     initialClusterVersion = KNOWN_VERSIONS.max,
@@ -96,6 +109,7 @@ export class KvGateway implements ShardDispatcher {
         initialClusterVersion,
         limits,
         scripts: scriptRunner,
+        streams: this.opener,
       }),
     );
     this.indexes = this.machines.map(() => 0);
@@ -130,9 +144,25 @@ export class KvGateway implements ShardDispatcher {
   createGateway(
     time: Clock & Timers,
     bus: FakeBus,
-    deps: Pick<GatewayDeps, 'input' | 'requestTimeoutMs'>,
+    deps: Pick<GatewayDeps, 'input' | 'requestTimeoutMs'> & { readonly outputBytesMax: number },
   ): { gateway: Gateway; waitQueues: WaitQueues } {
     const { node: nodeId } = bus;
+    const now = (): number => time.monoMs();
+    const memory = (this.memory = new ClientMemory(
+      this.clientBytesMax,
+      deps.input,
+      (ms, run) => void time.after(ms, run),
+    ));
+    const sources = (this.sources = new ResultSources({ ...deps, nodeId, bootNumber: 1, memory, now }));
+    const timeoutMs = deps.requestTimeoutMs;
+    const streams = new ResultStreams({
+      nodeId,
+      sources,
+      timers: time,
+      now,
+      send: () => undefined,
+      timeoutMs,
+    });
     const shared = { clock: time, timers: time, bus: new WaiterBus(bus, nodeId, time) };
     const waitQueues = new WaitQueues({
       ...shared,
@@ -146,6 +176,8 @@ export class KvGateway implements ShardDispatcher {
       ...deps,
       ...shared,
       waiters,
+      memory,
+      streams,
       map,
       dispatcher: this,
       onMapChange: () => undefined,
@@ -253,7 +285,7 @@ export class KvGateway implements ShardDispatcher {
     padded.set(next.result, 4);
     next.client.queue.remove(next.shard, next.isOrdered);
     next.client.onResult(next.token, padded, 4, 4 + next.result.length, pop);
-    padded.fill(0xee);
+    if (next.result.length <= LONG_RESULT_BYTES) padded.fill(0xee);
   }
 
   /** Gives the shards these placements. The gateway's own table is `placements`. */
@@ -320,4 +352,14 @@ export class KvGateway implements ShardDispatcher {
     const read = kv.read(command, 0, command.length, this.nowMs, out);
     if (read !== 'done') throw new Error('a read at the applied time needs no time');
   }
+}
+
+/** The shards are created before the node's `ResultSources`. */
+function openerOf(sources: () => ResultSources | undefined): StreamOpener {
+  return {
+    get wholeBytesMax() {
+      return sources()?.wholeBytesMax ?? Infinity;
+    },
+    open: (source, out) => sources()?.open(source, out),
+  };
 }

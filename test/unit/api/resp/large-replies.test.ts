@@ -22,8 +22,10 @@ function withValues(
   count: number,
   shards = 16,
   isFast = false,
+  replyBytesMax = LIMIT_BYTES / 2,
 ): { harness: RespHarness; client: FakeStream } {
-  const harness = new RespHarness({ outputBytesMax: LIMIT_BYTES }, new KvGateway(shards));
+  const gateway = new KvGateway(shards, undefined, { replyBytesMax, slicedReplyBytesMax: replyBytesMax });
+  const harness = new RespHarness({ outputBytesMax: LIMIT_BYTES }, gateway);
   const client = harness.connect(true, 'forward', isFast);
   for (let i = 0; i < count; i++) harness.ask(client, multibulk('SET', `k${i}`, valueOf(i)));
   client.writes = [];
@@ -124,6 +126,15 @@ describe('E139 an MGET may have a reply of any size', () => {
     const values = keys.map((_, i) => (i < 900 ? bulkOf(valueOf(i)) : '$-1\r\n')).join('');
     expect(client.text === `${bulkOf(valueOf(0))}*1000\r\n${values}+OK\r\n$3\r\nnew\r\n`).toBe(true);
     expect(client.destroyed).toBe(false);
+  });
+
+  it("and shows one version of its keys, unless it exceeds the shard's limit", () => {
+    const { harness, client } = withValues(900, 1, false, 16 * LIMIT_BYTES);
+    harness.ask(client, multibulk('MGET', ...keys));
+    harness.ask(harness.connect(), multibulk('FLUSHALL'));
+    readAll(harness, client);
+    const values = keys.map((_, i) => (i < 900 ? bulkOf(valueOf(i)) : '$-1\r\n')).join('');
+    expect(client.text === `*1000\r\n${values}`).toBe(true);
   });
 
   it("on a fast listener, the results that wait for a slow shard count toward the client's limit", () => {

@@ -325,8 +325,12 @@ export class RespHarness {
         access.setTable(changed.table);
         done(null);
       });
-    const { requestTimeoutMs } = { ...LIMITS, ...limits };
-    const routing = gateway.createGateway(this.time, bus, { input: this.input, requestTimeoutMs });
+    const { requestTimeoutMs, outputBytesMax } = { ...LIMITS, ...limits };
+    const routing = gateway.createGateway(this.time, bus, {
+      input: this.input,
+      requestTimeoutMs,
+      outputBytesMax,
+    });
     this.waitQueues = routing.waitQueues;
     this.server = createRespServer({
       access,

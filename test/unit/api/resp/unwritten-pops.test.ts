@@ -153,9 +153,11 @@ test('E204 a reply that the stream still holds is not acknowledged yet, and is n
 });
 
 test('E281 a reply that is larger than the output limit is delivered', () => {
-  const { client, fates, send, deliver } = setUp('x'.repeat(5000), true, { outputBytesMax: 4096 });
+  const { harness, client, fates, send, deliver } = setUp('x'.repeat(5000), true, { outputBytesMax: 4096 });
   send('LPOP a');
   deliver('a');
+  expect(fates).toEqual([]);
+  harness.settle();
   expect(fates).toEqual(['a acknowledged']);
   expect(client.text).toContain('x'.repeat(5000));
 });

@@ -27,6 +27,23 @@ test.each([
   expect(d.run(ofNode(RESOLVE, 1))).toEqual(reply);
 });
 
+test('E309 a reply of several megabytes is kept beside shorter ones, and is checkpointed in pieces', () => {
+  const d = new RuleDriver();
+  const sizes = [1000, 3.5 * MIB, 2000, 1.5 * MIB, 3000];
+  const replies = sizes.map((bytes, i) => {
+    d.run(call('setrange', 'k', String(bytes), String(i)));
+    return d.run(ofNode(cmd.getDel('k'), i + 1));
+  });
+  const hash = d.kv.stateHash();
+  const chunks = chunksOf(d.kv);
+  expect(Math.max(...chunks.map(({ length }) => length))).toBeLessThan(1.1 * MIB);
+  d.kv = loadedFrom(chunks);
+  expect(d.kv.stateHash()).toBe(hash);
+  for (const i of [1, 3, 1, 0, 2, 3, 4]) expect(d.run(ofNode(RESOLVE, i + 1)) === replies[i]).toBe(true);
+  expect(d.run(ofNode(RESOLVE, 5, { lowestPending: 5 })) === replies[4]).toBe(true);
+  expect(d.kv.heldBytes - d.kv.memoryBytes).toBeLessThan(4000);
+});
+
 test("a duplicate of a script that hit a limit doesn't run, even if it would now succeed", () => {
   const d = new RuleDriver();
   const script = evalCommand("return redis.call('SETRANGE', 'k', redis.call('GET', 'offset'), 'x')", ['k']);

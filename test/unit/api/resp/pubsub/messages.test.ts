@@ -147,9 +147,9 @@ describe('subscriptions', () => {
       const names = Array.from({ length: 250 }, (_, i) => `${round}:${i}`.padEnd(16_000, '.'));
       return harness.ask(stream, multibulk('SUBSCRIBE', ...names));
     };
-    for (let round = 0; round < 4; round++) subscribe(round);
-    expect(subscribe(4)).toBe('-ERR too many subscriptions: the limit is 16777216 bytes per client\r\n');
-    expect(harness.ask(harness.connect(), 'PUBSUB CHANNELS 4:*\r\n')).toBe('*0\r\n');
+    for (let round = 0; round < 12; round++) subscribe(round);
+    expect(subscribe(12)).toBe('-ERR too many subscriptions: the limit is 50331648 bytes per client\r\n');
+    expect(harness.ask(harness.connect(), 'PUBSUB CHANNELS 12:*\r\n')).toBe('*0\r\n');
     expect(harness.ask(harness.connect(), 'PUBSUB CHANNELS\r\n')).toBe(
       '-ERR the list of matching names is larger than 8388608 bytes\r\n',
     );

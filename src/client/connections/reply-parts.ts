@@ -1,0 +1,45 @@
+/** Joins the parts of the long replies that arrive on one stream (`OperationResult.part` in cache.proto). */
+import { copyBytes } from '../../base/index.js';
+import type { PipelineResponseReader } from '../../codec/cache/index.js';
+
+export class ReplyParts {
+  /** The operations whose long replies have been announced, and haven't ended. */
+  private readonly announced = new Set<number>();
+  /** The reply that is arriving. A node sends one at a time. */
+  private id = 0;
+  private parts: Uint8Array[] = [];
+
+  isArriving(id: number): boolean {
+    return this.announced.has(id);
+  }
+
+  /**
+   * Call this for each result. Returns whether the result is its operation's last one. If it is a reply's last part, the
+   * reader then shows the whole reply.
+   */
+  take(reader: PipelineResponseReader): boolean {
+    const { id, part, more } = reader;
+    if (more) this.announced.add(id);
+    else if (this.announced.size === 0 || !this.announced.delete(id)) return part <= 1;
+    if (part === 0) {
+      if (!more && id === this.id) this.parts = [];
+      return !more;
+    }
+    if (part === 1) [this.id, this.parts] = [id, []];
+    // The error of a retry may have ended the operation in the middle of an earlier attempt's reply.
+    if (id !== this.id || part !== this.parts.length + 1) return false;
+    this.parts.push(copyBytes(reader.bytes, reader.valueStart, reader.valueEnd));
+    if (!more) reader.showValue(concatenate(this.parts.splice(0)));
+    return !more;
+  }
+}
+
+function concatenate(parts: readonly Uint8Array[]): Uint8Array {
+  const whole = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const part of parts) {
+    whole.set(part, at);
+    at += part.length;
+  }
+  return whole;
+}

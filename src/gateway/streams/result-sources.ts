@@ -1,0 +1,143 @@
+/**
+ * The long results that this node has produced, and that some node has yet to read
+ * (docs/decisions/0133-streamed-replies.md). Reading a slice changes nothing, so a lost slice is simply read again.
+ *
+ * Invariant: a source is dropped when its reader closes it or stops renewing it, or when it is evicted.
+ */
+import type {
+  ByteWriter,
+  ClientMemory,
+  MemoryAccount,
+  MemoryConsumer,
+  MonoMs,
+  NodeId,
+} from '../../base/index.js';
+import {
+  bytesOnlyHeldBy,
+  LONG_RESULT_BYTES,
+  putStreamHandle,
+  type ResultSource,
+  type StreamOpener,
+} from '../../kv/index.js';
+
+/** A source that hasn't been read or renewed for this long is dropped. */
+export const UNUSED_MS_MAX = 10_000;
+/** A graceful shutdown waits for a source that was read this recently. */
+const ACTIVE_MS = 1000;
+const SOURCE_OVERHEAD_BYTES = 1024;
+/** A result is long if it takes more than this fraction of `limits.outputBytesMax`, or more than `LONG_RESULT_BYTES`. */
+const WHOLE_SHARE = 1 / 32;
+const IDS_PER_START = 2 ** 32;
+const STARTS_MAX = 2 ** 20;
+
+export interface ResultSourcesDeps {
+  readonly nodeId: NodeId;
+  /** Increases each time this node starts. */
+  readonly bootNumber: number;
+  readonly memory: ClientMemory;
+  readonly outputBytesMax: number;
+  readonly now: () => MonoMs;
+}
+
+interface OpenSource {
+  readonly source: ResultSource;
+  readonly account: MemoryAccount;
+  renewedMs: MonoMs;
+  readMs: MonoMs;
+}
+
+export class ResultSources implements StreamOpener {
+  /** A longer result is sent in slices. */
+  readonly wholeBytesMax: number;
+  readonly sliceBytes: number;
+  /** The memory of collections' pages that only these sources still use, as of the last poll. */
+  oldVersionBytes = 0;
+  /** The size of the sources that hold their whole result. */
+  heldBytes = 0;
+  private readonly byId = new Map<number, OpenSource>();
+  private lastId: number;
+
+  constructor(private readonly deps: ResultSourcesDeps) {
+    this.wholeBytesMax = Math.min(LONG_RESULT_BYTES, Math.ceil(deps.outputBytesMax * WHOLE_SHARE));
+    this.sliceBytes = Math.ceil(this.wholeBytesMax / 2);
+    this.lastId = (deps.bootNumber % STARTS_MAX) * IDS_PER_START;
+  }
+
+  get count(): number {
+    return this.byId.size;
+  }
+
+  /** Whether any source is being read. */
+  get isActive(): boolean {
+    const sinceMs = this.deps.now() - ACTIVE_MS;
+    for (const { readMs } of this.byId.values()) if (readMs > sinceMs) return true;
+    return false;
+  }
+
+  open(source: ResultSource, out: ByteWriter): void {
+    const { nodeId, memory, now } = this.deps;
+    const id = ++this.lastId;
+    // Backpressure can't keep an old version from growing. A whole result is fetched whether or not its client reads.
+    const consumer: MemoryConsumer = {
+      readProgress: 0,
+      graceMs: source.forest === null ? Infinity : 0,
+      evict: () => this.close(id),
+    };
+    const account = memory.account(consumer);
+    this.byId.set(id, { source, account, renewedMs: now(), readMs: now() });
+    this.heldBytes += source.heldBytes;
+    putStreamHandle(out, { node: nodeId, id, wholeBytes: source.heldBytes });
+    account.set(SOURCE_OVERHEAD_BYTES + source.heldBytes);
+  }
+
+  /** Like `open`, for a complete result, which must not change. */
+  openWhole(result: Uint8Array, out: ByteWriter): void {
+    const read: ResultSource['read'] = (position, bytesEnough, w) => {
+      const end = Math.min(result.length, position + bytesEnough);
+      w.bytes(result, Math.min(position, end), end);
+      return end;
+    };
+    this.open({ forest: null, heldBytes: result.length, read, close: () => undefined }, out);
+  }
+
+  /** Appends the slice at this position, and returns the next position. Returns -1 if the source has been dropped. */
+  read(id: number, position: number, out: ByteWriter): number {
+    const open = this.byId.get(id);
+    if (open === undefined) return -1;
+    open.renewedMs = open.readMs = this.deps.now();
+    return open.source.read(position, this.sliceBytes, out);
+  }
+
+  renew(id: number): void {
+    const open = this.byId.get(id);
+    if (open !== undefined) open.renewedMs = this.deps.now();
+  }
+
+  close(id: number): void {
+    const open = this.byId.get(id);
+    if (open === undefined) return;
+    this.byId.delete(id);
+    this.heldBytes -= open.source.heldBytes;
+    open.source.close();
+    open.account.close();
+  }
+
+  /**
+   * Drops unused sources, and measures the old versions. Pages that several sources share count toward the oldest one.
+   * `unusedBytes` is the part of `memory.max` that the node's data doesn't use.
+   */
+  poll(nowMs: MonoMs, unusedBytes: number): void {
+    for (const [id, { renewedMs }] of this.byId) if (nowMs - renewedMs > UNUSED_MS_MAX) this.close(id);
+    const newestFirst = [...this.byId].reverse();
+    const sizes = bytesOnlyHeldBy(newestFirst.map(([, { source }]) => source.forest));
+    this.oldVersionBytes = sizes.reduce((sum, bytes) => sum + bytes, 0);
+    this.deps.memory.lend(unusedBytes, this.oldVersionBytes);
+    newestFirst.forEach(([id, { source, account }], index) => {
+      if (this.byId.has(id)) account.set(SOURCE_OVERHEAD_BYTES + source.heldBytes + (sizes[index] as number));
+    });
+  }
+
+  stop(): void {
+    for (const id of this.byId.keys()) this.close(id);
+  }
+}

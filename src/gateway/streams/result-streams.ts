@@ -1,0 +1,258 @@
+/**
+ * Reads long results in slices, from this node or from another one (docs/decisions/0133-streamed-replies.md). The reader
+ * asks for each slice, so a result moves at its client's pace. These messages travel in `stream` frames:
+ *
+ *   read    u8 1 | u64 stream | u64 position
+ *   slice   u8 2 | u64 stream | u64 position | u64 next position | bytes
+ *   gone    u8 3 | u64 stream
+ *   renew   u8 4 | u64 stream…
+ *   close   u8 5 | u64 stream
+ *
+ * Any of them may be lost. Invariant: a node waits for at most `READS_MAX` slices from each node, so that slices can't
+ * fill a link or an event loop turn.
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  EMPTY_BYTES,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
+import { beginStreamFrame, STREAM_FRAME_HEAD_BYTES } from '../../codec/index.js';
+import { keepResult, readStreamHandle, Tag, type StreamHandle } from '../../kv/index.js';
+import type { Timers } from '../../ports/index.js';
+import type { ResultSources } from './result-sources.js';
+
+const Message = { read: 1, slice: 2, gone: 3, renew: 4, close: 5 } as const;
+
+const READS_MAX = 4;
+const RESEND_MS = 500;
+const RENEW_MS = 2000;
+const RENEWED_MAX = 4096;
+/** Room for a slice's last element, which usually exceeds the slice's size. */
+const SLICE_MARGIN_BYTES = 4096;
+
+export interface ResultStreamsDeps {
+  readonly nodeId: NodeId;
+  readonly sources: ResultSources;
+  readonly timers: Timers;
+  readonly now: () => MonoMs;
+  /** Sends a frame to another node. It may be lost. */
+  readonly send: (node: NodeId, frame: Uint8Array) => void;
+  /** A stream fails if its node has sent no slice for this long. */
+  readonly timeoutMs: number;
+}
+
+/** One long result. Its slices end between two elements, unless its handle has `wholeBytes`. */
+export class ResultStream {
+  /** The unread part of the current slice. */
+  readonly reader = new ByteReader(EMPTY_BYTES);
+  hasFailed = false;
+  /** The position of the next slice. */
+  position = 0;
+  /** When the next slice was last requested. -Infinity if the request is waiting for its turn, and NaN if there is none. */
+  requestedMs: MonoMs = NaN;
+
+  /** `peer` is null if the reader has the whole result. */
+  constructor(
+    private readonly peer: Peer | null,
+    readonly id: number,
+    readonly onSlice: () => void,
+  ) {}
+
+  /** The memory that the stream holds on this node. */
+  get heldBytes(): number {
+    return this.reader.end;
+  }
+
+  /**
+   * Whether `reader` has unread bytes. If not, this requests the next slice, and `onSlice` is called when it has arrived
+   * or the stream has failed. Don't call it after the result's last element.
+   */
+  fill(): boolean {
+    if (this.reader.remaining > 0) return true;
+    this.reader.reset(EMPTY_BYTES);
+    if (!this.hasFailed && Number.isNaN(this.requestedMs)) this.peer?.request(this);
+    return false;
+  }
+
+  /** Must be called, also after a failure. */
+  close(): void {
+    this.reader.reset(EMPTY_BYTES);
+    this.peer?.close(this);
+  }
+}
+
+/** The streams from one node. */
+class Peer {
+  readonly streams = new Map<number, ResultStream>();
+  /** The streams whose requests are in flight, and those that are waiting for their turn. */
+  private readonly reading = new Set<ResultStream>();
+  private readonly queued = new Set<ResultStream>();
+  /** When the last slice arrived, or the node was asked for one after a break. */
+  private heardMs: MonoMs = 0;
+  private renewedMs: MonoMs;
+
+  constructor(
+    private readonly deps: ResultStreamsDeps,
+    private readonly send: (kind: number, ...numbers: number[]) => void,
+  ) {
+    this.renewedMs = deps.now();
+  }
+
+  request(stream: ResultStream): void {
+    if (this.reading.size === 0) this.heardMs = this.deps.now();
+    stream.requestedMs = -Infinity;
+    this.queued.add(stream);
+    this.sendQueued();
+  }
+
+  private sendQueued(): void {
+    for (const stream of this.queued) {
+      if (this.reading.size === READS_MAX) return;
+      this.queued.delete(stream);
+      this.reading.add(stream);
+      this.sendRead(stream);
+    }
+  }
+
+  private sendRead(stream: ResultStream): void {
+    stream.requestedMs = this.deps.now();
+    this.send(Message.read, stream.id, stream.position);
+  }
+
+  onSlice(id: number, position: number, next: number, slice: Uint8Array): void {
+    const stream = this.streams.get(id);
+    if (stream?.position !== position || !this.reading.delete(stream)) return;
+    this.heardMs = this.deps.now();
+    stream.position = next;
+    stream.requestedMs = NaN;
+    stream.reader.reset(slice);
+    this.sendQueued();
+    stream.onSlice();
+  }
+
+  fail(stream: ResultStream | undefined): void {
+    if (stream === undefined || !this.close(stream)) return;
+    stream.hasFailed = true;
+    stream.onSlice();
+  }
+
+  /** Returns false if the stream was already closed. */
+  close(stream: ResultStream): boolean {
+    if (!this.streams.delete(stream.id)) return false;
+    this.reading.delete(stream);
+    this.queued.delete(stream);
+    this.send(Message.close, stream.id);
+    this.sendQueued();
+    return true;
+  }
+
+  poll(nowMs: MonoMs): void {
+    if (this.reading.size > 0 && nowMs - this.heardMs > this.deps.timeoutMs)
+      for (const stream of [...this.queued, ...this.reading]) this.fail(stream);
+    for (const stream of this.reading)
+      if (nowMs - Math.max(stream.requestedMs, this.heardMs) >= RESEND_MS) this.sendRead(stream);
+    if (nowMs - this.renewedMs < RENEW_MS) return;
+    this.renewedMs = nowMs;
+    const ids = [...this.streams.keys()];
+    for (let at = 0; at < ids.length; at += RENEWED_MAX)
+      this.send(Message.renew, ...ids.slice(at, at + RENEWED_MAX));
+  }
+}
+
+export class ResultStreams {
+  private readonly peers = new Map<NodeId, Peer>();
+
+  constructor(private readonly deps: ResultStreamsDeps) {}
+
+  /** How many bytes of a long reply a front end should encode at a time. */
+  get sliceBytes(): number {
+    return this.deps.sources.sliceBytes;
+  }
+
+  /** Whether the result `bytes[start, end)` must be read with `open`. */
+  isLong(bytes: Uint8Array, start: number, end: number): boolean {
+    return end - start > this.deps.sources.wholeBytesMax || bytes[start] === Tag.stream;
+  }
+
+  /** Takes over a long result, which is either complete or the handle of a stream. See `ResultStream.fill`. */
+  open(bytes: Uint8Array, start: number, end: number, onSlice: () => void): ResultStream {
+    if (bytes[start] === Tag.stream) return this.openHandle(readStreamHandle(bytes, start), onSlice);
+    const stream = new ResultStream(null, 0, onSlice);
+    stream.reader.reset(keepResult(bytes, start, end));
+    return stream;
+  }
+
+  /** Drops a result that no client will read. */
+  discard(bytes: Uint8Array, start: number): void {
+    if (bytes[start] !== Tag.stream) return;
+    const { node, id } = readStreamHandle(bytes, start);
+    this.sendNumbers(node, Message.close, [id]);
+  }
+
+  openHandle({ node, id }: StreamHandle, onSlice: () => void): ResultStream {
+    let peer = this.peers.get(node);
+    if (peer === undefined) {
+      peer = new Peer(this.deps, (kind, ...numbers) => this.sendNumbers(node, kind, numbers));
+      this.peers.set(node, peer);
+    }
+    const stream = new ResultStream(peer, id, onSlice);
+    peer.streams.set(id, stream);
+    return stream;
+  }
+
+  /** Handles the content of a `stream` frame, which is valid only during the call. Throws `ShortBytesError`. */
+  onFrame(from: NodeId, bytes: Uint8Array, start: number, end: number): void {
+    const { sources } = this.deps;
+    const r = new ByteReader(bytes, start, end);
+    const kind = r.u8();
+    const id = r.u64();
+    const peer = this.peers.get(from);
+    if (kind === Message.read) this.sendSlice(from, id, r.u64());
+    else if (kind === Message.slice) peer?.onSlice(id, r.u64(), r.u64(), copyBytes(bytes, r.position, end));
+    else if (kind === Message.gone) peer?.fail(peer.streams.get(id));
+    else if (kind === Message.close) sources.close(id);
+    else if (kind === Message.renew) for (sources.renew(id); r.remaining > 0;) sources.renew(r.u64());
+  }
+
+  private sendSlice(to: NodeId, id: number, position: number): void {
+    const w = messageOf(Message.slice, [id, position, 0], this.sliceBytes + SLICE_MARGIN_BYTES);
+    const nextAt = w.length - 8;
+    const next = this.deps.sources.read(id, position, w);
+    if (next <= position) return this.sendNumbers(to, Message.gone, [id]);
+    w.putU32(nextAt + 4, next);
+    this.send(to, w.view());
+  }
+
+  private sendNumbers(to: NodeId, kind: number, numbers: readonly number[]): void {
+    this.send(to, messageOf(kind, numbers, 32).view());
+  }
+
+  private send(to: NodeId, frame: Uint8Array): void {
+    const { nodeId, timers, send } = this.deps;
+    if (to !== nodeId) send(to, frame);
+    else timers.soon(() => this.onFrame(to, frame, STREAM_FRAME_HEAD_BYTES, frame.length));
+  }
+
+  /** Call this a few times a second. */
+  poll(nowMs: MonoMs): void {
+    for (const [node, peer] of this.peers) {
+      peer.poll(nowMs);
+      if (peer.streams.size === 0) this.peers.delete(node);
+    }
+  }
+
+  stop(): void {
+    for (const peer of this.peers.values()) for (const stream of peer.streams.values()) peer.fail(stream);
+  }
+}
+
+function messageOf(kind: number, numbers: readonly number[], capacityBytes: number): ByteWriter {
+  const w = new ByteWriter(capacityBytes);
+  beginStreamFrame(w);
+  w.u8(kind);
+  for (const number of numbers) w.u64(number);
+  return w;
+}
