@@ -18,7 +18,10 @@ export const WRITE_GRACE_MS = 10_000;
  * reading it, would get every subscriber evicted.
  */
 const SPARED_SHARE = 1 / 4;
-/** A reply of any size is admitted while the total is below this fraction of the limit. */
+/**
+ * A reply of any size is admitted while the total is below this fraction of the limit. The largest consumer causes
+ * backpressure only with this fraction, so that one slow reader of a large reply doesn't hold up all other clients.
+ */
 const ANY_SIZE_SHARE = 1 / 2;
 /** Growth by this fraction of the limit starts an eviction without waiting for the next check. */
 const GROWTH_SHARE = 1 / 16;
@@ -68,6 +71,8 @@ export class ClientMemory {
   limitBytes: number;
   private accountedBytes = 0;
   private readonly accounts = new Set<MemoryAccount>();
+  /** The largest account, as of the last check or the last growth of an account. */
+  private largest: MemoryAccount | null = null;
   /** The callbacks of replies that are waiting for memory, and their sizes. */
   private waiting = new Map<() => void, number>();
   /** The total after the last eviction. */
@@ -93,7 +98,15 @@ export class ClientMemory {
 
   /** Whether the front ends must apply backpressure. */
   get isFull(): boolean {
+    return this.isExceeded && this.pressureBytes > this.limitBytes;
+  }
+
+  private get isExceeded(): boolean {
     return this.bytes > this.limitBytes;
+  }
+
+  private get pressureBytes(): number {
+    return this.bytes - Math.max(0, (this.largest?.bytes ?? 0) - this.limitBytes * ANY_SIZE_SHARE);
   }
 
   account(consumer: MemoryConsumer): MemoryAccount {
@@ -107,12 +120,12 @@ export class ClientMemory {
    */
   lend(unusedBytes: number, oldVersionBytes: number): void {
     this.limitBytes = this.reservedBytes + (unusedBytes + Math.min(unusedBytes, oldVersionBytes)) / 2;
-    if (this.isFull) this.checkSoon();
+    if (this.isExceeded) this.checkSoon();
   }
 
   /** Whether a reply of this size may be buffered now. */
   hasRoomFor(bytes: number): boolean {
-    return this.bytes + bytes <= this.limitBytes || this.bytes <= this.limitBytes * ANY_SIZE_SHARE;
+    return this.pressureBytes + bytes <= this.limitBytes || this.bytes <= this.limitBytes * ANY_SIZE_SHARE;
   }
 
   /** Makes room for a reply, and calls `retry` once, when it is worth asking `hasRoomFor` again. */
@@ -127,7 +140,8 @@ export class ClientMemory {
     if (addedBytes < 0) return;
     if (!account.isListed) this.accounts.add(account);
     account.isListed = true;
-    if (!this.isFull) return;
+    if (account.bytes > (this.largest?.bytes ?? 0)) this.largest = account;
+    if (!this.isExceeded) return;
     this.checkSoon();
     if (this.bytes > this.checkedBytes + this.limitBytes * GROWTH_SHARE) this.evict(0);
   }
@@ -135,6 +149,7 @@ export class ClientMemory {
   /** For `MemoryAccount`. */
   onClosed(account: MemoryAccount): void {
     this.accounts.delete(account);
+    if (this.largest === account) this.largest = null;
     account.isListed = false;
   }
 
@@ -150,10 +165,13 @@ export class ClientMemory {
     this.waiting = new Map();
     let wantedBytes = 0;
     for (const bytes of waiting.values()) wantedBytes = Math.max(wantedBytes, bytes);
-    for (const account of this.accounts) account.stalledMs += CHECK_MS;
+    for (const account of this.accounts) {
+      account.stalledMs += CHECK_MS;
+      if (account.bytes > (this.largest?.bytes ?? 0)) this.largest = account;
+    }
     this.evict(wantedBytes);
     for (const retry of waiting.keys()) retry();
-    if (this.isFull) this.checkSoon();
+    if (this.isExceeded) this.checkSoon();
     else this.checkedBytes = 0;
   }
 

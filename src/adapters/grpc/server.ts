@@ -21,7 +21,6 @@ import {
 } from '@grpc/grpc-js';
 import {
   must,
-  READ_GRACE_MS,
   WRITE_GRACE_MS,
   type ClientMemory,
   type InputBudget,
@@ -245,7 +244,8 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
   }
 
   get graceMs(): number {
-    return this.keptBytes > 0 ? WRITE_GRACE_MS : READ_GRACE_MS;
+    // Any of the connection's calls may have a write in flight.
+    return WRITE_GRACE_MS;
   }
 
   evict(): void {

@@ -21,7 +21,6 @@ import {
   assert,
   copyBytes,
   EMPTY_BYTES,
-  READ_GRACE_MS,
   WRITE_GRACE_MS,
   type ErrorReason,
   type MemoryAccount,
@@ -743,8 +742,7 @@ export class Pipeline
   }
 
   get graceMs(): number {
-    if (!this.flow.isFull) return Infinity;
-    return this.longReplies.some(({ call }) => call.isWrite) ? WRITE_GRACE_MS : READ_GRACE_MS;
+    return this.flow.isFull ? WRITE_GRACE_MS : Infinity;
   }
 
   evict(): void {

@@ -47,6 +47,7 @@ import {
   type Arguments,
   type Command,
   type Wait,
+  slicedLike,
 } from '../../kv/index.js';
 import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
@@ -570,7 +571,9 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       const w = new ByteWriter(64);
       encodeForKey(w, command, args, wait, keyAt, this.idOf(keyAt));
       putDatabase(w.buffer, 0, database);
-      this.submit(round, slotAt(deps.map(), database, args, keyAt), w.view(), index);
+      // The results of reads are joined, so they can't be streamed.
+      const call = command.isWrite ? slicedLike(this.call, w.view()) : w.view();
+      this.submit(round, slotAt(deps.map(), database, args, keyAt), call, index);
     });
     this.setTimer();
   }

@@ -52,6 +52,7 @@ import {
   type Command,
   type Join,
   type Script,
+  slicedLike,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import { slotAt } from './locate.js';
@@ -328,7 +329,8 @@ export function divideTransaction(
   if (groupSlots.length <= 1) {
     const slot = groupSlots[0] ?? origin.slot;
     const isAsRouted = map.shardIdOfSlot(slot) === origin.shard && origin.slots === undefined;
-    return whole(slot, isAsRouted ? request : transactionOf(slot, watched, pieces, origin).request);
+    if (isAsRouted) return whole(slot, request);
+    return whole(slot, slicedLike(request, transactionOf(slot, watched, pieces, origin).request));
   }
   // The keys were in one shard when the transaction was sent. Clients retry if it fails as if a watched key had changed.
   if (origin.atomicity === 'shard' && watched.length > 0)

@@ -40,7 +40,8 @@ const HELD_BYTES_MAX = 64 * 1024 * 1024;
 /**
  * Beyond this limit, a write's long result is replaced with OUTCOME_UNKNOWN. The result is kept in the write's session,
  * where the sender looks it up. A shard bounds the results that it keeps, so it takes many shards or a client that
- * repeats one write to reach this limit.
+ * repeats one write to reach this limit. A read's result that is held for fetching has the same limit, and must also fit
+ * in the node's memory for clients.
  */
 const HELD_BYTES_MAX_FOR_WRITES = 4 * HELD_BYTES_MAX;
 /** A result up to this size is always sent, because an error wouldn't save much. */
@@ -103,11 +104,14 @@ class PeerReplies implements CommandSink {
     this.spans?.onReply(token, bytes, start);
     const id = this.finish(token);
     const { sources } = this.server;
-    const heldBytes = this.heldBytes + (end - start > sources.wholeBytesMax ? sources.heldBytes : 0);
-    if (heldBytes <= HELD_BYTES_MAX || end - start <= SHORT_RESULT_BYTES_MAX)
+    const size = end - start;
+    const isLong = size > sources.wholeBytesMax;
+    if (size <= SHORT_RESULT_BYTES_MAX || (!isLong && this.heldBytes <= HELD_BYTES_MAX))
       return this.addResult(id, bytes, start, end);
     const isWrite = ((token - id) / UNIT_FACTOR) % 2 === 1;
-    if (isWrite && heldBytes <= HELD_BYTES_MAX_FOR_WRITES) return this.addResult(id, bytes, start, end);
+    const heldBytes = this.heldBytes + (isLong ? sources.heldBytes : 0);
+    if (heldBytes <= HELD_BYTES_MAX_FOR_WRITES && (isWrite || (isLong && sources.hasRoomFor(size))))
+      return this.addResult(id, bytes, start, end);
     this.server.onResultNotSent();
     this.reject(id, isWrite ? 'OUTCOME_UNKNOWN' : 'OVERLOADED', 0);
   }

@@ -24,6 +24,8 @@ import {
 export const UNUSED_MS_MAX = 10_000;
 /** A graceful shutdown waits for a source that was read this recently. */
 const ACTIVE_MS = 1000;
+/** Measuring visits every old page, so the pause after it grows with their size. */
+const MEASURED_BYTES_PER_MS = 256 * 1024;
 const SOURCE_OVERHEAD_BYTES = 1024;
 /** A result is long if it takes more than this fraction of `limits.outputBytesMax`, or more than `LONG_RESULT_BYTES`. */
 const WHOLE_SHARE = 1 / 32;
@@ -56,6 +58,7 @@ export class ResultSources implements StreamOpener {
   heldBytes = 0;
   private readonly byId = new Map<number, OpenSource>();
   private lastId: number;
+  private nextMeasureMs: MonoMs = -Infinity;
 
   constructor(private readonly deps: ResultSourcesDeps) {
     this.wholeBytesMax = Math.min(LONG_RESULT_BYTES, Math.ceil(deps.outputBytesMax * WHOLE_SHARE));
@@ -72,6 +75,11 @@ export class ResultSources implements StreamOpener {
     const sinceMs = this.deps.now() - ACTIVE_MS;
     for (const { readMs } of this.byId.values()) if (readMs > sinceMs) return true;
     return false;
+  }
+
+  /** Whether the node's memory for clients has room for a read's whole result. */
+  hasRoomFor(bytes: number): boolean {
+    return this.deps.memory.hasRoomFor(bytes);
   }
 
   open(source: ResultSource, out: ByteWriter): void {
@@ -128,9 +136,11 @@ export class ResultSources implements StreamOpener {
    */
   poll(nowMs: MonoMs, unusedBytes: number): void {
     for (const [id, { renewedMs }] of this.byId) if (nowMs - renewedMs > UNUSED_MS_MAX) this.close(id);
+    if (nowMs < this.nextMeasureMs) return;
     const newestFirst = [...this.byId].reverse();
     const sizes = bytesOnlyHeldBy(newestFirst.map(([, { source }]) => source.forest));
     this.oldVersionBytes = sizes.reduce((sum, bytes) => sum + bytes, 0);
+    this.nextMeasureMs = nowMs + this.oldVersionBytes / MEASURED_BYTES_PER_MS;
     this.deps.memory.lend(unusedBytes, this.oldVersionBytes);
     newestFirst.forEach(([id, { source, account }], index) => {
       if (this.byId.has(id)) account.set(SOURCE_OVERHEAD_BYTES + source.heldBytes + (sizes[index] as number));

@@ -92,6 +92,8 @@ class Peer {
   private readonly queued = new Set<ResultStream>();
   /** When the last slice arrived, or the node was asked for one after a break. */
   private heardMs: MonoMs = 0;
+  /** When that slice was requested. The node answers in order, so it won't answer an earlier request. */
+  private answeredMs: MonoMs = -Infinity;
   private renewedMs: MonoMs;
 
   constructor(
@@ -126,6 +128,7 @@ class Peer {
     const stream = this.streams.get(id);
     if (stream?.position !== position || !this.reading.delete(stream)) return;
     this.heardMs = this.deps.now();
+    this.answeredMs = stream.requestedMs;
     stream.position = next;
     stream.requestedMs = NaN;
     stream.reader.reset(slice);
@@ -152,8 +155,11 @@ class Peer {
   poll(nowMs: MonoMs): void {
     if (this.reading.size > 0 && nowMs - this.heardMs > this.deps.timeoutMs)
       for (const stream of [...this.queued, ...this.reading]) this.fail(stream);
-    for (const stream of this.reading)
-      if (nowMs - Math.max(stream.requestedMs, this.heardMs) >= RESEND_MS) this.sendRead(stream);
+    for (const stream of this.reading) {
+      const { requestedMs } = stream;
+      const sinceMs = requestedMs < this.answeredMs ? requestedMs : Math.max(requestedMs, this.heardMs);
+      if (nowMs - sinceMs >= RESEND_MS) this.sendRead(stream);
+    }
     if (nowMs - this.renewedMs < RENEW_MS) return;
     this.renewedMs = nowMs;
     const ids = [...this.streams.keys()];

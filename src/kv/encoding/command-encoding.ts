@@ -202,6 +202,12 @@ export function allowSlices(bytes: Uint8Array, commandStart: number): void {
   (bytes[commandStart + 1] as number) |= HeaderFlag.sliced;
 }
 
+/** Copies `HeaderFlag.sliced` to a request that replaces `original`, and returns that request. */
+export function slicedLike(original: Uint8Array, request: Uint8Array): Uint8Array {
+  if (((original[1] as number) & HeaderFlag.sliced) !== 0) allowSlices(request, 0);
+  return request;
+}
+
 /** Whether the header of a command in a transaction has flags or a routing epoch, which only a request may have. */
 export function hasRequestFields(bytes: Uint8Array, commandStart: number): boolean {
   return (

@@ -95,6 +95,7 @@ export interface CommandSource {
  * - `pause`: the end of a CLIENT PAUSE.
  * - `otherNodes`: the queries that `NodeCommand.prepare` or `keepsMessageOrder` sent for it.
  * - `earlierReads`: the replies that a write must not overtake (`mustWait`).
+ * - `memory`: room in the node's memory for clients, for a read that can't be resent.
  * - `allReplies`: all earlier replies, because the command may block, or its messages must not overtake others.
  * - `blockingCommand`, `nodeOperation`: the previous command, such as BLPOP or CONFIG SET.
  * - `nextTurn`: the rest of an EXEC that takes more than one turn of the event loop.
@@ -104,6 +105,7 @@ type WaitReason =
   | 'pause'
   | 'otherNodes'
   | 'earlierReads'
+  | 'memory'
   | 'allReplies'
   | 'blockingCommand'
   | 'nodeOperation'
@@ -299,8 +301,10 @@ export class CommandRunner
       !isQueued &&
       server.gateway.mayBlock(this, client.database, command, args);
     if (mayBlock && replies.count > 0) return this.retryAfter('allReplies');
-    if (!isQueued && spec.access === ShardAccess.once && this.mustWait)
-      return this.retryAfter('earlierReads');
+    if (!isQueued && spec.access === ShardAccess.once) {
+      if (this.mustWait) return this.retryAfter('earlierReads');
+      if (server.gateway.memory.isFull && this.onlyReadsKeys(spec)) return this.waitForMemory();
+    }
     const excess = isChecked ? this.login.admit(command, args, this.nowMs) : '';
     if (excess !== '') return this.deny(spec, excess);
     if (command.isDeleting) this.login.noteDeletion(command, args, this.nowMs);
@@ -334,6 +338,18 @@ export class CommandRunner
     this.args.requeue();
     this.isRetry = true;
     this.waitingFor = reason;
+  }
+
+  private onlyReadsKeys({ node, isWrite, command }: CommandSpec): boolean {
+    return node?.runsCommands ? !this.client.transaction.mayWrite : !isWrite && command.keys.length > 0;
+  }
+
+  private waitForMemory(): void {
+    this.retryAfter('memory');
+    this.server.gateway.memory.waitForRoom(0, () => {
+      this.waitingFor = 'nothing';
+      this.wake();
+    });
   }
 
   /** Returns whether the command can run now. If not, it is requeued until it can. */

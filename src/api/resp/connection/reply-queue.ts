@@ -190,7 +190,10 @@ export class ReplyQueue {
 
   /** Whether some reads may have to be resent, in which case no write may be sent until they finish. */
   get mustReadBeforeWrite(): boolean {
-    return this.budget.mayBeExceededBy(this.pending.pendingValues);
+    const { pendingValues } = this.pending;
+    return (
+      pendingValues > 0 && (this.budget.mayBeExceededBy(pendingValues) || this.deps.gateway.memory.isFull)
+    );
   }
 
   /** Whether any reads have to be resent. */
@@ -361,7 +364,7 @@ export class ReplyQueue {
     if (this.reservedBytes > 0 && pending.isFirst(token)) this.reservedBytes = 0;
     if (mustPostpone) {
       deps.gateway.streams.discard(bytes, start);
-      return this.postpone(token, isRejected ? rejectedBytes : size, needsPages);
+      return this.postpone(token, needsPages ? rejectedBytes : size, needsPages);
     }
     const isRepeatable = pending.canResend(token);
     const bytesMax = spec.isWrite ? Infinity : this.bytesMaxOfRead(token, isRepeatable);
@@ -411,7 +414,10 @@ export class ReplyQueue {
   /** See `GatewayClient.hasRoomForReply`. */
   hasRoomForReply(token: number): boolean {
     const sequence = token < FIRST_PART_TOKEN ? token : this.parts.commandOf(token).sequence;
-    return this.hasRoomFor(sequence, 0) && !this.deps.gateway.memory.isFull;
+    if (!this.hasRoomFor(sequence, 0)) return false;
+    if (!this.deps.gateway.memory.isFull) return true;
+    // The replies that wait behind this command may be what fills the node's memory.
+    return this.pending.isFirst(sequence) && this.output.length === 0 && this.keptBytes > 0;
   }
 
   private onPart(token: number, reader: ByteReader, nowMs: MonoMs): void {

@@ -68,6 +68,17 @@ test("E311 clients that don't read are disconnected once others need their memor
   expect([stalled.filter(isDestroyed).length, readers.map(receivedBytes)]).toEqual([1, [REPLY_BYTES]]);
 });
 
+test("E311 one slow reader of a reply above the limit doesn't hold up other clients", () => {
+  const node = new Node();
+  node.harness.ask(node.writer, multibulk('SET', 'huge', 'x'.repeat(7.5 * MIB)));
+  const [slow] = node.clients(1, () => multibulk('GET', 'huge')) as [FakeStream];
+  expect(node.gateway.memory.bytes).toBeGreaterThan(BUDGET_BYTES);
+  expect(node.gateway.memory.isFull).toBe(false);
+  const readers = node.clients(1, () => multibulk('GET', 'big'));
+  node.run(READ_GRACE_MS / 2, readers);
+  expect([slow.destroyed, readers.map(receivedBytes)]).toEqual([false, [REPLY_BYTES]]);
+});
+
 test("E311 a client that is owed a write's reply keeps its grace period, and later writes that return data wait", () => {
   const node = new Node();
   for (const key of ['a', 'b', 'c']) node.harness.ask(node.writer, multibulk('COPY', 'big', key));
