@@ -6,6 +6,7 @@ import { alertRules, chartAlertRules } from './alerts.js';
 import { commandsPage } from './commands-page.js';
 import { dashboard } from './dashboard.js';
 import { flagDefaults } from './flag-defaults.js';
+import { limitsPage } from './limits-page.js';
 import { metricsPage } from './metrics-page.js';
 import { settingsPage } from './settings-page.js';
 
@@ -13,6 +14,7 @@ export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
   'src/settings/flags/defaults.ts': flagDefaults,
   'docs/reference/commands.md': commandsPage,
   'docs/reference/settings.md': settingsPage,
+  'docs/reference/limits.md': limitsPage,
   'docs/reference/metrics.md': metricsPage,
   'docs/reference/benchmarks.md': () => benchmarksPage(path.resolve(import.meta.dirname, '..', '..')),
   'deploy/prometheus/alerts.yml': alertRules,

@@ -11,6 +11,7 @@ import {
   SETTING_NAMES,
   SETTINGS,
   describeSettings,
+  type ClusterSettingName,
   type SettingName,
 } from '../../src/settings/index.js';
 import { table } from './table.js';
@@ -90,9 +91,7 @@ const UNIT: Readonly<Record<string, string>> = {
 
 export function settingsPage(): string {
   const schema = z.toJSONSchema(nodeSettingsSchema, { io: 'output', unrepresentable: 'any' }) as Node;
-  const loaded = loadSettings({ flags: new Map(), environment: {}, file: null, stored: null });
-  if (!loaded.ok) throw new Error(loaded.problems.join('\n'));
-  const rows = describeSettings(loaded.loaded).map(({ name, value }) => [
+  const rows = nodeDefaults().map(({ name, value }) => [
     `\`${name}\``,
     SETTINGS[name].help.replace(/ \(default: .*\)$/, ''),
     `\`--${flagOf(name)}\` \`${environmentVariableOf(name)}\``,
@@ -111,6 +110,19 @@ export function settingsPage(): string {
     CLUSTER_HEAD,
     table(['Name', 'Description', 'Default', 'Accepted values'], cluster),
   ].join('\n');
+}
+
+function nodeDefaults(): ReturnType<typeof describeSettings> {
+  const loaded = loadSettings({ flags: new Map(), environment: {}, file: null, stored: null });
+  if (!loaded.ok) throw new Error(loaded.problems.join('\n'));
+  return describeSettings(loaded.loaded);
+}
+
+/** The default of a node setting or, if there is none with that name, of a cluster setting. */
+export function defaultTextOf(setting: SettingName | ClusterSettingName): string {
+  const ofNode = nodeDefaults().find(({ name }) => name === setting);
+  if (ofNode !== undefined) return defaultText(ofNode.name, ofNode.value);
+  return `\`${CLUSTER_SETTINGS[setting as ClusterSettingName].fallback}\``;
 }
 
 function defaultText(name: SettingName, value: unknown): string {
@@ -135,7 +147,8 @@ function rangeOf(name: SettingName, schema: Node): string {
 }
 
 /** Formats a size in the largest unit that divides it evenly. */
-function sizeText(bytes: number): string {
+/** Formats a size in the largest unit that divides it. */
+export function sizeText(bytes: number): string {
   const units = ['', ' KiB', ' MiB', ' GiB'];
   let power = 0;
   while (power < units.length - 1 && bytes > 0 && bytes % 1024 ** (power + 1) === 0) power++;

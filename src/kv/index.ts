@@ -152,7 +152,7 @@ export {
 } from './scripts/lua/engine.js';
 export type { ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
-export { BudgetExceededError, SLICE_STEPS, type Pausable } from './work-budget.js';
+export { BudgetExceededError, SLICE_STEPS, WORK_LIMITS, type Pausable } from './work-budget.js';
 export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';
 export { NO_LINKS } from './state/key-links.js';
 export * from './encoding/transaction-encoding.js';
@@ -167,3 +167,19 @@ export { Footprint, type KeyHasher } from './transactions/footprint.js';
 export { LOCKED_KEY_NAME_BYTES_MAX, LockTable, type LockSet } from './lock-table.js';
 export { readOptionsOf } from './commands/stream-arguments.js';
 export { RequestClock } from './state/request-clock.js';
+
+// For the table of limits (api/limit-table.ts).
+export { ACTIONS_MAX as BITFIELD_ACTIONS_MAX } from './commands/bitfield.js';
+export { LCS_PRODUCT_MAX } from './commands/lcs.js';
+export { DIGESTED_BYTES_MAX } from './commands/strings.js';
+export { REPLY_DEPTH_MAX as LUA_REPLY_DEPTH_MAX } from './scripts/lua/codecs/resp-writer.js';
+export { COMMAND_BYTES_MAX as LUA_COMMAND_BYTES_MAX } from './scripts/lua/libraries/redis.js';
+export { STRING_BYTES_MAX } from './scripts/lua/strings.js';
+export { ELEMENTS_MAX as TABLE_ELEMENTS_MAX, ENTRIES_MAX as TABLE_ENTRIES_MAX } from './scripts/lua/table.js';
+export { PATTERN_BYTES_MAX as LUA_PATTERN_BYTES_MAX } from './scripts/lua/text/matcher.js';
+export { DEPTH_MAX as LUA_DEPTH_MAX } from './scripts/lua/values.js';
+export {
+  STACK_SLOTS_MAX as LUA_STACK_SLOTS_MAX,
+  VALUES_MAX as LUA_VALUES_MAX,
+} from './scripts/lua/vm/machine.js';
+export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/script-host.js';

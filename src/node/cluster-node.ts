@@ -12,7 +12,13 @@ import {
   type NodeId,
   type QuorateError,
 } from '../base/index.js';
-import { createCacheServer, createRespServer, ScriptStore, type CacheServer } from '../api/index.js';
+import {
+  createCacheServer,
+  createRespServer,
+  LimitHits,
+  ScriptStore,
+  type CacheServer,
+} from '../api/index.js';
 import { createGateway, ResultSources, type Dispatcher, type ForwardServer } from '../gateway/index.js';
 import { createBus, type ShardMessages } from '../bus/index.js';
 import { Host } from '../host/index.js';
@@ -99,6 +105,7 @@ export class ClusterNode {
   readonly shutdown: GracefulShutdown;
   /** Serves gRPC clients. The gRPC listener is managed in create-node.ts. */
   readonly cache: CacheServer;
+  readonly limitHits: LimitHits;
   readonly membership: MembershipParts;
   readonly replicas: ReplicaParts;
   readonly admin: AdminParts;
@@ -230,6 +237,7 @@ export class ClusterNode {
     }));
 
     // ---- clients
+    this.limitHits = new LimitHits(metrics, clock);
     /** Dependencies shared by the Redis and gRPC servers. */
     const frontEnd = {
       gateway,
@@ -242,6 +250,7 @@ export class ClusterNode {
       logger: ports.logger.child({ component: 'clients' }),
       clusterVersion: (): number => view.state.clusterVersion,
       limits: settings.limits,
+      limitHits: this.limitHits,
       scripts: new ScriptStore({ compiled: options.compiledScripts, bus }),
       scriptsEnabled: (): boolean => clusterSettingsOf(view.state).scriptsEnabled,
     };

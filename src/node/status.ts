@@ -122,6 +122,7 @@ function statusJson(clusterNode: ClusterNode | null, status: NodeStatus): string
     storage: clusterNode?.options.settings.storage,
     access: clusterNode?.options.access.status(),
     rules: clusterNode?.replicas.rules.reports() ?? [],
+    limitHits: clusterNode?.limitHits.recent() ?? [],
     mapVersion: state?.mapVersion ?? 0,
     coordinator: clusterNode?.leaderOf(META_GROUP) ?? 0,
     nodes: (state?.nodes ?? []).map(({ id, state, addresses }) => ({

@@ -14,6 +14,7 @@ import {
   findInAccess,
   findInArchive,
   findInBackups,
+  findLimitHits,
   findStuckTransactions,
 } from './findings/usage-findings.js';
 import { outageOf, outageOfCluster, type Outage } from './health.js';
@@ -73,6 +74,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findUnequalSettings(facts),
     ...findInNodes(facts),
     ...findFullPrefixes(facts),
+    ...findLimitHits(facts),
     ...findCrossShardTransactions(facts),
     ...findAdvice(facts),
   ];

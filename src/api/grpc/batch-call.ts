@@ -35,7 +35,8 @@ import {
   Tag,
 } from '../../kv/index.js';
 import { ACROSS_SHARDS, ClientQueue, type GatewayClient } from '../../gateway/port.js';
-import { BATCH_OPERATIONS_MAX, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
+import { deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
+import { BATCH_OPERATIONS_MAX } from './limits.js';
 import {
   encodeWithSession,
   invalid,
@@ -272,6 +273,7 @@ export class BatchCall implements GatewayClient {
       this.guard.record(item.audited, outcome.failure);
       deps.encoder.writeOutcome(response, item.id, outcome, item.shard);
       if (outcome.failure !== null) {
+        deps.limitHits.onError(outcome.message, this.method);
         deps.logFailure(this.method, outcome.failure, outcome.message, this.correlationId);
       }
       deps.metrics.replied(item.kind, outcome.failure, outcome.found, durationMs);
@@ -302,6 +304,7 @@ export class BatchCall implements GatewayClient {
   }
 
   private fail(reason: ErrorReason, message: string): void {
+    this.deps.limitHits.onError(message, this.method);
     this.deps.logFailure(this.method, reason, message, this.correlationId);
     this.end();
     this.reply(this.deps.encoder.callFailure(reason, message), null);

@@ -16,9 +16,8 @@ import { putFailed, Tag, type Arguments, type Command } from '../../kv/index.js'
 import type { CancelTimer, Clock, Span, Timers, WriteListener } from '../../ports/index.js';
 import type { OperationGuard } from './operation-guard.js';
 import { STOPPING, type Rejection } from './operation.js';
+import { NODE_BLOCKING_CALLS_MAX } from './limits.js';
 
-/** The maximum number of blocking calls on one node. */
-export const NODE_BLOCKING_CALLS_MAX = 65_536;
 /** Timers can't wait longer than this, so a later deadline is ignored. */
 const DEADLINE_MS_MAX = 2 ** 31 - 1;
 

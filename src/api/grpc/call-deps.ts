@@ -6,6 +6,7 @@ import type { CommandGateway, Request } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { SessionFieldsSlot } from '../../kv/index.js';
 import type { Clock, Tracer } from '../../ports/index.js';
+import type { LimitHits } from '../limit-hits.js';
 import type { ScriptStore } from '../script-store.js';
 import type { BlockingCalls } from './blocking-call.js';
 import type { GrpcMetrics } from './metrics.js';
@@ -15,11 +16,6 @@ import type { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
 
 /** A stream's response is sent as soon as it reaches this size, without waiting for the end of the event loop turn. */
 export const RESPONSE_BYTES_FLUSH = 256 * 1024;
-/**
- * The maximum number of keys or operations in a batch. Even if all of them fail, the errors fit within the smallest
- * message size limit.
- */
-export const BATCH_OPERATIONS_MAX = 4096;
 /** The space that is reserved in a message for everything other than its values. */
 export const MESSAGE_MARGIN_BYTES = 1024;
 /** Changes to the shard map are collected for this long before the map is sent to its watchers. */
@@ -58,6 +54,7 @@ export interface CallDeps {
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
   readonly limits: GrpcLimits;
+  readonly limitHits: LimitHits;
   readonly tracer: Tracer | null;
   readonly metrics: GrpcMetrics;
   readonly encoder: OutcomeEncoder;

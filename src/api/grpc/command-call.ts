@@ -159,8 +159,9 @@ export class CommandCall implements CallCounts, CommandCaller {
     const { valueBytesMax, commandBytesMax } = deps.limits;
     const bytes = call.args.reduce((sum, { length }) => sum + length, 0);
     if (call.args.some(({ length }) => length > argumentBytesMaxOf(valueBytesMax)))
-      return tooLarge(`ERR value is longer than ${valueBytesMax} bytes`);
-    if (bytes > commandBytesMax) return tooLarge(`ERR command is longer than ${commandBytesMax} bytes`);
+      return this.rejectOversized(call, `ERR value is longer than ${valueBytesMax} bytes`);
+    if (bytes > commandBytesMax)
+      return this.rejectOversized(call, `ERR command is longer than ${commandBytesMax} bytes`);
 
     const args = argumentsOf(call, bytes);
     const command = COMMANDS[findCommandIndex(args)]?.resolve(args);
@@ -199,6 +200,12 @@ export class CommandCall implements CallCounts, CommandCaller {
     else encodeScript(w, this.script, args, guard.login.principal.permissions, !isWrite, true, flags);
     putDatabase(w.buffer, 0, call.database);
     return null;
+  }
+
+  /** Looks up the command's name without copying its arguments, so that `quorate doctor` can name it. */
+  private rejectOversized(call: NamedCommand, message: string): Rejection {
+    this.name = COMMANDS[findCommandIndex(argumentsOf({ ...call, args: [] }, 0))]?.name ?? this.name;
+    return tooLarge(message);
   }
 
   private check(command: Command, args: Arguments): Rejection | null {
@@ -274,11 +281,21 @@ export class CommandCall implements CallCounts, CommandCaller {
   /** Call this before a script's reply is sent in parts. */
   onScriptReply(r: ByteReader): void {
     const error = scriptErrorOf(r);
-    if (error !== null) this.error = reasonOfErrorReply(error);
+    if (error !== null) this.onErrorReply(error);
+  }
+
+  /** Counts the call's error if it is due to a limit. */
+  countLimitHit(text: string): void {
+    this.deps.limitHits.onError(text, this.name, this.script?.name);
+  }
+
+  private onErrorReply(text: string): void {
+    this.error = reasonOfErrorReply(text);
+    this.countLimitHit(text);
   }
 
   private putError(w: WireWriter, text: string): void {
-    this.error = reasonOfErrorReply(text);
+    this.onErrorReply(text);
     w.u8(ReplyTag.error);
     w.text(text);
   }

@@ -10,12 +10,7 @@ import type { Pop } from '../../gateway/port.js';
 import type { WriteListener } from '../../ports/index.js';
 import { deliveryOf, type BlockingCall } from './blocking-call.js';
 import { invalid, type Rejection } from './operation.js';
-
-/**
- * The maximum number of blocking calls and unconfirmed pops on one stream. It is below the number of pending operations
- * at which a paused stream resumes, so blocked calls alone never keep a stream from reading.
- */
-export const STREAM_BLOCKING_CALLS_MAX = 4096;
+import { STREAM_BLOCKING_CALLS_MAX } from './limits.js';
 
 const TOO_MANY: Rejection = {
   reason: 'OVERLOADED',

@@ -406,7 +406,7 @@ export class Pipeline
     if (rejection !== null) {
       span?.endWithReply(rejection.reason);
       outcome.reject(rejection);
-      this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs);
+      this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs, null, call);
       if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
       return;
     }
@@ -664,6 +664,8 @@ export class Pipeline
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes, lastPart);
     else deps.encoder.writeOutcome(responses, id, outcome, shard);
     if (outcome.failure !== null) {
+      if (call === null) deps.limitHits.onError(outcome.message, OPERATION_NAMES[kind]);
+      else call.countLimitHit(outcome.message);
       deps.logFailure(
         CALL,
         outcome.failure,

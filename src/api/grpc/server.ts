@@ -20,6 +20,7 @@ import type {
   Timers,
   Tracer,
 } from '../../ports/index.js';
+import type { LimitHits } from '../limit-hits.js';
 import type { ScriptStore } from '../script-store.js';
 import { StreamTurns, type TurnTaker } from '../stream-flow-control.js';
 import { BatchCall } from './batch-call.js';
@@ -42,6 +43,7 @@ export interface CacheServerDeps {
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
   readonly limits: GrpcLimits;
+  readonly limitHits: LimitHits;
   readonly tracer?: Tracer;
   readonly sessions: SessionGrants;
   readonly slowLog: SlowOperationLog;
@@ -83,6 +85,7 @@ class Server implements CacheServer, PipelineDeps {
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
   readonly limits: GrpcLimits;
+  readonly limitHits: LimitHits;
   readonly tracer: Tracer | null;
   readonly encoder: OutcomeEncoder;
   readonly slowLog: SlowOperationLog;
@@ -108,6 +111,7 @@ class Server implements CacheServer, PipelineDeps {
     this.directory = directory;
     this.clock = deps.clock;
     this.limits = deps.limits;
+    this.limitHits = deps.limitHits;
     this.slowLog = deps.slowLog;
     this.tracer = deps.tracer ?? null;
     this.encoder = new OutcomeEncoder(directory);

@@ -322,6 +322,8 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
   private fail(reason: ErrorReason, message: string, leader = 0): void {
     const { deps } = this;
     this.count(reason, false);
+    if (this.call === null) deps.limitHits.onError(message, OPERATION_NAMES[this.kind]);
+    else this.call.countLimitHit(message);
     deps.logFailure(this.method, reason, message, this.correlationId);
     this.end();
     this.reply(deps.encoder.callFailure(reason, message, this.shard, leader), null);

@@ -28,6 +28,7 @@ import type { CommandGateway } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { QueryingCommand } from './scans/multi-shard-command.js';
+import type { LimitHits } from '../limit-hits.js';
 import type { ScriptStore, ShardScripts } from '../script-store.js';
 import type { ClientConnection, ClientState } from './client-state.js';
 import type { ClientPause, ClusterClients } from './cluster-clients.js';
@@ -78,6 +79,7 @@ export interface CommandServer {
   readonly runId: string;
   readonly settings: RuntimeSettings;
   readonly statistics: ServerStatistics;
+  readonly limitHits: LimitHits;
   readonly monitors: MonitorFeed;
   readonly pause: ClientPause;
   readonly clusterClients: ClusterClients;
@@ -109,8 +111,11 @@ export interface CommandContext {
   /** Like `replyError`, but for a limit that Redis doesn't have. It fails a whole transaction that writes. */
   replyLimitError(text: string): void;
   replyFailure(reason: ErrorReason): void;
-  /** Submits the command in `scratch`, which has `keys` keys. `slot` is the result of `CommandGateway.locate`. */
-  submit(slot: Slot, keys: number): void;
+  /**
+   * Submits the command in `scratch`, which has `keys` keys. `slot` is the result of `CommandGateway.locate`. `script`
+   * is the SHA1 of the script that the command runs.
+   */
+  submit(slot: Slot, keys: number, script?: string): void;
   /** Makes the command that is submitted next go through its shard's log, even if it only reads. */
   sendThroughLog?(): void;
   /** Runs a command that sends one query after another until its reply is complete. */

@@ -16,6 +16,8 @@ export const REDIS_BULK_BYTES_MAX = 512 * 1024 * 1024;
 export const REDIS_ARGUMENTS_MAX = 2 ** 31 - 1;
 /** The maximum number of commands between MULTI and EXEC. */
 export const QUEUED_COMMANDS_MAX = 100_000;
+/** The limit on the total size of one connection's watched keys. */
+export const WATCHED_BYTES_MAX = 1024 * 1024;
 
 /**
  * How much input is buffered after a blocked command. Reading continues up to this limit in order to detect a

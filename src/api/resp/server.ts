@@ -13,6 +13,7 @@ import { RESP_ROUTINGS, type RespRouting } from '../../settings/index.js';
 import { Request, SCRATCH_BYTES_KEPT_MAX, type CommandGateway } from '../../gateway/port.js';
 import type { Interests, KeyChanges, MessageBus, ShardMessages } from '../../bus/index.js';
 import { type ClusterDirectory } from '../../topology/index.js';
+import type { LimitHits } from '../limit-hits.js';
 import { OUTPUT_SOFT_MS, StreamTurns } from '../stream-flow-control.js';
 import { clientTypeOf } from './commands/client-list.js';
 import { COMMAND_TABLE } from './commands/command-table.js';
@@ -59,6 +60,7 @@ export interface RespServerDeps {
   readonly tracer?: Tracer;
   readonly input: InputBudget;
   readonly limits: RespLimits;
+  readonly limitHits: LimitHits;
   readonly scripts: ScriptStore;
   /** Carries messages between clients of different nodes. */
   readonly bus: MessageBus;
@@ -126,6 +128,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly entropy: Entropy;
   readonly input: InputBudget;
   readonly limits: RespLimits;
+  readonly limitHits: LimitHits;
   readonly scripts: ScriptStore;
   readonly node: NodeOperations;
   readonly metrics: RespMetrics;
@@ -171,6 +174,7 @@ class Server implements RespServer, ConnectionDeps {
     this.entropy = deps.entropy;
     this.input = deps.input;
     this.limits = deps.limits;
+    this.limitHits = deps.limitHits;
     this.scripts = deps.scripts;
     this.node = deps.node;
     this.tracer = deps.tracer ?? null;

@@ -23,7 +23,7 @@ import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 
 /** The maximum number of actions (GET, SET or INCRBY) in one command. It bounds the time that the command takes. */
-const ACTIONS_MAX = 10_000;
+export const ACTIONS_MAX = 10_000;
 /** The cost of one action, which computes with 64-bit integers. */
 const ACTION_STEPS = 150;
 const FIRST_ACTION_AT = 2;

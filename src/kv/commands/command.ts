@@ -271,20 +271,20 @@ export const DATA_ARGUMENTS_MAX = 256 * 1024;
  * The argument limit for commands that store each argument in a table or send it to other nodes: PUBSUB, SCRIPT, and
  * reads under CLIENT TRACKING.
  */
-const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
+export const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
 /**
  * The argument limit for all other commands. Each argument may cost a search or a long reply, as in CONFIG GET or
  * COMMAND INFO.
  */
-const OTHER_ARGUMENTS_MAX = 1024;
+export const OTHER_ARGUMENTS_MAX = 1024;
 /**
  * Maximum number and total size of a command's keys or channels. Unlike values, they are hashed and matched byte by
  * byte.
  */
 export const NAMES_MAX = 128 * 1024;
-const NAMES_BYTES_MAX = 4 * 1024 * 1024;
+export const NAMES_BYTES_MAX = 4 * 1024 * 1024;
 /** Replaces `NAMES_BYTES_MAX` for the commands that `LOOKUP_ARGUMENTS_MAX` applies to. */
-const LOOKUP_BYTES_MAX = 1024 * 1024;
+export const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 
 /** One entry of the registry: a data command, a command that a node handles locally, or a container of subcommands. */

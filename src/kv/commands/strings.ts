@@ -116,7 +116,7 @@ function expiryAt(c: CommandContext, at: number, unit: Option): number {
 // Comparisons of a value, or of its digest, with an argument.
 
 /** Digesting a longer value would take more than about 40 ms. */
-const DIGESTED_BYTES_MAX = 16 * 1024 * 1024;
+export const DIGESTED_BYTES_MAX = 16 * 1024 * 1024;
 /** Digesting a value takes this many times as long as counting its bits with BITCOUNT. */
 const DIGEST_COST = 4;
 const DIGEST_DIGITS = 16;

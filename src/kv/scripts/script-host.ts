@@ -57,7 +57,7 @@ import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/key-links.js';
 
 /** The maximum total size of the messages that a script publishes. They travel to other nodes in one frame. */
-const MESSAGES_BYTES_MAX = 64 * 1024 * 1024;
+export const MESSAGES_BYTES_MAX = 64 * 1024 * 1024;
 /**
  * How far a script may exceed the shard's memory budget. The leader only frees enough memory for the script's keys and
  * arguments, but a script may write more than that.

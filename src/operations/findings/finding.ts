@@ -59,6 +59,7 @@ export const FINDING_KINDS = [
   'memory_full',
   'keys_evicted',
   'prefix_full',
+  'limit_hit',
   'more_memory',
   'prefix_misses',
   'ttl_short',

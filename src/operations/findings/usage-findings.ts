@@ -1,6 +1,7 @@
-/** Findings about how the cluster is used: access, backups, prefix rules and transactions. */
-import { numbered } from '../../base/index.js';
+/** Findings about how the cluster is used: access, backups, prefix rules, limits and transactions. */
+import { numbered, type LimitHit } from '../../base/index.js';
 import type { StuckTransaction } from '../../ports/index.js';
+import { SETTINGS } from '../../settings/index.js';
 import { lineOf } from '../bytes-text.js';
 import { continueRestore, describeRestore } from '../health.js';
 import { parseStatus, ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
@@ -125,6 +126,39 @@ export function findFullPrefixes({ nodes }: Facts): Finding[] {
       `quorate rules set ${ruleArguments(raised)}`,
     );
   });
+}
+
+/** With fewer hits in the whole cluster, a command or script isn't reported. */
+export const HITS_REPORTED_MIN = 3;
+const LIMIT_FINDINGS_MAX = 10;
+
+/** Finds the commands and scripts that keep hitting a limit, starting with the most hits. */
+export function findLimitHits({ nodes }: Facts): Finding[] {
+  const totals = new Map<string, LimitHit>();
+  for (const { status } of nodes) {
+    const { limitHits = [] } = (status === null ? {} : parseStatus(status)) as { limitHits?: LimitHit[] };
+    for (const hit of limitHits) {
+      const key = `${hit.limit} ${hit.source}`;
+      totals.set(key, { ...hit, count: hit.count + (totals.get(key)?.count ?? 0) });
+    }
+  }
+  return [...totals.values()]
+    .filter((hit) => hit.count >= HITS_REPORTED_MIN)
+    .sort((a, b) => b.count - a.count)
+    .slice(0, LIMIT_FINDINGS_MAX)
+    .map((hit) =>
+      notice(
+        'limit_hit',
+        `${hit.source} has recently failed ${hit.count} times because of the limit ${hit.limit}`,
+        `${howToRaise(hit.setting)} (docs/reference/limits.md)`,
+      ),
+    );
+}
+
+function howToRaise(setting: string | null): string {
+  if (setting === null) return 'no setting raises this limit, so change the client to stay below it';
+  const how = setting in SETTINGS ? 'and restart the nodes' : 'with `quorate config set`';
+  return `change the client to stay below the limit, or raise ${setting} ${how}, unless it is at its maximum`;
 }
 
 /**

@@ -14,7 +14,7 @@ import {
 } from '../../../codec/cache/index.js';
 import { SCAN_COUNT_MAX } from '../../../kv/index.js';
 import type { HttpRequest, HttpResponse } from '../../../ports/index.js';
-import { BATCH_OPERATIONS_MAX } from '../../grpc/call-deps.js';
+import { BATCH_OPERATIONS_MAX } from '../../grpc/limits.js';
 import { bytesField } from '../bytes-text.js';
 import { runOperations, type Caller, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';

@@ -56,7 +56,7 @@ function submitScript(c: CommandContext, command: Command): void {
     const shard = slot === ACROSS_SHARDS ? ANY_SHARD : server.directory.map().shardIdOfSlot(slot);
     (c.client.scriptShards ??= new Set()).add(shard);
   }
-  c.submit(slot, keyCountOf(args));
+  c.submit(slot, keyCountOf(args), script.name);
 }
 
 function runLoad(c: CommandContext): void {

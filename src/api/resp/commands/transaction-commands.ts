@@ -20,6 +20,7 @@ import {
   type RespVersion,
   type ResultEncoder,
 } from '../../../kv/index.js';
+import { WATCHED_BYTES_MAX } from '../limits.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
 import { MultiShardScan } from '../scans/multi-shard-scan.js';
 import { WatchedKeys, type MissingKey } from '../transactions/client-transaction.js';
@@ -144,8 +145,6 @@ class MissingKeysScan extends MultiShardScan {
   }
 }
 
-/** The limit on the total size of one connection's watched keys. */
-const WATCHED_BYTES_MAX = 1024 * 1024;
 /** A watched key is stored with its database, version and length, and if it is missing, with its shard's version. */
 const WATCHED_KEY_OVERHEAD_BYTES = 19;
 

@@ -1,4 +1,4 @@
-/** Reports a connection's commands to the slow log, the audit trail, the tracer and MONITOR clients. */
+/** Reports a connection's commands to the slow log, the audit trail, the tracer, MONITOR clients and `LimitHits`. */
 import {
   ADMIN_DETAILS_LENGTH_MAX,
   auditedRule,
@@ -17,6 +17,7 @@ import {
   type ScriptObserver,
 } from '../../../kv/index.js';
 import { detailOf, sampledKeysOf } from '../../command-checks.js';
+import { ERROR_HEAD_LENGTH } from '../../limit-hits.js';
 import type { AuditFileName, Span, Tracer } from '../../../ports/index.js';
 import type { ClientState } from '../client-state.js';
 import type { CommandServer, CommandSpec } from '../command-context.js';
@@ -30,7 +31,8 @@ import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from '../stats/statistics.j
 const REMEMBERED_MAX = 1_000;
 
 export interface ObserverDeps {
-  readonly server: Pick<CommandServer, 'statistics' | 'monitors' | 'commands'>;
+  readonly server: Pick<CommandServer, 'statistics' | 'monitors' | 'commands' | 'limitHits'>;
+  readonly runner: { readonly lastCommand: string };
   readonly audit: CommandAudit;
   readonly spans: RequestSpans | null;
   readonly args: RespParser;
@@ -43,6 +45,8 @@ export class CommandObserver implements ReplyListener {
   private remembered: Map<number, readonly string[]> | null = null;
   /** The sequence number of the last command that was sent to a shard. */
   private lastSequence = -1;
+  /** The SHA1 of each pending script, by sequence number. Created on first use. */
+  private scripts: Map<number, string> | null = null;
 
   constructor(private readonly deps: ObserverDeps) {}
 
@@ -53,10 +57,22 @@ export class CommandObserver implements ReplyListener {
     if (this.deps.server.statistics.slowLog.remembers(nowMs)) this.remember(sequence);
   }
 
+  onScriptSent(sequence: number, script: string): void {
+    (this.scripts ??= new Map<number, string>()).set(sequence, script);
+  }
+
+  onError(sequence: number | null, command: string | null, reply: Uint8Array): void {
+    const { server, runner } = this.deps;
+    const text = decodeUtf8(reply, 0, Math.min(reply.length, ERROR_HEAD_LENGTH));
+    const script = sequence === null ? undefined : this.scripts?.get(sequence);
+    server.limitHits.onError(text, command ?? runner.lastCommand, script);
+  }
+
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void {
     this.deps.audit.onReply(sequence, bytes, start);
     if (sequence === null) return;
     this.deps.spans?.end(sequence, bytes, start);
+    this.scripts?.delete(sequence);
     if (this.remembered?.delete(sequence) === true && this.remembered.size === 0) this.remembered = null;
   }
 

@@ -182,6 +182,7 @@ export class CommandRunner
       args,
       client: this.client,
       source,
+      runner: this,
       audit: this.login.audit,
     });
     this.replies = new ReplyQueue(server, this.observer, this.queue, this.wake);
@@ -585,11 +586,12 @@ export class CommandRunner
 
   // Commands for shards.
 
-  submit(slot: Slot, keys: number): void {
+  submit(slot: Slot, keys: number, script?: string): void {
     const { scratch } = this.server;
     putDatabase(scratch.buffer, 0, this.client.database);
     allowSlices(scratch.buffer, 0);
     const sequence = this.addCommand(keys, scratch.length);
+    if (script !== undefined) this.observer.onScriptSent(sequence, script);
     this.replies.keepCommand(sequence, slot, scratch);
     const { tracking } = this.client;
     const spec = this.server.commands[this.commandIndex];

@@ -89,6 +89,8 @@ export interface ReplyQueueDeps {
 export interface ReplyListener {
   /** Called when a command took at least `settings.longMs`. */
   onLongCommand(commandIndex: number, sequence: number, durationMs: number): void;
+  /** Called before `onReply` if the command failed. `sequence` and `command` are null for the current command. */
+  onError(sequence: number | null, command: string | null, reply: Uint8Array): void;
   /** Called when a reply has been written at `start`. `sequence` is null for the current command. */
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void;
 }
@@ -229,8 +231,7 @@ export class ReplyQueue {
 
   end(outcome: Outcome): void {
     const w = this.isWriting ? this.pending.early : this.output.writer;
-    this.listener.onReply(null, w.buffer, this.replyStart);
-    this.finishReply(w, outcome);
+    this.finishReply(null, w, outcome);
     if (this.isWriting) this.pending.endEarlyReply(this.writingSequence);
     this.writingSequence = NOT_WRITING;
   }
@@ -240,8 +241,17 @@ export class ReplyQueue {
     return w;
   }
 
-  private finishReply(w: ByteWriter, outcome: Outcome): void {
-    if (outcome !== Outcome.ok) this.deps.statistics.errors.count(w.buffer, this.replyStart);
+  private finishReply(sequence: number | null, w: ByteWriter, outcome: Outcome): void {
+    if (outcome !== Outcome.ok) {
+      this.deps.statistics.errors.count(w.buffer, this.replyStart);
+      const command = sequence === null ? null : this.spec(this.pending.commandIndexOf(sequence)).name;
+      this.listener.onError(sequence, command, w.buffer.subarray(this.replyStart, w.length));
+    }
+    this.listener.onReply(sequence, w.buffer, this.replyStart);
+    this.dropIfMuted(w);
+  }
+
+  private dropIfMuted(w: ByteWriter): void {
     if (this.isReplyMuted) w.length = this.replyStart;
   }
 
@@ -499,8 +509,7 @@ export class ReplyQueue {
   private reportReply(sequence: number, w: ByteWriter, outcome: Outcome, durationMs: number): void {
     if (durationMs >= this.deps.settings.longMs)
       this.listener.onLongCommand(this.pending.commandIndexOf(sequence), sequence, durationMs);
-    this.listener.onReply(sequence, w.buffer, this.replyStart);
-    this.finishReply(w, outcome);
+    this.finishReply(sequence, w, outcome);
   }
 
   private completeFirst(sequence: number): void {
@@ -686,7 +695,7 @@ export class ReplyQueue {
     this.startReply(writer);
     const result = mget.takePage(page, writer, version, encoder, nowMs);
     if (result === PageResult.again || (result === PageResult.taken && !mget.isComplete)) {
-      return this.finishReply(writer, Outcome.ok);
+      return this.dropIfMuted(writer);
     }
     this.pagedMget = null;
     let outcome: Outcome = Outcome.ok;

@@ -16,8 +16,8 @@ const ENTRY_BYTES = 48;
  * A script can't pause during a resize, so resizing a huge table would block the node's other work. A table with more
  * elements than this therefore counts as exceeding the memory budget.
  */
-const ELEMENTS_MAX = 4 * 1024 * 1024;
-const ENTRIES_MAX = 2 * 1024 * 1024;
+export const ELEMENTS_MAX = 4 * 1024 * 1024;
+export const ENTRIES_MAX = 2 * 1024 * 1024;
 /**
  * Only keys that were chosen to collide fill this many slots in a row. A resize or `unpack` searches many times without
  * a pause, so a longer search counts as exceeding the budget of steps.

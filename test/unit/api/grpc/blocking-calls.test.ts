@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
-import { STREAM_BLOCKING_CALLS_MAX } from '../../../../src/api/grpc/pipeline-blocking.js';
+import { STREAM_BLOCKING_CALLS_MAX } from '../../../../src/api/grpc/limits.js';
 import { ByteWriter, decodeUtf8, EMPTY_BYTES } from '../../../../src/base/index.js';
 import { WireReader } from '../../../../src/base/protobuf/index.js';
 import { blockingCommandOf } from '../../../../src/client/blocking/blocking-commands.js';

@@ -6,6 +6,7 @@ import {
   type CacheServer,
   type GrpcLimits,
 } from '../../../../src/api/grpc/index.js';
+import { LimitHits } from '../../../../src/api/limit-hits.js';
 import { ScriptStore } from '../../../../src/api/script-store.js';
 import {
   InputBudget,
@@ -142,6 +143,7 @@ const SILENT: Logger = {
 export class GrpcHarness {
   readonly time = new ManualTime();
   readonly metrics = new MetricsRegistry();
+  readonly limitHits = new LimitHits(this.metrics, this.time);
   readonly directory: FakeDirectory;
   readonly server: CacheServer;
   readonly auditFiles = new MemoryAuditFiles();
@@ -190,6 +192,7 @@ export class GrpcHarness {
       logger: { ...SILENT, debug: (event, fields) => void this.log.push({ event, ...fields }) },
       metrics: this.metrics,
       limits: { ...LIMITS, ...limits },
+      limitHits: this.limitHits,
       changes: { listen: () => undefined, want: () => true, release: () => undefined },
       clusterVersion: () => this.clusterVersion,
       sessions: new SessionGrants(1, ONES, () => gateway.nowMs),

@@ -32,6 +32,7 @@ import { Interests } from '../../../../src/bus/cluster-bus.js';
 import { KeyChanges, KeyChangeStreams } from '../../../../src/bus/key-changes.js';
 import { ShardMessages } from '../../../../src/bus/shard-messages.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
+import { LimitHits } from '../../../../src/api/limit-hits.js';
 import { ScriptStore } from '../../../../src/api/script-store.js';
 import { compiledScripts } from '../../../support/script-engine.js';
 import { FakeBuses, type FakeBus } from './fake-bus.js';
@@ -269,6 +270,7 @@ export class FakeNode implements NodeOperations {
 export class RespHarness {
   readonly time = new ManualTime();
   readonly metrics = new MetricsRegistry();
+  readonly limitHits = new LimitHits(this.metrics, this.time);
   readonly entropy = new PrngEntropy();
   readonly input = new InputBudget(INPUT_BYTES_MAX, (ms, run) => void this.time.after(ms, run));
   readonly auditFiles = new MemoryAuditFiles();
@@ -349,6 +351,7 @@ export class RespHarness {
       keyspaceEvents: () => this.keyspaceEvents,
       scriptsEnabled: () => this.scriptsEnabled,
       limits: { ...LIMITS, ...limits },
+      limitHits: this.limitHits,
       scripts: new ScriptStore({ compiled: compiledScripts, bus }),
       clusterVersion: () => this.clusterVersion,
       node: this.node,

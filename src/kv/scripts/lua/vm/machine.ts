@@ -169,8 +169,8 @@ export class Suspend extends Call {}
  * The maximum number of arguments or results in one call. It bounds the work of library functions that loop over their
  * arguments.
  */
-const VALUES_MAX = 32_000;
-const STACK_SLOTS_MAX = 1_000_000;
+export const VALUES_MAX = 32_000;
+export const STACK_SLOTS_MAX = 1_000_000;
 
 /** Upper estimates of the memory that V8 uses. A slot includes spare capacity and a boxed number. */
 const SLOT_BYTES = 32;

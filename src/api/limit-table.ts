@@ -1,0 +1,349 @@
+/**
+ * The limits that a client can hit. `npm run docs` generates docs/reference/limits.md from this table, and
+ * limit-hits.ts uses it to count hits (docs/decisions/0134-visible-limits.md).
+ */
+import { MATCH_STEPS_MAX } from '../base/index.js';
+import { BLOCKED_KEYS_MAX } from '../gateway/port.js';
+import * as kv from '../kv/index.js';
+import type { ClusterSettingName, SettingName } from '../settings/index.js';
+import { BATCH_OPERATIONS_MAX, NODE_BLOCKING_CALLS_MAX, STREAM_BLOCKING_CALLS_MAX } from './grpc/limits.js';
+import * as resp from './resp/limits.js';
+
+interface LimitDescription {
+  readonly name: string;
+  /** What it bounds. */
+  readonly what: string;
+  /** The setting that raises it, or its fixed value and the reason for it. */
+  readonly value:
+    | { readonly setting: SettingName | ClusterSettingName }
+    | { readonly fixed: string; readonly why: string };
+  /** The default in Redis 7. Omitted if Redis has no such limit. */
+  readonly redis?: string;
+}
+
+/** A limit that fails one request. */
+export interface RequestLimit extends LimitDescription {
+  /** An error is due to this limit if its text contains one of these. */
+  readonly errors: readonly string[];
+}
+
+/** A limit on what a connection, user or node holds. No single command is at fault, so it has a metric of its own. */
+export interface CapacityLimit extends LimitDescription {
+  /** What happens at the limit. */
+  readonly effect: string;
+  readonly metric: string;
+}
+
+const ONE_TURN = "The work can't pause";
+const MEMORY = "Protects the node's memory";
+const BULK = '512 MiB (`proto-max-bulk-len`)';
+const QUERY_BUFFER = '1 GiB (`client-query-buffer-limit`)';
+
+export const REQUEST_LIMITS: readonly RequestLimit[] = [
+  {
+    name: 'work_steps',
+    what: 'The work of a command, script or transaction, in steps of about 10 ns. Each stored key or element that it reads or removes adds `work.stepsPerElement`',
+    value: { setting: 'work.stepsMax' },
+    redis: 'None. Other clients get `BUSY` once a script has run for 5 s',
+    errors: ['exceeded its work budget'],
+  },
+  {
+    name: 'work_memory',
+    what: `The memory that a request uses at a time, including the old values for a rollback. A Lua string above ${kv.STRING_BYTES_MAX} bytes, or a table with more than ${kv.TABLE_ELEMENTS_MAX} array elements or ${kv.TABLE_ENTRIES_MAX} other keys, gets the same error regardless of the setting`,
+    value: { setting: 'work.memoryMax' },
+    errors: ['exceeded its memory budget'],
+  },
+  {
+    name: 'work_debt',
+    what: 'The work of long requests that reach one shard at the same time. It grows with `work.stepsMax`, and the request can be retried',
+    value: { fixed: `${kv.WORK_LIMITS.debtStepsMax} steps`, why: 'Bounds the replay of the log' },
+    errors: ['busy with long scripts'],
+  },
+  {
+    name: 'key_bytes',
+    what: 'A key, or the name of a consumer group or consumer',
+    value: { fixed: `${kv.KEY_BYTES_MAX} bytes`, why: 'Part of the storage format' },
+    redis: BULK,
+    errors: ['ERR key is longer than', 'a key can be at most', 'consumer is longer than'],
+  },
+  {
+    name: 'value_bytes',
+    what: 'A value, element or other argument. What `RESTORE` unpacks has fixed limits with the same error',
+    value: { setting: 'limits.valueBytesMax' },
+    redis: BULK,
+    errors: ['ERR value is longer than', 'limits.valueBytesMax'],
+  },
+  {
+    name: 'grown_value_bytes',
+    what: 'A string that `APPEND` or `SETRANGE` grows',
+    value: { fixed: `${kv.GROWN_VALUE_BYTES_MAX} bytes`, why: ONE_TURN },
+    redis: BULK,
+    errors: ['string exceeds maximum allowed size'],
+  },
+  {
+    name: 'command_bytes',
+    what: 'All arguments of a command or transaction',
+    value: { setting: 'limits.commandBytesMax' },
+    redis: QUERY_BUFFER,
+    errors: ['ERR command is longer than', 'limits.commandBytesMax'],
+  },
+  {
+    name: 'command_arguments',
+    what: "The number of a command's arguments",
+    value: {
+      fixed: `${kv.DATA_ARGUMENTS_MAX} for scripts and commands on keys or channels. ${kv.LOOKUP_ARGUMENTS_MAX} for \`PUBSUB\`, \`SCRIPT\`, and reads and scripts under \`CLIENT TRACKING\` without \`BCAST\`. ${kv.OTHER_ARGUMENTS_MAX} for other commands`,
+      why: ONE_TURN,
+    },
+    redis: `${resp.REDIS_ARGUMENTS_MAX}`,
+    errors: ['ERR too many arguments for', 'ERR command has more than'],
+  },
+  {
+    name: 'command_keys',
+    what: 'The keys or channels of a command',
+    value: {
+      fixed: `${kv.NAMES_MAX}, and ${kv.NAMES_BYTES_MAX} bytes in total (${kv.LOOKUP_BYTES_MAX} bytes for the commands that are limited to ${kv.LOOKUP_ARGUMENTS_MAX} arguments)`,
+      why: ONE_TURN,
+    },
+    errors: ['too many keys or channels', 'channels of this command are too long'],
+  },
+  {
+    name: 'blocking_keys',
+    what: 'The keys of a blocking command',
+    value: { fixed: `${BLOCKED_KEYS_MAX}`, why: ONE_TURN },
+    errors: ['too many keys for a blocking command'],
+  },
+  {
+    name: 'bitfield_operations',
+    what: 'The operations of a `BITFIELD`',
+    value: { fixed: `${kv.BITFIELD_ACTIONS_MAX}`, why: ONE_TURN },
+    errors: ['operations in one BITFIELD'],
+  },
+  {
+    name: 'compared_bytes',
+    what: 'The values that `LCS` compares, or whose digest a command computes',
+    value: {
+      fixed: `${kv.LCS_PRODUCT_MAX} for the product of the two lengths, and ${kv.DIGESTED_BYTES_MAX} bytes for a digest`,
+      why: ONE_TURN,
+    },
+    redis: '512 MiB of working memory for `LCS`',
+    errors: ['values are too long for this command'],
+  },
+  {
+    name: 'pattern_bytes',
+    what: 'The pattern of a scan or subscription',
+    value: {
+      fixed: `${kv.PATTERN_BYTES_MAX} bytes, or less if it is matched with a very long member`,
+      why: ONE_TURN,
+    },
+    errors: ['ERR pattern is longer than', 'pattern is too long for a member', "a scan's prefix must be"],
+  },
+  {
+    name: 'pattern_steps',
+    what: "Pattern matching for a command's ACL check, or for `CONFIG GET`. For each key, an ACL prefix takes about one step per byte",
+    value: { fixed: `${MATCH_STEPS_MAX} steps`, why: ONE_TURN },
+    errors: ['patterns takes too much work'],
+  },
+  {
+    name: 'reply_bytes',
+    what: "A reply that is built whole, such as that of a pop, script or transaction. Reads of a collection are [streamed](../decisions/0133-streamed-replies.md) and have no limit, and a larger `MGET` is read in pages, which aren't atomic together",
+    value: {
+      fixed: `A quarter of the shard's memory, but at least ${kv.RESULT_BYTES_MAX} bytes and at most ${kv.SLICED_RESULT_BYTES_MAX} bytes. ${kv.RESULT_BYTES_MAX} bytes across shards, for a pop with a count, and for each call of a script`,
+      why: MEMORY,
+    },
+    errors: [
+      'reply is larger than this server',
+      'result is larger than this server',
+      'replies of the transaction are larger',
+      "transaction's results are larger",
+    ],
+  },
+  {
+    name: 'keys_reply',
+    what: `The reply to \`KEYS\`, which may use half of the setting, up to ${kv.KEYS_BYTES_MAX} bytes and ${kv.KEYS_COUNT_MAX} keys`,
+    value: { setting: 'limits.outputBytesMax' },
+    errors: ['KEYS matched too many keys'],
+  },
+  {
+    name: 'listing_bytes',
+    what: 'The reply to `CLIENT LIST` or `SLOWLOG GET`, or the names that `PUBSUB` lists or counts',
+    value: { fixed: `${resp.LISTING_BYTES_MAX} bytes`, why: ONE_TURN },
+    errors: ['matching names is larger than', 'client list is larger than', 'entries are larger than'],
+  },
+  {
+    name: 'unread_replies',
+    what: "A client's unread replies. Beyond the limit, [some reads fail](redis-compatibility.md#slow-clients)",
+    value: { setting: 'limits.outputBytesMax' },
+    errors: ['unread replies of this connection', 'client has too many unread'],
+  },
+  {
+    name: 'transaction_commands',
+    what: 'The commands of a transaction',
+    value: {
+      fixed: `${resp.QUEUED_COMMANDS_MAX} after \`MULTI\`, and ${kv.TRANSACTION_COMMANDS_MAX} in gRPC`,
+      why: MEMORY,
+    },
+    errors: ['a transaction can have at most'],
+  },
+  {
+    name: 'watched_bytes',
+    what: 'The keys that a connection watches with `WATCH`',
+    value: { fixed: `${resp.WATCHED_BYTES_MAX} bytes`, why: MEMORY },
+    errors: ['a connection may watch at most'],
+  },
+  {
+    name: 'cross_shard_bytes',
+    what: 'The values that a command or script moves between shards. Too many keys get the same error',
+    value: { fixed: `${kv.REMOTE_KEY_BYTES_MAX} bytes`, why: 'They are copied through the log' },
+    redis: 'Redis Cluster rejects keys in different slots',
+    errors: ['too many or too large'],
+  },
+  {
+    name: 'script_bytes',
+    what: "A script's source code. A very long name or very dense code is rejected too",
+    value: { fixed: `${kv.SCRIPT_BYTES_MAX} bytes`, why: ONE_TURN },
+    redis: BULK,
+    errors: ['script is longer than', 'script is too complex', 'a name is longer than'],
+  },
+  {
+    name: 'script_stack',
+    what: "A script's calls and values",
+    value: {
+      fixed: `${kv.LUA_DEPTH_MAX} nested calls (fewer through \`pcall\`, metamethods, coroutines and nested data), ${kv.LUA_VALUES_MAX} values in one call, ${kv.LUA_STACK_SLOTS_MAX} on the stack, and ${kv.LUA_REPLY_DEPTH_MAX} levels in the reply`,
+      why: MEMORY,
+    },
+    redis: '20,000 nested calls',
+    errors: ['stack overflow', 'reached lua stack limit'],
+  },
+  {
+    name: 'script_pattern_bytes',
+    what: 'A Lua string pattern',
+    value: { fixed: `${kv.LUA_PATTERN_BYTES_MAX} bytes`, why: ONE_TURN },
+    errors: ['pattern too long'],
+  },
+  {
+    name: 'script_call_bytes',
+    what: 'The arguments of one `redis.call`',
+    value: { fixed: `${kv.LUA_COMMAND_BYTES_MAX} bytes`, why: MEMORY },
+    errors: ["command's arguments are larger than"],
+  },
+  {
+    name: 'script_published_bytes',
+    what: 'All messages that a script publishes',
+    value: { fixed: `${kv.SCRIPT_MESSAGES_BYTES_MAX} bytes`, why: MEMORY },
+    errors: ['a script may publish at most'],
+  },
+  {
+    name: 'channel_bytes',
+    what: "A channel's name",
+    value: {
+      fixed: `${resp.MAPPED_NAME_BYTES_MAX} bytes to subscribe, and ${kv.KEY_BYTES_MAX} bytes to publish`,
+      why: 'Longer names are slow to look up',
+    },
+    redis: BULK,
+    errors: ['ERR channel is longer than'],
+  },
+  {
+    name: 'subscriptions',
+    what: "The memory of one client's subscriptions",
+    value: { fixed: `${resp.SUBSCRIPTION_BYTES_MAX} bytes, or about 100000 channels`, why: MEMORY },
+    errors: ['too many subscriptions'],
+  },
+  {
+    name: 'tracked_prefixes',
+    what: "One client's prefixes for `CLIENT TRACKING`",
+    value: {
+      fixed: `${resp.TRACKED_PREFIXES_MAX} of ${kv.PATTERN_BYTES_MAX} bytes each`,
+      why: 'Each changed key is compared with all of them',
+    },
+    errors: ['a client can track at most'],
+  },
+  {
+    name: 'grpc_result_bytes',
+    what: "A read's result that must fit in one gRPC message",
+    value: { setting: 'limits.grpcMessageBytesMax' },
+    errors: ['does not fit in a message', 'do not fit in one message'],
+  },
+  {
+    name: 'grpc_batch_operations',
+    what: 'The operations of a gRPC batch',
+    value: { fixed: `${BATCH_OPERATIONS_MAX}`, why: 'Their errors must fit in one message' },
+    errors: ['a batch can have at most'],
+  },
+  {
+    name: 'grpc_blocking_calls',
+    what: 'Blocking calls of gRPC, HTTP and the SDK that wait at the same time',
+    value: {
+      fixed: `${STREAM_BLOCKING_CALLS_MAX} per stream, and ${NODE_BLOCKING_CALLS_MAX} per node`,
+      why: MEMORY,
+    },
+    errors: ['too many blocking calls'],
+  },
+];
+
+export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
+  {
+    name: 'connections',
+    what: "A node's Redis connections",
+    value: { setting: 'limits.connectionsMax' },
+    redis: '10,000 (`maxclients`)',
+    effect: 'New connections are rejected',
+    metric: 'connections_rejected_total{reason="limit"}',
+  },
+  {
+    name: 'grpc_connections',
+    what: "A node's gRPC connections",
+    value: { setting: 'limits.grpcConnectionsMax' },
+    effect: 'New connections are rejected',
+    metric: 'connections_rejected_total{reason="limit"}',
+  },
+  {
+    name: 'protocol',
+    what: 'An argument or line of the Redis protocol',
+    value: {
+      fixed: `${resp.REDIS_BULK_BYTES_MAX} bytes for an argument, and ${resp.LINE_BYTES_MAX} bytes for an inline command`,
+      why: 'As in Redis',
+    },
+    redis: 'The same',
+    effect: 'The connection is closed',
+    metric: 'connections_cut_off_total{reason="protocol"}',
+  },
+  {
+    name: 'unread_messages',
+    what: "A subscriber's unread messages, or a gRPC connection's unread responses",
+    value: { setting: 'limits.outputBytesMax' },
+    redis: '32 MiB for a subscriber (`client-output-buffer-limit`)',
+    effect: 'The connection is closed',
+    metric: 'connections_cut_off_total{reason="output_limit"}',
+  },
+  {
+    name: 'stalled_client',
+    what: 'The unread replies of a Redis client that reads nothing for ten seconds',
+    value: { setting: 'limits.outputSoftBytesMax' },
+    redis: '8 MiB for 60 s for a subscriber, and none for other clients',
+    effect: 'The connection is closed',
+    metric: 'connections_cut_off_total{reason="output_soft_limit"}',
+  },
+  {
+    name: 'client_memory',
+    what: 'The memory of all clients of a node, which is [a part of the setting](../decisions/0132-client-memory.md)',
+    value: { setting: 'memory.max' },
+    redis: 'None (`maxmemory-clients`)',
+    effect: 'Large requests wait, and then the largest consumers are disconnected',
+    metric: 'connections_cut_off_total{reason="client_memory"}',
+  },
+  {
+    name: 'pending_commands',
+    what: "A node's commands that haven't been answered yet",
+    value: { setting: 'limits.inflightBytesMax' },
+    effect: 'Connections and streams wait, and unary gRPC calls fail with `OVERLOADED`',
+    metric: 'overloaded_total{reason="pending"}',
+  },
+  {
+    name: 'data_memory',
+    what: "A node's data",
+    value: { setting: 'memory.max' },
+    redis: 'None (`maxmemory`)',
+    effect: 'Keys are evicted, or writes fail with `OOM`',
+    metric: 'shards_out_of_memory',
+  },
+];
