@@ -5,7 +5,7 @@ import net from 'node:net';
 export type Command = readonly string[];
 
 const LINE_END = '\r\n';
-/** The time limit for all replies together. */
+/** The default time limit for all replies together. */
 const REPLIES_MS_MAX = 20_000;
 
 export class RawClient {
@@ -13,7 +13,10 @@ export class RawClient {
   /** Called when bytes arrive or the connection closes. */
   private wake: () => void = () => undefined;
 
-  private constructor(private readonly socket: net.Socket) {
+  private constructor(
+    private readonly socket: net.Socket,
+    private readonly repliesMsMax: number,
+  ) {
     socket.setNoDelay(true);
     socket.setEncoding('latin1');
     socket.on('data', (text: string) => {
@@ -24,11 +27,11 @@ export class RawClient {
     socket.on('close', () => this.wake());
   }
 
-  static connect(port: number): Promise<RawClient> {
+  static connect(port: number, repliesMsMax = REPLIES_MS_MAX): Promise<RawClient> {
     return new Promise((resolve, reject) => {
       const socket = net.connect(port, '127.0.0.1');
       socket.once('error', reject);
-      socket.once('connect', () => resolve(new RawClient(socket)));
+      socket.once('connect', () => resolve(new RawClient(socket, repliesMsMax)));
     });
   }
 
@@ -53,13 +56,19 @@ export class RawClient {
 
   private async read(count: number, nameOf: (replyCount: number) => string): Promise<string[]> {
     const replies: string[] = [];
-    let at = 0;
-    const endMs = performance.now() + REPLIES_MS_MAX;
+    // What has been scanned of the current reply is set aside, so that a long reply is scanned only once.
+    let scanned = '';
+    let missing = 1;
+    const endMs = performance.now() + this.repliesMsMax;
     while (replies.length < count) {
-      const end = replyEnd(this.received, at);
-      if (end >= 0) {
-        replies.push(this.received.slice(at, end));
-        at = end;
+      const progress = scan(this.received, 0, missing);
+      scanned += this.received.slice(0, progress.end);
+      this.received = this.received.slice(progress.end);
+      missing = progress.missing;
+      if (missing === 0) {
+        replies.push(scanned);
+        scanned = '';
+        missing = 1;
       } else if (this.socket.destroyed) {
         break;
       } else if (performance.now() > endMs) {
@@ -68,7 +77,6 @@ export class RawClient {
         await this.untilMore(endMs - performance.now());
       }
     }
-    this.received = this.received.slice(at);
     return replies;
   }
 
@@ -91,34 +99,26 @@ function encode(words: Command): string {
   return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`;
 }
 
-/** Returns the end offset of the reply that starts at `at`, or -1 if the reply is incomplete. */
-function replyEnd(text: string, at: number): number {
-  const lineEnd = text.indexOf(LINE_END, at);
-  if (lineEnd < 0) return -1;
-  let end = lineEnd + LINE_END.length;
-  const count = Number(text.slice(at + 1, lineEnd));
-  switch (text[at]) {
-    case '$':
-    case '!':
-    case '=':
-      if (count < 0) return end;
-      end += count + LINE_END.length;
-      return end <= text.length ? end : -1;
-    case '*':
-    case '~':
-    case '>':
-      return repliesEnd(text, end, count);
-    case '%':
-      return repliesEnd(text, end, 2 * count);
-    default:
-      return end;
-  }
-}
-
-function repliesEnd(text: string, at: number, count: number): number {
+/**
+ * Skips `count` values from the offset `at`, or as many as have arrived. Returns the offset that it reached, and the
+ * number of values that are still missing, including the elements of the aggregates that have begun.
+ */
+function scan(text: string, at: number, count: number): { end: number; missing: number } {
   let end = at;
-  for (let i = 0; i < count && end >= 0; i++) end = replyEnd(text, end);
-  return end;
+  let missing = count;
+  while (missing > 0) {
+    const lineEnd = text.indexOf(LINE_END, end);
+    if (lineEnd < 0) break;
+    const type = text.charAt(end);
+    const length = Number(text.slice(end + 1, lineEnd));
+    const bodyBytes = '$!='.includes(type) && length >= 0 ? length + LINE_END.length : 0;
+    const next = lineEnd + LINE_END.length + bodyBytes;
+    if (next > text.length) break;
+    end = next;
+    missing--;
+    if ('*~>%'.includes(type) && length > 0) missing += type === '%' ? 2 * length : length;
+  }
+  return { end, missing };
 }
 
 /** The elements of an array, a set or a map, as bytes. */
@@ -126,8 +126,8 @@ export function elementsOf(reply: string): string[] {
   const elements: string[] = [];
   let at = reply.indexOf(LINE_END) + LINE_END.length;
   while (at < reply.length) {
-    const end = replyEnd(reply, at);
-    if (end < 0) break;
+    const { end, missing } = scan(reply, at, 1);
+    if (missing > 0) break;
     elements.push(reply.slice(at, end));
     at = end;
   }

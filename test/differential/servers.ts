@@ -100,7 +100,7 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
   };
 }
 
-async function ask<T>(address: string, question: (client: RespClient) => Promise<T>): Promise<T> {
+export async function ask<T>(address: string, question: (client: RespClient) => Promise<T>): Promise<T> {
   const client = await RespClient.connect(address);
   try {
     return await question(client);
