@@ -20,6 +20,8 @@ export const TEST_PARTS = {
   ],
   browser: ['integration/http/console', 'integration/chaos/timeline.'],
   processes: ['integration/'],
+  // At their full size, these tests would keep the other libraries waiting for the cluster that they share.
+  backlogs: ['libraries/queues/backlogs.'],
   libraries: ['libraries/'],
   'random-runs': ['sim/random-runs/'],
   'slot-migrations': ['sim/slot-migrations/'],
