@@ -376,3 +376,14 @@ test('a script can publish a large message', () => {
   expect(d.run(evalCommand("return redis.call('PUBLISH', 'done', ('x'):rep(1e7))"))).toBe('=:0\r\n');
   expect(sizes).toEqual([1e7 + 13]);
 });
+
+test("E316 a set operation stops once its result is much larger than the shard's free memory", () => {
+  const mib = 1024 * 1024;
+  const d = new TypesDriver();
+  for (let i = 0; i < 80; i++) d.do('sadd set', [String(i).padEnd(mib, 'x')]);
+  d.setBudget(82 * mib);
+  for (const text of ['sunion set', 'zunion 1 set', 'zunionstore set 1 set'])
+    expect(d.do(text)).toBe('-outOfMemory');
+  d.setBudget(100 * mib);
+  expect(d.do('sunionstore set set')).toBe(80n);
+});
