@@ -319,7 +319,7 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(1)
         .max(COMMAND_BYTES_CEILING)
-        .default(8 * MIB),
+        .default(12 * MIB),
       /** The total size of one command's arguments. */
       commandBytesMax: z.int().min(KIB).max(COMMAND_BYTES_CEILING).default(COMMAND_BYTES_CEILING),
       connectionsMax: z.int().min(1).default(10_000),

@@ -45,7 +45,7 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   'disk.ballastBytes': '16777216',
   'shutdown.timeoutMs': '30000',
   'shutdown.waitForQuorum': 'true',
-  'limits.valueBytesMax': '8388608',
+  'limits.valueBytesMax': '12582912',
   'limits.commandBytesMax': '67108864',
   'limits.connectionsMax': '10000',
   'limits.outputBytesMax': '33554432',

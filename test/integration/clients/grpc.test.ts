@@ -292,7 +292,7 @@ describe('gRPC on a cluster of three', () => {
       message: 'session, session_granted_ms and session_lifetime_ms must be given together',
       error: { reason: 'REASON_INVALID_ARGUMENT' },
     });
-    const tooLarge = await client().call('Set', { key: key('k'), value: Buffer.alloc(8 * MIB + 1) });
+    const tooLarge = await client().call('Set', { key: key('k'), value: Buffer.alloc(12 * MIB + 1) });
     expect(tooLarge).toMatchObject({ code: 'INVALID_ARGUMENT', error: { reason: 'REASON_TOO_LARGE' } });
   });
 
@@ -303,7 +303,7 @@ describe('gRPC on a cluster of three', () => {
   });
 
   it('carries a value of the largest size both ways', async () => {
-    const value = Buffer.alloc(8 * MIB, 'ab');
+    const value = Buffer.alloc(12 * MIB, 'ab');
     await ok('Set', { key: key('large'), value });
     const read = await ok('Get', { key: key('large') }, clients[2]);
     expect(Buffer.compare(read['value'] as Buffer, value)).toBe(0);
