@@ -285,6 +285,9 @@ export class Sessions {
 
   private hasRoomFor(session: Session): boolean {
     if (this.longBytes < this.longBytesMax) return true;
+    // A client can't release its later replies until its oldest pending write has run.
+    const isOldest = !this.isNodeSession && this.fields.sequence === session.lowest;
+    if (isOldest && this.longBytes - session.longBytes < this.longBytesMax) return true;
     return session.longBytes < SESSION_SHARE_BYTES && this.longBytes < this.limitOf(2 * this.longBytesMax);
   }
 

@@ -119,6 +119,20 @@ test('E206 a silent session that fills the store blocks no other session, and lo
   expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
 });
 
+test("E317 a client's oldest pending pop doesn't wait for the replies that it keeps from being released", () => {
+  const d = new RuleDriver({}, { valueBytesMax: LONG_REPLY_BYTES_MAX });
+  const pop = (key: string, sequence: number): Uint8Array =>
+    cmd.inSession(cmd.getDel(key), { sequence, lowestPending: 1 });
+  d.run(call('setrange', 'big', LONG_REPLY_BYTES_MAX - 1, 'x'));
+  d.run(cmd.set('k', TEXT));
+  resultOf(d, pop('big', 3));
+  expect([d.run(pop('k', 2)), d.run(pop('k', 1)), d.run(pop('k', 1))]).toEqual([
+    '-repliesFull',
+    `$${TEXT}`,
+    `$${TEXT}`,
+  ]);
+});
+
 test('E206 clients cannot use up the space reserved for node sessions', () => {
   const d = new RuleDriver();
   const write = cmd.set('k', 'v');
