@@ -23,6 +23,8 @@ const SPARED_SHARE = 1 / 4;
  * backpressure only with this fraction, so that one slow reader of a large reply doesn't hold up all other clients.
  */
 const ANY_SIZE_SHARE = 1 / 2;
+/** A shorter result is admitted even if the memory is full. */
+const CHECKED_RESULT_BYTES_MIN = 64 * 1024;
 /** Growth by this fraction of the limit starts an eviction without waiting for the next check. */
 const GROWTH_SHARE = 1 / 16;
 
@@ -126,6 +128,11 @@ export class ClientMemory {
   /** Whether a reply of this size may be buffered now. */
   hasRoomFor(bytes: number): boolean {
     return this.pressureBytes + bytes <= this.limitBytes || this.bytes <= this.limitBytes * ANY_SIZE_SHARE;
+  }
+
+  /** Like `hasRoomFor`, but always true for a short result. */
+  admits(bytes: number): boolean {
+    return bytes < CHECKED_RESULT_BYTES_MIN || this.hasRoomFor(bytes);
   }
 
   /** Makes room for a reply, and calls `retry` once, when it is worth asking `hasRoomFor` again. */

@@ -29,7 +29,6 @@ export interface GatewayDeps extends BlockingDeps {
   /** Calls the listener whenever the map may have changed. */
   readonly onMapChange: (listener: () => void) => void;
   readonly streams: ResultStreams;
-  readonly memory: ClientMemory;
 }
 
 export class Gateway implements CommandGateway {

@@ -27,6 +27,7 @@ import {
   type InputBudget,
   type MonoMs,
   type Slot,
+  type ClientMemory,
 } from '../../base/index.js';
 import {
   ArgumentError,
@@ -89,6 +90,7 @@ export interface BlockingDeps {
   readonly timers: Timers;
   /** The node's memory budget for client input. A large blocked command counts toward it. */
   readonly input: InputBudget;
+  readonly memory: ClientMemory;
   readonly requestTimeoutMs: number;
 }
 
@@ -571,8 +573,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       const w = new ByteWriter(64);
       encodeForKey(w, command, args, wait, keyAt, this.idOf(keyAt));
       putDatabase(w.buffer, 0, database);
-      // The results of reads are joined, so they can't be streamed.
-      const call = command.isWrite ? slicedLike(this.call, w.view()) : w.view();
+      // The results of several reads are joined, so they can't be streamed.
+      const call = command.isWrite || keys.length === 1 ? slicedLike(this.call, w.view()) : w.view();
       this.submit(round, slotAt(deps.map(), database, args, keyAt), call, index);
     });
     this.setTimer();
@@ -606,6 +608,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
     const mayContinue = isError && round.kind === 'check' && this.mayBlock && isTransient(bytes, start);
     if (isError && !mayContinue) return this.onError(bytes.subarray(start, end));
+    // One new entry may wake thousands of readers. Those whose results don't fit read again later.
+    const mayReadAgain = round.kind === 'try' && this.mayBlock && !this.command.isWrite;
+    if (mayReadAgain && !this.deps.memory.admits(end - start)) {
+      this.deps.memory.waitForRoom(end - start, () => undefined);
+      return this.tryLater();
+    }
     if (isOnlyTry && !isEmpty(bytes, start)) {
       this.hasServedAtOnce = !this.hasSeenNothing;
       return this.finish(bytes.subarray(start, end), pop);
@@ -628,6 +636,10 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     // a closed connection. A closed connection also tells the client that the outcome is unknown.
     if (isUnknown && this.isTaking && this.mayBlock) return this.finish(EMPTY_BYTES);
     if (!isTransient(result, 0) || !this.mayBlock) return this.finish(result);
+    this.tryLater();
+  }
+
+  private tryLater(): void {
     this.round = null;
     this.deps.dispatcher.forget(this);
     this.block(true);

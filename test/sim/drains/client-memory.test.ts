@@ -80,3 +80,16 @@ test.each<[string, Command[]]>([
   node.world.run(20_000);
   for (const { receivedBytes } of clients) expect(receivedBytes).toBeGreaterThan(3 * VALUE_BYTES);
 });
+
+test('E318 blocked readers of a large stream entry take turns', () => {
+  const node = new FullNode();
+  const readers = Array.from({ length: 20 }, () => node.send([['XREAD', 'BLOCK', '0', 'STREAMS', 's', '$']]));
+  node.world.run(500);
+  node.send([['XADD', 's', '*', 'f', 'x'.repeat(3 * VALUE_BYTES)]]);
+  node.world.run(500);
+  expect(node.heldBytes).toBeGreaterThan(0);
+  expect(node.heldBytes).toBeLessThan(3 * LIMIT_BYTES);
+  for (const reader of readers) reader.resume();
+  node.world.run(20_000);
+  for (const { receivedBytes } of readers) expect(receivedBytes).toBeGreaterThan(3 * VALUE_BYTES);
+});

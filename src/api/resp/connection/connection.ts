@@ -229,7 +229,9 @@ export class Connection
     const hasCommands = this.flow.isReading ? this.readsAhead && this.blocking === null : mayRead;
     if (this.phase === 'open' && hasCommands) this.readCommands();
     const { replies } = this.runner;
-    if (replies.count > 0 || replies.output.length > 0) return;
+    if (replies.count > 0) return;
+    this.parser.forgetLargeCommand();
+    if (replies.output.length > 0) return;
     if (this.closesWhenIdle && this.phase === 'open' && this.parser.buffered === 0) this.phase = 'draining';
     if (this.phase === 'draining') this.end();
   }

@@ -182,6 +182,13 @@ export class RespParser implements Arguments, WordSink {
     }
   }
 
+  /** Call this once the last command has its reply, so that an idle connection doesn't keep a large command. */
+  forgetLargeCommand(): void {
+    if (this.bytes.length <= LINE_BYTES_MAX || this.bytes === this.buffer) return;
+    this.bytes = NO_BYTES;
+    this.lastCount = 0;
+  }
+
   /** Makes `next` return the last command again. */
   requeue(): void {
     this.position = this.searched = this.base;

@@ -65,8 +65,6 @@ const TOO_MUCH_UNREAD =
   'read them before you send more commands';
 /** A result up to this size is never replaced with an error, which wouldn't be any shorter. */
 const SHORT_RESULT_BYTES_MAX = 128;
-/** A shorter result is accepted even if the node's memory for clients is full. */
-const CHECKED_RESULT_BYTES_MIN = 64 * 1024;
 /** Room for a slice's last element, which usually exceeds the slice's size. */
 const SLICE_MARGIN_BYTES = 4096;
 const NOT_WRITING = -1;
@@ -556,6 +554,11 @@ export class ReplyQueue {
     const { first } = this.pending;
     const long = this.long?.get(first);
     if (long === undefined || this.output.length > 0) return 'waiting';
+    const { memory } = this.deps.gateway;
+    if (memory.isFull && Number.isNaN(long.durationMs) && this.keptBytes === 0) {
+      memory.waitForRoom(0, this.wake);
+      return 'waiting';
+    }
     const state = long.reply.prepare();
     if (state !== 'failed' || !Number.isNaN(long.durationMs)) return state;
     this.removeLong(first, long);
@@ -624,13 +627,11 @@ export class ReplyQueue {
     const { pending } = this;
     const isReserved = this.reservedBytes > 0 && pending.isFirst(sequence);
     const fits =
-      !needsPages && this.hasRoomFor(sequence, bytes) && (isReserved || this.nodeHasRoomFor(bytes));
+      !needsPages &&
+      this.hasRoomFor(sequence, bytes) &&
+      (isReserved || this.deps.gateway.memory.admits(bytes));
     if (fits && pending.postponedCount === 0) return false;
     return pending.canResend(sequence) && (!fits || pending.isBehindPostponed(sequence));
-  }
-
-  private nodeHasRoomFor(bytes: number): boolean {
-    return bytes < CHECKED_RESULT_BYTES_MIN || this.deps.gateway.memory.hasRoomFor(bytes);
   }
 
   private hasRoomFor(sequence: number, bytes: number): boolean {
@@ -666,7 +667,7 @@ export class ReplyQueue {
       }
       room -= bytes;
       if (room < 0 && !isFirst) return;
-      if (!this.nodeHasRoomFor(budget.keptBytesMax - room))
+      if (!this.deps.gateway.memory.admits(budget.keptBytesMax - room))
         return isFirst ? this.deps.gateway.memory.waitForRoom(bytes, this.wake) : undefined;
       if (isFirst) this.reservedBytes = bytes;
       pending.resendNext(resender);
@@ -775,6 +776,8 @@ class ReplyBudget {
 }
 
 const BYTES_INITIAL = 128;
+/** A larger buffer was reserved for a slice, and an idle connection shouldn't keep it. */
+const WRITER_BYTES_KEPT_MAX = 2 * COPIED_WRITE_BYTES;
 
 /**
  * The replies that are ready to send, as bytes for the stream. They are taken in pieces, each after the client has read
@@ -801,7 +804,8 @@ class ReplyOutput {
     if (this.sending.length === 0) {
       if (this.writer.length < COPIED_WRITE_BYTES && this.writer.length <= bytesMax) {
         const piece = this.writer.view();
-        this.writer.reset();
+        if (this.writer.buffer.length > WRITER_BYTES_KEPT_MAX) this.writer = new ByteWriter(BYTES_INITIAL);
+        else this.writer.reset();
         this.takenBytes += piece.length;
         return piece;
       }

@@ -170,3 +170,11 @@ describe('memory', () => {
     expect(rest).toEqual([['ECHO', 'b'], ['PING']]);
   });
 });
+
+it("doesn't keep a large command once it has been answered", () => {
+  const parser = new RespParser(LIMITS);
+  parser.push(Buffer.from(multibulk('SET', 'k', 'v'.repeat(100_000))));
+  expect([parser.next(), parser.next(), parser.lastCommand?.count]).toEqual([Parsed.command, Parsed.more, 3]);
+  parser.forgetLargeCommand();
+  expect([parser.bytes.length, parser.lastCommand]).toEqual([0, null]);
+});
