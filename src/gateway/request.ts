@@ -141,6 +141,11 @@ export interface GatewayClient {
   /** If true, the time in which a request's shard is busy (busy-shards.ts) doesn't count toward its deadline. */
   readonly waitsForBusyShards?: boolean | undefined;
   /**
+   * Called repeatedly while a request is pending, if another node couldn't answer it sooner: this node leads its shard,
+   * or the request is waiting for a busy shard, for flow control, or for a long result that is arriving.
+   */
+  onHeldUp?(): void;
+  /**
    * How many bytes the gateway may buffer for a read that is divided among shards, including the `bufferedBytes` that
    * it has already. Beyond that, a transaction fails with `KvError.transactionTooLarge`. A command fails with
    * `KvError.tooLarge`, followed by the size of its whole result as a u64.

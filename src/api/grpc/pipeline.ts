@@ -131,6 +131,8 @@ const QUICK_OPERATIONS_PER_TIMING = 32;
 const QUICK_BYTES_MAX = 4096;
 /** A larger response is announced (`PipelineResponse.next_bytes`). */
 const ANNOUNCED_BYTES_MIN = 2 * RESPONSE_BYTES_FLUSH;
+/** The SDK turns to another node after a second without a response. */
+const HEARTBEAT_MS = 300;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
@@ -194,6 +196,10 @@ export class Pipeline
 
   // True if the next response should include a session.
   private wantsSession = false;
+  // True if a response should be sent even without results.
+  private wantsHeartbeat = false;
+  /** When the first operation was held up after the last response, or NaN. */
+  private heldUpSinceMs: MonoMs = NaN;
   /** The shards whose operations had to be forwarded to other nodes. The next response lists their leaders. */
   private readonly forwardedShards = new Set<number>();
   /**
@@ -484,6 +490,7 @@ export class Pipeline
       queue: new ClientQueue(),
       atomicity: this.atomicity,
       hasRoomForReply: () => this.hasRoomForReply(),
+      onHeldUp: () => this.onHeldUp(),
       onResult: (token, bytes, start, end) => {
         this.separateClients.delete(client);
         this.onResult(token, bytes, start, end);
@@ -751,6 +758,14 @@ export class Pipeline
     this.fail('OVERLOADED', "the client didn't read its results while the node's memory for them was full");
   }
 
+  onHeldUp(): void {
+    const nowMs = this.deps.clock.monoMs();
+    if (Number.isNaN(this.heldUpSinceMs)) this.heldUpSinceMs = nowMs;
+    if (nowMs - this.heldUpSinceMs < HEARTBEAT_MS || this.flow.isFull) return;
+    this.wantsHeartbeat = true;
+    this.wake();
+  }
+
   hasRoomForReply(): boolean {
     const heldRatio = this.account.bytes / this.deps.limits.outputBytesMax;
     return hasRoomForWrite(this.deps, this.guard.output, this.fillRatio + heldRatio);
@@ -770,7 +785,7 @@ export class Pipeline
 
   private flush(): void {
     if (this.phase === 'closed' || this.phase === 'ended') return;
-    if (this.responses.count === 0 && !this.wantsSession) return;
+    if (this.responses.count === 0 && !this.wantsSession && !this.wantsHeartbeat) return;
     const { deps, responses } = this;
     const { directory } = deps;
     for (const shard of this.forwardedShards) {
@@ -781,7 +796,8 @@ export class Pipeline
     if (this.forwardedShards.size > 0) this.forwardedShards.clear(); // `clear` allocates
     this.lastShard = NO_SHARD;
     const session = this.wantsSession ? deps.grantSession() : null;
-    this.wantsSession = false;
+    this.wantsSession = this.wantsHeartbeat = false;
+    this.heldUpSinceMs = NaN;
     const bytes = responses.finish(directory.map().version, session);
     if (bytes.length > ANNOUNCED_BYTES_MIN) this.flow.write(responses.announce(bytes.length));
     responses.begin();

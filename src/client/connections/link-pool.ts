@@ -28,6 +28,7 @@ export class LinkPool {
   private turn: number;
   /** The address that sent the last shard map, which is therefore known to be reachable. */
   mapAddress = '';
+  private checkedAt: MonoMs = -Infinity;
 
   constructor(
     private readonly ports: NodeLinkPorts,
@@ -97,12 +98,15 @@ export class LinkPool {
    */
   check(now: MonoMs): void {
     const wanted = new Set(this.addresses());
+    // If this process was blocked, the responses that arrived meanwhile haven't been read yet.
+    const wasBlocked = now - this.checkedAt >= SILENT_MS_MAX;
+    this.checkedAt = now;
     for (const link of [...this.links.values()]) {
       const silentMsMax = SILENT_MS_MAX + link.arrivingBytes / SLOW_LINK_BYTES_PER_MS;
       if (link.state === 'opening' && now - link.openingSince >= OPEN_MS_MAX) {
         link.lose(`no connection within ${OPEN_MS_MAX} ms`);
       } else if (link.state === 'open' && link.sentCount > 0 && now - link.waitingSince >= silentMsMax) {
-        link.isSuspect = true;
+        link.isSuspect ||= !wasBlocked;
       } else if (link.isSuspect && link.sentCount === 0) {
         link.lose('the node stopped responding'); // with nothing in flight, no response could show that it has recovered
       }

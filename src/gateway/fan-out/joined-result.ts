@@ -56,6 +56,10 @@ export class JoinedResult implements GatewayClient {
     return this.client.extendedDeadline;
   }
 
+  onHeldUp(): void {
+    this.client.onHeldUp?.();
+  }
+
   get waitsForBusyShards(): boolean | undefined {
     return this.client.waitsForBusyShards;
   }

@@ -205,6 +205,7 @@ export class ShardForwarder {
       const pendingIndex = isAwaited() ? table.indexOf(handle) : -1;
       if (pendingIndex < 0) return false;
       table.setDeadline(pendingIndex, Math.max(table.deadlineOf(pendingIndex), now() + FETCH_GRACE_MS));
+      table.clientOf(pendingIndex).onHeldUp?.();
       return true;
     };
     const onFetched = (result: Uint8Array | null): void => {

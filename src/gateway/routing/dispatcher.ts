@@ -617,12 +617,24 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     }
   }
 
+  /** See `GatewayClient.onHeldUp`. */
+  private isHeldUp(pendingIndex: number): boolean {
+    const { table, busy } = this;
+    const shard = table.shardOf(pendingIndex);
+    if (table.has(pendingIndex, Mark.waitsForClient | Mark.waitsForRoom) || busy.has(shard)) return true;
+    if (table.stateOf(pendingIndex) === PendingState.transaction) return busy.hasAny;
+    return this.deps.host.replica(shard)?.serves === true;
+  }
+
   private failOverdue(nowMs: MonoMs): void {
     const { table, replies, router } = this;
     if (table.count === 0) return;
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
       const state = table.stateOf(pendingIndex);
-      if (state === PendingState.free || table.deadlineOf(pendingIndex) > nowMs) continue;
+      if (state === PendingState.free) continue;
+      const client = table.clientOf(pendingIndex);
+      if (client.onHeldUp !== undefined && this.isHeldUp(pendingIndex)) client.onHeldUp();
+      if (table.deadlineOf(pendingIndex) > nowMs) continue;
       // The transaction's coordinator enforces the deadline.
       if (state === PendingState.transaction) continue;
       if (this.sessionWrites.onOverdue(pendingIndex)) continue;

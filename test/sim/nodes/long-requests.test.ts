@@ -6,6 +6,7 @@ import { whatIsMissing } from '../checks/converge.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import type { Machine } from '../world/cluster.js';
+import { CacheWorld } from '../worlds/cache-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { pausingNode, type Pace } from '../worlds/pausing-node.js';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -240,4 +241,21 @@ test('a script in use is renewed without its text, and unused scripts make room 
     expect(log).not.toContain('used');
   }
   expect(['third', 'used', 'idle'].map(sendsText)).toEqual([false, false, true]);
+});
+
+test("E319 the SDK's pops on one key wait behind a long request, and none is left in doubt", async () => {
+  const world = new CacheWorld({
+    shards: 1,
+    requestTimeoutMs: 5000,
+    createNode: pausingNode(nodeUnderTest(null), () => SLOW),
+  });
+  const leader = world.leaderOf(1);
+  const client = await world.play(() => world.connect({ deadline: 30_000 }));
+  await world.play(() => client.call('RPUSH', 'q', 'a', 'b', 'c'));
+  // This takes over two seconds, but leaves no work debt, for which the shard would reject writes.
+  sendRedis(world, leader, [['EVAL', "redis.call('SET', KEYS[1], 1) for i = 1, 30000 do end", '1', KEY]]);
+  world.run(100);
+  expect(firstShard(leader).isPaused).toBe(true);
+  const popped = await world.play(() => Promise.all([1, 2, 3].map(() => client.call('LPOP', 'q'))));
+  expect(popped).toEqual(['a', 'b', 'c']);
 });
