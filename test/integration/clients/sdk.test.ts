@@ -126,7 +126,7 @@ describe('every method', () => {
   });
 
   it('keeps the results of the other items when one fails', async () => {
-    const tooLarge = new Uint8Array(9 * 1024 * 1024);
+    const tooLarge = new Uint8Array(13 * 1024 * 1024);
     const error: unknown = await cache
       .setMany([
         ['ok', '1'],
