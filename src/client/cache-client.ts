@@ -421,12 +421,12 @@ export function connectWith(ports: ClientPorts, options: ConnectOptions): Promis
 }
 
 function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
-  const { deadlineMs } = settings;
+  const { deadlineMs, hasDefaultDeadline } = settings;
   const dispatcher = new RequestDispatcher(ports, settings);
   const events = new ClientEvents(settings.logger, () => ports.clock.monoMs());
   const signals = new AbortSignals();
   const waits = new Waits(ports.timers, signals);
-  const shared = { ...ports, dispatcher, events, deadlineMs };
+  const shared = { ...ports, dispatcher, events, deadlineMs, hasDefaultDeadline };
   const breakers = settings.hasBreakers ? new ShardBreakers(shared) : null;
   waits.onClose(() => breakers?.close());
   const mapIsKnown = new Promise<void>((resolve) => {

@@ -23,7 +23,10 @@ export interface ConnectOptions extends LoginOptions {
    * spaces.
    */
   readonly name?: string;
-  /** The timeout for `connect`, and the default for every call. Default 5 s, maximum 1 day. */
+  /**
+   * The timeout for `connect`, and the default for every call. Maximum 1 day. The default is 5 s, which doesn't include
+   * the time that a call other than `get` waits for a long request in its shard.
+   */
   readonly deadline?: Duration;
   /** The maximum number of pending calls. Further calls reject with OVERLOADED. Default 100,000, maximum 131,072. */
   readonly pendingCountMax?: number;
@@ -87,6 +90,9 @@ export interface CallOptions {
   readonly signal?: AbortSource;
 }
 
+/** Marks the options of a step whose `deadline` is what remains of the default deadline. */
+export const DEFAULT_DEADLINE = Symbol('default deadline');
+
 export const CALL_OPTIONS = ['deadline', 'signal'];
 
 export interface ManyOptions extends CallOptions {
@@ -123,6 +129,8 @@ export interface WriteOptions extends CallOptions, ExpiryOptions {}
 export interface ClientSettings {
   readonly endpoints: readonly string[];
   readonly deadlineMs: number;
+  /** True unless the application has chosen `deadlineMs`. */
+  readonly hasDefaultDeadline: boolean;
   readonly pendingCountMax: number;
   readonly pendingBytesMax: number;
   readonly sessions: boolean;
@@ -131,7 +139,7 @@ export interface ClientSettings {
   readonly logger: ClientLogger | null;
 }
 
-const DEADLINE_MS_DEFAULT = 5000;
+export const DEADLINE_MS_DEFAULT = 5000;
 export const DEADLINE_MS_MAX = 86_400_000;
 const MAX_STALENESS_MS_MAX = 86_400_000;
 const PENDING_COUNT_DEFAULT = 100_000;
@@ -180,6 +188,7 @@ export function readConnectOptions(options: ConnectOptions): ClientSettings {
   }
   return {
     endpoints: [...new Set(endpoints as readonly string[])],
+    hasDefaultDeadline: deadline === undefined,
     deadlineMs:
       deadline === undefined ? DEADLINE_MS_DEFAULT : parseDuration('deadline', deadline, DEADLINE_MS_MAX),
     pendingCountMax: readInteger(
@@ -278,8 +287,13 @@ export function readMaxStaleness(given: unknown, consistency: ConsistencyNumber)
 }
 
 /** Extracts the deadline and signal, for the calls that a method makes internally. */
-export function callOptionsOf({ deadline, signal }: CallOptions = {}): CallOptions {
-  return { ...(deadline !== undefined && { deadline }), ...(signal !== undefined && { signal }) };
+export function callOptionsOf(options: CallOptions = {}): CallOptions {
+  const { deadline, signal } = options;
+  return {
+    ...(deadline !== undefined && { deadline }),
+    ...(DEFAULT_DEADLINE in options && { [DEFAULT_DEADLINE]: true }),
+    ...(signal !== undefined && { signal }),
+  };
 }
 
 /** Throws INVALID_ARGUMENT if the value isn't a signal. */

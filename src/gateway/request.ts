@@ -138,11 +138,16 @@ export interface GatewayClient {
    * keeps its deadline.
    */
   readonly extendedDeadline?: MonoMs | undefined;
-  /** If true, the time in which a request's shard is busy (busy-shards.ts) doesn't count toward its deadline. */
-  readonly waitsForBusyShards?: boolean | undefined;
   /**
-   * Called repeatedly while a request is pending, if another node couldn't answer it sooner: this node leads its shard,
-   * or the request is waiting for a busy shard, for flow control, or for a long result that is arriving.
+   * The time in which a request's shard is busy (busy-shards.ts) moves its deadline, up to the time that this returns.
+   * That is the caller's own deadline, or Infinity. Without one, the request doesn't wait for a busy shard.
+   */
+  deadlineMaxOf?(token: number): MonoMs | undefined;
+  /** Called about twice a second while a request's deadline is being moved for a busy shard. */
+  onShardBusy?(token: number): void;
+  /**
+   * Called repeatedly while a request is pending, if another node couldn't answer it sooner: this node leads its shard
+   * or knows of a busy shard, or the request is waiting for flow control or for a long result that is arriving.
    */
   onHeldUp?(): void;
   /**

@@ -35,7 +35,7 @@ import {
   Tag,
 } from '../../kv/index.js';
 import { ACROSS_SHARDS, ClientQueue, type GatewayClient } from '../../gateway/port.js';
-import { deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
+import { askedMsOf, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
 import { BATCH_OPERATIONS_MAX } from './limits.js';
 import {
   encodeWithSession,
@@ -96,6 +96,7 @@ export class BatchCall implements GatewayClient {
   private readonly results = new ByteWriter(256);
   private startedMs: MonoMs = 0;
   private deadline: MonoMs = 0;
+  private deadlineMax: MonoMs = 0;
   private readFlags = 0;
   /** The call's trace context. It comes from the request header's `traceparent`, or else from the call's metadata. */
   traceParent = '';
@@ -201,6 +202,7 @@ export class BatchCall implements GatewayClient {
       deps.tracer?.beginRequest('grpc', this.method, this.traceParent, this.guard.login.client.address) ??
       null;
     this.deadline = deadlineOf(deps, header, this.startedMs, callMs);
+    this.deadlineMax = this.startedMs + askedMsOf(header, callMs);
     this.readFlags = readFlagsOf(header);
     const rejection = clusterRejection(header.clusterId, deps.directory) ?? rejectionOfHeader(header, true);
     if (rejection !== null) this.fail(rejection.reason, rejection.message);
@@ -220,6 +222,10 @@ export class BatchCall implements GatewayClient {
     this.commands.set(token, items);
     request.reset(scratch.buffer, 0, scratch.length, token, this.deadline);
     gateway.submit(this, request.toSlot(slot).with(this.readFlags, this.span));
+  }
+
+  deadlineMaxOf(): MonoMs {
+    return this.deadlineMax;
   }
 
   /** The space for values in the response. */

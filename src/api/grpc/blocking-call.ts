@@ -35,6 +35,7 @@ const UNKNOWN: Rejection = {
 /** The unary call or the stream that a blocking call belongs to. */
 export interface BlockingCallOwner {
   hasRoomForElements(): boolean;
+  onShardBusy?(token: number): void;
   /** Called just before the result of a call that had to wait. The time until `wokenMs` isn't part of its duration. */
   onUnblocked(token: number, wokenMs: MonoMs): void;
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
@@ -170,6 +171,15 @@ export class BlockingCall implements GatewayClient {
   denialOf(command: Command, args: Arguments): string {
     this.guard.beginChecks();
     return this.call.denialOf(command, args);
+  }
+
+  /** The call has a timer for its caller's deadline. */
+  deadlineMaxOf(): MonoMs {
+    return Infinity;
+  }
+
+  onShardBusy(): void {
+    this.owner.onShardBusy?.(this.token);
   }
 
   hasRoomForElements(): boolean {

@@ -29,7 +29,7 @@ export interface GrpcLimits {
   readonly commandBytesMax: number;
   /** How many bytes of results a client may leave unread (result-admission.ts). */
   readonly outputBytesMax: number;
-  /** The default and maximum request timeout. */
+  /** The default and maximum request timeout, apart from the time spent waiting for a long request. */
   readonly requestTimeoutMs: number;
   /** The message size limit. A read's result that doesn't fit is replaced by a `TOO_LARGE` error. */
   readonly grpcMessageBytesMax: number;

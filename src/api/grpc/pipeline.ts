@@ -121,8 +121,9 @@ export interface PipelineDeps extends CallDeps {
 const NO_TOKEN = -1;
 /** The generation of a blocking call (see pipeline-blocking.ts). */
 const NO_GENERATION = -1;
-/** A pending operation's flags are its `ResultFlag`s, with its `ResultOf` in the bits above them. */
-const RESULT_OF_SHIFT = 5;
+/** A pending operation's flags are its `ResultFlag`s, with the next flag and its `ResultOf` in the bits above them. */
+const REPORTS_WAITING = 1 << 5;
+const RESULT_OF_SHIFT = 6;
 
 /**
  * Reading the clock is expensive compared to a small operation, so small operations are timed in groups of this many.
@@ -187,6 +188,7 @@ export class Pipeline
 
   // The deadline from the header of the message that is being read.
   private deadline: MonoMs = 0;
+  private deadlineMax: MonoMs = 0;
   private rejection: Rejection | null = null;
   private readFlags = 0;
 
@@ -361,6 +363,7 @@ export class Pipeline
   private beginMessage(message: Uint8Array): void {
     const { header } = this.reader.reset(message);
     this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
+    this.deadlineMax = this.nowMs + askedMsOf(header, Infinity);
     this.rejection =
       clusterRejection(header.clusterId, this.deps.directory) ?? rejectionOfHeader(header, true);
     this.readFlags = readFlagsOf(header);
@@ -433,7 +436,11 @@ export class Pipeline
     }
     if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     this.lastShard = shard;
-    const flags = resultFlags(reader) | (resultOfCommand(scratch.buffer) << RESULT_OF_SHIFT);
+    const waits = reader.header.waitsForLongRequests && reader.kind !== OperationKind.get;
+    const flags =
+      resultFlags(reader) |
+      (waits ? REPORTS_WAITING : 0) |
+      (resultOfCommand(scratch.buffer) << RESULT_OF_SHIFT);
     const blocks = call?.blocks === true;
     const token = this.operations.add(
       reader.id,
@@ -443,6 +450,7 @@ export class Pipeline
       blocks ? 0 : scratch.length,
       this.nowMs,
     );
+    this.operations.setDeadlineMax(token, waits ? Infinity : this.deadlineMax);
     this.operations.setGeneration(token, blocks ? NO_GENERATION : this.blocking.onSubmitted());
     if (ofShard === null) {
       const event = this.guard.sample(this, reader, reader.bytes);
@@ -491,6 +499,8 @@ export class Pipeline
       atomicity: this.atomicity,
       hasRoomForReply: () => this.hasRoomForReply(),
       onHeldUp: () => this.onHeldUp(),
+      deadlineMaxOf: (token) => this.deadlineMaxOf(token),
+      onShardBusy: (token) => this.onShardBusy(token),
       onResult: (token, bytes, start, end) => {
         this.separateClients.delete(client);
         this.onResult(token, bytes, start, end);
@@ -758,6 +768,16 @@ export class Pipeline
     this.fail('OVERLOADED', "the client didn't read its results while the node's memory for them was full");
   }
 
+  deadlineMaxOf(token: number): MonoMs {
+    return this.operations.deadlineMaxOf(token);
+  }
+
+  onShardBusy(token: number): void {
+    if ((this.operations.flagsOf(token) & REPORTS_WAITING) === 0 || this.flow.isFull) return;
+    this.responses.waiting(this.operations.idOf(token));
+    this.wake();
+  }
+
   onHeldUp(): void {
     const nowMs = this.deps.clock.monoMs();
     if (Number.isNaN(this.heldUpSinceMs)) this.heldUpSinceMs = nowMs;
@@ -850,6 +870,7 @@ class PendingOperations {
   private shards = new Int32Array(0);
   private sizes = new Float64Array(0);
   private startedMs = new Float64Array(0);
+  private deadlinesMax = new Float64Array(0);
   private generations = new Float64Array(0);
   private free = new Int32Array(0);
   private freeCount = 0;
@@ -902,6 +923,14 @@ class PendingOperations {
     this.startedMs[token] = startedMs;
   }
 
+  deadlineMaxOf(token: number): MonoMs {
+    return this.deadlinesMax[token] as number;
+  }
+
+  setDeadlineMax(token: number, deadline: MonoMs): void {
+    this.deadlinesMax[token] = deadline;
+  }
+
   generationOf(token: number): number {
     return this.generations[token] as number;
   }
@@ -920,6 +949,7 @@ class PendingOperations {
     this.shards = grown(new Int32Array(to), this.shards);
     this.sizes = grown(new Float64Array(to), this.sizes);
     this.startedMs = grown(new Float64Array(to), this.startedMs);
+    this.deadlinesMax = grown(new Float64Array(to), this.deadlinesMax);
     this.generations = grown(new Float64Array(to), this.generations);
     this.free = new Int32Array(to);
     this.freeCount = 0;

@@ -170,6 +170,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
   readonly queue = new ClientQueue();
   readonly atomicity = 'cluster';
   private startedMs: MonoMs = 0;
+  private deadlineMax: MonoMs = 0;
   private shard = NO_SHARD;
   private kind: OperationKind = OperationKind.none;
   private flags = 0;
@@ -242,6 +243,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     this.resultOf = resultOfCommand(scratch.buffer);
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
+    this.deadlineMax = this.startedMs + askedMsOf(header, callMs);
     if (slot !== ACROSS_SHARDS) this.shard = deps.directory.map().shardIdOfSlot(slot);
     if (this.call?.blocks === true) {
       const { guard, call, span } = this;
@@ -273,6 +275,10 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     this.span?.setKey(call.key);
     this.audited = call.audited[0] ?? null;
     return rejection;
+  }
+
+  deadlineMaxOf(): MonoMs {
+    return this.deadlineMax;
   }
 
   hasRoomForReply(): boolean {

@@ -11,7 +11,7 @@ import { KeyedQueue, Polling } from '../calls/multi-step.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
-import { DEADLINE_MS_MAX, readSignal, type CallOptions } from '../client-options.js';
+import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, readSignal, type CallOptions } from '../client-options.js';
 import { deadlinePassed } from '../connections/operation.js';
 import { checkFitsMessage } from '../dispatch/operation-table.js';
 import type { BlockingCommand } from './blocking-commands.js';
@@ -40,7 +40,7 @@ const NIL: DecodedReply = { type: 'nil' };
 interface Wait {
   readonly command: BlockingCommand;
   readonly signal: AbortSource | null;
-  readonly traceParent: string;
+  readonly header: { readonly traceParent: string; readonly waitsForLongRequests: boolean };
   /** When the command's timeout expires. */
   readonly endsAt: MonoMs;
   /** When the client stops waiting for a node's response. */
@@ -75,7 +75,8 @@ export class BlockingCalls {
     const startMs = clock.monoMs();
     const attemptsMs = Math.max(command.timeoutMs, ATTEMPTS_MS_MIN);
     const givesUpAt = startMs + Math.min(deadlineMs, attemptsMs + runner.timeoutOf(undefined));
-    const wait = { command, signal, traceParent, endsAt: startMs + command.timeoutMs, givesUpAt };
+    const header = { traceParent, waitsForLongRequests: runner.hasDefaultDeadline(options) };
+    const wait = { command, signal, header, endsAt: startMs + command.timeoutMs, givesUpAt };
     const polling = new Polling(this.deps, Math.min(deadlineMs, attemptsMs), signal);
     const haveEarlierCallsEnded = runner.watchCallsOn(command.keys);
     const addressOf = (): string =>
@@ -139,10 +140,10 @@ export class BlockingCalls {
     const call = command.encode(wait.endsAt - this.deps.clock.monoMs());
     checkFitsMessage(call.length);
     const stream = this.streamTo(address);
-    const { id, outcome: sent } = stream.send(call, wait.traceParent);
+    const { id, outcome: sent } = stream.send(call, wait.header);
     let reply: DecodedReply | null = null;
     try {
-      const outcome = await this.outcomeOf(wait, sent);
+      const outcome = await this.outcomeOf(wait, sent, () => stream.isInProgress(id));
       if (outcome === null) stream.cancel(id);
       else if ('reply' in outcome) reply = readReply(outcome.reply);
       else this.checkResumable(command, outcome);
@@ -159,10 +160,12 @@ export class BlockingCalls {
 
   /** Resolves to null if the node takes too long, unless the command may have written something. */
   private async outcomeOf(
-    { command, signal, givesUpAt }: Wait,
+    wait: Wait,
     sent: Promise<Outcome>,
+    isInProgress: () => boolean,
+    leftMs = Math.max(0, wait.givesUpAt - this.deps.clock.monoMs()),
   ): Promise<Outcome | null> {
-    const leftMs = Math.max(0, givesUpAt - this.deps.clock.monoMs());
+    const { command, signal } = wait;
     let late: Error | undefined;
     try {
       return await this.within(
@@ -172,6 +175,8 @@ export class BlockingCalls {
         signal,
       );
     } catch (cause) {
+      if (cause === late && isInProgress())
+        return this.outcomeOf(wait, sent, isInProgress, DEADLINE_MS_DEFAULT);
       if (signal?.aborted === true || (command.effect !== 'write' && cause !== late)) throw cause;
       if (command.effect !== 'write') return null;
       throw new QuorateError(

@@ -57,6 +57,7 @@ export function blockingCommandOf(command: string, given: readonly Uint8Array[])
       return CALL_OPERATION.encode({
         command,
         args: args.map((each, at) => (at === timeoutAt ? text : each)),
+        acceptsParts: true,
       });
     },
   };

@@ -15,6 +15,7 @@ import {
 } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientStream, ClientStreamHandler, TransportFailure } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
+import { ReplyParts } from '../connections/reply-parts.js';
 
 const PROBE_MS = 2000;
 /** Probes are counted instead of measuring time, so that a client whose own event loop stalls doesn't blame the node. */
@@ -36,6 +37,9 @@ export class BlockingStream implements ClientStreamHandler {
   private readonly writer = new PipelineRequestWriter();
   private readonly reader = new PipelineResponseReader();
   private readonly pending = new Map<number, (outcome: Outcome) => void>();
+  private readonly parts = new ReplyParts();
+  /** The calls that the node has reported as waiting for a long request, since `isInProgress` last asked. */
+  private readonly waiting = new Set<number>();
   private lastId = 0;
   private probesLeft = MISSED_PROBES_MAX;
   private cancelProbe: CancelTimer | null = null;
@@ -49,13 +53,21 @@ export class BlockingStream implements ClientStreamHandler {
   }
 
   /** Sends an encoded `CallOperation`. `outcome` never rejects. */
-  send(call: Uint8Array, traceParent: string): { readonly id: number; readonly outcome: Promise<Outcome> } {
+  send(
+    call: Uint8Array,
+    header: Partial<RequestHeader>,
+  ): { readonly id: number; readonly outcome: Promise<Outcome> } {
     const { writer } = this;
     const id = (this.lastId = (this.lastId % ID_MAX) + 1);
-    writer.begin({ clusterId: this.deps.dispatcher.routes.clusterId, traceParent, confirmsPops: true });
+    writer.begin({ ...header, clusterId: this.deps.dispatcher.routes.clusterId, confirmsPops: true });
     writer.ofShard(id, EMPTY_BYTES, OperationKind.call, call);
     this.stream.write(writer.finish());
     return { id, outcome: this.outcomeOf(id) };
+  }
+
+  /** Whether the call's long reply is arriving, or it has waited for a long request since the last check. */
+  isInProgress(id: number): boolean {
+    return this.waiting.delete(id) || this.parts.isArriving(id);
   }
 
   /** Tells the node that a pop has arrived. Resolves once the node knows, or the stream has ended. */
@@ -67,6 +79,7 @@ export class BlockingStream implements ClientStreamHandler {
   /** Ends a call. If it has popped something, the node requeues it. */
   cancel(id: number): void {
     this.pending.delete(id);
+    this.waiting.delete(id);
     this.sendHeader({ cancelId: id });
   }
 
@@ -113,13 +126,16 @@ export class BlockingStream implements ClientStreamHandler {
     try {
       this.probesLeft = MISSED_PROBES_MAX + Math.floor(reader.reset(bytes).nextBytes / BYTES_PER_PROBE);
       while (reader.nextResult()) {
+        if (reader.waiting && pending.has(reader.id)) this.waiting.add(reader.id);
+        if (reader.waiting || !this.parts.take(reader)) continue;
         const { id, errorReason, error, valueStart, valueEnd } = reader;
         pending.get(id)?.(
           errorReason === 0
-            ? { reply: copyBytes(bytes, valueStart, valueEnd) }
+            ? { reply: copyBytes(reader.bytes, valueStart, valueEnd) }
             : { error: new QuorateError(reasonFromNumber(errorReason), error.message) },
         );
         pending.delete(id);
+        this.waiting.delete(id);
       }
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;

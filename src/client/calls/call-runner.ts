@@ -9,7 +9,13 @@ import type { QuorateError } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
 import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
-import { DEADLINE_MS_MAX, readSignal, type CallOptions, type ManyOptions } from '../client-options.js';
+import {
+  DEADLINE_MS_MAX,
+  DEFAULT_DEADLINE,
+  readSignal,
+  type CallOptions,
+  type ManyOptions,
+} from '../client-options.js';
 import { clientIsClosed } from '../connections/operation.js';
 import type { OperationBatch } from '../dispatch/operation-table.js';
 import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';
@@ -29,6 +35,7 @@ export interface CallRunnerDeps {
   readonly timers: Timers;
   /** The default deadline for calls. */
   readonly deadlineMs: number;
+  readonly hasDefaultDeadline: boolean;
 }
 
 export class CallRunner {
@@ -70,6 +77,7 @@ export class CallRunner {
       const signal = readSignal(options?.signal);
       if (signal?.aborted === true) throw signal.reason;
       const timeoutMs = this.timeoutOf(options);
+      call.hasDefaultDeadline = this.hasDefaultDeadline(options);
       if (this.admit(call)) {
         if (this.batchCalls.size > 0) for (const earlier of this.batchCalls) earlier.submitBefore(call);
         this.submit(call, timeoutMs, signal, span, null);
@@ -113,6 +121,7 @@ export class CallRunner {
             if (earlier === batchCall) break;
             earlier.submitBefore(call);
           }
+          call.hasDefaultDeadline = this.hasDefaultDeadline(options);
           this.submit(call, remainingMs, signal, span, batch);
         },
         onProgress: (progress) => onProgress && events.callListener('onProgress', onProgress, progress),
@@ -162,6 +171,11 @@ export class CallRunner {
     return deadline === undefined
       ? this.deps.deadlineMs
       : parseDuration('deadline', deadline, DEADLINE_MS_MAX);
+  }
+
+  /** Whether the application has set a deadline neither for the call nor for the client. */
+  hasDefaultDeadline(options: CallOptions | undefined): boolean {
+    return options?.deadline === undefined ? this.deps.hasDefaultDeadline : DEFAULT_DEADLINE in options;
   }
 
   /** Returns false if a circuit breaker rejects the call. */

@@ -43,6 +43,7 @@ export class Call<T> implements ClientOperation {
   traceParent = '';
   isOptional = false;
   isProbe = false;
+  hasDefaultDeadline = false;
   barrier = 0;
 
   constructor(

@@ -1,7 +1,7 @@
 /** Building blocks for calls that take several steps: a shared deadline, polling with backoff, and a queue per key. */
 import { Backoff } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
-import { callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
+import { callOptionsOf, DEFAULT_DEADLINE, readSignal, type CallOptions } from '../client-options.js';
 import { deadlinePassed } from '../connections/operation.js';
 import type { AbortSource } from './waits.js';
 
@@ -12,15 +12,19 @@ export interface SharedDeadline extends CallOptions {
 
 /** Returns options that give all steps of a call one deadline, starting now. Throws INVALID_ARGUMENT. */
 export function sharedDeadline(
-  { clock, runner }: ClientDeps,
+  { clock, runner, dispatcher }: ClientDeps,
   options: CallOptions | undefined,
 ): SharedDeadline {
   const endsAt = clock.monoMs() + runner.timeoutOf(options);
   const signal = readSignal(options?.signal);
+  const isDefault = runner.hasDefaultDeadline(options);
+  const { waitedMs } = dispatcher;
   return {
     get deadline() {
-      return Math.max(1, Math.floor(endsAt - clock.monoMs()));
+      const extraMs = isDefault ? dispatcher.waitedMs - waitedMs : 0;
+      return Math.max(1, Math.floor(endsAt + extraMs - clock.monoMs()));
     },
+    ...(isDefault && { [DEFAULT_DEADLINE]: true }),
     ...(signal !== null && { signal }),
   };
 }

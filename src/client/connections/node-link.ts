@@ -81,6 +81,7 @@ export class NodeLink {
   private batchLeftMs = 0;
   private readonly header = {
     deadlineMs: 0,
+    waitsForLongRequests: false,
     session: 0,
     consistency: 0,
     mapVersion: 0,
@@ -221,6 +222,7 @@ export class NodeLink {
     if (this.batchCount === 0) {
       this.batchLeftMs = leftMs;
       this.header.deadlineMs = Math.max(1, Math.min(DEADLINE_MS_MAX, serverMs(leftMs)));
+      this.header.waitsForLongRequests = operation.hasDefaultDeadline === true;
       this.header.consistency = operation.consistency;
       this.header.maxStalenessMs = operation.maxStalenessMs ?? 0;
       this.header.traceParent = operation.traceParent ?? '';
@@ -271,6 +273,7 @@ export class NodeLink {
     return (
       (session === null || session.session === this.header.session) &&
       this.batchBytes + bytes <= BATCH_BYTES_MAX &&
+      (operation.hasDefaultDeadline === true) === this.header.waitsForLongRequests &&
       operation.consistency === this.header.consistency &&
       (operation.maxStalenessMs ?? 0) === this.header.maxStalenessMs &&
       (operation.traceParent ?? '') === this.header.traceParent &&

@@ -76,6 +76,8 @@ export interface ClientOperation {
    * of being retried until its deadline.
    */
   readonly isOptional?: boolean;
+  /** True if the application has set no deadline. The operation then waits for long requests, unless it is a get. */
+  readonly hasDefaultDeadline?: boolean;
   /** A circuit breaker's probe, which is sent even when the stream's window is full. */
   readonly isProbe?: boolean;
   /**

@@ -55,6 +55,8 @@ const MOVING_BACKOFF = new Backoff(4, 32);
 const CHECK_STREAMS_MS = 250;
 /** The minimum time between two checks of the deadlines. Operations that time out in between are handled together. */
 const SWEEP_MS_MIN = 5;
+/** A node reports a waiting operation at least this often. */
+const WAITING_REPORT_MS_MAX = 1000;
 
 export interface RequestDispatcherPorts {
   readonly clock: Clock;
@@ -90,6 +92,9 @@ export class RequestDispatcher {
    * The error to report while `followsReplacement` is false and only a different cluster is reachable. Otherwise null.
    */
   wrongCluster: QuorateError | null = null;
+  /** About how long operations have waited for long requests in total. Overlapping waits count once. */
+  waitedMs = 0;
+  private busyAt: MonoMs = -Infinity;
   private hasReportedUnreachable = false;
   private readonly queues: ShardQueues<NodeLink>;
   private readonly reader = new PipelineResponseReader();
@@ -161,7 +166,7 @@ export class RequestDispatcher {
 
   /**
    * Accepts an operation, and returns a handle for `cancel`. The operation's callback runs within `timeoutMs`, though
-   * an operation in a batch, or one whose long reply is arriving, may get more time.
+   * an operation in a batch, one that waits for a long request, or one whose long reply is arriving, may get more time.
    *
    * If the operation isn't accepted, this throws instead: OVERLOADED at the limits on pending operations, TOO_LARGE if
    * it doesn't fit into a message, or UNAVAILABLE if the client is closed.
@@ -381,9 +386,11 @@ export class RequestDispatcher {
         queues.wakeAll();
       }
       while (reader.nextResult()) {
-        if (!link.parts.take(reader)) continue;
+        if (!reader.waiting && !link.parts.take(reader)) continue;
         const pendingIndex = queues.sentOn(link, reader.id);
-        if (pendingIndex !== NO_INDEX) this.onResult(pendingIndex, link);
+        if (pendingIndex === NO_INDEX) continue;
+        if (reader.waiting) this.onWaiting(pendingIndex, link.waitingSince);
+        else this.onResult(pendingIndex, link);
       }
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
@@ -392,6 +399,13 @@ export class RequestDispatcher {
     }
     this.watch.onVersion(reader.mapVersion, link.address);
     this.scheduleTurn();
+  }
+
+  private onWaiting(pendingIndex: number, now: MonoMs): void {
+    const batch = this.queues.table.batchOf(pendingIndex);
+    if (batch !== null) batch.repliedAt = now;
+    this.waitedMs += Math.min(now - this.busyAt, WAITING_REPORT_MS_MAX);
+    this.busyAt = this.queues.queueOf(pendingIndex).busyAt = now;
   }
 
   private onResult(pendingIndex: number, link: NodeLink): void {
@@ -503,7 +517,7 @@ export class RequestDispatcher {
     const { table } = queues;
     const now = this.ports.clock.monoMs();
     const next = table.visitDue(now, (pendingIndex) => {
-      if (table.renewDeadline(pendingIndex, now)) return;
+      if (queues.renewDeadline(pendingIndex, now)) return;
       if (this.isReplyArriving(pendingIndex)) return table.setDeadline(pendingIndex, now + CHECK_STREAMS_MS);
       const wasSent = table.placeOf(pendingIndex) === Place.sent;
       const rejection = table.rejectionOf(pendingIndex) ?? this.loginRejection;

@@ -49,6 +49,7 @@ import {
   type Slot,
 } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
+import { DEADLINE_MS_DEFAULT } from '../client-options.js';
 import {
   clusterWasReplaced,
   dependsOnCluster,
@@ -113,6 +114,8 @@ export interface ShardQueue<Stream> {
   stream: Stream | null;
   /** No operation in `rejected` is retried before this time. */
   pausedUntil: MonoMs;
+  /** When a node last reported that one of the operations is waiting for a long request. */
+  busyAt: MonoMs;
   /** The number of consecutive attempts that were rejected. */
   failures: number;
   /** A rejection has already been counted for the current attempt. */
@@ -150,6 +153,7 @@ function createShardQueue<Stream>(
     lastClear: 0,
     stream: null,
     pausedUntil: 0,
+    busyAt: -Infinity,
     failures: 0,
     isRejectionCounted: false,
     isRepeating: false,
@@ -375,7 +379,19 @@ export class ShardQueues<Stream> {
     const rejection = table.rejectionOf(pendingIndex);
     if (rejection !== null && !this.isResolve(pendingIndex) && this.isSuperseded(pendingIndex))
       return supersededError(rejection);
-    return table.renewDeadline(pendingIndex, now) ? null : notSentInTime(rejection);
+    return this.renewDeadline(pendingIndex, now) ? null : notSentInTime(rejection);
+  }
+
+  /** Returns false if the operation's deadline has passed. The default deadline restarts while its shard is busy. */
+  renewDeadline(pendingIndex: number, now: MonoMs): boolean {
+    const { table } = this;
+    const hasTime = table.renewDeadline(pendingIndex, now);
+    const deadline = this.queueOf(pendingIndex).busyAt + DEADLINE_MS_DEFAULT;
+    if (deadline <= table.deadlineOf(pendingIndex)) return hasTime;
+    const { hasDefaultDeadline, kind } = table.operation(pendingIndex);
+    if (hasDefaultDeadline !== true || kind === OperationKind.get) return hasTime;
+    table.setDeadline(pendingIndex, deadline);
+    return deadline > now;
   }
 
   private isSuperseded(pendingIndex: number): boolean {

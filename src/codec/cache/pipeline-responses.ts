@@ -161,6 +161,18 @@ export class PipelineResponseWriter {
     this.results++;
   }
 
+  /** Reports that an operation is waiting for a long request. */
+  waiting(id: number): void {
+    const w = this.w;
+    const bytes = integerFieldBytes(id) + flagFieldBytes(true);
+    w.reserve(2 + bytes);
+    w.u8(PipelineResponseTag.results);
+    w.u8(bytes);
+    const at = putUint32Field(w.buffer, w.length, OperationResultTag.id, id);
+    w.length = putFlagField(w.buffer, at, OperationResultTag.waiting, true);
+    this.results++;
+  }
+
   /** Adds a hint with a shard's leader node and term. */
   hint(shard: number, node: number, term: number): void {
     const w = this.w;
@@ -236,6 +248,8 @@ export class PipelineResponseReader {
   /** For a long reply, the number of this part, and whether more results follow. */
   part = 0;
   more = false;
+  /** True if this only reports that the operation is waiting for a long request. */
+  waiting = false;
 
   // The current hint.
   hintShard = 0;
@@ -288,7 +302,7 @@ export class PipelineResponseReader {
     this.version = 0;
     this.number = 0;
     this.ttlMs = this.part = 0;
-    this.more = false;
+    this.more = this.waiting = false;
     this.bytes = this.message;
     const outerEnd = r.enter();
     while (!r.atEnd) this.readResultField(r, r.tag());
@@ -367,6 +381,9 @@ export class PipelineResponseReader {
         return;
       case OperationResultTag.more:
         this.more = r.bool();
+        return;
+      case OperationResultTag.waiting:
+        this.waiting = r.bool();
         return;
       default:
         r.skipUnknown(tag, OperationResultTag.fieldMax);

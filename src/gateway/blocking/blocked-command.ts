@@ -291,6 +291,15 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return this.client.hasRoomForElements?.() ?? true;
   }
 
+  /** A blocked command's check doesn't wait for a busy shard, because it is repeated anyway. */
+  deadlineMaxOf(): MonoMs | undefined {
+    return this.round?.kind === 'try' || !this.mayBlock ? this.client.deadlineMaxOf?.(this.token) : undefined;
+  }
+
+  onShardBusy(): void {
+    this.client.onShardBusy?.(this.token);
+  }
+
   unblock(withError: boolean): boolean {
     if (!this.isBlocked || this.ending !== undefined) return false;
     this.endWith(withError ? errorOf(UNBLOCKED) : TIMED_OUT);

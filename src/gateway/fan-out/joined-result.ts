@@ -60,8 +60,12 @@ export class JoinedResult implements GatewayClient {
     this.client.onHeldUp?.();
   }
 
-  get waitsForBusyShards(): boolean | undefined {
-    return this.client.waitsForBusyShards;
+  deadlineMaxOf(): MonoMs | undefined {
+    return this.client.deadlineMaxOf?.(this.token);
+  }
+
+  onShardBusy(): void {
+    this.client.onShardBusy?.(this.token);
   }
 
   /** A piece may be divided again. Pieces of a write are never dropped, because it may have removed what they read. */

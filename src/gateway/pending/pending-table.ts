@@ -150,6 +150,16 @@ export class PendingTable {
     return deadline;
   }
 
+  /** See `GatewayClient.deadlineMaxOf`. */
+  deadlineMaxOf(pendingIndex: number): MonoMs {
+    return this.clientOf(pendingIndex).deadlineMaxOf?.(this.tokenOf(pendingIndex)) ?? -Infinity;
+  }
+
+  /** Whether the command's deadline can still move while its shard is busy. */
+  waitsForBusyShard(pendingIndex: number): boolean {
+    return this.deadlineOf(pendingIndex) < this.deadlineMaxOf(pendingIndex);
+  }
+
   /** Returns the handle's index, or -1 if the command has already finished. */
   indexOf(handle: number): number {
     // Avoid `%`, which is a slow library call for numbers above 2^31.

@@ -86,6 +86,8 @@ const POLL_MS = 10;
 const SWEEP_MS = 20;
 /** The most that one check adds to a deadline. The last check may have been long ago, if nothing was pending. */
 const STOPPED_MS_MAX = 1000;
+/** The interval between calls to `GatewayClient.onShardBusy`. */
+const BUSY_REPORT_MS = 500;
 /**
  * The timeout of the node's own writes. For example, after a pop such as LPOP, the node either confirms that the reply
  * was delivered or undoes the pop. Both of those writes are retried if they time out.
@@ -155,6 +157,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   /** Numbers the commands in arrival order. */
   private lastSequence = 0;
   private lastSweepMs: MonoMs = 0;
+  private lastBusyReportMs: MonoMs = -Infinity;
   private isPolling = false;
   private isStopped = false;
   private readonly isGone = (shard: GroupId): boolean => this.deps.map().shard(shard) === null;
@@ -503,7 +506,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const isBusy = reason === 'OVERLOADED' && this.busy.has(table.shardOf(pendingIndex));
     // A caller that specified the shard handles STALE_MAP itself.
     const mayRepeat = isBusy
-      ? table.clientOf(pendingIndex).waitsForBusyShards === true && this.replies.hasRoom
+      ? table.waitsForBusyShard(pendingIndex) && this.replies.hasRoom
       : reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
     if (table.has(pendingIndex, Mark.inDoubt)) {
       const isStillResolving = mayRepeat
@@ -592,7 +595,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.router.poll();
     this.sequencer.poll();
     if (nowMs - this.lastSweepMs < SWEEP_MS) return;
-    if (this.busy.hasAny) this.stopClocks(Math.min(nowMs - this.lastSweepMs, STOPPED_MS_MAX));
+    if (this.busy.hasAny) this.stopClocks(nowMs);
     this.lastSweepMs = nowMs;
     this.router.followLeaders();
     this.failOverdue(nowMs);
@@ -600,20 +603,25 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   }
 
   /** Moves the deadlines of the requests that are waiting for a busy shard. */
-  private stopClocks(elapsedMs: number): void {
+  private stopClocks(nowMs: MonoMs): void {
     const { table, busy } = this;
     const { hasRoom } = this.replies;
+    const elapsedMs = Math.min(nowMs - this.lastSweepMs, STOPPED_MS_MAX);
+    const isReportDue = nowMs - this.lastBusyReportMs >= BUSY_REPORT_MS;
+    if (isReportDue) this.lastBusyReportMs = nowMs;
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
       const state = table.stateOf(pendingIndex);
-      if (state === PendingState.free || table.clientOf(pendingIndex).waitsForBusyShards !== true) continue;
+      if (state === PendingState.free || !table.waitsForBusyShard(pendingIndex)) continue;
       const isUnsent = state === PendingState.held || state === PendingState.queued;
       // These wait for other requests, which have their own deadlines.
       const { waitingFor } = table.queueOf(pendingIndex);
       const waitsForOthers =
         state === PendingState.transaction ||
         (state === PendingState.queued && (waitingFor === 'responses' || waitingFor === 'transaction'));
-      if ((waitsForOthers || busy.has(table.shardOf(pendingIndex))) && (hasRoom || !isUnsent))
-        table.setDeadline(pendingIndex, table.deadlineOf(pendingIndex) + elapsedMs);
+      if ((!waitsForOthers && !busy.has(table.shardOf(pendingIndex))) || (isUnsent && !hasRoom)) continue;
+      const deadline = table.deadlineOf(pendingIndex) + elapsedMs;
+      table.setDeadline(pendingIndex, Math.min(deadline, table.deadlineMaxOf(pendingIndex)));
+      if (isReportDue) table.clientOf(pendingIndex).onShardBusy?.(table.tokenOf(pendingIndex));
     }
   }
 
@@ -621,8 +629,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   private isHeldUp(pendingIndex: number): boolean {
     const { table, busy } = this;
     const shard = table.shardOf(pendingIndex);
-    if (table.has(pendingIndex, Mark.waitsForClient | Mark.waitsForRoom) || busy.has(shard)) return true;
-    if (table.stateOf(pendingIndex) === PendingState.transaction) return busy.hasAny;
+    // A long request may hold locks in other shards too.
+    if (table.has(pendingIndex, Mark.waitsForClient | Mark.waitsForRoom) || busy.hasAny) return true;
+    if (table.stateOf(pendingIndex) === PendingState.transaction) return false;
     return this.deps.host.replica(shard)?.serves === true;
   }
 

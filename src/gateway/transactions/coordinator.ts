@@ -92,8 +92,8 @@ export interface Attempt {
   readonly isOrdered: boolean;
   /** It is read for each step, because it moves while a shard is busy. */
   readonly deadline: MonoMs;
-  /** See `GatewayClient.waitsForBusyShards`. */
-  readonly waitsForBusyShards?: boolean | undefined;
+  /** See `GatewayClient.deadlineMaxOf`. */
+  readonly deadlineMax?: MonoMs;
   /** See `Request.flags`. */
   readonly flags: number;
   /** The parent span of the steps, if the request is traced. */
@@ -463,8 +463,8 @@ class StepRunner implements GatewayClient {
     private readonly done: (outcome: Outcome) => void,
   ) {}
 
-  get waitsForBusyShards(): boolean | undefined {
-    return this.attempt.waitsForBusyShards;
+  deadlineMaxOf(): MonoMs | undefined {
+    return this.attempt.deadlineMax;
   }
 
   advance(replies: readonly Uint8Array[]): void {

@@ -103,7 +103,7 @@ export class TransactionRunner {
         const pendingIndex = table.indexOf(first.handle);
         return pendingIndex < 0 ? deadline : (deadline = table.deadlineOf(pendingIndex));
       },
-      waitsForBusyShards: table.clientOf(firstIndex).waitsForBusyShards,
+      deadlineMax: table.deadlineMaxOf(firstIndex),
       flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
     };
   }

@@ -119,6 +119,7 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     releaseShard: uint32,
     releaseBelow: uint64,
     confirmsPops: fc.boolean(),
+    waitsForLongRequests: fc.boolean(),
     confirmId: uint32,
     cancelId: uint32,
     wantSession: fc.boolean(),

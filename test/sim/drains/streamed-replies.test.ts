@@ -127,6 +127,21 @@ describe.each(['leader', 'follower'])('through the %s', (where) => {
     expect(gauge(world, 'client_memory_bytes')).toBe(0);
   });
 
+  test.each([
+    ['XREAD', 'BLOCK', '1', 'STREAMS', 'stream', '0'],
+    ['XREADGROUP', 'GROUP', 'group', 'worker', 'BLOCK', '1', 'STREAMS', 'stream', '>'],
+  ])('E321 a blocking %s delivers a backlog to the SDK and to HTTP', async (name, ...args) => {
+    const run = (world: TinyWorld): Promise<unknown[]> =>
+      world.play(async () => {
+        const client = await world.connect();
+        await client.call('XGROUP', 'CREATE', 'stream', 'group', '0');
+        const reply = await client.call(name, ...args);
+        await client.call('XGROUP', 'SETID', 'stream', 'group', '0');
+        return [reply, JSON.parse(await world.post(nodeOf(world, where), [name, ...args])) as unknown];
+      });
+    expect(await run(filledWorld(SLICED_BYTES_MAX))).toEqual(await run(referenceWorld()));
+  });
+
   test("E309 a write's reply may be larger than other results, and beyond its own limit nothing is applied", async () => {
     const world = filledWorld(200_000);
     const via = nodeOf(world, where);

@@ -7,6 +7,7 @@ import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
+import { HttpWorld } from '../worlds/http-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { pausingNode, type Pace } from '../worlds/pausing-node.js';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -258,4 +259,76 @@ test("E319 the SDK's pops on one key wait behind a long request, and none is lef
   expect(firstShard(leader).isPaused).toBe(true);
   const popped = await world.play(() => Promise.all([1, 2, 3].map(() => client.call('LPOP', 'q'))));
   expect(popped).toEqual(['a', 'b', 'c']);
+});
+
+/** On these nodes, `SPIN` takes about four times a request's timeout. */
+const VERY_SLOW_NODES = {
+  requestTimeoutMs: 5000,
+  createNode: pausingNode(nodeUnderTest(null), () => ({ ...SLOW, turnMs: 50, sliceSteps: 200 })),
+};
+const LONG_INCREMENT = `${SPIN} return redis.call('INCR', KEYS[1])`;
+
+test.each([{}, { deadline: 60_000 }])(
+  "E320 with the options %o, the SDK's long script and the calls behind it get their results",
+  async (options) => {
+    const world = new CacheWorld({ shards: SHARDS, ...VERY_SLOW_NODES });
+    world.run(12_000);
+    await world.play(async () => {
+      const client = await world.connect(options);
+      await client.call('RPUSH', OTHER_KEY, 'a', 'b', 'c');
+      const long = client.eval(LONG_INCREMENT, { keys: [KEY] });
+      const duration = world.timeOf(long);
+      await world.sleep(100);
+      const inLog = [
+        client.call('LPOP', OTHER_KEY),
+        client.call('LPOP', OTHER_KEY),
+        client.call('INCR', KEY),
+      ];
+      const acrossShards = client.call('MSET', KEY_OF_SHARD_2, '1', `{${KEY}}m`, '1');
+      // The leader now rejects new writes.
+      await world.sleep(4000);
+      const later = [client.call('LPOP', OTHER_KEY), client.call('INCR', KEY)];
+      expect(await Promise.all([long, ...inLog, ...later])).toEqual([1, 'a', 'b', 2, 'c', 3]);
+      expect(await acrossShards).toBe('OK');
+      expect(await duration).toBeGreaterThan(15_000);
+    });
+  },
+);
+
+test("E320 a long request doesn't extend a get, a deadline that the caller chose, or an outage", async () => {
+  const world = new CacheWorld({ shards: 1, ...VERY_SLOW_NODES });
+  await world.play(async () => {
+    const client = await world.connect({ breaker: false });
+    const long = client.eval(LONG_INCREMENT, { keys: [KEY] });
+    await world.sleep(100);
+    const calls = [client.get(KEY), client.set(OTHER_KEY, '1', { deadline: 7000 })];
+    const durations = await Promise.all(calls.map((call) => world.timeOf(call)));
+    expect(durations.map((ms) => Math.round(ms / 1000))).toEqual([5, 7]);
+    world.killAllBut(0);
+    expect(await world.timeOf(long)).toBeLessThan(5100);
+    await expect(long).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+  });
+});
+
+test("E320 the SDK's blocking stream read gets its entries, however long it takes to deliver them", async () => {
+  const ENTRIES = 200;
+  const world = new CacheWorld({ shards: 1, ...VERY_SLOW_NODES });
+  await world.play(async () => {
+    const client = await world.connect();
+    await client.call('XGROUP', 'CREATE', KEY, 'group', '0', 'MKSTREAM');
+    await Promise.all(Array.from({ length: ENTRIES }, () => client.call('XADD', KEY, '*', 'a', 'b')));
+    const read = client.call('XREADGROUP', 'GROUP', 'group', 'worker', 'BLOCK', '1', 'STREAMS', KEY, '>');
+    expect(await world.timeOf(read)).toBeGreaterThan(7000);
+    expect(((await read) as Map<string, unknown>).get(KEY)).toHaveLength(ENTRIES);
+  });
+});
+
+test('E320 HTTP requests wait for a long request', async () => {
+  const world = new HttpWorld(1, 1, 3, VERY_SLOW_NODES);
+  const long = world.begin('POST /v1/call', { command: 'EVAL', args: [LONG_INCREMENT, '1', KEY] });
+  await world.runUntil(() => firstShard(world.leaderOf(1)).isPaused);
+  const behind = world.three.map((via, i) => world.begin(`PUT /v1/keys/k${i}`, {}, via));
+  const calls = [long, ...behind];
+  await world.runUntil(() => calls.every(({ status }) => status !== 0));
+  expect(calls.filter(({ status }) => status >= 300).map(({ text }) => text)).toEqual([]);
 });

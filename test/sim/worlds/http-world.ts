@@ -33,8 +33,11 @@ export class HttpCall {
 type Handlers = Map<string, Parameters<HttpListeners['listen']>[1]>;
 
 /** Creates nodes that add their request handlers to `handlers`, by address. */
-function recordingIn(handlers: Handlers): CreateSimNode {
-  return (ports, settings) => {
+function recordingIn(
+  handlers: Handlers,
+  create: CreateSimNode = (ports, settings) => createNode(ports, settings),
+): CreateSimNode {
+  return (ports, ...rest) => {
     const http: HttpListeners = {
       listen: (address, handle, done) => {
         handlers.set(address, handle);
@@ -42,7 +45,7 @@ function recordingIn(handlers: Handlers): CreateSimNode {
       },
       readConsoleFile: (name, done) => ports.http.readConsoleFile(name, done),
     };
-    return createNode({ ...ports, http }, settings);
+    return create({ ...ports, http }, ...rest);
   };
 }
 
@@ -54,7 +57,7 @@ export class HttpWorld extends DoctorWorld {
     options: ConstructorParameters<typeof DoctorWorld>[2] = {},
     private readonly handlers: Handlers = new Map(),
   ) {
-    super(shards, seed, { ...options, nodes, createNode: recordingIn(handlers) });
+    super(shards, seed, { ...options, nodes, createNode: recordingIn(handlers, options.createNode) });
     // Give the meta group time to apply its initial state.
     this.run(1_000);
   }

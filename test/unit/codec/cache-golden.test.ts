@@ -44,6 +44,7 @@ const HEADER: RequestHeader = {
   releaseShard: 0,
   releaseBelow: 0,
   confirmsPops: false,
+  waitsForLongRequests: false,
   confirmId: 0,
   cancelId: 0,
   wantSession: false,

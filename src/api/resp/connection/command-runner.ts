@@ -207,8 +207,8 @@ export class CommandRunner
     return this.replies.dividedBytesMax(token, bufferedBytes);
   }
 
-  get waitsForBusyShards(): boolean {
-    return true;
+  deadlineMaxOf(): MonoMs {
+    return Infinity;
   }
 
   /** A pipeline may take longer than one timeout, as long as it advances or waits for its client. */

@@ -8,7 +8,7 @@ export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 
 /** Options that apply to a whole request. All fields are optional. */
 export interface RequestHeader {
-  /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. The server's limit doesn't apply to a blocking call. */
+  /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. The server's limit doesn't apply to a blocking call, or to the time that an operation waits for a long request in its shard. */
   readonly deadlineMs: number;
   /** These three fields make a write safe to retry. Reads don't need them. - `session` is the ID from OpenSession, or 0 for no session. - `sequence` numbers the session's writes, starting at 1. A retry uses the same number. - `lowest_pending` is the lowest sequence on the same shard whose result the client is still waiting for. In a batch or a Pipeline, leave the last two at 0 and set them in each Operation instead. */
   readonly session: number;
@@ -40,9 +40,11 @@ export interface RequestHeader {
   readonly confirmId: number;
   /** Pipeline only. The ID of a blocking call to end, or 0. If the call has no result yet, it gets nil, or OUTCOME_UNKNOWN if the command was running in its shard. */
   readonly cancelId: number;
+  /** Pipeline only. The time that an operation waits for a long request doesn't count toward `deadline_ms`, and the node reports the wait (`OperationResult.waiting`). Doesn't apply to a get. */
+  readonly waitsForLongRequests: boolean;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0 }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -63,6 +65,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 16: m.confirmsPops = r.expect(tag, 0).bool(); return;
       case 17: m.confirmId = r.expect(tag, 0).uint32(); return;
       case 18: m.cancelId = r.expect(tag, 0).uint32(); return;
+      case 19: m.waitsForLongRequests = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -85,6 +88,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeBool(w, 16, m.confirmsPops);
     pb.writeUint32(w, 17, m.confirmId);
     pb.writeUint32(w, 18, m.cancelId);
+    pb.writeBool(w, 19, m.waitsForLongRequests);
   },
 });
 
@@ -460,7 +464,7 @@ export const ReplyMapTag = { entries: 10, fieldMax: 1 } as const;
 
 export const ReplyEntryTag = { key: 10, value: 18, fieldMax: 2 } as const;
 
-export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, part: 96, more: 104, fieldMax: 13 } as const;
+export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, part: 96, more: 104, waiting: 112, fieldMax: 14 } as const;
 
 export const PipelineRequestTag = { header: 10, operations: 18, fieldMax: 2 } as const;
 
