@@ -91,6 +91,7 @@ export function SlotMigrationFacts({
           Phase: <Badge tone={toneOfState(plan.state)}>{phase}</Badge>,
           Copied: `${count(sentKeys, 'key')}, ${size(sentBytes)}`,
         }),
+        ...(slotMigration.movedSlotCount > 0 && { Moved: count(slotMigration.movedSlotCount, 'slot') }),
         ...(attempts > 1 && { Attempts: whole(attempts) }),
         ...(note !== '' && { Note: sentence(note) }),
       }}

@@ -1,9 +1,9 @@
 /** Creates the components with which a cluster member coordinates the cluster and handles administrators' calls. */
-import type { SlotRange, GroupId } from '../base/index.js';
+import type { GroupId } from '../base/index.js';
 import type { MessageBus } from '../bus/index.js';
 import type { CommandGateway, Dispatcher } from '../gateway/index.js';
 import type { CallHandlers, MemberContext, NodeService, Replied } from '../membership/index.js';
-import type { ShardUsage } from '../ports/index.js';
+import type { ShardUsage, SlotUsageResponse } from '../ports/index.js';
 import type { ReplicaParts } from '../replicas/index.js';
 import { handleStoreUsers, UserAdministration } from './access/user-administration.js';
 import { Administration, type AdministrationDeps } from './administration.js';
@@ -15,7 +15,7 @@ import { Coordination } from './coordination.js';
 import { PlacementChanges } from './placement-changes.js';
 import { RedisOperations, type RedisOperationsDeps } from './redis-operations.js';
 import { SelfDrain, SelfRemoval } from './self-removal.js';
-import { askSlotUsage, ratioOf } from './slot-migration-calls.js';
+import { askSlotUsage } from './slot-migration-calls.js';
 import { handleCanStop } from './stop-check.js';
 import { handleTransfer } from './transfer-call.js';
 
@@ -111,8 +111,8 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
     new SelfDrain({ ...context, administration }),
     new SelfRemoval({ ...all, administration }),
   ];
-  /** Queries a shard's leader for the fraction of its data that is in these slots. Null if there is no response. */
-  const askRatio = (shard: GroupId, slots: SlotRange, done: (ratio: number | null) => void): void =>
-    askSlotUsage({ calls, slotUsage }, shard, (_, usage) => done(usage && ratioOf(usage, slots)));
-  return { handlers, services, coordination, redisOperations, isRestoring, askRatio };
+  /** Asks a shard's leader how its keys are distributed. Null if there is no response. */
+  const askUsage = (shard: GroupId, done: (usage: SlotUsageResponse | null) => void): void =>
+    askSlotUsage({ calls, slotUsage }, shard, (_, usage) => done(usage));
+  return { handlers, services, coordination, redisOperations, isRestoring, askUsage };
 }

@@ -17,6 +17,7 @@ import {
 } from '../base/index.js';
 import {
   planSlotMigrations,
+  ratioOf,
   sourceOf,
   type Coordinator,
   type SlotMigrationMemory,
@@ -147,12 +148,6 @@ function separationOf(
   return link === undefined ? null : { code: 'REJECTED', message: separationText(link, source) };
 }
 
-/** The fraction of a shard's data that is in these slots. */
-export function ratioOf({ slots }: SlotUsageResponse, range: SlotRange): number {
-  const allBytes = slots.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-  return allBytes === 0 ? 0 : sizeOf(slots, range).totalBytes / allBytes;
-}
-
 export function askSlotUsage(
   { calls, slotUsage }: Pick<SlotMigrationCallsDeps, 'calls' | 'slotUsage'>,
   group: GroupId,
@@ -201,6 +196,7 @@ function previewOf(
     ...{ phase: 'waiting', source, target, ...slots, nodes: nodesOf(state, wanted), isForced },
     ...{
       isCommitted: false,
+      movedSlotCount: 0,
       attempts: 0,
       note: whySlotMigrationsWait(state) ?? '',
       pausedMs: 0,
@@ -215,9 +211,9 @@ export function describeSlotMigration(
   plan: SlotMigrationPlan,
   coordinator: Coordinator,
 ): SlotMigrationInfo {
-  const { phase, source, target, slots, isCommitted, isForced, attempts, note } = plan.slotMigration;
-  const { progress } = coordinator.slotMigrations;
-  const { keys = 0, bytes = 0, ratio = 0, pausedMs = 0 } = progress?.plan === plan.id ? progress : {};
+  const { phase, source, target, slots, isCommitted, isForced, movedSlotCount, attempts, note } =
+    plan.slotMigration;
+  const { keys, bytes, ratio, pausedMs } = coordinator.slotMigrations.progressOf(plan);
   const totalOf = (sent: number): number => (ratio < SIGNIFICANT_RATIO_MIN ? 0 : Math.round(sent / ratio));
   return {
     ...{
@@ -228,6 +224,7 @@ export function describeSlotMigration(
       nodes: nodesOf(state, plan.slotMigration),
       isCommitted,
       isForced,
+      movedSlotCount,
       attempts,
     },
     note: phase === 'waiting' ? (whySlotMigrationsWait(state) ?? '') : note,

@@ -4,6 +4,7 @@
  * the meta group's leader (docs/decisions/0115-changing-shards.md).
  */
 import {
+  areSameSlots,
   containsKeys,
   hasSlots,
   NO_SLOTS,
@@ -25,6 +26,7 @@ import {
 } from '../meta/index.js';
 import {
   hasRoomForCopy,
+  HEADROOM_RATIO,
   isCopyGranted,
   whyCopyDoesNotFit,
   type Copy,
@@ -32,17 +34,18 @@ import {
   type ShareInputs,
 } from './memory-shares.js';
 import type { CopyMemory } from './ports.js';
+import { ratioOf, SLICE_RATIO_MIN } from './slot-migrations/slices.js';
+
+type Route = Pick<WantedSlotMigration, 'source' | 'target' | 'nodes'>;
+type CopyInputs = ShareInputs & { readonly copy: Copy };
 
 export interface SlotMigrationMemoryDeps {
   readonly state: () => MetaState;
   /** The inputs for computing memory shares. Null while a new coordinator is still collecting reports. */
   readonly inputsOf: (state: MetaState) => ShareInputs | null;
   readonly useOf: (group: GroupId) => ShardUse | undefined;
-  /**
-   * Queries a shard's leader for the fraction of its data that is in these slots. `done` gets null if there is no
-   * response.
-   */
-  readonly askRatio: (shard: GroupId, slots: SlotRange, done: (ratio: number | null) => void) => void;
+  /** Asks a shard's leader how its keys are distributed. `done` gets null if there is no response. */
+  readonly askUsage: CopyMemory['askUsage'];
 }
 
 interface Sent {
@@ -52,13 +55,14 @@ interface Sent {
 
 interface Watched {
   readonly plan: number;
+  readonly slice: SlotRange;
   /**
-   * The fraction of the source's data that the slot migration copies (see `Copy`). Null until the source has responded.
+   * The fraction of the source's data that the slice has (see `Copy`). Null until the source has responded.
    */
   ratio: number | null;
   isAsking: boolean;
   /**
-   * `formerUses` has the memory reports from before the plan, which may be seconds old. `firstUses` has the first newer
+   * `formerUses` has the memory reports from before the slice, which may be seconds old. `firstUses` has the first newer
    * report from each shard.
    */
   formerUses?: ReadonlyMap<GroupId, ShardUse>;
@@ -91,7 +95,7 @@ export class SlotMigrationMemory implements CopyMemory {
     const plan = openSlotMigration(state);
     if (plan === undefined || !needsMemory(plan)) return this.withUnreported(inputs);
     const watched = this.watch(plan);
-    const { source, target, phase, placements } = plan.slotMigration;
+    const { source, target, phase, placements, movedSlotCount } = plan.slotMigration;
     const targets = placements === null ? [target] : targetsOfPlacement(state, plan);
     if (phase === 'cleaning')
       return { ...this.withUnreported(inputs), copy: { sources: [], targets, ratio: 0 } };
@@ -101,7 +105,8 @@ export class SlotMigrationMemory implements CopyMemory {
       if (!firstUses.has(group) && use !== watched.formerUses.get(group)) firstUses.set(group, use);
     const sources = placements === null ? [source] : [];
     // A stale report could make the source evict far more than the copy needs.
-    if (!sources.every((group) => firstUses.has(group))) return inputs;
+    if (!this.hasFreshReport(plan))
+      return movedSlotCount === 0 ? inputs : { ...inputs, copy: { sources: [], targets, ratio: 0 } };
     const uses = new Map(inputs.uses);
     for (const [group, use] of uses)
       if (watched.starved.includes(group)) uses.set(group, { ...use, isUnderPressure: true });
@@ -134,23 +139,53 @@ export class SlotMigrationMemory implements CopyMemory {
    * Returns the reason why the `wanted` slot migration wouldn't fit in memory. `ratio` is the fraction of the source's
    * data that would move. Returns null if the slot migration fits, or if it is too early to tell.
    */
-  whyDoesNotFit(
+  whyDoesNotFit(state: MetaState, wanted: Route, ratio: number, evictedRatioMax = Infinity): string | null {
+    const inputs = this.inputsFor(state, wanted, { ratio, evictedRatioMax });
+    if (inputs === null) return null;
+    // The source's nodes free each slice before the next one is copied. Other nodes need memory for all slices.
+    const limits = new Map(inputs.limits);
+    for (const { node } of shardWithId(inputs, wanted.source)?.replicas ?? []) limits.delete(node);
+    return (
+      whyCopyDoesNotFit({ ...inputs, limits }) ??
+      whyCopyDoesNotFit({ ...inputs, copy: { ...inputs.copy, ratio: Math.min(ratio, SLICE_RATIO_MIN) } })
+    );
+  }
+
+  /** The inputs as they would be during a copy that hasn't started. */
+  private inputsFor(
     state: MetaState,
-    wanted: Pick<WantedSlotMigration, 'source' | 'target' | 'nodes'>,
-    ratio: number,
-    evictedRatioMax = Infinity,
-  ): string | null {
+    wanted: Route,
+    size: Pick<Copy, 'ratio' | 'evictedRatioMax'>,
+  ): CopyInputs | null {
     const id = wanted.target || nextShardIdOf(state);
     const members = firstMembers(wanted.nodes.map((node, i) => ({ replica: i + 1, node })));
     const created = wanted.target === 0 ? [{ id, ...NO_SLOTS, initialClusterVersion: 0, ...members }] : [];
     const inputs = this.deps.inputsOf({ ...state, shards: [...state.shards, ...created] });
-    return (
-      inputs &&
-      whyCopyDoesNotFit({
-        ...inputs,
-        copy: { sources: [wanted.source], targets: [id], ratio, evictedRatioMax },
-      })
-    );
+    return inputs && { ...inputs, copy: { sources: [wanted.source], targets: [id], ...size } };
+  }
+
+  askUsage(...[shard, done]: Parameters<CopyMemory['askUsage']>): void {
+    const { deps } = this;
+    const state = deps.state();
+    const plan = openSlotMigration(state);
+    const use = deps.useOf(shard);
+    if (plan === undefined || use === undefined || deps.inputsOf(state) === null) return done(null);
+    // A report from before the plan may be seconds old, and a later one may still include the last slice.
+    const formerUses = (this.watch(plan).formerUses ??= new Map([[shard, use]]));
+    if (formerUses.get(shard) === use || (use.orphanedBytes ?? 0) > 0) return done(null);
+    deps.askUsage(shard, done);
+  }
+
+  fits(wanted: Route, ratio: number, mayEvict: boolean): boolean {
+    const inputs = this.inputsFor(this.deps.state(), wanted, {
+      ratio,
+      evictedRatioMax: mayEvict ? Infinity : -HEADROOM_RATIO,
+    });
+    return inputs !== null && whyCopyDoesNotFit(inputs) === null;
+  }
+
+  sourceBytes(): number {
+    return this.deps.useOf(openSlotMigration(this.deps.state())?.slotMigration.source ?? 0)?.charge ?? 0;
   }
 
   whyOutOfMemory(): string | null {
@@ -171,7 +206,8 @@ export class SlotMigrationMemory implements CopyMemory {
     const watched = this.watch(plan);
     if (watched.grantedTo === null) {
       const inputs = this.inputs();
-      if (inputs === null || watched.ratio === null || !isCopyGranted(inputs)) return false;
+      if (inputs === null || watched.ratio === null || !this.hasFreshReport(plan) || !isCopyGranted(inputs))
+        return false;
       watched.grantedTo = inputs.copy.targets;
     }
     // A lower byte count means that the copy has started over.
@@ -188,17 +224,23 @@ export class SlotMigrationMemory implements CopyMemory {
     return watched.starved.length === 0;
   }
 
-  private inputs(): (ShareInputs & { readonly copy: Copy }) | null {
+  private hasFreshReport(plan: SlotMigrationPlan): boolean {
+    const { placements, source } = plan.slotMigration;
+    return placements !== null || this.watch(plan).firstUses.has(source);
+  }
+
+  private inputs(): CopyInputs | null {
     const reported = this.deps.inputsOf(this.deps.state());
     const inputs = reported && this.withCopy(reported);
     return inputs?.copy ? { ...inputs, copy: inputs.copy } : null;
   }
 
-  private watch({ id, slotMigration: { source, slots, phase } }: SlotMigrationPlan): Watched {
-    if (this.watched?.plan !== id) {
+  private watch({ id, slotMigration: { source, slice, phase } }: SlotMigrationPlan): Watched {
+    if (this.watched?.plan !== id || !areSameSlots(this.watched.slice, slice)) {
       const sent = { keys: 0, bytes: 0 };
       this.watched = {
         plan: id,
+        slice,
         ratio: null,
         isAsking: false,
         grantedTo: null,
@@ -211,15 +253,15 @@ export class SlotMigrationMemory implements CopyMemory {
     const { watched } = this;
     if (watched.ratio !== null || watched.isAsking || phase === 'cleaning') return watched;
     // A slot migration without slots is a placement change, which moves a prefix or database. The amount of data is
-    // unknown, so the ratio is 0. A slot migration of all of the source's slots is a merge, so the ratio is 1.
-    if (!hasSlots(slots)) watched.ratio = 0;
-    else if (slotCountOf(slots) === slotCountOf(shardWithId(this.deps.state(), source) ?? NO_SLOTS))
+    // unknown, so the ratio is 0. A slice with all of the source's slots has the ratio 1.
+    if (!hasSlots(slice)) watched.ratio = 0;
+    else if (slotCountOf(slice) === slotCountOf(shardWithId(this.deps.state(), source) ?? NO_SLOTS))
       watched.ratio = 1;
     else {
       watched.isAsking = true;
-      this.deps.askRatio(source, slots, (ratio) => {
+      this.deps.askUsage(source, (usage) => {
         watched.isAsking = false;
-        watched.ratio = ratio;
+        watched.ratio = usage && ratioOf(usage, slice);
       });
     }
     return watched;

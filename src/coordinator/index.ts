@@ -47,3 +47,4 @@ export {
   STEPS_PER_WINDOW,
   tooLargeBytes,
 } from './balancing/shard-history.js';
+export { ratioOf } from './slot-migrations/slices.js';

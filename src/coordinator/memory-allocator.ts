@@ -24,7 +24,7 @@ const REPORT_WAIT_MS_MAX = 10_000;
  */
 export const PRESSURE_MS = 3000;
 
-export interface MemoryAllocatorDeps extends Pick<SlotMigrationMemoryDeps, 'state' | 'askRatio'> {
+export interface MemoryAllocatorDeps extends Pick<SlotMigrationMemoryDeps, 'state' | 'askUsage'> {
   readonly leadsMeta: () => boolean;
   /** The nodes that are expected to report. */
   readonly nodes: () => readonly { readonly id: NodeId }[];
@@ -50,7 +50,7 @@ export class MemoryAllocator {
       state: deps.state,
       inputsOf: (state) => this.inputsOf(state),
       useOf: (group) => this.uses.get(group),
-      askRatio: deps.askRatio,
+      askUsage: deps.askUsage,
     });
   }
 

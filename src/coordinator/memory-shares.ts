@@ -13,6 +13,7 @@
  * copy (docs/decisions/0115-changing-shards.md).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
+import { SHARD_BYTES_MAX } from '../kv/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
 
 /**
@@ -23,8 +24,6 @@ const OVERHEAD_RATIO = 1 / 8;
 /** The minimum share, if the shard's nodes have that much. */
 const FLOOR_BYTES = 1024 * 1024;
 const FLOOR_ITEMS = 64;
-/** The most memory that a shard's in-memory hash table can use when its items are small. */
-const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /** This fraction of a limit is divided evenly, and the rest by usage. */
 const EVEN_RATIO = 1 / 4;
 /**
@@ -44,7 +43,7 @@ const MOVE_RATIO = 0.1;
  * During a slot migration, keys that can't be evicted get this fraction of their size as headroom, and shares change in
  * much smaller steps (`SLOT_MIGRATION_MOVE_RATIO`).
  */
-const HEADROOM_RATIO = 1 / 16;
+export const HEADROOM_RATIO = 1 / 16;
 const SLOT_MIGRATION_MOVE_RATIO = 1 / 64;
 /**
  * During a slot migration, some shards on a node wait for more memory. If the node's shortfall is at most this fraction
@@ -54,7 +53,7 @@ const SLOT_MIGRATION_MOVE_RATIO = 1 / 64;
 const LACKING_RATIO = 1 / 8;
 /** A slot migration's copy leaves this fraction of the target shard's budget free for that shard's clients. */
 const UNCOPIED_RATIO = 1 / 32;
-/** A copy can start once its target has this fraction of its final share. */
+/** A copy can start once its target has this fraction of the additional memory that it will get. */
 const GRANTED_RATIO = 7 / 8;
 /** The share of a shard that has neither slots nor keys. 0 would mean no limit. */
 const SHARE_MIN = 1;
@@ -85,7 +84,10 @@ export interface Copy {
   readonly targets: readonly GroupId[];
   /** The fraction of the sources' keys that is expected to be copied. 0 if that is unknown or the copy has finished. */
   readonly ratio: number;
-  /** The fraction of a node's limit that may be freed for the copy by evicting keys. Unlimited by default. */
+  /**
+   * The fraction of a node's limit that may be freed for the copy by evicting keys. Unlimited by default. If it is
+   * negative, that much must stay free.
+   */
   readonly evictedRatioMax?: number;
   /**
    * The shards' first reports since the copy started. A shard that is used as a cache fills all the memory that it is
@@ -233,7 +235,8 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   }
   for (const { id: group, replicas } of shards) {
     const [target, now] = [targets.get(group) ?? 0, present(group)];
-    if (now === 0 || target <= now * (1 + moveRatio)) continue;
+    const stepMin = now * (uses.get(group)?.isUnderPressure === true ? SLOT_MIGRATION_MOVE_RATIO : moveRatio);
+    if (now === 0 || target <= now + stepMin) continue;
     let room = target - now;
     for (const { node } of replicas) {
       const limit = limitOn(limits, node, d);
@@ -241,7 +244,7 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
       const isKnown = limit !== null && (onNode.get(node) ?? []).every(isSettled);
       room = isKnown ? Math.min(room, limit - (taken.get(node) ?? 0)) : 0;
     }
-    if (room < now * moveRatio) continue;
+    if (room < stepMin) continue;
     next.set(group, Math.floor(now + room));
     for (const { node } of replicas) taken.set(node, (taken.get(node) ?? 0) + room);
   }
@@ -270,8 +273,15 @@ function targetsOf(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const divideOnNode = (limit: number, groups: readonly GroupId[]): number[] => {
     const floor = Math.min(d.floor, Math.floor(limit / groups.length));
     const free = limit - floor * groups.length;
-    const parts = divideByUse(free, groups.map(wanted), groups.map(claimed));
-    return parts.map((byUse) => floor + (free / groups.length) * EVEN_RATIO + byUse * (1 - EVEN_RATIO));
+    const parts = divideByUse(free, groups.map(wanted), groups.map(claimed)).map(
+      (byUse) => floor + (free / groups.length) * EVEN_RATIO + byUse * (1 - EVEN_RATIO),
+    );
+    // After an uneven split of a nearly full shard, the larger half may hold more than its part. It keeps the memory for
+    // keys that it can't evict, as long as the other shards don't need theirs.
+    const keptOf = (group: GroupId): number =>
+      Math.min(present(group), partsOf(uses.get(group), d).kept * (1 + HEADROOM_RATIO));
+    const neededOf = (group: GroupId): number => floor + Math.max(wanted(group) * WANT_RATIO, claimed(group));
+    return withSpareMoved(parts, groups.map(keptOf), groups.map(neededOf));
   };
   const targets = new Map<GroupId, number>();
   for (const [node, groups] of groupsByNode(shards)) {
@@ -329,6 +339,22 @@ function divideByUse(total: number, wants: readonly number[], claims: readonly n
     if (claim > 0) return claim * Math.min(1, total / unmetSum);
     return restWanted === 0 ? 0 : (rest * (wants[i] as number)) / restWanted;
   });
+}
+
+/** Raises each part toward its `goals` entry, as far as other parts exceed their `reserves` entries. */
+function withSpareMoved(
+  parts: readonly number[],
+  goals: readonly number[],
+  reserves: readonly number[],
+): number[] {
+  const lacking = parts.map((part, i) => Math.max(0, (goals[i] as number) - part));
+  const spare = parts.map((part, i) => Math.max(0, part - (reserves[i] as number)));
+  const [lackingSum, spareSum] = [sumOf(lacking), sumOf(spare)];
+  const moved = Math.min(lackingSum, spareSum);
+  if (moved === 0) return [...parts];
+  return parts.map(
+    (part, i) => part + moved * ((lacking[i] as number) / lackingSum - (spare[i] as number) / spareSum),
+  );
 }
 
 function limitOn(limits: ReadonlyMap<NodeId, NodeLimits>, node: NodeId, d: Dimension): number | null {
@@ -484,7 +510,12 @@ export function isCopyGranted(inputs: ShareInputs & { readonly copy: Copy }): bo
       const { kept, evictable, comingKept, comingEvictable } = needOf(inputs, d, shard.id, copy.sources);
       if (comingKept + comingEvictable === 0 && hasSlots(shard)) return true;
       const ample = kept + evictable + comingKept + comingEvictable + d.floor;
-      return d.budgetOf(use) >= Math.max(kept + comingKept, Math.min(ample, goal * GRANTED_RATIO));
+      // The last steps toward the goal may be too small to be written.
+      const lacking = Math.max(
+        (goal - kept - evictable) * (1 - GRANTED_RATIO),
+        2 * goal * SLOT_MIGRATION_MOVE_RATIO,
+      );
+      return d.budgetOf(use) >= Math.max(kept + comingKept, Math.min(ample, goal - lacking));
     });
   });
 }

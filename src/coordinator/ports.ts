@@ -1,7 +1,13 @@
 /** What the coordinator needs from its node: the meta group, a way to send orders, and the nodes' health. */
 import { type ErrorReason, type GroupId, type MonoMs, type NodeId, type WallMs } from '../base/index.js';
-import type { MetaState, MetaShard } from '../meta/index.js';
-import type { ControlFailure, Logger, OrderRequest, OrderResponse } from '../ports/index.js';
+import type { MetaState, MetaShard, WantedSlotMigration } from '../meta/index.js';
+import type {
+  ControlFailure,
+  Logger,
+  OrderRequest,
+  OrderResponse,
+  SlotUsageResponse,
+} from '../ports/index.js';
 
 export interface Rejection {
   readonly code: ErrorReason;
@@ -26,6 +32,15 @@ export interface CoordinatorSettings {
 
 /** Memory accounting for the active slot migration's copy (docs/decisions/0115-changing-shards.md). */
 export interface CopyMemory {
+  /**
+   * Asks a shard's leader how its keys are distributed. `done` gets null if there is no response, or if the nodes haven't
+   * reported their memory yet.
+   */
+  askUsage(shard: GroupId, done: (usage: SlotUsageResponse | null) => void): void;
+  /** Whether a slice with this fraction of the source's data fits. */
+  fits(wanted: WantedSlotMigration, ratio: number, mayEvict: boolean): boolean;
+  /** The source's size according to its last report, or 0 if there is no single source. */
+  sourceBytes(): number;
   /** Why the copy can't fit. Null if it fits or that isn't known yet. */
   whyOutOfMemory(): string | null;
   /**

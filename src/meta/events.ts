@@ -315,7 +315,8 @@ function addPlanEvents(before: MetaState, after: MetaState, add: AddEvent): void
 
 function addSlotMigrationEvents(former: Plan, { id, kind, state, slotMigration }: Plan, add: AddEvent): void {
   if (slotMigration === undefined) return;
-  const { source, target, slots, placements, isCommitted, note } = slotMigration;
+  const { source, target, slots, placements, isCommitted, movedSlotCount, note } = slotMigration;
+  const moved = movedSlotCount === 0 ? 'no keys' : `only ${count(movedSlotCount, 'slot')}`;
   if (isCommitted && former.slotMigration?.isCommitted === false) {
     const what =
       placements === null
@@ -326,7 +327,7 @@ function addSlotMigrationEvents(former: Plan, { id, kind, state, slotMigration }
   if (state === 'aborting' && former.state !== 'aborting')
     add(
       'slot_migration_aborted',
-      `plan ${id} (${kind}) moved no keys${note === '' ? '' : `: ${note}`}`,
+      `plan ${id} (${kind}) moved ${moved}${note === '' ? '' : `: ${note}`}`,
       0,
       source,
     );

@@ -4,6 +4,7 @@ import {
   hasSlots,
   NO_PLACEMENTS,
   NO_SLOTS,
+  slotCountOf,
   type GroupId,
   type KeyPlacements,
   type OwnedKeys,
@@ -67,12 +68,34 @@ export function ownershipOf(state: MetaState, shard: MetaShard): Ownership {
   return { epoch, firstSlot, lastSlot, placements: placementsOf(state), next };
 }
 
-/** What the shard will own after a pending slot migration commits. */
+/** What the shard will own after the current slice of a slot migration commits. */
 export function keysAfter(state: MetaState, slotMigration: SlotMigration, shard: MetaShard): OwnedKeys {
-  const { source, target, slots, placements } = slotMigration;
+  const { source, target, slice, placements } = slotMigration;
   const { firstSlot, lastSlot } =
-    shard.id === source ? slotsWithout(shard, slots) : shard.id === target ? slotsWith(shard, slots) : shard;
+    shard.id === source ? slotsWithout(shard, slice) : shard.id === target ? slotsWith(shard, slice) : shard;
   return { firstSlot, lastSlot, placements: placements ?? placementsOf(state) };
+}
+
+/**
+ * The next `count` slots to move, or all that are left if there are fewer. They are at the source's edge and next to the
+ * target, so that both shards keep one range. A placement change has no slots.
+ */
+export function nextSlice(state: MetaState, migration: SlotMigration, count: number): SlotRange {
+  const { slots, movedSlotCount } = migration;
+  const size = Math.min(Math.max(1, count), slotCountOf(slots) - movedSlotCount);
+  if (size === 0) return NO_SLOTS;
+  const source = shardWithId(state, migration.source) ?? NO_SLOTS;
+  const target = shardWithId(state, migration.target) ?? NO_SLOTS;
+  const isDownward = (hasSlots(target) ? target : slots).firstSlot > source.firstSlot;
+  const firstSlot = isDownward
+    ? slots.lastSlot + 1 - movedSlotCount - size
+    : slots.firstSlot + movedSlotCount;
+  return { firstSlot, lastSlot: firstSlot + size - 1 };
+}
+
+/** Whether the plan starts another slice after the current one has been cleaned up. */
+export function hasMoreSlices({ state, slotMigration }: SlotMigrationPlan): boolean {
+  return state !== 'aborting' && !slotMigration.isCommitted;
 }
 
 /** Returns `range` without `part`, which must be at one end of `range`. */

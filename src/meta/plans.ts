@@ -145,7 +145,13 @@ export interface SlotMigration extends WantedSlotMigration {
    * target shards use it to reject commands from older attempts. 0 before the first attempt.
    */
   readonly epoch: MapVersion;
+  /** The part of `slots` that is being copied, or that was copied last (docs/decisions/0135-migration-slices.md). */
+  readonly slice: SlotRange;
+  /** How many of the `slots` the target owns already. An abort doesn't move them back. */
+  readonly movedSlotCount: number;
+  /** The number of attempts at the current slice. */
   readonly attempts: number;
+  /** True once the last slice has committed. */
   readonly isCommitted: boolean;
   /** Why the last attempt or the plan was abandoned. May be empty. */
   readonly note: string;
@@ -201,6 +207,8 @@ export function encodePlan(w: ByteWriter, plan: Plan): void {
   w.u8(SLOT_MIGRATION_PHASES.indexOf(slotMigration.phase));
   w.u64(slotMigration.sinceMs);
   w.u64(slotMigration.epoch);
+  putSlots(w, slotMigration.slice);
+  w.u16(slotMigration.movedSlotCount);
   w.u32(slotMigration.attempts);
   w.u8(slotMigration.isCommitted ? 1 : 0);
   w.string16(slotMigration.note);
@@ -235,6 +243,8 @@ export function decodePlan(r: ByteReader): Plan {
     phase: nameOf(SLOT_MIGRATION_PHASES, r.u8()),
     sinceMs: r.u64(),
     epoch: r.u64(),
+    slice: readSlots(r),
+    movedSlotCount: r.u16(),
     attempts: r.u32(),
     isCommitted: r.u8() === 1,
     note: r.string16(),

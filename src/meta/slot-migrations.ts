@@ -4,11 +4,11 @@
  * every node learns of it. The routing version is the map version at which a key last changed its shard or slot.
  *
  *   beginSlotMigration:  u8 kind | string16 note | u64 routing version | wanted (plans.ts)
- *   slotMigrationStep:   u32 plan | u8 step | u64 epoch | string16 note
+ *   slotMigrationStep:   u32 plan | u8 step | u64 epoch | u16 slots in the slice | string16 note
  *   place:               u64 routing version | placements (base/key-placements.ts)       when no key changes its shard
  *   retire:              u32 shard
  *
- * A slot migration transfers keys between shards, and may take several attempts. Its epoch is raised whenever an
+ * A slot migration transfers keys in slices, each of which may take several attempts. Its epoch is raised whenever an
  * attempt starts, commits or is aborted. The coordinator (the meta group's leader) includes the epoch that it saw in
  * each step, and the step is rejected if the epoch has changed. An attempt therefore commits only if no later attempt
  * has started and nobody has aborted it.
@@ -24,6 +24,7 @@ import {
   putPlacements,
   readPlacements,
   SLOT_COUNT,
+  slotCountOf,
   type ByteReader,
   type ErrorReason,
   type GroupId,
@@ -36,8 +37,10 @@ import {
 import { holdsOf, isOwnershipUnconfirmed, UNCONFIRMED } from './holds.js';
 import { CommandKind, rejected, type MetaOutcome } from './outcome.js';
 import {
+  hasMoreSlices,
   keysAfter,
   nextShardIdOf,
+  nextSlice,
   openSlotMigration,
   placementsOf,
   shardWithId,
@@ -70,7 +73,7 @@ export interface NewSlotMigration extends Partial<WantedSlotMigration> {
   readonly routingVersion?: MapVersion;
 }
 
-/** `start` leaves the `waiting` phase, `attempt` starts another attempt, and `cleaned` finishes the last phase. */
+/** `start` leaves the `waiting` phase, `attempt` starts an attempt at a slice, and `cleaned` finishes the last phase. */
 const STEPS = ['start', 'attempt', 'commit', 'abort', 'cleaned'] as const;
 export type SlotMigrationStep = (typeof STEPS)[number];
 
@@ -98,17 +101,19 @@ export function encodeBeginSlotMigration(request: NewSlotMigration): Uint8Array 
   return w.take();
 }
 
-/** `note` explains why an attempt or the plan is abandoned. */
+/** `note` explains why an attempt or the plan is abandoned. `sliceSlotCount` applies to `start` and `attempt`. */
 export function encodeSlotMigrationStep(
   { id, slotMigration }: SlotMigrationPlan,
   step: SlotMigrationStep,
   note = '',
+  sliceSlotCount: number = SLOT_COUNT,
 ): Uint8Array {
   const w = new ByteWriter(64);
   w.u8(CommandKind.slotMigrationStep);
   w.u32(id);
   w.u8(STEPS.indexOf(step));
   w.u64(slotMigration.epoch);
+  w.u16(sliceSlotCount);
   w.string16(note.slice(0, NOTE_MAX));
   return w.take();
 }
@@ -235,6 +240,8 @@ export function applyBeginSlotMigration(state: MetaState, r: ByteReader, nowMs: 
     phase: 'waiting',
     sinceMs: nowMs,
     epoch: 0,
+    slice: NO_SLOTS,
+    movedSlotCount: 0,
     attempts: 0,
     isCommitted: false,
     note: '',
@@ -262,52 +269,64 @@ export function applyBeginSlotMigration(state: MetaState, r: ByteReader, nowMs: 
 // ---- steps
 
 export function applySlotMigrationStep(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
-  const [id, step, epoch, note] = [r.u32(), nameOf(STEPS, r.u8()), r.u64(), r.string16()];
+  const [id, step, epoch] = [r.u32(), nameOf(STEPS, r.u8()), r.u64()];
+  const taken = { step, sliceSlotCount: r.u16(), note: r.string16() };
   const plan = openSlotMigration(state);
   const after =
-    plan?.id === id && plan.slotMigration.epoch === epoch ? takeStep(state, plan, step, note, nowMs) : null;
+    plan?.id === id && plan.slotMigration.epoch === epoch ? takeStep(state, plan, taken, nowMs) : null;
   if (after === null)
     return rejected(state, 'REJECTED', `plan ${id} has changed, so it can't take the step "${step}"`);
   return { state: after, nodeId: 0, planId: id };
+}
+
+interface TakenStep {
+  readonly step: SlotMigrationStep;
+  readonly sliceSlotCount: number;
+  readonly note: string;
 }
 
 /** Returns null if the step isn't valid in the current phase. */
 function takeStep(
   state: MetaState,
   plan: SlotMigrationPlan,
-  step: SlotMigrationStep,
-  note: string,
+  { step, sliceSlotCount, note }: TakenStep,
   nowMs: WallMs,
 ): MetaState | null {
   const { phase, nodes } = plan.slotMigration;
   if (step !== 'commit' && isOwnershipUnconfirmed(state)) return null;
+  const slice = nextSlice(state, plan.slotMigration, sliceSlotCount);
+  const isBetweenSlices = phase === 'cleaning' && hasMoreSlices(plan);
   switch (step) {
     case 'start': {
       if (phase !== 'waiting' || plan.state !== 'running' || whySlotMigrationsWait(state) !== null)
         return null;
-      if (plan.kind !== 'split') return beginAttempt(state, plan, '', nowMs);
+      if (plan.kind !== 'split') return beginAttempt(state, plan, slice, '', nowMs);
       const problem = newShardProblem(state, nodes);
       return problem === null
-        ? createTarget(state, plan, nowMs)
+        ? createTarget(state, plan, slice, nowMs)
         : abortSlotMigration(state, plan, problem, nowMs);
     }
     case 'attempt':
-      return phase === 'creating' || phase === 'copying' ? beginAttempt(state, plan, note, nowMs) : null;
+      return phase === 'creating' || phase === 'copying' || isBetweenSlices
+        ? beginAttempt(state, plan, slice, note, nowMs)
+        : null;
     case 'commit':
       return phase === 'copying' ? commit(state, plan, nowMs) : null;
     case 'abort':
       return phase === 'cleaning' || phase === 'over' ? null : abortSlotMigration(state, plan, note, nowMs);
     case 'cleaned':
-      return phase === 'cleaning' ? withProgress(state, plan, { phase: 'over' }, nowMs) : null;
+      return phase === 'cleaning' && !isBetweenSlices
+        ? withProgress(state, plan, { phase: 'over' }, nowMs)
+        : null;
   }
 }
 
-/** The phases that may follow each phase. `copying` follows itself when another attempt starts. */
+/** The phases that may follow each phase. `copying` follows itself for another attempt, and `cleaning` for another slice. */
 const NEXT_PHASES: Record<SlotMigration['phase'], readonly SlotMigration['phase'][]> = {
   waiting: ['creating', 'copying', 'over'],
   creating: ['copying', 'cleaning'],
   copying: ['copying', 'cleaning'],
-  cleaning: ['over'],
+  cleaning: ['copying', 'over'],
   over: [],
 };
 
@@ -333,7 +352,7 @@ function withProgress(
   return { ...state, plans, mapVersion: state.mapVersion + 1 };
 }
 
-function createTarget(state: MetaState, plan: SlotMigrationPlan, nowMs: WallMs): MetaState {
+function createTarget(state: MetaState, plan: SlotMigrationPlan, slice: SlotRange, nowMs: WallMs): MetaState {
   const id = nextShardIdOf(state);
   const target: MetaShard = {
     id,
@@ -345,7 +364,7 @@ function createTarget(state: MetaState, plan: SlotMigrationPlan, nowMs: WallMs):
     ...(plan.slotMigration.isAutomatic === true && { isAutomatic: true }),
   };
   const created = { ...state, nextShardId: id + 1, shards: [...state.shards, target] };
-  return withProgress(created, plan, { phase: 'creating', target: id }, nowMs);
+  return withProgress(created, plan, { phase: 'creating', target: id, slice }, nowMs);
 }
 
 /** Sets the epoch of the shards that pass the test to the next map version. */
@@ -354,12 +373,19 @@ export function withNextEpoch(state: MetaState, test: (shard: MetaShard) => bool
   return { ...state, shards: state.shards.map((shard) => (test(shard) ? { ...shard, epoch } : shard)) };
 }
 
-function beginAttempt(state: MetaState, plan: SlotMigrationPlan, note: string, nowMs: WallMs): MetaState {
+function beginAttempt(
+  state: MetaState,
+  plan: SlotMigrationPlan,
+  slice: SlotRange,
+  note: string,
+  nowMs: WallMs,
+): MetaState {
   const { slotMigration } = plan;
   const change = {
     phase: 'copying',
     epoch: state.mapVersion + 1,
-    attempts: slotMigration.attempts + 1,
+    slice,
+    attempts: slotMigration.phase === 'copying' ? slotMigration.attempts + 1 : 1,
     note,
   } as const;
   return withProgress(
@@ -384,7 +410,14 @@ function commit(state: MetaState, plan: SlotMigrationPlan, nowMs: WallMs): MetaS
     slotMigration.placements === null
       ? { ...withNewRouting(state), shards: state.shards.map(withNewSlots) }
       : withPlacements(state, slotMigration.placements);
-  return withProgress(committed, plan, { phase: 'cleaning', epoch, isCommitted: true, note: '' }, nowMs);
+  const movedSlotCount = slotMigration.movedSlotCount + slotCountOf(slotMigration.slice);
+  const isCommitted = movedSlotCount === slotCountOf(slotMigration.slots);
+  return withProgress(
+    committed,
+    plan,
+    { phase: 'cleaning', epoch, movedSlotCount, isCommitted, note: '' },
+    nowMs,
+  );
 }
 
 /** The caller raises the map version. */
@@ -398,9 +431,9 @@ function withNewRouting(state: MetaState): MetaState {
 }
 
 /**
- * Aborts a slot migration that hasn't committed. The shards may already be sealed, which means that they have stopped
- * serving the moving keys. The new epoch makes them serve those keys again. A split's new shard has never had a client,
- * so it is retired immediately.
+ * Aborts the slices that haven't committed. The shards may already be sealed, which means that they have stopped
+ * serving the moving keys. The new epoch makes them serve those keys again. If a split's new shard has no slots yet, it has
+ * never had a client, so it is retired immediately.
  */
 export function abortSlotMigration(
   state: MetaState,
@@ -409,11 +442,18 @@ export function abortSlotMigration(
   nowMs: WallMs,
 ): MetaState {
   const { slotMigration } = plan;
-  if (slotMigration.phase === 'cleaning' || slotMigration.phase === 'over') return state;
+  if (slotMigration.phase === 'over' || !hasMoreSlices(plan)) return state;
   const aborting = { ...plan, state: 'aborting' } as const;
+  if (slotMigration.phase === 'cleaning') {
+    const plans = state.plans.map((each) => (each.id === plan.id ? aborting : each));
+    return { ...state, plans, mapVersion: state.mapVersion + 1 };
+  }
   if (slotMigration.phase === 'waiting') return withProgress(state, aborting, { phase: 'over', note }, nowMs);
   const unsealed = withNextEpoch(state, (shard) => takesPart(slotMigration, shard));
-  const rest = plan.kind === 'split' ? withoutShard(unsealed, slotMigration.target, nowMs) : unsealed;
+  const rest =
+    plan.kind === 'split' && slotMigration.movedSlotCount === 0
+      ? withoutShard(unsealed, slotMigration.target, nowMs)
+      : unsealed;
   return withProgress(rest, aborting, { phase: 'cleaning', epoch: state.mapVersion + 1, note }, nowMs);
 }
 

@@ -187,7 +187,7 @@ export class ClusterNode {
       onClusterLost: options.onClusterLost,
       shutdown: () => this.shutdown,
       isStopped: () => this.isStopped,
-      askRatio: (shard, slots, done) => this.admin.askRatio(shard, slots, done),
+      askUsage: (shard, done) => this.admin.askUsage(shard, done),
       askGroup: (group, done) => this.admin.coordination.askMembers(group, done),
       onPause: (pausedMs) => this.admin.coordination.coordinator.countPause(pausedMs),
     }));

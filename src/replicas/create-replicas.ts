@@ -39,7 +39,7 @@ export interface ReplicaOptions {
 
 export interface ReplicasDeps
   extends
-    Pick<MemoryDeps, 'askRatio'>,
+    Pick<MemoryDeps, 'askUsage'>,
     Pick<LifecycleDeps, 'askGroup'>,
     Pick<ClusterLossDeps, 'served' | 'onClusterLost'> {
   readonly options: ReplicaOptions;
@@ -61,7 +61,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     ...context,
     limits,
     seed,
-    askRatio: deps.askRatio,
+    askUsage: deps.askUsage,
     proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
   });
   const loader: ReplicaLoader = new ReplicaLoader({

@@ -58,7 +58,7 @@ export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {
   return { bytesMax, itemsMax: memory.maxItems };
 }
 
-export interface MemoryDeps extends Pick<MemoryAllocatorDeps, 'askRatio' | 'proposeShares'> {
+export interface MemoryDeps extends Pick<MemoryAllocatorDeps, 'askUsage' | 'proposeShares'> {
   readonly nodeId: NodeId;
   readonly host: Host;
   readonly view: ClusterView;
@@ -101,7 +101,7 @@ export class Memory {
       nodes: () => deps.view.map.nodes,
       leadsMeta: () => deps.host.replica(META_GROUP)?.serves === true,
       effective: (limits) => this.effective(limits),
-      askRatio: deps.askRatio,
+      askUsage: deps.askUsage,
       proposeShares: deps.proposeShares,
     });
     this.settings = clusterSettingsOf(deps.view.state);
@@ -174,7 +174,7 @@ export class Memory {
     }
     for (const group of this.shareOf.keys()) if (isRetired(state, group)) this.shareOf.delete(group);
     const plan = openSlotMigration(state);
-    this.isMigratingSlots = plan !== undefined && needsMemory(plan);
+    this.isMigratingSlots = plan !== undefined && (needsMemory(plan) || plan.state === 'running');
     if (this.isMigratingSlots) this.migratesSlotsUntilMs = this.polledAtMs + PRESSURE_MS;
     this.allocator.onMap(state);
   }

@@ -5,7 +5,7 @@
  * leave a shard blocked in the middle of a slot migration.
  */
 import { ByteWriter, type MonoMs } from '../base/index.js';
-import { CommandFlag, type Replica } from '../group/index.js';
+import { CommandFlag, NO_REPLY, type Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeDropOrphans, encodeSetOwnership } from '../kv/index.js';
 import { ownershipOf } from '../meta/index.js';
@@ -13,8 +13,11 @@ import type { Clock, Timers } from '../ports/index.js';
 import type { ClusterView } from '../membership/index.js';
 
 /** After each step, pause for this multiple of the step's duration, up to a limit. */
-const REST_RATIO = 3;
+const REST_RATIO = 1;
 const REST_MS_MAX = 50;
+/** The number of `dropOrphans` commands in one step, which takes a few milliseconds. Cold items take longer. */
+const DROPS_PER_STEP = 16;
+const COLD_DROPS_PER_STEP = 4;
 /**
  * Orphaned keys are kept for this long after a shard's ownership changes, so that deleting them doesn't delay the
  * requests that were waiting for the change.
@@ -59,6 +62,9 @@ export class ShardOwnership {
       const w = new ByteWriter(256);
       if (isBehind) encodeSetOwnership(w, ownershipOf(view.state, shard));
       else encodeDropOrphans(w);
+      const count = isBehind ? 1 : memory.coldTier === null ? DROPS_PER_STEP : COLD_DROPS_PER_STEP;
+      for (let i = 1; i < count; i++)
+        replica.submitWrite(w.buffer, 0, w.length, NO_REPLY, 0, CommandFlag.alone);
       this.propose(replica, w, nowMs);
     }
   }

@@ -276,8 +276,8 @@ export const CLUSTER_SETTINGS = {
     read: timeBetween(10, 5000),
   },
   'shards.copyBytesPerSecondMax': {
-    help: 'maximum rate at which keys are copied to another shard, for example in a split or merge; under load, copying slows to as little as 1/32 of this',
-    fallback: '32mb',
+    help: 'maximum rate at which keys are copied to another shard, for example in a split or merge; under load, copying slows to as little as 1/8 of this, unless the source shard is growing fast',
+    fallback: '64mb',
     accepts: 'a size of at least 1kb, such as 32mb',
     read: (text) => {
       const bytes = parseByteSize(text);

@@ -1,5 +1,5 @@
 /** Formats nodes, shards and plans as text. */
-import { describeVersions, hasSlots } from '../../base/index.js';
+import { describeVersions, hasSlots, slotCountOf } from '../../base/index.js';
 import type { Outage } from '../../operations/health.js';
 import {
   addressProblemsOf,
@@ -110,6 +110,7 @@ function describeSlotMigration(plan: PlanInfo, slotMigration: SlotMigrationInfo)
     ['nodes', nodes.join(', ')],
     ['phase', isOver(plan) ? '' : phase],
     ['copied', sentKeys === 0 ? '' : copiedText(slotMigration)],
+    ['moved', partlyMovedText(slotMigration)],
     ['attempts', attempts > 1 ? String(attempts) : ''],
     ['paused for', pausedMs === 0 ? '' : `${pausedMs} ms`],
     ['note', note],
@@ -118,6 +119,14 @@ function describeSlotMigration(plan: PlanInfo, slotMigration: SlotMigrationInfo)
     `${planName(plan)}: ${plan.state}, ${slotMigrationText(slotMigration)}`,
     ...indent(alignColumns(rows)),
   ];
+}
+
+/** `2048 of 8192 slots`, or '' if none or all have moved. */
+function partlyMovedText(slotMigration: SlotMigrationInfo): string {
+  const { movedSlotCount, isCommitted } = slotMigration;
+  return movedSlotCount === 0 || isCommitted
+    ? ''
+    : `${movedSlotCount} of ${slotCountOf(slotMigration)} slots`;
 }
 
 function copiedText({ sentKeys, sentBytes, totalBytes, isCommitted }: SlotMigrationInfo): string {
@@ -131,7 +140,7 @@ export function outcomeLine(plan: PlanInfo): string {
   const line = `${planName(plan)}: ${plan.state}`;
   if (slotMigration === undefined) return line;
   if (!slotMigration.isCommitted)
-    return `${line}, no keys were moved${slotMigration.note && `: ${slotMigration.note}`}`;
+    return `${line}, ${partlyMovedText(slotMigration) || 'no keys'} were moved${slotMigration.note && `: ${slotMigration.note}`}`;
   const pause = slotMigration.pausedMs === 0 ? '' : `, with a pause of ${slotMigration.pausedMs} ms`;
   return `${line}, moved ${slotMigrationText(slotMigration)}${pause}`;
 }

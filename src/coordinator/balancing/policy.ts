@@ -14,6 +14,7 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
+import { SHARD_BYTES_MAX } from '../../kv/index.js';
 import {
   holdsOf,
   isHoldExpired,
@@ -69,6 +70,8 @@ const QUIET_WINDOWS = 60;
 const LEADER_REST_WINDOWS = 3;
 const PLAN_REST_WINDOWS = 10;
 const OPERATOR_REST_WINDOWS = 60;
+/** A shard that would be full within this time is split without delay, once it has half of `shards.splitBytes`. */
+const FULL_SOON_WINDOWS = 5;
 /**
  * A split is pointless if one side would get less than this percentage, which happens when one slot has nearly all of
  * the load or data.
@@ -86,8 +89,8 @@ const SPLIT_LEVEL_MIN = 1 / 4;
 const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
 
 /**
- * An automatic split may evict at most this fraction of a node's memory to make space for the copy. Without a limit, a
- * full cache would evict a third of its keys to split its only shard.
+ * An automatic split may evict at most this fraction of a node's memory to make space for the copy. That matters on
+ * nodes that get the new shard, and have no replica of the old one.
  */
 const EVICTED_RATIO_MAX = 1 / 10;
 
@@ -187,6 +190,7 @@ export class BalancePolicy {
       // Moves can continue for as long as the load keeps shifting, and they can't help a shard that is far too large or
       // too busy for one node. Such a shard is therefore split before any move is considered.
       splitBySize(round, 2 * settings.splitBytes) ??
+      splitByGrowth(round) ??
       (isMeasured ? this.splitByLoad(round, 1 + UNEVEN_RATIO) : null) ??
       (isMeasured ? this.move(round) : null) ??
       splitBySize(round, settings.splitBytes) ??
@@ -326,6 +330,21 @@ function splitBySize(round: Round, bytesMin: number): BalanceDecision | null {
   }));
 }
 
+function isFullSoon({ settings }: Round, { usage, growthBytesPerMs }: ShardHistory): boolean {
+  return usage.bytes + growthBytesPerMs * FULL_SOON_WINDOWS * settings.loadWindowMs >= SHARD_BYTES_MAX;
+}
+
+function splitByGrowth(round: Round): BalanceDecision | null {
+  const bytesMin = round.settings.splitBytes / 2;
+  const candidates = round.shards.filter(
+    (shard) => shard.usage.bytes >= bytesMin && isFullSoon(round, shard),
+  );
+  return splitFirst(round, candidates.sort(largerFirst), ({ usage, growthBytesPerMs }) => ({
+    point: usage.bySize,
+    why: `it holds ${size(usage.bytes)}, and grows by ${size(1000 * growthBytesPerMs)} per second`,
+  }));
+}
+
 /** Splits a busy or large shard if some node has no replicas, so that the empty node gets data. */
 function splitForEmptyNodes(round: Round): BalanceDecision | null {
   const { state, settings, facts, shards } = round;
@@ -361,7 +380,8 @@ function splitFirst(
   for (const history of candidates) {
     const group = history.shard.id;
     const { point, why } = explain(history);
-    if (point === undefined || history.known.lengthMs < settings.loadWindowMs) continue;
+    const isNew = history.known.lengthMs < settings.loadWindowMs;
+    if (point === undefined || (isNew && !isFullSoon(round, history))) continue;
     const request = { action: 'split', group, at: point.slot, parts: 2, nodes: [], force: false } as const;
     const mayHelp = point.smallerPercent >= SMALLER_PERCENT_MIN;
     const planned = mayHelp ? planSlotMigrations(state, facts, request, () => 0) : null;

@@ -100,6 +100,9 @@ export class LevelHistories {
 export class ShardHistory {
   /** The median over the last window, in key operations per second, so that short bursts are ignored. */
   load = 0;
+  /** How fast the shard grew between its last two reports. */
+  growthBytesPerMs = 0;
+  private lastSize: { readonly atMs: MonoMs; readonly bytes: number } | null = null;
   readonly known = new Streak();
   /**
    * `hot`: above the load threshold for a split. `busy`: above the lower threshold that applies if a split would give
@@ -138,6 +141,9 @@ export class ShardHistory {
     const middle = (sorted.length - 1) / 2;
     const load = ((sorted[Math.floor(middle)] ?? 0) + (sorted[Math.ceil(middle)] ?? 0)) / 2;
     this.load = load;
+    const { atMs, bytes } = this.lastSize ?? { atMs: nowMs, bytes: usage.bytes };
+    this.growthBytesPerMs = Math.max(0, usage.bytes - bytes) / Math.max(1, nowMs - atMs);
+    this.lastSize = { atMs: nowMs, bytes: usage.bytes };
     this.known.update(true, nowMs);
     this.hot.update(load >= splitLoad, nowMs);
     this.busy.update(load >= splitLoad * SPREAD_LOAD_RATIO, nowMs);

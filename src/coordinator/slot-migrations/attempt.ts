@@ -1,16 +1,16 @@
 /**
- * One attempt at a slot migration (docs/decisions/0110-slot-migration.md), from the first batch until all shards are
- * prepared to commit. A slot migration moves keys from source shards to target shards, and is recorded in the meta
- * group as a *plan*.
+ * One attempt at a slice of a slot migration (docs/decisions/0110-slot-migration.md), from the first batch until all
+ * shards are prepared to commit. A slot migration moves keys from source shards to target shards, and is recorded in the
+ * meta group as a *plan*.
  *
  *   1. Send each shard its ownership (the keys that it owns now and will own next). Send the targets their settings.
  *   2. Copy in rounds, as far as the targets' memory allows.
  *   3. Seal the sources, which stops commands on the moving keys, and copy the last changes.
  *   4. Prepare all shards, and check that the counts of keys sent and received match.
  *
- * A round reads a batch from some of the sources, and writes its records to their targets. Each shard has one command
- * in flight, which is retried until it has a result. An attempt is never resumed: after any failure, the next attempt
- * starts from the beginning.
+ * A round reads a batch from some of the sources, and writes its records to their targets. A target may have several
+ * batches in flight (copy-pace.ts). Each command is retried until it has a result. An attempt is never resumed: after any
+ * failure, the next attempt copies its slice from the beginning.
  */
 import {
   assert,
@@ -20,6 +20,7 @@ import {
   gather,
   hasSlot,
   must,
+  slotCountOf,
   type GroupId,
   type KeyPlacements,
   type MapVersion,
@@ -53,24 +54,8 @@ import {
   type MetaState,
 } from '../../meta/index.js';
 import type { CoordinatorPorts, ShardSettings } from '../ports.js';
+import { BEHIND, type CopyPace } from './copy-pace.js';
 
-/**
- * The copy's pace while clients are changing the copied keys (busy), and while they aren't (idle). `copyBytes` is the
- * size of the newly copied keys in one batch. It is small so that the target's clients don't wait behind large log
- * entries. Each round is followed by a pause of `restRatio` times its duration, so a loaded cluster copies more slowly.
- */
-const BUSY_PACE = { copyBytes: 32 * 1024, restRatio: 3 };
-const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
-/** The sources count as idle when none of the copied keys has changed for this long. */
-const IDLE_AFTER_MS = 1000;
-/**
- * If rounds are slow, batches grow up to this size, so that the copy still reaches a fraction (`LEAST_SPEED_RATIO`) of
- * its speed limit.
- */
-const COPY_BYTES_MAX = 512 * 1024;
-const LEAST_SPEED_RATIO = 1 / 32;
-/** At a low speed limit, batches are smaller, so that the copy runs steadily. */
-const ROUNDS_PER_SECOND = 50;
 /** The number of sources read per round before sealing. */
 const SOURCES_AT_ONCE = 8;
 /** How often a copy fetches changes while it is paused or throttled. */
@@ -116,9 +101,12 @@ interface Participant {
   readonly isTarget: boolean;
   /** For a source: its last batch, without the records. */
   last: Omit<Batch, 'records'> | null;
-  /** For a target: this round's records, and the number of commands that it has received. */
+  /** For a target: this round's records, and the number of commands that were sent to it. */
   records: Uint8Array[];
   receivedCount: number;
+  /** The numbers of the batches that the shard hasn't confirmed, and what to do after the next confirmation. */
+  readonly inFlight: Set<number>;
+  onWritten?: (() => void) | null;
   /** Set once the shard has confirmed that it is sealed (for a source), and that it is prepared. */
   isSealed?: true;
   isPrepared?: true;
@@ -139,13 +127,15 @@ export class Attempt {
   /**
    * Whether linked keys, which transactions or scripts have used together, may end up in different shards. This is
    * always allowed when the operator changes a placement (a rule that keeps certain keys in one shard), because
-   * placements define which keys belong together.
+   * placements define which keys belong together. It is also allowed if stopping wouldn't keep them together, which is
+   * the case in a merge, and after the first slice.
    */
   private readonly maySeparate: boolean;
+  /** The fraction of the source's slots that this and the later slices move. */
+  private readonly ratioLeft: number;
   private nextSource = 0;
   private copiedAtMs: MonoMs | null = null;
   private hadRoomAtMs: MonoMs | null = null;
-  private changedAtMs: MonoMs | null = null;
   /** The last round that was allowed to copy new keys. */
   private lastCopy = { beganAtMs: 0, bytes: 0 };
 
@@ -158,11 +148,16 @@ export class Attempt {
     state: MetaState,
     { id, kind, slotMigration }: SlotMigrationPlan,
     private readonly sealedMsMax: number,
+    private readonly pace: CopyPace,
     private readonly onEnd: AttemptEnd,
   ) {
     assert(slotMigration.phase === 'copying', `plan ${id} began an attempt while ${slotMigration.phase}`);
     this.epoch = slotMigration.epoch;
-    this.maySeparate = slotMigration.isForced || kind === 'place';
+    const { isForced, slots, movedSlotCount } = slotMigration;
+    this.maySeparate = isForced || kind === 'place' || kind === 'merge' || movedSlotCount > 0;
+    const source = shardWithId(state, slotMigration.source);
+    this.ratioLeft = source === undefined ? 0 : (slotCountOf(slots) - movedSlotCount) / slotCountOf(source);
+    pace.restart();
     this.progress = { plan: id, keys: 0, bytes: 0, ratio: 0, pausedMs: 0 };
     this.shards = state.shards
       .filter((shard) => takesPart(slotMigration, shard))
@@ -170,7 +165,16 @@ export class Attempt {
         const ownership = ownershipOf(state, shard);
         const next = must(ownership.next, 'the next keys of a shard in an attempt');
         const roles = { isSource: !containsKeys(next, ownership), isTarget: !containsKeys(ownership, next) };
-        return { id: shard.id, ownership, next, ...roles, last: null, records: [], receivedCount: 0 };
+        return {
+          id: shard.id,
+          ownership,
+          next,
+          ...roles,
+          last: null,
+          records: [],
+          receivedCount: 0,
+          inFlight: new Set<number>(),
+        };
       });
     this.sources = this.shards.filter(({ isSource }) => isSource);
     this.targets = this.shards.filter(({ isTarget }) => isTarget);
@@ -277,15 +281,10 @@ export class Attempt {
       { length: Math.min(SOURCES_AT_ONCE, sources.length) },
       () => sources[this.nextSource++ % sources.length] as Participant,
     );
-    const pace = beganAtMs - (this.changedAtMs ??= beganAtMs) < IDLE_AFTER_MS ? BUSY_PACE : IDLE_PACE;
-    const { copyBytesPerSecondMax } = ports.settings();
-    const roundMs = this.lastCopy.bytes === 0 ? 0 : beganAtMs - this.lastCopy.beganAtMs;
-    const leastBytes = Math.min(COPY_BYTES_MAX, (copyBytesPerSecondMax * LEAST_SPEED_RATIO * roundMs) / 1000);
-    const copyBytes = Math.ceil(
-      Math.min(Math.max(pace.copyBytes, leastBytes), copyBytesPerSecondMax / ROUNDS_PER_SECOND),
-    );
-    this.readAll(round, isPaused || isThrottled ? 0 : copyBytes, () =>
-      this.writeAll(() => {
+    this.pace.onSourceSize(ports.copyMemory.sourceBytes(), this.ratioLeft, beganAtMs);
+    const pace = this.pace.beginRound(ports.settings().copyBytesPerSecondMax, beganAtMs);
+    this.readAll(round, isPaused || isThrottled ? 0 : pace.copyBytes, () =>
+      this.writeAll(this.isAllRead ? 1 : pace.batchesInFlight, () => {
         const nowMs = ports.monoMs();
         const least = Math.min(...sources.map(({ last }) => last?.state ?? BatchState.copying));
         this.copiedAtMs = isPaused || least === BatchState.copying ? null : (this.copiedAtMs ?? nowMs);
@@ -313,14 +312,16 @@ export class Attempt {
     );
   }
 
+  /** Whether every key has been read at least once. */
+  private get isAllRead(): boolean {
+    return this.sources.every(({ last }) => last !== null && last.state !== BatchState.copying);
+  }
+
   private seal(): void {
     assert(this.sealedAtMs === null, 'an attempt sealed its sources twice');
+    assert(this.isAllRead, 'the sources were sealed before all of their keys were read');
     assert(
-      this.sources.every(({ last }) => last !== null && last.state !== BatchState.copying),
-      'the sources were sealed before all of their keys were read',
-    );
-    assert(
-      this.targets.every(({ records }) => records.length === 0),
+      this.targets.every(({ records, inFlight }) => records.length + inFlight.size === 0),
       'the sources were sealed before the copied keys were written',
     );
     this.sealedAtMs = this.ports.monoMs();
@@ -349,10 +350,10 @@ export class Attempt {
   private sealedRound(): void {
     const incomplete = (): Participant[] =>
       this.sources.filter(({ last }) => last?.state !== BatchState.complete);
-    this.readAll(incomplete(), IDLE_PACE.copyBytes, () => {
+    this.readAll(incomplete(), BEHIND.copyBytes, () => {
       if (incomplete().length === 0 && this.targets.every(({ records }) => bytesOf(records) <= RECEIVE_BYTES))
         this.prepare();
-      else this.writeAll(() => this.sealedRound());
+      else this.writeAll(1, () => this.sealedRound());
     });
   }
 
@@ -415,7 +416,7 @@ export class Attempt {
       }
       const { records, ...last } = batch;
       source.last = last;
-      if (records.length > batch.copiedBytes) this.changedAtMs = this.ports.monoMs();
+      this.pace.onBatch(batch.copiedBytes, records.length > batch.copiedBytes, this.ports.monoMs());
       progress.keys += batch.copiedKeys;
       progress.bytes += records.length;
       progress.ratio = sources.reduce((sum, each) => sum + (each.last?.ratio ?? 0), 0) / sources.length;
@@ -435,14 +436,19 @@ export class Attempt {
     });
   }
 
-  private writeAll(done: () => void): void {
+  /** Sends all records. Calls `done` once each target has fewer than `inFlightMax` batches in flight. */
+  private writeAll(inFlightMax: number, done: () => void): void {
     const writeTarget = (target: Participant, next: () => void): void => {
-      const { records } = target;
+      const { records, inFlight } = target;
+      const isFull = inFlight.size >= inFlightMax;
+      target.onWritten = isFull ? () => writeTarget(target, next) : null;
+      if (isFull) return;
       if (records.length === 0) return next();
       let count = 1;
       for (let bytes = bytesOf(records.slice(0, 1)); count < records.length; count++)
         if ((bytes += (records[count] as Uint8Array).length) > RECEIVE_BYTES) break;
-      this.receive(target, records.splice(0, count), null, () => writeTarget(target, next));
+      this.receive(target, records.splice(0, count), null, () => target.onWritten?.());
+      writeTarget(target, next);
     };
     gather(this.targets, writeTarget, done);
   }
@@ -457,18 +463,36 @@ export class Attempt {
   ): void {
     assert(shard.isPrepared !== true, `records were sent to shard ${shard.id} after it was prepared`);
     const w = new ByteWriter(256 + bytesOf(records));
-    beginReceive(w, this.epoch, shard.receivedCount++, last);
+    const number = shard.receivedCount++;
+    beginReceive(w, this.epoch, number, last);
     for (const part of records) w.bytes(part);
-    this.write(shard, w, done);
+    shard.inFlight.add(number);
+    const onDone = (orphans: KeyCounts): void => {
+      shard.inFlight.delete(number);
+      done(orphans);
+    };
+    this.write(shard, w, onDone, () => shard.inFlight.has(number - 1));
   }
 
-  private write({ id }: Participant, command: ByteWriter, done: (orphans: KeyCounts) => void): void {
+  /** `mayBeEarly` tells whether the command could arrive before the previous batch, in which case the shard rejects it. */
+  private write(
+    { id }: Participant,
+    command: ByteWriter,
+    done: (orphans: KeyCounts) => void,
+    mayBeEarly = () => false,
+  ): void {
+    let wasEarly = mayBeEarly();
     let fullSinceMs: MonoMs | null = null;
     this.send(id, command, (result) => {
       const receipt = readReceipt(result);
+      if (receipt === Receipt.broken && wasEarly) {
+        wasEarly = mayBeEarly();
+        return false;
+      }
       if (receipt === Receipt.done || receipt instanceof KeyCounts)
         done(receipt === Receipt.done ? new KeyCounts() : receipt);
-      else if (receipt === Receipt.broken) this.end('attempt', `shard ${id} lost part of the copy`);
+      else if (receipt === Receipt.broken)
+        this.end('attempt', `a database of shard ${id} was flushed or swapped, or the shard was recovered`);
       else if (receipt === Receipt.linked) this.end('abort', linkedNote(id));
       else if (receipt !== Receipt.full) return false;
       else if (this.ports.monoMs() - (fullSinceMs ??= this.ports.monoMs()) < FULL_MS_MAX) return false;

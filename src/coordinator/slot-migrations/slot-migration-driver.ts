@@ -2,14 +2,23 @@
  * A slot migration moves keys from source shards to target shards (docs/decisions/0110-slot-migration.md). This file
  * drives the active slot migration through its phases, and retires shards that were merged into others. Each step is
  * committed in the meta group before it is acted on. If the coordinator changes during an attempt to copy the keys
- * (attempt.ts), the new coordinator starts the copy over.
+ * (attempt.ts), the new coordinator copies the current slice (slices.ts) again.
  */
-import { Backoff, ByteWriter, gather, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
+import {
+  Backoff,
+  ByteWriter,
+  gather,
+  hasSlots,
+  slotCountOf,
+  type GroupId,
+  type MonoMs,
+} from '../../base/index.js';
 import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
 import {
   encodeSlotMigrationStep,
   encodePlanAction,
   encodeRetire,
+  hasMoreSlices,
   openSlotMigration,
   ownershipOf,
   takesPart,
@@ -25,6 +34,8 @@ import {
 } from '../../meta/index.js';
 import type { CoordinatorPorts } from '../ports.js';
 import { Attempt, SEALED_MS_MAX, type SlotMigrationProgress } from './attempt.js';
+import { CopyPace } from './copy-pace.js';
+import { chooseSlice, sliceForRetry } from './slices.js';
 
 /** A split is aborted if its new shard has no leader after this time. */
 const CREATING_MS_MAX = 60_000;
@@ -33,7 +44,7 @@ const CREATING_MS_MAX = 60_000;
  * long the shards may stay sealed. The limit doubles each time an attempt fails while they are sealed.
  */
 const SEALED_MS = 2000;
-/** The delay before a plan's third attempt, and before each further attempt. */
+/** The delay before a slice's third attempt, and before each further attempt. */
 const ATTEMPT_BACKOFF = new Backoff(100, 5000);
 /**
  * After a failed attempt, the shards stay unsealed for at least this long, so that the commands that the attempt
@@ -48,6 +59,9 @@ const RETIRE_RETRY_MS = 5000;
 export class SlotMigrationDriver {
   /** The progress of the last attempt that this node ran. */
   progress: SlotMigrationProgress | null = null;
+  /** The slices of that attempt's plan that this node has committed. */
+  private committed: { readonly progress: SlotMigrationProgress; readonly slotCount: number }[] = [];
+  private pace = new CopyPace();
   private attempt: Attempt | null = null;
   /** A meta group command or a query to the shards is in flight. */
   private isBusy = false;
@@ -65,6 +79,26 @@ export class SlotMigrationDriver {
     this.attempt = null;
     this.retireAtMs.clear();
     this.mergeSeenAtMs.clear();
+  }
+
+  /** The progress of all slices since this node took over the plan, with the longest of their pauses. */
+  progressOf({ id, slotMigration }: SlotMigrationPlan): SlotMigrationProgress {
+    const { progress: last, committed } = this;
+    const total = { plan: id, keys: 0, bytes: 0, ratio: 0, pausedMs: 0 };
+    if (last?.plan !== id) return total;
+    const { slots, slice, movedSlotCount } = slotMigration;
+    if (!hasSlots(slots)) return last;
+    const slotsLeft = slotCountOf(slots) - movedSlotCount;
+    const allSlots = committed.reduce((sum, { slotCount }) => sum + slotCount, slotsLeft);
+    const current =
+      committed.at(-1)?.progress === last ? [] : [{ progress: last, slotCount: slotCountOf(slice) }];
+    for (const { progress, slotCount } of [...committed, ...current]) {
+      total.keys += progress.keys;
+      total.bytes += progress.bytes;
+      total.ratio += (progress.ratio * slotCount) / Math.max(allSlots, slotCount);
+      total.pausedMs = Math.max(total.pausedMs, progress.pausedMs);
+    }
+    return total;
   }
 
   poll(state: MetaState, nowMs: MonoMs): void {
@@ -90,7 +124,8 @@ export class SlotMigrationDriver {
     switch (phase) {
       case 'waiting':
         this.sealedMsMax = SEALED_MS;
-        if (plan.state === 'running' && whySlotMigrationsWait(state) === null) this.takeStep(plan, 'start');
+        if (plan.state === 'running' && whySlotMigrationsWait(state) === null)
+          this.beginSlice(state, plan, 'start');
         return;
       case 'creating': {
         if (this.ports.wallMs() - sinceMs > CREATING_MS_MAX)
@@ -102,32 +137,71 @@ export class SlotMigrationDriver {
         return this.takeStep(plan, 'attempt', 'the coordinator changed');
       case 'cleaning': {
         const shards = state.shards.filter((shard) => takesPart(plan.slotMigration, shard));
-        return this.whenSettled(state, shards, () => this.takeStep(plan, 'cleaned'));
+        return this.whenSettled(state, shards, () =>
+          hasMoreSlices(plan) ? this.beginSlice(state, plan, 'attempt') : this.takeStep(plan, 'cleaned'),
+        );
       }
       case 'over':
         return this.propose(encodePlanAction(plan.id, 'end'), () => undefined);
     }
   }
 
-  private takeStep(plan: SlotMigrationPlan, step: SlotMigrationStep, note = ''): void {
+  /** Chooses the next slice from a sample of the source's keys. If the source doesn't respond, a later poll asks again. */
+  private beginSlice(state: MetaState, plan: SlotMigrationPlan, step: SlotMigrationStep): void {
+    const { ports } = this;
+    const { slotMigration } = plan;
+    if (!hasSlots(slotMigration.slots)) return this.takeStep(plan, step);
+    this.isBusy = true;
+    ports.copyMemory.askUsage(slotMigration.source, (usage) => {
+      this.isBusy = false;
+      if (usage === null || ports.state() === null) return;
+      const slotCount = chooseSlice(state, slotMigration, {
+        usage,
+        copyBytesPerSecondMax: ports.settings().copyBytesPerSecondMax,
+        fits: (ratio, mayEvict) => ports.copyMemory.fits(slotMigration, ratio, mayEvict),
+      });
+      this.takeStep(plan, step, '', slotCount);
+    });
+  }
+
+  private takeStep(
+    plan: SlotMigrationPlan,
+    step: SlotMigrationStep,
+    note = '',
+    sliceSlotCount = sliceForRetry(plan.slotMigration),
+  ): void {
     const { ports, attempt: former } = this;
     this.attempt = null;
     if (note !== '')
       ports.logger.warn('slot migration interrupted', { plan: plan.id, next: step, reason: note });
-    this.propose(encodeSlotMigrationStep(plan, step, note), (state) => {
+    this.propose(encodeSlotMigrationStep(plan, step, note, sliceSlotCount), (state) => {
       const changed = openSlotMigration(state);
       if (changed?.slotMigration.phase === 'copying') this.beginAttempt(state, changed);
-      else if (step === 'commit' && former !== null) this.openTargets(state, former);
+      else if (step === 'commit' && former !== null) {
+        this.committed.push({ progress: former.progress, slotCount: slotCountOf(plan.slotMigration.slice) });
+        this.openTargets(state, former);
+      }
     });
   }
 
   private beginAttempt(state: MetaState, plan: SlotMigrationPlan): void {
     const { attempts } = plan.slotMigration;
-    const attempt: Attempt = new Attempt(this.ports, state, plan, this.sealedMsMax, (step, note) => {
-      if (step === 'attempt' && attempt.sealedAtMs !== null)
-        this.sealedMsMax = Math.min(SEALED_MS_MAX, 2 * this.sealedMsMax);
-      this.takeStep(plan, step, note);
-    });
+    if (this.progress?.plan !== plan.id) {
+      this.committed = [];
+      this.pace = new CopyPace();
+    }
+    const attempt: Attempt = new Attempt(
+      this.ports,
+      state,
+      plan,
+      this.sealedMsMax,
+      this.pace,
+      (step, note) => {
+        if (step === 'attempt' && attempt.sealedAtMs !== null)
+          this.sealedMsMax = Math.min(SEALED_MS_MAX, 2 * this.sealedMsMax);
+        this.takeStep(plan, step, note);
+      },
+    );
     this.attempt = attempt;
     this.progress = attempt.progress;
     const delayMs = attempts < 3 ? 0 : ATTEMPT_BACKOFF.delayMs(attempts - 2);

@@ -18,8 +18,8 @@ interface Watched {
   readonly plan: number;
   phase: SlotMigrationPhase;
   /**
-   * The most bytes that any attempt has copied. Copying counts as progress only beyond this mark, so a slot migration
-   * whose attempts keep failing shows up as stalled.
+   * The most bytes that any attempt at the current slice has copied. Copying counts as progress only beyond this mark, so
+   * a slot migration whose attempts keep failing shows up as stalled.
    */
   bytesMax: number;
   progressedAtMs: MonoMs;
@@ -78,8 +78,8 @@ export class SlotMigrationMetrics {
     const bytes = progress?.plan === plan.id ? progress.bytes : 0;
     if (phase !== watched.phase || bytes > watched.bytesMax || plan.state === 'paused')
       watched.progressedAtMs = nowMs;
+    watched.bytesMax = phase === 'copying' && watched.phase !== phase ? 0 : Math.max(watched.bytesMax, bytes);
     watched.phase = phase;
-    watched.bytesMax = Math.max(watched.bytesMax, bytes);
     this.stalledMs = Math.floor(nowMs - watched.progressedAtMs);
   }
 

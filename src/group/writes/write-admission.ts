@@ -14,6 +14,7 @@
  * - Entries from an earlier leader haven't been applied yet, so the shard's size is unknown.
  * - A long-running entry is only partly applied. Its writes so far are counted twice (as applied and as in flight) and
  *   may be rolled back. The shard may therefore only appear to be full, which is no reason to evict or reject.
+ * - The shard is close to `SHARD_BYTES_MAX` during a slot migration. The delay slows clients down, so that splits catch up.
  * - A checkpoint is being written and is keeping overwritten items in memory.
  * - The shard's budget may be about to grow, for one of two reasons. A placement may keep all keys of a prefix or
  *   database in this shard, and such a shard asks for more memory as it fills up. Or a transfer of slots between shards
@@ -41,6 +42,7 @@ import {
   growthOf,
   limitGrowth,
   mayMoveValues,
+  SHARD_BYTES_MAX,
   Tag,
   type Budget,
   type ItemRef,
@@ -74,6 +76,8 @@ export const EVICT_COUNT_MAX = 512;
  * writes can't push the shard over `SHARD_BYTES_MAX`, the hard limit for every shard.
  */
 const UNCHECKED_BYTES_MAX = 3 * 1024 ** 3;
+/** During a slot migration, the delay of a write rises from 0 at `UNCHECKED_BYTES_MAX` to this at `SHARD_BYTES_MAX`. */
+const SLOWDOWN_MS_MAX = ADMISSION_WAIT_MS / 2;
 /** The maximum number of eviction-only entries that one call of `admit` returns. */
 const BARE_EVICTIONS_MAX = 4;
 
@@ -113,6 +117,8 @@ export class WriteAdmission implements CommandSink {
   private waitsForCheckpoint = false;
   /** The last admission attempt failed while a long-running entry was only partly applied. */
   private waitsForEntry = false;
+  /** The last admission attempt delayed a write to slow its client down. */
+  private isSlowed = false;
   /** The last eviction was caused by the item limit rather than the byte limit. */
   private evictsForCount = false;
   /** When a write was last rejected because memory was full. */
@@ -179,7 +185,7 @@ export class WriteAdmission implements CommandSink {
     const isLate = first !== undefined && this.host.clock.monoMs() - first.sinceMs >= ADMISSION_WAIT_MS;
     const mustEvict = first === undefined && this.reservations.evictionsInFlight === 0 && this.isBusy;
     // Nothing notifies this class when a checkpoint finishes, so retry on every tick.
-    if (isLate || mustEvict || this.waitsForCheckpoint) this.wake();
+    if (isLate || mustEvict || this.waitsForCheckpoint || this.isSlowed) this.wake();
   }
 
   /**
@@ -187,7 +193,7 @@ export class WriteAdmission implements CommandSink {
    * entries.
    */
   admit(batches: WriteBatch[], stampMs: number): WriteBatch[] {
-    this.due = this.waitsForCheckpoint = this.waitsForEntry = false;
+    this.due = this.waitsForCheckpoint = this.waitsForEntry = this.isSlowed = false;
     const { memory } = this;
     if (memory === undefined) return batches;
     const { bytesMax, itemsMax } = memory.budget;
@@ -198,6 +204,8 @@ export class WriteAdmission implements CommandSink {
     let bareEvictions = 0;
     for (;;) {
       const first = this.waiting[0];
+      this.isSlowed = first !== undefined && this.mustSlowDown(first, memory);
+      if (this.isSlowed) break;
       const ready = first === undefined ? this.bareEviction(stampMs) : this.admitFrom(first, stampMs);
       if (ready === null && this.waiting[0] !== first) continue; // all of its commands were rejected
       if (ready === null) break;
@@ -207,6 +215,13 @@ export class WriteAdmission implements CommandSink {
     if (this.waiting.some(({ batch }) => batch.urgent))
       this.waiting = this.waiting.filter((item) => this.takeUrgent(item, stampMs, admitted));
     return admitted;
+  }
+
+  private mustSlowDown(item: WaitingBatch, memory: MachineMemory): boolean {
+    const excessBytes = memory.charge - UNCHECKED_BYTES_MAX;
+    if (excessBytes <= 0 || !this.isBudgetTemporary) return false;
+    const delayMs = (SLOWDOWN_MS_MAX * excessBytes) / (SHARD_BYTES_MAX - UNCHECKED_BYTES_MAX);
+    return this.host.clock.monoMs() - item.sinceMs < delayMs && growthLeft(item, memory).bytes > 0;
   }
 
   /** Moves a waiting batch's urgent commands to `admitted`. Returns false if the batch is then empty. */
@@ -485,11 +500,6 @@ function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory
   return sum;
 }
 
-/**
- * The hard limit on a shard's data, regardless of its budget. The shard's hash table can't address much more memory
- * than this.
- */
-export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /**
  * A checkpoint in progress keeps overwritten items in memory. With those items, a shard may exceed its budget by
  * `PINNED_SHARE` of the budget plus `PINNED_BYTES_FREE`. Beyond that, writes wait for the checkpoint. The process may

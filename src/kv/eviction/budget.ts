@@ -39,7 +39,7 @@ export function chargeOfItem(item: StoredItem): number {
 }
 
 /** The maximum size of a shard, with or without a budget. A table has only enough segments for this size. */
-const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
+export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 const EXCESS_SHARE = 1 / 16;
 
 /**

@@ -104,7 +104,7 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
   const { slotMigration } = state;
   const [epoch, number] = [reader.u64(), reader.u64()];
   const last = readFlag(reader) ? readSummary(reader) : null;
-  const isRepeated = number === slotMigration.receivedCount - 1;
+  const isRepeated = number < slotMigration.receivedCount;
   const isNext = number === slotMigration.receivedCount && !slotMigration.isPrepared;
   if (!isInAttempt(state, epoch) || !(isRepeated || isNext)) return putInt(out, Receipt.broken);
   if (isNext) {

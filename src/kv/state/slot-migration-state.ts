@@ -88,8 +88,13 @@ export class SlotMigrationState {
     const { orphans } = this;
     this.isBroken ||= orphans.keysIn(a) + orphans.keysIn(b) > 0 && !this.isDropping;
     [orphans.keys[a], orphans.keys[b]] = [orphans.keysIn(b), orphans.keysIn(a)];
-    this.dropDatabase = 0;
-    this.dropWalk = null;
+    // The walk follows its table, so that frequent swaps can't keep it from finishing. If the orphaned keys of an earlier
+    // database are skipped, they are still counted, and the next pass drops them.
+    if (this.areOrphansUncounted || this.dropWalk === null) {
+      this.dropDatabase = 0;
+      this.dropWalk = null;
+    } else if (this.dropDatabase === a || this.dropDatabase === b)
+      this.dropDatabase = a + b - this.dropDatabase;
   }
 
   encode(w: ByteWriter): void {

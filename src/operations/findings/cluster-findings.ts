@@ -41,11 +41,19 @@ function checkPlans({ plans }: ClusterResponse): Finding[] {
     );
 }
 
+/** By this attempt at one slice, the slice has usually been made as small as possible. */
+const STUCK_ATTEMPTS = 6;
+
 function findStuckSlotMigration({ plans }: ClusterResponse): Finding[] {
   return plans.flatMap(({ id, kind, slotMigration }) => {
-    if (slotMigration === undefined || slotMigration.stalledMs < STUCK_MS) return [];
-    const { phase, stalledMs, note, isCommitted } = slotMigration;
-    const what = `plan ${id} (${kind}) has made no progress for ${durationText(stalledMs)} in the ${phase} phase${note && `: ${note}`}`;
+    if (slotMigration === undefined) return [];
+    const { phase, stalledMs, attempts, note, isCommitted } = slotMigration;
+    const isStalled = stalledMs >= STUCK_MS;
+    if (!isStalled && (phase !== 'copying' || attempts < STUCK_ATTEMPTS)) return [];
+    const how = isStalled
+      ? `has made no progress for ${durationText(stalledMs)} in the ${phase} phase`
+      : `has started to copy the same keys ${attempts} times`;
+    const what = `plan ${id} (${kind}) ${how}${note && `: ${note}`}`;
     if (phase === 'cleaning' || isCommitted)
       return problem(
         'slot_migration_stuck',

@@ -2970,26 +2970,28 @@ export interface SlotMigrationInfo {
   readonly lastSlot: number;
   /** The nodes that hold the target shard's replicas. */
   readonly nodes: readonly number[];
-  /** True once the target owns the keys. The plan can then no longer be aborted. */
+  /** True once the target owns all of the keys. The plan can then no longer be aborted. */
   readonly isCommitted: boolean;
   readonly isForced: boolean;
-  /** How many times the copy has been started. */
+  /** How many times the copy of the current slice has been started. */
   readonly attempts: number;
   /** What the slot migration is waiting for, or why the last attempt failed. May be empty. */
   readonly note: string;
   /** The estimated amount to copy, or 0 if unknown. In a dry run, `total_bytes` is the memory that the keys use. */
   readonly totalKeys: number;
   readonly totalBytes: number;
-  /** The amount sent in the current attempt. Changed keys are sent again, so these can exceed the totals. */
+  /** The amount sent by the current coordinator. Changed keys are sent again, so these can exceed the totals. */
   readonly sentKeys: number;
   readonly sentBytes: number;
-  /** How long the keys were unavailable during the commit, or 0 if unknown. */
+  /** The longest time that keys were unavailable during a commit, or 0 if unknown. */
   readonly pausedMs: number;
   /** How long a running plan has gone without progress. */
   readonly stalledMs: number;
+  /** How many of the slots the target owns already. An abort doesn't move them back. */
+  readonly movedSlotCount: number;
 }
 export const SLOT_MIGRATION_INFO: pb.JsonMessageType<SlotMigrationInfo> = /* @__PURE__ */ pb.messageType({
-  create: (): SlotMigrationInfo => ({ phase: '', source: 0, target: 0, firstSlot: 0, lastSlot: 0, nodes: [], isCommitted: false, isForced: false, attempts: 0, note: '', totalKeys: 0, totalBytes: 0, sentKeys: 0, sentBytes: 0, pausedMs: 0, stalledMs: 0 }),
+  create: (): SlotMigrationInfo => ({ phase: '', source: 0, target: 0, firstSlot: 0, lastSlot: 0, nodes: [], isCommitted: false, isForced: false, attempts: 0, note: '', totalKeys: 0, totalBytes: 0, sentKeys: 0, sentBytes: 0, pausedMs: 0, stalledMs: 0, movedSlotCount: 0 }),
   readField(m: pb.Draft<SlotMigrationInfo>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.phase = r.expect(tag, 2).text(); return;
@@ -3008,6 +3010,7 @@ export const SLOT_MIGRATION_INFO: pb.JsonMessageType<SlotMigrationInfo> = /* @__
       case 14: m.sentBytes = r.expect(tag, 0).uint64(); return;
       case 15: m.pausedMs = r.expect(tag, 0).uint32(); return;
       case 16: m.stalledMs = r.expect(tag, 0).uint64(); return;
+      case 17: m.movedSlotCount = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
@@ -3028,8 +3031,9 @@ export const SLOT_MIGRATION_INFO: pb.JsonMessageType<SlotMigrationInfo> = /* @__
     pb.writeUint64(w, 14, pb.clamp64(m.sentBytes));
     pb.writeUint32(w, 15, pb.clamp32(m.pausedMs));
     pb.writeUint64(w, 16, pb.clamp64(m.stalledMs));
+    pb.writeUint32(w, 17, pb.clamp32(m.movedSlotCount));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { phase: pb.SCALAR_SCHEMAS.string, source: pb.SCALAR_SCHEMAS.uint32, target: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, nodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), isCommitted: pb.SCALAR_SCHEMAS.bool, isForced: pb.SCALAR_SCHEMAS.bool, attempts: pb.SCALAR_SCHEMAS.uint32, note: pb.SCALAR_SCHEMAS.string, totalKeys: pb.SCALAR_SCHEMAS.uint64, totalBytes: pb.SCALAR_SCHEMAS.uint64, sentKeys: pb.SCALAR_SCHEMAS.uint64, sentBytes: pb.SCALAR_SCHEMAS.uint64, pausedMs: pb.SCALAR_SCHEMAS.uint32, stalledMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { phase: pb.SCALAR_SCHEMAS.string, source: pb.SCALAR_SCHEMAS.uint32, target: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, nodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), isCommitted: pb.SCALAR_SCHEMAS.bool, isForced: pb.SCALAR_SCHEMAS.bool, attempts: pb.SCALAR_SCHEMAS.uint32, note: pb.SCALAR_SCHEMAS.string, totalKeys: pb.SCALAR_SCHEMAS.uint64, totalBytes: pb.SCALAR_SCHEMAS.uint64, sentKeys: pb.SCALAR_SCHEMAS.uint64, sentBytes: pb.SCALAR_SCHEMAS.uint64, pausedMs: pb.SCALAR_SCHEMAS.uint32, stalledMs: pb.SCALAR_SCHEMAS.uint64, movedSlotCount: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
 /** A membership change of one shard. */

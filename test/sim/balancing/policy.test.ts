@@ -130,6 +130,21 @@ test('a large shard splits at the median of its data, but only if automatic spli
   }
 });
 
+test.each([
+  [20, [expect.stringMatching(/it holds [5-9]\d\d MiB, and grows by \d+ MiB per second$/)]],
+  [5, []],
+])(
+  'a shard that grows by %i MiB per second is split early only if it would soon be full',
+  (rate, decisions) => {
+    const model = new LoadModel({ nodes: 3, shards: 1, settings: AUTO });
+    for (let mebibytes = 0; mebibytes < 1000; mebibytes += 10 * rate) {
+      model.setBytes(() => (mebibytes * MIB) / SLOT_COUNT);
+      model.run(1 / 6);
+    }
+    expect(model.decisions).toEqual(decisions);
+  },
+);
+
 test('a hot slot is isolated by two splits, and then left alone', () => {
   const model = new LoadModel({ nodes: 3, shards: 1, settings: AUTO });
   model.setLoad((slot) => (slot === 9000 ? 100_000 : 60_000 / SLOT_COUNT));

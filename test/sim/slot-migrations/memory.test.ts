@@ -8,8 +8,8 @@ const MIB = 1024 * 1024;
 const USABLE_BYTES = (4 * MIB * 7) / 8;
 
 /** Creates a world that checks after every event that no node's budgets add up to more than its memory. */
-function limitedWorld(seed: number, policy = 'none'): ReshardingWorld {
-  const world = new ReshardingWorld(1, seed);
+function limitedWorld(seed: number, policy = 'none', nodes = 3): ReshardingWorld {
+  const world = new ReshardingWorld(1, seed, undefined, { nodes });
   world.set('eviction.policy', policy);
   world.set('memory.max', '4mb');
   world.until('divided', 10_000, () =>
@@ -46,26 +46,43 @@ test('a split and a merge borrow memory and give it back, and no client notices'
   for (const { settings } of world.three) expect(world.pageAt(settings.http)).not.toContain('shard="2"');
 });
 
+test.each(['none', 'lru'])(
+  'E323 with the eviction policy %s, a shard that uses 90 percent of the memory splits and merges with all of its keys',
+  (policy) => {
+    const world = limitedWorld(2, policy, 1);
+    const keys = world.fillMany('key:', 3200, 1007);
+    world.run(5000);
+    const added = world.split(1);
+    expect(world.number('DBSIZE')).toBe(keys.length);
+    world.merge(1, added);
+    world.run(5000);
+    expect(world.number('DBSIZE')).toBe(keys.length);
+  },
+);
+
 test('a copy that does not fit is rejected, and a copy whose memory is taken by client writes is aborted', async () => {
   const world = limitedWorld(2);
   world.fillMany('key:', 2000, 1000);
   world.run(5000);
-  world.set('shards.copyBytesPerSecondMax', '256kb');
+  world.set('shards.copyBytesPerSecondMax', '32kb');
   const id = world.beginSlotMigration(splitting(1));
   world.stepUntil('copying', 20_000, () =>
-    world.metric('slot_migration_copied_bytes_total').some((bytes) => bytes > 0.6 * MIB),
+    world.metric('slot_migration_copied_bytes_total').some((bytes) => bytes > 0.05 * MIB),
   );
+  world.manage({ action: 'pause', plan: id });
   // The test fails if any of these commands is rejected.
-  world.fillMany('more:', 1200, 1000);
+  world.fillMany('more:', 1400, 1000);
   const plan = world.finish(id);
   expect([plan.state, plan.slotMigration?.note]).toEqual([
     'aborted',
     expect.stringMatching(/needs about .* for a second copy/),
   ]);
-  expect(world.number('DBSIZE')).toBe(3200);
+  expect(world.number('DBSIZE')).toBe(3400);
 
+  // Wait for the next memory report.
+  world.run(5000);
   const dry = await world.quorate('shard split 1 --dry-run');
-  expect(dry.out + dry.err).toMatch(/node \d needs about 1.\d MiB for a second copy/);
+  expect(dry.out + dry.err).toMatch(/node \d needs about 0.\d MiB for a second copy/);
   expect(world.manage(splitting(1))).toMatch(/REJECTED: .* raise memory.max, move fewer slots/);
 });
 
@@ -78,7 +95,7 @@ test('a copy has to fit into memory.maxItems too', () => {
   world.merge(1, world.split(1, 8192));
   expect(world.contents(keys)).toBe(before);
   world.run(2000);
-  world.fillMany('more:', 300, 10);
+  world.fill('more:', 450, 10);
   world.run(5000);
   expect(world.manage(splitting(1, 8192))).toMatch(/REJECTED: .* raise memory.maxItems/);
 });
@@ -98,12 +115,12 @@ test('a cache that is always full evicts keys for the copy, and rejects no write
   }
 });
 
-test('a cache that has filled since its last report loses only a third of its keys in a split', () => {
+test('a cache that has filled since its last report loses less than a tenth of its keys in a split', () => {
   const world = limitedWorld(3, 'lru');
   world.fillMany('key:', 3300, 1000);
   const before = world.number('DBSIZE');
   world.split(1);
-  expect(world.number('DBSIZE')).toBeGreaterThan(0.6 * before);
+  expect(world.number('DBSIZE')).toBeGreaterThan(0.9 * before);
 });
 
 test('a slot migration does not make rules evict keys or reject writes, and cold keys move too', async () => {

@@ -16,6 +16,15 @@ import {
 import type { ControlFailure, OrderResponse } from '../../../src/ports/index.js';
 import { quietLogger } from './world.js';
 
+/** Every copy fits, and its source is empty. */
+export const AMPLE_MEMORY: CoordinatorPorts['copyMemory'] = {
+  askUsage: (_shard, done) => done({ slots: [], slotUses: [], links: [] }),
+  fits: () => true,
+  sourceBytes: () => 0,
+  whyOutOfMemory: () => null,
+  hasRoom: () => true,
+};
+
 type Order = Parameters<CoordinatorPorts['order']>[1];
 
 export class FakedCoordinatorWorld {
@@ -72,7 +81,7 @@ export class FakedCoordinatorWorld {
     leaderOf: (group) => this.leaders.get(group) ?? 0,
     askShard: () => undefined,
     settingsOfShard: () => ({ key: '', commands: [] }),
-    copyMemory: { whyOutOfMemory: () => null, hasRoom: () => true },
+    copyMemory: AMPLE_MEMORY,
     wallMs: () => 0,
     monoMs: () => 0,
     after: () => undefined,

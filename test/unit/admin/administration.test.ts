@@ -22,6 +22,7 @@ import type {
 import type { LogStore } from '../../../src/storage/index.js';
 import { makeMetaEntry, makeState } from '../../support/loop/meta.js';
 import { quietLogger } from '../../support/loop/world.js';
+import { AMPLE_MEMORY } from '../../support/loop/coordinator-world.js';
 
 const SHARD_BYTES = 6000;
 const BYTES_PER_SECOND = 1000;
@@ -93,7 +94,7 @@ class World {
       coordination: new Coordination({
         ...common,
         dispatcher: { askShard: () => undefined },
-        copyMemory: { whyOutOfMemory: () => null, hasRoom: () => true },
+        copyMemory: AMPLE_MEMORY,
         events: { record: () => undefined },
         shardUsage: () => [],
         whyCopyDoesNotFit: () => null,

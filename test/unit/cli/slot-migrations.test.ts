@@ -7,7 +7,15 @@ import { runCommand } from '../../support/clients/command-line.js';
 
 const SLOT_MIGRATION: SlotMigrationInfo = {
   ...{ phase: 'cleaning', source: 1, target: 2, firstSlot: 200, lastSlot: 299, nodes: [1, 2, 3] },
-  ...{ isCommitted: true, isForced: false, attempts: 1, note: '', pausedMs: 12, stalledMs: 0 },
+  ...{
+    isCommitted: true,
+    isForced: false,
+    movedSlotCount: 0,
+    attempts: 1,
+    note: '',
+    pausedMs: 12,
+    stalledMs: 0,
+  },
   ...{ totalKeys: 5, totalBytes: 2048, sentKeys: 5, sentBytes: 2048 },
 };
 const DONE: PlanInfo = makePlan(7, {

@@ -38,7 +38,7 @@ test('a shard that has not reported yet is no reason to abort a copy', () => {
     state: () => state,
     inputsOf: () => inputs,
     useOf: (group) => uses.get(group),
-    askRatio: () => undefined,
+    askUsage: () => undefined,
   });
   const report = (group: number, charge: number): string | null => {
     uses.set(group, { charge, items: 1, budgetVersion: 1, budgetBytes: charge, budgetItems: 0 });

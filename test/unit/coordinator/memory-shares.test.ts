@@ -86,6 +86,22 @@ describe('memory shares', () => {
     expect(cluster.divide()).toBe(0);
   });
 
+  it('are not taken from keys that can’t be evicted while another shard has memory to spare', () => {
+    const cluster = new Cluster(1, 2, 1, (100 * MIB) / USABLE);
+    cluster.shares = [94, 6].map((share, i) => ({
+      group: i + 1,
+      version: 1,
+      bytesMax: share * MIB,
+      itemsMax: 0,
+    }));
+    cluster.use(1, 88 * MIB);
+    cluster.use(2, 2 * MIB);
+    cluster.limits.set(1, { bytesMax: (99 * MIB) / USABLE, itemsMax: 0 });
+    cluster.divide();
+    expect(cluster.share(1)).toBeGreaterThan(90 * MIB);
+    expect(cluster.share(1) + cluster.share(2)).toBeLessThanOrEqual(99 * MIB);
+  });
+
   it('are limited by the shard’s node with the least memory to give', () => {
     const cluster = new Cluster(4, 4, 2, 64 * MIB);
     cluster.limits.set(1, { bytesMax: 16 * MIB, itemsMax: 0 });

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 
 import { ByteWriter, must } from '../../../src/base/index.js';
 import { Attempt, SEALED_MS_MAX } from '../../../src/coordinator/slot-migrations/attempt.js';
+import { CopyPace } from '../../../src/coordinator/slot-migrations/copy-pace.js';
 import type { CoordinatorPorts } from '../../../src/coordinator/index.js';
 import { isWriteOp, Op, putFailed } from '../../../src/kv/index.js';
 import {
@@ -29,6 +30,9 @@ class World {
   readonly source = this.shards[1] as KvDriver;
   nowMs = 0;
   copyBytesPerSecondMax = 2 ** 30;
+  growthBytesPerSecond = 0;
+  /** Whether a command is lost on its way to the shard. */
+  isLost: (op: number) => boolean = () => false;
   /** How long a command and its result take. */
   delayMsOf: (op: number, bytes: number) => number = () => 1;
   private readonly timers: { atMs: number; run: () => void }[] = [];
@@ -44,14 +48,24 @@ class World {
       state: () => state,
       settings: () => this,
       settingsOfShard: () => ({ key: '', commands: [] }),
-      copyMemory: { hasRoom: () => true },
+      copyMemory: {
+        hasRoom: () => true,
+        sourceBytes: () => 2 ** 30 + (this.growthBytesPerSecond * this.nowMs) / 1000,
+      },
       monoMs: () => this.nowMs,
       after: this.after.bind(this),
       askShard: this.askShard,
     };
     let end = '';
     const plan = must(openSlotMigration(state), 'plan');
-    new Attempt(ports as CoordinatorPorts, state, plan, sealedMsMax, (step) => (end = step)).start(0, 0);
+    new Attempt(
+      ports as CoordinatorPorts,
+      state,
+      plan,
+      sealedMsMax,
+      new CopyPace(),
+      (step) => (end = step),
+    ).start(0, 0);
     while (end === '' && this.nowMs < 600_000) {
       const { atMs, run } = must(this.timers.shift(), 'a timer');
       for (const shard of this.shards) shard.nowMs += Math.floor(atMs) - Math.floor(this.nowMs);
@@ -71,7 +85,8 @@ class World {
     const { kv, log, nowMs } = this.shards[id - 1] as KvDriver;
     const [op = 0] = command;
     const out = new ByteWriter();
-    if (isWriteOp(op)) {
+    if (this.isLost(op)) putFailed(out, 'UNAVAILABLE', '', 0);
+    else if (isWriteOp(op)) {
       const entry = encodeEntry(nowMs, [command]);
       kv.apply(log.push(entry), 1, entry, {
         onResult: (_, bytes, start, end) => out.bytes(bytes, start, end),
@@ -109,23 +124,43 @@ it('a higher speed takes effect during the wait after a large value', () => {
   expect(world.nowMs).toBeLessThan(6000);
 });
 
-it('a copy from a busy shard is throttled, but keeps 1/32 of the allowed speed if rounds are slow', () => {
-  const secondsFor = (copyBytesPerSecondMax: number, delayMs: number): number => {
-    const world = new World();
-    for (let i = 0; i < 8192; i++) world.source.run(cmd.set(`{a}${i}`, 'v'.repeat(1000)));
-    const write = (): void => {
-      for (let i = 0; i < 8192; i += 64) world.source.run(cmd.set(`{a}${i}`, 'v'));
-      world.after(500, write);
-    };
-    write();
-    Object.assign(world, { copyBytesPerSecondMax, delayMsOf: () => delayMs });
-    expect(world.run()).toBe('commit');
-    return world.nowMs / 1000;
+/** Returns how long it takes to copy 8 MiB from a shard whose clients keep writing. */
+function secondsFor(options: Partial<World>): number {
+  const world = new World();
+  for (let i = 0; i < 8192; i++) world.source.run(cmd.set(`{a}${i}`, 'v'.repeat(1000)));
+  const write = (): void => {
+    for (let i = 0; i < 8192; i += 64) world.source.run(cmd.set(`{a}${i}`, 'v'));
+    world.after(500, write);
   };
+  write();
+  expect(Object.assign(world, options).run()).toBe('commit');
+  return world.nowMs / 1000;
+}
+
+const SLOW_ROUNDS = { copyBytesPerSecondMax: 8 * 2 ** 20, delayMsOf: () => 30 };
+
+it('a copy from a busy shard is throttled, but keeps 1/8 of the allowed speed if rounds are slow', () => {
   // 8 MiB at 1 MiB per second. Batches of a fixed size would take 40 s.
-  expect(secondsFor(32 * 2 ** 20, 30)).toBeGreaterThan(7);
-  expect(secondsFor(32 * 2 ** 20, 30)).toBeLessThan(10);
-  expect(secondsFor(96 * 2 ** 20, 30)).toBeLessThan(4);
+  expect(secondsFor(SLOW_ROUNDS)).toBeGreaterThan(7);
+  expect(secondsFor(SLOW_ROUNDS)).toBeLessThan(10);
+  expect(secondsFor({ ...SLOW_ROUNDS, copyBytesPerSecondMax: 24 * 2 ** 20 })).toBeLessThan(4);
+});
+
+it('a copy speeds up if its source would soon be full', () => {
+  expect(secondsFor({ ...SLOW_ROUNDS, growthBytesPerSecond: 20e6 })).toBeLessThan(4);
+});
+
+const slowWrites = (op: number): number => (op === Op.receive ? 400 : 1);
+
+it('several batches are in flight if the target is slow', () => {
+  // One batch of 512 KiB at a time would take 6.4 s.
+  expect(secondsFor({ delayMsOf: slowWrites })).toBeLessThan(3.5);
+});
+
+it('E322 batches that arrive before a lost one are sent again, in the same attempt', () => {
+  let count = 0;
+  secondsFor({ delayMsOf: slowWrites, isLost: (op) => op === Op.receive && ++count % 7 === 3 });
+  expect(count).toBeGreaterThan(25);
 });
 
 it('a batch that takes longer than the first deadline arrives', () => {

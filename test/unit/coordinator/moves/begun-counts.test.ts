@@ -5,6 +5,7 @@ import { Coordinator, type CoordinatorPorts, type Rejection } from '../../../../
 import { applyMetaCommand, type NewPlan } from '../../../../src/meta/index.js';
 import { makeState } from '../../../support/loop/meta.js';
 import { quietLogger } from '../../../support/loop/world.js';
+import { AMPLE_MEMORY } from '../../../support/loop/coordinator-world.js';
 
 const NOT_NOW: Rejection = { code: 'OVERLOADED', message: 'not now' };
 
@@ -40,7 +41,7 @@ it('a plan and a move that the meta group rejected at first are counted once', (
     wallMs: () => 0,
     askShard: () => undefined,
     settingsOfShard: () => ({ key: '', commands: [] }),
-    copyMemory: { whyOutOfMemory: () => null, hasRoom: () => true },
+    copyMemory: AMPLE_MEMORY,
     monoMs: () => 0,
     after: () => undefined,
     wake: () => undefined,

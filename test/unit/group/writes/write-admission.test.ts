@@ -7,11 +7,8 @@ import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
 import { encodeSetBudget, isCall, Op, type EvictionPolicy } from '../../../../src/kv/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/kv/table/segment-store.js';
-import {
-  ADMISSION_WAIT_MS,
-  EVICT_COUNT_MAX,
-  SHARD_BYTES_MAX,
-} from '../../../../src/group/writes/write-admission.js';
+import { ADMISSION_WAIT_MS, EVICT_COUNT_MAX } from '../../../../src/group/writes/write-admission.js';
+import { SHARD_BYTES_MAX } from '../../../../src/kv/eviction/budget.js';
 import {
   call,
   delCommand,
@@ -381,6 +378,17 @@ describe('a shard without a budget', () => {
     shard.settle();
     expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY', expect.stringMatching(/^3/)]);
     expect(shard.t.kv.itemCount).toBe(2);
+  });
+
+  it('delays writes near that limit while a slot migration is running', () => {
+    const shard = new Shard(0);
+    Object.defineProperty(shard.t.kv, 'charge', { get: () => SHARD_BYTES_MAX - 2 ** 28 });
+    shard.t.replica.expectBudgetUntil(Infinity);
+    shard.set(1, 'zy');
+    shard.tickFor(150);
+    expect(shard.told()).toEqual([]);
+    shard.tickFor(150);
+    expect(shard.told()).toEqual(['1: ok']);
   });
 
   it('never gets a share above that limit', () => {

@@ -1,0 +1,79 @@
+/**
+ * Chooses how many slots a slot migration commits at a time (docs/decisions/0135-migration-slices.md). Pure.
+ *
+ * A small slice needs little spare memory, and loses little when it is interrupted. But every slice costs two passes over
+ * all of the source's keys, and a short pause of its clients.
+ */
+import { hasSlot, must, slotCountOf, type SlotRange } from '../../base/index.js';
+import { nextSlice, shardWithId, type MetaState, type SlotMigration } from '../../meta/index.js';
+import type { SlotUsageResponse } from '../../ports/index.js';
+
+/** The usual and the smallest size of a slice, as fractions of the source's data. */
+const SLICE_RATIO = 1 / 16;
+export const SLICE_RATIO_MIN = 1 / 64;
+/** A slot migration has about this many slices, unless they would be smaller than usual, or memory is short. */
+const SLICE_COUNT = 8;
+/** A slice's size is estimated from a sample, and it grows during the copy. So this multiple of it should fit. */
+const MEMORY_MARGIN = 1.5;
+/** After this many failed attempts at one slice, each further attempt takes half as many slots. */
+const FULL_ATTEMPTS = 2;
+
+export interface SliceFacts {
+  readonly usage: Pick<SlotUsageResponse, 'slots' | 'links'>;
+  readonly copyBytesPerSecondMax: number;
+  /** Whether a copy of this fraction of the source's data fits into the memory of the target's nodes. */
+  readonly fits: (ratio: number, mayEvict: boolean) => boolean;
+}
+
+/** The fraction of a shard's data that is in these slots. */
+export function ratioOf({ slots }: Pick<SlotUsageResponse, 'slots'>, range: SlotRange): number {
+  const allBytes = bytesOf(slots);
+  return allBytes === 0 ? 0 : bytesOf(slots.filter(({ slot }) => hasSlot(range, slot))) / allBytes;
+}
+
+function bytesOf(slots: SlotUsageResponse['slots']): number {
+  return slots.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+}
+
+/** Returns the number of slots in the next slice, which is at least 1. */
+export function chooseSlice(state: MetaState, migration: SlotMigration, facts: SliceFacts): number {
+  const { usage, fits } = facts;
+  const slotsLeft = slotCountOf(migration.slots) - migration.movedSlotCount;
+  const isMerge = slotsLeft === slotCountOf(must(shardWithId(state, migration.source), 'the source'));
+  // Until its last slice, a merge would separate keys that are used together.
+  if (isMerge && usage.links.length > 0) return slotsLeft;
+  const ratioOfSlice = (count: number): number => ratioOf(usage, nextSlice(state, migration, count));
+  const ratioLeft = ratioOfSlice(slotsLeft);
+  const ofOneSecond = facts.copyBytesPerSecondMax / bytesOf(usage.slots);
+  const evenPart = (ratioLeft * slotCountOf(migration.slots)) / slotsLeft / SLICE_COUNT;
+  const wanted = Math.min(ratioLeft, Math.max(ofOneSecond, evenPart, SLICE_RATIO));
+  const largestFitting = (ratio: number, mayEvict: boolean): number | undefined => {
+    if (fits(ratio * MEMORY_MARGIN, mayEvict)) return ratio;
+    return ratio > SLICE_RATIO_MIN
+      ? largestFitting(Math.max(ratio / 2, SLICE_RATIO_MIN), mayEvict)
+      : undefined;
+  };
+  const ratio =
+    largestFitting(wanted, false) ??
+    largestFitting(Math.min(wanted, Math.max(evenPart, SLICE_RATIO)), true) ??
+    SLICE_RATIO_MIN;
+  // Leave no tiny last slice.
+  const ratioMax = ratioLeft <= 1.25 * ratio ? ratioLeft : ratio;
+  // A slice that had to be halved is followed by one of the same size.
+  let most =
+    migration.attempts > FULL_ATTEMPTS ? Math.min(slotsLeft, slotCountOf(migration.slice)) : slotsLeft;
+  let count = 1;
+  while (count < most) {
+    const middle = Math.ceil((count + most) / 2);
+    if (ratioOfSlice(middle) <= ratioMax) count = middle;
+    else most = middle - 1;
+  }
+  return count;
+}
+
+/** Returns the number of slots for another attempt at the current slice. */
+export function sliceForRetry({ slots, slice, attempts }: SlotMigration): number {
+  const count = slotCountOf(slice);
+  const mayHalve = attempts >= FULL_ATTEMPTS && count >= 2 * SLICE_RATIO_MIN * slotCountOf(slots);
+  return mayHalve ? Math.ceil(count / 2) : count;
+}
