@@ -43,6 +43,8 @@ export class BudgetExceededError extends Error {
 const STORED_BYTES_PER_ELEMENT = 256;
 /** This many bytes of a command's arguments earn as much as one element. */
 const ARGUMENT_BYTES_PER_ELEMENT = 64;
+/** The work on a longer element may need its earned steps before the command next checks its budget. */
+const SHORT_ELEMENT_BYTES_MAX = 1024;
 /** The memory that remembers one key as found. */
 const FOUND_KEY_BYTES = 24;
 /** A script's live memory is measured after it has doubled, but not before it has grown by this much. */
@@ -213,6 +215,7 @@ export class WorkBudget {
   /** Call it when the request reads or removes elements. */
   onVisited(elements: number, bytes: number): void {
     if (this.unearnedSteps > 0) this.earn(this.worthOf(elements, bytes));
+    if (bytes > SHORT_ELEMENT_BYTES_MAX) this.addEarnedSteps();
   }
 
   /** Call it for a command that the client has sent. Its work may be linear in the size of its arguments. */

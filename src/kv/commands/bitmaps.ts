@@ -171,8 +171,6 @@ function findBit(bytes: Uint8Array, start: number, from: number, to: number, isS
 
 const OPERATIONS = ['and', 'or', 'xor', 'not'] as const;
 const TARGET_AT = 2;
-/** Maximum total size of the source values. */
-const SOURCE_BYTES_MAX = GROWN_VALUE_BYTES_MAX;
 /** A value is combined in pieces of this size, and the command can pause between them. */
 const PIECE_BYTES = 512 * 1024;
 
@@ -183,13 +181,10 @@ function* runBitop(c: CommandContext): Pausable<void> {
     reject('ERR BITOP NOT must be called with a single source key.');
   let length = 0;
   let shortest = Infinity;
-  let sourceBytes = 0;
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
     const sourceLength = c.findString(keyAt) ? c.foundLength : 0;
     length = Math.max(length, sourceLength);
     shortest = Math.min(shortest, sourceLength);
-    sourceBytes += sourceLength;
-    if (sourceBytes > SOURCE_BYTES_MAX) return putError(out, KvError.tooLarge);
     if (c.shouldPause()) yield;
   }
   if (!c.hasMemoryFor(length)) return putError(out, KvError.outOfMemory);

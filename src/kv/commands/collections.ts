@@ -24,6 +24,7 @@ import { stepsForBytes, type Pausable } from '../work-budget.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 import { key, type CommandDefinition, type Wait } from './command.js';
 import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
+import { RankSet } from './rank-set.js';
 import { putOrStream } from './streamed-result.js';
 
 // Parts of definitions.
@@ -265,23 +266,30 @@ export function findArgument({ args }: CommandContext, members: Members, at: num
 
 // Random members.
 
-const SAMPLE_STEPS = 30;
+const DRAW_STEPS = 10;
 
-/** `count` distinct random ranks below `size`, in random order. */
-export function* sampleRanks(c: CommandContext, size: number, count: number): Pausable<number[]> {
-  c.state.work.ensure(SAMPLE_STEPS * count);
-  c.state.work.allocate(64 * count);
-  // A sparse shuffle that stores only the positions that it has changed.
-  const moved = new Map<number, number>();
-  const ranks: number[] = [];
-  for (let i = 0; i < count; i++) {
-    const place = i + c.random.below(size - i);
-    ranks.push(moved.get(place) ?? place);
-    moved.set(place, moved.get(i) ?? i);
-    c.state.work.spend(SAMPLE_STEPS);
+/**
+ * Calls `put` for `count` distinct random members, in random order. Even for nearly all of N members, that takes only
+ * about ln N draws for each.
+ */
+export function* putSample<M extends Members>(
+  c: CommandContext,
+  members: M,
+  count: number,
+  put: PutMember<M>,
+): Pausable<void> {
+  const taken = new RankSet(c.work, members.size, count);
+  for (let left = count; left > 0;) {
+    const rank = c.random.below(members.size);
+    c.work.spend(DRAW_STEPS);
+    if (!taken.has(rank)) {
+      taken.add(rank);
+      members.read(rank);
+      put(c, members);
+      left--;
+    }
     if (c.shouldPause()) yield;
   }
-  return ranks;
 }
 
 /**
@@ -309,9 +317,9 @@ export function* runRandomMembers<M extends Members>(
   const put = hasValues ? putPair : putMember;
   if (args.count > 2) (hasValues ? putPairs : putArray)(out, count);
   if (exact >= size) return yield* putEach(c, members, put);
-  const ranks = exact > 1 ? yield* sampleRanks(c, size, count) : null;
+  if (exact > 1) return yield* putSample(c, members, count, put);
   for (let i = 0; i < count; i++) {
-    members.read(ranks?.[i] ?? c.random.below(size));
+    members.read(c.random.below(size));
     put(c, members);
     if (c.shouldPause()) yield;
   }

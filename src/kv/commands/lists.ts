@@ -17,6 +17,7 @@ import {
   putNil,
   putNullArray,
   putOk,
+  REPLY_TOO_LARGE,
 } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { LIST, type List } from '../types/list.js';
@@ -43,6 +44,7 @@ import {
 } from './collections.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 import { countedKeys, key, type CommandDefinition, type Push } from './command.js';
+import { beginCounted, setCount } from './stream-arguments.js';
 import { putOrStream } from './streamed-result.js';
 
 const ENDS = ['left', 'right'] as const;
@@ -210,39 +212,54 @@ interface Search {
   readonly comparedMax?: number;
 }
 
-/** The indexes of the elements that equal argument `at`, in the order in which they were found. */
-function* indexesOf(c: CommandContext, list: List, at: number, search: Search): Pausable<number[]> {
+/** Calls `visit` with the index of each element that equals argument `at`. Returns the number of these elements. */
+function* forEachMatch(
+  c: CommandContext,
+  list: List,
+  at: number,
+  search: Search,
+  visit: (index: number) => void,
+): Pausable<number> {
   const { isBackwards = false, countMax, comparedMax = 0 } = search;
-  const indexes: number[] = [];
   let { skipped = 0 } = search;
+  let count = 0;
   for (let i = 0, end = Math.min(list.size, comparedMax || Infinity); i < end; i++) {
     const index = isBackwards ? list.size - 1 - i : i;
     if (isArgumentAt(c, list, index, at) && --skipped < 0) {
-      c.state.work.allocate(32);
-      if (indexes.push(index) === countMax) break;
+      visit(index);
+      if (++count === countMax) break;
     }
     if (c.shouldPause()) yield;
   }
-  return indexes;
+  return count;
 }
 
 function* runLinsert(c: CommandContext): Pausable<void> {
   const side = wordAt(c.args, 2, ['before', 'after']) ?? reject(SYNTAX_ERROR);
   const list = c.open(1, LIST);
-  const [index] = yield* indexesOf(c, list, 3, { countMax: 1 });
-  if (index === undefined) return putInt(c.out, list.exists ? -1 : 0);
+  let index = -1;
+  yield* forEachMatch(c, list, 3, { countMax: 1 }, (match) => (index = match));
+  if (index < 0) return putInt(c.out, list.exists ? -1 : 0);
   insertArgument(c, list, side === 'before' ? index : index + 1, 4);
   c.save(list, EventName.linsert);
   putInt(c.out, list.size);
 }
 
 function* runLrem(c: CommandContext): Pausable<void> {
-  const count = integerAt(c.args, 2);
+  const { args } = c;
+  const count = integerAt(args, 2);
   const list = c.open(1, LIST);
-  const indexes = yield* indexesOf(c, list, 3, { isBackwards: count < 0, countMax: Math.abs(count) });
-  yield* list.removeAll(count < 0 ? indexes.reverse() : indexes);
+  let from = list.size;
+  let to = 0;
+  const search = { isBackwards: count < 0, countMax: Math.abs(count) };
+  const matches = yield* forEachMatch(c, list, 3, search, (index) => {
+    from = Math.min(from, index);
+    to = Math.max(to, index + 1);
+  });
+  if (matches > 0)
+    yield* list.removeEqual(args.bytes.subarray(args.start(3), args.end(3)), from, to, matches);
   c.save(list, EventName.lrem);
-  putInt(c.out, indexes.length);
+  putInt(c.out, matches);
 }
 
 const RANK_IS_ZERO =
@@ -262,14 +279,16 @@ function* runLpos(c: CommandContext): Pausable<void> {
     else reject(SYNTAX_ERROR);
   }
   const search = { isBackwards: rank < 0, skipped: Math.abs(rank) - 1, countMax: count ?? 1, comparedMax };
-  const indexes = yield* indexesOf(c, c.open(1, LIST), 2, search);
-  if (count !== null) putArray(out, replyCount(c, indexes.length));
-  else if (indexes.length === 0) putNil(out);
-  for (const index of indexes) {
+  const list = c.open(1, LIST);
+  const begunAt = count === null ? 0 : beginCounted(c);
+  const matches = yield* forEachMatch(c, list, 2, search, (index) => {
+    replyCount(c, ++c.replyElements);
+    if (out.length - c.resultAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
     putInt(out, index);
-    c.state.work.spend(2);
-    if (c.shouldPause()) yield;
-  }
+    c.work.spend(2);
+  });
+  if (count !== null) setCount(c, begunAt, matches);
+  else if (matches === 0) putNil(out);
 }
 
 // Definitions.

@@ -12,6 +12,7 @@ import type { Pausable } from '../work-budget.js';
 import { floatAt, integerFrom, READS, storesResult, UNORDERED } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { countedKeys, key, keysFrom, type CommandDefinition } from './command.js';
+import { RankSet } from './rank-set.js';
 import { putMembers } from './sets.js';
 import { putRange } from './sorted-sets.js';
 
@@ -66,6 +67,25 @@ function aggregateOf(aggregate: Aggregate, a: number, b: number): number {
   return (aggregate === 'min' ? b < a : b > a) ? b : a;
 }
 
+/** Returns the ranks of the members of `first` that any of `others` has too. */
+function* sharedRanks(c: CommandContext, first: Members, others: readonly Source[]): Pausable<RankSet> {
+  const ranks = new RankSet(c.work, first.size, first.size);
+  for (const { members: other } of others) {
+    // Walking the smaller of the two keeps the work linear, however many sources there are.
+    const walksFirst = first.charge <= other.charge;
+    const [walked, searched] = walksFirst ? [first, other] : [other, first];
+    for (let rank = 0; rank < walked.size; rank++) {
+      walked.read(rank);
+      if (!walksFirst || !ranks.has(rank)) {
+        const found = searched.find(walked.bytes, walked.memberStart, walked.memberEnd);
+        if (found !== ABSENT) ranks.add(walksFirst ? rank : found);
+      }
+      if (c.shouldPause()) yield;
+    }
+  }
+  return ranks;
+}
+
 function* combine(
   c: CommandContext,
   operation: Operation,
@@ -76,18 +96,18 @@ function* combine(
   // Redis adds scores in this order, from the smallest source to the largest. The order determines how the sum is
   // rounded.
   const sources = operation === 'diff' ? given : given.toSorted((a, b) => a.members.size - b.members.size);
-  const others = operation === 'union' ? [] : sources.slice(1);
+  const others = operation === 'inter' ? sources.slice(1) : [];
   for (const source of operation === 'union' ? sources : sources.slice(0, 1)) {
     const { members } = source;
+    const excluded = operation === 'diff' ? yield* sharedRanks(c, members, sources.slice(1)) : null;
     for (let rank = 0; rank < members.size; rank++) {
       members.read(rank);
       let score = scoreIn(source) || 0;
-      let isInResult = true;
+      let isInResult = excluded === null || !excluded.has(rank);
       for (let i = 0; i < others.length && isInResult; i++) {
         const other = others[i] as Source;
-        const isShared = other.members.find(members.bytes, members.memberStart, members.memberEnd) !== ABSENT;
-        if (isShared) score = aggregateOf(aggregate, score, scoreIn(other));
-        isInResult = isShared === (operation === 'inter');
+        isInResult = other.members.find(members.bytes, members.memberStart, members.memberEnd) !== ABSENT;
+        if (isInResult) score = aggregateOf(aggregate, score, scoreIn(other));
         if (c.shouldPause()) yield;
         // A pause may invalidate the current member, so read it again. Do so even without a pause, because the work
         // charged to the command must not depend on where a replica pauses.

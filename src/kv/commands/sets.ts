@@ -16,6 +16,7 @@ import {
   POPS,
   putEach,
   putMember,
+  putSample,
   RANDOM,
   READS,
   READS_FAST,
@@ -23,7 +24,6 @@ import {
   replyCount,
   runMemberScan,
   runRandomMembers,
-  sampleRanks,
   UNORDERED,
 } from './collections.js';
 import type { CommandContext } from './command-context.js';
@@ -100,14 +100,9 @@ function* runSpop(c: CommandContext): Pausable<void> {
     yield* putEach(c, set, putMember);
     set.clear();
   } else {
-    const ranks = yield* sampleRanks(c, set.size, count);
-    c.state.work.ensure(POP_STEPS * count);
     const firstAt = out.length;
-    for (const rank of ranks) {
-      set.read(rank);
-      putMember(c, set);
-      if (c.shouldPause()) yield;
-    }
+    yield* putSample(c, set, count, putMember);
+    c.state.work.ensure(POP_STEPS * count);
     // Each removal changes the ranks, so read each member back from the reply and find its current rank in the set.
     for (let at = firstAt; at < out.length;) {
       const start = at + BYTES_HEAD_BYTES;

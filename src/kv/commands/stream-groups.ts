@@ -369,7 +369,6 @@ const AUTOCLAIM_COUNT_DEFAULT = 100;
 const AUTOCLAIM_COUNT_MAX = 2 ** 59;
 /** XAUTOCLAIM inspects this many pending entries for each entry that it may claim. */
 const ATTEMPTS_PER_CLAIM = 10;
-const ID_OBJECT_BYTES = 128;
 
 function* runXautoclaim(c: CommandContext): Pausable<void> {
   const { args, out } = c;
@@ -388,35 +387,45 @@ function* runXautoclaim(c: CommandContext): Pausable<void> {
   const delivery = new Delivery(c, found, newNameAt(args, 3));
   const { stream, group, nowMs } = delivery;
   const { groups } = stream;
-  // The cursor comes first in the reply, so the entries are chosen before any is claimed.
-  const claimed: (readonly [Pending, index: number])[] = [];
-  const deleted: StreamId[] = [];
+  // The reply has the cursor, the claimed entries and the deleted ones. Each takes its own pass, so that the command
+  // needs no memory for each entry.
+  let claimed = 0;
+  let deleted = 0;
   const [from, end] = groups.pendingRanks(group, null, first);
   const to = Math.min(end, from + ATTEMPTS_PER_CLAIM * countMax);
   let rank = from;
-  for (; rank < to && claimed.length + deleted.length < countMax; rank++) {
+  for (; rank < to && claimed + deleted < countMax; rank++) {
     const pending = groups.pendingAt(group, rank);
-    const index = stream.find(pending.id);
-    if (index < 0 || idleMsOf(pending, nowMs) >= idleMsMin) {
-      c.work.allocate(2 * ID_OBJECT_BYTES);
-      if (index < 0) deleted.push(pending.id);
-      else claimed.push([pending, index]);
-    }
+    if (stream.find(pending.id) < 0) deleted++;
+    else if (idleMsOf(pending, nowMs) >= idleMsMin) claimed++;
     if (c.shouldPause()) yield;
   }
   putArray(out, 3);
   putId(c, rank < end ? groups.pendingAt(group, rank).id : new StreamId());
-  putArray(out, claimed.length);
-  for (const [{ id, deliveries }, index] of claimed) {
-    delivery.assign(id, deliveries + (isJustId ? 0 : 1));
-    if (isJustId) putId(c, id);
-    else putEntry(c, stream, index);
+  // A new consumer shifts the ranks of the group's pending entries. Assigning an entry doesn't.
+  if (claimed > 0) delivery.consumer();
+  const [firstRank] = groups.pendingRanks(group, null, first);
+  putArray(out, claimed);
+  for (rank = firstRank; claimed > 0; rank++) {
+    const pending = groups.pendingAt(group, rank);
+    const index = idleMsOf(pending, nowMs) >= idleMsMin ? stream.find(pending.id) : -1;
+    if (index >= 0) {
+      delivery.assign(pending.id, pending.deliveries + (isJustId ? 0 : 1));
+      if (isJustId) putId(c, pending.id);
+      else putEntry(c, stream, index);
+      claimed--;
+    }
     if (c.shouldPause()) yield;
   }
-  putArray(out, deleted.length);
-  for (const id of deleted) {
-    groups.removePending(group, id);
-    putId(c, id);
+  putArray(out, deleted);
+  for (rank = firstRank; deleted > 0;) {
+    const { id } = groups.pendingAt(group, rank);
+    if (stream.find(id) >= 0) rank++;
+    else {
+      groups.removePending(group, id);
+      putId(c, id);
+      deleted--;
+    }
     if (c.shouldPause()) yield;
   }
   delivery.save();

@@ -58,24 +58,19 @@ export class List extends Collection {
   }
 
   /**
-   * Removes the elements at the given indexes, which must be in ascending order.
+   * Removes the `count` elements in `[from, to)` that equal `value`.
    * @throws BudgetExceededError before it changes anything.
    */
-  *removeAll(indexes: readonly number[]): Pausable<void> {
-    const oneByOneSteps = PAGE_STEPS * indexes.length;
+  *removeEqual(value: Uint8Array, from: number, to: number, count: number): Pausable<void> {
+    if (count === to - from) return this.remove(from, to);
+    const isEqual = (index: number): boolean => this.isAt(index, value, 0, value.length);
+    const oneByOneSteps = PAGE_STEPS * count;
     const copySteps = this.isPacked ? Infinity : COPY_STEPS * this.size + stepsForBytes(this.charge);
     this.work.ensure(Math.min(oneByOneSteps, copySteps));
-    let next = 0;
-    if (copySteps < oneByOneSteps) {
-      return yield* this.retain(this.records, (index) => {
-        const isRemoved = index === indexes[next];
-        if (isRemoved) next++;
-        return !isRemoved;
-      });
-    }
-    for (; next < indexes.length; next++) {
-      const index = (indexes[next] as number) - next;
-      this.remove(index, index + 1);
+    if (copySteps < oneByOneSteps)
+      return yield* this.retain(this.records, (index) => index < from || index >= to || !isEqual(index));
+    for (let index = to - 1; index >= from; index--) {
+      if (isEqual(index)) this.remove(index, index + 1);
       if (this.shouldPause()) yield;
     }
   }
