@@ -121,8 +121,13 @@ export class ClientMemory {
    * they leave garbage.
    */
   lend(unusedBytes: number, oldVersionBytes: number): void {
-    this.limitBytes = this.reservedBytes + (unusedBytes + Math.min(unusedBytes, oldVersionBytes)) / 2;
+    this.limitBytes = this.limitWith(unusedBytes, oldVersionBytes);
     if (this.isExceeded) this.checkSoon();
+  }
+
+  /** The limit that `lend` would set. */
+  limitWith(unusedBytes: number, oldVersionBytes: number): number {
+    return this.reservedBytes + (unusedBytes + Math.min(unusedBytes, oldVersionBytes)) / 2;
   }
 
   /** Whether a reply of this size may be buffered now. */

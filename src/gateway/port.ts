@@ -20,7 +20,7 @@ export {
 export { joinResults, problemOf } from './fan-out/results.js';
 export { internalClient, READS_IN_LOG, Request, type GatewayClient, type Pop } from './request.js';
 export { SESSION_LIFETIME_MS, type SessionGrants } from './sessions/sessions.js';
-export type { ResultStream } from './streams/result-streams.js';
+export { SLICE_MARGIN_BYTES, type ResultStream } from './streams/result-streams.js';
 
 /** A shard and its slots, for commands that go to every shard, such as DBSIZE and FLUSHALL. */
 export interface ShardRange {

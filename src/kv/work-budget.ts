@@ -71,6 +71,7 @@ export class WorkBudget {
    * exceeded when the slice began.
    */
   sliceEnd = 0;
+  memoryBytesMax = 0;
   memoryBytesLeft = 0;
   /** Whether a running script should measure its live memory before its next instruction. */
   isCollectionDue = false;
@@ -84,7 +85,6 @@ export class WorkBudget {
   /** All earned steps that were added to `stepsLeft`. */
   private addedSteps = 0;
   private readonly foundKeys = new HashSet();
-  private memoryBytesMax = 0;
   private retainedBytes = 0;
   private collectedBytes = 0;
   /** A collection is due once this is negative. */

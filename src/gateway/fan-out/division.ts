@@ -21,6 +21,7 @@ import {
   appendCommand,
   ArgumentError,
   beginNestedCommands,
+  beginPartOfCall,
   beginTransaction,
   CALL_HEAD_BYTES,
   COMMAND_HEADER_BYTES,
@@ -239,8 +240,7 @@ function divideByKey(
   for (let at = 1; at < args.count; at += step) slots.push(slotAt(map, database, args, at));
   const { groupOf, groupSlots } = groupByShard(slots, map);
   if (groupSlots.length <= 1) return whole(slots[0] ?? origin.slot, request);
-  const writers = groupSlots.map(() => new ByteWriter(256));
-  for (const w of writers) w.bytes(request, 0, CALL_HEAD_BYTES);
+  const writers = groupSlots.map(() => beginPartOfCall(request));
   // A key's encoding starts where the previous argument ends.
   groupOf.forEach((group, key) =>
     writers[group]?.bytes(request, args.end(key * step), args.end((key + 1) * step)),

@@ -57,6 +57,7 @@ export class ResultSources implements StreamOpener {
   /** The size of the sources that hold their whole result. */
   heldBytes = 0;
   private readonly byId = new Map<number, OpenSource>();
+  private unusedBytes = 0;
   private lastId: number;
   private nextMeasureMs: MonoMs = -Infinity;
 
@@ -82,7 +83,12 @@ export class ResultSources implements StreamOpener {
     return this.deps.memory.hasRoomFor(bytes);
   }
 
-  open(source: ResultSource, out: ByteWriter): void {
+  canKeep(builtBytes: number): boolean {
+    const { memory } = this.deps;
+    return memory.bytes + builtBytes <= memory.limitWith(this.unusedBytes, this.oldVersionBytes + builtBytes);
+  }
+
+  open(source: ResultSource, out: ByteWriter, builtBytes = 0): void {
     const { nodeId, memory, now } = this.deps;
     const id = ++this.lastId;
     // Backpressure can't keep an old version from growing. A whole result is fetched whether or not its client reads.
@@ -95,7 +101,8 @@ export class ResultSources implements StreamOpener {
     this.byId.set(id, { source, account, renewedMs: now(), readMs: now() });
     this.heldBytes += source.heldBytes;
     putStreamHandle(out, { node: nodeId, id, wholeBytes: source.heldBytes });
-    account.set(SOURCE_OVERHEAD_BYTES + source.heldBytes);
+    if (builtBytes > 0) memory.lend(this.unusedBytes, (this.oldVersionBytes += builtBytes));
+    account.set(SOURCE_OVERHEAD_BYTES + source.heldBytes + builtBytes);
   }
 
   /** Like `open`, for a complete result, which must not change. */
@@ -135,6 +142,7 @@ export class ResultSources implements StreamOpener {
    * `unusedBytes` is the part of `memory.max` that the node's data doesn't use.
    */
   poll(nowMs: MonoMs, unusedBytes: number): void {
+    this.unusedBytes = unusedBytes;
     for (const [id, { renewedMs }] of this.byId) if (nowMs - renewedMs > UNUSED_MS_MAX) this.close(id);
     if (nowMs < this.nextMeasureMs) return;
     const newestFirst = [...this.byId].reverse();

@@ -31,7 +31,7 @@ const RESEND_MS = 500;
 const RENEW_MS = 2000;
 const RENEWED_MAX = 4096;
 /** Room for a slice's last element, which usually exceeds the slice's size. */
-const SLICE_MARGIN_BYTES = 4096;
+export const SLICE_MARGIN_BYTES = 4096;
 
 export interface ResultStreamsDeps {
   readonly nodeId: NodeId;

@@ -35,6 +35,7 @@ import { STRING_TYPE } from '../table/item.js';
 import type { Forest } from '../table/tree.js';
 import { takeCollection, type Collection, type CollectionHost, type ValueType } from '../types/collection.js';
 import {
+  BudgetExceededError,
   stepsForBytes,
   stepsForKey,
   stepsForLoad,
@@ -53,7 +54,7 @@ const SCRATCH_KEPT_MAX = 16 * 1024;
 const SHORT_ARGUMENTS_MAX = 17;
 const SHORT_BYTES_MAX = 1024 * 1024;
 
-/** Outside a script, the work on a string up to this size is too little to need earned steps. */
+/** Outside a script, the work on a string in memory up to this size is too little to need earned steps. */
 const SMALL_VALUE_BYTES_MAX = 1024;
 
 /** A command may open this many collections without being charged for their memory. */
@@ -66,6 +67,8 @@ const COLLECTION_BYTES = 1024;
  * other keys.
  */
 const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
+/** A result such as a union may use the shard's free memory while it is built, and this part of `work.memoryMax`. */
+const BUILT_MEMORY_SHARE = 1 / 4;
 
 /** The limit on a result's elements, unless it is sent in slices. Other results are encoded in one event loop turn. */
 const REPLY_ELEMENTS_MAX = 2_000_000;
@@ -179,6 +182,8 @@ export class CommandContext implements CollectionHost {
   resultAt = 0;
   /** Number of elements, fields, values and scores in that result so far. */
   replyElements = 0;
+  /** The size of the collection in which the running command builds its result, if any. */
+  builtBytes = 0;
   /** Whether the running command is a pop that can be undone (its definition has `requeue`). */
   isPop = false;
   /** Whether the request has `HeaderFlag.sliced`. */
@@ -277,10 +282,10 @@ export class CommandContext implements CollectionHost {
 
   /** A key and a string value earn their steps at once. A collection's elements earn theirs when they are visited. */
   private earnForFound(): void {
-    const { found, work, lookupHash } = this.state;
+    const { found, work, lookupHash, lookupWasCold } = this.state;
     const bytes = this.foundLength;
     const isString = found.type === STRING_TYPE;
-    if (isString && bytes <= SMALL_VALUE_BYTES_MAX && this.script === null) return;
+    if (isString && bytes <= SMALL_VALUE_BYTES_MAX && this.script === null && !lookupWasCold) return;
     if (found.version > this.versionBefore) return;
     let elements = isString ? 0 : Math.min(PACKED_COUNT_MAX, bytes >>> 1);
     if (found.forest !== null) elements = found.forest.recordCount;
@@ -501,6 +506,17 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
+   * Call it whenever a result from `create` has grown. A streamed read may also use the node's memory for clients.
+   * @throws BudgetExceededError
+   */
+  onBuilt({ charge }: Collection): void {
+    this.builtBytes = charge;
+    const excessBytes = charge - BUILT_MEMORY_SHARE * this.work.memoryBytesMax;
+    if (excessBytes > 0 && !this.hasMemoryFor(excessBytes) && this.streams?.canKeep(charge) !== true)
+      throw new BudgetExceededError('memory');
+  }
+
+  /**
    * Stores a collection from `open` under a new version, or deletes its key if it is empty. Does nothing if it is unchanged.
    * @throws PREFIX_FULL, OUT_OF_MEMORY if the collection has grown and doesn't fit. The stored collection is then
    * unchanged.
@@ -574,6 +590,7 @@ export class CommandContext implements CollectionHost {
     while (opened.length > 0) (opened.pop() as Collection).close();
     this.lookedUp = null;
     this.isEditing = false;
+    this.builtBytes = 0;
   }
 
   /** Call after a pause, during which other code may have used the shard's hash table. */

@@ -3,7 +3,7 @@
  * command that exceeds its work budget changes nothing.
  */
 import { integerAt, isWord, reject, SYNTAX_ERROR, wordAt } from '../encoding/arguments.js';
-import { OUT_OF_MEMORY, putInt } from '../encoding/result.js';
+import { putInt } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import type { ValueType } from '../types/collection.js';
 import { ABSENT, SET, type Members } from '../types/members.js';
@@ -31,14 +31,6 @@ interface Source {
 type Emit = (members: Members, score: number) => boolean | void;
 
 const NEGATIVE_LIMIT = "ERR LIMIT can't be negative";
-/** A result may use this much more than the shard's free memory while it is built. */
-const RESULT_OVERDRAFT_BYTES = 64 * 1024 * 1024;
-
-/** @throws OUT_OF_MEMORY */
-function checkMemory(c: CommandContext, result: Members): void {
-  const excessBytes = result.charge - RESULT_OVERDRAFT_BYTES;
-  if (excessBytes > 0 && !c.hasMemoryFor(excessBytes)) throw OUT_OF_MEMORY;
-}
 
 /** Opens the keys in `[firstAt, endAt)`. Commands on sorted sets accept sets too. */
 function* openSources(
@@ -132,7 +124,7 @@ function* runSets(c: CommandContext, operation: Operation, isStored: boolean): P
   const result = c.create(SET);
   yield* combine(c, operation, sources, 'sum', ({ bytes, memberStart, memberEnd }) => {
     result.add(bytes, memberStart, memberEnd);
-    checkMemory(c, result);
+    c.onBuilt(result);
   });
   if (!isStored) return yield* putMembers(c, result);
   c.saveAs(result, 1, EventName[`s${operation}store`]);
@@ -193,7 +185,7 @@ function* runSortedSets(
       memberStart,
       memberEnd,
     );
-    checkMemory(c, result);
+    c.onBuilt(result);
   });
   if (output === 'reply') return yield* putRange(c, result, 0, result.size, false, hasScores);
   c.saveAs(result, 1, EventName[`z${operation}store`]);

@@ -351,9 +351,10 @@ function runRange(c: CommandContext, fixed?: Pick<RangeOptions, 'kind' | 'isReve
 function* runZrangestore(c: CommandContext): Pausable<void> {
   const [source, from, to] = select(c, 2, rangeOptionsOf(c.args, 5, true));
   const result = c.create(SORTED_SET);
-  yield* forEachIn(c, source, from, to, false, (_, { score, bytes, memberStart, memberEnd }) =>
-    result.set(result.find(bytes, memberStart, memberEnd), score, bytes, memberStart, memberEnd),
-  );
+  yield* forEachIn(c, source, from, to, false, (_, { score, bytes, memberStart, memberEnd }) => {
+    result.set(result.find(bytes, memberStart, memberEnd), score, bytes, memberStart, memberEnd);
+    c.onBuilt(result);
+  });
   c.saveAs(result, 1, EventName.zrangestore);
   putInt(c.out, result.size);
 }

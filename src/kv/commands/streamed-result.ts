@@ -25,8 +25,10 @@ export function* putOrStream<C extends Collection>(
   count: number,
   put: PutElement<C>,
 ): Pausable<void> {
-  const { out, resultAt } = c;
-  const streams = collection.isPacked ? null : c.streams;
+  const { out, resultAt, builtBytes } = c;
+  // If the node can't keep a collection that was built for this read, it would drop it in the middle of the reply.
+  const isWhole = collection.isPacked || (builtBytes > 0 && c.streams?.canKeep(builtBytes) === false);
+  const streams = isWhole ? null : c.streams;
   if (streams === null && count > c.replyElementsMax) throw REPLY_TOO_LARGE;
   const headEnd = out.length;
   const expectedBytes = count === 0 ? 0 : (collection.charge / collection.size) * count;
@@ -34,7 +36,7 @@ export function* putOrStream<C extends Collection>(
     if (streams !== null && Math.max(expectedBytes, out.length - resultAt) > streams.wholeBytesMax) {
       const source = new StreamedResult(copyBytes(out.buffer, resultAt, headEnd), collection, count, put);
       out.length = resultAt;
-      return streams.open(source, out);
+      return streams.open(source, out, builtBytes);
     }
     put(c, collection, position);
     if (c.shouldPause()) yield;

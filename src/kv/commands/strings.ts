@@ -20,7 +20,6 @@ import {
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
 import {
-  ARRAY_HEAD_BYTES,
   KvError,
   putArray,
   putBytes,
@@ -44,6 +43,7 @@ import {
 import { countedKeys, key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { addDecimals, parseDecimal, SUM_TEXT_BYTES_MAX, TEXT_BYTES_MAX, type Decimal } from './decimal.js';
 import { expireFound, int32At, persistFound, ttlMsOfFound } from './keys.js';
+import { runMget } from './mget.js';
 import { xxh3 } from './xxh3.js';
 
 // Options of SET and related commands.
@@ -233,27 +233,6 @@ function runGetex(c: CommandContext): void {
 }
 
 // Several keys.
-
-/** `c.count` counts the bytes of the values so far. */
-function putNextValue(c: CommandContext, keyAt: number): boolean {
-  const before = c.out.length;
-  if (!c.find(keyAt) || c.state.found.type !== STRING_TYPE) putNil(c.out);
-  else if (c.count + c.foundLength <= c.replyBytesMax) {
-    c.putFoundValue();
-    c.state.work.shortenSlice(stepsForBytes(c.foundLength));
-  } else {
-    c.out.length -= c.count + ARRAY_HEAD_BYTES;
-    putError(c.out, KvError.tooLarge);
-    return false;
-  }
-  c.count += c.out.length - before;
-  return true;
-}
-
-function runMget(c: CommandContext): RemainingWork {
-  putArray(c.out, c.args.count - 1);
-  return c.forEachKey(1, putNextValue, doNothing);
-}
 
 function doNothing(): void {
   // The result is complete.

@@ -35,7 +35,7 @@
  *
  * A request with an unknown op, or with bytes left over, gets the result `malformed`.
  */
-import { EMPTY_BYTES, readU32, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
+import { EMPTY_BYTES, readU32, ShortBytesError, type ByteReader, ByteWriter } from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from './arguments.js';
 
 /**
@@ -200,6 +200,14 @@ export function putDatabase(bytes: Uint8Array, commandStart: number, database: n
 /** Sets `HeaderFlag.sliced` in the request that starts at `commandStart`. */
 export function allowSlices(bytes: Uint8Array, commandStart: number): void {
   (bytes[commandStart + 1] as number) |= HeaderFlag.sliced;
+}
+
+/** Begins a call for some of the keys of `call`. Its result will be joined with others, so it must not be streamed. */
+export function beginPartOfCall(call: Uint8Array): ByteWriter {
+  const w = new ByteWriter(256);
+  w.bytes(call, 0, CALL_HEAD_BYTES);
+  (w.buffer[1] as number) &= ~HeaderFlag.sliced;
+  return w;
 }
 
 /** Copies `HeaderFlag.sliced` to a request that replaces `original`, and returns that request. */

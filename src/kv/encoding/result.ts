@@ -356,8 +356,10 @@ export interface ResultSource {
 export interface StreamOpener {
   /** A result up to this size isn't streamed. */
   readonly wholeBytesMax: number;
-  /** Appends the handle with which the source can be read. */
-  open(source: ResultSource, out: ByteWriter): void;
+  /** Whether the node has memory for a collection of this size that only a source uses. */
+  canKeep(builtBytes: number): boolean;
+  /** Appends the handle with which the source can be read. `builtBytes` is 0 if its collection is a stored one. */
+  open(source: ResultSource, out: ByteWriter, builtBytes: number): void;
 }
 
 export interface StreamHandle {

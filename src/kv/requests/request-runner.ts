@@ -138,7 +138,8 @@ export class RequestRunner {
 
   /** The bytes that a paused request uses, including its result. 0 if no request is paused. */
   get memoryBytes(): number {
-    return this.rest === null ? 0 : this.state.work.usedBytes + this.out.length - this.mark;
+    if (this.rest === null) return 0;
+    return this.state.work.usedBytes + this.context.builtBytes + this.out.length - this.mark;
   }
 
   /** Drops a paused request without undoing it. Later requests run on `state`. */

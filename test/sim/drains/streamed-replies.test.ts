@@ -15,7 +15,10 @@ const SIZE = 300;
 const SLICED_BYTES_MAX = 1024 * 1024;
 const members = Array.from({ length: SIZE }, (_, i) => `m${i}`.padEnd(i % 100 === 0 ? 3000 : 400, '.'));
 
+const strings = members.map((_, i) => `s${i}`);
+
 const FILL: Command[] = [
+  ['MSET', 'empty', '', ...members.flatMap((each, i) => [`s${i}`, each])],
   ['RPUSH', 'list', ...members],
   ['HSET', 'hash', ...members.flatMap((each, i) => [`f${i}`, each])],
   ['SADD', 'set', ...members],
@@ -41,6 +44,7 @@ const READS: Command[] = [
   ['XRANGE', 'stream', '-', '+'],
   ['XREVRANGE', 'stream', '+', '-', 'COUNT', '200'],
   ['XREAD', 'STREAMS', 'stream', '5'],
+  ['MGET', 'none', ...strings, 'empty', 'list', 's0'],
 ];
 /** These results are built whole, and are then sent in slices. */
 const WHOLE: Command[] = [
@@ -92,9 +96,9 @@ describe.each(['leader', 'follower'])('through the %s', (where) => {
       ['LSET', 'list', '290', 'new'],
       ['HSET', 'hash', 'new', 'new'],
       ['XTRIM', 'stream', 'MAXLEN', '1'],
-      ['DEL', 'set', 'zset'],
+      ['DEL', 'set', 'zset', 's290'],
     ];
-    expect(sendRedis(world, via, changes)()).toEqual(['OK', '1', `${SIZE - 1}`, '2']);
+    expect(sendRedis(world, via, changes)()).toEqual(['OK', '1', `${SIZE - 1}`, '3']);
     world.split(1);
     world.run(1000);
     expect(gauge(world, 'streamed_results_old_version_bytes')).toBeGreaterThan(SIZE * 100);

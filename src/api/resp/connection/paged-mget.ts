@@ -1,5 +1,5 @@
 /**
- * An MGET whose reply is too large to buffer for one client. It reads the keys in pages, and sends each page's values
+ * An MGET whose reply can't be built whole or be streamed. It reads the keys in pages, and sends each page's values
  * before it reads the next page, so its reply can have any size. Each page is read atomically. If the listener's
  * `transactions` option is `fast`, only each shard's part of a page is read atomically.
  *
@@ -7,9 +7,10 @@
  * finishes. Once the reply has started, the only way to report a failure is to close the connection, so a failed page
  * is retried before giving up.
  */
-import { ByteReader, ByteWriter, copyBytes, type MonoMs } from '../../../base/index.js';
+import { ByteReader, copyBytes, type ByteWriter, type MonoMs } from '../../../base/index.js';
 import {
   ARRAY_HEAD_BYTES,
+  beginPartOfCall,
   CALL_HEAD_BYTES,
   EncodedArguments,
   KvError,
@@ -64,8 +65,7 @@ export class PagedMget {
   /** Returns the MGET of the next page's keys, whose result must be passed to `takePage`. */
   nextPage(): Uint8Array {
     const { bytes, keys, next } = this;
-    const w = new ByteWriter(256);
-    w.bytes(bytes, 0, CALL_HEAD_BYTES);
+    const w = beginPartOfCall(bytes);
     w.bytes(bytes, keys.end(next), keys.end(next + this.count));
     this.isReading = true;
     return w.view();

@@ -34,7 +34,13 @@ import {
 import { COPIED_WRITE_BYTES } from '../../../ports/index.js';
 import { UNSENT_BYTES_PAUSE } from '../../stream-flow-control.js';
 import { isMuted, type ReplyForm } from '../client-state.js';
-import { ACROSS_SHARDS, type ClientQueue, type CommandGateway, type Pop } from '../../../gateway/port.js';
+import {
+  ACROSS_SHARDS,
+  SLICE_MARGIN_BYTES,
+  type ClientQueue,
+  type CommandGateway,
+  type Pop,
+} from '../../../gateway/port.js';
 import { ShardAccess, type CommandSpec } from '../command-context.js';
 import {
   ASSUMED_VALUE_BYTES,
@@ -65,8 +71,6 @@ const TOO_MUCH_UNREAD =
   'read them before you send more commands';
 /** A result up to this size is never replaced with an error, which wouldn't be any shorter. */
 const SHORT_RESULT_BYTES_MAX = 128;
-/** Room for a slice's last element, which usually exceeds the slice's size. */
-const SLICE_MARGIN_BYTES = 4096;
 const NOT_WRITING = -1;
 /** The size of an error's tag and number. */
 const ERROR_BYTES = 2;

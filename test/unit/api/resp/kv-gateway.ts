@@ -360,6 +360,7 @@ function openerOf(sources: () => ResultSources | undefined): StreamOpener {
     get wholeBytesMax() {
       return sources()?.wholeBytesMax ?? Infinity;
     },
-    open: (source, out) => sources()?.open(source, out),
+    canKeep: (builtBytes) => sources()?.canKeep(builtBytes) ?? false,
+    open: (source, out, builtBytes) => sources()?.open(source, out, builtBytes),
   };
 }

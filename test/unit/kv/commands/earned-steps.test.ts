@@ -380,10 +380,17 @@ test('a script can publish a large message', () => {
 test("E316 a set operation stops once its result is much larger than the shard's free memory", () => {
   const mib = 1024 * 1024;
   const d = new TypesDriver();
-  for (let i = 0; i < 80; i++) d.do('sadd set', [String(i).padEnd(mib, 'x')]);
-  d.setBudget(82 * mib);
-  for (const text of ['sunion set', 'zunion 1 set', 'zunionstore set 1 set'])
-    expect(d.do(text)).toBe('-outOfMemory');
-  d.setBudget(100 * mib);
-  expect(d.do('sunionstore set set')).toBe(80n);
+  const setLimits = (version: number, limits = DEFAULT_WORK_LIMITS): Shown =>
+    d.run(encoded((w) => encodeSetWorkLimits(w, { version, ...limits })));
+  for (let i = 0; i < 6; i++) d.do('sadd set', [String(i).padEnd(mib, 'x')]);
+  d.do('zunionstore zset 1 set');
+  setLimits(1, { ...DEFAULT_WORK_LIMITS, requestMemoryBytesMax: 16 * mib });
+  d.setBudget(d.kv.charge);
+  for (const text of ['sunion set', 'zunion 1 set', 'sunionstore set set', 'zrangestore zset zset 0 -1'])
+    expect(d.do(text)).toBe('-tooMuchMemory');
+  d.setBudget(d.kv.charge + 2 * mib);
+  expect(d.do('sunionstore set set')).toBe(6n);
+  d.setBudget(d.kv.charge);
+  setLimits(2);
+  expect(d.do('sunionstore set set')).toBe(6n);
 });

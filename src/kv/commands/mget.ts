@@ -1,0 +1,83 @@
+/**
+ * MGET. Strings have no old versions that a slow client could read. So if the result is too large to be built whole, the
+ * values are copied to a temporary list, which is then streamed (docs/decisions/0133-streamed-replies.md).
+ */
+import { EMPTY_BYTES } from '../../base/index.js';
+import {
+  ARRAY_HEAD_BYTES,
+  putArray,
+  putNil,
+  REPLY_TOO_LARGE,
+  type StreamOpener,
+} from '../encoding/result.js';
+import { STRING_TYPE } from '../table/item.js';
+import { chargeOfRecord } from '../table/tree.js';
+import { LIST } from '../types/list.js';
+import { BudgetExceededError, stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
+import { putElement } from './collections.js';
+import type { CommandContext } from './command-context.js';
+import { putOrStream } from './streamed-result.js';
+
+export function runMget(c: CommandContext): RemainingWork {
+  putArray(c.out, c.args.count - 1);
+  return c.repeat(null, 1, c.args.count, putNextValue, finish);
+}
+
+function findValue(c: CommandContext, keyAt: number, isSampled: boolean): boolean {
+  return c.find(keyAt, isSampled) && c.state.found.type === STRING_TYPE;
+}
+
+/** `c.count` counts the keys whose values are in the result. */
+function putNextValue(c: CommandContext, _: null, keyAt: number): boolean {
+  if (!findValue(c, keyAt, true)) putNil(c.out);
+  else {
+    if (c.out.length - c.resultAt - ARRAY_HEAD_BYTES + c.foundLength > c.replyBytesMax) return false;
+    c.putFoundValue();
+    c.work.shortenSlice(stepsForBytes(c.foundLength));
+  }
+  c.count++;
+  return true;
+}
+
+function finish(c: CommandContext): RemainingWork {
+  if (c.count === c.args.count - 1) return;
+  if (c.streams === null) throw REPLY_TOO_LARGE;
+  return tryToStream(c, c.streams);
+}
+
+/** @throws REPLY_TOO_LARGE if the copy isn't affordable. A Redis connection then reads the keys in pages. */
+function* tryToStream(c: CommandContext, streams: StreamOpener): Pausable<void> {
+  try {
+    yield* streamValues(c, streams);
+  } catch (error) {
+    throw error instanceof BudgetExceededError ? REPLY_TOO_LARGE : error;
+  }
+}
+
+function* streamValues(c: CommandContext, streams: StreamOpener): Pausable<void> {
+  const keyCount = c.args.count - 1;
+  let totalBytes = 0;
+  for (let i = 0; i < keyCount; i++) {
+    totalBytes += chargeOfRecord(findValue(c, 1 + i, i > c.count) ? c.foundLength : 0, false);
+    if (!streams.canKeep(totalBytes)) throw REPLY_TOO_LARGE;
+    if (c.shouldPause()) yield;
+  }
+  c.work.ensure(stepsForBytes(totalBytes));
+  const values = c.create(LIST);
+  const isFound = new Uint8Array(keyCount);
+  for (let i = 0; i < keyCount; i++) {
+    isFound[i] = findValue(c, 1 + i, false) ? 1 : 0;
+    const value = isFound[i] === 1 ? c.foundValue : EMPTY_BYTES;
+    values.insert(i, value, 0, value.length);
+    c.builtBytes = values.charge;
+    // Other reads may have taken the memory during a pause.
+    if (!streams.canKeep(c.builtBytes)) throw REPLY_TOO_LARGE;
+    if (c.shouldPause()) yield;
+  }
+  c.out.length = c.resultAt + ARRAY_HEAD_BYTES;
+  yield* putOrStream(c, values, keyCount, (reply, list, i) => {
+    const { bytes, start, end } = list.at(i);
+    if (isFound[i] === 1) putElement(reply, bytes, start, end);
+    else putNil(reply.out);
+  });
+}
