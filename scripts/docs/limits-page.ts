@@ -24,18 +24,6 @@ whole transaction as \`exec\`. An error isn't counted if a script catches it, or
 const CAPACITY_HEAD = `## Limits on connections and nodes
 `;
 
-const OTHERS = `## Other limits
-
-\`quorate_limit_hits_total\` doesn't count these:
-
-- The size of a request, its metadata and the number of concurrent calls in [gRPC](grpc.md#limits), and the number of watches.
-- The [sessions](grpc.md#session-limits-and-expiration) of a shard, and its [size](../decisions/0011-budgets.md#memory-outside-the-tables).
-- The size of a body and the number of connections in [HTTP](http.md#connection-limits).
-- The offset of \`SETBIT\` and \`BITFIELD\`, and the size of a stream entry, which have Redis' errors but lower limits.
-- The [Pub/Sub messages](redis-compatibility.md#pubsub) that are queued on a node.
-- The limits that you set yourself: [users' quotas](../operations/security.md) and [rules for key prefixes](../guides/rules.md).
-`;
-
 export function limitsPage(): string {
   const head = ['Name', 'What it bounds', 'Limit', 'Setting, or why it is fixed', 'Redis'];
   const capacities = CAPACITY_LIMITS.map((limit) => [
@@ -48,7 +36,6 @@ export function limitsPage(): string {
     table(head, REQUEST_LIMITS.map(cellsOf)),
     CAPACITY_HEAD,
     table([...head, 'At the limit', 'Metric'], capacities),
-    OTHERS,
   ].join('\n');
 }
 

@@ -1,5 +1,5 @@
 /** Counts the errors that a node's clients get because of a limit, and remembers which commands and scripts got them. */
-import type { LimitHit, MetricsRegistry, MonoMs } from '../base/index.js';
+import { countLimitHit, type LimitHit, type MetricsRegistry, type MonoMs } from '../base/index.js';
 import type { Clock } from '../ports/index.js';
 import { REQUEST_LIMITS } from './limit-table.js';
 
@@ -25,9 +25,7 @@ export class LimitHits {
     const limit = REQUEST_LIMITS.find(({ errors }) => errors.some((error) => head.includes(error)));
     if (limit === undefined) return;
     const { name, value } = limit;
-    this.metrics
-      .counter('limit_hits_total', 'Requests that failed because of a limit', { limit: name })
-      .inc();
+    countLimitHit(this.metrics, name);
 
     const { records } = this;
     const source = script === undefined ? `command ${command}` : `script ${script}`;

@@ -2,12 +2,25 @@
  * The limits that a client can hit. `npm run docs` generates docs/reference/limits.md from this table, and
  * limit-hits.ts uses it to count hits (docs/decisions/0134-visible-limits.md).
  */
-import { MATCH_STEPS_MAX } from '../base/index.js';
+import {
+  GRPC_METADATA_BYTES_MAX,
+  HTTP_CONNECTIONS_MAX,
+  HTTP_PIPELINED_MAX,
+  HTTP_SMALL_BODY_BYTES_MAX,
+  MATCH_STEPS_MAX,
+} from '../base/index.js';
 import { BLOCKED_KEYS_MAX } from '../gateway/port.js';
 import * as kv from '../kv/index.js';
 import type { ClusterSettingName, SettingName } from '../settings/index.js';
-import { BATCH_OPERATIONS_MAX, NODE_BLOCKING_CALLS_MAX, STREAM_BLOCKING_CALLS_MAX } from './grpc/limits.js';
+import {
+  BATCH_OPERATIONS_MAX,
+  NODE_BLOCKING_CALLS_MAX,
+  STREAM_BLOCKING_CALLS_MAX,
+  WATCH_FILTER_BYTES_MAX,
+  WATCHES_MAX,
+} from './grpc/limits.js';
 import * as resp from './resp/limits.js';
+import { WAITING_BYTES_MAX as QUEUED_MESSAGES_BYTES_MAX } from './resp/pubsub/sliced-work.js';
 
 interface LimitDescription {
   readonly name: string;
@@ -27,7 +40,7 @@ export interface RequestLimit extends LimitDescription {
   readonly errors: readonly string[];
 }
 
-/** A limit on what a connection, user or node holds. No single command is at fault, so it has a metric of its own. */
+/** A limit of a listener, shard or node. No single command is known to be at fault, so it names its metric. */
 export interface CapacityLimit extends LimitDescription {
   /** What happens at the limit. */
   readonly effect: string;
@@ -49,7 +62,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'work_memory',
-    what: `The memory that a request uses at a time, including the old values for a rollback. A Lua string above ${kv.STRING_BYTES_MAX} bytes, or a table with more than ${kv.TABLE_ELEMENTS_MAX} array elements or ${kv.TABLE_ENTRIES_MAX} other keys, gets the same error regardless of the setting`,
+    what: "The memory that a request uses at a time, including the old values for a rollback. While it is built, the result of a [set operation](../decisions/0133-streamed-replies.md#set-operations) may use the shard's free memory and a quarter of the setting",
     value: { setting: 'work.memoryMax' },
     errors: ['exceeded its memory budget'],
   },
@@ -79,6 +92,20 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     value: { fixed: `${kv.GROWN_VALUE_BYTES_MAX} bytes`, why: ONE_TURN },
     redis: BULK,
     errors: ['string exceeds maximum allowed size'],
+  },
+  {
+    name: 'bit_offset',
+    what: 'The string that `SETBIT` or `BITFIELD` writes to. An invalid offset gets the same error',
+    value: { setting: 'limits.valueBytesMax' },
+    redis: BULK,
+    errors: ['bit offset is not an integer or out of range'],
+  },
+  {
+    name: 'stream_entry_bytes',
+    what: 'The fields and values of a stream entry',
+    value: { fixed: `${kv.STREAM_ENTRY_BYTES_MAX} bytes`, why: 'It must fit in a reply' },
+    redis: QUERY_BUFFER,
+    errors: ['Elements are too large to be stored'],
   },
   {
     name: 'command_bytes',
@@ -145,9 +172,9 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'reply_bytes',
-    what: "A reply that is built whole, such as that of a pop, script or transaction. Reads of a collection are [streamed](../decisions/0133-streamed-replies.md) and have no limit, and a larger `MGET` is read in pages, which aren't atomic together",
+    what: 'A reply that is built whole, such as that of a pop, script or transaction. Reads of a collection are [streamed](../decisions/0133-streamed-replies.md) and have no limit, and a larger `MGET` is [streamed or read in pages](../decisions/0133-streamed-replies.md#mget)',
     value: {
-      fixed: `A quarter of the shard's memory, but at least ${kv.RESULT_BYTES_MAX} bytes and at most ${kv.SLICED_RESULT_BYTES_MAX} bytes. ${kv.RESULT_BYTES_MAX} bytes across shards, for a pop with a count, and for each call of a script`,
+      fixed: `A quarter of the shard's memory, but at least ${kv.RESULT_BYTES_MAX} bytes and at most ${kv.SLICED_RESULT_BYTES_MAX} bytes. ${kv.RESULT_BYTES_MAX} bytes across shards, for a pop with a count, and for each call of a script, which are also limited to ${kv.REPLY_ELEMENTS_MAX} elements`,
       why: MEMORY,
     },
     errors: [
@@ -211,8 +238,17 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
       fixed: `${kv.LUA_DEPTH_MAX} nested calls (fewer through \`pcall\`, metamethods, coroutines and nested data), ${kv.LUA_VALUES_MAX} values in one call, ${kv.LUA_STACK_SLOTS_MAX} on the stack, and ${kv.LUA_REPLY_DEPTH_MAX} levels in the reply`,
       why: MEMORY,
     },
-    redis: '20,000 nested calls',
+    redis: 'About 16,000 nested calls, 8,000 values from `unpack`, and 8,000 levels in the reply',
     errors: ['stack overflow', 'reached lua stack limit'],
+  },
+  {
+    name: 'script_value_size',
+    what: 'A Lua string or table',
+    value: {
+      fixed: `${kv.STRING_BYTES_MAX} bytes for a string. ${kv.TABLE_ELEMENTS_MAX} array elements and ${kv.TABLE_ENTRIES_MAX} other keys for a table`,
+      why: ONE_TURN,
+    },
+    errors: ['a Lua string or table is too large'],
   },
   {
     name: 'script_pattern_bytes',
@@ -270,6 +306,15 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     errors: ['a batch can have at most'],
   },
   {
+    name: 'watch_filters',
+    what: 'The prefixes and keys of a watch in gRPC, HTTP or the SDK',
+    value: {
+      fixed: `${kv.CHANGES_FILTERS_MAX}, and ${WATCH_FILTER_BYTES_MAX} bytes in total`,
+      why: 'Each changed key is compared with all of them',
+    },
+    errors: ['a watch can have at most'],
+  },
+  {
     name: 'grpc_blocking_calls',
     what: 'Blocking calls of gRPC, HTTP and the SDK that wait at the same time',
     value: {
@@ -295,6 +340,48 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     value: { setting: 'limits.grpcConnectionsMax' },
     effect: 'New connections are rejected',
     metric: 'connections_rejected_total{reason="limit"}',
+  },
+  {
+    name: 'grpc_calls',
+    what: "A gRPC connection's concurrent calls",
+    value: { setting: 'limits.grpcStreamsMax' },
+    effect: 'Further calls wait in the client library, where the node cannot count them',
+    metric: 'requests_pending{protocol="grpc"}',
+  },
+  {
+    name: 'grpc_request_bytes',
+    what: 'A [gRPC request](grpc.md#limits)',
+    value: { setting: 'limits.grpcMessageBytesMax' },
+    effect: 'The call fails with `RESOURCE_EXHAUSTED`',
+    metric: 'limit_hits_total{limit="grpc_request_bytes"}',
+  },
+  {
+    name: 'grpc_metadata_bytes',
+    what: "A gRPC call's metadata",
+    value: { fixed: `${GRPC_METADATA_BYTES_MAX} bytes`, why: MEMORY },
+    effect: 'The call is rejected, or the connection is closed',
+    metric: 'connections_cut_off_total{reason="protocol"}',
+  },
+  {
+    name: 'http_connections',
+    what: "A node's HTTP connections",
+    value: { fixed: `${HTTP_CONNECTIONS_MAX}`, why: 'Leaves file descriptors for other clients' },
+    effect: '[Another connection](http.md#connection-limits) is closed',
+    metric: 'limit_hits_total{limit="http_connections"}',
+  },
+  {
+    name: 'http_pipeline',
+    what: "An HTTP connection's pending requests",
+    value: { fixed: `${HTTP_PIPELINED_MAX}`, why: MEMORY },
+    effect: 'The connection is closed',
+    metric: 'limit_hits_total{limit="http_pipeline"}',
+  },
+  {
+    name: 'http_body_bytes',
+    what: `The body of an HTTP batch or call. A single value is limited by \`limits.valueBytesMax\`, and other bodies to ${HTTP_SMALL_BODY_BYTES_MAX} bytes`,
+    value: { setting: 'limits.grpcMessageBytesMax' },
+    effect: 'The request fails with `TOO_LARGE`',
+    metric: 'limit_hits_total{limit="http_body_bytes"}',
   },
   {
     name: 'protocol',
@@ -337,6 +424,63 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     value: { setting: 'limits.inflightBytesMax' },
     effect: 'Connections and streams wait, and unary gRPC calls fail with `OVERLOADED`',
     metric: 'overloaded_total{reason="pending"}',
+  },
+  {
+    name: 'watches',
+    what: "A node's watches in gRPC, HTTP and the SDK",
+    value: { fixed: `${WATCHES_MAX}`, why: MEMORY },
+    effect: 'New watches fail with `OVERLOADED`',
+    metric: 'watches',
+  },
+  {
+    name: 'queued_messages',
+    what: 'The [Pub/Sub messages](redis-compatibility.md#pubsub) that a node has yet to deliver',
+    value: { fixed: `${QUEUED_MESSAGES_BYTES_MAX} bytes`, why: MEMORY },
+    effect: "`PUBLISH` fails with `TRYAGAIN`, and other nodes' messages are dropped",
+    metric: 'published_lost_total',
+  },
+  {
+    name: 'tracked_keys',
+    what: 'The keys that a node remembers for `CLIENT TRACKING`',
+    value: { fixed: `${resp.TRACKED_KEYS_BYTES_MAX} bytes, or about 200000 keys`, why: MEMORY },
+    redis: '1,000,000 keys (`tracking-table-max-keys`)',
+    effect: 'Keys are invalidated early',
+    metric: 'tracked_keys',
+  },
+  {
+    name: 'sessions',
+    what: "A shard's [sessions](grpc.md#session-limits-and-expiration)",
+    value: { fixed: `${kv.SESSIONS_MAX}`, why: MEMORY },
+    effect: 'Writes in new sessions fail with `SESSIONS_FULL`',
+    metric: 'sessions',
+  },
+  {
+    name: 'user_quotas',
+    what: "A user's connections, requests and bytes",
+    value: { fixed: 'None by default', why: 'Set by [quotas](../operations/security.md#quotas)' },
+    effect: 'Connections or requests are rejected',
+    metric: 'access_rejected_total{reason="quota"}',
+  },
+  {
+    name: 'prefix_memory',
+    what: 'The data with a key prefix',
+    value: { fixed: 'None by default', why: 'Set by [rules](../guides/rules.md)' },
+    effect: 'Keys are evicted, or writes fail with `OOM`',
+    metric: 'rule_rejected_total',
+  },
+  {
+    name: 'shard_bytes',
+    what: "The data of a shard that can't be split",
+    value: { fixed: `${kv.SHARD_BYTES_MAX} bytes`, why: "A shard's table can't address more" },
+    effect: 'Keys are evicted, or writes fail with `OOM`',
+    metric: 'shards_too_large',
+  },
+  {
+    name: 'stored_result_bytes',
+    what: "What a command such as `SUNIONSTORE` adds to a shard. It may use the shard's free memory and 1/16 of its budget",
+    value: { setting: 'memory.max' },
+    effect: 'The command fails with `OOM`, and no keys are evicted for it',
+    metric: 'requests_total{outcome="error"}',
   },
   {
     name: 'data_memory',

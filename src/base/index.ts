@@ -30,3 +30,4 @@ export * from './sequence-window.js';
 export * from './shapes.js';
 export { isSystemFile } from './system-files.js';
 export * from './work-limits.js';
+export * from './listener-limits.js';

@@ -170,6 +170,10 @@ export { RequestClock } from './state/request-clock.js';
 
 // For the table of limits (api/limit-table.ts).
 export { ACTIONS_MAX as BITFIELD_ACTIONS_MAX } from './commands/bitfield.js';
+export { REPLY_ELEMENTS_MAX } from './commands/command-context.js';
+export { ENTRY_BYTES_MAX as STREAM_ENTRY_BYTES_MAX } from './commands/streams.js';
+export { SHARD_BYTES_MAX } from './eviction/budget.js';
+export { SESSIONS_MAX } from './sessions.js';
 export { LCS_PRODUCT_MAX } from './commands/lcs.js';
 export { DIGESTED_BYTES_MAX } from './commands/strings.js';
 export { REPLY_DEPTH_MAX as LUA_REPLY_DEPTH_MAX } from './scripts/lua/codecs/resp-writer.js';

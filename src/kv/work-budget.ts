@@ -34,7 +34,8 @@ export type RemainingWork = Pausable<void> | void;
 export class BudgetExceededError extends Error {
   override readonly name = 'BudgetExceededError';
 
-  constructor(readonly resource: 'steps' | 'memory') {
+  /** `size` is the fixed limit on one Lua string or table. */
+  constructor(readonly resource: 'steps' | 'memory' | 'size') {
     super(`the request exceeded its budget of ${resource}`);
   }
 }

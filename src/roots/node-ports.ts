@@ -37,7 +37,7 @@ import {
 } from '../adapters/index.js';
 import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
 import { TOO_MANY_CLIENTS } from '../api/index.js';
-import { ClientMemory, InputBudget } from '../base/index.js';
+import { ClientMemory, countLimitHit, InputBudget } from '../base/index.js';
 import type { ListenerKind, NodePorts } from '../ports/index.js';
 import { defaultMemoryMax, isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js';
 
@@ -172,6 +172,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
       clientMemory,
       protect: tls.http,
       admit: (socket) => admit('http', socket),
+      onLimit: (limit) => countLimitHit(metrics, limit),
     }),
     rpcServer: createGrpcServer({
       limits: settings.limits,

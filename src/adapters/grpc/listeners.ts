@@ -8,12 +8,13 @@
 import { createServer, type Socket } from 'node:net';
 import { status } from '@grpc/grpc-js';
 import {
+  countLimitHit,
   ERROR_REASONS,
   InputBudget,
-  type ClientMemory,
   parseTraceParent,
   SMALL_INPUT_BYTES,
   withCorrelationId,
+  type ClientMemory,
   type MetricsRegistry,
 } from '../../base/index.js';
 import { CLIENT_NAME_HEADER, isClientName } from '../../codec/cache/index.js';
@@ -115,6 +116,7 @@ export function createGrpcServer({
         outputBytesMax: limits.outputBytesMax,
         input,
         clientMemory,
+        onTooLarge: () => countLimitHit(metrics, 'grpc_request_bytes'),
         onCutOff: (reason) => countCutOff(metrics, reason),
       });
       const connections = acceptGrpcConnections(

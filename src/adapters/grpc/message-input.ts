@@ -24,6 +24,7 @@ export interface MessageReceiver {
   readonly messageBytesMax: number;
   onMessage(bytes: Uint8Array): void;
   onHalfClose(): void;
+  onTooLarge?(): void;
   /** Finishes the call and stops this input. */
   finish(code: status, message: string): void;
 }
@@ -170,6 +171,7 @@ export class MessageInput implements PartialInput {
 
   private reject(why: 'tooLarge' | 'malformed'): null {
     const { receiver } = this;
+    if (why === 'tooLarge') receiver.onTooLarge?.();
     if (why === 'malformed') receiver.finish(status.INTERNAL, "can't decompress a message");
     else
       receiver.finish(

@@ -35,7 +35,11 @@ export type LogIn = (call: ServerCall, done: (handlers: CallHandlers) => void) =
  */
 export interface CallConnection {
   readonly caller: Caller;
-  readonly options: { readonly input: InputBudget; readonly messageBytesMax: number };
+  readonly options: {
+    readonly input: InputBudget;
+    readonly messageBytesMax: number;
+    readonly onTooLarge?: () => void;
+  };
   readonly hasLogin: boolean;
   /** The connection is about to be closed. */
   readonly isCutOff: boolean;
@@ -119,6 +123,10 @@ export class ServerCall implements MessageReceiver {
   onLogin(): void {
     this.releaseAnonymous();
     this.connection.onLogin();
+  }
+
+  onTooLarge(): void {
+    this.connection.options.onTooLarge?.();
   }
 
   /** Starts reading the request, whose messages are limited to `messageBytesMax` bytes. */

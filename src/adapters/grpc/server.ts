@@ -20,6 +20,7 @@ import {
   type ServerInterceptor,
 } from '@grpc/grpc-js';
 import {
+  GRPC_METADATA_BYTES_MAX,
   must,
   WRITE_GRACE_MS,
   type ClientMemory,
@@ -33,7 +34,6 @@ import { countHeaderGarbage, detachStreamHandler } from './internals.js';
 import { ServerCall, type CallConnection, type Method } from './server-call.js';
 
 const KIB = 1024;
-const HEADER_BYTES_MAX = 32 * KIB;
 /**
  * Request paths are truncated to this length, which is longer than any method's path. grpc-js echoes an unknown path in
  * its response, and no memory budget accounts for that response.
@@ -86,6 +86,8 @@ export interface ServerOptions {
   readonly input: InputBudget;
   /** The budget for unread responses. Without it, only `outputBytesMax` limits them. */
   readonly clientMemory?: ClientMemory | undefined;
+  /** Called when a request's message is too large. */
+  readonly onTooLarge?: () => void;
   /** Called when the server closes a connection because of its client's behavior. */
   readonly onCutOff: (reason: 'protocol' | 'no_login' | 'output_limit' | 'client_memory') => void;
 }
@@ -123,7 +125,7 @@ export class GrpcServer {
     this.injector = this.server.createConnectionInjector(ServerCredentials.createInsecure());
 
     const { http2, handleStream } = detachStreamHandler(this.server);
-    http2.updateSettings({ maxHeaderListSize: HEADER_BYTES_MAX });
+    http2.updateSettings({ maxHeaderListSize: GRPC_METADATA_BYTES_MAX });
     http2.on('session', (session) => (this.newSession = session));
     http2.on('stream', (stream, headers) => {
       stream.on('error', ignore); // 'close' follows
@@ -135,7 +137,7 @@ export class GrpcServer {
       // If the method is unknown, grpc-js responds even though the stream was reset. That throws an uncatchable error.
       if (stream.closed || stream.destroyed) return void stream.destroy();
       // Node.js enforces `maxHeaderListSize` only after the client has acknowledged that setting.
-      if (headerBytes > HEADER_BYTES_MAX) return connection.cutOff('protocol');
+      if (headerBytes > GRPC_METADATA_BYTES_MAX) return connection.cutOff('protocol');
       // grpc-js ignores the HTTP method, and a HEAD request could never get a response body.
       if (headers[':method'] !== 'POST')
         return stream.respond({ ':status': 405, allow: 'POST' }, { endStream: true });

@@ -44,6 +44,7 @@ export class HttpExchange implements HttpRequest {
       readonly unsent: UnsentResponses;
       readonly output: HttpOutput;
       readonly bodyMsMax: number;
+      readonly onTooLarge?: () => void;
     },
   ) {
     const url = request.url ?? '/';
@@ -71,9 +72,12 @@ export class HttpExchange implements HttpRequest {
 
   readBody(bytesMax: number, done: Parameters<HttpRequest['readBody']>[1]): void {
     const { request } = this;
-    const { input } = this.deps;
+    const { input, onTooLarge } = this.deps;
     if (request.destroyed) return done('OVERLOADED');
-    if (Number(this.header('content-length')) > bytesMax) return done('TOO_LARGE');
+    if (Number(this.header('content-length')) > bytesMax) {
+      onTooLarge?.();
+      return done('TOO_LARGE');
+    }
     // Copy the chunks instead of keeping them. A client may send one byte per chunk, and each chunk object uses
     // hundreds of bytes of memory.
     const body = new ByteWriter();
@@ -92,8 +96,10 @@ export class HttpExchange implements HttpRequest {
       body.bytes(chunk);
       sender.receivedBytes += chunk.length;
       const bytes = sender.receivedBytes;
-      if (bytes > bytesMax) finish('TOO_LARGE');
-      else if (bytes > SMALL_INPUT_BYTES && !input.hold(sender, bytes)) request.pause();
+      if (bytes > bytesMax) {
+        onTooLarge?.();
+        finish('TOO_LARGE');
+      } else if (bytes > SMALL_INPUT_BYTES && !input.hold(sender, bytes)) request.pause();
     };
     const onEnd = (): void => finish(body.view());
     request.on('data', onData).on('end', onEnd).on('close', sender.rejectInput);

@@ -12,7 +12,7 @@ import { createServer, type Server } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { ClientMemory, InputBudget } from '../../base/index.js';
+import { HTTP_PIPELINED_MAX, type ClientMemory, type InputBudget } from '../../base/index.js';
 import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tcp/listen.js';
@@ -24,8 +24,6 @@ type Handle = (request: HttpRequest, reply: (response: HttpResponse) => void) =>
 /** The time limit for receiving a request body, which is long enough for a large value. */
 const BODY_MS_MAX = 60_000;
 const BACKLOG = 1024;
-/** A connection with more pending requests than this is closed. */
-export const PIPELINED_MAX = 32;
 /** The options for Node's HTTP server. The header limits are enough for a request line and a few headers. */
 const LIMITS = {
   maxHeaderSize: 16 * 1024,
@@ -53,6 +51,8 @@ export interface HttpListenerOptions {
   /** Null or absent for plaintext. */
   readonly protect?: Protect | null;
   readonly admit?: Admit;
+  /** Called when a client hits a limit, with its name in api/limit-table.ts. */
+  readonly onLimit?: (limit: string) => void;
   /** Defaults to `BODY_MS_MAX`. */
   readonly bodyMsMax?: number;
 }
@@ -69,6 +69,7 @@ function listen(
     clientMemory,
     protect = null,
     admit = () => true,
+    onLimit = () => undefined,
     bodyMsMax = BODY_MS_MAX,
   }: HttpListenerOptions,
   address: string,
@@ -76,7 +77,7 @@ function listen(
   done: (error: Error | null, bound: string, close: CloseListener) => void,
 ): void {
   const asked = parseAddress(address);
-  const connections = new Connections(connectionsMax);
+  const connections = new Connections(connectionsMax, () => onLimit('http_connections'));
   const unsent = new UnsentResponses(unsentBytesMax, clientMemory);
   const clients = new WeakMap<
     Socket,
@@ -104,8 +105,12 @@ function listen(
       unsent,
       output: caller.output,
       bodyMsMax,
+      onTooLarge: () => onLimit('http_body_bytes'),
     });
-    if (++client.openCount > PIPELINED_MAX) return void socket.destroy();
+    if (++client.openCount > HTTP_PIPELINED_MAX) {
+      if (!socket.destroyed) onLimit('http_pipeline');
+      return void socket.destroy();
+    }
     connections.beginRequest(socket);
     response.once('close', () => {
       if (--client.openCount === 0) connections.endRequest(socket);
@@ -169,7 +174,10 @@ class Connections {
    */
   private readonly open = new Map<string, Connection>();
 
-  constructor(private readonly max: number) {}
+  constructor(
+    private readonly max: number,
+    private readonly onFull: () => void,
+  ) {}
 
   add(socket: Socket): void {
     if (this.open.size >= this.max) this.closeOne();
@@ -216,6 +224,7 @@ class Connections {
     if (victim === undefined) return;
     this.open.delete(victim[0]);
     victim[1].socket.destroy();
+    this.onFull();
   }
 
   private userToLose(): string | null {

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { availableParallelism, machine, release, totalmem, type } from 'node:os';
 import { posix } from 'node:path';
+import { HTTP_CONNECTIONS_MAX } from '../../base/index.js';
 import type { ProcessStats } from '../../ports/index.js';
 
 const ROOT = '/sys/fs/cgroup';
@@ -95,7 +96,6 @@ const RESERVED_RATIO = 1 / 16;
 const STORE_RATIO = 1 / 2;
 const HTTP_RATIO = 1 / 4;
 const STORE_FILES_MAX = 1000;
-const HTTP_CONNECTIONS_MAX = 256;
 
 export interface OpenFilesPlan {
   /** The OS limit for this process, or Infinity if it is unknown. */

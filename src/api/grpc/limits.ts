@@ -14,3 +14,9 @@ export const STREAM_BLOCKING_CALLS_MAX = 4096;
 
 /** The maximum number of blocking calls on one node. */
 export const NODE_BLOCKING_CALLS_MAX = 65_536;
+
+/** The maximum number of `Watch` calls on one node. */
+export const WATCHES_MAX = 4096;
+
+/** The limit on the total size of a watch's prefixes and keys. */
+export const WATCH_FILTER_BYTES_MAX = 65_535;

@@ -65,6 +65,10 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     message:
       'the request exceeded its memory budget; split it into smaller requests, or raise work.memoryMax',
   },
+  [KvError.luaValueTooLarge]: {
+    reason: 'TOO_LARGE',
+    message: 'a Lua string or table is too large; process the data in smaller parts',
+  },
   [KvError.shardBusy]: {
     reason: 'OVERLOADED',
     message: 'the shard is busy with long scripts or transactions',

@@ -32,11 +32,11 @@ import {
 } from '../../kv/index.js';
 import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
 import type { CallDeps } from './call-deps.js';
+import { WATCH_FILTER_BYTES_MAX, WATCHES_MAX } from './limits.js';
 import type { OperationGuard } from './operation-guard.js';
 import { invalid, readOf, clusterRejection, type Rejection } from './operation.js';
 import { WatchedShards, type WatchedShard } from './watched-shards.js';
 
-const WATCHES_MAX = 4096;
 /**
  * After this many changes in a shard, all watches read the shard, even if none of their keys changed. Otherwise their
  * positions could fall behind the oldest change that the feed still keeps.
@@ -201,7 +201,6 @@ const READS_MAX = 64;
 const READ_MS_MAX = 1000;
 /** The delay before retrying a read that failed, or that the gateway's limit or the user's quota didn't allow. */
 const RETRY_MS = 100;
-const FILTER_BYTES_MAX = 65_535;
 /** A response is sent as soon as it reaches this size. */
 const RESPONSE_BYTES_FLUSH = 64 * 1024;
 
@@ -214,7 +213,7 @@ const MAP_TOO_OLD: Rejection = {
 const NO_FILTER = invalid('a watch needs a prefix or a key; use an empty prefix to watch all keys');
 const FILTER_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
-  message: `a watch can have at most ${CHANGES_FILTERS_MAX} prefixes and keys, totaling at most ${FILTER_BYTES_MAX} bytes`,
+  message: `a watch can have at most ${CHANGES_FILTERS_MAX} prefixes and keys, totaling at most ${WATCH_FILTER_BYTES_MAX} bytes`,
 };
 
 interface WatchCallOwner {
@@ -337,7 +336,10 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
     const all = [...prefixes, ...keys];
     if (all.length === 0) return NO_FILTER;
     const filterBytes = all.reduce((sum, { length }) => sum + length, 0);
-    if (all.length > CHANGES_FILTERS_MAX || filterBytes > FILTER_BYTES_MAX) return FILTER_TOO_LARGE;
+    if (all.length > CHANGES_FILTERS_MAX || filterBytes > WATCH_FILTER_BYTES_MAX) {
+      this.deps.limitHits.onError(FILTER_TOO_LARGE.message, 'Watch');
+      return FILTER_TOO_LARGE;
+    }
     if (gateway.shards().length === 0) return { reason: 'UNAVAILABLE', message: 'the node is starting' };
     if (from.length > SLOT_COUNT) return invalid('a watch can have only one position per shard');
     if (from.some(({ position }) => position.epoch > directory.map().routingVersion)) return MAP_TOO_OLD;

@@ -7,7 +7,7 @@
  * 4. Validate the query and the body against the route's schemas.
  * 5. Run the route. It calls the same handlers as gRPC, which check permissions and quotas.
  */
-import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
+import { EMPTY_BYTES, HTTP_SMALL_BODY_BYTES_MAX, QuorateError } from '../../base/index.js';
 import type { HttpListeners, HttpRequest, HttpResponse, Logger, Span } from '../../ports/index.js';
 import { fromBase64, fromPercentEncoding } from './bytes-text.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
@@ -25,8 +25,6 @@ import { operationRoutes } from './routes/operation-routes.js';
 import { watchRoute } from './routes/watch-route.js';
 
 const KEY = '{key}';
-/** The size limit of a JSON body that doesn't carry values. */
-const SMALL_BODY_BYTES_MAX = 64 * 1024;
 const NO_SUCH_PATH =
   'unknown path; this port serves the console at /, the API described in /v1/openapi.json, /healthz, /readyz and /metrics';
 
@@ -175,8 +173,8 @@ export class HttpApi {
       throw invalidArgument('expected the header Content-Type: application/json');
     const bytes = await (route.id === 'batch' || route.id === 'call'
       ? readBody(request, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
-      : readBody(request, SMALL_BODY_BYTES_MAX, "this route's limit"));
-    return bytes.length <= SMALL_BODY_BYTES_MAX
+      : readBody(request, HTTP_SMALL_BODY_BYTES_MAX, "this route's limit"));
+    return bytes.length <= HTTP_SMALL_BODY_BYTES_MAX
       ? readJson(route.body, bytes)
       : readLargeJson(route.body, bytes, this.nextTurn);
   }

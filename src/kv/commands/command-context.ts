@@ -71,7 +71,7 @@ const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
 const BUILT_MEMORY_SHARE = 1 / 4;
 
 /** The limit on a result's elements, unless it is sent in slices. Other results are encoded in one event loop turn. */
-const REPLY_ELEMENTS_MAX = 2_000_000;
+export const REPLY_ELEMENTS_MAX = 2_000_000;
 /** The size of an empty string in a result. */
 const ELEMENT_BYTES_MIN = 5;
 /** A result that is sent in slices may take this fraction of the shard's memory budget. Every replica keeps a write's. */

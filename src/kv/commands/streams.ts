@@ -57,7 +57,7 @@ const DELETE_STEPS = 1200;
 /**
  * The maximum size of an entry. A larger entry wouldn't fit into a reply, so a consumer group could never get past it.
  */
-const ENTRY_BYTES_MAX = RESULT_BYTES_MAX - 1024 * 1024;
+export const ENTRY_BYTES_MAX = RESULT_BYTES_MAX - 1024 * 1024;
 const STAR = 0x2a;
 const DASH = 0x2d;
 

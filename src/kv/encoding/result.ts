@@ -101,6 +101,8 @@ export const KvError = {
   scriptMissing: 29,
   /** The write would exceed the memory limit of a prefix rule. Not applied. */
   prefixFull: 30,
+  /** A script built a string or table beyond the fixed limit on its size. Not applied. */
+  luaValueTooLarge: 31,
   /** The shard is read-only. Not applied. */
   readOnly: 57,
   /** Applying the request threw an exception, and an operator skipped it (`quorate shard skip`). Not applied. */

@@ -422,6 +422,7 @@ export class RequestRunner {
   }
 
   private errorFor({ resource }: BudgetExceededError): KvError {
+    if (resource === 'size') return KvError.luaValueTooLarge;
     if (resource === 'memory') return KvError.tooMuchMemory;
     return this.isBudgetReduced ? KvError.shardBusy : KvError.tooMuchWork;
   }

@@ -104,6 +104,8 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
     'ERR the request exceeded its work budget; nothing was applied. Split it into smaller scripts or transactions, or raise work.stepsMax or work.stepsPerElement',
   [KvError.tooMuchMemory]:
     'ERR the request exceeded its memory budget; nothing was applied. Split it into smaller scripts or transactions, or raise work.memoryMax',
+  [KvError.luaValueTooLarge]:
+    'ERR a Lua string or table is too large; nothing was applied. Process the data in smaller parts',
   [KvError.shardBusy]: 'TRYAGAIN the shard is busy with long scripts or transactions; nothing was applied',
   [KvError.valueTooLong]: 'ERR the values are too long for this command',
   [KvError.scriptMissing]: 'TRYAGAIN the shard no longer has the script; nothing was applied',

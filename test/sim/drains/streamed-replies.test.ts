@@ -15,10 +15,7 @@ const SIZE = 300;
 const SLICED_BYTES_MAX = 1024 * 1024;
 const members = Array.from({ length: SIZE }, (_, i) => `m${i}`.padEnd(i % 100 === 0 ? 3000 : 400, '.'));
 
-const strings = members.map((_, i) => `s${i}`);
-
 const FILL: Command[] = [
-  ['MSET', 'empty', '', ...members.flatMap((each, i) => [`s${i}`, each])],
   ['RPUSH', 'list', ...members],
   ['HSET', 'hash', ...members.flatMap((each, i) => [`f${i}`, each])],
   ['SADD', 'set', ...members],
@@ -44,7 +41,6 @@ const READS: Command[] = [
   ['XRANGE', 'stream', '-', '+'],
   ['XREVRANGE', 'stream', '+', '-', 'COUNT', '200'],
   ['XREAD', 'STREAMS', 'stream', '5'],
-  ['MGET', 'none', ...strings, 'empty', 'list', 's0'],
 ];
 /** These results are built whole, and are then sent in slices. */
 const WHOLE: Command[] = [
@@ -96,15 +92,29 @@ describe.each(['leader', 'follower'])('through the %s', (where) => {
       ['LSET', 'list', '290', 'new'],
       ['HSET', 'hash', 'new', 'new'],
       ['XTRIM', 'stream', 'MAXLEN', '1'],
-      ['DEL', 'set', 'zset', 's290'],
+      ['DEL', 'set', 'zset'],
     ];
-    expect(sendRedis(world, via, changes)()).toEqual(['OK', '1', `${SIZE - 1}`, '3']);
+    expect(sendRedis(world, via, changes)()).toEqual(['OK', '1', `${SIZE - 1}`, '2']);
     world.split(1);
     world.run(1000);
     expect(gauge(world, 'streamed_results_old_version_bytes')).toBeGreaterThan(SIZE * 100);
     expect(await world.play(() => Promise.all(pending))).toEqual(expected.map((reply) => [reply, 'PONG']));
     world.run(1000);
     expect(gauge(world, 'streamed_results')).toBe(0);
+    expect(gauge(world, 'client_memory_bytes')).toBe(0);
+  });
+
+  test('E342 a slow client gets one version of the keys of a large MGET', async () => {
+    const world = new TinyWorld(1, 1);
+    const via = nodeOf(world, where);
+    const keys = members.map((_, i) => `s${i}`);
+    sendRedis(world, via, [['MSET', 'empty', '', ...members.flatMap((each, i) => [`s${i}`, each])]])();
+    const pending = world.pipeline(via, [['MGET', 'none', 'empty', ...keys, ...keys]], 3000);
+    world.run(1000);
+    expect(gauge(world, 'streamed_results')).toBe(1);
+    expect(sendRedis(world, via, [['DEL', ...keys]])()).toEqual([`${SIZE}`]);
+    expect(await world.play(() => pending)).toEqual([`[${['(nil)', '', ...members, ...members].join(' ')}]`]);
+    world.run(1000);
     expect(gauge(world, 'client_memory_bytes')).toBe(0);
   });
 

@@ -6,11 +6,11 @@ import { IncomingMessage, request, ServerResponse } from 'node:http';
 import { connect, Socket } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import { HttpExchange, HttpOutput, UnsentResponses } from '../../../src/adapters/http/http-exchange.js';
-import { createHttpListeners, PIPELINED_MAX } from '../../../src/adapters/http/http-listener.js';
+import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
 import { admitResult, hasRoomForWrite, ResultOf } from '../../../src/api/grpc/result-admission.js';
 import type { GrpcLimits } from '../../../src/api/grpc/call-deps.js';
-import { ClientMemory, InputBudget, QuorateError } from '../../../src/base/index.js';
+import { ClientMemory, HTTP_PIPELINED_MAX, InputBudget, QuorateError } from '../../../src/base/index.js';
 import type { CloseListener } from '../../../src/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
 
@@ -20,6 +20,8 @@ const LARGE = new Uint8Array(32 * 1024 * 1024);
 const closers: CloseListener[] = [];
 /** What the handler has done in this test. */
 const steps: string[] = [];
+/** The limits that were hit since the last `listen`. */
+const hits: string[] = [];
 
 function listen(
   address = '127.0.0.1:0',
@@ -27,7 +29,9 @@ function listen(
 ): Promise<{ error: (Error & { code?: string }) | null; bound: string }> {
   return new Promise((resolve) => {
     const input = new InputBudget(1024, () => undefined);
+    hits.length = 0;
     createHttpListeners({
+      onLimit: (limit) => hits.push(limit),
       connectionsMax: CONNECTIONS_MAX,
       unsentBytesMax: 1.5 * LARGE.length,
       input,
@@ -129,6 +133,7 @@ describe('the HTTP listener', () => {
     expect((await ask(bound, 'GET', '/healthz')).status).toBe(200);
     await expect.poll(() => closed).toHaveLength(1);
     for (const socket of silent) socket.destroy();
+    expect(hits).toContain('http_connections');
   });
 
   it.each([
@@ -181,9 +186,10 @@ describe('the HTTP listener', () => {
 
   it('closes a connection with too many pipelined requests, and begins none that waited', async () => {
     const client = connect(parseAddress((await listen()).bound)).on('error', () => undefined);
-    client.write('GET /never HTTP/1.1\r\nHost: x\r\n\r\n'.repeat(PIPELINED_MAX + 5));
+    client.write('GET /never HTTP/1.1\r\nHost: x\r\n\r\n'.repeat(HTTP_PIPELINED_MAX + 5));
     await new Promise((resolve) => client.resume().on('close', resolve));
     expect(steps).toEqual(['begin /never']);
+    expect(hits).toContain('http_pipeline');
   });
 
   it('keeps no chunk of a body, since a client can send millions of them', () => {
@@ -216,6 +222,7 @@ describe('the HTTP listener', () => {
     await new Promise((resolve) => client.write(LARGE, resolve));
     client.write('GET /b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
     expect((await client.toArray()).join('')).toMatch(/409.*enough.*you asked \/b/s);
+    expect(hits).toContain('http_body_bytes');
   });
 
   it('reports which address is in use', async () => {

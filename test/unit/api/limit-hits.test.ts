@@ -5,9 +5,14 @@ import { describe, expect, it } from 'vitest';
 import { STREAM_BLOCKING_CALLS_MAX } from '../../../src/api/grpc/limits.js';
 import { HIT_RECORDS_MAX, HITS_KEPT_MS } from '../../../src/api/limit-hits.js';
 import { REQUEST_LIMITS } from '../../../src/api/limit-table.js';
-import { CALL_OPERATION, OperationKind, UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
+import {
+  CALL_OPERATION,
+  OperationKind,
+  UNARY_REQUESTS,
+  WATCH_REQUEST,
+} from '../../../src/codec/cache/index.js';
 import type { KvOptions } from '../../../src/kv/index.js';
-import { batch, GrpcHarness, utf8 } from './grpc/grpc-harness.js';
+import { batch, FakeMessageStream, GrpcHarness, utf8 } from './grpc/grpc-harness.js';
 import { KvGateway } from './resp/kv-gateway.js';
 import { multibulk, RespHarness } from './resp/resp-harness.js';
 
@@ -61,7 +66,8 @@ function ofScript(limit: string, source: string, limits?: KvOptions['limits']): 
 
 const REDIS_CASES: readonly Case[] = [
   ofScript('work_steps', LOOP, {}),
-  ofScript('work_memory', "return string.rep('x', 2^25 + 1)"),
+  ofScript('work_memory', "return string.rep('x', 2^21)", { requestMemoryBytesMax: MIB }),
+  ofScript('script_value_size', "return string.rep('x', 2^25 + 1)"),
   [
     'work_debt',
     script(LOOP),
@@ -69,6 +75,11 @@ const REDIS_CASES: readonly Case[] = [
   ],
   ofCommand('key_bytes', ['get', text(64 * KIB)]),
   ofCommand('value_bytes', ['set', 'k', text(9 * MIB)]),
+  ofCommand('bit_offset', ['setbit', 'k', `${2 ** 31}`, '1']),
+  ofScript(
+    'stream_entry_bytes',
+    "local s = string.rep('x', 2^23 - 99) return redis.call('XADD', 's', '*', s, s, s, s, s, s, s, s)",
+  ),
   ofCommand('grown_value_bytes', ['setrange', 'k', `${64 * MIB}`, 'x']),
   [
     'command_bytes',
@@ -195,6 +206,17 @@ const GRPC_CASES: readonly Case[] = [
     () => {
       const harness = new GrpcHarness();
       harness.call('BatchGet', UNARY_REQUESTS.BatchGet.encode({ keys: names(4097).map(utf8) }));
+      return harness;
+    },
+  ],
+  [
+    'watch_filters',
+    'command Watch',
+    () => {
+      const harness = new GrpcHarness();
+      harness.handler
+        .watch(new FakeMessageStream())
+        .onMessage(WATCH_REQUEST.encode({ keys: [utf8(text(64 * KIB))] }));
       return harness;
     },
   ],

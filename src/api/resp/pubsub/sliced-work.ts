@@ -8,7 +8,7 @@ import type { Timers } from '../../../ports/index.js';
 
 export const TURN_UNITS_MAX = 4_000_000;
 /** The memory limit for all queued jobs. Each job counts as its data plus `JOB_BYTES` of overhead. */
-const WAITING_BYTES_MAX = 64 * 1024 * 1024;
+export const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 const JOB_BYTES = 512;
 
 /** The work of sending a message of `bytes` bytes to one client. */

@@ -1,6 +1,6 @@
 /** Builds Lua strings, and charges them to the request's work budget. Also converts them to and from bytes. */
 import type { ByteWriter } from '../../../base/index.js';
-import type { WorkBudget } from '../../work-budget.js';
+import { BudgetExceededError, type WorkBudget } from '../../work-budget.js';
 
 /** V8's memory overhead per string. */
 export const STRING_OVERHEAD_BYTES = 32;
@@ -14,7 +14,8 @@ export const STRING_BYTES_MAX = 32 * 1024 * 1024;
  * @throws BudgetExceededError
  */
 export function allocateString(budget: WorkBudget, length: number): void {
-  budget.allocate(length > STRING_BYTES_MAX ? Infinity : length + STRING_OVERHEAD_BYTES);
+  if (length > STRING_BYTES_MAX) throw new BudgetExceededError('size');
+  budget.allocate(length + STRING_OVERHEAD_BYTES);
 }
 
 /** Returns an equal string that keeps no other string alive. Charges nothing. */
@@ -65,7 +66,8 @@ export class StringBuilder {
   /** @throws BudgetExceededError */
   add(part: string): void {
     this.length += part.length;
-    this.budget.allocate(this.length > STRING_BYTES_MAX ? Infinity : part.length);
+    if (this.length > STRING_BYTES_MAX) throw new BudgetExceededError('size');
+    this.budget.allocate(part.length);
     this.budget.charge(2);
     if (this.parts.push(part) < PARTS_MAX) return;
     this.joined += this.parts.join('');

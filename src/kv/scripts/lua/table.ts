@@ -160,7 +160,8 @@ export class LuaTable extends LuaObject {
       budget.allocate(PART_BYTES);
       this.array = [];
     }
-    budget.allocate(this.array.length < ELEMENTS_MAX ? ELEMENT_BYTES : Infinity);
+    if (this.array.length >= ELEMENTS_MAX) throw new BudgetExceededError('size');
+    budget.allocate(ELEMENT_BYTES);
     this.array.push(value);
     if (value !== undefined) this.length = this.array.length;
   }
@@ -210,7 +211,8 @@ export class LuaTable extends LuaObject {
     for (let at = 1; at < entries.length; at += 2) if (entries[at] !== undefined) count++;
     let slotCount = 4 * UNINDEXED_ENTRIES_MAX;
     while (slotCount < 3 * count) slotCount *= 2;
-    budget.allocate(slotCount > 2 * ENTRIES_MAX ? Infinity : PART_BYTES + 6 * slotCount);
+    if (slotCount > 2 * ENTRIES_MAX) throw new BudgetExceededError('size');
+    budget.allocate(PART_BYTES + 6 * slotCount);
     const slots = (this.slots = new Int32Array(1.5 * slotCount));
     this.mask = slotCount - 1;
     let kept = 0;

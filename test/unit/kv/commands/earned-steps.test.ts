@@ -263,7 +263,7 @@ describe('the undo journal', () => {
     const failing = evalCommand(`${work} redis.call('DEL', 'set') error('no')`);
     const after = [command('sadd set last'), evalCommand(deliver)];
     for (const each of [d, expected]) each.fill('set', 'set', 300);
-    const tooLarge = evalCommand("return ('x'):rep(2 ^ 30)");
+    const tooLarge = evalCommand("return ('x'):rep(2 ^ 20)");
     expect(d.run(cmd.transaction([...before, failing, evalCommand(work), ...after, tooLarge]))).toBe(
       '-tooMuchMemory',
     );

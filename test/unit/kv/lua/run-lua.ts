@@ -22,7 +22,7 @@ export interface LuaOutcome {
   /** The reply in RESP3. Empty if the budget was exceeded. */
   readonly reply: string;
   readonly isOk: boolean;
-  readonly exceeded: 'steps' | 'memory' | null;
+  readonly exceeded: BudgetExceededError['resource'] | null;
   readonly steps: number;
   readonly memoryBytes: number;
   readonly pauses: number;
