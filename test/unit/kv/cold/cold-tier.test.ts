@@ -12,7 +12,7 @@ import {
   type ItemRef,
 } from '../../../../src/kv/index.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
-import { chunksOf, cmd, loadedFrom } from '../kv-driver.js';
+import { call, chunksOf, cmd, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver, type Rules } from '../rules/rule-driver.js';
 import { CountingStore } from './counting-store.js';
 
@@ -266,4 +266,15 @@ describe('the bytes match test/golden/kv-cold-v1.json', () => {
     expect(kv.stateHash()).toBe(golden['kv state hash']);
     expect(kv.figures()).toMatchObject({ items: 3, coldItems: 2 });
   });
+});
+
+test('small values on disk earn the steps for reading them', () => {
+  const options = { cold: { store: new CountingStore() }, limits: { requestStepsMax: 50_000 } };
+  const shard = new RuleDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 50_000 } }, options);
+  const keys = numbers(60).map(keyOf);
+  for (const key of keys) {
+    shard.run(cmd.set(key, VALUE));
+    shard.settle();
+  }
+  expect(shard.read(call('mget', ...keys))).toEqual(keys.map(() => `$${VALUE}`));
 });

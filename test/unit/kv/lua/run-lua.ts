@@ -109,8 +109,8 @@ export function runLua(source: string | CompiledScript, options: LuaOptions = {}
 
 /**
  * Returns all of a script's results, converted by `tostring` and separated by ", ". If the script fails, returns
- * "error: " and the message without the prefix `user_script:1: `. If it exceeds its budget, returns "exceeded: steps"
- * or "exceeded: memory".
+ * "error: " and the message without the prefix `user_script:1: `. If it exceeds its budget, returns "exceeded: " and
+ * the resource.
  */
 export function evalLua(source: string, options: LuaOptions = {}): string {
   const { reply, isOk, exceeded } = runLua(

@@ -11,7 +11,7 @@ const CASES: [string, string][] = [
   [`('abc'):rep(5000):reverse():upper() == ('CBA'):rep(5000), ('a'):rep(-1), (''):rep(1e15)`, 'true, , '],
   [`string.char(256)`, "error: bad argument #1 to 'char' (invalid value)"],
   [`('a'):rep(9000):byte(1, -1)`, 'error: stack overflow (string slice too long)'],
-  [`('a'):rep(1e12)`, 'exceeded: memory'],
+  [`('a'):rep(1e12)`, 'exceeded: size'],
   [`string.dump(type)`, 'error: unable to dump given function'],
 
   [`('a.b'):find('.', 1, true)`, '2, 2'],
