@@ -19,7 +19,7 @@ const RULES = setRules(1, {
   'limited:': { bytesMax: 400_000 },
   'cold:': { bytesMax: 50, diskBytesMax: 1 << 24 },
 });
-const TOO_MUCH_MEMORY = evalCommand("return string.rep('x', 2^40)");
+const TOO_LARGE = evalCommand("return string.rep('x', 2^40)");
 
 function randomCommand(prng: Prng): Uint8Array {
   const key = (): string => prng.pick(KEYS);
@@ -102,9 +102,9 @@ test.each([1, 2, 3].slice(0, seedsToPlay(3)))(
       const hashBefore = pausing.stateHash();
       // A checkpoint is being written during the rollback.
       const checkpoint = pausing.snapshot();
-      const [result] = applyToBoth(NOW_MS + round, [cmd.transaction([...someCommands(), TOO_MUCH_MEMORY])]);
+      const [result] = applyToBoth(NOW_MS + round, [cmd.transaction([...someCommands(), TOO_LARGE])]);
       expect(result).toHaveLength(2);
-      if (result === '\x06\x1a') rollbacks++;
+      if (result === '\x06\x1f') rollbacks++;
       expect(contentsOf(pausing).join() === before.join(), `state after round ${round}`).toBe(true);
       expect(loadedFrom(restOf(checkpoint, 1 << 16), OPTIONS).stateHash()).toBe(hashBefore);
       checkpoint.release();

@@ -45,7 +45,7 @@ describe('a script that fails', () => {
     const endless = `redis.call('SET', KEYS[1], 1) while true do pcall(function() while true do end end) end`;
     expect(evaluate(endless, 'a')).toContain('-ERR the request exceeded its work budget');
     const large = `redis.call('SET', KEYS[1], 1) local s = 'x' while true do s = s .. s end`;
-    expect(evaluate(large, 'a')).toContain('-ERR a Lua string or table is too large');
+    expect(evaluate(large, 'a')).toContain('-ERR the request exceeded its memory budget');
     const greedy = `while true do pcall(redis.call, 'SETRANGE', '{a}b', 7000000, 'x') redis.call('DEL', '{a}b') end`;
     expect(evaluate(greedy, 'a')).toContain('-ERR the request exceeded its');
     expect(ask('EXISTS', 'a')).toBe(':0\r\n');
