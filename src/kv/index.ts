@@ -172,7 +172,6 @@ export { RequestClock } from './state/request-clock.js';
 export { ACTIONS_MAX as BITFIELD_ACTIONS_MAX } from './commands/bitfield.js';
 export { REPLY_ELEMENTS_MAX } from './commands/command-context.js';
 export { ENTRY_BYTES_MAX as STREAM_ENTRY_BYTES_MAX } from './commands/streams.js';
-export { SHARD_BYTES_MAX } from './eviction/budget.js';
 export { SESSIONS_MAX } from './sessions.js';
 export { LCS_PRODUCT_MAX } from './commands/lcs.js';
 export { DIGESTED_BYTES_MAX } from './commands/strings.js';
