@@ -179,6 +179,7 @@ export class ClusterNode {
       memory: clientMemory,
       outputBytesMax: settings.limits.outputBytesMax,
       now: () => clock.monoMs(),
+      timers,
     });
     const replicas = (this.replicas = createReplicas(context, {
       options,

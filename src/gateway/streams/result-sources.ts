@@ -19,6 +19,7 @@ import {
   type ResultSource,
   type StreamOpener,
 } from '../../kv/index.js';
+import type { Timers } from '../../ports/index.js';
 
 /** A source that hasn't been read or renewed for this long is dropped. */
 export const UNUSED_MS_MAX = 10_000;
@@ -39,6 +40,7 @@ export interface ResultSourcesDeps {
   readonly memory: ClientMemory;
   readonly outputBytesMax: number;
   readonly now: () => MonoMs;
+  readonly timers: Timers;
 }
 
 interface OpenSource {
@@ -52,7 +54,7 @@ export class ResultSources implements StreamOpener {
   /** A longer result is sent in slices. */
   readonly wholeBytesMax: number;
   readonly sliceBytes: number;
-  /** The memory of collections' pages that only these sources still use, as of the last poll. */
+  /** The memory of collections' pages that only these sources still use, as of the last measurement. */
   oldVersionBytes = 0;
   /** The size of the sources that hold their whole result. */
   heldBytes = 0;
@@ -60,6 +62,9 @@ export class ResultSources implements StreamOpener {
   private unusedBytes = 0;
   private lastId: number;
   private nextMeasureMs: MonoMs = -Infinity;
+  private unusedBytes = 0;
+  /** Null unless a measurement is running. It still reads the pages of these dropped sources. */
+  private closedWhileMeasuring: ResultSource[] | null = null;
 
   constructor(private readonly deps: ResultSourcesDeps) {
     this.wholeBytesMax = Math.min(LONG_RESULT_BYTES, Math.ceil(deps.outputBytesMax * WHOLE_SHARE));
@@ -133,7 +138,8 @@ export class ResultSources implements StreamOpener {
     if (open === undefined) return;
     this.byId.delete(id);
     this.heldBytes -= open.source.heldBytes;
-    open.source.close();
+    if (this.closedWhileMeasuring === null || open.source.forest === null) open.source.close();
+    else this.closedWhileMeasuring.push(open.source);
     open.account.close();
   }
 
@@ -144,18 +150,40 @@ export class ResultSources implements StreamOpener {
   poll(nowMs: MonoMs, unusedBytes: number): void {
     this.unusedBytes = unusedBytes;
     for (const [id, { renewedMs }] of this.byId) if (nowMs - renewedMs > UNUSED_MS_MAX) this.close(id);
-    if (nowMs < this.nextMeasureMs) return;
+    this.unusedBytes = unusedBytes;
+    if (nowMs < this.nextMeasureMs || this.closedWhileMeasuring !== null) return;
     const newestFirst = [...this.byId].reverse();
-    const sizes = bytesOnlyHeldBy(newestFirst.map(([, { source }]) => source.forest));
+    const ids = newestFirst.map(([id]) => id);
+    const measurement = bytesOnlyHeldBy(newestFirst.map(([, { source }]) => source.forest));
+    this.closedWhileMeasuring = [];
+    const step = (): void => {
+      if (this.closedWhileMeasuring === null) return;
+      const next = measurement.next();
+      if (next.done === true) this.onMeasured(ids, next.value);
+      else this.deps.timers.soon(step);
+    };
+    step();
+  }
+
+  private onMeasured(ids: readonly number[], sizes: readonly number[]): void {
+    const { memory, now } = this.deps;
+    this.endMeasurement();
     this.oldVersionBytes = sizes.reduce((sum, bytes) => sum + bytes, 0);
-    this.nextMeasureMs = nowMs + this.oldVersionBytes / MEASURED_BYTES_PER_MS;
-    this.deps.memory.lend(unusedBytes, this.oldVersionBytes);
-    newestFirst.forEach(([id, { source, account }], index) => {
-      if (this.byId.has(id)) account.set(SOURCE_OVERHEAD_BYTES + source.heldBytes + (sizes[index] as number));
+    this.nextMeasureMs = now() + this.oldVersionBytes / MEASURED_BYTES_PER_MS;
+    memory.lend(this.unusedBytes, this.oldVersionBytes);
+    ids.forEach((id, index) => {
+      const open = this.byId.get(id);
+      open?.account.set(SOURCE_OVERHEAD_BYTES + open.source.heldBytes + (sizes[index] as number));
     });
   }
 
+  private endMeasurement(): void {
+    for (const source of this.closedWhileMeasuring ?? []) source.close();
+    this.closedWhileMeasuring = null;
+  }
+
   stop(): void {
+    this.endMeasurement();
     for (const id of this.byId.keys()) this.close(id);
   }
 }

@@ -573,11 +573,15 @@ export class Forest {
   }
 }
 
+/** Visiting this many pages takes a few milliseconds at most. */
+const MEASURED_PAGES_PER_STEP = 1024;
+
 /**
  * Returns how many bytes each forest would free, if the forests were released in this order. It visits only the pages
- * that would be freed.
+ * that would be freed, and yields regularly. The forests must not be changed or released until it has finished. Pages
+ * that other forests release in the meantime may be left out.
  */
-export function bytesOnlyHeldBy(forests: readonly (Forest | null)[]): number[] {
+export function* bytesOnlyHeldBy(forests: readonly (Forest | null)[]): Generator<undefined, number[]> {
   /** For each shared block, how many of its references would have been released. */
   const released = new Map<number, number>();
   const pages: number[] = [];
@@ -589,12 +593,18 @@ export function bytesOnlyHeldBy(forests: readonly (Forest | null)[]): number[] {
     freedBytes += bytes;
     if (!isBlob) pages.push(number);
   };
-  return forests.map((forest) => {
+  const sizes: number[] = [];
+  let pageCount = 0;
+  for (const forest of forests) {
     freedBytes = 0;
     for (const { root } of forest?.trees ?? []) if (root !== NO_BLOCK) visit(root, PAGE_BYTES, false);
-    while (pages.length > 0) probed.open(pages.pop() as number).forEachReference(visit);
-    return freedBytes;
-  });
+    while (pages.length > 0) {
+      probed.open(pages.pop() as number).forEachReference(visit);
+      if (++pageCount % MEASURED_PAGES_PER_STEP === 0) yield;
+    }
+    sizes.push(freedBytes);
+  }
+  return sizes;
 }
 
 /** Visits the records of all of a forest's trees, in order. The forest must not change during the walk. */

@@ -201,7 +201,14 @@ export class GatewayNode {
     const now = (): number => clock.monoMs();
     const after = (ms: number, run: () => void): void => void timers.after(ms, run);
     const memory = new ClientMemory(Infinity, new InputBudget(Infinity, after), after);
-    const sources = new ResultSources({ nodeId: id, bootNumber: 1, memory, outputBytesMax: Infinity, now });
+    const sources = new ResultSources({
+      nodeId: id,
+      bootNumber: 1,
+      memory,
+      outputBytesMax: Infinity,
+      now,
+      timers,
+    });
     const send = (node: NodeId, frame: Uint8Array): void =>
       void relays.send(node, relays.viaOf(node), 0, frame);
     const streams = new ResultStreams({ nodeId: id, sources, timers, now, send, timeoutMs: 5000 });

@@ -15,7 +15,14 @@ test('E315 a lost slice is requested again while another stream from the same no
   const frames: { from: number; frame: Uint8Array }[] = [];
   const nodeOf = (nodeId: number): { sources: ResultSources; streams: ResultStreams } => {
     const memory = new ClientMemory(Infinity, new InputBudget(Infinity, never), never);
-    const sources = new ResultSources({ nodeId, bootNumber: 1, memory, outputBytesMax: 6400, now });
+    const sources = new ResultSources({
+      nodeId,
+      bootNumber: 1,
+      memory,
+      outputBytesMax: 6400,
+      now,
+      timers: {} as Timers,
+    });
     const send = (_to: number, frame: Uint8Array): void => void frames.push({ from: nodeId, frame });
     const streams = new ResultStreams({ nodeId, sources, timers: {} as Timers, now, timeoutMs: 5000, send });
     return { sources, streams };

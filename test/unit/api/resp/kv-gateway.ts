@@ -153,7 +153,14 @@ export class KvGateway implements ShardDispatcher {
       deps.input,
       (ms, run) => void time.after(ms, run),
     ));
-    const sources = (this.sources = new ResultSources({ ...deps, nodeId, bootNumber: 1, memory, now }));
+    const sources = (this.sources = new ResultSources({
+      ...deps,
+      nodeId,
+      bootNumber: 1,
+      memory,
+      now,
+      timers: time,
+    }));
     const timeoutMs = deps.requestTimeoutMs;
     const streams = new ResultStreams({
       nodeId,

@@ -1,0 +1,34 @@
+/** Measuring the old versions that streamed reads hold. */
+import { expect, test } from 'vitest';
+import { ByteWriter, type ClientMemory } from '../../../src/base/index.js';
+import { ResultSources } from '../../../src/gateway/streams/result-sources.js';
+import { readStreamHandle } from '../../../src/kv/encoding/result.js';
+import { Forest, Tree } from '../../../src/kv/table/tree.js';
+import type { Timers } from '../../../src/ports/index.js';
+import { liveBlocks } from '../kv/types/types-driver.js';
+
+test('E335 an old version is measured over several turns, and stays in memory until the end', () => {
+  const turns: (() => void)[] = [];
+  const ignore = (): void => undefined;
+  const sources = new ResultSources({
+    nodeId: 1,
+    bootNumber: 1,
+    memory: { account: () => ({ set: ignore, close: ignore }), lend: ignore } as unknown as ClientMemory,
+    outputBytesMax: Infinity,
+    now: () => 0,
+    timers: { soon: (run: () => void) => void turns.push(run) } as Timers,
+  });
+  const blocksBefore = liveBlocks();
+  const [tree, record, handle] = [new Tree(false), new Uint8Array(200), new ByteWriter()];
+  for (let i = 0; i < 25_000; i++) tree.insert(i, record, 0, record.length);
+  const forest = new Forest([tree]);
+  sources.open({ forest, heldBytes: 0, read: () => 0, close: () => forest.release() }, handle);
+
+  sources.poll(0, 0);
+  expect(sources.oldVersionBytes).toBe(0);
+  sources.close(readStreamHandle(handle.buffer, 0).id);
+  expect(liveBlocks()).toBeGreaterThan(blocksBefore);
+  while (turns.length > 0) turns.shift()?.();
+  expect(sources.oldVersionBytes).toBeGreaterThan(25_000 * record.length);
+  expect(liveBlocks()).toBe(blocksBefore);
+});
