@@ -8,7 +8,8 @@
  *                       | u64 receipt
  *   its reply           u32 how many clients got the message with that receipt
  *
- * A `shardMessages` without messages only announces the leader's position.
+ * A `shardMessages` without messages only announces the leader's position. After a full batch, the leader waits for the
+ * receivers to answer a sync, so that a script's messages fill neither a link nor a turn of the event loop.
  *
  * Invariants:
  * - A node delivers a shard's messages in the order of their positions in the log, and each of them at most once.
@@ -17,7 +18,12 @@
  */
 import { ByteReader, ByteWriter, type GroupId, type MonoMs, type NodeId, type Term } from '../base/index.js';
 import type { Replica } from '../group/index.js';
-import { readMessages, type MessagePosition, type MessageVisitor } from '../kv/index.js';
+import {
+  MESSAGE_BATCH_BYTES,
+  readReceipts,
+  SCRIPT_MESSAGES_BYTES_MAX,
+  type MessagePosition,
+} from '../kv/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
 
@@ -26,7 +32,11 @@ const KEPT_MS = 10_000;
 /** The limit on the messages that all of a node's followers keep. */
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 const KEPT_OVERHEAD_BYTES = 256;
+/** The memory that the batches of the largest script can take. */
+const BURST_BYTES_MAX = 2 * SCRIPT_MESSAGES_BYTES_MAX;
 const SYNC_MS_MAX = 1_000;
+/** A leader answers a sync only after it has sent its backlog. The wait also ends if the link to it breaks. */
+const LEADER_SYNC_MS_MAX = 30_000;
 /** Nobody asks about a receipt if the publisher has disconnected, so the oldest are dropped beyond this number. */
 const DELIVERIES_MAX = 16_384;
 /** The position after all messages of an entry. */
@@ -60,13 +70,17 @@ interface Delivery {
 }
 
 export class ShardMessages implements BusListener {
-  /** Delivers a message to this node's subscribers, and passes their number to `done`, now or later. */
-  deliver: (
-    toShardChannel: boolean,
-    channel: Uint8Array,
-    message: Uint8Array,
-    done: (count: number) => void,
-  ) => void = () => undefined;
+  /**
+   * Delivers a batch, which is valid during the call, to this node's subscribers. For each message with a receipt, it
+   * passes their number to `onCount`, now or later. Returns false if it drops the batch instead.
+   */
+  deliver: (messages: Uint8Array, onCount: (receipt: number, count: number) => void) => boolean = () => false;
+  /** The batches and syncs that wait for the receivers of a full batch, oldest first. */
+  private readonly backlog = new Set<{ readonly bytes: number; readonly run: () => void }>();
+  private backlogBytes = 0;
+  private isAwaitingReceivers = false;
+  /** The nodes that haven't answered in time. The rest of the backlog doesn't wait for them. */
+  private readonly silent = new Set<NodeId>();
   /** The messages with a receipt that nobody has asked about yet, oldest first. */
   private readonly deliveries = new Map<number, Delivery>();
   /** For each shard, the position up to which this node has delivered or missed the messages. */
@@ -99,6 +113,11 @@ export class ShardMessages implements BusListener {
     return interests.has(Interest.messages) || interests.nodesWanting(Interest.messages).length > 0;
   }
 
+  /** Whether some messages of this node's shards haven't been sent yet. */
+  get hasBacklog(): boolean {
+    return this.backlog.size > 0;
+  }
+
   // Sending.
 
   /** Takes the messages that a local replica has just applied. `messages` must not change. */
@@ -106,7 +125,12 @@ export class ShardMessages implements BusListener {
     if (!this.isWanted) return;
     this.onRole(replica);
     if (replica.raft.role === 'leader') return this.send(replica, position, messages);
-    while (this.keptBytes > KEPT_BYTES_MAX) this.keepOnly(this.kept.slice(Math.ceil(this.kept.length / 2)));
+    // The newest script's messages are kept as a whole.
+    const last = this.kept.at(-1);
+    const mayContinueScript =
+      position.ordinal > 0 && last !== undefined && last.messages.length >= MESSAGE_BATCH_BYTES;
+    const bytesMax = KEPT_BYTES_MAX + (mayContinueScript ? BURST_BYTES_MAX : 0);
+    while (this.keptBytes > bytesMax) this.keepOnly(this.kept.slice(Math.ceil(this.kept.length / 2)));
     this.kept.push({ shard: replica.group, position, messages, sinceMs: this.deps.clock.monoMs() });
     this.keptBytes += KEPT_OVERHEAD_BYTES + messages.buffer.byteLength;
   }
@@ -153,13 +177,51 @@ export class ShardMessages implements BusListener {
   }
 
   private send({ group, raft }: PublishingReplica, position: MessagePosition, messages: Uint8Array): void {
+    const isRepeat = position.term < raft.term;
+    this.inOrder(messages.length, () => this.sendNow(group, position, isRepeat, messages));
+  }
+
+  private inOrder(messageBytes: number, run: () => void): void {
+    const bytes = KEPT_OVERHEAD_BYTES + messageBytes;
+    this.backlog.add({ bytes, run });
+    this.backlogBytes += bytes;
+    this.sendBacklog();
+  }
+
+  /** A backlog beyond its limit doesn't wait, even though a slow node may then miss messages. */
+  private sendBacklog(): void {
+    const { backlog } = this;
+    let sentBytes = 0;
+    for (const next of backlog) {
+      if (this.isAwaitingReceivers && this.backlogBytes <= BURST_BYTES_MAX) return;
+      backlog.delete(next);
+      this.backlogBytes -= next.bytes;
+      next.run();
+      if ((sentBytes += next.bytes) >= MESSAGE_BATCH_BYTES) this.awaitReceivers();
+    }
+    this.silent.clear();
+  }
+
+  private awaitReceivers(): void {
+    const { interests } = this.deps;
+    if (this.isAwaitingReceivers) return;
+    this.isAwaitingReceivers = true;
+    const nodes = interests.nodesWanting(Interest.messages).filter((node) => !this.silent.has(node));
+    this.ask(nodes, false, 0, (_, silent) => {
+      for (const node of silent) this.silent.add(node);
+      this.isAwaitingReceivers = false;
+      this.sendBacklog();
+    });
+  }
+
+  private sendNow(group: GroupId, position: MessagePosition, isRepeat: boolean, messages: Uint8Array): void {
     const { bus, interests, nodeId } = this.deps;
     const w = new ByteWriter(32 + messages.length);
     w.u32(group);
     w.u64(position.term);
     w.u64(position.index);
     w.u32(position.ordinal);
-    w.u8(position.term < raft.term ? 1 : 0);
+    w.u8(isRepeat ? 1 : 0);
     w.bytes(messages);
     for (const node of interests.nodesWanting(Interest.messages))
       bus.send(node, BusTopic.shardMessages, w.buffer, 0, w.length);
@@ -177,21 +239,22 @@ export class ShardMessages implements BusListener {
     const last = this.positions.get(shard);
     if (last === undefined ? isRepeat : !isAfter(position, last)) return;
     this.positions.set(shard, position);
-    readMessages(r, this.receive);
-  }
-
-  private readonly receive: MessageVisitor = (toShardChannel, channel, message, receipt) => {
-    if (receipt === 0) return this.deliver(toShardChannel, channel, message, () => undefined);
-    const { deliveries } = this;
-    if (deliveries.size >= DELIVERIES_MAX)
-      for (const old of [...deliveries.keys()].slice(0, DELIVERIES_MAX / 2)) deliveries.delete(old);
-    const delivery: Delivery = { count: null, onCount: null };
-    deliveries.set(receipt, delivery);
-    this.deliver(toShardChannel, channel, message, (count) => {
+    if (r.remaining === 0) return;
+    const messages = bytes.subarray(r.position, end);
+    // Reading the whole batch here rejects a malformed one, which would otherwise throw in a later turn.
+    const expected = new Map<number, Delivery>();
+    for (const receipt of readReceipts(r)) expected.set(receipt, { count: null, onCount: null });
+    const isAccepted = this.deliver(messages, (receipt, count) => {
+      const delivery = expected.get(receipt) as Delivery;
       delivery.count = count;
       delivery.onCount?.(count);
     });
-  };
+    if (!isAccepted) return;
+    const { deliveries } = this;
+    if (deliveries.size >= DELIVERIES_MAX)
+      for (const old of [...deliveries.keys()].slice(0, DELIVERIES_MAX / 2)) deliveries.delete(old);
+    for (const [receipt, delivery] of expected) deliveries.set(receipt, delivery);
+  }
 
   // Waiting for messages to arrive.
 
@@ -207,8 +270,10 @@ export class ShardMessages implements BusListener {
   }
 
   private syncReceivers(receipt: number, done: (count: number) => void): void {
-    this.ask(this.deps.interests.nodesWanting(Interest.messages), false, receipt, (count) =>
-      this.takeCount(receipt, (here) => done(count + here)),
+    this.inOrder(0, () =>
+      this.ask(this.deps.interests.nodesWanting(Interest.messages), false, receipt, (count) =>
+        this.takeCount(receipt, (here) => done(count + here)),
+      ),
     );
   }
 
@@ -216,19 +281,19 @@ export class ShardMessages implements BusListener {
     nodes: readonly NodeId[],
     isLeader: boolean,
     receipt: number,
-    done: (count: number) => void,
+    done: (count: number, silent: Iterable<NodeId>) => void,
   ): void {
-    if (nodes.length === 0) return this.deps.timers.soon(() => done(0));
+    if (nodes.length === 0) return this.deps.timers.soon(() => done(0, []));
     let count = 0;
     const write = (w: ByteWriter): void => {
       w.u8(isLeader ? 1 : 0);
       w.u64(receipt);
     };
     this.deps.bus.request(nodes, BusTopic.shardMessagesSync, write, {
-      timeoutMs: isLeader ? 2 * SYNC_MS_MAX : SYNC_MS_MAX,
+      timeoutMs: isLeader ? LEADER_SYNC_MS_MAX : SYNC_MS_MAX,
       endsOnLoss: true,
       onReply: (r) => (count += r.u32()),
-      done: () => done(count),
+      done: (silent) => done(count, silent),
     });
   }
 

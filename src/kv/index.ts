@@ -55,10 +55,11 @@ export * from './encoding/slot-migration-encoding.js';
 export * from './encoding/result.js';
 export {
   putMessage,
-  readMessages,
+  MESSAGE_BATCH_BYTES,
+  readMessage,
+  readReceipts,
   type MessageListener,
   type MessagePosition,
-  type MessageVisitor,
 } from './encoding/messages.js';
 export type * from './scripts/lua/host.js';
 export { SCRIPT_KEPT_MS } from './state/script-table.js';

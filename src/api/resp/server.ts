@@ -32,7 +32,7 @@ import { ServerStatistics, type Totals, type TrafficTotals } from './stats/stati
 import { ClusterMessages } from './pubsub/cluster-messages.js';
 import { KeyspaceNotifications } from './pubsub/keyspace-notifications.js';
 import { Redirects } from './pubsub/redirects.js';
-import { DELIVERED_LATER, type Subscriptions } from './pubsub/subscriptions.js';
+import { type Subscriptions } from './pubsub/subscriptions.js';
 import { Tracking } from './pubsub/tracking.js';
 
 export interface RespLimits {
@@ -197,15 +197,8 @@ class Server implements RespServer, ConnectionDeps {
     this.shardScripts = new ShardScripts({ gateway, directory, clock });
     this.encoder.onScriptMissing = () => this.shardScripts.forgetAll();
     this.shardMessages = deps.shardMessages;
-    this.shardMessages.deliver = (toShardChannel, channel, message, done) => {
-      const count = this.messages.subscriptions.deliver(
-        toShardChannel ? 'shardChannel' : 'channel',
-        channel,
-        message,
-        done,
-      );
-      if (count !== DELIVERED_LATER) done(count);
-    };
+    this.shardMessages.deliver = (messages, onCount) =>
+      this.messages.subscriptions.deliverBatch(messages, onCount);
     // A change to the directory may include a change to the `notify.keyspaceEvents` setting.
     directory.onChange(() => this.messages.notifications.update());
     this.tracking = new Tracking(changes, timers, deps.metrics);

@@ -9,7 +9,7 @@
  */
 import { ByteReader, copyBytes, type ByteWriter } from '../../base/index.js';
 import { beginCall, putValue } from '../encoding/command-encoding.js';
-import { readMessages } from '../encoding/messages.js';
+import { readReceipts } from '../encoding/messages.js';
 import { putOk } from '../encoding/result.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
@@ -30,7 +30,7 @@ function runPublishWith(c: CommandContext): void {
     state.work.retain(args.end(2) - args.start(2));
     const messages = copyBytes(args.bytes, args.start(2), args.end(2));
     // Malformed messages must fail here, and not on the nodes that receive them.
-    readMessages(new ByteReader(messages), () => undefined);
+    readReceipts(new ByteReader(messages));
     state.messages.push(messages);
   }
   putOk(c.out);

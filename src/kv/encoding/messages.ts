@@ -11,24 +11,27 @@ import type { Arguments } from './arguments.js';
 
 const Flag = { shardChannel: 1, receipt: 2 } as const;
 
+/** A script's messages are divided into batches. A batch ends once it has this size. */
+export const MESSAGE_BATCH_BYTES = 1024 * 1024;
+
 /** Where in a shard's log some messages were published. It is the same on every replica. */
 export interface MessagePosition {
   readonly term: Term;
   readonly index: LogIndex;
-  /** Counts the scripts and transactions in the entry that published something, from 0. */
+  /** Counts the batches of messages that the entry has published, from 0. */
   readonly ordinal: number;
 }
 
-/** Receives a script's or transaction's messages once the request has taken effect. The listener may keep `messages`. */
+/** Receives a batch of messages once its request has taken effect. The listener may keep `messages`. */
 export type MessageListener = (position: MessagePosition, messages: Uint8Array) => void;
 
-/** The byte arrays are valid only during the call. `receipt` is 0 if the message has none. */
-export type MessageVisitor = (
-  toShardChannel: boolean,
-  channel: Uint8Array,
-  message: Uint8Array,
-  receipt: number,
-) => void;
+export interface PublishedMessage {
+  readonly toShardChannel: boolean;
+  /** 0 if the message has none. */
+  readonly receipt: number;
+  readonly channel: Uint8Array;
+  readonly message: Uint8Array;
+}
 
 /** Appends a message, with the channel from argument 1 and the payload from argument 2. */
 export function putMessage(w: ByteWriter, toShardChannel: boolean, args: Arguments, receipt = 0): void {
@@ -40,11 +43,31 @@ export function putMessage(w: ByteWriter, toShardChannel: boolean, args: Argumen
   }
 }
 
-/** @throws ShortBytesError */
-export function readMessages(r: ByteReader, visit: MessageVisitor): void {
+/**
+ * Reads the next message, as views of the reader's bytes.
+ * @throws ShortBytesError
+ */
+export function readMessage(r: ByteReader): PublishedMessage {
+  const flags = r.u8();
+  const receipt = (flags & Flag.receipt) === 0 ? 0 : r.u64();
+  return {
+    toShardChannel: (flags & Flag.shardChannel) !== 0,
+    receipt,
+    channel: r.view(r.u32()),
+    message: r.view(r.u32()),
+  };
+}
+
+/**
+ * Checks all messages, and returns their receipts.
+ * @throws ShortBytesError
+ */
+export function readReceipts(r: ByteReader): number[] {
+  const receipts: number[] = [];
   while (r.remaining > 0) {
-    const flags = r.u8();
-    const receipt = (flags & Flag.receipt) === 0 ? 0 : r.u64();
-    visit((flags & Flag.shardChannel) !== 0, r.view(r.u32()), r.view(r.u32()), receipt);
+    if ((r.u8() & Flag.receipt) !== 0) receipts.push(r.u64());
+    r.skip(r.u32());
+    r.skip(r.u32());
   }
+  return receipts.filter((receipt) => receipt !== 0);
 }

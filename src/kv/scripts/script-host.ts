@@ -33,7 +33,7 @@ import {
   type Arguments,
 } from '../encoding/arguments.js';
 import { readValue } from '../encoding/command-encoding.js';
-import { putMessage } from '../encoding/messages.js';
+import { MESSAGE_BATCH_BYTES, putMessage } from '../encoding/messages.js';
 import {
   beginReply,
   endReply,
@@ -56,7 +56,7 @@ import type { ScriptHost, ScriptInput } from './lua/host.js';
 import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/key-links.js';
 
-/** The maximum total size of the messages that a script publishes. They travel to other nodes in one frame. */
+/** The maximum total size of the messages that a script publishes. A node must be able to queue them all. */
 export const MESSAGES_BYTES_MAX = 64 * 1024 * 1024;
 /**
  * How far a script may exceed the shard's memory budget. The leader only frees enough memory for the script's keys and
@@ -102,8 +102,9 @@ const matchBudget = new MatchBudget();
 export class ShardScriptHost implements ScriptHost, CommandCaller {
   readonly scriptsEnabled = true;
   database: number;
-  /** The messages that the script has published, or null if there are none. */
-  messages: ByteWriter | null = null;
+  /** The batches of messages that the script has published, or null if there are none. */
+  messages: ByteWriter[] | null = null;
+  messageBytes = 0;
   /** Whether the script has called a command that works in Redis' scripts, but not here. */
   hasCalledUnsupported = false;
   /** The number of write commands that the script has called, including the one that is running. */
@@ -301,6 +302,8 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
       encoder.encode(reply, result.buffer, 0, result.length, version, command.name);
       return;
     }
+    // Growing later would copy the reply without pausing. Memory that is never written costs nothing.
+    reply.reserve(result.length + (result.length >>> 1));
     const reader = new ByteReader(result.buffer, 0, result.length);
     for (const sliced = new SlicedEncoder(version, command.name); !sliced.isDone;) {
       sliced.encode(reply, reply.length + ENCODED_SLICE_BYTES, reader, encoder);
@@ -404,10 +407,14 @@ const info: NodeCommand = ({ out }, args) => {
 function publisher(toShardChannel: boolean): NodeCommand {
   return ({ out, state }, args, host) => {
     const length = lengthOf(args, 1) + lengthOf(args, 2);
-    if ((host.messages?.length ?? 0) + length > MESSAGES_BYTES_MAX)
+    if (host.messageBytes + length > MESSAGES_BYTES_MAX)
       rejectOverLimit(`ERR a script may publish at most ${MESSAGES_BYTES_MAX} bytes`);
     state.work.retain(2 * (MESSAGE_HEAD_BYTES + length));
-    putMessage((host.messages ??= new ByteWriter(64)), toShardChannel, args);
+    host.messageBytes += MESSAGE_HEAD_BYTES + length;
+    let batch = host.messages?.at(-1);
+    if (batch === undefined || batch.length >= MESSAGE_BATCH_BYTES)
+      (host.messages ??= []).push((batch = new ByteWriter(64)));
+    putMessage(batch, toShardChannel, args);
     putInt(out, 0);
   };
 }

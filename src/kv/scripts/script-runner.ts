@@ -191,5 +191,6 @@ export function* runEval(
   if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
   if (savepoint !== null && succeeded) state.releaseSavepoint(savepoint);
   else if (savepoint !== null) yield* state.rollBack(savepoint);
-  if (succeeded && host.messages !== null) state.messages.push(host.messages.view());
+  if (succeeded && host.messages !== null)
+    for (const batch of host.messages) state.messages.push(batch.view());
 }

@@ -102,6 +102,25 @@ test("PS1 a connection's messages stay in order when it pipelines scripts and PU
   for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(sender.sent));
 });
 
+test("E334 PUBLISH doesn't overtake a script's backlog of messages, on the leader or another node", () => {
+  const world = new PlainWorld(1, 5);
+  const { machines } = world.cluster;
+  const subscribers = subscribe(world, machines);
+  const leader = world.leaderOf(1);
+  const script = `local filler = string.rep('x', 2 ^ 20)
+    for i = ARGV[1], ARGV[1] + 2 do redis.call('PUBLISH', 'other', filler) redis.call('PUBLISH', 'numbers', i) end`;
+  [leader, machines.find((each) => each !== leader) as Machine].forEach((via, i) => {
+    const sender = new NumberSender(world, via, 2, (number) => {
+      if (number === 1) return ['EVAL', script, '1', 'k', String(4 * i + 1)];
+      return number === 2 ? ['PUBLISH', 'numbers', String(4 * i + 4)] : ['PING'];
+    });
+    world.run(50);
+    sender.stop();
+    world.run(1000);
+  });
+  for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(8));
+});
+
 test("E307 PUBLISH doesn't overtake the messages of an earlier script or transaction across shards", () => {
   const world = new PlainWorld(3, 8, { network: UNEVEN });
   const { machines } = world.cluster;

@@ -384,8 +384,8 @@ export class CommandRunner
     if (!server.shardMessages.isWanted) return true;
     const ids = shards.has(ANY_SHARD) ? server.gateway.shards().map(({ shard }) => shard) : [...shards];
     const leaders = new Set(ids.map((shard) => server.directory.leaderOf(shard)));
-    // This node's own shards use the same links as the PUBLISH.
-    leaders.delete(server.directory.nodeId);
+    // This node's own shards use the same links as the PUBLISH, so only unsent messages can be overtaken.
+    if (!server.shardMessages.hasBacklog && !queue.isFinishing) leaders.delete(server.directory.nodeId);
     if (leaders.size === 0 && !queue.isFinishing) return true;
     const sync = (leader: NodeId, done: () => void): void => server.shardMessages.sync(leader, 0, done);
     const resume = (): void => {

@@ -5,11 +5,11 @@
  * which each connection's `PushReceiver` sets. Messages are delivered in order. If there are many patterns or
  * subscribers, delivery is spread over several event loop turns (sliced-work.ts).
  */
-import { assert, ByteWriter, copyBytes, Glob, type Counter } from '../../../base/index.js';
+import { assert, ByteReader, ByteWriter, copyBytes, Glob, type Counter } from '../../../base/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/port.js';
 import { MAPPED_NAME_BYTES_MAX } from '../limits.js';
-import { writeArray, writeBulk, writeBulkBytes, writeBulkText } from '../../../kv/index.js';
+import { readMessage, writeArray, writeBulk, writeBulkBytes, writeBulkText } from '../../../kv/index.js';
 import { JobQueue, unitsToSend, type Job } from './sliced-work.js';
 
 /** Receives push messages, which aren't replies to a command. */
@@ -63,6 +63,8 @@ export const SUBSCRIPTION_BYTES = 400;
 /** The fixed cost of each message and of each pattern check, in units of work (sliced-work.ts). */
 const MESSAGE_UNITS = 128;
 const PATTERN_UNITS = 8;
+/** The further cost of a message in a batch, which no command or frame of its own has paid for. */
+const BATCHED_MESSAGE_UNITS = 1024;
 /** Limits the number of arguments to one `String.fromCharCode` call. */
 const NAME_PIECE_BYTES = 4096;
 /** Up to this length, V8 keeps a string flat when it is built one character at a time. */
@@ -203,6 +205,40 @@ export class Subscriptions {
     delivery.message = copyBytes(message);
     delivery.done = done;
     return DELIVERED_LATER;
+  }
+
+  /** See `ShardMessages.deliver`. The whole batch is one job, so its messages wait in their encoded form. */
+  deliverBatch(messages: Uint8Array, onCount: (receipt: number, count: number) => void): boolean {
+    if (this.count === 0) return false;
+    if (this.isOverloaded) {
+      for (const r = new ByteReader(messages); r.remaining > 0; readMessage(r)) this.lost.inc();
+      return false;
+    }
+    this.deliveries.add(this.runBatch(copyBytes(messages), ++this.lastMessage, onCount), messages.length);
+    return true;
+  }
+
+  private *runBatch(
+    messages: Uint8Array,
+    number: number,
+    onCount: (receipt: number, count: number) => void,
+  ): Job {
+    for (const r = new ByteReader(messages); r.remaining > 0;) {
+      const { toShardChannel, receipt, channel, message } = readMessage(r);
+      const kind = toShardChannel ? 'shardChannel' : 'channel';
+      const delivery: Delivery = {
+        number,
+        kind,
+        skipsClusterClients: false,
+        channel,
+        message,
+        count: 0,
+        done: null,
+      };
+      yield* this.run(delivery);
+      if (receipt !== 0) onCount(receipt, delivery.count);
+      if (this.deliveries.budget.charge(BATCHED_MESSAGE_UNITS)) yield;
+    }
   }
 
   private *run(delivery: Delivery): Job {

@@ -23,7 +23,7 @@ import { FinishedReply } from './transaction-reply.js';
 export interface TransactionServer extends CommandServer {
   readonly encoder: ResultEncoder;
   readonly turns: StreamTurns;
-  readonly shardMessages: Pick<ShardMessages, 'isWanted' | 'sync'>;
+  readonly shardMessages: Pick<ShardMessages, 'isWanted' | 'hasBacklog' | 'sync'>;
   readonly limits: CommandServer['limits'] & {
     readonly commandBytesMax: number;
     readonly outputBytesMax: number;
