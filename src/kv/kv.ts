@@ -55,11 +55,12 @@ import { encodeRuleCommand } from './requests/rule-commands.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
-import { SLICE_STEPS, WorkDebt } from './work-budget.js';
+import { SLICE_STEPS, stepsForBytes, WorkDebt } from './work-budget.js';
 import { NO_LINKS } from './state/key-links.js';
 import { RequestClock } from './state/request-clock.js';
 import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
+import { PIECE_BYTES } from './table/large-items.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 
@@ -231,14 +232,14 @@ class ShardKv implements Kv, LocalState {
   continueApply(): void {
     const { entry } = this;
     const { databases } = this.state;
-    if (entry === null) databases.borrowingTable?.copyBorrowedPiece();
+    if (entry === null) databases.tableWithBacklog?.finishPiece();
     else {
       let isDone = this.runRequests(entry);
       while (!isDone && !this.mayPause) isDone = this.runRequests(entry);
       if (!isDone) return;
       this.endEntry(entry);
     }
-    if (!this.isApplying || (databases.borrowingTable !== null && !this.writes.context.isMarked)) return;
+    if (!this.isApplying || databases.tableWithBacklog !== null) return;
     this.isApplying = false;
     this.recordHash();
   }
@@ -276,7 +277,19 @@ class ShardKv implements Kv, LocalState {
       }
       entry.at = end;
     }
-    return true;
+    return !writes.context.isMarked || this.sumUp(sliceSteps);
+  }
+
+  /** Hashes large values for one slice, since a `mark` needs the state's hash. Returns true when none is left. */
+  private sumUp(sliceSteps: number): boolean {
+    const { databases } = this.state;
+    for (
+      let left = sliceSteps;
+      left > 0 && databases.unsummedTable !== null;
+      left -= stepsForBytes(PIECE_BYTES)
+    )
+      databases.unsummedTable.finishPiece();
+    return databases.unsummedTable === null;
   }
 
   private publish(entry: RunningEntry): void {
@@ -334,9 +347,8 @@ class ShardKv implements Kv, LocalState {
   private recordHash(): void {
     const { context } = this.writes;
     // Skip the state hash while a large value hasn't been hashed yet, such as after an append, because hashing the
-    // value takes a full pass over it. A `mark` command asks for the hash after its entry, so that hash is never
-    // skipped.
-    if (!this.state.databases.isSummed && !context.isMarked) return;
+    // value takes a full pass over it. After an entry with a `mark` command, all values have been hashed.
+    if (this.state.databases.unsummedTable !== null) return;
     context.isMarked = false;
     hashState(this.state, this.digest);
     this.hashHistory.record(context.index, this.digest.a, this.digest.b);

@@ -14,7 +14,6 @@ import {
 } from '../base/index.js';
 import { HashSet } from './hash-set.js';
 import type { StoredItem } from './table/item.js';
-import { DEFERRED_DIGEST_BYTES_MAX } from './table/large-items.js';
 
 /**
  * A request pauses after this many steps, so that the node can send heartbeats. The work between two pauses is called a
@@ -435,60 +434,11 @@ export function stepsForRemoval(item: StoredItem): number {
 }
 
 /**
- * Charges for edits of large values, such as APPEND and SETBIT. An edit normally costs only the bytes that it writes,
- * because the table hashes the value later. But the table defers hashing for a limited number of bytes. If one log
- * entry edits several values in turn, and together they exceed that limit, whole values are hashed repeatedly.
+ * The cost of editing a large value, as APPEND and SETBIT do. The table hashes the value later, at most once per entry.
+ * Growing costs more, since the value is moved whenever its spare space is used up.
  */
-export class EditCosts {
-  private versionBeforeEntry = 0;
-  /** Bytes of the large values that this entry has written or edited. */
-  private changedBytes = 0;
-  /**
-   * Key hash and new version of the last edited item. The hash alone isn't enough, because SCAN exposes hashes and
-   * clients could find collisions.
-   */
-  private lastEditedHash = -1;
-  private lastEditedVersion = 0;
-  /**
-   * Hashes of the keys that this entry has edited. An item's version doesn't show whether it was edited, because a
-   * rollback restores the old version.
-   */
-  private readonly editedHashes = new Set<number>();
-
-  beginEntry(lastVersion: number): void {
-    this.versionBeforeEntry = lastVersion;
-    this.changedBytes = 0;
-    this.lastEditedHash = -1;
-    if (this.editedHashes.size > 0) this.editedHashes.clear();
-  }
-
-  onLargeValueWritten(item: StoredItem): void {
-    this.changedBytes += contentBytes(item);
-  }
-
-  /** @throws BudgetExceededError before the edit. */
-  charge(
-    work: WorkBudget,
-    item: StoredItem,
-    newVersion: number,
-    writtenBytes: number,
-    addedBytes: number,
-  ): void {
-    const wholeSteps = stepsForBytes(contentBytes(item));
-    const isFirstEdit = item.version <= this.versionBeforeEntry && !this.editedHashes.has(item.hash);
-    const isLastEdited = item.hash === this.lastEditedHash && item.version === this.lastEditedVersion;
-    const isHashedAgain = !isFirstEdit && !isLastEdited && this.changedBytes > DEFERRED_DIGEST_BYTES_MAX;
-    // Growing costs more, since the value is moved whenever its spare space is used up.
-    work.charge(
-      WRITE_STEPS + stepsForBytes(writtenBytes + 4 * addedBytes) + (isHashedAgain ? wholeSteps : 0),
-    );
-    // Even a cheap edit may have to copy the value: once for each checkpoint, or when it outgrows its buffer.
-    work.shortenSlice(wholeSteps >>> 4);
-    this.changedBytes += addedBytes + (isFirstEdit ? contentBytes(item) : 0);
-    this.lastEditedHash = item.hash;
-    this.lastEditedVersion = newVersion;
-    this.editedHashes.add(item.hash);
-  }
+export function stepsForEdit(writtenBytes: number, addedBytes: number): number {
+  return WRITE_STEPS + stepsForBytes(writtenBytes + 4 * addedBytes);
 }
 
 /** The bytes that storing the item copies. Trees are shared, not copied. */

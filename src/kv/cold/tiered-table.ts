@@ -59,6 +59,10 @@ export class TieredTable implements Table {
     return this.hot.isBorrowing;
   }
 
+  get hasBacklog(): boolean {
+    return this.hot.hasBacklog;
+  }
+
   get memoryBytes(): number {
     return this.hot.memoryBytes + this.cold.memoryBytes;
   }
@@ -120,17 +124,17 @@ export class TieredTable implements Table {
     this.hot.beginLoad(itemCount);
   }
 
-  load(item: Item): void {
+  load(item: Item, buffer?: Uint8Array): void {
     if (item.isCold) this.cold.put(item);
-    else this.hot.load(item);
+    else this.hot.load(item, buffer);
   }
 
   endLoad(): void {
     this.hot.endLoad();
   }
 
-  copyBorrowedPiece(): void {
-    this.hot.copyBorrowedPiece();
+  finishPiece(): void {
+    this.hot.finishPiece();
   }
 
   canEdit(item: Item): boolean {
@@ -141,8 +145,12 @@ export class TieredTable implements Table {
     return this.hot.forestToEdit(item);
   }
 
-  editAtLookup(...edit: Parameters<Table['editAtLookup']>): void {
-    this.hot.editAtLookup(...edit);
+  prepareEdit(position: number, offset: number, valueLength: number): Iterable<undefined> {
+    return this.hot.prepareEdit(position, offset, valueLength);
+  }
+
+  edit(...edit: Parameters<Table['edit']>): void {
+    this.hot.edit(...edit);
   }
 
   remove(item: Item): void {

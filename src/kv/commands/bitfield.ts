@@ -21,6 +21,8 @@ import { putArray, putInt, putNil } from '../encoding/result.js';
 import { BAD_BIT_OFFSET, checkBitOffset } from './bitmaps.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
+import { copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 
 /** The maximum number of actions (GET, SET or INCRBY) in one command. It bounds the time that the command takes. */
 export const ACTIONS_MAX = 10_000;
@@ -102,10 +104,10 @@ function growthOfBitfield(growth: Growth, args: Arguments): void {
  * Runs BITFIELD or BITFIELD_RO. If any action writes, the actions run on a copy of the accessed byte range, and the
  * written part is then stored.
  */
-function runBitfield(c: CommandContext): void {
+function runBitfield(c: CommandContext): RemainingWork {
   c.state.work.charge(Math.min(Math.ceil(c.args.count / 4), ACTIONS_MAX) * ACTION_STEPS);
   checkActions(c.args);
-  const { from, to, writtenFrom, writtenTo } = span;
+  const { from, to, writtenTo } = span;
   if (writtenTo > 0 && !c.isWrite) reject('ERR BITFIELD_RO only supports the GET subcommand');
   if (writtenTo > c.grownBytesMax) rejectOverLimit(BAD_BIT_OFFSET);
   const exists = c.findString(1);
@@ -115,10 +117,25 @@ function runBitfield(c: CommandContext): void {
   const length = Math.min(to, Math.max(value.length, writtenTo)) - from;
   c.chargeBytes(length);
   const part = length > keptPart.length ? new Uint8Array(length) : keptPart.fill(0, 0, length);
-  part.set(value.subarray(from, from + length));
-  const writes = runActions(c, part, from, length);
-  if (writes > 0 || writtenTo > value.length)
-    c.storePart(exists, writtenFrom, part, writtenFrom - from, writtenTo - from);
+  const accessed = value.subarray(from, from + length);
+  if (accessed.length > LONG_VALUE_BYTES) return copyAndWrite(c, part, accessed);
+  part.set(accessed);
+  return writeActions(c, exists, part, length);
+}
+
+function* copyAndWrite(c: CommandContext, part: Uint8Array, accessed: Uint8Array): Pausable<void> {
+  yield* copyInPieces(c.work, part, 0, accessed);
+  // Another shard may have used `span` during a pause.
+  checkActions(c.args);
+  c.findAgain();
+  const rest = writeActions(c, true, part, part.length);
+  if (rest !== undefined) yield* rest;
+}
+
+function writeActions(c: CommandContext, exists: boolean, part: Uint8Array, length: number): RemainingWork {
+  const { from, writtenFrom, writtenTo } = span;
+  if (runActions(c, part, from, length) > 0 || !exists || writtenTo > c.foundLength)
+    return c.storePart(exists, writtenFrom, part, writtenFrom - from, writtenTo - from);
 }
 
 /**

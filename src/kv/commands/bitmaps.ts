@@ -16,10 +16,11 @@ import {
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
 import { KvError, putError, putInt } from '../encoding/result.js';
-import type { Pausable } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import { NO_EXPIRY, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { toOffset } from './strings.js';
+import { forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
 
 const NOT_FOUND = -1;
 /** The number of valid bit offsets, since Redis limits values to 512 MB. */
@@ -55,7 +56,7 @@ const changedByte = new Uint8Array(1);
 const BAD_BIT = 'ERR bit is not an integer or out of range';
 
 /** Setting a bit past the end extends the value. Nothing changes if the bit already has that value. */
-function runSetbit(c: CommandContext): void {
+function runSetbit(c: CommandContext): RemainingWork {
   const offset = offsetOf(c.args, c.grownBytesMax);
   const bit = integerAt(c.args, 3, BAD_BIT);
   if (bit !== 0 && bit !== 1) reject(BAD_BIT);
@@ -64,8 +65,8 @@ function runSetbit(c: CommandContext): void {
   const old = Math.max(0, present);
   const mask = 0x80 >>> (offset & 7);
   changedByte[0] = bit === 1 ? old | mask : old & ~mask;
-  if (changedByte[0] !== present) c.storePart(exists, offset >>> 3, changedByte, 0, 1);
   putInt(c.out, (old & mask) === 0 ? 0 : 1);
+  if (changedByte[0] !== present) return c.storePart(exists, offset >>> 3, changedByte, 0, 1);
 }
 
 // BITCOUNT and BITPOS.
@@ -97,7 +98,7 @@ function chargeRange(
   return range.from <= range.to;
 }
 
-function runBitcount(c: CommandContext): void {
+function runBitcount(c: CommandContext): RemainingWork {
   const { args, out } = c;
   if (args.count === 3 || args.count > 5) reject(SYNTAX_ERROR);
   const first = args.count > 3 ? int64At(args, 2) : 0;
@@ -105,15 +106,25 @@ function runBitcount(c: CommandContext): void {
   const inBits = isInBits(args, 4);
   const isBackwards = first < 0 && last < 0 && first > last;
   if (!c.findString(1) || isBackwards || !chargeRange(c, first, last, inBits)) return putInt(out, 0);
+  if (range.to - range.from > 8 * LONG_VALUE_BYTES)
+    return countInPieces(c, c.foundValue, range.from, range.to);
   const { valueBytes, valueStart } = c.state.found;
   putInt(out, countBits(valueBytes, valueStart, range.from, range.to));
+}
+
+function* countInPieces(c: CommandContext, value: Uint8Array, from: number, to: number): Pausable<void> {
+  let count = 0;
+  yield* forEachPiece(c.work, from >>> 3, (to >>> 3) + 1, (start, end) => {
+    count += countBits(value, 0, Math.max(from, 8 * start), Math.min(to, 8 * end - 1));
+  });
+  putInt(c.out, count);
 }
 
 /**
  * If the client gave no end for the range, a search for a clear bit also finds the zero padding after the value. The
  * result is -1 if the range or the value is empty.
  */
-function runBitpos(c: CommandContext): void {
+function runBitpos(c: CommandContext): RemainingWork {
   const { args, out } = c;
   const bit = integerAt(args, 2);
   if (bit !== 0 && bit !== 1) reject('ERR The bit argument must be 1 or 0.');
@@ -125,8 +136,27 @@ function runBitpos(c: CommandContext): void {
   if (!c.findString(1)) return putInt(out, bit === 1 ? NOT_FOUND : 0);
   if (!chargeRange(c, first, last, inBits)) return putInt(out, NOT_FOUND);
   const { valueBytes, valueStart } = c.state.found;
+  const otherwise = bit === 1 || hasLast ? NOT_FOUND : 8 * c.foundLength;
+  if (range.to - range.from > 8 * LONG_VALUE_BYTES)
+    return findInPieces(c, c.foundValue, range.from, range.to, bit === 1, otherwise);
   const position = findBit(valueBytes, valueStart, range.from, range.to, bit === 1);
-  putInt(out, position !== NOT_FOUND || bit === 1 || hasLast ? position : 8 * c.foundLength);
+  putInt(out, position === NOT_FOUND ? otherwise : position);
+}
+
+function* findInPieces(
+  c: CommandContext,
+  value: Uint8Array,
+  from: number,
+  to: number,
+  isSet: boolean,
+  otherwise: number,
+): Pausable<void> {
+  let position = NOT_FOUND;
+  const isMissing = yield* forEachPiece(c.work, from >>> 3, (to >>> 3) + 1, (start, end) => {
+    position = findBit(value, 0, Math.max(from, 8 * start), Math.min(to, 8 * end - 1), isSet);
+    return position === NOT_FOUND;
+  });
+  putInt(c.out, isMissing ? otherwise : position);
 }
 
 /** Number of set bits from `from` to `to`, both inclusive, in the value that begins at `bytes[start]`. */

@@ -22,6 +22,7 @@ import {
   PREFIX_FULL,
   putBytes,
   RESULT_BYTES_MAX,
+  Tag,
   WRONG_TYPE,
   type StreamOpener,
 } from '../encoding/result.js';
@@ -47,6 +48,7 @@ import {
 import { PACKED_COUNT_MAX } from '../types/records.js';
 import { UsedKeys } from '../state/key-links.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
+import { appendInPieces, copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 
 /** The largest scratch buffer that is kept between commands. It is small, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
@@ -280,6 +282,11 @@ export class CommandContext implements CollectionHost {
     return isThere;
   }
 
+  /** Repeats a write's last lookup after a pause. Like `lookUpAgain`, it isn't charged. */
+  findAgain(): void {
+    if (this.state.find(this.keyBytes, this.keyStart, this.keyEnd, this.nowMs)) this.state.loadFound();
+  }
+
   /** A key and a string value earn their steps at once. A collection's elements earn theirs when they are visited. */
   private earnForFound(): void {
     const { found, work, lookupHash, lookupWasCold } = this.state;
@@ -392,15 +399,29 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Appends the value, or its first `bytesMax` bytes, to the result. Call it before the command changes anything.
+   * Appends the value to the result, without pausing. Call it before the command changes anything.
    * @throws BudgetExceededError
    */
-  putFoundValue(bytesMax?: number): void {
+  putFoundValue(): void {
     const { found, work } = this.state;
-    const end =
-      bytesMax === undefined ? found.valueEnd : Math.min(found.valueEnd, found.valueStart + bytesMax);
-    work.ensure(stepsForBytes(end - found.valueStart));
-    putBytes(this.out, found.valueBytes, found.valueStart, end);
+    work.ensure(stepsForBytes(this.foundLength));
+    putBytes(this.out, found.valueBytes, found.valueStart, found.valueEnd);
+  }
+
+  /**
+   * Appends the value's bytes `[from, to)` to the result. Call it before the command changes anything. The command may
+   * replace or remove the key before it runs the remaining work, but must not append to the result.
+   * @throws BudgetExceededError
+   */
+  putFoundRange(from = 0, to = this.foundLength): RemainingWork {
+    const { out } = this;
+    const { found, work } = this.state;
+    const { valueBytes, valueStart } = found;
+    work.ensure(stepsForBytes(to - from));
+    if (to - from <= LONG_VALUE_BYTES) return putBytes(out, valueBytes, valueStart + from, valueStart + to);
+    out.u8(Tag.bytes);
+    out.u32(to - from);
+    return appendInPieces(work, out, valueBytes.subarray(valueStart + from, valueStart + to));
   }
 
   deleteFound(): void {
@@ -411,6 +432,7 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Stores the value `bytes[start, end)`. With an expiry in the past it deletes the key instead, and returns false.
+   * The bytes of a long value must never change, because the table may copy them later.
    * @throws PREFIX_FULL
    */
   store(
@@ -431,6 +453,9 @@ export class CommandContext implements CollectionHost {
     draft.setValue(bytes, start, end);
     // A large scratch buffer is used only once, so the table can keep it.
     if (bytes === this.largeScratch) draft.isValueRetainable = true;
+    // A borrowed value keeps its whole buffer in memory, so it must be most of that buffer.
+    if (end - start > LONG_VALUE_BYTES && 2 * (end - start) >= bytes.buffer.byteLength)
+      draft.isValueRetainable = true;
     this.largeScratch = null;
     draft.expiryMs = exists && expiryMs === KEEP_EXPIRY ? found.expiryMs : Math.max(0, expiryMs);
     state.putDraft(null, event);
@@ -449,14 +474,27 @@ export class CommandContext implements CollectionHost {
    * and a short value is padded with zeros. For a large value, the cost depends only on the size of the part.
    * @throws PREFIX_FULL, BudgetExceededError
    */
-  storePart(exists: boolean, offset: number, part: Uint8Array, start: number, end: number): void {
-    if (exists && this.state.editFound(offset, part, start, end)) return;
+  storePart(exists: boolean, offset: number, part: Uint8Array, start: number, end: number): RemainingWork {
+    if (exists && this.state.canEditFound) return this.state.editFound(offset, part, start, end);
     const length = Math.max(exists ? this.foundLength : 0, offset + end - start);
     this.chargeBytes(length);
     const value = this.scratch(length);
     if (exists) value.set(this.foundValue);
+    if (end - start > LONG_VALUE_BYTES)
+      return this.storeLongPart(exists, value, offset, part.subarray(start, end));
     value.set(part.subarray(start, end), offset);
     this.store(exists, KEEP_EXPIRY, value, 0, length);
+  }
+
+  private *storeLongPart(
+    exists: boolean,
+    value: Uint8Array,
+    offset: number,
+    part: Uint8Array,
+  ): Pausable<void> {
+    yield* copyInPieces(this.work, value, offset, part);
+    this.findAgain();
+    this.store(exists, KEEP_EXPIRY, value, 0, value.length);
   }
 
   /** A buffer to build a new value in, whose first `count` bytes are zeros. Valid until the next call. */

@@ -22,7 +22,7 @@ import {
   isElement,
   MalformedRdb,
   putCollection,
-  putString,
+  putLength,
   readLength,
   readString,
   STRING_TYPE,
@@ -57,6 +57,7 @@ import {
 } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 import { addElement, estimateCharge, publish, stepsForElement } from './copies.js';
+import { appendInPieces } from '../long-values.js';
 
 const RDB_VERSION = 10;
 const FOOTER_BYTES = 10;
@@ -104,7 +105,10 @@ function* runDump(c: CommandContext): Pausable<void> {
     const value = c.foundValue;
     c.state.work.ensure(value.length);
     out.u8(STRING_TYPE);
-    if (!putAsInteger(out, value)) putString(out, value);
+    if (!putAsInteger(out, value)) {
+      putLength(out, value.length);
+      yield* appendInPieces(c.work, out, value);
+    }
   } else {
     for (const _ of putCollection(out, type.name, chargedElements(c, c.openFound(1, type)))) {
       if (out.length - start > c.replyBytesMax) throw REPLY_TOO_LARGE;

@@ -16,7 +16,7 @@ import {
 } from '../../base/index.js';
 import { integerAt, lengthOf, type Arguments } from '../encoding/arguments.js';
 import { beginCall, malformed, putDatabase, putNumber, putValue } from '../encoding/command-encoding.js';
-import { OUT_OF_MEMORY, putBytes, putInt, putOk } from '../encoding/result.js';
+import { OUT_OF_MEMORY, putInt, putOk, Tag } from '../encoding/result.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { STRING_TYPE } from '../table/item.js';
 import type { Collection } from '../types/collection.js';
@@ -26,6 +26,7 @@ import type { Pausable } from '../work-budget.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 import { NO_EXPIRY, type CommandContext } from './command-context.js';
 import { addElement, estimateCharge } from './copies.js';
+import { appendInPieces, copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 
 const EXPORT_KEY = { id: 500, isWrite: false };
 const IMPORT_KEY = { id: 501, isWrite: true };
@@ -78,8 +79,9 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
   if (!exists || !hasValue) return w.view();
   c.work.retain(c.foundLength);
   if (isString) {
-    w.bytes(c.foundValue);
-    return w.view();
+    if (c.foundLength <= LONG_VALUE_BYTES) w.bytes(c.foundValue);
+    else yield* copyInPieces(c.work, w.buffer, w.length, c.foundValue);
+    return w.buffer;
   }
   const { keyBytes, keyStart, keyEnd } = c;
   for (let index = 0; ;) {
@@ -99,8 +101,11 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
 function* runExportKey(c: CommandContext): Pausable<void> {
   const bytesMax = integerAt(c.args, 2);
   const exists = c.find(1);
-  if (exists && c.foundLength > bytesMax) putInt(c.out, c.foundLength);
-  else putBytes(c.out, yield* imageOfFound(c, exists));
+  if (exists && c.foundLength > bytesMax) return putInt(c.out, c.foundLength);
+  const image = yield* imageOfFound(c, exists);
+  c.out.u8(Tag.bytes);
+  c.out.u32(image.length);
+  yield* appendInPieces(c.work, c.out, image);
 }
 
 function* runImportKey(c: CommandContext): Pausable<void> {

@@ -28,9 +28,10 @@ import { chargeOfItem } from '../eviction/budget.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { Item } from '../table/item.js';
 import { typeNameOf, valueTypeWithCode } from '../types/value-types.js';
-import { stepsForWrite } from '../work-budget.js';
+import { stepsForWrite, type RemainingWork } from '../work-budget.js';
 import { EXPIRY_MS_MAX, invalidExpireText, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
+import { LONG_VALUE_BYTES } from '../long-values.js';
 
 // DEL and EXISTS.
 
@@ -184,6 +185,7 @@ function copyFound(
   const sourceDatabase = state.database;
   const isMoveToDatabase = isMove && targetAt === 1;
   draft.setValueOf(found);
+  draft.isValueRetainable = isLongString(c);
   draft.expiryMs = found.expiryMs;
   try {
     state.select(database);
@@ -208,6 +210,11 @@ function copyFound(
   if (isMove && c.find(1))
     state.removeFound(EventKind.deleted, isMoveToDatabase ? EventName.move_from : EventName.rename_from);
   return true;
+}
+
+/** Whether the target borrows the value that was found. A removed source's buffer never changes again. */
+function isLongString(c: CommandContext): boolean {
+  return c.foundLength > LONG_VALUE_BYTES && c.state.canEditFound;
 }
 
 function isFirstKey(args: Arguments, at: number): boolean {
@@ -236,7 +243,7 @@ function copyOptionsOf(args: Arguments): { replaces: boolean; database: number |
   return { replaces, database };
 }
 
-function runCopy(c: CommandContext): void {
+function runCopy(c: CommandContext): RemainingWork {
   const { args } = c;
   const { replaces, database = c.state.database } = copyOptionsOf(args);
   const isSameKey = equalBytes(
@@ -248,7 +255,11 @@ function runCopy(c: CommandContext): void {
     args.end(2),
   );
   if (isSameKey && database === c.state.database) reject(SAME_OBJECT);
-  putFlag(c, c.find(1) && copyFound(c, 2, database, replaces, false));
+  if (!c.find(1)) return putFlag(c, false);
+  const isBorrowed = isLongString(c);
+  putFlag(c, copyFound(c, 2, database, replaces, false));
+  // The next command may edit the source in place.
+  if (isBorrowed) return c.state.copyBorrowedValues();
 }
 
 function clusterModeErrorOfCopy(args: Arguments): string {

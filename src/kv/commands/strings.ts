@@ -44,7 +44,8 @@ import { countedKeys, key, keysFrom, type CommandDefinition, type Growth } from 
 import { addDecimals, parseDecimal, SUM_TEXT_BYTES_MAX, TEXT_BYTES_MAX, type Decimal } from './decimal.js';
 import { expireFound, int32At, persistFound, ttlMsOfFound } from './keys.js';
 import { runMget } from './mget.js';
-import { xxh3 } from './xxh3.js';
+import { xxh3, xxh3InPieces } from './xxh3.js';
+import { forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
 
 // Options of SET and related commands.
 
@@ -126,7 +127,20 @@ function digestOfFound(c: CommandContext): string | null {
   if (c.foundLength > DIGESTED_BYTES_MAX) return null;
   c.chargeBytes(c.foundLength * DIGEST_COST);
   const { valueBytes, valueStart, valueEnd } = c.state.found;
-  return xxh3(valueBytes, valueStart, valueEnd).toString(16).padStart(DIGEST_DIGITS, '0');
+  return digestText(xxh3(valueBytes, valueStart, valueEnd));
+}
+
+function digestText(digest: bigint): string {
+  return digest.toString(16).padStart(DIGEST_DIGITS, '0');
+}
+
+function needsLongDigest(c: CommandContext): boolean {
+  return c.foundLength > LONG_VALUE_BYTES && c.foundLength <= DIGESTED_BYTES_MAX;
+}
+
+function* longDigestOf(c: CommandContext, value: Uint8Array): Pausable<string> {
+  c.chargeBytes(value.length * DIGEST_COST);
+  return digestText(yield* xxh3InPieces(c.work, value));
 }
 
 /** Looks up the key in argument 1. For IFDEQ and IFDNE, first checks that argument `comparedAt` is a valid digest. */
@@ -159,21 +173,64 @@ function holds(c: CommandContext, exists: boolean, condition: Option, comparedAt
   return isEqual === wantsEqual;
 }
 
-function deleteIf(c: CommandContext, condition: Option, comparedAt: number): void {
-  const isMet = findToCompare(c, condition, comparedAt) && holds(c, true, condition, comparedAt);
+/** Whether the condition needs a pass over the value that was found, and that value is long. */
+function isLongComparison(c: CommandContext, condition: Option | undefined, comparedAt: number): boolean {
+  if (condition === 'ifdeq' || condition === 'ifdne') return needsLongDigest(c);
+  if (condition !== 'ifeq' && condition !== 'ifne') return false;
+  return c.foundLength > LONG_VALUE_BYTES && c.foundLength === lengthOf(c.args, comparedAt);
+}
+
+/** Like `holds`, for a long comparison. Passes the outcome to `finish`. */
+function* compareInPieces(
+  c: CommandContext,
+  condition: Option | undefined,
+  comparedAt: number,
+  finish: (isMet: boolean) => RemainingWork,
+): Pausable<void> {
+  // A script may pause before a generator starts.
+  c.findAgain();
+  const { args, foundValue } = c;
+  const start = args.start(comparedAt);
+  let isEqual: boolean;
+  if (condition === 'ifdeq' || condition === 'ifdne') {
+    isEqual = (yield* longDigestOf(c, foundValue)) === textOf(args, comparedAt).toLowerCase();
+  } else {
+    c.chargeBytes(foundValue.length);
+    isEqual = yield* forEachPiece(c.work, 0, foundValue.length, (from, to) =>
+      equalBytes(foundValue, args.bytes, from, to, start + from, start + to),
+    );
+  }
+  c.findAgain();
+  const rest = finish(isEqual === (condition === 'ifeq' || condition === 'ifdeq'));
+  if (rest !== undefined) yield* rest;
+}
+
+function deleteIf(c: CommandContext, condition: Option, comparedAt: number): RemainingWork {
+  const exists = findToCompare(c, condition, comparedAt);
+  if (exists && isLongComparison(c, condition, comparedAt))
+    return compareInPieces(c, condition, comparedAt, finishDelete.bind(null, c));
+  finishDelete(c, exists && holds(c, true, condition, comparedAt));
+}
+
+function finishDelete(c: CommandContext, isMet: boolean | null): void {
   if (isMet === null) return putError(c.out, KvError.valueTooLong);
   if (isMet) c.deleteFound();
   putInt(c.out, isMet ? 1 : 0);
 }
 
-function runDelex(c: CommandContext): void {
+function runDelex(c: CommandContext): RemainingWork {
   if (c.args.count === 2) return deleteIf(c, 'xx', 0);
   if (c.args.count !== 4) reject(wrongArityText(c.name));
-  deleteIf(c, wordAt(c.args, 2, COMPARISONS) ?? reject(SYNTAX_ERROR), 3);
+  return deleteIf(c, wordAt(c.args, 2, COMPARISONS) ?? reject(SYNTAX_ERROR), 3);
 }
 
-function runDigest(c: CommandContext): void {
+function* putLongDigest(c: CommandContext, value: Uint8Array): Pausable<void> {
+  putString(c.out, yield* longDigestOf(c, value));
+}
+
+function runDigest(c: CommandContext): RemainingWork {
   if (!c.findString(1)) return putNil(c.out);
+  if (needsLongDigest(c)) return putLongDigest(c, c.foundValue);
   const digest = digestOfFound(c);
   if (digest === null) putError(c.out, KvError.valueTooLong);
   else putString(c.out, digest);
@@ -181,25 +238,36 @@ function runDigest(c: CommandContext): void {
 
 // Whole values.
 
-/** Appends the key's value, or nil. Returns whether the key exists. */
-function putValueOrNil(c: CommandContext, keyAt = 1): boolean {
-  const exists = c.findString(keyAt);
-  if (exists) c.putFoundValue();
-  else putNil(c.out);
-  return exists;
+function putValueOrNil(c: CommandContext, exists: boolean): RemainingWork {
+  return exists ? c.putFoundRange() : putNil(c.out);
 }
 
-function runSet(c: CommandContext): void {
+function runSet(c: CommandContext): RemainingWork {
   c.checkValue(2);
   const { condition, comparedAt, returnsOld, expiryMs } = readOptions(c, 3, SET_OPTIONS);
   const exists = findToCompare(c, condition, comparedAt);
+  // A closure would make every SET allocate a context.
+  if (exists && isLongComparison(c, condition, comparedAt))
+    return compareInPieces(c, condition, comparedAt, finishSet.bind(null, c, true, returnsOld, expiryMs));
   const isMet = condition === undefined || holds(c, exists, condition, comparedAt);
+  return finishSet(c, exists, returnsOld, expiryMs, isMet);
+}
+
+function finishSet(
+  c: CommandContext,
+  exists: boolean,
+  returnsOld: boolean,
+  expiryMs: number,
+  isMet: boolean | null,
+): RemainingWork {
   if (isMet === null) return putError(c.out, KvError.valueTooLong);
   if (returnsOld && exists && c.state.found.type !== STRING_TYPE) throw WRONG_TYPE;
-  if (returnsOld && exists) c.putFoundValue();
+  let rest: RemainingWork = undefined;
+  if (returnsOld && exists) rest = c.putFoundRange();
   else if (returnsOld || !isMet) putNil(c.out);
   else putOk(c.out);
   if (isMet) c.storeArgument(exists, expiryMs, 2);
+  return rest;
 }
 
 const READING_OPTIONS: readonly string[] = ['get', ...COMPARISONS];
@@ -220,16 +288,21 @@ function runSetex(c: CommandContext, unit: Option): void {
   putOk(c.out);
 }
 
-function runGetset(c: CommandContext): void {
+function runGetset(c: CommandContext): RemainingWork {
   c.checkValue(2);
-  c.storeArgument(putValueOrNil(c), NO_EXPIRY, 2);
+  const exists = c.findString(1);
+  const rest = putValueOrNil(c, exists);
+  c.storeArgument(exists, NO_EXPIRY, 2);
+  return rest;
 }
 
-function runGetex(c: CommandContext): void {
+function runGetex(c: CommandContext): RemainingWork {
   const { expiryMs, persists } = readOptions(c, 2, GETEX_OPTIONS);
-  if (!putValueOrNil(c)) return;
+  if (!c.findString(1)) return putNil(c.out);
+  const rest = c.putFoundRange();
   if (persists) persistFound(c);
   else if (expiryMs !== NO_EXPIRY) expireFound(c, expiryMs);
+  return rest;
 }
 
 // Several keys.
@@ -275,21 +348,19 @@ export function toOffset(index: number | bigint, length: number): number {
   return Math.max(0, index < 0 ? length + Number(index) : Number(index));
 }
 
-function runGetrange(c: CommandContext): void {
+function runGetrange(c: CommandContext): RemainingWork {
   const first = int64At(c.args, 2);
   const last = int64At(c.args, 3);
   if (!c.findString(1) || (first < 0 && last < 0 && first > last)) return putBytes(c.out, EMPTY_BYTES);
   const from = toOffset(first, c.foundLength);
   const end = Math.min(toOffset(last, c.foundLength) + 1, c.foundLength);
   if (from >= end) return putBytes(c.out, EMPTY_BYTES);
-  c.state.work.ensure(stepsForBytes(end - from));
-  const { valueBytes, valueStart } = c.state.found;
-  putBytes(c.out, valueBytes, valueStart + from, valueStart + end);
+  return c.putFoundRange(from, end);
 }
 
-function runAppend(c: CommandContext): void {
+function runAppend(c: CommandContext): RemainingWork {
   const exists = c.findString(1);
-  splice(c, exists, exists ? c.foundLength : 0, 2);
+  return splice(c, exists, exists ? c.foundLength : 0, 2);
 }
 
 function offsetOf(args: Arguments): number {
@@ -298,11 +369,11 @@ function offsetOf(args: Arguments): number {
 }
 
 /** If there are no bytes to write, returns the current length regardless of the offset. */
-function runSetrange(c: CommandContext): void {
+function runSetrange(c: CommandContext): RemainingWork {
   const offset = offsetOf(c.args);
   const exists = c.findString(1);
-  if (lengthOf(c.args, 3) === 0) putInt(c.out, exists ? c.foundLength : 0);
-  else splice(c, exists, offset, 3);
+  if (lengthOf(c.args, 3) === 0) return putInt(c.out, exists ? c.foundLength : 0);
+  return splice(c, exists, offset, 3);
 }
 
 function growthOfSetrange(growth: Growth, args: Arguments): void {
@@ -315,7 +386,7 @@ function growthOfSetrange(growth: Growth, args: Arguments): void {
 const REDIS_STRING_BYTES_MAX = 512 * 1024 * 1024;
 
 /** Writes argument `partAt` over the value at `offset`, and returns the new length. */
-function splice(c: CommandContext, exists: boolean, offset: number, partAt: number): void {
+function splice(c: CommandContext, exists: boolean, offset: number, partAt: number): RemainingWork {
   const { args } = c;
   const oldLength = exists ? c.foundLength : 0;
   const end = offset + lengthOf(args, partAt);
@@ -323,8 +394,9 @@ function splice(c: CommandContext, exists: boolean, offset: number, partAt: numb
     if (end <= REDIS_STRING_BYTES_MAX && c.state.canRollBack) rejectOverLimit(STRING_TOO_LONG);
     return putError(c.out, KvError.stringTooLong);
   }
-  c.storePart(exists, offset, args.bytes, args.start(partAt), args.end(partAt));
+  const rest = c.storePart(exists, offset, args.bytes, args.start(partAt), args.end(partAt));
   putInt(c.out, Math.max(oldLength, end));
+  return rest;
 }
 
 // Counters. A missing key counts as 0, and the expiry is preserved.
@@ -397,13 +469,20 @@ function runIncrbyfloat(c: CommandContext): void {
 // Versions, for the SDK. They are unique within a shard and never reused, so an equal version means that the key has not
 // changed. Version 0 means that the key is absent.
 
-function runGetWithMeta(c: CommandContext): void {
+function runGetWithMeta(c: CommandContext): RemainingWork {
   const bytesMax = c.args.count > 2 ? Math.max(0, integerAt(c.args, 2)) : undefined;
   if (!c.findString(1)) return putNil(c.out);
   putArray(c.out, 3);
-  c.putFoundValue(bytesMax);
-  putInt(c.out, c.state.found.version);
+  const { version } = c.state.found;
+  const rest = c.putFoundRange(0, bytesMax === undefined ? c.foundLength : Math.min(c.foundLength, bytesMax));
+  if (rest !== undefined) return putIntsAfter(c, rest, [version, ttlMsOfFound(c)]);
+  putInt(c.out, version);
   putInt(c.out, ttlMsOfFound(c));
+}
+
+function* putIntsAfter(c: CommandContext, rest: Pausable<void>, ints: readonly number[]): Pausable<void> {
+  yield* rest;
+  for (const int of ints) putInt(c.out, int);
 }
 
 function runCompareAndSet(c: CommandContext): void {
@@ -487,7 +566,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     summary: 'Get the value of a key',
     metric: 'get',
     returnsValues: true,
-    run: (c) => void putValueOrNil(c),
+    run: (c) => putValueOrNil(c, c.findString(1)),
   },
   {
     ...STRING,
@@ -566,7 +645,10 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     metric: 'get',
     returnsValues: true,
     run(c) {
-      if (putValueOrNil(c)) c.deleteFound();
+      if (!c.findString(1)) return putNil(c.out);
+      const rest = c.putFoundRange();
+      c.deleteFound();
+      return rest;
     },
   },
   {

@@ -5,6 +5,8 @@
  * Values of up to 240 bytes are hashed with bigints. For longer values that would take a second per few megabytes, so
  * their loop represents each 64-bit number as two 32-bit words.
  */
+import { forEachPiece } from '../long-values.js';
+import type { Pausable, WorkBudget } from '../work-budget.js';
 const SECRET = fromHex(
   'b8fe6c3923a44bbe7c01812cf721ad1cded46de9839097db7240a4a4b7b3671fcb79e64eccc0e578825ad07dccff7221' +
     'b8084674f743248ee03590e6813a264c3c2852bb91c300cb88d0658b1b532ea371644897a20df94e3819ef46a9deacd8a8' +
@@ -95,7 +97,18 @@ export function xxh3(bytes: Uint8Array, start: number, end: number): bigint {
   if (length <= SHORT_BYTES_MAX) return digestShort(bytes, start, length);
   if (length <= MIDDLE_BYTES_MAX) return digestMiddle(bytes, start, length);
   if (length <= PAIRS_BYTES_MAX) return digestPairs(bytes, start, length);
-  return digestLong(bytes, start, length);
+  const lanes = createLanes();
+  addStripes(lanes, bytes, start, length, 0, length);
+  return finishLong(lanes, bytes, start, length);
+}
+
+/** Like `xxh3`, for a long value. */
+export function* xxh3InPieces(work: WorkBudget, value: Uint8Array): Pausable<bigint> {
+  const lanes = createLanes();
+  yield* forEachPiece(work, 0, value.length, (from, to) =>
+    addStripes(lanes, value, 0, value.length, from, to),
+  );
+  return finishLong(lanes, value, 0, value.length);
 }
 
 function digestShort(b: Uint8Array, start: number, length: number): bigint {
@@ -214,8 +227,8 @@ function wordsFrom(at: number, count: number): Int32Array {
   return Int32Array.from({ length: count }, (_, i) => word(SECRET, at + 4 * i));
 }
 
-function digestLong(b: Uint8Array, start: number, length: number): bigint {
-  const lanes = new Lanes([
+function createLanes(): Lanes {
+  return new Lanes([
     PRIME32_3,
     PRIME64_1,
     PRIME64_2,
@@ -225,12 +238,26 @@ function digestLong(b: Uint8Array, start: number, length: number): bigint {
     PRIME64_5,
     BigInt(PRIME32_1),
   ]);
-  const stripes = Math.floor((length - 1) / STRIPE_BYTES);
-  for (let stripe = 0; stripe < stripes; stripe++) {
+}
+
+/** Accumulates the stripes in the value's bytes `[from, to)`, except for the value's last stripe. */
+function addStripes(
+  lanes: Lanes,
+  b: Uint8Array,
+  start: number,
+  length: number,
+  from: number,
+  to: number,
+): void {
+  const stripes = Math.floor(Math.min(to, length - 1) / STRIPE_BYTES);
+  for (let stripe = from / STRIPE_BYTES; stripe < stripes; stripe++) {
     const inBlock = stripe % STRIPES_IN_BLOCK;
     lanes.accumulate(b, start + stripe * STRIPE_BYTES, SECRET_WORDS, 2 * inBlock);
     if (inBlock === STRIPES_IN_BLOCK - 1) lanes.scramble();
   }
+}
+
+function finishLong(lanes: Lanes, b: Uint8Array, start: number, length: number): bigint {
   lanes.accumulate(b, start + length - STRIPE_BYTES, LAST_SECRET_WORDS, 0);
   let sum = BigInt(length) * PRIME64_1;
   for (let pair = 0; pair < LANES; pair += 2) {

@@ -74,6 +74,7 @@ import { runTransaction } from '../transactions/transaction.js';
 import { NO_LINKS } from '../state/key-links.js';
 import { LockConflict } from '../lock-table.js';
 import { PartRunner } from '../transactions/parts.js';
+import { makeRoom, needsRoom } from '../long-values.js';
 
 /**
  * Deleted collections are freed gradually. Each slice frees `RECLAIMED_BLOCKS` of their memory blocks, plus one for
@@ -96,6 +97,8 @@ export class RequestRunner {
   readLinks = NO_LINKS;
   /** The rest of the request; null unless it is paused. */
   private rest: Pausable<void> | null = null;
+  /** Set while the paused request's result is being moved to a larger buffer. */
+  private growth: Pausable<void> | null = null;
   private out: ByteWriter;
   /** Where the result begins in `out`. */
   private mark = 0;
@@ -146,7 +149,7 @@ export class RequestRunner {
   reset(state: ShardState): void {
     const { context } = this;
     if (this.rest !== null) context.abandonPart();
-    this.rest = null;
+    this.rest = this.growth = null;
     context.closeCollections();
     if (state !== this.state) this.parts = new PartRunner(context, state, this.scripts);
     this.state = context.state = state;
@@ -171,7 +174,7 @@ export class RequestRunner {
     isSkipped = false,
   ): boolean {
     const { context, state } = this;
-    this.rest = null;
+    this.rest = this.growth = null;
     this.out = out;
     this.mark = out.length;
     this.debt = debt;
@@ -196,12 +199,25 @@ export class RequestRunner {
   /** Continues the paused request. Returns false if it paused again. */
   resume(): boolean {
     const { state } = this;
+    state.work.beginSlice(this.sliceSteps);
+    if (!this.growResults()) return false;
     state.select(this.database, !this.context.isWrite);
     state.isReading = this.isReading;
     state.hasCaller = this.hasCaller;
     this.context.forgetLookup();
-    state.work.beginSlice(this.sliceSteps);
     return this.proceed(this.rest as Pausable<void>);
+  }
+
+  /**
+   * Makes room for the next slice's output, because a writer that is full would copy its bytes without pausing. In a
+   * script, the running command has its own writer. Returns false if it paused.
+   */
+  private growResults(): boolean {
+    const w = needsRoom(this.out) ? this.out : this.context.out;
+    if (!needsRoom(w)) return true;
+    this.growth ??= makeRoom(this.state.work, w);
+    if (this.growth.next().done === true) this.growth = null;
+    return false;
   }
 
   private resetBudget(op: number): void {

@@ -212,9 +212,16 @@ export class Databases {
     return sum >>> 0;
   }
 
-  get isSummed(): boolean {
-    for (const table of this.existing) if (!table.isSummed) return false;
-    return true;
+  /** A table whose sums aren't up to date, or null. */
+  get unsummedTable(): Table | null {
+    for (const table of this.existing) if (!table.isSummed) return table;
+    return null;
+  }
+
+  /** A table that has to copy or hash values before the next entry (`Table.hasBacklog`), or null. */
+  get tableWithBacklog(): Table | null {
+    for (const table of this.existing) if (table.hasBacklog) return table;
+    return null;
   }
 
   /** A table that hasn't yet copied a value out of the buffer passed to `put` (`Table.isBorrowing`), or null. */

@@ -72,7 +72,9 @@ type Reads =
 type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory';
 type ItemWrites =
   | 'putDraft'
+  | 'canEditFound'
   | 'editFound'
+  | 'copyBorrowedValues'
   | 'forestToEdit'
   | 'putFoundWithExpiry'
   | 'removeFound'

@@ -11,6 +11,8 @@ import {
   areSameOwnedKeys,
   assert,
   containsKeys,
+  copyBytes,
+  EMPTY_BYTES,
   initialOwnership,
   hasKey,
   hasSlot,
@@ -54,9 +56,10 @@ import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
   CLEAR_STEPS,
   DETACH_STEPS,
-  EditCosts,
   RULE_STEPS,
   SCAN_START_STEPS,
+  stepsForBytes,
+  stepsForEdit,
   stepsForRemoval,
   stepsForScannedItem,
   stepsForWrite,
@@ -64,6 +67,7 @@ import {
   WorkBudget,
   WorkDebt,
   type Pausable,
+  type RemainingWork,
 } from '../work-budget.js';
 import { KeyPrefetcher } from './key-prefetcher.js';
 import { UndoJournal } from './undo-journal.js';
@@ -75,6 +79,8 @@ import { RequestClock } from './request-clock.js';
 import { NO_LINKS } from './key-links.js';
 import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
+import { forEachPiece, LONG_VALUE_BYTES, shouldPauseAfter } from '../long-values.js';
+import { PIECE_BYTES } from '../table/large-items.js';
 
 /** The initial parameters of a shard's state. */
 export interface StateSeed extends SlotRange {
@@ -200,7 +206,6 @@ export class ShardState {
   readonly prefetcher: KeyPrefetcher;
 
   private readonly hasher: KeyHasher;
-  private readonly editCosts = new EditCosts();
   /** Set from the first `savepoint` of a request until its `commit`. */
   private journal: UndoJournal | null = null;
   private keptJournal: UndoJournal | null = null;
@@ -392,7 +397,6 @@ export class ShardState {
 
   /** Starts applying an entry with this timestamp. */
   beginEntry(timestampMs: number): void {
-    this.editCosts.beginEntry(this.lastVersion);
     this.advanceTime(timestampMs);
     this.sender?.beginEntry(this.timestampMs);
   }
@@ -543,29 +547,67 @@ export class ShardState {
     this.onChange(EventKind.set, draft, isLease ? EventName.lease : name);
     const before = table.itemCount;
     if (draft.valueBytes === this.entryData) draft.isValueRetainable = true;
-    this.chargeWrite(draft);
+    this.work.spend(stepsForWrite(draft));
     table.putAtLookup(draft);
     if (evictor !== null) evictor.onWrite(draft.hash, table.itemCount > before);
   }
 
+  /** Whether the found item is a large string in memory, which has its own buffer. */
+  get canEditFound(): boolean {
+    return this.table.canEdit(this.found);
+  }
+
   /**
-   * Overwrites part of the found value, starting at `offset`, under a new version. Returns false without doing anything
-   * if `putDraft` would be just as cheap. Throws `PREFIX_FULL` or `BudgetExceededError` before it changes anything.
+   * Overwrites part of the found value, starting at `offset`, under a new version. It requires `canEditFound`. Throws
+   * `PREFIX_FULL` or `BudgetExceededError` before it changes anything.
    */
-  editFound(offset: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const { found, evictor, table } = this;
-    if (!table.canEdit(found)) return false;
+  editFound(offset: number, bytes: Uint8Array, start: number, end: number): RemainingWork {
+    const { found, evictor, table, work, journal } = this;
     const oldLength = found.valueEnd - found.valueStart;
-    const addedBytes = Math.max(0, offset + end - start - oldLength);
-    this.editCosts.charge(this.work, found, this.lastVersion + 1, end - start, addedBytes);
-    if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, addedBytes);
+    const length = Math.max(oldLength, offset + end - start);
+    work.charge(stepsForEdit(end - start, length - oldLength));
+    if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, length - oldLength);
     this.lastVersion++;
     this.sender?.onChange(this.database, found, false);
-    if (this.journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found);
-    else this.journal.saveEdit(EventKind.set, found, offset, end - start);
-    table.editAtLookup(this.lastVersion, offset, bytes, start, end, oldLength + addedBytes);
+    if (journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found);
+    const saving = journal?.saveEdit(EventKind.set, found, offset, end - start);
     if (evictor !== null) evictor.onWrite(found.hash, false);
-    return true;
+    // Whether the value has to be copied differs between replicas, so only its length may decide about a generator.
+    if (length > LONG_VALUE_BYTES) {
+      // A short part may be in a buffer that other shards use during a pause.
+      const part = end - start > PIECE_BYTES ? bytes.subarray(start, end) : copyBytes(bytes, start, end);
+      return this.editInPieces(saving, found.position, oldLength, offset, part);
+    }
+    // Even a cheap edit may have to copy the value: once for each checkpoint, or when it outgrows its buffer.
+    work.shortenSlice(stepsForBytes(oldLength) >>> 3);
+    table.edit(found.position, this.lastVersion, offset, bytes, start, end, length);
+  }
+
+  private *editInPieces(
+    saving: RemainingWork,
+    position: number,
+    oldLength: number,
+    offset: number,
+    part: Uint8Array,
+  ): Pausable<void> {
+    const { table, work, lastVersion } = this;
+    if (saving !== undefined) yield* saving;
+    for (const _ of table.prepareEdit(position, offset, Math.max(oldLength, offset + part.length)))
+      if (shouldPauseAfter(work, PIECE_BYTES)) yield;
+    const write = (at: number, piece: Uint8Array): void =>
+      table.edit(position, lastVersion, at, piece, 0, piece.length, Math.max(oldLength, at + piece.length));
+    if (offset > oldLength) yield* forEachPiece(work, oldLength, offset, (_, to) => write(to, EMPTY_BYTES));
+    if (part.length <= PIECE_BYTES) return write(offset, part);
+    yield* forEachPiece(work, 0, part.length, (from, to) => write(offset + from, part.subarray(from, to)));
+  }
+
+  /** Gives the tables their own copies of all borrowed values now, instead of after the entry. */
+  *copyBorrowedValues(): Pausable<void> {
+    const { databases, work } = this;
+    while (databases.borrowingTable !== null) {
+      databases.borrowingTable.finishPiece();
+      if (shouldPauseAfter(work, PIECE_BYTES)) yield;
+    }
   }
 
   /**
@@ -589,13 +631,8 @@ export class ShardState {
     // The table may keep a reference to a large value instead of copying it. The value has its own buffer, which is
     // never written to after the item is replaced.
     found.isValueRetainable = this.table.canEdit(found);
-    this.chargeWrite(found);
+    this.work.spend(stepsForWrite(found));
     this.table.putAtLookup(found);
-  }
-
-  private chargeWrite(item: Item): void {
-    this.work.spend(stepsForWrite(item));
-    if (this.table.canEdit(item)) this.editCosts.onLargeValueWritten(item);
   }
 
   /** Removes the found item, with `kind` as the reason. Like every change, a removal consumes a version. */
@@ -741,6 +778,7 @@ export class ShardState {
     this.messages.length = messageCount;
     const journal = this.journal as UndoJournal;
     while (journal.length > changeCount) {
+      if (this.databases.borrowingTable !== null && journal.isLastAnEdit) yield* this.copyBorrowedValues();
       journal.undoLast();
       if (this.work.shouldPause) yield;
     }

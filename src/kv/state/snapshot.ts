@@ -29,7 +29,8 @@
  *
  *   u8 trees | (u8 isSorted | u32 records)… | (u8 length, or 255 and u32 length | record)…
  *
- * Records that don't fit in one chunk continue in the next chunk of the same kind, before that chunk's first item.
+ * Records that don't fit in one chunk continue in the next chunk of the same kind, before that chunk's first item. So
+ * does the value of a long string (long-values.ts).
  *
  * The header's `itemCount` and checksums (sum a and sum b) cover the items of all databases, in memory and on disk. The
  * loaded state must match them at the end, so a lost, duplicated or corrupt chunk is detected even if the transport's
@@ -41,6 +42,7 @@ import {
   ByteWriter,
   concatBytes,
   copyBytes,
+  EMPTY_BYTES,
   isSlotRange,
   KNOWN_VERSIONS,
   knowsVersion,
@@ -69,6 +71,7 @@ import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
 import { putWorkLimits, readWorkLimits } from './work-limits.js';
 import { KeyLinks } from './key-links.js';
+import { LONG_VALUE_BYTES } from '../long-values.js';
 
 const CHUNK_HEADER = 1;
 const CHUNK_ITEMS = 2;
@@ -103,6 +106,8 @@ export class KvSnapshotSource implements SnapshotSource {
   /** The records of `item` that are not written yet, if it is a large collection. */
   private records: ForestWalk | null = null;
   private readonly record = emptyRecordView();
+  /** The part of `item`'s value that is not written yet, if it is a long string. */
+  private valueRest: Uint8Array = EMPTY_BYTES;
 
   constructor(state: ShardState) {
     this.head = [
@@ -133,7 +138,7 @@ export class KvSnapshotSource implements SnapshotSource {
   /** Writes a chunk with the part's next items. Returns false if none are left. */
   private writeItems({ database, isCold, items, itemCount }: FrozenPart, bytesMax: number): boolean {
     const { writer, item, record } = this;
-    if (this.records !== null) this.checkIsWhole();
+    if (this.records !== null || this.valueRest.length > 0) this.checkIsWhole();
     writer.reset();
     if (isCold) {
       writer.u8(CHUNK_COLD_ITEMS);
@@ -147,6 +152,13 @@ export class KvSnapshotSource implements SnapshotSource {
     const headBytes = writer.length;
     const countMax = isCold ? CHUNK_COLD_ITEMS_MAX : Infinity;
     for (let count = 0; count === 0 || (count < countMax && writer.length < bytesMax); count++) {
+      if (this.valueRest.length > 0) {
+        const piece = this.valueRest.subarray(0, bytesMax);
+        writer.bytes(piece);
+        this.valueRest =
+          piece.length < this.valueRest.length ? this.valueRest.subarray(piece.length) : EMPTY_BYTES;
+        continue;
+      }
       if (this.records?.next(record) === true) {
         encodeRecord(writer, record);
         continue;
@@ -156,8 +168,11 @@ export class KvSnapshotSource implements SnapshotSource {
         this.checkIsWhole();
         break;
       }
-      encodeItem(writer, item);
+      encodeItemHead(writer, item);
+      const { valueBytes, valueStart, valueEnd } = item;
       if (item.forest !== null) this.records = new ForestWalk(item.forest);
+      else if (valueEnd - valueStart <= LONG_VALUE_BYTES) writer.bytes(valueBytes, valueStart, valueEnd);
+      else this.valueRest = valueBytes.subarray(valueStart, valueEnd);
     }
     return writer.length > headBytes;
   }
@@ -172,6 +187,7 @@ export class KvSnapshotSource implements SnapshotSource {
 
   release(): void {
     this.records = null;
+    this.valueRest = EMPTY_BYTES;
     this.items.release();
   }
 }
@@ -199,6 +215,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
    */
   private partial: { readonly forest: Forest; readonly counts: number[]; readonly database: number } | null =
     null;
+  /** The key and value of the long string that is being read into `item`. It is complete when the writer is full. */
+  private longString: { readonly w: ByteWriter; readonly database: number; readonly isCold: boolean } | null =
+    null;
 
   constructor(
     private readonly known: VersionRange,
@@ -222,7 +241,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   drop(): void {
     this.partial?.forest.release();
-    this.partial = null;
+    this.partial = this.longString = null;
     this.state?.databases.clear(); // frees the shared memory of what was built so far
     this.state = null;
   }
@@ -278,6 +297,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       rejectIf(this.state.databases.coldItemCount > 0, 'in-memory items come after cold items');
       this.selectDatabase(reader, kind, this.state);
       this.readRecords(reader, this.state);
+      this.readLongString(reader, this.state);
       while (reader.remaining > 0) this.readItem(reader, this.state);
       reclaimPages(0);
     }
@@ -300,6 +320,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private check(state: ShardState): void {
     const { expected } = this;
     rejectIf(this.partial !== null, 'its last collection is incomplete');
+    rejectIf(this.longString !== null, 'its last string is incomplete');
     const { itemCount } = state.databases;
     const { a: sumA, b: sumB } = digestsOf(state);
     rejectIf(itemCount !== expected.itemCount, `${itemCount} items instead of ${expected.itemCount}`);
@@ -362,6 +383,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     this.prepareTier(state);
     state.select(database);
     this.item.isCold = true;
+    this.readLongString(reader, state);
     while (reader.remaining > 0) this.readItem(reader, state);
   }
 
@@ -385,9 +407,17 @@ export class KvSnapshotLoader implements SnapshotLoader {
     }
     const start = reader.position;
     reader.skip(keyLength);
-    reader.skip(valueLength);
     if (item.version === 0 || (item.version > state.lastVersion && !state.slotMigration.mayHaveOrphans))
       rejectIf(true, `item of version ${item.version}`);
+    if (valueLength > LONG_VALUE_BYTES) {
+      const w = new ByteWriter(keyLength + valueLength);
+      w.bytes(reader.buffer, start, reader.position);
+      item.setKey(w.buffer, 0, keyLength);
+      item.setValue(w.buffer, keyLength, w.buffer.length);
+      this.longString = { w, database: state.database, isCold: item.isCold };
+      return this.readLongString(reader, state);
+    }
+    reader.skip(valueLength);
     item.setKey(reader.buffer, start, start + keyLength);
     item.setValue(reader.buffer, start + keyLength, reader.position);
     item.type = type;
@@ -402,6 +432,20 @@ export class KvSnapshotLoader implements SnapshotLoader {
     }
     this.partial = { forest: new Forest(trees), counts, database: state.database };
     this.readRecords(reader, state);
+  }
+
+  /** Reads as much of the long string as the chunk has, and adds it once it is complete. */
+  private readLongString(reader: ByteReader, state: ShardState): void {
+    if (this.longString === null) return;
+    const { w, database, isCold } = this.longString;
+    rejectIf(
+      database !== state.database || isCold !== this.item.isCold,
+      'a string continues in another table',
+    );
+    w.bytes(reader.view(Math.min(reader.remaining, w.buffer.length - w.length)));
+    if (w.length < w.buffer.length) return;
+    this.longString = null;
+    this.addItem(state, this.item, w.buffer);
   }
 
   /** Reads as many records of the partial collection as the chunk has, and adds it once it is complete. */
@@ -432,9 +476,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
    * Every item in a snapshot must pass through this method, because a subclass (`SnapshotReader`) overrides it to read
    * backups. The rule usage in the header doesn't say which items are cold, so cold items are counted here.
    */
-  protected addItem(state: ShardState, item: Item): void {
+  protected addItem(state: ShardState, item: Item, buffer?: Uint8Array): void {
     item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
-    state.table.load(item);
+    state.table.load(item, buffer);
     if (item.isCold) state.rules.countCold(state.database, item, 1);
   }
 }
@@ -548,7 +592,8 @@ function digestsOf({ databases }: ShardState): { a: number; b: number } {
   return { a: sum.a >>> 0, b: sum.b >>> 0 };
 }
 
-function encodeItem(w: ByteWriter, item: Item): void {
+/** Encodes everything before the item's value or records. */
+function encodeItemHead(w: ByteWriter, item: Item): void {
   const keyLength = item.keyEnd - item.keyStart;
   assert(keyLength <= 0xffff, `key of ${keyLength} bytes`);
   w.u64(item.version);
@@ -561,7 +606,7 @@ function encodeItem(w: ByteWriter, item: Item): void {
     w.u8(type);
   }
   w.bytes(item.keyBytes, item.keyStart, item.keyEnd);
-  if (forest === null) return w.bytes(item.valueBytes, item.valueStart, item.valueEnd);
+  if (forest === null) return;
   w.u8(forest.trees.length);
   for (const { isSorted, count } of forest.trees) {
     w.u8(isSorted ? 1 : 0);

@@ -19,7 +19,15 @@ import { Item, STRING_TYPE } from '../table/item.js';
 import { SMALL_BYTES_MAX } from '../table/segment-store.js';
 import type { Table } from '../table/table.js';
 import type { Forest } from '../table/tree.js';
-import { BYTES_PER_STEP, stepsForBytes, stepsForWrite, type WorkBudget } from '../work-budget.js';
+import {
+  BYTES_PER_STEP,
+  stepsForBytes,
+  stepsForWrite,
+  type Pausable,
+  type RemainingWork,
+  type WorkBudget,
+} from '../work-budget.js';
+import { copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 
 /**
  * Records are kept in pages, since doubling one large buffer would stall the node. Once a page holds this many bytes,
@@ -204,8 +212,9 @@ export class UndoJournal {
 
   /**
    * Call before `count` bytes of `found`'s value are overwritten at `offset`. The change's version is `lastVersion`.
+   * The remaining work has to finish before the value changes.
    */
-  saveEdit(kind: EventKind, found: Item, offset: number, count: number): void {
+  saveEdit(kind: EventKind, found: Item, offset: number, count: number): RemainingWork {
     const page = this.beginRecord(kind, this.state.database, found);
     const length = found.valueEnd - found.valueStart;
     const from = Math.min(offset, length);
@@ -214,13 +223,23 @@ export class UndoJournal {
     page.u32(length);
     page.u32(from);
     const { valueBytes, valueStart, keyStart, keyEnd } = found;
-    const savedBytes = this.saveBytes(
-      valueBytes,
-      valueStart + from,
-      valueStart + Math.min(offset + count, length),
-    );
-    this.state.work.spend(0, RECORD_BYTES + keyEnd - keyStart + savedBytes);
+    const { work } = this.state;
+    const start = valueStart + from;
+    const savedBytes = Math.min(count, length - from);
+    work.spend(0, RECORD_BYTES + keyEnd - keyStart + savedBytes);
     this.onGrowth(offset + count - length);
+    if (savedBytes <= LONG_VALUE_BYTES) return void this.saveBytes(valueBytes, start, start + savedBytes);
+    page.u32(savedBytes);
+    work.spend(stepsForBytes(savedBytes));
+    return this.copyLargeValue(this.largeValues.push(valueBytes.subarray(start, start + savedBytes)) - 1);
+  }
+
+  /** Replaces a saved view with a copy. If a script is stopped halfway, the view still has the bytes for the undo. */
+  private *copyLargeValue(at: number): Pausable<void> {
+    const view = this.largeValues[at] as Uint8Array;
+    const copy = new Uint8Array(view.length);
+    yield* copyInPieces(this.state.work, copy, 0, view);
+    this.largeValues[at] = copy;
   }
 
   /**
@@ -231,6 +250,12 @@ export class UndoJournal {
     this.beginRecord(kind, database, event).u8(Undo.call);
     this.callbacks.push(undo);
     this.state.work.spend(0, RECORD_BYTES);
+  }
+
+  /** Whether the newest change is an edit. Undoing an edit of a borrowed value would copy it without pausing. */
+  get isLastAnEdit(): boolean {
+    this.readRecord(this.starts.at(-1) as number);
+    return this.reader.u8() === Undo.edit;
   }
 
   /** Undoes the newest change. Leaves its database selected. */
@@ -257,7 +282,7 @@ export class UndoJournal {
     if (undo === Undo.edit) {
       const [version, length, offset] = [reader.u64(), reader.u32(), reader.u32()];
       this.readValue();
-      table.editAtLookup(version, offset, item.valueBytes, item.valueStart, item.valueEnd, length);
+      table.edit(present.position, version, offset, item.valueBytes, item.valueStart, item.valueEnd, length);
       table.find(hash, keyBytes, keyStart, keyEnd, present);
       rules.count(database, present, 1);
       return state.work.shortenSlice(CHANGE_STEPS + (stepsForBytes(length) >>> 4));

@@ -18,6 +18,7 @@ import {
   BorrowedValue,
   DeferredDigests,
   isWorthBorrowing,
+  PiecewiseDigest,
   type FrozenLargeItems,
   type LargeItem,
 } from './large-items.js';
@@ -239,9 +240,14 @@ export class CompactTable implements Table {
     return this.borrowing.size > 0;
   }
 
-  copyBorrowedPiece(): void {
+  get hasBacklog(): boolean {
+    return this.isBorrowing || this.unsummed.isFull;
+  }
+
+  finishPiece(): void {
     const [position] = this.borrowing;
     if (position !== undefined) this.copyPiece(position);
+    else if (this.unsummed.count > 0) this.hashPiece();
   }
 
   private copyPiece(position: number): void {
@@ -263,7 +269,16 @@ export class CompactTable implements Table {
     return this.store.large.forestToEdit(item.position - LARGE_FROM);
   }
 
-  editAtLookup(
+  *prepareEdit(position: number, offset: number, valueLength: number): Generator<undefined, void> {
+    while (this.borrowing.has(position)) {
+      this.copyPiece(position);
+      yield;
+    }
+    yield* this.store.large.prepareEdit(position - LARGE_FROM, offset, valueLength);
+  }
+
+  edit(
+    position: number,
     version: number,
     offset: number,
     bytes: Uint8Array,
@@ -271,10 +286,8 @@ export class CompactTable implements Table {
     end: number,
     valueLength: number,
   ): void {
-    const { index, store, scratch, lookupSlot, unsummed } = this;
-    assert(lookupSlot >= 0, 'edited without a lookup that found the item');
+    const { store, scratch, unsummed } = this;
     this.lookupSlot = NO_LOOKUP;
-    const position = index.positionAt(lookupSlot);
     assert(position >= LARGE_FROM, 'only a large item can be edited');
     while (this.borrowing.has(position)) this.copyPiece(position);
     store.view(position, scratch);
@@ -285,7 +298,6 @@ export class CompactTable implements Table {
     const length = scratch.keyEnd - scratch.keyStart + valueLength;
     this.contentBytes += length;
     unsummed.add(position, length);
-    while (unsummed.isFull) this.sumUp(unsummed.oldest);
     this.afterWrite();
   }
 
@@ -311,7 +323,7 @@ export class CompactTable implements Table {
     this.index.expect(itemCount);
   }
 
-  load(item: Item): void {
+  load(item: Item, buffer?: Uint8Array): void {
     const { digest, index, unindexed } = this;
     const { expiryMs } = item;
     const hash = item.hash | 0;
@@ -324,7 +336,11 @@ export class CompactTable implements Table {
       this.duePages.lower(index.directory.pageOf(hash), expiryMs);
     }
     unindexed.hashes[unindexed.count] = hash;
-    unindexed.positions[unindexed.count++] = this.store.add(item, digest, 0) | 0;
+    const position =
+      buffer === undefined
+        ? this.store.add(item, digest, 0)
+        : LARGE_FROM + this.store.large.adopt(item, buffer, digest);
+    unindexed.positions[unindexed.count++] = position | 0;
     if (unindexed.count === UNINDEXED_ITEMS_MAX) this.indexLoaded();
     this.afterWrite();
   }
@@ -568,18 +584,18 @@ export class CompactTable implements Table {
   }
 
   private sumUpAll(): void {
-    while (this.isBorrowing) this.copyBorrowedPiece();
-    while (!this.isSummed) this.sumUp(this.unsummed.oldest);
+    while (!this.isSummed) this.finishPiece();
   }
 
-  /** Computes the deferred digest of an edited item. */
-  private sumUp(position: number): void {
-    const { store, scratch, oldDigest } = this;
-    const large = store.large.at(position - LARGE_FROM);
+  /** Continues the deferred digest of the item that was edited first. */
+  private hashPiece(): void {
+    const { store, scratch, unsummed } = this;
+    const position = unsummed.oldest;
     store.view(position, scratch);
-    oldDigest.ofItem(scratch);
-    this.unsummed.delete(position);
-    this.countDeferred(large, oldDigest);
+    const value = (unsummed.ofOldest ??= new PiecewiseDigest(scratch));
+    if (!value.hashPiece()) return;
+    unsummed.delete(position);
+    this.countDeferred(store.large.at(position - LARGE_FROM), value.digest);
   }
 
   private countDeferred(large: LargeItem, digest: Digest): void {

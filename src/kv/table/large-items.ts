@@ -112,6 +112,19 @@ export class LargeItems {
     bytes.set(item.keyBytes.subarray(item.keyStart, item.keyEnd));
     if (borrowed === null && forest === null)
       bytes.set(item.valueBytes.subarray(item.valueStart, item.valueEnd), keyLength);
+    return this.adopt(item, bytes, digest, readCount, borrowed);
+  }
+
+  /** Like `add`, but takes over `bytes` as the item's buffer. */
+  adopt(
+    item: Item,
+    bytes: Uint8Array,
+    digest: Digest,
+    readCount = 0,
+    borrowed: BorrowedValue | null = null,
+  ): number {
+    const keyLength = item.keyEnd - item.keyStart;
+    const { forest } = item;
     const large = new LargeItem(
       item.version,
       item.expiryMs,
@@ -169,23 +182,51 @@ export class LargeItems {
     const oldLength = old.bytes.length;
     const at = old.keyLength + offset;
     const length = old.keyLength + valueLength;
-    let { buffer, epoch } = old;
-    const isShown = at < oldLength && this.views.length > 0 && epoch !== this.epoch;
-    if (length > buffer.length || isShown) {
-      buffer = new Uint8Array(length > oldLength ? length + Math.ceil(length * SPARE_RATIO) : length);
+    const buffer = this.bufferToEdit(old, at, length);
+    let { epoch } = old;
+    if (buffer !== old.buffer) {
       buffer.set(old.bytes.subarray(0, length));
       epoch = this.epoch;
       this.pin(number, old);
     }
     if (at > oldLength) buffer.fill(0, oldLength, at);
     buffer.set(source.subarray(start, end), at);
-    const { expiryMs, keyLength, readCount } = old;
+    const { expiryMs, keyLength } = old;
     const item = new LargeItem(version, expiryMs, buffer.subarray(0, length), keyLength, 0, 0, epoch, buffer);
-    item.readCount = readCount;
-    item.keyHash = old.keyHash;
     item.isSummed = false;
+    this.replaceString(number, old, item);
+  }
+
+  /** The item's buffer, or an empty one if an edit at `at` doesn't fit or would overwrite bytes that a view may need. */
+  private bufferToEdit(old: LargeItem, at: number, length: number): Uint8Array {
+    const oldLength = old.bytes.length;
+    const overwrites = at < Math.min(oldLength, length);
+    if (length <= old.buffer.length && !(overwrites && this.isShown(old))) return old.buffer;
+    return new Uint8Array(length > oldLength ? length + Math.ceil(length * SPARE_RATIO) : length);
+  }
+
+  /** See `Table.prepareEdit`. */
+  *prepareEdit(number: number, offset: number, valueLength: number): Generator<undefined, void> {
+    const old = this.at(number);
+    const { version, expiryMs, bytes, keyLength, digestA, digestB } = old;
+    const buffer = this.bufferToEdit(old, keyLength + offset, keyLength + valueLength);
+    if (buffer === old.buffer) return;
+    for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
+      buffer.set(bytes.subarray(at, at + PIECE_BYTES), at);
+      yield;
+    }
+    const moved = buffer.subarray(0, bytes.length);
+    const item = new LargeItem(version, expiryMs, moved, keyLength, digestA, digestB, this.epoch, buffer);
+    item.isSummed = old.isSummed;
+    this.pin(number, old);
+    this.replaceString(number, old, item);
+  }
+
+  private replaceString(number: number, old: LargeItem, item: LargeItem): void {
+    item.readCount = old.readCount;
+    item.keyHash = old.keyHash;
     this.writablePart(number)[number & (PART_ITEMS - 1)] = item;
-    this.contentBytes += length - oldLength;
+    this.contentBytes += item.bytes.length - old.bytes.length;
     this.spareBytes += item.spareBytes - old.spareBytes;
   }
 
@@ -385,34 +426,30 @@ export function viewLarge(large: LargeItem, into: Item): void {
 }
 
 /** One step copies and hashes this many bytes, in a few tenths of a millisecond. */
-const PIECE_BYTES = 64 * DIGEST_BLOCK_BYTES;
+export const PIECE_BYTES = 64 * DIGEST_BLOCK_BYTES;
 
 /** A value that fits in a single piece is copied immediately instead of being borrowed. */
 export function isWorthBorrowing(item: Item): boolean {
   return item.isValueRetainable && item.valueEnd - item.valueStart > PIECE_BYTES;
 }
 
-/**
- * A large value that the table serves from its original buffer, usually a log entry, until the table has its own copy.
- * The value is copied and hashed one piece at a time, so that no step takes long, regardless of the value's size.
- */
-export class BorrowedValue {
+/** Computes the digest of a large string one piece at a time. The value must not change meanwhile. */
+export class PiecewiseDigest {
   readonly bytes: Uint8Array;
-  /** The item's digest, once all pieces are copied. */
+  /** The item's digest, once all pieces are hashed. */
   readonly digest = new Digest();
-  private copiedBytes = 0;
+  protected hashedBytes = 0;
 
   constructor(item: Item) {
     this.bytes = item.valueBytes.subarray(item.valueStart, item.valueEnd);
     this.digest.beginItem(item);
   }
 
-  /** Copies the next piece to the value that starts at `valueStart` in `target`. Returns true after the last piece. */
-  copyPiece(target: Uint8Array, valueStart: number): boolean {
-    const { bytes, digest, copiedBytes: from } = this;
-    const to = (this.copiedBytes = Math.min(bytes.length, from + PIECE_BYTES));
+  /** Returns true after the last piece. */
+  hashPiece(): boolean {
+    const { bytes, digest, hashedBytes: from } = this;
+    const to = (this.hashedBytes = Math.min(bytes.length, from + PIECE_BYTES));
     const wordsEnd = to - (to & 3);
-    target.set(bytes.subarray(from, to), valueStart + from);
     digest.wholeWords(bytes, from, wordsEnd);
     if (to < bytes.length) return false;
     digest.tail(bytes, wordsEnd, to);
@@ -422,10 +459,23 @@ export class BorrowedValue {
 }
 
 /**
- * The limit for the total size of values with deferred digests, which is about 10 ms of hashing. A single larger value
- * is allowed if it is the only one.
+ * A large value that the table serves from its original buffer, usually a log entry, until the table has its own copy.
+ * The value is copied and hashed one piece at a time, so that no step takes long, regardless of the value's size.
  */
-export const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
+export class BorrowedValue extends PiecewiseDigest {
+  /** Copies the next piece to the value that starts at `valueStart` in `target`. Returns true after the last piece. */
+  copyPiece(target: Uint8Array, valueStart: number): boolean {
+    const { bytes, hashedBytes: from } = this;
+    target.set(bytes.subarray(from, from + PIECE_BYTES), valueStart + from);
+    return this.hashPiece();
+  }
+}
+
+/**
+ * The limit for the total size of values with deferred digests between two entries, which is about 10 ms of hashing. A
+ * single larger value is allowed if it is the only one.
+ */
+const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
  * Large items that were edited, and whose digests haven't been computed yet. Without deferral, writing one byte to an 8
@@ -433,6 +483,8 @@ export const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
  * of all the table's digests takes bounded time.
  */
 export class DeferredDigests {
+  /** The unfinished digest of the oldest item, if hashing it has begun. */
+  ofOldest: PiecewiseDigest | null = null;
   private bytes = 0;
   /** Maps positions to lengths, oldest first. */
   private readonly lengths = new Map<number, number>();
@@ -456,11 +508,13 @@ export class DeferredDigests {
   }
 
   delete(position: number): void {
+    if (this.ofOldest !== null && position === this.oldest) this.ofOldest = null;
     this.bytes -= this.lengths.get(position) ?? 0;
     this.lengths.delete(position);
   }
 
   clear(): void {
+    this.ofOldest = null;
     this.lengths.clear();
     this.bytes = 0;
   }

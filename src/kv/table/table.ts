@@ -46,9 +46,11 @@ export interface Table {
   readonly isSummed: boolean;
   /**
    * Whether any value is borrowed, which means that it is still served from the buffer passed to `put`. See
-   * `copyBorrowedPiece`.
+   * `finishPiece`.
    */
   readonly isBorrowing: boolean;
+  /** Whether any value is borrowed, or too many edited values haven't been hashed. See `finishPiece`. */
+  readonly hasBacklog: boolean;
   /** All memory of the table, in bytes. */
   readonly memoryBytes: number;
   /** The part of `memoryBytes` that is garbage, but still needed by frozen views. */
@@ -86,9 +88,9 @@ export interface Table {
    * changed since.
    */
   putAtLookup(item: Item): void;
-  /** Copies and hashes the next piece of a borrowed value, if there is one. Changes no item. */
-  copyBorrowedPiece(): void;
-  /** Whether `editAtLookup` can be used on the item that `find` has just found. True only for large strings. */
+  /** Copies and hashes the next piece of a borrowed value, or else hashes a piece of an edited one. Changes no item. */
+  finishPiece(): void;
+  /** Whether `edit` can be used on the item that `find` has just found. True only for large strings. */
   canEdit(item: Item): boolean;
   /**
    * The trees of the large collection that `find` has just found, to be changed in place. The table's counts and sums
@@ -96,11 +98,17 @@ export interface Table {
    */
   forestToEdit(item: Item): Forest;
   /**
-   * Overwrites part of the value that `find` has just found, starting at `offset`, as a new version. A gap before the
+   * Copies the value in advance, if `edit` would have to. It yields after each piece, and changes no item. Until it has
+   * finished, the table must not be changed or frozen. A large string keeps its position meanwhile, and during edits.
+   */
+  prepareEdit(position: number, offset: number, valueLength: number): Iterable<undefined>;
+  /**
+   * Overwrites part of the value at this `Item.position`, starting at `offset`, as a new version. A gap before the
    * offset is filled with zeros. `valueLength` is the new length, which may be shorter than the old length only when
    * a failed transaction or script undoes its own edit. The cost is usually proportional to the bytes written.
    */
-  editAtLookup(
+  edit(
+    position: number,
     version: number,
     offset: number,
     bytes: Uint8Array,
@@ -110,8 +118,11 @@ export interface Table {
   ): void;
   /** Prepares an empty table for this many items. */
   beginLoad(itemCount: number): void;
-  /** Copies an item whose key is known to be absent. Until `endLoad`, only the table's counts and sums may be read. */
-  load(item: Item): void;
+  /**
+   * Copies an item whose key is known to be absent. Until `endLoad`, only the table's counts and sums may be read. For
+   * a large string, the caller may hand over a `buffer` that consists of the key and the value, to avoid the copy.
+   */
+  load(item: Item, buffer?: Uint8Array): void;
   endLoad(): void;
   /** Removes the item that `find` has just found. */
   remove(item: Item): void;

@@ -172,6 +172,8 @@ function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, e
   const { draft } = to.state;
   draft.setKey(name, 0, name.length);
   draft.setValueOf(found);
+  // Neither state edits a value in place while the other one uses it.
+  draft.isValueRetainable = from.state.canEditFound;
   draft.expiryMs = found.expiryMs;
   try {
     to.state.putDraft(null, event);

@@ -46,13 +46,6 @@ describe('a request that exceeds its budget is rolled back', () => {
     expect(d.apply(cmd.strlen('a'), cmd.strlen('long'), cmd.dbsize())).toEqual([8000n, BigInt(8 * MIB), 2n]);
   });
 
-  test('edits that alternate between large values pay for hashing them again', () => {
-    const d = withValues();
-    d.apply(call('copy', 'long', 'b'), call('copy', 'long', 'c'));
-    const appends = ['long', 'b', 'c'].map((key) => cmd.append(key, 'x'));
-    expect(d.run(cmd.transaction([...times(85, SEARCH), ...times(20, ...appends)]))).toBe('-tooMuchWork');
-  });
-
   test('its session keeps the error, so a retry is not run again', () => {
     const d = withValues();
     const request = cmd.inSession(cmd.transaction([cmd.incrby('n', 1n), ...times(100, SEARCH)]), {
