@@ -63,7 +63,9 @@ export function needsRoom(w: ByteWriter, count = 0): boolean {
 
 /** Moves the writer to a larger buffer. Nothing may be written meanwhile. */
 export function* makeRoom(work: WorkBudget, w: ByteWriter, count = 0): Pausable<void> {
-  const buffer = new Uint8Array(Math.max(2 * w.length, w.length + count + HEADROOM_BYTES + PIECE_BYTES));
+  const buffer = new Uint8Array(
+    Math.max(2 * w.buffer.length, w.length + count + HEADROOM_BYTES + PIECE_BYTES),
+  );
   yield* copyInPieces(work, buffer, 0, w.view());
   w.buffer = buffer;
 }

@@ -124,11 +124,12 @@ test('E330 DUMP and RESTORE', () => {
   expect(Math.max(dump.stepBytesMax, restore.stepBytesMax)).toBeLessThan(MIB);
 });
 
-test('E330 edits that alternate between large values hash each at most once, after their entry', () => {
+test('E330 edits that alternate between large values hash each at most once, even if they are undone', () => {
   const d = withValue({ sliceSteps: 20_000 });
   applyInSteps(d, cmd.setRange('c', 15 * MIB, 'x'));
   const edits = Array.from({ length: 20 }, (_, i) => cmd.setRange(i % 2 === 0 ? 'k' : 'c', i, 'x'));
-  const { stepBytesMax, hashedBytes } = applyInSteps(d, ...edits);
+  const undone = failing("redis.call('SETRANGE', 'c', 0, 'y') redis.call('SETRANGE', 'k', 0, 'y')");
+  const { stepBytesMax, hashedBytes } = applyInSteps(d, ...edits, undone, undone);
   expect(stepBytesMax).toBeLessThan(MIB);
   expect(Math.floor(hashedBytes / MIB)).toBe(1);
   expect(isCorrupt(d.kv)).toBe(false);

@@ -64,7 +64,7 @@ test('the debt also stops short commands that copy a long value', () => {
 
 describe('a rollback does not make work free', () => {
   test.each([
-    ["for _, key in ipairs{'long', 'b', 'c'} do redis.call('SETRANGE', key, 0, 'x') end"],
+    ["redis.call('SETRANGE', 'b', 0, 'x') redis.call('RENAME', 'b', 'c')"],
     ["redis.call('DEL', 'b')"],
   ])('%s', (script) => {
     const d = withLongValue();
