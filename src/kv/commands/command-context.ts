@@ -399,16 +399,6 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Appends the value to the result, without pausing. Call it before the command changes anything.
-   * @throws BudgetExceededError
-   */
-  putFoundValue(): void {
-    const { found, work } = this.state;
-    work.ensure(stepsForBytes(this.foundLength));
-    putBytes(this.out, found.valueBytes, found.valueStart, found.valueEnd);
-  }
-
-  /**
    * Appends the value's bytes `[from, to)` to the result. Call it before the command changes anything. The command may
    * replace or remove the key before it runs the remaining work, but must not append to the result.
    * @throws BudgetExceededError

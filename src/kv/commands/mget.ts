@@ -10,6 +10,7 @@ import {
   REPLY_TOO_LARGE,
   type StreamOpener,
 } from '../encoding/result.js';
+import { LONG_VALUE_BYTES } from '../long-values.js';
 import { STRING_TYPE } from '../table/item.js';
 import { chargeOfRecord } from '../table/tree.js';
 import { LIST } from '../types/list.js';
@@ -27,12 +28,16 @@ function findValue(c: CommandContext, keyAt: number, isSampled: boolean): boolea
   return c.find(keyAt, isSampled) && c.state.found.type === STRING_TYPE;
 }
 
-/** `c.count` counts the keys whose values are in the result. */
+function fitsResult(c: CommandContext): boolean {
+  return c.out.length - c.resultAt - ARRAY_HEAD_BYTES + c.foundLength <= c.replyBytesMax;
+}
+
+/** Returns false at a value that is long or doesn't fit. `c.count` counts the keys whose values are in the result. */
 function putNextValue(c: CommandContext, _: null, keyAt: number): boolean {
   if (!findValue(c, keyAt, true)) putNil(c.out);
   else {
-    if (c.out.length - c.resultAt - ARRAY_HEAD_BYTES + c.foundLength > c.replyBytesMax) return false;
-    c.putFoundValue();
+    if (c.foundLength > LONG_VALUE_BYTES || !fitsResult(c)) return false;
+    c.putFoundRange();
     c.work.shortenSlice(stepsForBytes(c.foundLength));
   }
   c.count++;
@@ -40,9 +45,24 @@ function putNextValue(c: CommandContext, _: null, keyAt: number): boolean {
 }
 
 function finish(c: CommandContext): RemainingWork {
-  if (c.count === c.args.count - 1) return;
-  if (c.streams === null) throw REPLY_TOO_LARGE;
-  return tryToStream(c, c.streams);
+  if (c.count < c.args.count - 1) return putRest(c);
+}
+
+/** Continues at the value where `putNextValue` has stopped. */
+function* putRest(c: CommandContext): Pausable<void> {
+  const keyCount = c.args.count - 1;
+  while (c.count < keyCount) {
+    // The command may have paused since it found the value.
+    findValue(c, 1 + c.count, false);
+    if (!fitsResult(c)) {
+      if (c.streams === null) throw REPLY_TOO_LARGE;
+      return yield* tryToStream(c, c.streams);
+    }
+    const rest = c.putFoundRange();
+    if (rest !== undefined) yield* rest;
+    c.count++;
+    while (c.count < keyCount && putNextValue(c, null, 1 + c.count)) if (c.shouldPause()) yield;
+  }
 }
 
 /** @throws REPLY_TOO_LARGE if the copy isn't affordable. A Redis connection then reads the keys in pages. */

@@ -104,7 +104,7 @@ describe.each(['leader', 'follower'])('through the %s', (where) => {
     expect(gauge(world, 'client_memory_bytes')).toBe(0);
   });
 
-  test('E342 a slow client gets one version of the keys of a large MGET', async () => {
+  test('E334 a slow client gets one version of the keys of a large MGET', async () => {
     const world = new TinyWorld(1, 1);
     const via = nodeOf(world, where);
     const keys = members.map((_, i) => `s${i}`);

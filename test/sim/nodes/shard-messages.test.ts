@@ -102,7 +102,7 @@ test("PS1 a connection's messages stay in order when it pipelines scripts and PU
   for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(sender.sent));
 });
 
-test("E334 PUBLISH doesn't overtake a script's backlog of messages, on the leader or another node", () => {
+test("E330 PUBLISH doesn't overtake a script's backlog of messages, on the leader or another node", () => {
   const world = new PlainWorld(1, 5);
   const { machines } = world.cluster;
   const subscribers = subscribe(world, machines);

@@ -7,7 +7,7 @@ import { Forest, Tree } from '../../../src/kv/table/tree.js';
 import type { Timers } from '../../../src/ports/index.js';
 import { liveBlocks } from '../kv/types/types-driver.js';
 
-test('E335 an old version is measured over several turns, and stays in memory until the end', () => {
+test('E331 an old version is measured over several turns, and stays in memory until the end', () => {
   const turns: (() => void)[] = [];
   const ignore = (): void => undefined;
   const sources = new ResultSources({

@@ -66,6 +66,7 @@ const failing = (script: string): Uint8Array => evalCommand(`${script} error('st
 
 test.each<[string, Uint8Array[], Shown]>([
   ['GETDEL', [cmd.getDel('k')], `$${TEXT}`],
+  ['MGET', [call('mget', 's', 'k', 'none', 's')], ['$short', `$${TEXT}`, null, '$short']],
   ['GETSET', [call('getset', 'k', OTHER)], `$${TEXT}`],
   ['GETEX', [cmd.getEx('k', { px: 1000 })], `$${TEXT}`],
   ['GETRANGE', [cmd.getRange('k', 1n, -2n)], `$${TEXT.slice(1, -1)}`],
@@ -102,7 +103,7 @@ test.each<[string, Uint8Array[], Shown]>([
     [failing("redis.call('APPEND', 'k', 'x') redis.call('RENAME', 'k', 'c')"), GET],
     `$${TEXT}`,
   ],
-])('E330 %s', (_name, commands, expected) => {
+])('E326 %s', (_name, commands, expected) => {
   const [pausing, other] = [withValue({ sliceSteps: 20_000 }), withValue()];
   const snapshot = pausing.kv.snapshot();
   const { result, steps, stepBytesMax } = applyInSteps(pausing, ...commands);
@@ -115,7 +116,7 @@ test.each<[string, Uint8Array[], Shown]>([
   expect(isCorrupt(pausing.kv)).toBe(false);
 });
 
-test('E330 DUMP and RESTORE', () => {
+test('E326 DUMP and RESTORE', () => {
   const d = withValue({ sliceSteps: 20_000 });
   const dump = applyInSteps(d, call('dump', 'k'));
   const payload = Buffer.from((dump.result as string).slice(1), 'latin1');
@@ -124,7 +125,7 @@ test('E330 DUMP and RESTORE', () => {
   expect(Math.max(dump.stepBytesMax, restore.stepBytesMax)).toBeLessThan(MIB);
 });
 
-test('E330 edits that alternate between large values hash each at most once, even if they are undone', () => {
+test('E326 edits that alternate between large values hash each at most once, even if they are undone', () => {
   const d = withValue({ sliceSteps: 20_000 });
   applyInSteps(d, cmd.setRange('c', 15 * MIB, 'x'));
   const edits = Array.from({ length: 20 }, (_, i) => cmd.setRange(i % 2 === 0 ? 'k' : 'c', i, 'x'));
@@ -136,7 +137,7 @@ test('E330 edits that alternate between large values hash each at most once, eve
 });
 
 test.each(["'SETRANGE', 'k', 9, part", "'COPY', 'k', 'c'"])(
-  'E331 a script is rolled back wherever its budget ends in %s',
+  'E327 a script is rolled back wherever its budget ends in %s',
   (command) => {
     const script = evalCommand(
       `local part = string.rep('x', 2 ^ 20 + 1) redis.call(${command}) error('stop')`,
@@ -152,7 +153,7 @@ test.each(["'SETRANGE', 'k', 9, part", "'COPY', 'k', 'c'"])(
   },
 );
 
-test('E332 a long result is never copied at once', () => {
+test('E328 a long result is never copied at once', () => {
   const d = withValue({ sliceSteps: 20_000 });
   const member = TEXT.slice(0, 60_000);
   applyInSteps(d, call('sadd', 'set', member));
@@ -161,7 +162,7 @@ test('E332 a long result is never copied at once', () => {
   expect(stepBytesMax).toBeLessThan(5 * MIB);
 });
 
-test('E333 a snapshot has a long string in small chunks, as it was at the start', () => {
+test('E329 a snapshot has a long string in small chunks, as it was at the start', () => {
   const d = withValue();
   const hash = d.kv.stateHash();
   const snapshot = d.kv.snapshot();

@@ -26,7 +26,7 @@ test.each([
   ['is streamed from one shard', 1, Infinity, true],
   ['is read in pages if the node has no memory for a copy', 1, 300 * KIB, false],
   ['is read in pages from several shards', 2, Infinity, false],
-])('E342 an MGET beyond the limit on a result %s', (_name, shards, clientBytesMax, isStreamed) => {
+])('E334 an MGET beyond the limit on a result %s', (_name, shards, clientBytesMax, isStreamed) => {
   const ask = node(shards, 64 * KIB, clientBytesMax);
   ask('MSET', ...keys.flatMap((key, i) => [key, values[i] as string]));
   expect(ask('MGET', ...keys)).toEqual({ reply: multibulk(...values), isStreamed });
@@ -35,7 +35,7 @@ test.each([
 test.each([
   [Infinity, true],
   [300 * KIB, false],
-])('E343 a union is streamed only if it fits into %d bytes for clients', (clientBytesMax, isStreamed) => {
+])('E335 a union is streamed only if it fits into %d bytes for clients', (clientBytesMax, isStreamed) => {
   const ask = node(1, 1024 * KIB, clientBytesMax);
   ask('SADD', 'set', ...values);
   expect(ask('SUNION', 'set')).toEqual({ reply: ask('SMEMBERS', 'set').reply, isStreamed });

@@ -81,16 +81,16 @@ test.each([
   ...['xgroup destroy stream g', 'get text', 'getrange text 1 -1', 'bitcount text', 'bitpos text 0'],
   ...['list', 'hash', 'set', 'zset', 'stream', 'text'].map((key) => `dump ${key}`),
   ...['copy zset d', 'rename zset d', 'del list hash set zset stream text'],
-])('E340 %s', (text) => expectToFinish(command(text)));
+])('E332 %s', (text) => expectToFinish(command(text)));
 
 test.each([
   'xreadgroup group new c streams stream >',
   'xreadgroup group g c streams stream 0',
   `xautoclaim stream g other 0 0 count ${COUNT}`,
   'xgroup delconsumer stream g c',
-])('E340 %s', (text) => expectToFinish(command(text), JOURNAL_BYTES));
+])('E332 %s', (text) => expectToFinish(command(text), JOURNAL_BYTES));
 
 test.each(['sdiff set', 'sdiff long', 'zdiffstore d 151 zset', 'sunion set', 'sinter set'])(
-  'E341 %s with many small sets',
+  'E333 %s with many small sets',
   (text) => expectToFinish(command(text, SMALL_KEYS), 1200 * SMALL_KEYS.length),
 );
