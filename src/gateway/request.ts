@@ -143,7 +143,7 @@ export interface GatewayClient {
    * That is the caller's own deadline, or Infinity. Without one, the request doesn't wait for a busy shard.
    */
   deadlineMaxOf?(token: number): MonoMs | undefined;
-  /** Called about twice a second while a request's deadline is being moved for a busy shard. */
+  /** Called about twice a second while a request waits for a busy shard. */
   onShardBusy?(token: number): void;
   /**
    * Called repeatedly while a request is pending, if another node couldn't answer it sooner: this node leads its shard

@@ -436,7 +436,7 @@ export class Pipeline
     }
     if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     this.lastShard = shard;
-    const waits = reader.header.waitsForLongRequests && reader.kind !== OperationKind.get;
+    const waits = reader.header.waitsForLongRequests;
     const flags =
       resultFlags(reader) |
       (waits ? REPORTS_WAITING : 0) |
@@ -450,7 +450,10 @@ export class Pipeline
       blocks ? 0 : scratch.length,
       this.nowMs,
     );
-    this.operations.setDeadlineMax(token, waits ? Infinity : this.deadlineMax);
+    this.operations.setDeadlineMax(
+      token,
+      waits && reader.kind !== OperationKind.get ? Infinity : this.deadlineMax,
+    );
     this.operations.setGeneration(token, blocks ? NO_GENERATION : this.blocking.onSubmitted());
     if (ofShard === null) {
       const event = this.guard.sample(this, reader, reader.bytes);

@@ -40,10 +40,12 @@ const NIL: DecodedReply = { type: 'nil' };
 interface Wait {
   readonly command: BlockingCommand;
   readonly signal: AbortSource | null;
-  readonly header: { readonly traceParent: string; readonly waitsForLongRequests: boolean };
+  readonly traceParent: string;
+  /** The caller's own deadline, or Infinity. */
+  readonly deadline: MonoMs;
   /** When the command's timeout expires. */
   readonly endsAt: MonoMs;
-  /** When the client stops waiting for a node's response. */
+  /** When the client stops waiting for a node's response, unless the node reports that the call is in progress. */
   readonly givesUpAt: MonoMs;
 }
 
@@ -75,8 +77,8 @@ export class BlockingCalls {
     const startMs = clock.monoMs();
     const attemptsMs = Math.max(command.timeoutMs, ATTEMPTS_MS_MIN);
     const givesUpAt = startMs + Math.min(deadlineMs, attemptsMs + runner.timeoutOf(undefined));
-    const header = { traceParent, waitsForLongRequests: runner.hasDefaultDeadline(options) };
-    const wait = { command, signal, header, endsAt: startMs + command.timeoutMs, givesUpAt };
+    const deadline = startMs + deadlineMs;
+    const wait = { command, signal, traceParent, deadline, endsAt: startMs + command.timeoutMs, givesUpAt };
     const polling = new Polling(this.deps, Math.min(deadlineMs, attemptsMs), signal);
     const haveEarlierCallsEnded = runner.watchCallsOn(command.keys);
     const addressOf = (): string =>
@@ -140,10 +142,16 @@ export class BlockingCalls {
     const call = command.encode(wait.endsAt - this.deps.clock.monoMs());
     checkFitsMessage(call.length);
     const stream = this.streamTo(address);
-    const { id, outcome: sent } = stream.send(call, wait.header);
+    const { id, outcome: sent } = stream.send(call, wait.traceParent);
+    const extraMs = (): number => {
+      if (stream.isReplyArriving(id)) return DEADLINE_MS_DEFAULT;
+      return stream.hasWaited(id)
+        ? Math.min(DEADLINE_MS_DEFAULT, wait.deadline - this.deps.clock.monoMs())
+        : 0;
+    };
     let reply: DecodedReply | null = null;
     try {
-      const outcome = await this.outcomeOf(wait, sent, () => stream.isInProgress(id));
+      const outcome = await this.outcomeOf(wait, sent, extraMs);
       if (outcome === null) stream.cancel(id);
       else if ('reply' in outcome) reply = readReply(outcome.reply);
       else this.checkResumable(command, outcome);
@@ -162,7 +170,7 @@ export class BlockingCalls {
   private async outcomeOf(
     wait: Wait,
     sent: Promise<Outcome>,
-    isInProgress: () => boolean,
+    extraMs: () => number,
     leftMs = Math.max(0, wait.givesUpAt - this.deps.clock.monoMs()),
   ): Promise<Outcome | null> {
     const { command, signal } = wait;
@@ -175,8 +183,8 @@ export class BlockingCalls {
         signal,
       );
     } catch (cause) {
-      if (cause === late && isInProgress())
-        return this.outcomeOf(wait, sent, isInProgress, DEADLINE_MS_DEFAULT);
+      const moreMs = cause === late ? extraMs() : 0;
+      if (moreMs > 0) return this.outcomeOf(wait, sent, extraMs, moreMs);
       if (signal?.aborted === true || (command.effect !== 'write' && cause !== late)) throw cause;
       if (command.effect !== 'write') return null;
       throw new QuorateError(

@@ -38,7 +38,7 @@ export class BlockingStream implements ClientStreamHandler {
   private readonly reader = new PipelineResponseReader();
   private readonly pending = new Map<number, (outcome: Outcome) => void>();
   private readonly parts = new ReplyParts();
-  /** The calls that the node has reported as waiting for a long request, since `isInProgress` last asked. */
+  /** The calls that the node has reported as waiting for a long request, since `hasWaited` last asked. */
   private readonly waiting = new Set<number>();
   private lastId = 0;
   private probesLeft = MISSED_PROBES_MAX;
@@ -53,21 +53,27 @@ export class BlockingStream implements ClientStreamHandler {
   }
 
   /** Sends an encoded `CallOperation`. `outcome` never rejects. */
-  send(
-    call: Uint8Array,
-    header: Partial<RequestHeader>,
-  ): { readonly id: number; readonly outcome: Promise<Outcome> } {
+  send(call: Uint8Array, traceParent: string): { readonly id: number; readonly outcome: Promise<Outcome> } {
     const { writer } = this;
     const id = (this.lastId = (this.lastId % ID_MAX) + 1);
-    writer.begin({ ...header, clusterId: this.deps.dispatcher.routes.clusterId, confirmsPops: true });
+    writer.begin({
+      clusterId: this.deps.dispatcher.routes.clusterId,
+      traceParent,
+      waitsForLongRequests: true,
+      confirmsPops: true,
+    });
     writer.ofShard(id, EMPTY_BYTES, OperationKind.call, call);
     this.stream.write(writer.finish());
     return { id, outcome: this.outcomeOf(id) };
   }
 
-  /** Whether the call's long reply is arriving, or it has waited for a long request since the last check. */
-  isInProgress(id: number): boolean {
-    return this.waiting.delete(id) || this.parts.isArriving(id);
+  /** Whether the call has waited for a long request since the last check. */
+  hasWaited(id: number): boolean {
+    return this.waiting.delete(id);
+  }
+
+  isReplyArriving(id: number): boolean {
+    return this.parts.isArriving(id);
   }
 
   /** Tells the node that a pop has arrived. Resolves once the node knows, or the stream has ended. */

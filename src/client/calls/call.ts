@@ -13,6 +13,7 @@ import { NO_KEYS, type ClientOperation, type OperationReply } from '../connectio
 export type ReplyReader<T> = (reply: OperationReply) => T;
 
 export interface CallWatcher {
+  /** The call has a response, or its shard is known to be working on a long request. */
   onReply(call: Call<unknown>): void;
   /** The call's deadline passed without a response. */
   onLate(call: Call<unknown>): void;
@@ -98,6 +99,10 @@ export class Call<T> implements ClientOperation {
       return;
     }
     this.resolve?.(result as never);
+  }
+
+  onWaiting(): void {
+    this.watcher?.onReply(this);
   }
 
   onFailure(error: QuorateError): void {

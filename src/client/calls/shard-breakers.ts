@@ -6,8 +6,8 @@
  *
  * Only probes open a breaker, never the application's calls. A probe is a read that needs the shard's leader and
  * doesn't wait behind writes. A probe that times out doesn't count as failed if the shard has responded to other calls
- * in the meantime. So short deadlines, full memory and heavy load don't open a breaker. One slow call triggers probes
- * of all shards, because shards rarely fail alone.
+ * in the meantime, or is running a long request. So short deadlines, full memory and heavy load don't open a breaker.
+ * One slow call triggers probes of all shards, because shards rarely fail alone.
  */
 import { concatBytes, encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import { Consistency, OperationKind } from '../../codec/cache/index.js';
@@ -116,6 +116,7 @@ export class ShardBreakers implements CallWatcher {
     const call = new Call(OperationKind.get, key, () => undefined);
     this.replying.delete(shard);
     call.isProbe = call.ttlOnly = true;
+    call.watcher = { onReply: () => this.onReply(call), onLate: () => undefined };
     call.consistency = Consistency.follower;
     call.settleWith(
       () => this.onReplied(shard),

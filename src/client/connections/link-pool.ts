@@ -24,7 +24,9 @@ const SILENT_MS_MAX = 1000;
 const SLOW_LINK_BYTES_PER_MS = 1000;
 
 export class LinkPool {
+  /** By address. A retired stream has a key that is no address. */
   private readonly links = new Map<string, NodeLink>();
+  private retiredCount = 0;
   private turn: number;
   /** The address that sent the last shard map, which is therefore known to be reachable. */
   mapAddress = '';
@@ -101,7 +103,7 @@ export class LinkPool {
     // If this process was blocked, the responses that arrived meanwhile haven't been read yet.
     const wasBlocked = now - this.checkedAt >= SILENT_MS_MAX;
     this.checkedAt = now;
-    for (const link of [...this.links.values()]) {
+    for (const [key, link] of [...this.links]) {
       const silentMsMax = SILENT_MS_MAX + link.arrivingBytes / SLOW_LINK_BYTES_PER_MS;
       if (link.state === 'opening' && now - link.openingSince >= OPEN_MS_MAX) {
         link.lose(`no connection within ${OPEN_MS_MAX} ms`);
@@ -110,11 +112,21 @@ export class LinkPool {
       } else if (link.isSuspect && link.sentCount === 0) {
         link.lose('the node stopped responding'); // with nothing in flight, no response could show that it has recovered
       }
-      if (link.sentCount === 0 && !wanted.has(link.address)) {
+      if (link.sentCount === 0 && !wanted.has(key)) {
         link.close();
-        this.links.delete(link.address);
+        this.links.delete(key);
       }
     }
+  }
+
+  /**
+   * Replaces a stream that is full of operations on a busy shard, so that the node's other shards aren't held up. The old
+   * stream is closed once its operations have finished, and their shard sends nothing until then.
+   */
+  retire(link: NodeLink): void {
+    link.isRetired = true;
+    this.links.delete(link.address);
+    this.links.set(`retired ${++this.retiredCount}`, link);
   }
 
   get isOpening(): boolean {

@@ -71,6 +71,8 @@ export class NodeLink {
   parts = new ReplyParts();
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
+  /** The stream gets no more operations (see `LinkPool.retire`). */
+  isRetired = false;
   /** The stream's buffer is full. */
   isFull = false;
   private attempt = 0;
@@ -99,7 +101,7 @@ export class NodeLink {
   ) {}
 
   get isUsable(): boolean {
-    return this.state === 'open' && !this.isSuspect;
+    return this.state === 'open' && !this.isSuspect && !this.isRetired;
   }
 
   get sentCount(): number {
@@ -222,7 +224,7 @@ export class NodeLink {
     if (this.batchCount === 0) {
       this.batchLeftMs = leftMs;
       this.header.deadlineMs = Math.max(1, Math.min(DEADLINE_MS_MAX, serverMs(leftMs)));
-      this.header.waitsForLongRequests = operation.hasDefaultDeadline === true;
+      this.header.waitsForLongRequests = wantsWaitReports(operation);
       this.header.consistency = operation.consistency;
       this.header.maxStalenessMs = operation.maxStalenessMs ?? 0;
       this.header.traceParent = operation.traceParent ?? '';
@@ -273,7 +275,7 @@ export class NodeLink {
     return (
       (session === null || session.session === this.header.session) &&
       this.batchBytes + bytes <= BATCH_BYTES_MAX &&
-      (operation.hasDefaultDeadline === true) === this.header.waitsForLongRequests &&
+      wantsWaitReports(operation) === this.header.waitsForLongRequests &&
       operation.consistency === this.header.consistency &&
       (operation.maxStalenessMs ?? 0) === this.header.maxStalenessMs &&
       (operation.traceParent ?? '') === this.header.traceParent &&
@@ -281,6 +283,10 @@ export class NodeLink {
       leftMs <= this.batchLeftMs * SHARED_DEADLINE_MAX
     );
   }
+}
+
+function wantsWaitReports({ hasDefaultDeadline, isProbe }: ClientOperation): boolean {
+  return hasDefaultDeadline === true || isProbe === true;
 }
 
 function serverMs(leftMs: number): number {

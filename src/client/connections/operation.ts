@@ -85,6 +85,8 @@ export interface ClientOperation {
    * undefined or 0.
    */
   readonly barrier?: number;
+  /** Called when a node reports that the operation is waiting for a long request. */
+  onWaiting?(): void;
   /** Exactly one of these two callbacks is called, once, and never from inside `submit` or `cancel`. */
   onReply(reply: OperationReply): void;
   onFailure(error: QuorateError): void;

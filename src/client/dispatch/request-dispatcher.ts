@@ -389,7 +389,7 @@ export class RequestDispatcher {
         if (!reader.waiting && !link.parts.take(reader)) continue;
         const pendingIndex = queues.sentOn(link, reader.id);
         if (pendingIndex === NO_INDEX) continue;
-        if (reader.waiting) this.onWaiting(pendingIndex, link.waitingSince);
+        if (reader.waiting) this.onWaiting(pendingIndex, link);
         else this.onResult(pendingIndex, link);
       }
     } catch (error) {
@@ -401,7 +401,10 @@ export class RequestDispatcher {
     this.scheduleTurn();
   }
 
-  private onWaiting(pendingIndex: number, now: MonoMs): void {
+  private onWaiting(pendingIndex: number, link: NodeLink): void {
+    const now = link.waitingSince;
+    if (link.isUsable && !link.hasRoom) this.links.retire(link);
+    this.queues.table.operation(pendingIndex).onWaiting?.();
     const batch = this.queues.table.batchOf(pendingIndex);
     if (batch !== null) batch.repliedAt = now;
     this.waitedMs += Math.min(now - this.busyAt, WAITING_REPORT_MS_MAX);
@@ -535,7 +538,7 @@ export class RequestDispatcher {
   private isReplyArriving(pendingIndex: number): boolean {
     const { table } = this.queues;
     const link = table.placeOf(pendingIndex) === Place.sent ? this.queues.queueOf(pendingIndex).stream : null;
-    return link !== null && link.isUsable && link.parts.isArriving(table.idOf(pendingIndex));
+    return link !== null && !link.isSuspect && link.parts.isArriving(table.idOf(pendingIndex));
   }
 
   // The shard map

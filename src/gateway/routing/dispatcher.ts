@@ -611,7 +611,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     if (isReportDue) this.lastBusyReportMs = nowMs;
     for (let pendingIndex = 0; pendingIndex < table.indexEnd; pendingIndex++) {
       const state = table.stateOf(pendingIndex);
-      if (state === PendingState.free || !table.waitsForBusyShard(pendingIndex)) continue;
+      if (state === PendingState.free) continue;
       const isUnsent = state === PendingState.held || state === PendingState.queued;
       // These wait for other requests, which have their own deadlines.
       const { waitingFor } = table.queueOf(pendingIndex);
@@ -620,7 +620,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
         (state === PendingState.queued && (waitingFor === 'responses' || waitingFor === 'transaction'));
       if ((!waitsForOthers && !busy.has(table.shardOf(pendingIndex))) || (isUnsent && !hasRoom)) continue;
       const deadline = table.deadlineOf(pendingIndex) + elapsedMs;
-      table.setDeadline(pendingIndex, Math.min(deadline, table.deadlineMaxOf(pendingIndex)));
+      if (table.waitsForBusyShard(pendingIndex))
+        table.setDeadline(pendingIndex, Math.min(deadline, table.deadlineMaxOf(pendingIndex)));
       if (isReportDue) table.clientOf(pendingIndex).onShardBusy?.(table.tokenOf(pendingIndex));
     }
   }

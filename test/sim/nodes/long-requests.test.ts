@@ -285,8 +285,8 @@ test.each([{}, { deadline: 60_000 }])(
         client.call('INCR', KEY),
       ];
       const acrossShards = client.call('MSET', KEY_OF_SHARD_2, '1', `{${KEY}}m`, '1');
-      // The leader now rejects new writes.
-      await world.sleep(4000);
+      // The leader now rejects new writes, and several of the circuit breaker's probes have timed out.
+      await world.sleep(8000);
       const later = [client.call('LPOP', OTHER_KEY), client.call('INCR', KEY)];
       expect(await Promise.all([long, ...inLog, ...later])).toEqual([1, 'a', 'b', 2, 'c', 3]);
       expect(await acrossShards).toBe('OK');
@@ -310,16 +310,44 @@ test("E320 a long request doesn't extend a get, a deadline that the caller chose
   });
 });
 
-test("E320 the SDK's blocking stream read gets its entries, however long it takes to deliver them", async () => {
-  const ENTRIES = 200;
-  const world = new CacheWorld({ shards: 1, ...VERY_SLOW_NODES });
+test.each([{}, { deadline: 60_000 }])(
+  "E320 with the options %o, the SDK's long blocking stream read gets its entries",
+  async (options) => {
+    const ENTRIES = 200;
+    const world = new CacheWorld({ shards: 1, ...VERY_SLOW_NODES });
+    await world.play(async () => {
+      const client = await world.connect();
+      await client.call('XGROUP', 'CREATE', KEY, 'group', '0', 'MKSTREAM');
+      await Promise.all(Array.from({ length: ENTRIES }, () => client.call('XADD', KEY, '*', 'a', 'b')));
+      const read = client.call(
+        'XREADGROUP',
+        'GROUP',
+        'group',
+        'worker',
+        'BLOCK',
+        '1',
+        'STREAMS',
+        KEY,
+        '>',
+        options,
+      );
+      expect(await world.timeOf(read)).toBeGreaterThan(7000);
+      expect(((await read) as Map<string, unknown>).get(KEY)).toHaveLength(ENTRIES);
+    });
+  },
+);
+
+test("E320 another client's long request opens no circuit breaker, and holds up no other shard", async () => {
+  const world = new CacheWorld({ shards: SHARDS, nodes: 1, ...VERY_SLOW_NODES });
   await world.play(async () => {
-    const client = await world.connect();
-    await client.call('XGROUP', 'CREATE', KEY, 'group', '0', 'MKSTREAM');
-    await Promise.all(Array.from({ length: ENTRIES }, () => client.call('XADD', KEY, '*', 'a', 'b')));
-    const read = client.call('XREADGROUP', 'GROUP', 'group', 'worker', 'BLOCK', '1', 'STREAMS', KEY, '>');
-    expect(await world.timeOf(read)).toBeGreaterThan(7000);
-    expect(((await read) as Map<string, unknown>).get(KEY)).toHaveLength(ENTRIES);
+    const [client, other] = [await world.connect(), await world.connect()];
+    const long = other.eval(LONG_INCREMENT, { keys: [KEY] });
+    await world.sleep(200);
+    await expect(client.get(KEY)).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    const writes = Array.from({ length: 30 }, (_, i) => client.set(`{${KEY}}${i}`, 'x'.repeat(50_000)));
+    await world.sleep(2000);
+    expect(await world.timeOf(client.get(KEY_OF_SHARD_2))).toBeLessThan(1000);
+    await Promise.all([long, ...writes]);
   });
 });
 

@@ -40,7 +40,7 @@ export interface RequestHeader {
   readonly confirmId: number;
   /** Pipeline only. The ID of a blocking call to end, or 0. If the call has no result yet, it gets nil, or OUTCOME_UNKNOWN if the command was running in its shard. */
   readonly cancelId: number;
-  /** Pipeline only. The time that an operation waits for a long request doesn't count toward `deadline_ms`, and the node reports the wait (`OperationResult.waiting`). Doesn't apply to a get. */
+  /** Pipeline only. The node reports when an operation waits for a long request (`OperationResult.waiting`). That time doesn't count toward `deadline_ms`, except for a get or a blocking call. */
   readonly waitsForLongRequests: boolean;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
