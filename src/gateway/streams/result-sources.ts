@@ -59,7 +59,6 @@ export class ResultSources implements StreamOpener {
   /** The size of the sources that hold their whole result. */
   heldBytes = 0;
   private readonly byId = new Map<number, OpenSource>();
-  private unusedBytes = 0;
   private lastId: number;
   private nextMeasureMs: MonoMs = -Infinity;
   private unusedBytes = 0;
