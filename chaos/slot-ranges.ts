@@ -1,7 +1,7 @@
 /**
  * The fixed slot ranges of a run. Shards split and merge, so availability is measured for each range instead of each
- * shard. The harness moves only whole ranges, so each range is always in one shard, and each shard has at least one
- * range.
+ * shard. The harness moves only whole ranges, so each range is in one shard, and each shard has at least one range.
+ * The exception is a slot migration that is large enough to take several slices.
  */
 import { hasSlot, hasSlots, slotOfKey, type SlotRange } from '../src/base/index.js';
 

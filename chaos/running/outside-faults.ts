@@ -159,7 +159,7 @@ export class OutsideFaults {
     }
     const isUndone = await this.until(async (seen) => {
       if (!isAtRest(seen)) return false;
-      const source = ownerOf(seen.shards, at)?.id ?? group;
+      const source = ownerOf(seen.shards, shard.lastSlot)?.id ?? group;
       if (source === group) return true;
       await this.manage({ action: 'merge', group, source, force: false });
       return false;

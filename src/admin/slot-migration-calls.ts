@@ -16,8 +16,8 @@ import {
   type SlotRange,
 } from '../base/index.js';
 import {
+  copySizeOf,
   planSlotMigrations,
-  ratioOf,
   sourceOf,
   type Coordinator,
   type SlotMigrationMemory,
@@ -86,7 +86,7 @@ export function handleSlotMigration(
     const wanted = must(decision.slotMigrations[0], 'slot migration');
     const [first, ...later] = decision.slotMigrations.map((each) => previewOf(current, each, usage));
     const rejections = rejectionsOf(current, decision.slotMigrations, usage);
-    const noRoom = deps.whyCopyDoesNotFit(current, wanted, ratioOf(usage, wanted.slots));
+    const noRoom = deps.whyCopyDoesNotFit(current, wanted, copySizeOf(wanted, usage));
     if (noRoom !== null) rejections.push({ code: 'REJECTED', message: noRoom });
     const { kind, note } = wanted;
     const draft: PlanInfo = {

@@ -34,7 +34,7 @@ import {
   type ShareInputs,
 } from './memory-shares.js';
 import type { CopyMemory } from './ports.js';
-import { ratioOf, SLICE_RATIO_MIN } from './slot-migrations/slices.js';
+import { ratioOf, SLICE_RATIO_MIN, type CopySize } from './slot-migrations/slices.js';
 
 type Route = Pick<WantedSlotMigration, 'source' | 'target' | 'nodes'>;
 type CopyInputs = ShareInputs & { readonly copy: Copy };
@@ -136,10 +136,12 @@ export class SlotMigrationMemory implements CopyMemory {
   }
 
   /**
-   * Returns the reason why the `wanted` slot migration wouldn't fit in memory. `ratio` is the fraction of the source's
-   * data that would move. Returns null if the slot migration fits, or if it is too early to tell.
+   * Returns the reason why the `wanted` slot migration wouldn't fit in memory. Returns null if it fits, or if
+   * it is too early to tell.
    */
-  whyDoesNotFit(state: MetaState, wanted: Route, ratio: number, evictedRatioMax = Infinity): string | null {
+  whyDoesNotFit(state: MetaState, wanted: Route, size: CopySize, evictedRatioMax = Infinity): string | null {
+    const { ratio } = size;
+    const sliceRatio = Math.min(ratio, Math.max(SLICE_RATIO_MIN, size.indivisibleRatio));
     const inputs = this.inputsFor(state, wanted, { ratio, evictedRatioMax });
     if (inputs === null) return null;
     // The source's nodes free each slice before the next one is copied. Other nodes need memory for all slices.
@@ -147,7 +149,7 @@ export class SlotMigrationMemory implements CopyMemory {
     for (const { node } of shardWithId(inputs, wanted.source)?.replicas ?? []) limits.delete(node);
     return (
       whyCopyDoesNotFit({ ...inputs, limits }) ??
-      whyCopyDoesNotFit({ ...inputs, copy: { ...inputs.copy, ratio: Math.min(ratio, SLICE_RATIO_MIN) } })
+      whyCopyDoesNotFit({ ...inputs, copy: { ...inputs.copy, ratio: sliceRatio } })
     );
   }
 

@@ -47,4 +47,4 @@ export {
   STEPS_PER_WINDOW,
   tooLargeBytes,
 } from './balancing/shard-history.js';
-export { ratioOf } from './slot-migrations/slices.js';
+export { copySizeOf } from './slot-migrations/slices.js';

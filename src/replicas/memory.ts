@@ -26,7 +26,13 @@ import {
 import { NO_REPLY, CommandFlag, type Replica, type Machine, type MachineMemory } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeSetBudget, type EvictionPolicy, type Rule } from '../kv/index.js';
-import { isRetired, openSlotMigration, type MemoryShare, type MetaState } from '../meta/index.js';
+import {
+  isRetired,
+  openSlotMigration,
+  whySlotMigrationsWait,
+  type MemoryShare,
+  type MetaState,
+} from '../meta/index.js';
 import type { Logger, PeerNetwork } from '../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings, type NodeSettings } from '../settings/index.js';
 import type { ClusterView } from '../membership/index.js';
@@ -174,7 +180,9 @@ export class Memory {
     }
     for (const group of this.shareOf.keys()) if (isRetired(state, group)) this.shareOf.delete(group);
     const plan = openSlotMigration(state);
-    this.isMigratingSlots = plan !== undefined && (needsMemory(plan) || plan.state === 'running');
+    // The first slice is chosen from a fresh report.
+    const mayStart = plan?.state === 'running' && whySlotMigrationsWait(state) === null;
+    this.isMigratingSlots = mayStart || (plan !== undefined && needsMemory(plan));
     if (this.isMigratingSlots) this.migratesSlotsUntilMs = this.polledAtMs + PRESSURE_MS;
     this.allocator.onMap(state);
   }

@@ -42,6 +42,7 @@ import { flappingNodes } from '../planning/absent-nodes.js';
 import { nodesForNewShard, planSlotMigrations } from '../planning/slot-migration-requests.js';
 import { moveOf, placementNodes, votersOf } from '../planning/placement-view.js';
 import { areLeadersByLoad, isPausing, neededPlans, type PlanningFacts } from '../planning/planner.js';
+import type { CopySize } from '../slot-migrations/slices.js';
 import {
   LevelHistories,
   LoadHistories,
@@ -89,8 +90,8 @@ const SPLIT_LEVEL_MIN = 1 / 4;
 const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
 
 /**
- * An automatic split may evict at most this fraction of a node's memory to make space for the copy. That matters on
- * nodes that get the new shard, and have no replica of the old one.
+ * An automatic split may evict at most this fraction of a node's memory to make space for the copy. That matters if
+ * one slot is very large, or if a node gets the new shard and has no replica of the old one.
  */
 const EVICTED_RATIO_MAX = 1 / 10;
 
@@ -105,14 +106,11 @@ export type BalanceDecision = { readonly text: string; readonly shard: GroupId }
   | { readonly kind: 'blocked' }
 );
 
-/**
- * Returns why the copied data wouldn't fit within the memory limits, or null if it fits. `ratio` is the fraction of the
- * source shard's data that would be copied.
- */
+/** Returns why the copied data wouldn't fit within the memory limits, or null if it fits. */
 export type WhyCopyDoesNotFit = (
   state: MetaState,
   wanted: Pick<WantedSlotMigration, 'source' | 'target' | 'nodes'>,
-  ratio: number,
+  size: CopySize,
   evictedRatioMax: number,
 ) => string | null;
 
@@ -417,10 +415,13 @@ function obstacleOf(
 ): string | null {
   if (separatedLinks(usage.links, placementsOf(state), split.slots).length > 0)
     return 'transactions or scripts use its keys together; quorate doctor shows how to place them';
+  const slotRatio = (usage.bySize?.largestSlotPercent ?? 0) / 100;
+  const ratio =
+    point === usage.bySize ? Math.max(1 / 2, slotRatio) : slotCountOf(split.slots) / slotCountOf(shard);
   return whyCopyDoesNotFit(
     state,
     split,
-    point === usage.bySize ? 1 / 2 : slotCountOf(split.slots) / slotCountOf(shard),
+    { ratio, indivisibleRatio: usage.links.length > 0 ? ratio : slotRatio },
     // Close to the size limit, the shard must be split no matter how much gets evicted.
     usage.bytes >= tooLargeBytes(settings) ? Infinity : EVICTED_RATIO_MAX,
   );
@@ -452,7 +453,11 @@ function merge(round: Round): BalanceDecision | null {
     if (!isTiny && emptyNodes(round, others).length > 0) continue;
     const { id, firstSlot, lastSlot } = source.shard;
     const wanted = { source: id, target: target.shard.id, nodes: [] };
-    if (round.whyCopyDoesNotFit(round.state, wanted, 1, EVICTED_RATIO_MAX) !== null) continue;
+    if (
+      round.whyCopyDoesNotFit(round.state, wanted, { ratio: 1, indivisibleRatio: 1 }, EVICTED_RATIO_MAX) !==
+      null
+    )
+      continue;
     const text = `merging shard ${id} into shard ${target.shard.id}: together they hold ${size(bytes)} and serve ${rate(load)}`;
     const slotMigration: NewSlotMigration = {
       kind: 'merge',

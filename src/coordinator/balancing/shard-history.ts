@@ -49,15 +49,16 @@ export interface LeaderReport {
  * a second split gives it its own shard.
  */
 export function splitPointOf(range: SlotRange, weights: ReadonlyMap<Slot, number>): SplitPoint {
-  if (slotCountOf(range) < 2) return { slot: range.firstSlot, smallerPercent: 0 };
+  if (slotCountOf(range) < 2) return { slot: range.firstSlot, smallerPercent: 0, largestSlotPercent: 100 };
   const [slot = 0] = splitPoints(range, (each) => weights.get(each) ?? 0, 2);
-  let [below, above] = [0, 0];
+  let [below, above, largest] = [0, 0, 0];
   for (const [each, weight] of weights) {
     if (!hasSlot(range, each)) continue;
     if (each < slot) below += weight;
-    else above += weight;
+    else [above, largest] = [above + weight, Math.max(largest, weight)];
   }
-  return { slot, smallerPercent: Math.round((100 * Math.min(below, above)) / Math.max(1, below + above)) };
+  const percentOf = (weight: number): number => Math.round((100 * weight) / Math.max(1, below + above));
+  return { slot, smallerPercent: percentOf(Math.min(below, above)), largestSlotPercent: percentOf(largest) };
 }
 
 /** Tracks how long a condition has held. */

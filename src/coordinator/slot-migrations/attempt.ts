@@ -127,8 +127,8 @@ export class Attempt {
   /**
    * Whether linked keys, which transactions or scripts have used together, may end up in different shards. This is
    * always allowed when the operator changes a placement (a rule that keeps certain keys in one shard), because
-   * placements define which keys belong together. It is also allowed if stopping wouldn't keep them together, which is
-   * the case in a merge, and after the first slice.
+   * placements define which keys belong together. It is also allowed after the first slice, because stopping would no
+   * longer keep them together.
    */
   private readonly maySeparate: boolean;
   /** The fraction of the source's slots that this and the later slices move. */
@@ -154,7 +154,7 @@ export class Attempt {
     assert(slotMigration.phase === 'copying', `plan ${id} began an attempt while ${slotMigration.phase}`);
     this.epoch = slotMigration.epoch;
     const { isForced, slots, movedSlotCount } = slotMigration;
-    this.maySeparate = isForced || kind === 'place' || kind === 'merge' || movedSlotCount > 0;
+    this.maySeparate = isForced || kind === 'place' || movedSlotCount > 0;
     const source = shardWithId(state, slotMigration.source);
     this.ratioLeft = source === undefined ? 0 : (slotCountOf(slots) - movedSlotCount) / slotCountOf(source);
     pace.restart();

@@ -4,8 +4,8 @@
  * A small slice needs little spare memory, and loses little when it is interrupted. But every slice costs two passes over
  * all of the source's keys, and a short pause of its clients.
  */
-import { hasSlot, must, slotCountOf, type SlotRange } from '../../base/index.js';
-import { nextSlice, shardWithId, type MetaState, type SlotMigration } from '../../meta/index.js';
+import { hasSlot, slotCountOf, type SlotRange } from '../../base/index.js';
+import { nextSlice, type MetaState, type SlotMigration } from '../../meta/index.js';
 import type { SlotUsageResponse } from '../../ports/index.js';
 
 /** The usual and the smallest size of a slice, as fractions of the source's data. */
@@ -35,13 +35,36 @@ function bytesOf(slots: SlotUsageResponse['slots']): number {
   return slots.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
 }
 
+/** Keys that are used together may be in different slices. */
+function mustMoveAtOnce(
+  { isForced }: Pick<SlotMigration, 'isForced'>,
+  { links }: SliceFacts['usage'],
+): boolean {
+  return !isForced && links.length > 0;
+}
+
+/** How much a slot migration copies, as fractions of the source's data. */
+export interface CopySize {
+  readonly ratio: number;
+  /** The largest part that can't be divided, which is usually one slot. */
+  readonly indivisibleRatio: number;
+}
+
+export function copySizeOf(
+  wanted: Pick<SlotMigration, 'slots' | 'isForced'>,
+  usage: SliceFacts['usage'],
+): CopySize {
+  const ratio = ratioOf(usage, wanted.slots);
+  if (ratio === 0 || mustMoveAtOnce(wanted, usage)) return { ratio, indivisibleRatio: ratio };
+  const sizes = usage.slots.map(({ slot, memoryBytes }) => (hasSlot(wanted.slots, slot) ? memoryBytes : 0));
+  return { ratio, indivisibleRatio: Math.max(...sizes) / bytesOf(usage.slots) };
+}
+
 /** Returns the number of slots in the next slice, which is at least 1. */
 export function chooseSlice(state: MetaState, migration: SlotMigration, facts: SliceFacts): number {
   const { usage, fits } = facts;
   const slotsLeft = slotCountOf(migration.slots) - migration.movedSlotCount;
-  const isMerge = slotsLeft === slotCountOf(must(shardWithId(state, migration.source), 'the source'));
-  // Until its last slice, a merge would separate keys that are used together.
-  if (isMerge && usage.links.length > 0) return slotsLeft;
+  if (migration.movedSlotCount === 0 && mustMoveAtOnce(migration, usage)) return slotsLeft;
   const ratioOfSlice = (count: number): number => ratioOf(usage, nextSlice(state, migration, count));
   const ratioLeft = ratioOfSlice(slotsLeft);
   const ofOneSecond = facts.copyBytesPerSecondMax / bytesOf(usage.slots);
@@ -74,6 +97,8 @@ export function chooseSlice(state: MetaState, migration: SlotMigration, facts: S
 /** Returns the number of slots for another attempt at the current slice. */
 export function sliceForRetry({ slots, slice, attempts }: SlotMigration): number {
   const count = slotCountOf(slice);
+  // A slot migration with one slice is either short, or must not be divided.
+  if (count === slotCountOf(slots)) return count;
   const mayHalve = attempts >= FULL_ATTEMPTS && count >= 2 * SLICE_RATIO_MIN * slotCountOf(slots);
   return mayHalve ? Math.ceil(count / 2) : count;
 }

@@ -61,7 +61,8 @@ function findStuckSlotMigration({ plans }: ClusterResponse): Finding[] {
         'it will finish once both shards have a leader',
         'quorate shard list',
       );
-    const next = 'it will continue once the cause is fixed. To cancel it and leave the keys where they are';
+    const next =
+      'it will continue once the cause is fixed. To cancel it and leave the remaining keys where they are';
     return problem('slot_migration_stuck', what, next, `quorate plan abort ${id}`);
   });
 }

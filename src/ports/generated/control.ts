@@ -4387,21 +4387,25 @@ export interface SplitPoint {
   readonly slot: number;
   /** The smaller part's share in percent, from 0 to 50. */
   readonly smallerPercent: number;
+  /** The share of the largest slot in the upper part, in percent of both parts. */
+  readonly largestSlotPercent: number;
 }
 export const SPLIT_POINT: pb.JsonMessageType<SplitPoint> = /* @__PURE__ */ pb.messageType({
-  create: (): SplitPoint => ({ slot: 0, smallerPercent: 0 }),
+  create: (): SplitPoint => ({ slot: 0, smallerPercent: 0, largestSlotPercent: 0 }),
   readField(m: pb.Draft<SplitPoint>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.slot = r.expect(tag, 0).uint32(); return;
       case 2: m.smallerPercent = r.expect(tag, 0).uint32(); return;
+      case 3: m.largestSlotPercent = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<SplitPoint>) {
     pb.writeUint32(w, 1, pb.clamp32(m.slot));
     pb.writeUint32(w, 2, pb.clamp32(m.smallerPercent));
+    pb.writeUint32(w, 3, pb.clamp32(m.largestSlotPercent));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slot: pb.SCALAR_SCHEMAS.uint32, smallerPercent: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slot: pb.SCALAR_SCHEMAS.uint32, smallerPercent: pb.SCALAR_SCHEMAS.uint32, largestSlotPercent: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
 /** A prefix whose keys have been used together in a transaction or script, although they are in different slots. */

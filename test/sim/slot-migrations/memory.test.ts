@@ -86,6 +86,21 @@ test('a copy that does not fit is rejected, and a copy whose memory is taken by 
   expect(world.manage(splitting(1))).toMatch(/REJECTED: .* raise memory.max, move fewer slots/);
 });
 
+test.each(['none', 'lru'])(
+  "E323 with the eviction policy %s, no split starts if one moving slot doesn't fit twice",
+  (policy) => {
+    const world = limitedWorld(1, policy, 1);
+    for (const tag of ['{a}', '{b}']) world.fillMany(tag, 1500, 1000);
+    world.run(5000);
+    world.set('balance.windowMs', '3000');
+    world.set('shards.splitBytes', '2mb');
+    world.set('shards.autoSplit', 'on');
+    world.run(15_000);
+    expect([world.state.plans, world.number('DBSIZE')]).toEqual([[], 3000]);
+    if (policy === 'none') expect(world.manage(splitting(1))).toMatch(/REJECTED: .* second copy/);
+  },
+);
+
 test('a copy has to fit into memory.maxItems too', () => {
   const world = new ReshardingWorld(1, 6, undefined, { nodes: 1 });
   world.set('memory.maxItems', '1000');

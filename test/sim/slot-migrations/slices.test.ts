@@ -112,3 +112,16 @@ test('E325 if constant swaps let no slice finish, the doctor says so', async () 
   }
   expect((await world.quorate('doctor')).out).toMatch(/the same keys 6 times: .*swapped/s);
 });
+
+test('E229 keys that are used together move in one slice, however often the copy is interrupted', () => {
+  const world = new World(2, 1);
+  // `foo` has slot 12182, and `a` has 15495.
+  world.ask(['EVAL', "redis.call('INCR', KEYS[1]) redis.call('INCR', 'a')", '1', 'foo']);
+  const id = world.beginSlotMigration({ action: 'merge', group: 1, source: 2, force: false });
+  for (let swaps = 0; swaps < 4; swaps++) {
+    world.run(1500);
+    world.ask(['SWAPDB', '14', '15']);
+  }
+  expect(world.finish(id).slotMigration?.attempts).toBeGreaterThan(3);
+  expect([world.migration.isCommitted, world.state.routingChanges]).toEqual([true, 1]);
+});

@@ -150,7 +150,7 @@ const SAMPLES: {
       shards: [
         {
           ...{ shard: 1, firstSlot: 2, lastSlot: 9, bytes: 2 ** 31, isMeasured: true, load: 7 },
-          byLoad: { slot: 5, smallerPercent: 49 },
+          byLoad: { slot: 5, smallerPercent: 49, largestSlotPercent: 3 },
           links: [{ databases: 3, prefix: 'a:', usedMs: 2 ** 41 }],
         },
       ],
