@@ -56,7 +56,7 @@ const Undo = {
   /** u64 version | u64 expiryMs | u8 type | value */
   putHot: 1,
   putCold: 2,
-  /** u64 version | u32 length of the value | u32 offset | the overwritten bytes */
+  /** u32 new length of the value | u64 version | u32 old length | u32 offset | the overwritten bytes */
   edit: 3,
   /** Calls the newest of `callbacks`. */
   call: 4,
@@ -219,6 +219,7 @@ export class UndoJournal {
     const length = found.valueEnd - found.valueStart;
     const from = Math.min(offset, length);
     page.u8(Undo.edit);
+    page.u32(Math.max(length, offset + count));
     page.u64(found.version);
     page.u32(length);
     page.u32(from);
@@ -278,6 +279,8 @@ export class UndoJournal {
     const { table, rules } = state;
     const { hash, keyBytes, keyStart, keyEnd } = item;
     const exists = table.find(hash, keyBytes, keyStart, keyEnd, present);
+    // The rules have counted the whole edit, even if its script was stopped before the value had grown.
+    if (undo === Undo.edit) present.valueEnd = present.valueStart + reader.u32();
     if (exists) rules.count(database, present, -1);
     if (undo === Undo.edit) {
       const [version, length, offset] = [reader.u64(), reader.u32(), reader.u32()];

@@ -5,6 +5,7 @@ import { ByteReader, copyBytes } from '../../../src/base/index.js';
 import { countBits } from '../../../src/kv/commands/bitmaps.js';
 import { xxh3 } from '../../../src/kv/commands/xxh3.js';
 import { Digest } from '../../../src/kv/table/hashing.js';
+import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import {
   call,
@@ -17,6 +18,7 @@ import {
   showResult,
   type Shown,
 } from './kv-driver.js';
+import { setRules } from './rules/rule-driver.js';
 import { isCorrupt } from './types/types-driver.js';
 
 const MIB = 1024 * 1024;
@@ -152,6 +154,19 @@ test.each(["'SETRANGE', 'k', 9, part", "'COPY', 'k', 'c'"])(
     expect(results.size).toBe(2);
   },
 );
+
+test("E327 an edit that is stopped before its first piece doesn't count toward its prefix", () => {
+  const d = new KvDriver({ ...OPTIONS, limits: { requestStepsMax: 5000, stepsPerElement: 0 } });
+  applyInSteps(d, setRules(1, { k: { bytesMax: 64 * MIB } }), cmd.set('k', VALUE));
+  for (let padding = 0; padding < 200; padding += 10) {
+    applyInSteps(
+      d,
+      evalCommand(`for i = 1, ${padding} do end while true do redis.call('APPEND', 'k', 'x') end`),
+    );
+    checkRuleUsage(d.kv);
+  }
+  expect(d.read(call('strlen', 'k'))).toBe(BigInt(LENGTH));
+});
 
 test('E328 a long result is never copied at once', () => {
   const d = withValue({ sliceSteps: 20_000 });
