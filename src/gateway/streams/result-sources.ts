@@ -149,25 +149,26 @@ export class ResultSources implements StreamOpener {
   poll(nowMs: MonoMs, unusedBytes: number): void {
     this.unusedBytes = unusedBytes;
     for (const [id, { renewedMs }] of this.byId) if (nowMs - renewedMs > UNUSED_MS_MAX) this.close(id);
-    this.unusedBytes = unusedBytes;
     if (nowMs < this.nextMeasureMs || this.closedWhileMeasuring !== null) return;
     const newestFirst = [...this.byId].reverse();
     const ids = newestFirst.map(([id]) => id);
     const measurement = bytesOnlyHeldBy(newestFirst.map(([, { source }]) => source.forest));
     this.closedWhileMeasuring = [];
+    const bytesBefore = this.oldVersionBytes;
     const step = (): void => {
       if (this.closedWhileMeasuring === null) return;
       const next = measurement.next();
-      if (next.done === true) this.onMeasured(ids, next.value);
+      if (next.done === true) this.onMeasured(ids, next.value, this.oldVersionBytes - bytesBefore);
       else this.deps.timers.soon(step);
     };
     step();
   }
 
-  private onMeasured(ids: readonly number[], sizes: readonly number[]): void {
+  /** `builtBytes` is the size of the results that were built during the measurement. */
+  private onMeasured(ids: readonly number[], sizes: readonly number[], builtBytes: number): void {
     const { memory, now } = this.deps;
     this.endMeasurement();
-    this.oldVersionBytes = sizes.reduce((sum, bytes) => sum + bytes, 0);
+    this.oldVersionBytes = sizes.reduce((sum, bytes) => sum + bytes, builtBytes);
     this.nextMeasureMs = now() + this.oldVersionBytes / MEASURED_BYTES_PER_MS;
     memory.lend(this.unusedBytes, this.oldVersionBytes);
     ids.forEach((id, index) => {

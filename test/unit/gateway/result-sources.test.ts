@@ -28,7 +28,10 @@ test('E331 an old version is measured over several turns, and stays in memory un
   expect(sources.oldVersionBytes).toBe(0);
   sources.close(readStreamHandle(handle.buffer, 0).id);
   expect(liveBlocks()).toBeGreaterThan(blocksBefore);
+  // A result that is built meanwhile must keep the memory that it was lent.
+  const builtBytes = 1e9;
+  sources.open({ forest: new Forest([]), heldBytes: 0, read: () => 0, close: ignore }, handle, builtBytes);
   while (turns.length > 0) turns.shift()?.();
-  expect(sources.oldVersionBytes).toBeGreaterThan(25_000 * record.length);
+  expect(sources.oldVersionBytes).toBeGreaterThan(builtBytes + 25_000 * record.length);
   expect(liveBlocks()).toBe(blocksBefore);
 });
