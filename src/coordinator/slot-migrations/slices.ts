@@ -80,18 +80,22 @@ export function chooseSlice(state: MetaState, migration: SlotMigration, facts: S
     largestFitting(wanted, false) ??
     largestFitting(Math.min(wanted, Math.max(evenPart, SLICE_RATIO)), true) ??
     SLICE_RATIO_MIN;
-  // Leave no tiny last slice.
-  const ratioMax = ratioLeft <= 1.25 * ratio ? ratioLeft : ratio;
   // A slice that had to be halved is followed by one of the same size.
-  let most =
+  const countMax =
     migration.attempts > FULL_ATTEMPTS ? Math.min(slotsLeft, slotCountOf(migration.slice)) : slotsLeft;
-  let count = 1;
-  while (count < most) {
-    const middle = Math.ceil((count + most) / 2);
-    if (ratioOfSlice(middle) <= ratioMax) count = middle;
-    else most = middle - 1;
-  }
-  return count;
+  const countWithin = (ratioMax: number): number => {
+    let [count, most] = [0, countMax];
+    while (count < most) {
+      const middle = Math.ceil((count + most) / 2);
+      if (ratioOfSlice(middle) <= ratioMax) count = middle;
+      else most = middle - 1;
+    }
+    return count;
+  };
+  // A tiny slice isn't worth its cost. There could be one before a large slot, and one at the end.
+  const tiny = ratio / 4;
+  const size = Math.max(ratio, ratioOfSlice(countWithin(tiny) + 1));
+  return countWithin(ratioLeft <= size + tiny ? ratioLeft : size);
 }
 
 /** Returns the number of slots for another attempt at the current slice. */
