@@ -32,7 +32,7 @@ import {
 } from '../encoding/result.js';
 import { STRING_TYPE } from '../table/item.js';
 import { STRING_TOO_LONG } from '../resp/error-texts.js';
-import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,
