@@ -162,7 +162,7 @@ it('the SDK knows the keys, timeout and effect of every blocking command', () =>
       timeoutMs: command.waitOf?.(args)?.timeoutMs,
       effect: command.definition?.requeue === undefined ? (command.isWrite ? 'write' : 'read') : 'pop',
     });
-    expect(blocking?.encode(60_000)).toEqual(CALL_OPERATION.encode(operation));
+    expect(blocking?.encode(60_000)).toEqual(CALL_OPERATION.encode({ ...operation, acceptsParts: true }));
     return command.name;
   });
   const all = kv.DATA_COMMAND_LIST.filter(({ flags }) => flags.includes('blocking')).map(({ name }) => name);
