@@ -2,7 +2,8 @@
  * A producer or a worker for BullMQ, Bull or bee-queue. Usage: driver.mjs LIBRARY produce|work URL
  *
  * All drivers use the same line protocol. A producer reads job numbers, retries each job until the library acknowledges
- * it, and prints `acknowledged N`. A worker prints `ran N`. Both print `ready` first.
+ * it, and prints `acknowledged N`. A worker prints `ran N`, and BullMQ's and Celery's also print `failed N`. Both print
+ * `ready` first.
  */
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,9 +11,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const CONCURRENCY = 50;
 const RETRY_MS = 100;
 /** A job whose worker lost its connection runs again after about this long. */
-const STALL_MS = Number(process.env.STALL_MS);
+const STALL_MS = Number(process.env.STALL_MS ?? 30_000);
 /** By default, a job that stalls twice fails without having run. */
-const STALLS = { lockDuration: STALL_MS, stalledInterval: STALL_MS, maxStalledCount: 1_000 };
+const STALLS =
+  process.env.STALL_MS === undefined
+    ? {}
+    : { lockDuration: STALL_MS, stalledInterval: STALL_MS, maxStalledCount: 1_000 };
 
 const [library, role, url] = process.argv.slice(2);
 const { hostname: host, port } = new URL(url);
@@ -29,6 +33,7 @@ const LIBRARIES = {
       role === 'work'
         ? new Worker('jobs', run, { connection, concurrency: CONCURRENCY, ...STALLS })
         : new Queue('jobs', { connection });
+    part.on('failed', (job) => print(`failed ${job?.data.n}`));
     await part.on('error', report).waitUntilReady();
     return (n) => part.add('job', { n }, { removeOnComplete: true });
   },

@@ -19,8 +19,11 @@ def run(n):
 def celery():
     from celery import Celery
 
+    def on_failure(_task, _error, _id, args, *_):
+        say(f"failed {args[0]}")
+
     app = Celery("driver", broker=URL)
-    task = app.task(run, name="run", acks_late=True)
+    task = app.task(run, name="run", acks_late=True, on_failure=on_failure)
     if ROLE == "work":
         say("ready")
         app.worker_main(["--quiet", "worker", "--concurrency=2", "--without-mingle", "--without-gossip"])
