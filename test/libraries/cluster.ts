@@ -14,7 +14,6 @@ import {
   startCluster,
   type ServerNode,
 } from '../../chaos/processes/process-cluster.js';
-import { QUEUE_LIBRARIES } from './queues/libraries.js';
 
 interface Address {
   host: string;
@@ -32,12 +31,8 @@ declare module 'vitest' {
   }
 }
 
-/**
- * One `quorate place` command for each library with a key prefix. Bull has the same prefix as BullMQ, and bottleneck's
- * is `b_`. Celery and Sidekiq run without a placement, so their transactions span shards.
- */
-const { bullmq, bull, 'bee-queue': beeQueue, rq } = QUEUE_LIBRARIES;
-const PLACEMENTS = [...[bullmq, bull, beeQueue, rq].map(({ place }) => place), ['prefix', 'b_']];
+/** Only queues/presets.test.mjs uses this prefix. For all other tests, the cluster has to place keys by itself. */
+const PLACEMENTS = [['bullmq', '--prefix', 'preset:']];
 
 function addressesOf(nodes: readonly ServerNode[]): Address[] {
   return nodes.map(({ ports, resp }) => ({ host: '127.0.0.1', port: ports.resp, url: `redis://${resp}` }));

@@ -1,7 +1,8 @@
-/** Runs a library's tests on both clusters: one shard without any setup, and 16 shards with the placements of ../cluster.ts (none for Celery and Sidekiq). */
+/** Runs a library's tests on both clusters: one shard and 16 shards, without `quorate place`. */
 import { spawn } from 'node:child_process';
-import { describe, inject } from 'vitest';
+import { afterAll, describe, expect, inject } from 'vitest';
 
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 import { Running } from '../../../chaos/processes/process-cluster.js';
 import { QUEUE_LIBRARIES } from './libraries.js';
 
@@ -11,6 +12,18 @@ export function onEachLayout(define) {
     const [producer, worker, observer] = nodes;
     describe.concurrent(name, () => define({ producer, worker, observer }));
   }
+  // If a library got all of database 0 placed, the other tests would no longer run across shards.
+  if (process.env.REDIS_URL === undefined) afterAll(async () => expect(await countSlots('a', 'b')).toBe(2));
+}
+
+/** The number of different slots that these keys have in the cluster with 16 shards. */
+export async function countSlots(...keys) {
+  const [{ host, port }] = inject('nodes');
+  const client = await RespClient.connect(`${host}:${port}`);
+  const slots = await Promise.all(keys.map((key) => client.call('CLUSTER', 'KEYSLOT', key)));
+  client.close();
+  expect(slots).toEqual(keys.map(() => expect.any(Number)));
+  return new Set(slots).size;
 }
 
 /** Runs a Python or Ruby program, kills the workers that it leaves behind, and returns the features that passed. */

@@ -1,4 +1,4 @@
-/** The six job queue libraries: what each one needs on a cluster with several shards, and whether it is installed. */
+/** The six job queue libraries: how to run each one, and whether it is installed. */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
