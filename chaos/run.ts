@@ -245,7 +245,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
  * Connects an SDK client, and retries on UNAVAILABLE. On a busy machine, nodes may be ready but still not respond in
  * time.
  */
-async function connected(options: ConnectOptions): Promise<CacheClient> {
+export async function connected(options: ConnectOptions): Promise<CacheClient> {
   let sdk: CacheClient | null = null;
   const isThere = async (): Promise<boolean> => {
     sdk = await connect(options).catch((error: unknown) => {
@@ -336,7 +336,7 @@ async function atRest(
   }
 }
 
-async function clusterOf(cluster: ChaosCluster): Promise<ClusterResponse> {
+export async function clusterOf(cluster: ChaosCluster): Promise<ClusterResponse> {
   let seen: ClusterResponse | null = null;
   await until(async () => (seen = await cluster.fetchStatus()) !== null, 'a node reports the cluster status');
   return seen as unknown as ClusterResponse;

@@ -17,6 +17,11 @@ export class Bank {
     private readonly prng: Prng,
   ) {}
 
+  /** The number of requests that have succeeded so far. */
+  get acknowledged(): number {
+    return [...this.kinds.acknowledged.values()].reduce((sum, count) => sum + count, 0);
+  }
+
   /** Creates the accounts and the tokens. */
   async open(): Promise<void> {
     for (const workload of this.ledgers.flat())

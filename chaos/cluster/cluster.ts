@@ -26,7 +26,7 @@ import { shardsWithSlots } from '../slot-ranges.js';
 import { findLocks } from '../verdict/check-locks.js';
 import { findZombies } from '../verdict/check-zombies.js';
 
-/** The initial number of shards. */
+/** The default initial number of shards. */
 const SHARDS = 16;
 const CALL_MS = 5_000;
 const READY_MS = 60_000;
@@ -94,6 +94,7 @@ export class ChaosCluster {
     size: number,
     note: (line: string) => void,
     server: ServerKind,
+    shards = SHARDS,
   ): Promise<ChaosCluster> {
     const cluster = new ChaosCluster(sandbox, note, server);
     // Use a copy, because a build during the run would replace dist/.
@@ -106,7 +107,7 @@ export class ChaosCluster {
       cluster.ids.push(i + 1);
       for (const port of [own.peer, own.grpc]) await cluster.links.add(port, i + 1);
     }
-    await startCluster(sandbox, cluster.nodes, SHARDS, server.access.commandFlags);
+    await startCluster(sandbox, cluster.nodes, shards, server.access.commandFlags);
     await until(async () => (await cluster.fetchStatus()) !== null, 'the cluster has a coordinator');
     for (const user of server.access.users)
       await until(async () => (await cluster.ask('users', user)) !== null, `the user ${user.name} exists`);
@@ -470,11 +471,11 @@ export class ChaosCluster {
   }
 
   /**
-   * Starts a new node with an empty directory at the position of a node that has permanently failed or is about to be
-   * removed.
+   * Starts a new node with an empty directory. It takes a new position, or that of a node that has permanently failed or
+   * is about to be removed.
    */
-  private async join(place: number): Promise<void> {
-    const old = this.node(place);
+  async join(place = this.size + 1): Promise<void> {
+    const old = this.nodes[place - 1];
     this.corrupted.delete(place);
     const [ports] = await nodePorts(1);
     if (ports === undefined) throw new Error('no free ports');
@@ -518,7 +519,7 @@ export class ChaosCluster {
   }
 
   /** Returns the first response from any node. */
-  private async ask<M extends ControlMethod>(
+  async ask<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],
     deadlineMs = CALL_MS,

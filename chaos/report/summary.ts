@@ -1,6 +1,7 @@
 /** Formats the report as a text summary that takes ten seconds to read. */
 import { describeSlots } from '../slot-ranges.js';
 import { outagesWithQuorum } from '../verdict/check-availability.js';
+import { describeCheck } from '../verdict/check.js';
 import { during, lengthOf } from './outages.js';
 import type { Outage, ReportedFault } from './reported-outages.js';
 import { hasPassed, type Report } from './report.js';
@@ -32,11 +33,7 @@ export function summaryOf(report: Report): string[] {
     `one fault   ${oneFaultLine(report)}`,
     `faults      ${countsOf(faults)}`,
     '',
-    ...checks.flatMap(({ name, holds, problems }) =>
-      problems.length === 0
-        ? [`  ok    ${name}: ${holds}`]
-        : problems.map((problem) => `  FAIL  ${name}: ${problem.split('\n')[0]}`),
-    ),
+    ...checks.flatMap(describeCheck),
     ...(report.unchecked ?? []).map((line) => `  not   ${line}`),
     '',
     `repeat: ${report.repeat}`,

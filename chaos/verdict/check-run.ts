@@ -134,7 +134,7 @@ function checkZombies(zombies: readonly string[]): Check {
   };
 }
 
-function checkReplicas(differences: readonly string[]): Check {
+export function checkReplicas(differences: readonly string[]): Check {
   return {
     name: 'replicas',
     holds: 'all replicas of each shard hold the same data',

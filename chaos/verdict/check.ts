@@ -11,3 +11,9 @@ export function firstFew(problems: readonly string[], countMax = 5): string[] {
   if (problems.length <= countMax) return [...problems];
   return [...problems.slice(0, countMax), `and ${problems.length - countMax} more`];
 }
+
+/** One line if the check passed, and otherwise one for each problem. */
+export function describeCheck({ name, holds, problems }: Check): string[] {
+  if (problems.length === 0) return [`  ok    ${name}: ${holds}`];
+  return problems.map((problem) => `  FAIL  ${name}: ${problem.split('\n')[0]}`);
+}

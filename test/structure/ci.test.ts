@@ -22,6 +22,7 @@ const HELP_FILES: Readonly<Record<string, string>> = {
   chaos: 'chaos/options.ts',
   'chaos:nightly': 'chaos/nightly.ts',
   queues: 'test/libraries/queues/experiment/main.ts',
+  growth: 'test/growth/main.ts',
 };
 
 const read = (file: string): string => readFileSync(file, 'utf8');

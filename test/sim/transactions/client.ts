@@ -64,7 +64,7 @@ export class SimWorkloadClient {
   private repliesToSkip = 0;
 
   constructor(
-    private readonly world: ClientWorld,
+    private readonly world: Pick<ClientWorld, 'loop' | 'addresses' | 'connect' | 'thinkMsMax'>,
     private readonly prng: Prng,
     private readonly workload: SimWorkload,
   ) {

@@ -16,6 +16,13 @@ const OMITTED_KINDS = ['SDK transaction', 'bank audit by SDK MGET', 'SDK LMOVE',
 const BRANCHES = ['tx:{bank0}', 'tx:{bank1}', 'tx:{bank2}', 'tx:{bank3}'];
 const ACCOUNTS = BRANCHES.flatMap((branch) => [`${branch}a`, `${branch}b`]);
 
+export function createBank(kinds = new RequestKinds(OMITTED_KINDS)): BankWorkload {
+  return new BankWorkload(
+    { accounts: ACCOUNTS, branches: BRANCHES, scratchKey: 'tx:spare', openingBalance: 0 },
+    kinds,
+  );
+}
+
 export class CrossShardClients {
   readonly clients: readonly SimWorkloadClient[];
   readonly lists: ListAppendWorkload;
@@ -26,10 +33,7 @@ export class CrossShardClients {
     const kinds = new RequestKinds(OMITTED_KINDS);
     // Clients start during the faults, so these workloads begin with no keys.
     this.conserving = [
-      new BankWorkload(
-        { accounts: ACCOUNTS, branches: BRANCHES, scratchKey: 'tx:spare', openingBalance: 0 },
-        kinds,
-      ),
+      createBank(kinds),
       new TokenWorkload({ keyPrefix: 'tx:', scratchKey: 'tx:union', isOpenedFirst: false }, kinds),
       new TripletWorkload(),
     ];

@@ -1,0 +1,67 @@
+/** The course of the growth run, shared by real processes (run.ts) and the simulator (../sim/balancing/growth.test.ts). */
+import type { Plan } from '../../src/meta/index.js';
+import type { ClusterResponse, PlanInfo } from '../../src/ports/index.js';
+import { isEnded } from '../../chaos/report/run-events.js';
+import { ownerOf, shardsWithSlots } from '../../chaos/slot-ranges.js';
+
+export const FIRST_NODES = 3;
+export const LAST_NODES = 6;
+export const SHARDS_MIN = 8;
+/** The final size of the data, as a multiple of `shards.splitBytes`. */
+export const GROWTH = 16;
+
+export const ROLES = ['queue leader', 'migration source', 'migration target', 'coordinator'] as const;
+export type Role = (typeof ROLES)[number];
+
+/**
+ * In each stage, the data grows to `size` times the split size, nodes join, and a leader is killed while keys move. The
+ * first kill comes during the first split.
+ */
+export const STAGES: readonly { size: number; nodes: number; victim: Role }[] = [
+  { size: 1.5, nodes: FIRST_NODES, victim: 'queue leader' },
+  { size: 3, nodes: FIRST_NODES, victim: 'coordinator' },
+  { size: 5, nodes: 4, victim: 'migration target' },
+  { size: 8, nodes: 4, victim: 'queue leader' },
+  { size: 12, nodes: LAST_NODES, victim: 'migration source' },
+  { size: GROWTH, nodes: LAST_NODES, victim: 'coordinator' },
+];
+
+export interface Kill {
+  readonly node: number;
+  readonly roles: readonly Role[];
+}
+
+export function isMovingKeys(plans: readonly (Plan | PlanInfo)[]): boolean {
+  return plans.some((plan) => plan.state === 'running' && plan.slotMigration?.phase === 'copying');
+}
+
+/**
+ * Prefers the node with this role, then a node with another role, and then any leader. Returns null if only the spared
+ * node leads anything.
+ */
+export function chooseVictim(
+  cluster: ClusterResponse,
+  role: Role,
+  queueSlots: readonly number[],
+  spared: number,
+): Kill | null {
+  const { shards, plans, coordinator } = cluster;
+  const migration = plans.find((plan) => !isEnded(plan) && plan.slotMigration !== undefined)?.slotMigration;
+  const leaderOf = (shard?: number): number[] =>
+    shards.filter(({ id }) => id > 0 && id === shard).map(({ leader }) => leader);
+  const holders: Record<Role, number[]> = {
+    'queue leader': queueSlots.flatMap((slot) => leaderOf(ownerOf(shards, slot)?.id)),
+    'migration source': leaderOf(migration?.source),
+    'migration target': leaderOf(migration?.target),
+    coordinator: [coordinator],
+  };
+  const node = [holders[role], ...Object.values(holders), shardsWithSlots(shards).map(({ leader }) => leader)]
+    .flat()
+    .find((id) => id !== 0 && id !== spared);
+  return node === undefined ? null : { node, roles: ROLES.filter((each) => holders[each].includes(node)) };
+}
+
+/** The node for the queue clients, which is never killed. It leads nothing at first, so that the leaders can be. */
+export function chooseSpared({ nodes, shards, coordinator }: ClusterResponse): number {
+  return nodes.find(({ id }) => id !== coordinator && shards.every(({ leader }) => leader !== id))?.id ?? 0;
+}
