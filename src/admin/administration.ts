@@ -69,7 +69,7 @@ export interface AdministrationDeps extends SlotMigrationCallsDeps {
   readonly nodeId: NodeId;
   readonly host: Pick<Host, 'snapshotTraffic'>;
   readonly view: ClusterView;
-  readonly ports: Pick<NodePorts, 'clock' | 'controlClient' | 'logger'>;
+  readonly ports: Pick<NodePorts, 'timers' | 'clock' | 'controlClient' | 'logger'>;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
   readonly leaderOf: (group: GroupId) => NodeId;
   /** The memory used by a shard's items, as reported by its leader, or 0 if there is no report. */

@@ -10,6 +10,7 @@ import {
   type CoordinatorPorts,
   type CoordinatorSettings,
   type CopyMemory,
+  type KeyPlacer,
   type Rejection,
   type WhyCopyDoesNotFit,
 } from '../coordinator/index.js';
@@ -60,6 +61,7 @@ export interface CoordinationDeps {
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
   readonly dispatcher: Pick<Dispatcher, 'askShard'>;
   readonly copyMemory: CopyMemory;
+  readonly placer: KeyPlacer;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
   /** The node that leads a group, or 0 if this node doesn't know. */
   readonly leaderOf: (group: GroupId) => NodeId;
@@ -94,6 +96,7 @@ export class Coordination {
       ...coordinatorPorts,
       metrics,
       events: deps.events,
+      placer: deps.placer,
       whyCopyDoesNotFit: deps.whyCopyDoesNotFit,
       facts: (nowMs) => this.coordinator.planningFactsAt(nowMs),
       askUsage: (node, done) => {

@@ -7,6 +7,7 @@ import type { ShardUsage, SlotUsageResponse } from '../ports/index.js';
 import type { ReplicaParts } from '../replicas/index.js';
 import { handleStoreUsers, UserAdministration } from './access/user-administration.js';
 import { Administration, type AdministrationDeps } from './administration.js';
+import { AutomaticPlacements } from './automatic-placements.js';
 import { BackupService, type BackupServiceDeps } from './backup/backup-service.js';
 import { HoldService } from './backup/hold-service.js';
 import { RestoreService, type RestoreServiceDeps } from './backup/restore-service.js';
@@ -50,9 +51,26 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
   const slotUsage: Statistics['slotUsage'] = (group, reply) => deps.monitor().slotUsage(group, reply);
   const whyCopyDoesNotFit: AdministrationDeps['whyCopyDoesNotFit'] = (...copy) =>
     allocator.slotMigration.whyDoesNotFit(...copy);
-  const all = { ...context, ...deps, slotUsage, whyCopyDoesNotFit };
+  const bytesOf = (group: GroupId): number => allocator.chargeOf(group);
+  /** Asks a shard's leader how its keys are distributed. Null if there is no response. */
+  const askUsage = (shard: GroupId, done: (usage: SlotUsageResponse | null) => void): void =>
+    askSlotUsage({ calls, slotUsage }, shard, (_, usage) => done(usage));
+  const placements = new PlacementChanges({
+    ...context,
+    ...deps,
+    wakeCoordinator: () => coordination.wake(),
+  });
+  const placer = new AutomaticPlacements({
+    ...context,
+    ...deps,
+    placements,
+    bytesOf,
+    askUsage,
+    coordination: () => coordination,
+  });
+  const all = { ...context, ...deps, slotUsage, whyCopyDoesNotFit, placer };
 
-  const coordination = new Coordination({
+  const coordination: Coordination = new Coordination({
     ...all,
     shardUsage: () => deps.monitor().shards.usage(),
     copyMemory: allocator.slotMigration,
@@ -61,13 +79,12 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
   const administration = new Administration({
     ...all,
     coordination,
-    bytesOf: (group) => allocator.chargeOf(group),
+    bytesOf,
   });
   const users = new UserAdministration({ ...context, passwords: ports.passwords });
   const backups = new BackupService(all);
   const holds = new HoldService({ ...context, state: () => coordination.state() });
   const restores = new RestoreService(all);
-  const placements = new PlacementChanges({ ...all, wakeCoordinator: () => coordination.wake() });
   const isRestoring = (): boolean => restores.closesCluster;
   const redisOperations = new RedisOperations({
     ...all,
@@ -108,11 +125,9 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
     holds,
     redisOperations,
     placements,
+    placer,
     new SelfDrain({ ...context, administration }),
     new SelfRemoval({ ...all, administration }),
   ];
-  /** Asks a shard's leader how its keys are distributed. Null if there is no response. */
-  const askUsage = (shard: GroupId, done: (usage: SlotUsageResponse | null) => void): void =>
-    askSlotUsage({ calls, slotUsage }, shard, (_, usage) => done(usage));
-  return { handlers, services, coordination, redisOperations, isRestoring, askUsage };
+  return { handlers, services, coordination, redisOperations, isRestoring, askUsage, placer };
 }

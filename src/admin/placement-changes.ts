@@ -7,7 +7,9 @@
 import {
   ByteReader,
   ByteWriter,
+  coversKeys,
   crc16,
+  KeyPlacements,
   describePlaced,
   encodeUtf8,
   META_GROUP,
@@ -16,11 +18,11 @@ import {
   PLACEMENTS_MAX,
   type GroupId,
   type KeyPlacement,
-  type KeyPlacements,
   type MonoMs,
   type PlacedKeys,
   type Slot,
 } from '../base/index.js';
+import type { ShardCount } from '../coordinator/index.js';
 import { internalClient, Request, type CommandGateway, type ShardRange } from '../gateway/index.js';
 import type { Host } from '../host/index.js';
 import { encodeCountKeys, readKeyCount, KEY_COUNT_END, type KeyCount } from '../kv/index.js';
@@ -85,11 +87,6 @@ export interface PlacementChangesDeps {
   readonly wakeCoordinator: () => void;
 }
 
-interface ShardCount {
-  readonly range: ShardRange;
-  keys: number;
-}
-
 type Failed = (failure: ControlFailure) => void;
 
 export class PlacementChanges {
@@ -104,7 +101,11 @@ export class PlacementChanges {
 
   handle(request: PlaceRequest, reply: Replied<'place'>): void {
     const { host, view, calls } = this.deps;
-    const problem = request.action === 'list' ? null : problemOf(request);
+    // An automatic placement can have keys that an operator couldn't place.
+    const isKnown =
+      request.action === 'remove' &&
+      (request.isExact === true || view.map.placements.find(request) !== undefined);
+    const problem = request.action === 'list' || isKnown ? null : problemOf(request);
     if (problem !== null) return reply({ code: 'INVALID_ARGUMENT', message: problem }, null);
     const here =
       leadingMetaReplica(host, view) === null
@@ -157,8 +158,8 @@ export class PlacementChanges {
     done: (isChanged: boolean, plan?: number) => void,
   ): void {
     const { map } = this.deps.view;
-    const { database, prefix, shard = 0 } = request;
-    const keys = { database, prefix };
+    const { database, prefix, isExact, shard = 0 } = request;
+    const keys = { database, prefix, isExact };
     const current = placementsOf(state);
     const present = current.find(keys);
     const isQueue = request.isQueue === true || present?.isQueue === true;
@@ -177,17 +178,25 @@ export class PlacementChanges {
     const isThere = ({ slot }: KeyPlacement): boolean =>
       map.shardIdOfSlot(slot) === shard &&
       (keys.database === undefined || ranges.some((range) => slot === slotIn(range, keys)));
+    const own = current.list.filter((each) => each.automatic === undefined && each !== present);
+    if (request.action === 'add' && own.length === PLACEMENTS_MAX)
+      return reject(`a cluster can have at most ${PLACEMENTS_MAX} placements; remove one first`);
     if (request.action === 'add' && present !== undefined && (shard === 0 || isThere(present))) {
-      if (isQueue === present.isQueue) return done(false);
-      return this.replace(state, current.with({ ...present, isQueue }), '', failed, changed);
+      if (isQueue === present.isQueue && present.automatic === undefined) return done(false);
+      return this.replace(
+        state,
+        current.with({ ...present, isQueue, automatic: undefined }),
+        '',
+        failed,
+        changed,
+      );
     }
     if (restoreOf(state) !== null) return failed(RESTORING);
     if (request.action === 'remove')
       return this.replace(state, current.without(keys), `unplace ${describePlaced(keys)}`, failed, changed);
-    if (present === undefined && current.list.length === PLACEMENTS_MAX)
-      return reject(`a cluster can have at most ${PLACEMENTS_MAX} placements; remove one first`);
     const placeIn = (home: ShardRange): void => {
-      const next = current.with({ ...keys, slot: slotIn(home, keys), isQueue });
+      const kept = current.list.filter((each) => each.automatic === undefined || !coversKeys(keys, each));
+      const next = new KeyPlacements(kept).with({ ...keys, slot: slotIn(home, keys), isQueue });
       this.replace(state, next, `place ${describePlaced(keys)} in shard ${home.shard}`, failed, changed);
     };
     const named = ranges.length === 1 ? ranges[0] : ranges.find((range) => range.shard === wanted);
@@ -200,12 +209,13 @@ export class PlacementChanges {
   }
 
   /** `done` gets the id of the plan that moves the keys, or 0 if the placements are already in effect. */
-  private replace(
+  replace(
     seen: MetaState,
     placements: KeyPlacements,
     note: string,
     failed: Failed,
     done: (plan: number) => void,
+    isAutomatic = false,
   ): void {
     const { host, view, wakeCoordinator } = this.deps;
     const replica = leadingMetaReplica(host, view);
@@ -215,6 +225,7 @@ export class PlacementChanges {
           kind: 'place',
           note,
           placements,
+          isAutomatic,
           routingVersion: seen.routingVersion ?? 0,
         })
       : encodePlace(seen, placements);
@@ -241,9 +252,9 @@ export class PlacementChanges {
   }
 
   /** Counts, for each shard, the keys that `table` assigns to a different shard. */
-  private count(table: KeyPlacements, failed: Failed, done: (counts: readonly ShardCount[]) => void): void {
+  count(table: KeyPlacements, failed: Failed, done: (counts: readonly ShardCount[]) => void): void {
     const { gateway, clock, timers } = this.deps;
-    const counts = gateway.shards().map((range) => ({ range, keys: 0 }));
+    const counts: ShardCount[] = gateway.shards().map((range) => ({ range, slots: new Map() }));
     const waiting = [...counts];
     let left = counts.length;
     let hasFailed = false;
@@ -258,7 +269,10 @@ export class PlacementChanges {
           else timers.after(RETRY_MS, () => readPage(count, cursor, sinceMs));
           return;
         }
-        count.keys += page.keys;
+        for (const { slot, keys, bytes } of page.slots) {
+          const sum = count.slots.get(slot);
+          count.slots.set(slot, { keys: keys + (sum?.keys ?? 0), bytes: bytes + (sum?.bytes ?? 0) });
+        }
         if (page.nextCursor < KEY_COUNT_END) readPage(count, page.nextCursor, clock.monoMs());
         else if (--left === 0) done(counts);
         else beginNext();
@@ -305,7 +319,8 @@ export class PlacementChanges {
   }
 }
 
-function problemOf({ database, prefix, isQueue }: PlaceRequest): string | null {
+function problemOf({ database, prefix, isQueue, isExact }: PlaceRequest): string | null {
+  if (isExact === true) return 'only a prefix or a database can be placed manually';
   if (isQueue === true && database === undefined)
     return 'only a database can be marked as a queue; for a prefix, add a rule with evict=never and redeliver=true';
   return placementProblem({ database, prefix }) ?? patternProblem(`${prefix}*`);
@@ -322,8 +337,9 @@ function unavailable(shard: GroupId): ControlFailure {
 function homeAmong(counts: readonly ShardCount[], { list }: KeyPlacements): ShardCount {
   const placed = ({ range }: ShardCount): number =>
     list.filter(({ slot }) => slot >= range.firstSlot && slot <= range.lastSlot).length;
+  const keysOf = ({ slots }: ShardCount): number => slots.get(NO_HOME)?.keys ?? 0;
   return counts.reduce((best, each) =>
-    (each.keys - best.keys || placed(best) - placed(each)) > 0 ? each : best,
+    (keysOf(each) - keysOf(best) || placed(best) - placed(each)) > 0 ? each : best,
   );
 }
 

@@ -12,6 +12,7 @@ import {
   separationText,
   widestLink,
   type GroupId,
+  type MonoMs,
   type NodeId,
   type SlotRange,
 } from '../base/index.js';
@@ -20,6 +21,7 @@ import {
   planSlotMigrations,
   sourceOf,
   type Coordinator,
+  type KeyPlacer,
   type SlotMigrationMemory,
   type SlotMigrationRequest,
   type Rejection,
@@ -31,6 +33,7 @@ import {
   encodeBeginSlotMigration,
   slotMigrationProblem,
   isPlanFinished,
+  openSlotMigration,
   placementsOf,
   shardWithId,
   whySlotMigrationsWait,
@@ -42,16 +45,26 @@ import type { Replied, NodeCalls } from '../membership/index.js';
 import { NOT_COORDINATOR, type Coordination } from './coordination.js';
 
 const USAGE_MS = 3000;
+/** How long a request waits for the automatic placements that must precede it, and how often it checks on them. */
+const PLACING_MS_MAX = 6000;
+const PLACING_POLL_MS = 100;
 /** Below these thresholds, there is too little data or load to predict how the shard will be used. */
 const SIGNIFICANT_BYTES_MIN = 1024 * 1024;
 const SIGNIFICANT_USES_MIN = 10_000;
 /** A copy's total size is extrapolated only after this fraction of the source shard has been scanned. */
 const SIGNIFICANT_RATIO_MIN = 0.001;
 
+const STILL_PLACING: Rejection = {
+  code: 'REJECTED',
+  message:
+    'keys that are used together are being moved into one slot first; see quorate plan list, and then try again',
+};
+
 export interface SlotMigrationCallsDeps {
-  readonly ports: Pick<NodePorts, 'clock' | 'logger'>;
+  readonly ports: Pick<NodePorts, 'clock' | 'logger' | 'timers'>;
   readonly calls: NodeCalls;
   readonly coordination: Coordination;
+  readonly placer: KeyPlacer;
   /** Handles `slotUsage` on this node. */
   readonly slotUsage: (group: GroupId, reply: Replied<'slotUsage'>) => void;
   readonly whyCopyDoesNotFit: SlotMigrationMemory['whyDoesNotFit'];
@@ -62,8 +75,9 @@ export function handleSlotMigration(
   state: MetaState,
   request: SlotMigrationRequest & { readonly dryRun: boolean },
   reply: Replied<'manage'>,
+  placingSinceMs: MonoMs | null = null,
 ): void {
-  const { ports, coordination } = deps;
+  const { ports, coordination, placer } = deps;
   const decide = (current: MetaState, weightOf: SlotWeights): ReturnType<typeof planSlotMigrations> =>
     planSlotMigrations(current, coordination.coordinator.factsAt(ports.clock.monoMs()), request, weightOf);
   const checked = decide(state, () => 1);
@@ -85,8 +99,20 @@ export function handleSlotMigration(
 
     const wanted = must(decision.slotMigrations[0], 'slot migration');
     const [first, ...later] = decision.slotMigrations.map((each) => previewOf(current, each, usage));
-    const rejections = rejectionsOf(current, decision.slotMigrations, usage);
-    const noRoom = deps.whyCopyDoesNotFit(current, wanted, copySizeOf(wanted, usage));
+    const keepsLinks = !wanted.isForced && wanted.kind !== 'merge';
+    const placeable = keepsLinks ? usage.links.filter((link) => placer.whyNot(link) === null) : [];
+    const rest = { ...usage, links: usage.links.filter((link) => !placeable.includes(link)) };
+    const rejections = rejectionsOf(current, decision.slotMigrations, rest);
+    const open = openSlotMigration(current);
+    const isPlacing = open?.kind === 'place' && open.slotMigration.isAutomatic === true;
+    if (!request.dryRun && (isPlacing || (placeable.length > 0 && rejections.length === 0))) {
+      const sinceMs = placingSinceMs ?? ports.clock.monoMs();
+      if (ports.clock.monoMs() - sinceMs >= PLACING_MS_MAX) return reply(STILL_PLACING, null);
+      for (const link of placeable) placer.place(link);
+      const retry = (): void => handleSlotMigration(deps, current, request, reply, sinceMs);
+      return void ports.timers.after(PLACING_POLL_MS, retry);
+    }
+    const noRoom = deps.whyCopyDoesNotFit(current, wanted, copySizeOf(wanted, rest));
     if (noRoom !== null) rejections.push({ code: 'REJECTED', message: noRoom });
     const { kind, note } = wanted;
     const draft: PlanInfo = {

@@ -1,23 +1,17 @@
 /**
- * Key placements pin a whole database, or all keys with a prefix, to one slot (docs/decisions/0105-key-placement.md).
+ * Key placements pin a database, the keys with a prefix, or one key to a slot (docs/decisions/0105-key-placement.md).
  * Nodes, shards and the SDK all use this module to find a key's slot.
  *
- *   table:  u8 count | (u8 database | string16 prefix | u16 slot | u8 isQueue)…
+ *   table:  u8 count | (u8 database | string16 prefix | u16 slot | u8 flags | [u32 owner | u64 sinceMs])…
  *
- * `database` is 255 if the placement is for a prefix.
+ * `database` is 255 if the placement is for a prefix or a key. Only an automatic placement has the last two fields.
  */
-import {
-  encodeUtf8,
-  equalBytes,
-  hashBytes,
-  ShortBytesError,
-  type ByteReader,
-  type ByteWriter,
-} from './bytes.js';
+import { encodeUtf8, hashBytes, ShortBytesError, type ByteReader, type ByteWriter } from './bytes.js';
 import { slotOfKey, type Slot } from './ids.js';
 
-/** The maximum number of placements. It is small, because every key is compared with every prefix. */
+/** The maximum number of placements that operators add, and that the cluster adds. Every shard map includes them all. */
 export const PLACEMENTS_MAX = 64;
+export const AUTOMATIC_PLACEMENTS_MAX = 128;
 /** Pass this as the database to `slotOf` to get the key's hash slot, ignoring all placements. */
 export const UNPLACED = -1;
 /** A dummy slot number. It is outside the valid range, so no shard owns it. */
@@ -25,6 +19,8 @@ export const NO_HOME: Slot = 0xffff;
 const PREFIX_BYTES_MAX = 255;
 const DATABASES = 16;
 const OF_PREFIX = 255;
+const Flag = { queue: 1, exact: 2, automatic: 4, forSize: 8 } as const;
+const [OPEN_BRACE, CLOSE_BRACE] = [0x7b, 0x7d];
 
 /** The keys of a database, or the keys with a prefix in any database. */
 export interface PlacedKeys {
@@ -32,6 +28,16 @@ export interface PlacedKeys {
   readonly database?: number | undefined;
   /** Empty for a database. */
   readonly prefix: string;
+  /** If true, `prefix` is the whole name of a key. */
+  readonly isExact?: boolean | undefined;
+}
+
+/** Why and when the cluster made a placement (docs/decisions/0136-automatic-placement.md). See `LinkedKeys`. */
+export interface AutomaticPlacement {
+  readonly isForSize: boolean;
+  readonly owner: number;
+  /** In milliseconds since the epoch. */
+  readonly sinceMs: number;
 }
 
 export interface KeyPlacement extends PlacedKeys {
@@ -42,10 +48,25 @@ export interface KeyPlacement extends PlacedKeys {
    * separately, with `quorate rules`.
    */
   readonly isQueue: boolean;
+  /** Undefined for an operator's placement. */
+  readonly automatic?: AutomaticPlacement | undefined;
 }
 
 export function areSameKeys(a: PlacedKeys, b: PlacedKeys): boolean {
-  return a.database === b.database && a.prefix === b.prefix;
+  return a.database === b.database && a.prefix === b.prefix && !a.isExact === !b.isExact;
+}
+
+/** Whether `outer` includes all keys of `inner`. A prefix applies to all databases, so no database includes it. */
+export function coversKeys(outer: PlacedKeys, inner: PlacedKeys): boolean {
+  if (outer.isExact === true) return areSameKeys(outer, inner);
+  return outer.database === inner.database && inner.prefix.startsWith(outer.prefix);
+}
+
+/** A node of a trie with one level for each byte. */
+class PrefixNode {
+  readonly children = new Map<number, PrefixNode>();
+  ofPrefix: KeyPlacement | undefined = undefined;
+  ofKey: KeyPlacement | undefined = undefined;
 }
 
 /**
@@ -58,25 +79,36 @@ export class KeyPlacements {
   readonly list: readonly KeyPlacement[];
   readonly isEmpty: boolean;
   readonly hasQueues: boolean;
+  readonly hasAutomatic: boolean;
   /** A 32-bit hash of the placements and their slots. It is 0 for the empty table. */
   readonly digest: number;
   private readonly ofDatabases: (KeyPlacement | undefined)[] = new Array<undefined>(DATABASES).fill(
     undefined,
   );
   private readonly ofPrefixes: readonly KeyPlacement[];
-  private readonly prefixes: readonly Uint8Array[];
+  /** Built on first use, because most tables are only passed on. */
+  private trie: PrefixNode | null = null;
 
   constructor(list: readonly KeyPlacement[]) {
     this.list = list
-      .map(({ database, prefix, slot, isQueue }) => ({ database, prefix, slot, isQueue }))
+      .map(({ database, prefix, isExact, slot, isQueue, automatic }) => ({
+        database,
+        prefix,
+        isExact: isExact || undefined,
+        slot,
+        isQueue,
+        automatic,
+      }))
       .sort(byWidth);
     this.isEmpty = list.length === 0;
-    const slots = JSON.stringify(this.list.map(({ database, prefix, slot }) => [database, prefix, slot]));
+    const slots = JSON.stringify(
+      this.list.map(({ database, isExact, prefix, slot }) => [database ?? isExact, prefix, slot]),
+    );
     this.digest = this.isEmpty ? 0 : hashBytes(encodeUtf8(slots)) >>> 0;
     this.hasQueues = list.some(({ isQueue }) => isQueue);
     for (const each of this.list) if (each.database !== undefined) this.ofDatabases[each.database] = each;
     this.ofPrefixes = this.list.filter(({ database }) => database === undefined);
-    this.prefixes = this.ofPrefixes.map(({ prefix }) => encodeUtf8(prefix));
+    this.hasAutomatic = list.some(({ automatic }) => automatic !== undefined);
   }
 
   /** The slot of the key `bytes[start, end)` in this database. */
@@ -85,28 +117,31 @@ export class KeyPlacements {
     return this.match(database, bytes, start, end)?.slot ?? slotOfKey(bytes, start, end);
   }
 
-  /**
-   * Returns the placement that covers this key, if any. Callers may also pass a prefix as the key. If a
-   * placement is returned, it applies to every key in this database that has that prefix.
-   */
+  /** Returns the placement that covers this key, if any. */
   match(database: number, bytes: Uint8Array, start = 0, end = bytes.length): KeyPlacement | undefined {
     if (this.isEmpty || database === UNPLACED) return undefined;
     const ofDatabase = this.ofDatabases[database];
     if (ofDatabase !== undefined) return ofDatabase;
-    const { prefixes } = this;
-    for (let i = 0; i < prefixes.length; i++) {
-      const prefix = prefixes[i] as Uint8Array;
-      const prefixEnd = start + prefix.length;
-      if (prefixEnd > end) break;
-      if (bytes[start] === prefix[0] && equalBytes(bytes, prefix, start, prefixEnd))
-        return this.ofPrefixes[i];
-    }
-    return undefined;
+    const node = this.nodeOf(bytes, start, end);
+    return node?.ofPrefix ?? node?.ofKey;
   }
 
-  /** Whether a placed prefix begins with these bytes. */
-  hasLongerPrefix(bytes: Uint8Array): boolean {
-    return this.prefixes.some((prefix) => equalBytes(prefix.subarray(0, bytes.length), bytes));
+  /** Returns the slot of all keys with a prefix, or undefined unless a placement or a hash tag gives them one slot. */
+  slotOfPrefix(database: number, prefix: Uint8Array): Slot | undefined {
+    const node = this.nodeOf(prefix, 0, prefix.length);
+    const placement = this.ofDatabases[database] ?? node?.ofPrefix;
+    if (placement !== undefined) return placement.slot;
+    const open = prefix.indexOf(OPEN_BRACE);
+    const hasTag = open >= 0 && prefix.indexOf(CLOSE_BRACE, open) > open + 1;
+    return hasTag && node === undefined ? slotOfKey(prefix) : undefined;
+  }
+
+  /** Follows the bytes through the trie, to their end or to the first placed prefix. */
+  private nodeOf(bytes: Uint8Array, start: number, end: number): PrefixNode | undefined {
+    let node: PrefixNode | undefined = (this.trie ??= trieOf(this.ofPrefixes));
+    for (let at = start; at < end && node !== undefined && node.ofPrefix === undefined; at++)
+      node = node.children.get(bytes[at] as number);
+    return node;
   }
 
   ofDatabase(database: number): KeyPlacement | undefined {
@@ -121,9 +156,9 @@ export class KeyPlacements {
     return this.list.find((each) => areSameKeys(each, keys));
   }
 
-  /** Returns the placement of a shorter prefix that covers `prefix`, if there is one. */
-  findWider({ prefix }: PlacedKeys): KeyPlacement | undefined {
-    return this.ofPrefixes.find((each) => prefix !== each.prefix && prefix.startsWith(each.prefix));
+  /** Returns the placement of a shorter prefix that covers these keys, if there is one. */
+  findWider(keys: PlacedKeys): KeyPlacement | undefined {
+    return this.ofPrefixes.find((each) => coversKeys(each, keys) && !areSameKeys(each, keys));
   }
 
   /** Adds the placement, or replaces the one for the same keys. */
@@ -137,7 +172,7 @@ export class KeyPlacements {
 
   /** Whether every key has the same slot in both tables. */
   hasSlotsOf(other: KeyPlacements): boolean {
-    return this.ofDatabases.every((_, database) => this.hasSlotsIn(database, other));
+    return other === this || this.ofDatabases.every((_, database) => this.hasSlotsIn(database, other));
   }
 
   /** Like `hasSlotsOf`, but only for the keys of one database. */
@@ -146,28 +181,50 @@ export class KeyPlacements {
     if (own !== undefined || others !== undefined) return own?.slot === others?.slot;
     return (
       this.ofPrefixes.length === other.ofPrefixes.length &&
-      this.ofPrefixes.every((each) => other.find(each)?.slot === each.slot)
+      this.ofPrefixes.every((each, at) => {
+        const same = other.ofPrefixes[at] as KeyPlacement;
+        return same.slot === each.slot && areSameKeys(same, each);
+      })
     );
   }
 }
 
 export const NO_PLACEMENTS = new KeyPlacements([]);
 
+function trieOf(placements: readonly KeyPlacement[]): PrefixNode {
+  const root = new PrefixNode();
+  for (const placement of placements) {
+    let node = root;
+    for (const byte of encodeUtf8(placement.prefix)) {
+      const child = node.children.get(byte) ?? new PrefixNode();
+      node.children.set(byte, child);
+      node = child;
+    }
+    node[placement.isExact === true ? 'ofKey' : 'ofPrefix'] = placement;
+  }
+  return root;
+}
+
 function byWidth(a: KeyPlacement, b: KeyPlacement): number {
   return (
     (a.database ?? OF_PREFIX) - (b.database ?? OF_PREFIX) ||
     encodeUtf8(a.prefix).length - encodeUtf8(b.prefix).length ||
+    Number(a.isExact ?? false) - Number(b.isExact ?? false) ||
     (a.prefix < b.prefix ? -1 : 1)
   );
 }
 
 export function putPlacements(w: ByteWriter, { list }: KeyPlacements): void {
   w.u8(list.length);
-  for (const { database, prefix, slot, isQueue } of list) {
+  for (const { database, prefix, isExact, slot, isQueue, automatic } of list) {
     w.u8(database ?? OF_PREFIX);
     w.string16(prefix);
     w.u16(slot);
-    w.u8(isQueue ? 1 : 0);
+    const origin = automatic === undefined ? 0 : Flag.automatic | (automatic.isForSize ? Flag.forSize : 0);
+    w.u8((isQueue ? Flag.queue : 0) | (isExact === true ? Flag.exact : 0) | origin);
+    if (automatic === undefined) continue;
+    w.u32(automatic.owner);
+    w.u64(automatic.sinceMs);
   }
 }
 
@@ -175,18 +232,29 @@ export function putPlacements(w: ByteWriter, { list }: KeyPlacements): void {
 export function readPlacements(r: ByteReader): KeyPlacements {
   const list: KeyPlacement[] = [];
   for (let left = r.u8(); left > 0; left--) {
-    const [number, prefix, slot, flag] = [r.u8(), r.string16(), r.u16(), r.u8()];
+    const [number, prefix, slot, flags] = [r.u8(), r.string16(), r.u16(), r.u8()];
+    const has = (flag: number): boolean => (flags & flag) !== 0;
     const placement = {
       database: number === OF_PREFIX ? undefined : number,
       prefix,
       slot,
-      isQueue: flag === 1,
+      isQueue: has(Flag.queue),
+      isExact: has(Flag.exact),
+      automatic: has(Flag.automatic)
+        ? { isForSize: has(Flag.forSize), owner: r.u32(), sinceMs: r.u64() }
+        : undefined,
     };
     const isValid =
       number === OF_PREFIX
-        ? prefix !== '' && prefix.length <= PREFIX_BYTES_MAX && flag === 0
-        : number < DATABASES && prefix === '' && flag <= 1;
-    if (!isValid || list.length === PLACEMENTS_MAX || list.some((other) => areSameKeys(other, placement)))
+        ? prefix !== '' && prefix.length <= PREFIX_BYTES_MAX && !placement.isQueue
+        : number < DATABASES && prefix === '' && !placement.isExact;
+    const isFull = list.length === PLACEMENTS_MAX + AUTOMATIC_PLACEMENTS_MAX;
+    if (
+      !isValid ||
+      flags >= 2 * Flag.forSize ||
+      isFull ||
+      list.some((other) => areSameKeys(other, placement))
+    )
       throw new ShortBytesError('invalid placement table');
     list.push(placement);
   }
@@ -195,8 +263,12 @@ export function readPlacements(r: ByteReader): KeyPlacements {
 
 // Describes the keys for use in a message.
 
-export function describePlaced({ database, prefix }: PlacedKeys): string {
-  return database === undefined ? `prefix ${prefix}` : `database ${database}`;
+export function describePlaced({ database, prefix, isExact }: PlacedKeys): string {
+  return database === undefined ? `${isExact === true ? 'key' : 'prefix'} ${prefix}` : `database ${database}`;
+}
+
+export function describeAutomatic({ isForSize }: AutomaticPlacement): string {
+  return `automatic: ${isForSize ? 'too large for cross-shard transactions' : 'scripts use undeclared keys'}`;
 }
 
 /** The presets of `quorate place NAME`. Each gives the prefix or database that a job queue library uses by default. */
@@ -211,6 +283,17 @@ export const PLACEMENT_PRESETS: Readonly<Record<string, PlacedKeys & { readonly 
 
 /** The SDK uses this prefix for keys that have to be in specific shards, so it can't be placed. */
 const SDK_PREFIX = 'quorate:';
+/** The SDK also reaches a shard with keys such as `{12}` and `{12}quorate-import:…`. This matches their prefixes. */
+const SDK_TAG = /^\{(\d*|\d+\}(q|qu|quo|quor|quora|quorat|quorate.*)?)$/;
+
+/** Whether the keys include some that the SDK needs in specific shards. */
+export function overlapsSdkKeys(keys: PlacedKeys): boolean {
+  return (
+    coversKeys(keys, { prefix: SDK_PREFIX }) ||
+    keys.prefix.startsWith(SDK_PREFIX) ||
+    SDK_TAG.test(keys.prefix)
+  );
+}
 
 /**
  * Returns why the keys can't be placed, or null if they can. This doesn't check a prefix's characters, which are
@@ -224,7 +307,7 @@ export function placementProblem({ database, prefix }: PlacedKeys): string | nul
   if (prefix === '') return 'a placement needs a database or a prefix';
   if (prefix.startsWith('{'))
     return "a prefix can't begin with a brace; keys with the same hash tag are already in one shard";
-  if (prefix.startsWith(SDK_PREFIX) || SDK_PREFIX.startsWith(prefix))
+  if (overlapsSdkKeys({ prefix }))
     return `a prefix can't overlap "${SDK_PREFIX}", which the SDK uses for keys in specific shards`;
   return null;
 }

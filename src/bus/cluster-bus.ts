@@ -60,6 +60,8 @@ export const BusTopic = {
   // gateway/busy-shards.ts
   shardBusy: 31,
   transactionWaiting: 32,
+  // admin/automatic-placements.ts
+  placementRequest: 33,
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 

@@ -37,7 +37,14 @@ export {
   type SlotRangeMigration,
   type SlotWeights,
 } from './planning/slot-migration-requests.js';
-export type { CoordinatorSettings, CoordinatorPorts, CopyMemory, Rejection, ShardSettings } from './ports.js';
+export type {
+  CoordinatorSettings,
+  CoordinatorPorts,
+  CopyMemory,
+  KeyPlacer,
+  Rejection,
+  ShardSettings,
+} from './ports.js';
 export { Balancer } from './balancing/balancer.js';
 export { SMALLER_PERCENT_MIN, type WhyCopyDoesNotFit } from './balancing/policy.js';
 export {
@@ -48,3 +55,4 @@ export {
   tooLargeBytes,
 } from './balancing/shard-history.js';
 export { copySizeOf } from './slot-migrations/slices.js';
+export { chooseHomes, withLink, YIELDED_TO_PLACEMENT, type ShardCount } from './planning/key-placement.js';

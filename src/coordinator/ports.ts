@@ -1,5 +1,12 @@
 /** What the coordinator needs from its node: the meta group, a way to send orders, and the nodes' health. */
-import { type ErrorReason, type GroupId, type MonoMs, type NodeId, type WallMs } from '../base/index.js';
+import {
+  type ErrorReason,
+  type GroupId,
+  type LinkedKeys,
+  type MonoMs,
+  type NodeId,
+  type WallMs,
+} from '../base/index.js';
 import type { MetaState, MetaShard, WantedSlotMigration } from '../meta/index.js';
 import type {
   ControlFailure,
@@ -91,4 +98,12 @@ export interface CoordinatorPorts {
   /** Requests an early poll, because a response has arrived. */
   wake(): void;
   readonly logger: Logger;
+}
+
+/** Makes automatic placements on the coordinator (docs/decisions/0136-automatic-placement.md). */
+export interface KeyPlacer {
+  /** Why the linked keys can't be placed, or null if they can. */
+  whyNot(link: LinkedKeys): string | null;
+  /** Starts to place the keys. The caller watches the shard map, and calls this again if nothing happens. */
+  place(link: LinkedKeys): void;
 }

@@ -17,7 +17,7 @@ import { planOf, type Round } from './transactions/plans.js';
 /**
  * What a queue's first held request is waiting for:
  * - `responses`: the responses to requests in flight.
- * - `shard`: a shard's routing epoch, or the end of its seal.
+ * - `shard`: a shard's routing epoch, the end of its seal, or the arrival of keys that the request needs.
  * - `client`: room for its reply. The client has to read earlier replies.
  * - `transaction`: its own outcome, because it is running as a cross-shard transaction.
  */
@@ -50,6 +50,8 @@ export class ClientQueue {
   /** The numbers of pending requests. `ordered` counts those that go through a log. */
   reads = 0;
   ordered = 0;
+  /** The highest `HeldRequest.sequence` of any request that has its result. */
+  lastRepliedSequence = 0;
   /** The newest request's index in the table of pending commands, or -1. The table maintains it. */
   newestIndex = -1;
   /**
@@ -159,7 +161,7 @@ export class ClientQueue {
     return this.heldFrom !== NEVER;
   }
 
-  /** Whether a cross-shard transaction has been held since the queue began holding. It then holds every new request. */
+  /** Whether the queue holds every new request, as it does after a cross-shard transaction, until it stops holding. */
   get holdsAll(): boolean {
     return this.heldFrom === HOLDS_ALL;
   }
@@ -173,6 +175,11 @@ export class ClientQueue {
     this.heldFrom = openedViews + 1;
     this.progressAtMs = -Infinity;
     this.timeoutMs = 0;
+  }
+
+  /** Holds every new request, because the current one may use any key. */
+  holdAll(): void {
+    this.heldFrom = HOLDS_ALL;
   }
 
   /** Adds a request. One that was sent and rejected may be older than those that are already held. */
@@ -238,6 +245,10 @@ export class HeldRequest {
   shards: readonly GroupId[] = [];
   /** The sealed shard that the request is waiting for. This avoids parsing the request on every poll. */
   sealedBy: ShardView | undefined = undefined;
+  /** True while the request waits for its keys to be moved together (routing/placement-waits.ts). */
+  waitsForPlacement = false;
+  /** True if the request was in flight together with later ones when it turned out to need keys of another shard. */
+  mayBeOvertaken = false;
 
   constructor(
     readonly handle: number,

@@ -1,5 +1,5 @@
 /** What a front end gives the gateway: a `Request`, and the `GatewayClient` that receives its result. */
-import { EMPTY_BYTES, type GroupId, type MonoMs, type Slot } from '../base/index.js';
+import { EMPTY_BYTES, type GroupId, type LinkOwner, type MonoMs, type Slot } from '../base/index.js';
 import { CommandFlag } from '../group/index.js';
 import type { Arguments, Command, Script } from '../kv/index.js';
 import type { Span } from '../ports/index.js';
@@ -119,6 +119,9 @@ export interface GatewayClient {
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
   /** Looks up a script that was submitted without its text, and has to run in another shard. */
   scriptOf?(digest: string): Script | undefined;
+
+  /** The user, for whom keys are moved together if they are too large for a cross-shard transaction. */
+  readonly linkOwner?: LinkOwner | undefined;
 
   // Delivery of results.
 

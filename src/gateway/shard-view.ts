@@ -1,5 +1,12 @@
 /** What the gateway knows about one shard's keys. routing/shard-views.ts keeps the views up to date. */
-import type { GroupId, MapVersion, MonoMs, OwnedKeys } from '../base/index.js';
+import {
+  SLOT_COUNT,
+  slotCountOf,
+  type GroupId,
+  type MapVersion,
+  type MonoMs,
+  type OwnedKeys,
+} from '../base/index.js';
 
 /** A sentinel for `ShardView.openedAt` and `ClientQueue.heldFrom`. It is a small integer, which V8 compares fastest. */
 export const NEVER = 2 ** 30 - 1;
@@ -22,6 +29,7 @@ export class ShardView {
   ownershipEpoch: MapVersion = 0;
   /** False once another view has replaced this one. */
   isCurrent = true;
+  readonly hasAllSlots: boolean;
   isAsking = false;
   askAtMs: MonoMs = -Infinity;
 
@@ -29,5 +37,7 @@ export class ShardView {
     readonly shard: GroupId,
     /** The shard's keys according to this node's map. */
     readonly keys: OwnedKeys,
-  ) {}
+  ) {
+    this.hasAllSlots = slotCountOf(keys) === SLOT_COUNT;
+  }
 }

@@ -187,3 +187,5 @@ export {
   VALUES_MAX as LUA_VALUES_MAX,
 } from './scripts/lua/vm/machine.js';
 export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/script-host.js';
+export { linkOfDeclaredKeys } from './state/used-keys.js';
+export { firstScriptAt } from './transactions/transaction.js';

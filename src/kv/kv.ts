@@ -490,12 +490,17 @@ class ShardKv implements Kv, LocalState {
   get queueBytes(): number {
     const { state } = this;
     let sum = 0;
-    for (const { database, prefix, slot, isQueue } of state.placements.list) {
+    const counted = new Set<Rule>();
+    for (const { database, prefix, slot, isQueue, automatic } of state.placements.list) {
       if (!state.ownsSlot(slot)) continue;
-      const rule = database === undefined ? state.rules.withPrefix(encodeUtf8(prefix)) : null;
-      if (rule?.eviction === 'never') sum += rule.usage.bytesInMemory;
+      // A rule usually covers all of a library's queues, and an automatic placement only one.
+      const bytes = encodeUtf8(prefix);
+      const rule =
+        automatic === undefined ? state.rules.withPrefix(bytes) : state.rules.match(bytes, 0, bytes.length);
+      if (database === undefined && rule?.eviction === 'never') counted.add(rule);
       else if (database !== undefined && isQueue) sum += state.chargeOfDatabase(database);
     }
+    for (const { usage } of counted) sum += usage.bytesInMemory;
     // A key may have been counted twice, if both its prefix and its database are pinned to this shard by placements.
     return Math.min(sum, state.charge);
   }

@@ -12,6 +12,7 @@ import {
   count,
   ByteReader,
   ByteWriter,
+  describeAutomatic,
   describePlaced,
   META_GROUP,
   type GroupId,
@@ -246,10 +247,11 @@ function addPlacementEvents(before: MetaState, after: MetaState, add: AddEvent):
       add('placement', `${describePlaced(placement)} is no longer placed`);
   for (const placement of present.list) {
     if (former.find(placement)?.slot === placement.slot) continue;
+    const why = placement.automatic === undefined ? '' : ` (${describeAutomatic(placement.automatic)})`;
     const shard = after.shards.find(
       ({ firstSlot, lastSlot }) => firstSlot <= placement.slot && placement.slot <= lastSlot,
     );
-    add('placement', `${describePlaced(placement)} is placed in shard ${shard?.id}`, 0, shard?.id);
+    add('placement', `${describePlaced(placement)} is placed in shard ${shard?.id}${why}`, 0, shard?.id);
   }
 }
 

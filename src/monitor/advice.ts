@@ -13,6 +13,7 @@ import {
   placementProblem,
   segmentOf,
   widestLink,
+  type LinkedKeys,
 } from '../base/index.js';
 import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../kv/index.js';
 import { placementsOf, shardWithId, wantedReplicas, type MetaState } from '../meta/index.js';
@@ -28,6 +29,7 @@ import {
 } from '../settings/index.js';
 import {
   SMALLER_PERCENT_MIN,
+  withLink,
   SPREAD_BYTES_RATIO,
   SPREAD_LOAD_RATIO,
   tooLargeBytes,
@@ -98,24 +100,26 @@ function unsplitShards({ nodes, state }: Facts): Advice[] {
   // splits smaller shards too, to fill empty nodes.
   const bytesMin = splitBytes * (splitsAutomatically ? SPREAD_BYTES_RATIO : 1);
   const loadMin = splitLoad * (splitsAutomatically ? SPREAD_LOAD_RATIO : 1);
+  const needsOperator = (link: LinkedKeys): boolean =>
+    !settings.placesAutomatically || typeof withLink(placementsOf(state), link, link.usedMs) === 'string';
   const adviseOn = ({ shard, bytes, load, bySize, links }: ShardUsage): Advice[] => {
     const isTooLarge = bytes >= tooLargeBytes(settings);
     const kind = isTooLarge ? 'shard_too_large' : 'split_blocked';
     const figures = isTooLarge
       ? `it holds ${sizeText(bytes)} and will reject writes at 3.5 GiB`
       : `it holds ${sizeText(bytes)} and serves ${load} key operations per second`;
-    const link = widestLink(links);
+    const link = widestLink(links.filter(needsOperator));
     if (bytes >= splitBytes && bySize !== undefined && bySize.smallerPercent < SMALLER_PERCENT_MIN) {
       const what = `${figures}. A split can't help, because nearly all of its data is in one slot`;
       const next = 'delete keys, or spread them over more hash tags or placements. To see the keys';
       return [about(kind, `shard ${shard}`, what, next, ['quorate top --keys --once'])];
     }
     if (link !== undefined && (bytes >= bytesMin || load >= loadMin)) {
-      const what = `${figures}. It can't be split, because transactions or scripts use these keys together`;
+      const what = `${figures}. It can't be split, because scripts use these keys without declaring them`;
       const next =
         'give these keys hash tags, or place them in one slot so that the rest of the shard can be split';
       const advice = about(kind, `shard ${shard}, ${describeLink(link)}`, what, next, placeCommandsOf(link));
-      return [{ ...advice, prefix: encodeUtf8(segmentOf(link.prefix)) }];
+      return [{ ...advice, prefix: encodeUtf8(segmentOf(link)) }];
     }
     return isTooLarge
       ? [about(kind, `shard ${shard}`, figures, 'split it', [`quorate shard split ${shard}`])]

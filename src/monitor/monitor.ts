@@ -24,7 +24,7 @@ import {
 } from './event-sources.js';
 import { handleEvents, EventSender, type EventReaderDeps, type EventSenderDeps } from './event-log.js';
 import { joinPrefixes, PrefixMeter, type PrefixMeterDeps } from './prefix-stats.js';
-import { linksOf, ShardMeter, type ShardUsageDeps } from './shard-usage.js';
+import { linksOf, neededSlotsOf, ShardMeter, type ShardUsageDeps } from './shard-usage.js';
 import { joinTransactions, TransactionWatch, type TransactionWatchDeps } from './transaction-watch.js';
 
 const CALL_MS = 3000;
@@ -168,7 +168,8 @@ export class Monitor implements NodeService {
     const replica = host.replica(group);
     if (replica?.serves !== true) return reply(noLeaderOf(group), null);
     const slots = estimateSlotSizes(replica.machine, view.map.placements);
-    reply(null, { slots, slotUses: this.figures.slotUses(), links: linksOf(replica, this.deps.clock) });
+    const [links, neededSlots] = [linksOf(replica, this.deps.clock), neededSlotsOf(replica, this.deps.clock)];
+    reply(null, { slots, slotUses: this.figures.slotUses(), links, neededSlots });
   }
 
   advice(reply: Replied<'advice'>): void {

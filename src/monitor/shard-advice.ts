@@ -42,7 +42,7 @@ export function shardAdvice(facts: ShardFacts): Advice[] {
 function splitAdvice(usage: ShardUsage, { nodes, settings, replicas, sizeText }: ShardFacts): Advice[] {
   const { shard, bytes, load, bySize, byLoad, links } = usage;
   const { splitBytes, splitLoad } = settings;
-  if (links.length > 0 || bytes >= tooLargeBytes(settings)) return [];
+  if ((links.length > 0 && !settings.placesAutomatically) || bytes >= tooLargeBytes(settings)) return [];
   const divides = (point: ShardUsage['bySize']): boolean =>
     (point?.smallerPercent ?? 0) >= SMALLER_PERCENT_MIN;
   const [subject, split] = [`shard ${shard}`, `quorate shard split ${shard}`];

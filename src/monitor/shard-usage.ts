@@ -7,6 +7,10 @@ import {
   activeLinks,
   ByteWriter,
   hasSlots,
+  keysToPlace,
+  NO_PLACEMENTS,
+  recentLinks,
+  type LinkedKeys,
   type MetricsRegistry,
   type MonoMs,
   type Slot,
@@ -145,7 +149,7 @@ export class ShardMeter {
   }
 
   /**
-   * Keys are *linked* if one request uses them together, and a split must not separate them. Reads don't go through the
+   * Keys are *linked* if a script needs them in one shard, and a split must not separate them. Reads don't go through the
    * log, so this sends a separate command to record the links that reads have found. If the command fails, the next
    * such read finds the links again.
    */
@@ -173,4 +177,15 @@ export class ShardMeter {
 export function linksOf({ machine }: Replica, clock: Clock): ShardUsage['links'] {
   const { memory } = machine;
   return memory === undefined ? [] : activeLinks(memory.links, memory.ownership.placements, clock.wallMs());
+}
+
+/** The slots of the placements that the shard's requests have recently needed. */
+export function neededSlotsOf({ machine: { memory } }: Replica, clock: Clock): Slot[] {
+  if (memory === undefined) return [];
+  const { placements } = memory.ownership;
+  const slotsOf = (link: LinkedKeys): Slot[] =>
+    keysToPlace(link, link.isPlaced ? NO_PLACEMENTS : placements).flatMap(
+      (keys) => (placements.findWider(keys) ?? placements.find(keys))?.slot ?? [],
+    );
+  return [...new Set(recentLinks(memory.links, clock.wallMs()).flatMap(slotsOf))];
 }

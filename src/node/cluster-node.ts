@@ -218,6 +218,10 @@ export class ClusterNode {
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
       isRestoring: () => this.admin.isRestoring(),
+      placer: {
+        isOn: () => clusterSettingsOf(view.state).placesAutomatically,
+        request: (link, onRefused) => this.admin.placer.request(link, onRefused),
+      },
     });
     const { gateway, dispatcher, forwardServer, relays, streams, sessions } = routing;
     this.dispatcher = dispatcher;

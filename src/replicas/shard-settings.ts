@@ -6,6 +6,7 @@ import {
   areSameWorkLimits,
   ByteWriter,
   DEFAULT_WORK_LIMITS,
+  coversKeys,
   encodeUtf8,
   SLOT_COUNT,
   hasSlot,
@@ -220,7 +221,8 @@ type ShardSlots = SlotRange & { readonly id: GroupId };
 /**
  * The fraction of a rule's limits that a shard gets. It is proportional to the shard's slots. A placement keeps all
  * keys of a prefix or a database in one shard. If the rule's prefix or any database is placed in this shard, all of the
- * rule's keys may be here, so the shard gets the full limit.
+ * rule's keys may be here, so the shard gets the full limit. Narrower placements, such as one for each of a library's
+ * queues, divide a second limit among their shards.
  *
  * During a slot migration, both shards may hold keys that they don't own. Those keys
  * count toward a rule's usage too. So until the slot migration finishes, the source shard keeps its share, and the
@@ -240,17 +242,18 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
     lastSlot: Math.max(...joined.map(({ lastSlot }) => lastSlot)),
   };
   const placed = placementsOf(state).list.filter(({ slot }) => hasSlot(slots, slot));
-  if (placed.some((placement) => prefix.startsWith(placement.prefix))) return 1;
-  if (slotMigration === undefined || slotMigration.placements === null)
-    return slotCountOf(slots) / SLOT_COUNT;
+  if (placed.some((placement) => placement.database !== undefined || coversKeys(placement, { prefix })))
+    return 1;
+  const inside = placementsOf(state).list.filter((placement) => coversKeys({ prefix }, placement));
+  const insideHere = inside.filter(({ slot }) => hasSlot(slots, slot));
+  const share = Math.min(1, slotCountOf(slots) / SLOT_COUNT + insideHere.length / (inside.length || 1));
+  if (slotMigration === undefined || slotMigration.placements === null) return share;
   // Once a placement change has committed, the previous placements are unknown. Any shard may still hold the prefix's
   // keys, so every shard gets the full limit.
   const isComing = (placement: KeyPlacement): boolean =>
     hasSlot(slots, placement.slot) &&
     (prefix.startsWith(placement.prefix) || placement.prefix.startsWith(prefix));
-  return slotMigration.isCommitted || slotMigration.placements.list.some(isComing)
-    ? 1
-    : slotCountOf(slots) / SLOT_COUNT;
+  return slotMigration.isCommitted || slotMigration.placements.list.some(isComing) ? 1 : share;
 }
 
 /**

@@ -62,6 +62,8 @@ export interface ClusterSettings {
   /** How long load is measured before it is acted on. The other balancing intervals are multiples of this. */
   readonly loadWindowMs: number;
   readonly splitsAutomatically: boolean;
+  /** Whether the cluster adds and removes placements by itself. */
+  readonly placesAutomatically: boolean;
   /** The size at which a shard should split. */
   readonly splitBytes: number;
   /** The key operations per second at which a shard on an overloaded node may split. */
@@ -233,6 +235,11 @@ export const CLUSTER_SETTINGS = {
     fallback: '60000',
     accepts: 'milliseconds from 3000 to 3600000, or a duration such as 1m',
     read: timeBetween(3000, 3_600_000),
+  },
+  'shards.autoPlace': {
+    help: 'whether keys are moved into one shard automatically if a script uses them without declaring them, or if they are too large for a cross-shard transaction',
+    fallback: 'on',
+    ...oneOf(['on', OFF]),
   },
   'shards.autoSplit': {
     help: 'whether shards split and merge automatically based on size and load; only shards that were split off automatically are merged',
@@ -463,6 +470,7 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
     balancesLoad: textOf('balance.load') !== OFF,
     loadMin: Number(textOf('balance.loadMin')),
     loadWindowMs: Number(textOf('balance.windowMs')),
+    placesAutomatically: textOf('shards.autoPlace') !== OFF,
     splitsAutomatically: textOf('shards.autoSplit') !== OFF,
     splitBytes: parseByteSize(textOf('shards.splitBytes')) ?? SPLIT_BYTES_MAX,
     splitLoad: Number(textOf('shards.splitLoad')),

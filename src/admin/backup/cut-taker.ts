@@ -263,7 +263,8 @@ function contentOf(state: MetaState): MetaBackup {
       ({ name }) => !NOT_SETTINGS.includes(name) && !name.startsWith(HOLD_PREFIX),
     ),
     users: state.users?.table ?? EMPTY_BYTES,
-    placements: placementsOf(state).list,
+    // A restored cluster makes its own automatic placements.
+    placements: placementsOf(state).list.filter(({ automatic }) => automatic === undefined),
   };
 }
 

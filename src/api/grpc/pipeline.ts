@@ -473,6 +473,10 @@ export class Pipeline
     else gateway.submit(this, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard));
   }
 
+  get linkOwner(): GatewayClient['linkOwner'] {
+    return this.guard.login.principal.permissions.linkOwner;
+  }
+
   /** The call starts in a later turn. */
   private addBlocking(call: CommandCall, token: number): void {
     const { deps, guard } = this;
@@ -500,6 +504,7 @@ export class Pipeline
     const client: GatewayClient = {
       queue: new ClientQueue(),
       atomicity: this.atomicity,
+      linkOwner: this.linkOwner,
       hasRoomForReply: () => this.hasRoomForReply(),
       onHeldUp: () => this.onHeldUp(),
       deadlineMaxOf: (token) => this.deadlineMaxOf(token),

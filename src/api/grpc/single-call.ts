@@ -257,6 +257,10 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     deps.gateway.submit(this, deps.request.with(this.call?.flagsOf(flags) ?? flags, this.span));
   }
 
+  get linkOwner(): GatewayClient['linkOwner'] {
+    return this.guard.login.principal.permissions.linkOwner;
+  }
+
   private encodeOperation({ header, key, value, fields }: SingleRequest): Rejection | null {
     const { scratch, limits } = this.deps;
     const form = header.session !== 0 && fields.kind !== OperationKind.get ? 'inSession' : 'plain';

@@ -2,7 +2,13 @@
 import { Argument, InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
-import { areSameKeys, describePlaced, PLACEMENT_PRESETS, type PlacedKeys } from '../../base/index.js';
+import {
+  areSameKeys,
+  describeAutomatic,
+  describePlaced,
+  PLACEMENT_PRESETS,
+  type PlacedKeys,
+} from '../../base/index.js';
 import { ruleArguments } from '../../operations/node-status.js';
 import { place, protectQueue } from '../../operations/placements.js';
 import type { PlaceRequest, PlaceResponse } from '../../ports/index.js';
@@ -24,9 +30,9 @@ const SHARD_HELP =
   'the shard to use (default: the shard that has most of the keys, or else one with few placements)';
 const GROUP_HELP = `
 A placement keeps all keys with a prefix, or all keys of a database, in one shard. Scripts that use keys without declaring
-them, such as BullMQ's, require this. Transactions and multi-key commands work across shards, but are faster within one.
-Existing keys are moved to that shard while clients keep writing, and the command shows the progress. A cluster with one
-shard needs no placements until you split it. It is safe to run the command again. See docs/guides/placement.md.`;
+them, such as BullMQ's, require this, and the cluster places their keys automatically. Transactions and multi-key commands
+work across shards, but are faster within one. Existing keys are moved while clients keep writing, and the command shows
+the progress. It is safe to run the command again. See docs/guides/placement.md.`;
 
 export function define(group: Command, { cluster }: CommandSetup): void {
   group.addHelpText('after', GROUP_HELP);
@@ -93,10 +99,11 @@ export function define(group: Command, { cluster }: CommandSetup): void {
       new Argument('<KIND>', 'the kind of placement').choices([
         'prefix',
         'database',
+        'key',
         ...Object.keys(PLACEMENT_PRESETS),
       ]),
     )
-    .argument('[VALUE]', 'the prefix or the database number');
+    .argument('[VALUE]', 'the prefix, the database number or the key');
 }
 
 function number(text: string): number {
@@ -161,21 +168,24 @@ async function remove(run: CommandRun, kind: string, value: string | undefined):
   const preset = PLACEMENT_PRESETS[kind];
   const isValid =
     preset === undefined
-      ? value !== undefined && (kind === 'prefix' || /^\d{1,9}$/.test(value))
+      ? value !== undefined && (kind !== 'database' || /^\d{1,9}$/.test(value))
       : value === undefined;
   if (!isValid)
     throw new QuorateError(
       'INVALID_ARGUMENT',
-      'expected `prefix PREFIX`, `database N`, or the name of a job queue',
+      'expected `prefix PREFIX`, `database N`, `key KEY`, or the name of a job queue',
       {
         next: '`quorate place list` shows the placements',
       },
     );
-  const keys = keysOfPreset(
-    preset ??
-      (kind === 'prefix' ? { prefix: prefixOf(value ?? '') } : { database: Number(value), prefix: '' }),
-    {},
-  );
+  const keys: PlacedKeys =
+    kind === 'key'
+      ? { prefix: value ?? '', isExact: true }
+      : keysOfPreset(
+          preset ??
+            (kind === 'prefix' ? { prefix: prefixOf(value ?? '') } : { database: Number(value), prefix: '' }),
+          {},
+        );
   const { isChanged } = await change(run, { action: 'remove', ...keys });
   const hasRule = preset !== undefined && keys.database === undefined;
   run.print({ ...keys, isChanged }, [
@@ -194,7 +204,11 @@ async function list(run: CommandRun): Promise<void> {
     describePlaced(each),
     String(each.shard),
     String(each.slot),
-    each.isQueue ? 'keys are never evicted, jobs are redelivered' : '-',
+    each.isQueue
+      ? 'keys are never evicted, jobs are redelivered'
+      : each.automatic === undefined
+        ? '-'
+        : describeAutomatic(each.automatic),
   ]);
   run.print({ placements }, alignColumns([['KEYS', 'SHARD', 'SLOT', 'OPTIONS'], ...rows]));
 }

@@ -15,7 +15,7 @@ import {
 import type { EventRecorder } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
 import { areLeadersByLoad, type PlanningFacts } from '../planning/planner.js';
-import type { CoordinatorPorts } from '../ports.js';
+import type { CoordinatorPorts, KeyPlacer } from '../ports.js';
 import { BalancePolicy, type BalanceDecision, type WhyCopyDoesNotFit } from './policy.js';
 import { STEPS_PER_WINDOW, type LeaderReport } from './shard-history.js';
 
@@ -24,6 +24,7 @@ export interface BalancerDeps extends Pick<CoordinatorPorts, 'state' | 'propose'
   /** `done` gets null if the node doesn't respond. */
   readonly askUsage: (node: NodeId, done: (report: LeaderReport | null) => void) => void;
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
+  readonly placer: KeyPlacer;
   readonly events: EventRecorder;
   readonly metrics: MetricsRegistry;
 }
@@ -63,7 +64,10 @@ export class Balancer {
     const hasChoices = balancesLoad && state.nodes.length > 1 && state.shards.length > 1;
     if (!hasChoices && !splitsAutomatically) return this.forget();
     if (this.policy === null) {
-      this.policy = new BalancePolicy(this.deps.whyCopyDoesNotFit);
+      this.policy = new BalancePolicy(
+        this.deps.whyCopyDoesNotFit,
+        (link) => this.deps.placer.whyNot(link) === null,
+      );
       this.askedAtMs = nowMs;
     }
     if (this.round?.left === 0) {
@@ -93,6 +97,7 @@ export class Balancer {
 
   private execute(state: MetaState, decision: BalanceDecision): void {
     const { propose, events, logger } = this.deps;
+    if (decision.kind === 'place') for (const link of decision.links) this.deps.placer.place(link);
     const commands = commandsOf(state, decision);
     const proposeNext = (): void => {
       const command = commands.shift();
@@ -130,6 +135,7 @@ function commandsOf(state: MetaState, decision: BalanceDecision): Uint8Array[] {
       return [encodeBeginSlotMigration(decision.slotMigration)];
     case 'release':
       return [encodeSetting(LEADERS_BY_LOAD_ENTRY, '')];
+    case 'place':
     case 'blocked':
       return [];
   }

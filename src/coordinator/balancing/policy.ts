@@ -11,6 +11,7 @@ import {
   separatedLinks,
   slotCountOf,
   type GroupId,
+  type LinkedKeys,
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
@@ -38,6 +39,7 @@ import {
   type LoadedShard,
   type PlacementNode,
 } from '../../topology/index.js';
+import { YIELDED_TO_PLACEMENT } from '../planning/key-placement.js';
 import { flappingNodes } from '../planning/absent-nodes.js';
 import { nodesForNewShard, planSlotMigrations } from '../planning/slot-migration-requests.js';
 import { moveOf, placementNodes, votersOf } from '../planning/placement-view.js';
@@ -100,6 +102,8 @@ export type BalanceDecision = { readonly text: string; readonly shard: GroupId }
   | { readonly kind: 'leaders'; readonly moves: readonly LeaderMove[] }
   | { readonly kind: 'replicas'; readonly plan: NewPlan }
   | { readonly kind: 'slotMigration'; readonly slotMigration: NewSlotMigration }
+  /** Keep these keys together, so that the shard can be split. */
+  | { readonly kind: 'place'; readonly links: readonly LinkedKeys[] }
   /** Stop placing leaders by load, and give each node an equal number of leaders again. */
   | { readonly kind: 'release' }
   /** No change: a shard should be split, but can't be. */
@@ -126,6 +130,7 @@ interface Round {
   /** The nodes that have been overloaded long enough to split one of their shards. */
   readonly overloaded: ReadonlySet<NodeId>;
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
+  readonly canPlace: (link: LinkedKeys) => boolean;
   readonly nowMs: MonoMs;
 }
 
@@ -141,7 +146,10 @@ export class BalancePolicy {
   private readonly levels = new LevelHistories(SPLIT_WINDOWS * STEPS_PER_WINDOW);
   private changedAtMs: MonoMs = -Infinity;
 
-  constructor(private readonly whyCopyDoesNotFit: WhyCopyDoesNotFit) {}
+  constructor(
+    private readonly whyCopyDoesNotFit: WhyCopyDoesNotFit,
+    private readonly canPlace: Round['canPlace'],
+  ) {}
 
   /** Call this `STEPS_PER_WINDOW` times per window, with a report from each node that responded. */
   decide(
@@ -182,6 +190,7 @@ export class BalancePolicy {
       overloaded: this.levels.nodesAbove(1 + (isInProgress ? SPLIT_UNTIL_RATIO : UNEVEN_RATIO)),
       nowMs,
       whyCopyDoesNotFit: this.whyCopyDoesNotFit,
+      canPlace: this.canPlace,
     };
     if (!isSettled(round, reports)) return null;
     const decision =
@@ -311,7 +320,11 @@ function mayMigrateSlots({ state, settings, facts }: Round): boolean {
   const restMs = PLAN_REST_WINDOWS * settings.loadWindowMs;
   const wasAborted = state.plans.some(
     (plan) =>
-      plan.slotMigration !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
+      plan.slotMigration !== undefined &&
+      plan.kind !== 'place' &&
+      plan.slotMigration.note !== YIELDED_TO_PLACEMENT &&
+      plan.state === 'aborted' &&
+      facts.nowMs - plan.endedMs < restMs,
   );
   // A restore blocks slot migrations with a hold (meta/holds.ts). An expired hold is normally removed only once a slot
   // migration is waiting to start. So ignore expired holds here, or no slot migration would be requested and the hold
@@ -380,12 +393,20 @@ function splitFirst(
     const { point, why } = explain(history);
     const isNew = history.known.lengthMs < settings.loadWindowMs;
     if (point === undefined || (isNew && !isFullSoon(round, history))) continue;
-    const request = { action: 'split', group, at: point.slot, parts: 2, nodes: [], force: false } as const;
+    // Keys that can't be placed hold up a split for a while, but must not let one user fill a shard that others share.
+    const { links, bytes } = history.usage;
+    const force = settings.placesAutomatically && links.length > 0 && bytes >= tooLargeBytes(settings);
+    const request = { action: 'split', group, at: point.slot, parts: 2, nodes: [], force } as const;
     const mayHelp = point.smallerPercent >= SMALLER_PERCENT_MIN;
     const planned = mayHelp ? planSlotMigrations(state, facts, request, () => 0) : null;
     const slotMigration =
       planned !== null && 'slotMigrations' in planned ? planned.slotMigrations[0] : undefined;
     if (mayHelp && slotMigration === undefined) continue;
+    const placeable = mayHelp ? links.filter(round.canPlace) : [];
+    if (placeable.length > 0) {
+      const text = `placing the keys that scripts use together before splitting shard ${group}: ${why}`;
+      return { kind: 'place', links: placeable, shard: group, text };
+    }
     const obstacle =
       slotMigration === undefined
         ? 'nearly all of that is in one slot'
@@ -413,15 +434,16 @@ function obstacleOf(
   split: Omit<WantedSlotMigration, 'placements'>,
   point: SplitPoint,
 ): string | null {
-  if (separatedLinks(usage.links, placementsOf(state), split.slots).length > 0)
-    return 'transactions or scripts use its keys together; quorate doctor shows how to place them';
+  const links = split.isForced ? [] : usage.links;
+  if (separatedLinks(links, placementsOf(state), split.slots).length > 0)
+    return 'scripts use its keys without declaring them; quorate doctor shows how to place them';
   const slotRatio = (usage.bySize?.largestSlotPercent ?? 0) / 100;
   const ratio =
     point === usage.bySize ? Math.max(1 / 2, slotRatio) : slotCountOf(split.slots) / slotCountOf(shard);
   return whyCopyDoesNotFit(
     state,
     split,
-    { ratio, indivisibleRatio: usage.links.length > 0 ? ratio : slotRatio },
+    { ratio, indivisibleRatio: links.length > 0 ? ratio : slotRatio },
     // Close to the size limit, the shard must be split no matter how much gets evicted.
     usage.bytes >= tooLargeBytes(settings) ? Infinity : EVICTED_RATIO_MAX,
   );

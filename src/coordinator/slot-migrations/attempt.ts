@@ -53,6 +53,7 @@ import {
   type SlotMigrationPlan,
   type MetaState,
 } from '../../meta/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
 import type { CoordinatorPorts, ShardSettings } from '../ports.js';
 import { BEHIND, type CopyPace } from './copy-pace.js';
 
@@ -125,10 +126,10 @@ export class Attempt {
   readonly targets: readonly Participant[];
   private readonly placements: KeyPlacements;
   /**
-   * Whether linked keys, which transactions or scripts have used together, may end up in different shards. This is
+   * Whether linked keys, which scripts need in one shard, may end up in different shards. This is
    * always allowed when the operator changes a placement (a rule that keeps certain keys in one shard), because
    * placements define which keys belong together. It is also allowed after the first slice, because stopping would no
-   * longer keep them together.
+   * longer keep them together, and if the cluster moves keys back together automatically.
    */
   private readonly maySeparate: boolean;
   /** The fraction of the source's slots that this and the later slices move. */
@@ -154,7 +155,8 @@ export class Attempt {
     assert(slotMigration.phase === 'copying', `plan ${id} began an attempt while ${slotMigration.phase}`);
     this.epoch = slotMigration.epoch;
     const { isForced, slots, movedSlotCount } = slotMigration;
-    this.maySeparate = isForced || kind === 'place' || movedSlotCount > 0;
+    this.maySeparate =
+      isForced || kind === 'place' || movedSlotCount > 0 || clusterSettingsOf(state).placesAutomatically;
     const source = shardWithId(state, slotMigration.source);
     this.ratioLeft = source === undefined ? 0 : (slotCountOf(slots) - movedSlotCount) / slotCountOf(source);
     pace.restart();
@@ -534,7 +536,7 @@ export class Attempt {
  */
 function linkedNote(shard: GroupId): string {
   return (
-    `transactions or scripts have started using keys of shard ${shard} together; ` +
+    `scripts have started using undeclared keys of shard ${shard}; ` +
     `quorate shard split ${shard} --dry-run shows how to place them, and --force separates them`
   );
 }

@@ -71,6 +71,8 @@ export class CommandReplies {
     assert(!table.has(pendingIndex, Mark.inDoubt) || !isDefiniteFailure(bytes, start), IN_DOUBT);
     const client = table.clientOf(pendingIndex);
     const token = table.tokenOf(pendingIndex);
+    const { queue } = client;
+    queue.lastRepliedSequence = Math.max(queue.lastRepliedSequence, table.sequenceOf(pendingIndex));
     this.deps.spans?.onReply(table.handleOf(pendingIndex), bytes, start);
     release(pendingIndex);
     client.onResult(token, bytes, start, end, pop);

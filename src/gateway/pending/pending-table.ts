@@ -37,10 +37,10 @@ export const Mark = {
   /** The last attempt was rejected because the shard couldn't store its session or its reply. */
   waitsForRoom: 32,
   /**
-   * The command was sent to a sealed shard, which has stopped serving the keys that are migrating to another
-   * shard. The command may use one of those keys. Reads get this mark too.
+   * The command may use a key that its shard doesn't serve, because the shard is sealed or the command is a script's
+   * trial (routing/script-trials.ts). The client's later requests wait for it. Reads get this mark too.
    */
-  mayMeetSeal: 64,
+  mayBeResent: 64,
   /** The command waits for its client to read earlier replies (`GatewayClient.hasRoomForReply`). Reads get this mark too. */
   waitsForClient: 128,
 } as const;

@@ -20,6 +20,7 @@ import {
   ENCODED_COMMAND_BYTES_MAX,
   ERROR_REASONS,
   isForAnyReplica,
+  Slab,
   type ErrorReason,
   type GroupId,
   type MonoMs,
@@ -46,6 +47,7 @@ import {
   isStepOfRead,
   isWriteOp,
   putRoutingEpoch,
+  readKeysApart,
   Tag,
   Taking,
   takingOf,
@@ -77,6 +79,8 @@ import { TransactionCoordinator, type SubmitStep } from '../transactions/coordin
 import { TransactionResolver } from '../transactions/resolver.js';
 import { TransactionRunner } from '../transactions/transaction-runner.js';
 import { CommandRouter } from './command-router.js';
+import { PlacementWaits, type Placer } from './placement-waits.js';
+import { scriptAt, ScriptTrials } from './script-trials.js';
 import { Sequencer, type Replacement } from './sequencer.js';
 import { ShardViews } from './shard-views.js';
 
@@ -125,6 +129,7 @@ export interface DispatcherDeps {
   readonly readOnlyReason: () => string | null;
   /** Whether the cluster is being restored, in which case all commands are rejected. */
   readonly isRestoring: () => boolean;
+  readonly placer: Placer;
   /** Grants the node's own sessions. */
   readonly sessions: SessionGrants;
 }
@@ -153,6 +158,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   private readonly router: CommandRouter;
   private readonly views: ShardViews;
   private readonly sequencer: Sequencer;
+  private readonly placements: PlacementWaits;
+  private readonly trials: ScriptTrials;
+  private readonly slab = new Slab();
   private readonly spans: CommandSpans | null;
   /** Numbers the commands in arrival order. */
   private lastSequence = 0;
@@ -257,7 +265,17 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       onChange: () => this.sequencer.poll(),
     }));
     const rejections = metrics.rerouted;
+    this.placements = new PlacementWaits({
+      table,
+      now,
+      replies: this.replies,
+      map: deps.map,
+      placer: deps.placer,
+    });
+    this.trials = new ScriptTrials(deps.map, deps.placer);
     this.sequencer = new Sequencer({
+      placements: this.placements,
+      trials: this.trials,
       table,
       views,
       timers,
@@ -406,10 +424,22 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       // until the shard's leader has reported that epoch. A follower or stale read needs no epoch, so it is held only if
       // its client's earlier requests are.
       const mayPass = mayReadLocally && (allowsAnyStaleness || !queue.isHolding);
+      const mayNeedKeys = !view.hasAllSlots && scriptAt(bytes, start, end) >= 0;
+      if (
+        mayNeedKeys &&
+        rerouted === null &&
+        !mayPass &&
+        this.trials.isTrial(bytes, start, end, request.slot)
+      ) {
+        this.sequencer.hold(pendingIndex, bytes, start, end);
+        return queue.holdAll();
+      }
       if (view.openedAt >= queue.heldFrom && rerouted === null && !mayPass)
         return void this.sequencer.hold(pendingIndex, bytes, start, end);
       assert(mayReadLocally || view.routingEpoch !== 0, 'a command was routed without a routing epoch');
       putRoutingEpoch(bytes, start, mayReadLocally ? 0 : view.routingEpoch);
+      // A script is sent again if it turns out to need keys of another shard.
+      if (mayNeedKeys) table.setCommand(pendingIndex, this.slab.copy(bytes, start, end));
     }
     if (!mayReadLocally || !router.readHere(handle, bytes, start, end, flags))
       router.submit(handle, bytes, start, end, flags);
@@ -435,6 +465,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   /** Call this when the node has a new shard map. Commands that were waiting for it resume immediately. */
   onMap(): void {
     this.views.follow(this.deps.map());
+    this.placements.poll();
     this.router.followMap();
     this.sessions.dropWhere(this.isGone);
     this.router.poll();
@@ -473,6 +504,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       this.router.onRan(pendingIndex);
       if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardSuccess.inc();
     }
+    if (bytes[start] === Tag.error && this.waitForKeys(pendingIndex, bytes, start, end)) return;
     if (!table.has(pendingIndex, Mark.pop)) return this.replies.reply(pendingIndex, bytes, start, end);
     const pop = this.pops.onResult(pendingIndex, bytes, start, end);
     this.replies.reply(
@@ -482,6 +514,20 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       end,
       pop,
     );
+  }
+
+  /** Returns true if the result says that a client's script needs keys of another shard, and takes care of the request. */
+  private waitForKeys(pendingIndex: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const { table } = this;
+    // The steps of a cross-shard transaction have no atomicity. Their error becomes the transaction's result.
+    const apart =
+      table.clientOf(pendingIndex).atomicity === undefined ? null : readKeysApart(bytes, start, end);
+    if (apart === null) return false;
+    table.unmark(pendingIndex, Mark.inDoubt);
+    if (table.stateOf(pendingIndex) === PendingState.sent) this.router.onFinished(pendingIndex);
+    this.sessionWrites.leaveSession(pendingIndex);
+    this.sequencer.onKeysApart(pendingIndex, apart);
+    return true;
   }
 
   onRejected(
@@ -593,6 +639,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   poll(): void {
     const nowMs = this.deps.clock.monoMs();
     this.router.poll();
+    this.placements.poll();
     this.sequencer.poll();
     if (nowMs - this.lastSweepMs < SWEEP_MS) return;
     if (this.busy.hasAny) this.stopClocks(nowMs);

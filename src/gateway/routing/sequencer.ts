@@ -11,7 +11,14 @@
  */
 import { ALL_SLOTS, assert, copyBytes, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
 import { isInLog } from '../../group/index.js';
-import { isLockedResult, KvError, putRoutingEpoch, routingEpochOf, Tag } from '../../kv/index.js';
+import {
+  isLockedResult,
+  KvError,
+  putRoutingEpoch,
+  routingEpochOf,
+  Tag,
+  type KeysApart,
+} from '../../kv/index.js';
 import type { Timers } from '../../ports/index.js';
 import { HeldRequest, type ClientQueue, type WaitReason } from '../client-queue.js';
 import { sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';
@@ -22,9 +29,12 @@ import type { GatewayClient, Request } from '../request.js';
 import { NEVER, type ShardView } from '../shard-view.js';
 import { isAcrossShards } from '../transactions/batches.js';
 import type { TransactionRunner } from '../transactions/transaction-runner.js';
+import { needOfTransaction, type Need, type PlacementWaits } from './placement-waits.js';
+import type { ScriptTrials } from './script-trials.js';
 import type { ShardViews } from './shard-views.js';
 
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
+const MOVED_TOGETHER = 'the keys of the script had to be moved into one shard first';
 
 /** A request that replaces a held request. */
 export interface Replacement extends Piece {
@@ -39,6 +49,8 @@ export interface SequencerDeps {
   readonly replies: CommandReplies;
   readonly views: ShardViews;
   readonly transactions: TransactionRunner;
+  readonly placements: PlacementWaits;
+  readonly trials: ScriptTrials;
   readonly timers: Timers;
   readonly now: () => MonoMs;
   /**
@@ -112,6 +124,38 @@ export class Sequencer {
     held.rejectedEpoch = routingEpoch;
   }
 
+  /** Holds a request whose script needs keys of another shard, until they have been moved. */
+  onKeysApart(pendingIndex: number, apart: KeysApart): void {
+    const { table, replies, placements, trials } = this.deps;
+    const handle = table.handleOf(pendingIndex);
+    const [view, command] = [table.viewOf(pendingIndex), table.commandOf(pendingIndex)];
+    if (apart.wasTogether || !placements.mayWait(apart.link)) {
+      table.setQueued(pendingIndex);
+      return void this.reply({ handle }, placements.errorOf(apart));
+    }
+    if (view === null || command === null) {
+      // The client chose the shard, so it sends the request again itself.
+      table.setQueued(pendingIndex);
+      return placements.wait(handle, apart, () => replies.fail(handle, 'NOT_APPLIED', MOVED_TOGETHER));
+    }
+    // A follower may not know the placement yet.
+    if (routingEpochOf(command, 0) === 0 && !isInLog(table.flagsOf(pendingIndex)))
+      table.setLinearizable(pendingIndex);
+    trials.onKeysApart(command);
+    const held = this.hold(pendingIndex, command, 0, command.length);
+    held.mayBeOvertaken = true;
+    this.waitForPlacement(table.queueOf(pendingIndex), held, apart);
+  }
+
+  private waitForPlacement(queue: ClientQueue, held: HeldRequest, need: Need): void {
+    queue.holdAll();
+    held.waitsForPlacement = held.isAlone = true;
+    this.deps.placements.wait(held.handle, need, () => {
+      held.waitsForPlacement = false;
+      this.stepSoon(queue);
+    });
+  }
+
   private add(pendingIndex: number, request: Uint8Array, origin: Origin, isAtomic: boolean): HeldRequest {
     const { table, now } = this.deps;
     const queue = table.queueOf(pendingIndex);
@@ -169,9 +213,11 @@ export class Sequencer {
   failOverdue(pendingIndex: number): void {
     const { table, replies, views } = this.deps;
     const handle = table.handleOf(pendingIndex);
-    const { waitingFor, holdsAll } = table.queueOf(pendingIndex);
+    const { waitingFor, held } = table.queueOf(pendingIndex);
     if (waitingFor === 'client') replies.failUnread(handle);
-    else if (holdsAll)
+    else if (this.deps.placements.has(handle))
+      replies.fail(handle, 'DEADLINE_EXCEEDED', 'the keys are being moved into one shard');
+    else if (held.some(({ isAtomic }) => isAtomic))
       replies.fail(handle, 'DEADLINE_EXCEEDED', 'timed out waiting to start a cross-shard transaction');
     else if (views.isAsking(table.shardOf(pendingIndex)) && !table.viewOf(pendingIndex)?.next)
       replies.failUnsent(pendingIndex);
@@ -233,30 +279,42 @@ export class Sequencer {
     const { table } = this.deps;
     for (let pendingIndex = newestIndex; pendingIndex >= 0; pendingIndex = table.olderOf(pendingIndex)) {
       if (table.stateOf(pendingIndex) === PendingState.queued) continue;
-      if (table.viewOf(pendingIndex)?.isCurrent === false || table.has(pendingIndex, Mark.mayMeetSeal))
+      if (table.viewOf(pendingIndex)?.isCurrent === false || table.has(pendingIndex, Mark.mayBeResent))
         return true;
     }
     return false;
   }
 
   private send(queue: ClientQueue, held: HeldRequest, waitingShards: ReadonlySet<GroupId>): Progress {
-    const { table, replace } = this.deps;
+    const { table, replace, trials } = this.deps;
     const pendingIndex = table.indexOf(held.handle);
     if (pendingIndex < 0) return 'done';
     assert(table.stateOf(pendingIndex) === PendingState.queued, 'a held request is already in flight');
+    if (held.waitsForPlacement) return 'shard';
+    // A later request may have used one of the script's keys, so the script must not run after it.
+    if (held.mayBeOvertaken && queue.lastRepliedSequence > held.sequence) {
+      this.deps.replies.fail(held.handle, 'NOT_APPLIED', MOVED_TOGETHER);
+      return 'done';
+    }
     if (held.sealedBy?.isCurrent === true) {
       this.deps.views.ask(held.sealedBy);
       return 'shard';
     }
     queue.plan(held, this.deps.views.map);
-    if (held.shards.some((shard) => waitingShards.has(shard))) return held.isAtomic ? 'shard' : 'skipped';
     const { division } = held;
+    const slot = typeof division === 'string' ? 0 : (division.pieces[0]?.slot ?? 0);
+    const isTrial = held.mayBeOvertaken || trials.isTrial(held.request, 0, held.request.length, slot);
+    if (held.shards.some((shard) => waitingShards.has(shard)))
+      return held.isAtomic || isTrial ? 'shard' : 'skipped';
     if (division === 'severalShards') return this.reply(held, SEVERAL_SHARDS);
     if (division === 'otherKeys') return this.failStale(held);
 
     const { pieces, join } = division;
     const isTransaction = held.isAtomic && isAcrossShards(division);
-    if (pieces.length === 0) return this.reply(held, join?.([]) as Uint8Array);
+    if (pieces.length === 0) {
+      const result = this.finalResultOf(queue, held, join?.([]) as Uint8Array);
+      return result === null ? 'shard' : this.reply(held, result);
+    }
     const views = held.shards.map((shard) => this.deps.views.of(shard));
     const hasRejected = ({ shard, routingEpoch }: ShardView): boolean =>
       (pieces.length === 1 || isTransaction) &&
@@ -273,12 +331,18 @@ export class Sequencer {
     for (const view of rejecting) this.deps.views.ask(view);
     held.sealedBy = rejecting.find(({ next }) => next !== null);
     if (rejecting.length > 0)
-      return !isTransaction && rejecting.every(({ routingEpoch }) => routingEpoch === 0)
+      return !isTransaction && !isTrial && rejecting.every(({ routingEpoch }) => routingEpoch === 0)
         ? 'skipped'
         : 'shard';
     this.renewDeadline(pendingIndex);
     if (isTransaction) return table.lacksRoomForReply(pendingIndex) ? 'client' : 'transaction';
 
+    if (isTrial) {
+      trials.onTrial(held.request, slot);
+      verdicts.fill('unknown');
+      queue.holdAll();
+      queue.progressAtMs = this.deps.now();
+    }
     const client = table.clientOf(pendingIndex);
     const token = table.tokenOf(pendingIndex);
     const joined = join === null ? null : new JoinedResult(client, token, division);
@@ -287,13 +351,13 @@ export class Sequencer {
       view: views[index] as ShardView,
       client: joined ?? client,
       token: joined === null ? token : index,
-      marks: verdicts[index] === 'unknown' ? Mark.mayMeetSeal : 0,
+      marks: verdicts[index] === 'unknown' ? Mark.mayBeResent : 0,
     }));
     replace(pendingIndex, replacements);
     return verdicts.includes('unknown') ? 'awaited' : 'done';
   }
 
-  private reply({ handle }: HeldRequest, result: Uint8Array): 'done' {
+  private reply({ handle }: Pick<HeldRequest, 'handle'>, result: Uint8Array): 'done' {
     const pendingIndex = this.deps.table.indexOf(handle);
     if (pendingIndex >= 0) this.deps.replies.reply(pendingIndex, result, 0, result.length);
     return 'done';
@@ -340,8 +404,23 @@ export class Sequencer {
     });
   }
 
+  /** Returns a transaction's result for the client, or null if the request waits for its keys to be moved together. */
+  private finalResultOf(queue: ClientQueue, held: HeldRequest, result: Uint8Array): Uint8Array | null {
+    const { table, placements, trials } = this.deps;
+    const pendingIndex = table.indexOf(held.handle);
+    if (result[0] !== Tag.error || pendingIndex < 0) return result;
+    const need = needOfTransaction(held, result, table.clientOf(pendingIndex).linkOwner);
+    if (need instanceof Uint8Array) return need;
+    if (!placements.mayWait(need.link)) return placements.errorOf(need);
+    if (need.text !== undefined) trials.onKeysApart(held.request);
+    this.waitForPlacement(queue, held, need);
+    return null;
+  }
+
   private finishTransaction(queue: ClientQueue, batch: readonly HeldRequest[], results: Uint8Array[]): void {
-    const first = results[0] as Uint8Array;
+    const first = this.finalResultOf(queue, batch[0] as HeldRequest, results[0] as Uint8Array);
+    if (first === null) return;
+    results[0] = first;
     if (first[0] !== Tag.failed && !isLockedResult(first, 0)) queue.progressAtMs = this.deps.now();
     queue.held.splice(0, batch.length);
     if (queue.held.length === 0) this.endHolding(queue);

@@ -7,7 +7,16 @@
  * Replicas use this code to check the commands that scripts run, so changing the meaning of a rule requires a new
  * cluster version. This file is a separate entry point, so that the CLI can use it without loading the state machine.
  */
-import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../../base/index.js';
+import {
+  EMPTY_BYTES,
+  encodeUtf8,
+  equalBytes,
+  Glob,
+  hashBytes,
+  isLinkPrefix,
+  MatchBudget,
+  type LinkOwner,
+} from '../../base/index.js';
 
 /** Something that a rule can allow: a command, or a subcommand as `command|name`, with its ACL categories. */
 export interface Action {
@@ -28,9 +37,22 @@ export const KeyUse = { none: 0, read: 1, write: 2, both: 3 } as const;
 interface KeyPattern {
   readonly uses: number;
   readonly glob: Glob;
-  /** Whether the pattern is a literal prefix followed by `*`. */
-  readonly isPrefix: boolean;
+  /** If the pattern is a literal prefix followed by `*`, that prefix. */
+  readonly prefix: string | undefined;
 }
+
+/** A grant that allows none of these commands counts as read-only. */
+const COMMON_WRITES: readonly Action[] = [
+  ['set', 'string', 'slow'],
+  ['incr', 'string', 'fast'],
+  ['hset', 'hash', 'fast'],
+  ['lpush', 'list', 'fast'],
+  ['rpush', 'list', 'fast'],
+  ['sadd', 'set', 'fast'],
+  ['zadd', 'sortedset', 'fast'],
+  ['xadd', 'stream', 'fast'],
+  ['del', 'keyspace', 'slow'],
+].map(([name = '', ...categories]) => ({ name, categories: ['write', ...categories] }));
 
 /** One list of rules: a user's own rules, a role, or a selector (Redis' term for an extra list in parentheses). */
 export class Grant {
@@ -79,10 +101,16 @@ export class Grant {
     budget = new MatchBudget(),
   ): boolean {
     for (const key of this.keys) {
-      if (!key.isPrefix || (key.uses & uses) !== uses) budget.steps++;
+      if (key.prefix === undefined || (key.uses & uses) !== uses) budget.steps++;
       else if (budget.matches(key.glob, bytes, start, end)) return true;
     }
     return false;
+  }
+
+  /** The prefixes whose keys the grant allows writing. */
+  writablePrefixes(): string[] {
+    if (!COMMON_WRITES.some((action) => this.allowsAction(action))) return [];
+    return this.keys.flatMap(({ uses, prefix }) => ((uses & KeyUse.write) === 0 ? [] : (prefix ?? [])));
   }
 
   allowsAllKeys(uses: number): boolean {
@@ -108,7 +136,7 @@ export class Grant {
 function keyPatternOf(rule: string): KeyPattern {
   const pattern = rule.slice(rule.indexOf('~') + 1);
   const uses = rule.startsWith('%R') ? KeyUse.read : rule.startsWith('%W') ? KeyUse.write : KeyUse.both;
-  return { uses, glob: new Glob(encodeUtf8(pattern)), isPrefix: /^[^*?[\\]*\*$/.test(pattern) };
+  return { uses, glob: new Glob(encodeUtf8(pattern)), prefix: /^([^*?[\\]*)\*$/.exec(pattern)?.[1] };
 }
 
 /** All of a user's grants. A command may run if a single grant allows both the command and all of its keys. */
@@ -119,6 +147,7 @@ export class Permissions {
   readonly encodedText: Uint8Array;
   private readonly grants: readonly Grant[];
   private readonly grantsByAction = new Map<string, readonly Grant[]>();
+  private owner: LinkOwner | null = null;
 
   constructor(ruleLists: readonly (readonly string[])[]) {
     this.grants = ruleLists.map((rules) => new Grant(rules));
@@ -129,6 +158,11 @@ export class Permissions {
 
   static parse(text: string): Permissions {
     return new Permissions(text.split('\n').map((line) => line.split(' ')));
+  }
+
+  /** Which keys may be placed automatically for this user. */
+  get linkOwner(): LinkOwner {
+    return (this.owner ??= linkOwnerOf(this.grants));
   }
 
   /** The grants that allow the action on at least some keys. */
@@ -158,4 +192,12 @@ export class Permissions {
     this.grantsByAction.set(action.name, grants);
     return grants;
   }
+}
+
+function linkOwnerOf(grants: readonly Grant[]): LinkOwner {
+  const ownedPrefixes = [...new Set(grants.flatMap((grant) => grant.writablePrefixes()))]
+    .filter(isLinkPrefix)
+    .sort();
+  if (ownedPrefixes[0] === '') return { owner: 0, ownedPrefixes: [''] };
+  return { owner: hashBytes(encodeUtf8(ownedPrefixes.join('\n'))) >>> 0 || 1, ownedPrefixes };
 }

@@ -14,6 +14,7 @@ import {
   Prng,
   type LogIndex,
   type PlacementHint,
+  type LinkedKeys,
 } from '../../base/index.js';
 import { EncodedArguments, lengthOf, rejectOverLimit, type Arguments } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
@@ -46,7 +47,7 @@ import {
   type WorkBudget,
 } from '../work-budget.js';
 import { PACKED_COUNT_MAX } from '../types/records.js';
-import { UsedKeys } from '../state/key-links.js';
+import { UsedKeys } from '../state/used-keys.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
 import { appendInPieces, copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 
@@ -111,6 +112,15 @@ export class WrongShardError extends Error {
   constructor(readonly key: Uint8Array | null = null) {
     super('the key belongs to another shard');
   }
+}
+
+/** A script has used a key that it didn't declare and can't reach. The script can't catch this, and its request fails. */
+export class KeysApartError {
+  constructor(
+    /** The client's error, in case the keys can't be moved together. */
+    readonly text: string,
+    readonly link: LinkedKeys,
+  ) {}
 }
 
 /** State that differs between replicas. Only reads may use it, because their results only go to one client. */

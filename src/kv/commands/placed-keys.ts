@@ -9,10 +9,12 @@ import {
   putPlacements,
   readPlacements,
   type KeyPlacements,
+  type Slot,
 } from '../../base/index.js';
 import { integerAt, reject, SYNTAX_ERROR } from '../encoding/arguments.js';
 import { beginCall, DATABASE_COUNT, putNumber, putValue } from '../encoding/command-encoding.js';
 import { putArray, putInt, Tag } from '../encoding/result.js';
+import { chargeOfItem, COLD_ITEM_CHARGE_BYTES } from '../eviction/budget.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import type { CommandContext } from './command-context.js';
 import type { CommandDefinition } from './command.js';
@@ -25,8 +27,14 @@ const COUNT_KEYS = { id: 460, isWrite: false };
 
 export interface KeyCount {
   readonly nextCursor: number;
-  /** The number of keys in this page that would belong to another shard under the placements in the request. */
-  readonly keys: number;
+  /** The keys in this page that the request's placements would assign to another shard, by their new slot. */
+  readonly slots: readonly SlotCount[];
+}
+
+export interface SlotCount {
+  readonly slot: Slot;
+  keys: number;
+  bytes: number;
 }
 
 export function encodeCountKeys(w: ByteWriter, cursor: number, table: KeyPlacements): void {
@@ -39,12 +47,16 @@ export function encodeCountKeys(w: ByteWriter, cursor: number, table: KeyPlaceme
 
 /** Reads the result of `encodeCountKeys`. Returns null if the command failed. */
 export function readKeyCount(r: ByteReader): KeyCount | null {
-  if (r.u8() !== Tag.array || r.u32() !== 2) return null;
+  if (r.u8() !== Tag.array) return null;
+  const length = (r.u32() - 1) / 3;
   const next = (): number => {
     r.skip(1);
     return r.u64();
   };
-  return { nextCursor: next(), keys: next() };
+  return {
+    nextCursor: next(),
+    slots: Array.from({ length }, () => ({ slot: next(), keys: next(), bytes: next() })),
+  };
 }
 
 function runCountKeys({ args, state, out }: CommandContext): void {
@@ -53,7 +65,7 @@ function runCountKeys({ args, state, out }: CommandContext): void {
   const table = readPlacements(new ByteReader(args.bytes, args.start(2), args.end(2)));
   const { found, work } = state;
   const pageEnd = work.stepsLeft - PAGE_STEPS;
-  let keys = 0;
+  const counts = new Map<Slot, SlotCount>();
   while (cursor < KEY_COUNT_END && work.stepsLeft > pageEnd) {
     const database = Math.floor(cursor / END_OF_HASHES);
     let lastHash = cursor % END_OF_HASHES;
@@ -65,15 +77,20 @@ function runCountKeys({ args, state, out }: CommandContext): void {
       }
       lastHash = found.hash;
       const slot = table.slotOf(database, found.keyBytes, found.keyStart, found.keyEnd);
-      if (!state.ownsSlot(slot) && !state.isOrphaned(database, found) && state.isLive(state.timestampMs))
-        keys++;
+      if (state.ownsSlot(slot) || state.isOrphaned(database, found) || !state.isLive(state.timestampMs))
+        return true;
+      const count = counts.get(slot) ?? { slot, keys: 0, bytes: 0 };
+      counts.set(slot, count);
+      count.keys++;
+      count.bytes += found.isCold ? COLD_ITEM_CHARGE_BYTES : chargeOfItem(found);
       return true;
     };
     if (!table.hasSlotsIn(database, state.placements)) state.scan(database, lastHash, visit);
     cursor = database * END_OF_HASHES + nextHash;
   }
-  putArray(out, 2);
-  for (const number of [cursor, keys]) putInt(out, number);
+  const numbers = [cursor, ...[...counts.values()].flatMap(({ slot, keys, bytes }) => [slot, keys, bytes])];
+  putArray(out, numbers.length);
+  for (const number of numbers) putInt(out, number);
 }
 
 export const PLACEMENT_COMMANDS: readonly CommandDefinition[] = [

@@ -32,7 +32,7 @@ import {
 } from '../work-budget.js';
 import { BITFIELD_COMMANDS } from './bitfield.js';
 import { BITMAP_COMMANDS } from './bitmaps.js';
-import { WrongShardError, type CommandContext } from './command-context.js';
+import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';
 import { CATEGORIES, Command, firstKeyAt, lastKeyAt, type CommandDefinition } from './command.js';
 import { COPY_COMMANDS } from './copies.js';
 import { DUMP_COMMANDS } from './dump.js';
@@ -255,7 +255,7 @@ function* runWithManyKeys(
  * the error, and the request continues, except as `endNested` says.
  *
  * @param bytes The size of the command.
- * @throws BudgetExceededError, LimitError, Rejection The request must be rolled back.
+ * @throws BudgetExceededError, KeysApartError, LimitError, Rejection The request must be rolled back.
  */
 export function runNested(
   c: CommandContext,
@@ -298,8 +298,14 @@ function* finishNested(
 }
 
 function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: number): void {
-  if (error instanceof WrongShardError && error.key !== null)
-    error = new LimitError(otherShardText(c, error.key));
+  if (error instanceof WrongShardError && error.key !== null) {
+    const { key } = error;
+    if (c.script !== null) {
+      c.usedKeys.add(c.state.placements, c.state.database, key, 0, key.length);
+      throw new KeysApartError(otherShardText(c, key), c.usedKeys.scriptLink());
+    }
+    error = new LimitError(otherShardText(c, key));
+  }
   if (error instanceof LimitError && c.state.canRollBack) throw error;
   // Charge for building the reply, even if it turned out to be too large.
   c.state.work.spend(REJECTION_STEPS + stepsForBytes(out.length - mark));

@@ -8,7 +8,7 @@
  *     pairs: like map. Clients get an array of pairs in RESP3, and a flat array in RESP2.
  *     table: like map. Clients get a map in RESP3, and an array of pairs in RESP2.
  *     text: u8 length + ASCII, a status such as `string`              double: u8 length + ASCII, as Redis prints it
- *     error: u8 KvError | for `KvError.other`: u16 length + Redis' error text
+ *     error: u8 KvError | for `KvError.other`: u16 length + Redis' error text | [link | u8, see `KeysApart`]
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
  *     reply: u32 length + a script's reply in RESP3
  *     unacknowledged: the result of a pop, such as LPOP. The pop can be undone until the node that the client is
@@ -23,7 +23,10 @@ import {
   ByteReader,
   copyBytes,
   ERROR_REASONS,
+  putLink,
+  readLink,
   writeU32,
+  type LinkedKeys,
   type ByteWriter,
   type ErrorReason,
   type NodeId,
@@ -269,6 +272,31 @@ export function putErrorText(w: ByteWriter, text: string): void {
   putError(w, KvError.other);
   w.u16(length);
   for (let i = 0; i < length; i++) w.u8(text.charCodeAt(i));
+}
+
+/**
+ * Fails a whole request because its script needs keys of another shard. The gateway has the linked keys moved together,
+ * and runs the request again. If that isn't possible, the client gets only the text.
+ */
+export function putKeysApart(w: ByteWriter, { text, link, wasTogether }: KeysApart): void {
+  putErrorText(w, text);
+  putLink(w, link);
+  w.u8(Number(wasTogether));
+}
+
+export interface KeysApart {
+  readonly text: string;
+  readonly link: LinkedKeys;
+  /** True if the linked keys already were in one slot, so that placing them won't help. */
+  readonly wasTogether: boolean;
+}
+
+/** Reads the result of `putKeysApart`. Returns null for any other result. */
+export function readKeysApart(bytes: Uint8Array, start: number, end: number): KeysApart | null {
+  if (bytes[start] !== Tag.error || bytes[start + 1] !== KvError.other) return null;
+  const reader = new ByteReader(bytes, start + 2, end);
+  const text = readErrorText(reader);
+  return reader.remaining === 0 ? null : { text, link: readLink(reader), wasTogether: reader.u8() === 1 };
 }
 
 /** Reads the text that follows `KvError.other`. */

@@ -7,8 +7,8 @@
  * no effect on its result. No input makes the runner throw. A request that can't be decoded returns `malformed` and
  * changes nothing.
  */
-import { ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
-import { WrongShardError, type CommandContext } from '../commands/command-context.js';
+import { areTogether, ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
+import { KeysApartError, WrongShardError, type CommandContext } from '../commands/command-context.js';
 import { readCall, runCommand } from '../commands/registry.js';
 import { ArgumentError, LimitError } from '../encoding/arguments.js';
 import {
@@ -34,6 +34,7 @@ import {
   putErrorText,
   putFailed,
   putInt,
+  putKeysApart,
   Rejection,
   Tag,
 } from '../encoding/result.js';
@@ -91,7 +92,7 @@ export class RequestRunner {
   /** The number of steps until the next pause. The caller sets it, and all requests before that pause share it. */
   sliceSteps = 0;
   /**
-   * A link records that one request used keys from several slots together (state/key-links.ts). This field holds the
+   * A link records that a script needs keys from several slots in one shard (state/key-links.ts). This field holds the
    * links from reads, which aren't in the replicated state yet. The node proposes them with `addLinks`.
    */
   readLinks = NO_LINKS;
@@ -183,7 +184,7 @@ export class RequestRunner {
     this.versionedKeyAt = 0;
     this.clockBeforeUs = state.clock.lastUs;
     context.beginRequest(out, nowMs);
-    context.usedKeys.isTracking = false;
+    context.usedKeys.clear();
     this.resetBudget(bytes[start] ?? 0);
     let rest: RemainingWork = undefined;
     try {
@@ -250,11 +251,10 @@ export class RequestRunner {
     switch (op) {
       case Op.transaction:
       case Op.readTransaction:
-        if (((bytes[start + 1] as number) & HeaderFlag.batch) === 0) context.usedKeys.begin();
+        if (((bytes[start + 1] as number) & HeaderFlag.batch) === 0) context.usedKeys.begin(state.placements);
         return runTransaction(context, op === Op.readTransaction, this.scripts);
       case Op.eval:
       case Op.evalRead:
-        context.usedKeys.begin();
         return runEval(context, op === Op.evalRead, this.scripts, null);
       case Op.storeScript:
         return runStoreScript(context);
@@ -356,7 +356,7 @@ export class RequestRunner {
       context.storedVersion = -1;
       putArray(this.out, 2);
     } else if (op === Op.callRead && context.isSliced) context.streams = context.local?.streams ?? null;
-    if (command?.needsOneShard === true) context.usedKeys.begin();
+    if (command?.needsOneShard === true) context.usedKeys.begin(this.state.placements);
     return runCommand(context, command, args);
   }
 
@@ -423,7 +423,9 @@ export class RequestRunner {
       this.state.clock.lastUs = this.clockBeforeUs;
       this.state.clock.tick(this.context.wallMs);
     }
-    this.context.usedKeys.isTracking = false;
+    this.context.usedKeys.clear();
+    if (error instanceof KeysApartError)
+      return putKeysApart(out, { ...error, wasTogether: areTogether(error.link, this.state.placements) });
     if (error instanceof Rejection) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
@@ -474,7 +476,7 @@ export class RequestRunner {
     this.pop = null;
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
     // A request that fails changes nothing, so don't record that it used its keys together.
-    if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLink();
+    if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLinks();
     work.spend(stepsForBytes(out.length - mark));
     this.debt?.onRequest(work.usedSteps, this.allowedSteps, state.workLimits);
     state.isReading = false;
@@ -483,13 +485,13 @@ export class RequestRunner {
     this.sliceSteps = work.sliceStepsLeft;
   }
 
-  private recordLink(): void {
+  private recordLinks(): void {
     const { state } = this;
     const { usedKeys, local, nowMs } = this.context;
-    const link = usedKeys.end(state.links, nowMs);
-    if (link === null) return;
-    if (local === null) state.addLinks([link]);
-    else this.readLinks = this.readLinks.with([link], nowMs);
+    usedKeys.end(state.links, nowMs);
+    if (usedKeys.found.length === 0) return;
+    if (local === null) state.addLinks(usedKeys.found);
+    else this.readLinks = this.readLinks.with(usedKeys.found, nowMs);
   }
 
   private reclaim(): void {

@@ -12,7 +12,7 @@ import {
   assert,
   ByteReader,
   ByteWriter,
-  NO_SLOTS,
+  areSameSlots,
   readOwnership,
   separatedLinks,
   ShortBytesError,
@@ -37,6 +37,7 @@ import { Forest, Tree } from '../table/tree.js';
 import { PACKED_BYTES_MAX } from '../types/records.js';
 import { valueTypeWithCode } from '../types/value-types.js';
 import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../work-budget.js';
+import { KeyLinks } from '../state/key-links.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
 
 /**
@@ -87,13 +88,13 @@ export function runSeal({ reader, out }: CommandContext, state: ShardState): voi
   if (!isInAttempt(state, epoch)) return putInt(out, Receipt.broken);
   const { placements, ownership, slotMigration } = state;
   const links = activeLinks(state.links.list, placements, state.timestampMs);
-  if (
-    !maySeparate &&
-    !slotMigration.isSealed &&
-    separatedLinks(links, placements, ownership.next ?? NO_SLOTS).length > 0
-  )
-    return putInt(out, Receipt.linked);
+  const next = ownership.next ?? ownership;
+  const separated = slotMigration.isSealed ? [] : separatedLinks(links, placements, next);
+  if (!maySeparate && separated.length > 0) return putInt(out, Receipt.linked);
   if (!slotMigration.isSealed && state.transactions.hasLocks) throw LOCK_CONFLICT;
+  // Once their keys are apart, these links must not stop or precede the next split.
+  if (separated.length > 0 && !areSameSlots(ownership, next))
+    state.links = new KeyLinks(state.links.list.filter((link) => !separated.includes(link)));
   state.seal();
   putInt(out, Receipt.done);
 }

@@ -5,17 +5,10 @@
  * be identical on all replicas, even when an old log is replayed. Read docs/decisions/0041-scripts.md before you change
  * either.
  */
-import {
-  ByteReader,
-  ByteWriter,
-  MatchBudget,
-  PlacementHint,
-  slotOfKey,
-  type KeyPlacements,
-} from '../../base/index.js';
+import { ByteReader, ByteWriter, MatchBudget, PlacementHint } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
 import type { Permissions } from '../acl/index.js';
-import type { CommandContext } from '../commands/command-context.js';
+import { KeysApartError, type CommandContext } from '../commands/command-context.js';
 import { Verdict, type Command } from '../commands/command.js';
 import { GrowthEstimate } from '../commands/growth.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
@@ -54,7 +47,7 @@ import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
 import type { ScriptHost, ScriptInput } from './lua/host.js';
 import { seedOf } from '../state/request-clock.js';
-import { ANY_SLOT } from '../state/key-links.js';
+import { ANY_SLOT } from '../state/used-keys.js';
 
 /** The maximum total size of the messages that a script publishes. A node must be able to queue them all. */
 export const MESSAGES_BYTES_MAX = 64 * 1024 * 1024;
@@ -206,7 +199,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
 
   /**
    * Returns the reason why the script isn't allowed to run the command, or '' if it is allowed.
-   * @throws LimitError
+   * @throws LimitError, KeysApartError
    */
   private errorOf(command: Command, args: Arguments): string {
     const error = validateCommand(command, args, this);
@@ -218,8 +211,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     if (errorText !== '') return errorText;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
     if (command.id === 0 || !this.needsOtherShards(command, args)) return '';
-    const text = this.otherShardsText(command, args);
-    return this.context.state.canRollBack ? rejectOverLimit(text) : text;
+    throw new KeysApartError(this.otherShardsText(command, args), this.context.usedKeys.scriptLink());
   }
 
   contextErrorOf({ id, name, subcommands, flags, isWrite, keys }: Command): string {
@@ -251,10 +243,15 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     // The command itself rejects a pattern this long. Scanning the pattern here could block the node for a second.
     if (at !== 0 && lengthOf(args, at) > PATTERN_BYTES_MAX) return false;
     const pattern = at === 0 ? EVERY_KEY : args.bytes.subarray(args.start(at), args.end(at));
-    const slot = slotOfPattern(state.placements, this.database, pattern);
-    if (!state.ownsAllSlots && !state.ownsSlot(slot)) return true;
-    usedKeys.addPattern(slot, this.database, pattern);
-    return false;
+    const { placements } = state;
+    const wildcard = pattern.findIndex((byte) => WILDCARDS.includes(byte));
+    if (wildcard < 0) {
+      usedKeys.add(placements, this.database, pattern, 0, pattern.length);
+      return !state.ownsSlot(placements.slotOf(this.database, pattern));
+    }
+    const prefix = pattern.subarray(0, wildcard);
+    usedKeys.addPrefix(placements, this.database, prefix);
+    return !state.ownsAllSlots && !state.ownsSlot(placements.slotOfPrefix(this.database, prefix) ?? ANY_SLOT);
   }
 
   private otherShardsText({ name, definition }: Command, args: Arguments): string {
@@ -340,25 +337,7 @@ function unknownText(args: Arguments): string {
 
 /** The special characters in a pattern: `*`, `?`, `[` and the backslash. */
 const WILDCARDS: readonly number[] = [0x2a, 0x3f, 0x5b, 0x5c];
-const OPEN_BRACE = 0x7b;
-const CLOSE_BRACE = 0x7d;
 const EVERY_KEY = Uint8Array.of(0x2a);
-
-/**
- * Returns the slot of all keys that match the pattern, or `ANY_SLOT` if they may be in different slots. They share a
- * slot if the pattern has no wildcard, or if the prefix before the first wildcard contains a hash tag. They also share
- * one if a placement rule assigns that prefix to a slot.
- */
-function slotOfPattern(placements: KeyPlacements, database: number, pattern: Uint8Array): number {
-  const wildcard = pattern.findIndex((byte) => WILDCARDS.includes(byte));
-  if (wildcard < 0) return placements.slotOf(database, pattern);
-  const prefix = pattern.subarray(0, wildcard);
-  const placement = placements.match(database, prefix);
-  if (placement !== undefined) return placement.slot;
-  const open = prefix.indexOf(OPEN_BRACE);
-  const hasTag = open >= 0 && prefix.indexOf(CLOSE_BRACE, open) > open + 1;
-  return hasTag && !placements.hasLongerPrefix(prefix) ? slotOfKey(prefix) : ANY_SLOT;
-}
 
 // The commands that a script may call even though they don't belong to a shard. They return the same result on every
 // replica.

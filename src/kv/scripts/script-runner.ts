@@ -146,11 +146,13 @@ export function* runEval(
   const argumentsStart = reader.position;
   const keyCount = reader.u32();
   const count = keyCount + reader.u32();
-  c.usedKeys.needsPlacement = keyCount === 0;
+  c.usedKeys.beginScript();
   for (let i = 0; i < count; i++) {
     const start = readValue(reader);
     // Empty keys aren't checked, because BullMQ passes an empty string for a key that it doesn't need.
     if (i < keyCount && start < reader.position) c.checkKey(bytes, start, reader.position);
+    if (keyCount === 0)
+      c.usedKeys.onArgument(state.placements, state.database, bytes, start, reader.position);
     work.charge(1);
     if (work.shouldPause) yield;
   }
@@ -178,6 +180,7 @@ export function* runEval(
     runner.observer,
   );
   c.script = host;
+  c.usedKeys.runScript(state.placements, state.database, permissions?.linkOwner);
   const savepoint = isRead ? null : state.savepoint();
   const succeeded = yield* runScript(compiled, input, host, out);
   c.script = null;
@@ -188,7 +191,7 @@ export function* runEval(
     const error = errorOfReply(out, begunAt);
     if (error !== null) rejectOverLimit(error);
   }
-  if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
+  c.usedKeys.endScript(succeeded, state.links, c.nowMs);
   if (savepoint !== null && succeeded) state.releaseSavepoint(savepoint);
   else if (savepoint !== null) yield* state.rollBack(savepoint);
   if (succeeded && host.messages !== null)

@@ -49,6 +49,7 @@ type Ownership =
   | 'ownership'
   | 'slotMigration'
   | 'placements'
+  | 'links'
   | 'ownsAllSlots'
   | 'ownsAnySlot'
   | 'ownsSlot'

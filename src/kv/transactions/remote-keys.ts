@@ -6,7 +6,7 @@
  * the change feed.
  */
 import { appendCommand, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
-import { CommandContext, type KeyGuard } from '../commands/command-context.js';
+import { CommandContext, KeysApartError, type KeyGuard } from '../commands/command-context.js';
 import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
 import { rejectOverLimit } from '../encoding/arguments.js';
 import { DATABASE_COUNT, malformed, readKey } from '../encoding/command-encoding.js';
@@ -44,17 +44,18 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
   loads: 'remote' | 'own' | null = 'remote';
   private readonly hint = new PlacementHint();
 
-  constructor(private readonly state: ShardState) {
+  constructor(private readonly c: CommandContext) {
     super(NO_FEED);
   }
 
   onKey(bytes: Uint8Array, start: number, end: number): void {
-    const { database } = this.state;
+    const { database, placements } = this.c.state;
     const id = keyIdOf(database, bytes, start, end);
     if (this.keys.has(id)) return;
     if (this.loads === null) {
       const hint = this.hint.copy().add(database, bytes, start, end);
-      rejectOverLimit(`${ONLY_DECLARED_KEYS}, so declare this key if you can. ${hint.text()}`);
+      this.c.usedKeys.add(placements, database, bytes, start, end);
+      this.reject(`${ONLY_DECLARED_KEYS}, so declare this key if you can. ${hint.text()}`);
     }
     this.hint.add(database, bytes, start, end);
     const name = bytes.subarray(start, end);
@@ -68,7 +69,12 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
   }
 
   onWholeShard(): void {
-    rejectOverLimit(`${ONLY_DECLARED_KEYS}. ${this.hint.copy().addDatabase(this.state.database).text()}`);
+    this.reject(`${ONLY_DECLARED_KEYS}. ${this.hint.copy().addDatabase(this.c.state.database).text()}`);
+  }
+
+  private reject(text: string): never {
+    if (this.c.script === null) rejectOverLimit(text);
+    throw new KeysApartError(text, this.c.usedKeys.scriptLink());
   }
 
   override record(
@@ -105,8 +111,8 @@ export function* runWithRemoteKeys(c: CommandContext, state: ShardState, run: Ne
     limits,
     work,
   );
-  const keys = new ScratchKeys(scratch);
   const inner = new CommandContext(scratch, null, c.valueBytesMax);
+  const keys = new ScratchKeys(inner);
   scratch.feed = keys;
   scratch.clusterVersion = state.clusterVersion;
   scratch.timestampMs = Math.max(state.timestampMs, c.nowMs);

@@ -6,7 +6,7 @@
  * Redis, a command that fails puts its error in the result, and the other commands still run. But a transaction is
  * rolled back completely if it hits a limit: its work budget, the shard's memory, or the size of a result.
  */
-import { ByteReader, readU32, ShortBytesError } from '../../base/index.js';
+import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { PrefixPlan } from '../commands/growth.js';
 import { beginNested, checkKeys, readCall, runCommand, runNested } from '../commands/registry.js';
@@ -73,7 +73,6 @@ export function* runTransaction(
     if (work.shouldPause) yield;
   }
   expectEnd(reader);
-  c.usedKeys.isTracking &&= isUnchanged;
   if (!isUnchanged) return putNil(out);
   if (!isRead && state.rules.hasLimits && !(yield* commandsFit(c, buffer, commandsAt, end)))
     return putError(out, KvError.prefixFull);
@@ -118,18 +117,41 @@ export function countScripts(bytes: Uint8Array, start: number, end: number): num
   const reader = new ByteReader(bytes, start, end);
   let count = 0;
   try {
-    readOp(reader);
-    for (let left = reader.u32(); left > 0; left--) {
-      reader.u8();
-      reader.u64();
-      readKey(reader);
-    }
-    reader.u32();
+    skipToCommands(reader);
     forEachNested(bytes, reader.position, end, (_, at) => (count += Number(isScript(bytes[at] as number))));
   } catch (error) {
     if (!(error instanceof ShortBytesError)) throw error;
   }
   return count;
+}
+
+const headReader = new ByteReader(EMPTY_BYTES);
+
+/** Returns where the first script in the transaction `bytes[start, end)` starts, or -1 if there is none. */
+export function firstScriptAt(bytes: Uint8Array, start: number, end: number): number {
+  const reader = headReader.reset(bytes, start, end);
+  try {
+    for (skipToCommands(reader); reader.remaining > 0;) {
+      const length = reader.u32();
+      if (isScript(bytes[reader.position] as number)) return reader.position;
+      reader.skip(length);
+    }
+  } catch (error) {
+    if (!(error instanceof ShortBytesError)) throw error;
+  } finally {
+    reader.reset(EMPTY_BYTES);
+  }
+  return -1;
+}
+
+function skipToCommands(reader: ByteReader): void {
+  readOp(reader);
+  for (let left = reader.u32(); left > 0; left--) {
+    reader.u8();
+    reader.u64();
+    readKey(reader);
+  }
+  reader.u32();
 }
 
 /**

@@ -572,10 +572,12 @@ export interface PlaceRequest {
   readonly forwarded?: boolean | undefined;
   /** If keys have to move, the cluster starts a plan to move them. With `no_wait`, the call returns as soon as that plan has started. Poll GetCluster, and repeat this call when the plan has finished. */
   readonly noWait?: boolean | undefined;
+  /** For REMOVE, means that `prefix` is the name of a single key that was placed automatically. */
+  readonly isExact?: boolean | undefined;
 }
 export const PLACE_REQUEST: pb.JsonMessageType<PlaceRequest> = /* @__PURE__ */ pb.messageType({
   required: ['action'],
-  create: (): PlaceRequest => ({ action: undefined as never, database: undefined, prefix: '', shard: undefined, isQueue: undefined, forwarded: undefined, noWait: undefined }),
+  create: (): PlaceRequest => ({ action: undefined as never, database: undefined, prefix: '', shard: undefined, isQueue: undefined, forwarded: undefined, noWait: undefined, isExact: undefined }),
   readField(m: pb.Draft<PlaceRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.action = pb.readEnum(r, tag, PLACE_ACTION); return;
@@ -585,6 +587,7 @@ export const PLACE_REQUEST: pb.JsonMessageType<PlaceRequest> = /* @__PURE__ */ p
       case 5: m.isQueue = r.expect(tag, 0).bool(); return;
       case 6: m.forwarded = r.expect(tag, 0).bool(); return;
       case 7: m.noWait = r.expect(tag, 0).bool(); return;
+      case 8: m.isExact = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -596,8 +599,9 @@ export const PLACE_REQUEST: pb.JsonMessageType<PlaceRequest> = /* @__PURE__ */ p
     pb.writeBool(w, 5, m.isQueue);
     pb.writeBool(w, 6, m.forwarded);
     pb.writeBool(w, 7, m.noWait);
+    pb.writeBool(w, 8, m.isExact);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(PLACE_ACTION) }, database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool, noWait: pb.SCALAR_SCHEMAS.bool }, ['action'], ['database', 'shard', 'isQueue', 'forwarded', 'noWait']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(PLACE_ACTION) }, database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool, noWait: pb.SCALAR_SCHEMAS.bool, isExact: pb.SCALAR_SCHEMAS.bool }, ['action'], ['database', 'shard', 'isQueue', 'forwarded', 'noWait', 'isExact']),
 });
 
 export interface PlaceResponse {
@@ -631,9 +635,13 @@ export interface PlacementRow {
   readonly slot: number;
   readonly shard: number;
   readonly isQueue: boolean;
+  /** If set, `prefix` is the whole name of a key. */
+  readonly isExact?: boolean | undefined;
+  /** Set if the cluster made the placement itself. */
+  readonly automatic?: AutomaticPlacementRow | undefined;
 }
 export const PLACEMENT_ROW: pb.JsonMessageType<PlacementRow> = /* @__PURE__ */ pb.messageType({
-  create: (): PlacementRow => ({ database: undefined, prefix: '', slot: 0, shard: 0, isQueue: false }),
+  create: (): PlacementRow => ({ database: undefined, prefix: '', slot: 0, shard: 0, isQueue: false, isExact: undefined, automatic: undefined }),
   readField(m: pb.Draft<PlacementRow>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.database = r.expect(tag, 0).uint32(); return;
@@ -641,6 +649,8 @@ export const PLACEMENT_ROW: pb.JsonMessageType<PlacementRow> = /* @__PURE__ */ p
       case 3: m.slot = r.expect(tag, 0).uint32(); return;
       case 4: m.shard = r.expect(tag, 0).uint32(); return;
       case 5: m.isQueue = r.expect(tag, 0).bool(); return;
+      case 6: m.isExact = r.expect(tag, 0).bool(); return;
+      case 7: m.automatic = pb.readMessage(r, tag, AUTOMATIC_PLACEMENT_ROW, m.automatic); return;
       default: r.skip(tag);
     }
   },
@@ -650,8 +660,36 @@ export const PLACEMENT_ROW: pb.JsonMessageType<PlacementRow> = /* @__PURE__ */ p
     pb.writeUint32(w, 3, pb.clamp32(m.slot));
     pb.writeUint32(w, 4, pb.clamp32(m.shard));
     pb.writeBool(w, 5, m.isQueue);
+    pb.writeBool(w, 6, m.isExact);
+    pb.writeMessage(w, 7, AUTOMATIC_PLACEMENT_ROW, m.automatic, false);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, slot: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool }, [], ['database']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, slot: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool, isExact: pb.SCALAR_SCHEMAS.bool, automatic: AUTOMATIC_PLACEMENT_ROW.schema(use) }, [], ['database', 'isExact', 'automatic']),
+});
+
+export interface AutomaticPlacementRow {
+  /** True if a request would have copied too much between shards, and false if a script used undeclared keys. */
+  readonly isForSize: boolean;
+  /** The quota that the placement counts toward: 0 for users who may write all keys, or else a hash of their key rules. */
+  readonly owner: number;
+  /** When the placement was made, in milliseconds since the epoch. */
+  readonly sinceMs: number;
+}
+export const AUTOMATIC_PLACEMENT_ROW: pb.JsonMessageType<AutomaticPlacementRow> = /* @__PURE__ */ pb.messageType({
+  create: (): AutomaticPlacementRow => ({ isForSize: false, owner: 0, sinceMs: 0 }),
+  readField(m: pb.Draft<AutomaticPlacementRow>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.isForSize = r.expect(tag, 0).bool(); return;
+      case 2: m.owner = r.expect(tag, 0).uint32(); return;
+      case 3: m.sinceMs = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<AutomaticPlacementRow>) {
+    pb.writeBool(w, 1, m.isForSize);
+    pb.writeUint32(w, 2, pb.clamp32(m.owner));
+    pb.writeUint64(w, 3, pb.clamp64(m.sinceMs));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { isForSize: pb.SCALAR_SCHEMAS.bool, owner: pb.SCALAR_SCHEMAS.uint32, sinceMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 const UPGRADE_ACTION = { status: 1, finish: 2 } as const;
@@ -4408,29 +4446,70 @@ export const SPLIT_POINT: pb.JsonMessageType<SplitPoint> = /* @__PURE__ */ pb.me
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slot: pb.SCALAR_SCHEMAS.uint32, smallerPercent: pb.SCALAR_SCHEMAS.uint32, largestSlotPercent: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
-/** A prefix whose keys have been used together in a transaction or script, although they are in different slots. */
+/** Keys that a script needs in one shard, although they are in different slots. */
 export interface KeyLink {
   /** The databases that the keys are in, as a bit mask with one bit per database. */
   readonly databases: number;
-  readonly prefix: string;
+  readonly parts: readonly KeyLinkPart[];
   readonly usedMs: number;
+  /** 0 if the script's user may write all keys. Otherwise a hash of the user's key rules. */
+  readonly owner: number;
+  /** The prefixes whose keys that user may write. */
+  readonly ownedPrefixes: readonly string[];
+  readonly isForSize: boolean;
+  /** The script has no key that could route it, so it runs in the shard of slot 0. */
+  readonly needsFirstSlot: boolean;
+  /** The link only records the use of an automatic placement. */
+  readonly isPlaced: boolean;
 }
 export const KEY_LINK: pb.JsonMessageType<KeyLink> = /* @__PURE__ */ pb.messageType({
-  create: (): KeyLink => ({ databases: 0, prefix: '', usedMs: 0 }),
+  create: (): KeyLink => ({ databases: 0, parts: [], usedMs: 0, owner: 0, ownedPrefixes: [], isForSize: false, needsFirstSlot: false, isPlaced: false }),
   readField(m: pb.Draft<KeyLink>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.databases = r.expect(tag, 0).uint32(); return;
-      case 2: m.prefix = r.expect(tag, 2).text(); return;
+      case 2: m.parts = pb.append(m.parts, pb.readMessage(r, tag, KEY_LINK_PART)); return;
       case 3: m.usedMs = r.expect(tag, 0).uint64(); return;
+      case 4: m.owner = r.expect(tag, 0).uint32(); return;
+      case 5: m.ownedPrefixes = pb.append(m.ownedPrefixes, r.expect(tag, 2).text()); return;
+      case 6: m.isForSize = r.expect(tag, 0).bool(); return;
+      case 7: m.needsFirstSlot = r.expect(tag, 0).bool(); return;
+      case 8: m.isPlaced = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<KeyLink>) {
     pb.writeUint32(w, 1, pb.clamp32(m.databases));
-    pb.writeString(w, 2, m.prefix);
+    pb.writeMessages(w, 2, KEY_LINK_PART, m.parts);
     pb.writeUint64(w, 3, pb.clamp64(m.usedMs));
+    pb.writeUint32(w, 4, pb.clamp32(m.owner));
+    pb.writeStringList(w, 5, m.ownedPrefixes);
+    pb.writeBool(w, 6, m.isForSize);
+    pb.writeBool(w, 7, m.needsFirstSlot);
+    pb.writeBool(w, 8, m.isPlaced);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { databases: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, usedMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { databases: pb.SCALAR_SCHEMAS.uint32, parts: pb.listSchema(KEY_LINK_PART.schema(use)), usedMs: pb.SCALAR_SCHEMAS.uint64, owner: pb.SCALAR_SCHEMAS.uint32, ownedPrefixes: pb.listSchema(pb.SCALAR_SCHEMAS.string), isForSize: pb.SCALAR_SCHEMAS.bool, needsFirstSlot: pb.SCALAR_SCHEMAS.bool, isPlaced: pb.SCALAR_SCHEMAS.bool }, [], []),
+});
+
+export interface KeyLinkPart {
+  /** Empty for all keys. */
+  readonly prefix: string;
+  /** If set, `prefix` is the whole name of a key. */
+  readonly isExact: boolean;
+}
+export const KEY_LINK_PART: pb.JsonMessageType<KeyLinkPart> = /* @__PURE__ */ pb.messageType({
+  create: (): KeyLinkPart => ({ prefix: '', isExact: false }),
+  readField(m: pb.Draft<KeyLinkPart>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.prefix = r.expect(tag, 2).text(); return;
+      case 2: m.isExact = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<KeyLinkPart>) {
+    pb.writeString(w, 1, m.prefix);
+    pb.writeBool(w, 2, m.isExact);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { prefix: pb.SCALAR_SCHEMAS.string, isExact: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 export interface SlotUsageRequest {
@@ -4457,14 +4536,17 @@ export interface SlotUsageResponse {
   /** How many keys the node has read or written in the last five minutes, per slot range as in SlotLoadResponse. */
   readonly slotUses: readonly number[];
   readonly links: readonly KeyLink[];
+  /** The slots whose automatic placements have recently been needed. */
+  readonly neededSlots: readonly number[];
 }
 export const SLOT_USAGE_RESPONSE: pb.JsonMessageType<SlotUsageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): SlotUsageResponse => ({ slots: [], slotUses: [], links: [] }),
+  create: (): SlotUsageResponse => ({ slots: [], slotUses: [], links: [], neededSlots: [] }),
   readField(m: pb.Draft<SlotUsageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.slots = pb.append(m.slots, pb.readMessage(r, tag, SLOT_SIZE)); return;
       case 2: m.slotUses = pb.readUint32List(r, tag, m.slotUses); return;
       case 3: m.links = pb.append(m.links, pb.readMessage(r, tag, KEY_LINK)); return;
+      case 4: m.neededSlots = pb.readUint32List(r, tag, m.neededSlots); return;
       default: r.skip(tag);
     }
   },
@@ -4472,8 +4554,9 @@ export const SLOT_USAGE_RESPONSE: pb.JsonMessageType<SlotUsageResponse> = /* @__
     pb.writeMessages(w, 1, SLOT_SIZE, m.slots);
     pb.writeUint32List(w, 2, m.slotUses);
     pb.writeMessages(w, 3, KEY_LINK, m.links);
+    pb.writeUint32List(w, 4, m.neededSlots);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slots: pb.listSchema(SLOT_SIZE.schema(use)), slotUses: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), links: pb.listSchema(KEY_LINK.schema(use)) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slots: pb.listSchema(SLOT_SIZE.schema(use)), slotUses: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), links: pb.listSchema(KEY_LINK.schema(use)), neededSlots: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
 });
 
 export interface SlotSize {

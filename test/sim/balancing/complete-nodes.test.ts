@@ -119,17 +119,18 @@ test('a hot shard splits at the median of its load, and its halves get different
 
 const SPLIT = { action: 'split', group: 1, at: 0, parts: 0, nodes: [], force: false } as const;
 
-test('E229 keys that are linked during the copy abort the split at the seal, and the link survives a restart and a forced split', () => {
+test('E229 without automatic placement, a new link aborts the split at the seal, and lasts until a forced split', () => {
   const world = new BalancedWorld(1, 5);
+  world.set('shards.autoPlace', 'off');
   world.set('shards.copyBytesPerSecondMax', '64kb');
   world.fill('k', 400, 1000);
   expect(world.manage(SPLIT)).toMatchObject({ plan: { id: 1 } });
   world.until('copying', 10_000, () =>
     world.plan(1)?.slotMigration?.phase === 'copying' ? null : 'not yet',
   );
-  world.ask(['RPUSH', 'jobs:a', 'x'], ['LMOVE', 'jobs:a', 'jobs:b', 'LEFT', 'LEFT']);
+  world.ask(['EVAL', "return redis.call('RPUSH', 'jobs:b', 'x')", '1', 'jobs:a']);
   world.until('aborted', 30_000, () => (world.plan(1)?.state === 'aborted' ? null : world.plans.join()));
-  expect(world.plan(1)?.slotMigration?.note).toMatch(/together.*--force/);
+  expect(world.plan(1)?.slotMigration?.note).toMatch(/undeclared.*--force/);
 
   for (const machine of world.cluster.machines) world.cluster.crash(machine, 'kill');
   for (const machine of world.cluster.machines) world.cluster.start(machine);
@@ -139,12 +140,15 @@ test('E229 keys that are linked during the copy abort the split at the seal, and
 
   expect(world.manage({ ...SPLIT, force: true })).toMatchObject({ plan: { id: 2 } });
   world.until('split', 30_000, () => (world.plan(2)?.state === 'done' ? null : world.plans.join()));
-  expect(world.manage({ ...SPLIT, group: must(world.shards[1], 'the new shard').id })).toMatch(rejection);
+  expect(world.manage({ ...SPLIT, group: must(world.shards[1], 'the new shard').id })).toMatchObject({
+    plan: { id: 3 },
+  });
 });
 
-test('a read of several slots links its keys too', () => {
+test('a read-only script links its keys too', () => {
   const world = new BalancedWorld(1, 6);
-  world.ask(['SUNION', 'tags:a', 'tags:b']);
+  world.set('shards.autoPlace', 'off');
+  world.ask(['EVAL_RO', "return redis.call('GET', 'tags:b')", '1', 'tags:a']);
   world.run(500);
   expect(world.manage(SPLIT)).toMatch(/^REJECTED: .*keys with the prefix tags:/);
 });

@@ -34,6 +34,7 @@ import {
 import type { ShardUsage } from '../../../src/ports/index.js';
 import { makeInstance } from '../../support/loop/meta.js';
 import { quietLogger } from '../../support/loop/world.js';
+import { NO_PLACER } from '../../support/links.js';
 
 export const MINUTE_MS = 60_000;
 const STEP_MS = 10_000;
@@ -187,6 +188,7 @@ export class LoadModel {
 
   private createBalancer(): Balancer {
     return new Balancer({
+      placer: NO_PLACER,
       state: () => this.state,
       facts: () => this.facts,
       isAlive: (node) => !this.down.has(node),

@@ -12,6 +12,7 @@ import {
   holdName,
 } from '../../../src/meta/index.js';
 import { LoadModel, type ModelOptions } from './load-model.js';
+import { linkOf } from '../../support/links.js';
 
 const MIB = 1024 ** 2;
 const AUTO = { 'shards.autoSplit': 'on' };
@@ -163,15 +164,17 @@ test('measurement errors do not split the shard of a node that is just below the
   expect(model.run(300)).toEqual([]);
 });
 
-test('E229 a hot, large shard with linked keys is not split, and that is reported once an hour', () => {
+test('E229 a hot, large shard with keys that cannot be placed is split only when it is too large', () => {
   const model = new LoadModel({ nodes: 6, shards: 1, settings: AUTO });
   model.setLoad(() => 10);
   model.setBytes(() => 0.1 * MIB);
-  model.links = [{ databases: 1, prefix: 'bull:', usedMs: 0 }];
+  model.links = [linkOf('bull:*')];
   expect(model.run(110)).toEqual(
-    new Array(2).fill(expect.stringMatching(/^not splitting shard 1: .*together/)),
+    new Array(2).fill(expect.stringMatching(/^not splitting shard 1: .*without declaring/)),
   );
   expect(model.decisions.join()).not.toContain('bull');
+  model.setBytes(() => 0.15 * MIB);
+  expect(model.run(2)[0]).toMatch(/^splitting shard 1/);
 });
 
 test.each([

@@ -18,7 +18,7 @@ import { quietLogger } from './world.js';
 
 /** Every copy fits, and its source is empty. */
 export const AMPLE_MEMORY: CoordinatorPorts['copyMemory'] = {
-  askUsage: (_shard, done) => done({ slots: [], slotUses: [], links: [] }),
+  askUsage: (_shard, done) => done({ slots: [], slotUses: [], links: [], neededSlots: [] }),
   fits: () => true,
   sourceBytes: () => 0,
   whyOutOfMemory: () => null,

@@ -213,6 +213,7 @@ export class GatewayNode {
       void relays.send(node, relays.viaOf(node), 0, frame);
     const streams = new ResultStreams({ nodeId: id, sources, timers, now, send, timeoutMs: 5000 });
     this.dispatcher = new Dispatcher({
+      placer: { isOn: () => false, request: () => undefined },
       streams,
       nodeId: id,
       host,

@@ -23,6 +23,7 @@ import type { LogStore } from '../../../src/storage/index.js';
 import { makeMetaEntry, makeState } from '../../support/loop/meta.js';
 import { quietLogger } from '../../support/loop/world.js';
 import { AMPLE_MEMORY } from '../../support/loop/coordinator-world.js';
+import { NO_PLACER } from '../../support/links.js';
 
 const SHARD_BYTES = 6000;
 const BYTES_PER_SECOND = 1000;
@@ -85,6 +86,7 @@ class World {
       calls: new NodeCalls({ host, view, client: controlClient }),
       liveness: { isAlive: (node: NodeId) => !this.down.has(node) },
       leaderOf: () => 1,
+      placer: NO_PLACER,
       succeed: () => undefined,
       isStopping: () => false,
     };

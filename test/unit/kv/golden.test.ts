@@ -34,6 +34,7 @@ import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from './kv-dri
 import { encoded, RuleDriver, SCAN_FOR_RULES, setRules } from './rules/rule-driver.js';
 import { ofNode } from './sessions/node-requests.js';
 import { step } from './transactions/part-requests.js';
+import { linkOf } from '../../support/links.js';
 
 const NOW_MS = 1_700_000_000_000;
 const NOW_S = NOW_MS / 1000;
@@ -99,7 +100,7 @@ function transactions(): Uint8Array[] {
   const inSession = cmd.inSession(cmd.transaction(calls('incr n')), { sequence: 1, grantedMs: NOW_MS });
   const batch = cmd.transaction(calls('set b:1 x, set b:2 x'));
   batch[1] = HeaderFlag.batch;
-  const links = encoded((w) => encodeAddLinks(w, [{ databases: 5, prefix: 'q:a:', usedMs: 1 }]));
+  const links = encoded((w) => encodeAddLinks(w, [linkOf('q:a:* id', { databases: 5, usedMs: 1 })]));
   return [
     encodeEntry(NOW_MS, [writes, changed, unchanged, reads]),
     encodeEntry(NOW_MS + 9000, [changed, inSession]),

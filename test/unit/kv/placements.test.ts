@@ -38,7 +38,7 @@ test('the keys of a placement are counted once over many pages', () => {
     encodeCountKeys(w, cursor, new KeyPlacements([BULL]));
     d.kv.read(w.buffer, 0, w.length, 0, out);
     const page = readKeyCount(new ByteReader(out.view()));
-    count += page?.keys ?? NaN;
+    count += page?.slots.reduce((sum, { keys }) => sum + keys, 0) ?? NaN;
     cursor = page?.nextCursor ?? NaN;
   }
   expect([count, pages > 1]).toEqual([keys.filter((key) => key.startsWith('bull:')).length, true]);

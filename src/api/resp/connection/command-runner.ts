@@ -193,6 +193,10 @@ export class CommandRunner
     return this.source.id;
   }
 
+  get linkOwner(): GatewayClient['linkOwner'] {
+    return this.client.user?.permissions.linkOwner;
+  }
+
   scriptOf(digest: string): Script | undefined {
     return this.server.scripts.findByDigest(digest);
   }

@@ -1132,14 +1132,17 @@ export interface MapPlacement {
   readonly database?: number | undefined;
   readonly prefix: string;
   readonly slot: number;
+  /** If set, `prefix` matches only the key with exactly that name. */
+  readonly isExact?: boolean | undefined;
 }
 export const MAP_PLACEMENT: pb.MessageType<MapPlacement> = /* @__PURE__ */ pb.messageType({
-  create: (): MapPlacement => ({ database: undefined, prefix: '', slot: 0 }),
+  create: (): MapPlacement => ({ database: undefined, prefix: '', slot: 0, isExact: undefined }),
   readField(m: pb.Draft<MapPlacement>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.database = r.expect(tag, 0).uint32(); return;
       case 2: m.prefix = r.expect(tag, 2).text(); return;
       case 3: m.slot = r.expect(tag, 0).uint32(); return;
+      case 4: m.isExact = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -1147,6 +1150,7 @@ export const MAP_PLACEMENT: pb.MessageType<MapPlacement> = /* @__PURE__ */ pb.me
     pb.writeOptionalUint32(w, 1, m.database);
     pb.writeString(w, 2, m.prefix);
     pb.writeUint32(w, 3, m.slot);
+    pb.writeBool(w, 4, m.isExact);
   },
 });
 

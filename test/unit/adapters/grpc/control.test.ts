@@ -16,6 +16,7 @@ import type {
 } from '../../../../src/ports/index.js';
 import { grpcServer, onlyControl } from '../../../support/clients/rpc-handlers.js';
 import { skipWithout } from '../../../support/platforms/features.js';
+import { linkOf } from '../../../support/links.js';
 
 const POSITION = {
   ...{ id: 3, firstSlot: 1, lastSlot: 9, index: 9, term: 2 },
@@ -151,14 +152,19 @@ const SAMPLES: {
         {
           ...{ shard: 1, firstSlot: 2, lastSlot: 9, bytes: 2 ** 31, isMeasured: true, load: 7 },
           byLoad: { slot: 5, smallerPercent: 49, largestSlotPercent: 3 },
-          links: [{ databases: 3, prefix: 'a:', usedMs: 2 ** 41 }],
+          links: [linkOf('a:* b', { databases: 3, usedMs: 2 ** 41 })],
         },
       ],
     },
   },
   slotUsage: {
     request: { group: 3 },
-    response: { slots: [{ slot: 7, keys: 2, memoryBytes: 2 ** 33 }], slotUses: [0, 5], links: [] },
+    response: {
+      slots: [{ slot: 7, keys: 2, memoryBytes: 2 ** 33 }],
+      slotUses: [0, 5],
+      links: [],
+      neededSlots: [7],
+    },
   },
   backupBegin: { request: {}, response: { clusterId: 'c', nowMs: 2 ** 41 } },
   backupCut: {

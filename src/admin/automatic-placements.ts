@@ -1,0 +1,263 @@
+/**
+ * Adds automatic placements for waiting requests and before splits, and removes unused ones
+ * (docs/decisions/0136-automatic-placement.md). It acts only on the coordinator. Nothing here is replicated: whoever needs
+ * a placement keeps asking for it.
+ *
+ *   placementRequest:  link (base/linked-keys.ts)        reply:  string16 refusal, which is empty if there is none
+ */
+import {
+  areTogether,
+  describePlaced,
+  gather,
+  KeyPlacements,
+  LINK_KEPT_MS,
+  linkIdOf,
+  META_GROUP,
+  putLink,
+  readLink,
+  type GroupId,
+  type KeyPlacement,
+  type LinkedKeys,
+  type MonoMs,
+  type NodeId,
+  type Slot,
+} from '../base/index.js';
+import { BusTopic, type MessageBus } from '../bus/index.js';
+import {
+  chooseHomes,
+  withLink,
+  YIELDED_TO_PLACEMENT,
+  type KeyPlacer,
+  type ShardCount,
+} from '../coordinator/index.js';
+import type { CommandGateway } from '../gateway/index.js';
+import type { ClusterView } from '../membership/index.js';
+import {
+  encodeSlotMigrationStep,
+  isPlanFinished,
+  openSlotMigration,
+  placementsOf,
+  type MetaState,
+  type SlotMigrationPlan,
+} from '../meta/index.js';
+import type { Clock, EventRecorder, SlotUsageResponse, Timers } from '../ports/index.js';
+import { clusterSettingsOf } from '../settings/index.js';
+import { restoreOf } from './backup/stored-state.js';
+import type { Coordination } from './coordination.js';
+import type { PlacementChanges } from './placement-changes.js';
+
+const REQUEST_MS = 2000;
+/** How often waiting links are looked at. Those that arrive in between share one slot migration. */
+const STEP_MS = 20;
+/** More links are ignored until they are requested again. */
+const OWNER_WANTED_MAX = 64;
+/** A link is still placed this long after its last request, so that the client's next attempt succeeds. */
+const WANTED_MS = 600_000;
+/** An automatic split is stopped once a link has waited this long for it. */
+const YIELD_AFTER_MS = 1000;
+/** A placement that failed is refused for this long, because each try reads all keys. */
+const FAILURE_KEPT_MS = 60_000;
+const CLEAN_UP_MS = 600_000;
+const REFUSAL_EVENT_MS = 600_000;
+
+export interface AutomaticPlacementsDeps {
+  readonly nodeId: NodeId;
+  readonly view: Pick<ClusterView, 'state' | 'map'>;
+  readonly bus: MessageBus;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly events: EventRecorder;
+  readonly gateway: Pick<CommandGateway, 'shards'>;
+  readonly placements: Pick<PlacementChanges, 'count' | 'replace'>;
+  readonly coordination: () => Pick<Coordination, 'state' | 'propose'>;
+  readonly leaderOf: (group: GroupId) => NodeId;
+  readonly bytesOf: (shard: GroupId) => number;
+  readonly askUsage: (shard: GroupId, done: (usage: SlotUsageResponse | null) => void) => void;
+}
+
+export class AutomaticPlacements implements KeyPlacer {
+  /** By `linkIdOf`, the oldest first. */
+  private readonly wanted = new Map<string, { readonly link: LinkedKeys; readonly sinceMs: MonoMs }>();
+  /** By `describePlaced`. */
+  private readonly failures = new Map<string, { readonly why: string; readonly atMs: MonoMs }>();
+  /** The plan that this node has started, and the placements that it adds or moves. */
+  private running: { readonly plan: number; readonly changed: readonly KeyPlacement[] } | null = null;
+  private isBusy = false;
+  private isScheduled = false;
+  private isStopped = false;
+  private cleanedAtMs: MonoMs = -Infinity;
+  private refusedAtMs: MonoMs = -Infinity;
+  private readonly done = (): void => void (this.isBusy = false);
+
+  constructor(private readonly deps: AutomaticPlacementsDeps) {
+    deps.bus.handle(BusTopic.placementRequest, (r, reply) => {
+      const refusal = this.onRequest(readLink(r));
+      reply((w) => w.string16(refusal));
+    });
+  }
+
+  /** Asks the coordinator, from any node. See `Placer.request`. */
+  request(link: LinkedKeys, onRefused: (why: string) => void): void {
+    const { nodeId, bus, leaderOf } = this.deps;
+    const onReply = (refusal: string): void => (refusal === '' ? undefined : onRefused(refusal));
+    const leader = leaderOf(META_GROUP);
+    if (leader === nodeId) onReply(this.onRequest(link));
+    else if (leader !== 0)
+      bus.request([leader], BusTopic.placementRequest, (w) => putLink(w, link), {
+        timeoutMs: REQUEST_MS,
+        onReply: (r) => onReply(r.string16()),
+        done: () => undefined,
+      });
+  }
+
+  private onRequest(link: LinkedKeys): string {
+    const { clock, events, coordination } = this.deps;
+    if (coordination().state() === null || this.wanted.has(linkIdOf(link))) return '';
+    const refusal = this.whyNot(link);
+    if (refusal === null) this.place(link);
+    else if (clock.monoMs() - this.refusedAtMs >= REFUSAL_EVENT_MS) {
+      this.refusedAtMs = clock.monoMs();
+      events.record('placement', `a request failed, and its keys weren't placed because ${refusal}`, {
+        node: 0,
+        shard: 0,
+      });
+    }
+    return refusal ?? '';
+  }
+
+  whyNot(link: LinkedKeys): string | null {
+    const state = this.deps.coordination().state() ?? this.deps.view.state;
+    if (!clusterSettingsOf(state).placesAutomatically) return 'shards.autoPlace is off';
+    const next = this.withLink(placementsOf(state), link);
+    return typeof next === 'string' ? next : null;
+  }
+
+  place(link: LinkedKeys): void {
+    const { wanted } = this;
+    const own = [...wanted.values()].filter((each) => each.link.owner === link.owner);
+    if (own.length < OWNER_WANTED_MAX && !wanted.has(linkIdOf(link)))
+      wanted.set(linkIdOf(link), { link, sinceMs: this.deps.clock.monoMs() });
+    this.schedule();
+  }
+
+  private withLink(table: KeyPlacements, link: LinkedKeys): KeyPlacements | string {
+    const next = withLink(table, link, this.deps.clock.wallMs());
+    if (typeof next === 'string') return next;
+    const failures = changesOf(table, next).map((each) => this.failures.get(describePlaced(each)));
+    return failures.find((each) => each !== undefined)?.why ?? next;
+  }
+
+  private schedule(): void {
+    if (this.isScheduled || this.wanted.size === 0) return;
+    this.isScheduled = true;
+    this.deps.timers.after(STEP_MS, () => {
+      this.isScheduled = false;
+      if (this.isStopped) return;
+      this.poll(this.deps.clock.monoMs());
+      this.schedule();
+    });
+  }
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  poll(nowMs: MonoMs): void {
+    const { wanted, failures, running } = this;
+    const state = this.deps.coordination().state();
+    if (state === null || !clusterSettingsOf(state).placesAutomatically) return wanted.clear();
+    if (this.isBusy) return;
+    for (const [keys, { atMs }] of failures) if (nowMs - atMs >= FAILURE_KEPT_MS) failures.delete(keys);
+    if (running !== null) {
+      const plan = state.plans.find(({ id }) => id === running.plan);
+      if (plan !== undefined && !isPlanFinished(plan)) return;
+      if (plan?.state === 'aborted')
+        this.fail(running.changed, `plan ${plan.id}, which moved them, was aborted`);
+      this.running = null;
+    }
+    for (const [id, { link, sinceMs }] of wanted)
+      if (nowMs - sinceMs >= WANTED_MS || areTogether(link, placementsOf(state))) wanted.delete(id);
+    const open = openSlotMigration(state);
+    const [oldest] = wanted.values();
+    if (open !== undefined) {
+      if (oldest !== undefined && nowMs - oldest.sinceMs >= YIELD_AFTER_MS) this.interrupt(open);
+    } else if (restoreOf(state) !== null) return;
+    else if (oldest !== undefined) this.placeWanted(state);
+    else if (nowMs - this.cleanedAtMs >= CLEAN_UP_MS) {
+      this.cleanedAtMs = nowMs;
+      this.removeUnused(state);
+    }
+  }
+
+  /** Only one slot migration can run at a time. A split that is stopped keeps its finished slices. */
+  private interrupt(plan: SlotMigrationPlan): void {
+    const { isAutomatic, phase } = plan.slotMigration;
+    if (plan.kind !== 'split' || isAutomatic !== true || phase !== 'copying') return;
+    this.isBusy = true;
+    this.deps.coordination().propose(encodeSlotMigrationStep(plan, 'abort', YIELDED_TO_PLACEMENT), this.done);
+  }
+
+  private placeWanted(state: MetaState): void {
+    const { gateway, placements, bytesOf } = this.deps;
+    const current = placementsOf(state);
+    let table = current;
+    for (const [id, { link }] of this.wanted) {
+      const next = this.withLink(table, link);
+      if (typeof next === 'string' || !areTogether(link, next)) this.wanted.delete(id);
+      else table = next;
+    }
+    if (table === current) return;
+    const onCounts = (counts: readonly ShardCount[]): void => {
+      const next = chooseHomes(table, counts, bytesOf);
+      if (typeof next !== 'number') return this.replace(state, next, 'place keys that are used together');
+      const group = changesOf(current, table).filter(({ slot }) => slot === next);
+      this.fail(group, "they don't fit into one shard");
+      this.done();
+    };
+    this.isBusy = true;
+    const ranges = gateway.shards();
+    if (ranges.length === 1) onCounts(ranges.map((range) => ({ range, slots: new Map() })));
+    else placements.count(table, this.done, onCounts);
+  }
+
+  /** Removes the groups that have no new member, and that no request has needed for `LINK_KEPT_MS`. */
+  private removeUnused(state: MetaState): void {
+    const { view, clock, askUsage } = this.deps;
+    const { list } = placementsOf(state);
+    const unused = new Set<Slot>(
+      list.flatMap(({ slot, automatic }) => (automatic === undefined ? [] : slot)),
+    );
+    for (const { slot, automatic } of list)
+      if (automatic !== undefined && clock.wallMs() - automatic.sinceMs < LINK_KEPT_MS) unused.delete(slot);
+    if (unused.size === 0) return;
+    const ask = (shard: GroupId, done: () => void): void =>
+      askUsage(shard, (usage) => {
+        for (const slot of usage?.neededSlots ?? unused) unused.delete(slot);
+        done();
+      });
+    this.isBusy = true;
+    gather([...new Set([...unused].map((slot) => view.map.shardIdOfSlot(slot)))], ask, () => {
+      const kept = list.filter(({ slot, automatic }) => automatic === undefined || !unused.has(slot));
+      if (unused.size === 0) this.done();
+      else this.replace(state, new KeyPlacements(kept), 'remove unused automatic placements');
+    });
+  }
+
+  private replace(seen: MetaState, next: KeyPlacements, note: string): void {
+    const onBegun = (plan: number): void => {
+      if (plan !== 0) this.running = { plan, changed: changesOf(placementsOf(seen), next) };
+      this.done();
+    };
+    const onFailure = (): void => void this.deps.timers.after(10 * STEP_MS, this.done);
+    this.deps.placements.replace(seen, next, note, onFailure, onBegun, true);
+  }
+
+  private fail(placements: readonly KeyPlacement[], why: string): void {
+    for (const each of placements)
+      this.failures.set(describePlaced(each), { why, atMs: this.deps.clock.monoMs() });
+  }
+}
+
+function changesOf(before: KeyPlacements, after: KeyPlacements): KeyPlacement[] {
+  return after.list.filter((each) => before.find(each)?.slot !== each.slot);
+}

@@ -1,0 +1,201 @@
+/** Automatic placement on real nodes in simulated time (docs/decisions/0136-automatic-placement.md). */
+import { expect, test } from 'vitest';
+
+import { describePlaced, LINK_KEPT_MS, META_GROUP } from '../../../src/base/index.js';
+import { TRIALS } from '../../../src/gateway/routing/script-trials.js';
+import { EMPTY_META, openSlotMigration, placementsOf } from '../../../src/meta/index.js';
+import { BackupWorld } from '../worlds/backup-world.js';
+import { playing } from '../worlds/cache-world.js';
+import type { PlainWorld } from '../worlds/plain-world.js';
+
+const ADD_JOB = "local id = redis.call('INCR', KEYS[1]) redis.call('SET', ARGV[1] .. id, 'job') return id";
+const INCREMENT = "return redis.call('INCR', ARGV[1])";
+
+const stateOf = (world: PlainWorld) => world.checkers.truth.state ?? EMPTY_META;
+const placed = (world: PlainWorld): string[] => placementsOf(stateOf(world)).list.map(describePlaced);
+const plansOf = (world: PlainWorld): string[] =>
+  stateOf(world).plans.map(({ kind, state }) => `${kind} ${state}`);
+const range = <T>(length: number, each: (i: number) => T): T[] => Array.from({ length }, (_, i) => each(i));
+const numbersOf = (replies: string[]): unknown[] =>
+  replies.map((reply) => (reply.includes('error') ? reply : (JSON.parse(reply) as { value: unknown }).value));
+/** With more keys, the script is a cross-shard transaction at first. */
+const addJob = (prefix: string, ...more: string[]): string[] => [
+  'EVAL',
+  ADD_JOB,
+  String(1 + more.length),
+  ...['id', ...more].map((name) => prefix + name),
+  prefix,
+];
+
+test.each([
+  ['one shard', []],
+  ['several shards', ['wait', 'meta', 'events']],
+])(
+  'E336 a pipeline of scripts with declared keys in %s waits for its undeclared keys, and stays in order',
+  async (_, more) => {
+    const world = new BackupWorld(4, 1);
+    for (const queue of ['bull:a:', 'bull:b:']) {
+      const pipeline = range(40, (i) => [addJob(queue, ...more), ['DEL', `${queue}${i + 1}`]]).flat();
+      expect(numbersOf(world.ask(...pipeline))).toEqual(range(40, (i) => [i + 1, 1]).flat());
+    }
+    expect((await world.quorate('place list')).out).toMatch(
+      /\nprefix bull:a: .* automatic: scripts.*\nprefix bull:b: /,
+    );
+    const { placements } = (await world.json('place list')) as { placements: { shard: number }[] };
+    expect(new Set(placements.map(({ shard }) => shard)).size).toBe(2);
+    expect((await world.quorate('events')).out).toMatch(/prefix bull:a: is placed in shard \d \(automatic/);
+    expect((await world.quorate('rules list')).out).not.toContain('bull');
+    world.run(1000);
+    expect(await world.json('place prefix bull:a:')).not.toHaveProperty('automatic');
+    await world.json('place bullmq');
+    expect(placed(world)).toEqual(['prefix bull:', 'prefix bull:a:']);
+  },
+);
+
+test('E336 a script that a later command has overtaken is not run after it', () => {
+  const world = new BackupWorld(4, 2);
+  const increment = (key: string): string[] => ['EVAL', INCREMENT, '1', '{a}', key];
+  world.ask(...range(TRIALS, () => increment('{a}')));
+  const [script, set] = world.ask(increment('{b}'), ['SET', '{b}', '10']);
+  expect([script, set]).toEqual([expect.stringContaining('TRYAGAIN'), expect.stringContaining('OK')]);
+  expect(numbersOf(world.ask(increment('{b}'), increment('{c}')))).toEqual([11, 1]);
+});
+
+test('E336 every way to use an undeclared key works', () => {
+  const world = new BackupWorld(4, 3);
+  const exists = "return redis.pcall('EXISTS', unpack(ARGV))";
+  expect(world.number('EVAL_RO', exists, '1', 'read:0', ...world.fill('read:', 20))).toBe(20);
+  world.fill('listed:', 20);
+  expect(world.number('EVAL', "return #redis.call('KEYS', 'listed:*')", '0')).toBe(20);
+  expect(world.number('EVAL', INCREMENT, '1', '', '{a}empty')).toBe(1);
+  expect(
+    world.number('EVAL', "redis.call('INCR', '{b}x') return redis.call('INCR', '{d}x')", '0', 'read:'),
+  ).toBe(1);
+  const multi = [
+    ['MULTI'],
+    ['SET', 'x', '1'],
+    ['RENAME', 'x', 'z'],
+    ...range(9, () => addJob('multi:')),
+    ['EXEC'],
+  ];
+  expect(world.ask(...multi).join()).not.toContain('error');
+  expect(placed(world).join()).not.toContain('database');
+  expect(numbersOf(world.ask(['SELECT', '1'], ...range(20, () => addJob('job')))).slice(1)).toEqual(
+    range(20, (i) => i + 1),
+  );
+  expect(placed(world)).toContain('database 1');
+});
+
+test('E337 keys that are too large to copy for each request are moved together', async () => {
+  const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
+  for (const key of ['a', 'b']) world.ask(...range(17, () => ['RPUSH', key, 'x'.repeat(2 ** 20)]));
+  expect(
+    world.number('EVAL', "return redis.call('LLEN', KEYS[1]) + #redis.call('LPOP', KEYS[2])", '2', 'a', 'b'),
+  ).toBe(17 + 2 ** 20);
+  expect(placed(world)).toEqual(['key a', 'key b']);
+  world.ask(['DEL', 'a', 'b']);
+  world.run(1000);
+  await world.json('place remove key a');
+  expect(placed(world)).toEqual(['key b']);
+});
+
+test.each(['the balancer', 'an operator'])(
+  'E229 keys are placed before %s splits their shard',
+  async (who) => {
+    const world = new BackupWorld(1, 5);
+    world.ask(addJob('bull:q:'), ['MULTI'], ['INCR', 'account:1'], ['DECR', 'account:2'], ['EXEC']);
+    world.set('balance.windowMs', '3000');
+    world.fill('k', 300, 4000);
+    world.run(5000);
+    expect(placed(world)).toEqual([]);
+    if (who === 'an operator') await world.json('shard split 1');
+    else world.set('shards.splitBytes', '1mb');
+    world.stepUntil('split', 30_000, () => plansOf(world).includes('split done'));
+    expect(placed(world)).toEqual(['prefix bull:q:']);
+    expect(numbersOf(world.ask(...range(9, () => addJob('bull:q:'))))).toEqual(range(9, (i) => i + 2));
+    expect(plansOf(world)).toEqual(['split done']);
+  },
+);
+
+test("E336 an automatic split yields to a waiting request, and an operator's split makes it fail at its deadline", () => {
+  const world = new BackupWorld(2, 6, undefined, { requestTimeoutMs: 5000 });
+  const jobs = (queue: string): string => world.ask(addJob(queue, 'a', 'b', 'c', 'd')).join();
+  const isCopying = (): boolean => openSlotMigration(stateOf(world))?.slotMigration.phase === 'copying';
+  world.set('shards.copyBytesPerSecondMax', '64kb');
+  for (const prefix of ['a', 'b', 'c']) world.fill(prefix, 300, 4000);
+  const id = world.beginSlotMigration({
+    action: 'split',
+    group: 1,
+    at: 0,
+    parts: 0,
+    nodes: [],
+    force: false,
+  });
+  const beganMs = world.loop.now();
+  expect(jobs('q:a:')).toContain('TRYAGAIN');
+  expect(world.loop.now() - beganMs).toBeGreaterThan(4900);
+  world.finish(id);
+  world.stepUntil('placed', 5000, () => plansOf(world).includes('place done'));
+
+  world.set('balance.windowMs', '3000');
+  world.set('shards.splitBytes', '1mb');
+  world.stepUntil('splitting', 30_000, isCopying);
+  expect(jobs('q:b:')).not.toContain('error');
+  world.stepUntil('splitting again', 10_000, isCopying);
+  expect(plansOf(world).slice(2)).toEqual(['split aborted', 'place done', 'split running']);
+});
+
+test.each([0, 25, 40, 60])('E336 a waiting script runs once if the coordinator crashes after %i ms', (ms) => {
+  const world = new BackupWorld(4, 7, undefined, { requestTimeoutMs: 9000 });
+  world.cluster.transfer(world.leaderOf(META_GROUP), META_GROUP, 2);
+  world.run(200);
+  world.loop.schedule(world.loop.owner(), ms, () => world.cluster.crash(world.machineOf(2), 'kill'));
+  expect(numbersOf(world.ask(...range(9, () => addJob('q:'))))).toEqual(range(9, (i) => i + 1));
+});
+
+test("E338 a user gets an error that names the cause instead of moving another user's keys", () => {
+  const world = new BackupWorld(4, 8);
+  world.ask(['ACL', 'SETUSER', 'tenant', 'on', '>a-long-password', '+@all', '~own:*', '%R~*']);
+  const asTenant = (...commands: string[][]) =>
+    world.ask(['AUTH', 'tenant', 'a-long-password'], ...commands).slice(1);
+  expect(asTenant(['EVAL', "return redis.call('KEYS', 'other:*')", '1', 'own:1']).join()).toMatch(
+    /not done automatically, because the user/,
+  );
+  expect(numbersOf(asTenant(...range(9, () => addJob('own:q:'))))).toEqual(range(9, (i) => i + 1));
+  expect(asTenant(['EVAL', "return redis.call('DBSIZE')", '1', 'own:1']).join()).toContain('would miss');
+  expect(placed(world)).toEqual(['prefix own:']);
+});
+
+test("a queue can use its rule's whole memory limit", async () => {
+  const world = new BackupWorld(4, 9);
+  await world.json("rules set 'bull:*' --max-memory 1mb --evict never --yes");
+  world.ask(...range(9, () => addJob('bull:q:')));
+  world.run(3000);
+  expect(world.number('EXISTS', ...world.fill('bull:q:', 90, 10_000))).toBe(90);
+});
+
+test('a placement is removed once no script has needed it for three days', () => {
+  const world = new BackupWorld(2, 10, undefined, { nodes: 1 });
+  const skipTime = (): void => {
+    world.machineOf(1).clock.wallOffsetMs += 0.6 * LINK_KEPT_MS;
+    world.ask(addJob('busy:'), ['RENAME', 'idle:1', 'idle:1']);
+    world.run(610_000);
+  };
+  for (const queue of ['busy:', 'idle:']) world.ask(...range(9, () => addJob(queue)));
+  skipTime();
+  expect(placed(world)).toHaveLength(2);
+  skipTime();
+  expect([placed(world), world.number('DBSIZE')]).toEqual([['prefix busy:'], 22]);
+});
+
+test(
+  "E336 the SDK's scripts wait too, and the SDK finds a placed key",
+  playing(async (cache) => {
+    const add = (): Promise<unknown> => cache.eval(ADD_JOB, { keys: ['id'], args: ['job:'] });
+    expect(new Set(await Promise.all(range(30, add)))).toEqual(new Set(range(30, (i) => i + 1)));
+    expect(await cache.call('GET', 'id')).toBe('30');
+    for (let i = 0; i < 9; i++) expect(await cache.call('INCR', `id${i}`)).toBe(1);
+    const read = "return redis.call('EXISTS', unpack(ARGV))";
+    expect(await cache.eval(read, { keys: ['r:'], args: range(9, (i) => `r:${i}`), readOnly: true })).toBe(0);
+  }),
+);
