@@ -36,6 +36,12 @@ import {
 import type { CopyMemory } from './ports.js';
 import { ratioOf, SLICE_RATIO_MIN, type CopySize } from './slot-migrations/slices.js';
 
+/**
+ * Requests are waiting for an automatic placement, so it copies this much even while a new coordinator is still collecting
+ * memory reports. A target that is full rejects the keys.
+ */
+const UNGRANTED_BYTES_MAX = 1024 * 1024;
+
 type Route = Pick<WantedSlotMigration, 'source' | 'target' | 'nodes'>;
 type CopyInputs = ShareInputs & { readonly copy: Copy };
 
@@ -207,6 +213,8 @@ export class SlotMigrationMemory implements CopyMemory {
     if (plan === undefined) return false;
     const watched = this.watch(plan);
     if (watched.grantedTo === null) {
+      if (plan.kind === 'place' && plan.slotMigration.isAutomatic === true && bytes < UNGRANTED_BYTES_MAX)
+        return true;
       const inputs = this.inputs();
       if (inputs === null || watched.ratio === null || !this.hasFreshReport(plan) || !isCopyGranted(inputs))
         return false;
