@@ -76,8 +76,8 @@ export function withLink(table: KeyPlacements, link: LinkedKeys, nowMs: number):
 /** Widens a script's link if later runs are unlikely to stay inside it. */
 function generalized(link: LinkedKeys, own: readonly KeyPlacement[]): LinkedKeys {
   if (link.isForSize) return link;
-  const singles = link.parts.filter((part) => part.isExact && !own.some((each) => areSameKeys(each, part)));
-  const placed = own.filter(({ isExact, automatic }) => isExact === true && automatic?.isForSize === false);
+  const singles = link.parts.filter((part) => isSingle(part) && !own.some((each) => areSameKeys(each, part)));
+  const placed = own.filter((each) => isSingle(each) && each.automatic?.isForSize === false);
   if (
     singles.length > 0 &&
     singles.length + placed.length > SINGLE_KEYS_MAX &&
@@ -89,6 +89,11 @@ function generalized(link: LinkedKeys, own: readonly KeyPlacement[]): LinkedKeys
     return ownsKeys(link, wider) ? wider : part;
   });
   return { ...link, parts };
+}
+
+/** Whether the keys are one key, or have a prefix that is only an ID, such as `17:` or the start of a UUID. */
+function isSingle({ prefix, isExact }: PlacedKeys): boolean {
+  return isExact === true || /^(\d+|[\da-f-]{8,})[:_./-]$/i.test(prefix);
 }
 
 /** Puts the keys, and the groups that they overlap, into one slot. */

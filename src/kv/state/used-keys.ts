@@ -6,6 +6,7 @@
  */
 import {
   ALL_KEYS,
+  encodeUtf8,
   hashBytes,
   LINK_KEPT_MS,
   LINK_PARTS_MAX,
@@ -26,6 +27,7 @@ const NO_KEY_YET = -2;
 const FOUND_LINKS_MAX = 4;
 const FILTER_BITS = 2048;
 const [COLON, OPEN_BRACE, CLOSE_BRACE] = [0x3a, 0x7b, 0x7d];
+const SEPARATORS = encodeUtf8('_-./');
 const ANY_USER: LinkOwner = { owner: 0, ownedPrefixes: [''] };
 
 /** The length of the longest start of a key that a link can name. */
@@ -52,6 +54,12 @@ function segmentsLength(bytes: Uint8Array, start: number, length: number): numbe
   return length;
 }
 
+/** For a key without segments, such as `job_17`: the length up to and including its first separator, or 0. */
+function firstWordLength(bytes: Uint8Array, start: number, length: number): number {
+  for (let at = 1; at < length; at++) if (SEPARATORS.includes(bytes[start + at] as number)) return at + 1;
+  return 0;
+}
+
 /** A `LinkPart` that can change without allocating. */
 class Part {
   readonly bytes = new Uint8Array(LINK_PREFIX_BYTES_MAX);
@@ -67,7 +75,7 @@ class Part {
 }
 
 /**
- * Summarizes keys as one common prefix for each first segment. A key without a segment is a part by itself. If there are
+ * Summarizes keys as one common prefix for each first segment. A key without a prefix is a part by itself. If there are
  * too many parts, the summary is "all keys".
  */
 class KeySummary {
@@ -95,7 +103,7 @@ class KeySummary {
       if (same > 0) return void (part.length = same);
     }
     const named = namedLength(bytes, start, end);
-    const length = segmentsLength(bytes, start, named);
+    const length = segmentsLength(bytes, start, named) || firstWordLength(bytes, start, named);
     const hasName = length > 0 || (!isPrefix && named > 0 && named === end - start);
     this.isAll = !hasName || this.count === LINK_PARTS_MAX;
     if (this.isAll) return;

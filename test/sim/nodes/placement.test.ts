@@ -38,6 +38,7 @@ test('E255 the advice for SWAPDB also works for databases that a merge has put i
 
 test('presets place their keys, protect them, and can be run again', async () => {
   const world = new BackupWorld(4, 1);
+  world.set('shards.autoPlace', 'off');
   await world.json("rules set 'bull:*' --max-memory 1mb --yes");
   expect(await world.json('place bullmq')).toMatchObject({
     prefix: 'bull:',

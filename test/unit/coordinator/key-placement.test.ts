@@ -63,6 +63,7 @@ test('placements that keep coming are widened', () => {
   expect(groupsAfter(...range(5, (i) => `app:user:${i}:*`))).toEqual(['prefix app:user:']);
   expect(groupsAfter('session:6f1ed002ab5595859014ebf0:*')).toEqual(['prefix session:']);
   expect(groupsAfter(...range(4, (i) => `id job${i}`))).toContain('database 0');
+  expect(groupsAfter(...range(5, (i) => `${i}:*`))).toContain('database 0');
 });
 
 test("E338 an operator's placements never move", () => {

@@ -42,6 +42,8 @@ export type Bytes = string | Uint8Array;
  */
 export type Shown = string | null | bigint | Shown[];
 
+/** The errors that are followed by a link. They are never nested in another result. */
+const KEYS_APART = /non local key|would miss the keys|keys that it declares/;
 const ERROR_NAMES = Object.fromEntries(Object.entries(KvError).map(([name, number]) => [number, name]));
 
 export function showResult(reader: ByteReader): Shown {
@@ -72,7 +74,10 @@ export function showResult(reader: ByteReader): Shown {
       return '=' + latin1(reader.bytes(reader.u32()));
     case Tag.error: {
       const error = reader.u8();
-      return '-' + (error === KvError.other ? latin1(reader.bytes(reader.u16())) : ERROR_NAMES[error]);
+      if (error !== KvError.other) return `-${ERROR_NAMES[error]}`;
+      const text = latin1(reader.bytes(reader.u16()));
+      if (KEYS_APART.test(text)) reader.position = reader.end;
+      return `-${text}`;
     }
     case Tag.failed: {
       const reason = reasonFromNumber(reader.u8());

@@ -34,6 +34,7 @@ import {
   type Kv,
   type KvOptions,
   type MessageListener,
+  readKeysApart,
 } from '../../../../src/kv/index.js';
 import { EMPTY_SHARD_MAP, ShardMap, slotRanges, type NodeEntry } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
@@ -287,11 +288,15 @@ export class KvGateway implements ShardDispatcher {
   deliver(position: number, pop?: Pop): void {
     const [next] = this.waiting.splice(position, 1);
     if (!next) throw new Error(`no result at ${position}`);
+    // With `shards.autoPlace` off, the client gets a script's error without its link.
+    const isStep = next.client.atomicity === undefined;
+    const apart = isStep ? null : readKeysApart(next.result, 0, next.result.length);
+    const result = apart === null ? next.result : next.result.subarray(0, 4 + apart.text.length);
     // Offset within the buffer, to catch a client that ignores `start`.
-    const padded = new Uint8Array(next.result.length + 8).fill(0xee);
-    padded.set(next.result, 4);
+    const padded = new Uint8Array(result.length + 8).fill(0xee);
+    padded.set(result, 4);
     next.client.queue.remove(next.shard, next.isOrdered);
-    next.client.onResult(next.token, padded, 4, 4 + next.result.length, pop);
+    next.client.onResult(next.token, padded, 4, 4 + result.length, pop);
     if (next.result.length <= LONG_RESULT_BYTES) padded.fill(0xee);
   }
 

@@ -58,10 +58,10 @@ describe.each([
     expectRolledBack(transact(['EVAL_RO', code, ...declared], ['DEL', 'a']), error);
   });
 
-  it('can catch the error if the request only reads', () => {
-    expect(ask('EVAL_RO', `return tostring((pcall(function() ${code} end)))`, ...declared)).toBe(
-      '$5\r\nfalse\r\n',
-    );
+  it('can catch the error if the request only reads, unless moving the keys would fix it', () => {
+    const reply = ask('EVAL_RO', `return tostring((pcall(function() ${code} end)))`, ...declared);
+    if (error.includes('key')) expectRolledBack(reply, error);
+    else expect(reply).toBe('$5\r\nfalse\r\n');
   });
 });
 
