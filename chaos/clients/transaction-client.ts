@@ -27,6 +27,7 @@ export async function runTransactionClients(
   context: ClientContext,
   prng: Prng,
   roundOf: (prng: Prng) => Round<unknown>,
+  clients = CLIENTS,
 ): Promise<void> {
   const loop = async (own: Prng): Promise<void> => {
     const client = new TransactionClient(context, own);
@@ -40,7 +41,7 @@ export async function runTransactionClients(
       client.close();
     }
   };
-  await Promise.all(Array.from({ length: CLIENTS }, (_, i) => loop(prng.stream(`client ${i}`))));
+  await Promise.all(Array.from({ length: clients }, (_, i) => loop(prng.stream(`client ${i}`))));
 }
 
 /** Repeats an idempotent round until it returns true. Use it only while the cluster has no faults. */

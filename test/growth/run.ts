@@ -49,9 +49,11 @@ const SPLIT_BYTES = 4 * 2 ** 20;
 /** The balancer's delays are multiples of this window, so it is scaled down along with the size. */
 const WINDOW_MS = 3_000;
 const SESSION_BYTES = 4_096;
+/** The bank and the sessions each have this many clients. The load is light, because six nodes may share two cores. */
+const CLIENTS = 3;
 /** Each queue gets a job this often, unless it is `BACKLOG_MAX` jobs behind. */
-const JOB_MS = 50;
-const BACKLOG_MAX = 200;
+const JOB_MS = 200;
+const BACKLOG_MAX = 100;
 /** Long enough for an election, so that another node takes over. */
 const DOWN_MS = 3_000;
 /** How long a kill waits for keys to move. */
@@ -130,8 +132,8 @@ export class GrowthRun {
     await bank.open();
     for (const queue of this.queues) await queue.untilReady();
     const clients = [
-      bank.run(),
-      runTransactionClients(context, prng.stream('sessions'), (own) => sessions.round(own)),
+      bank.run(CLIENTS),
+      runTransactionClients(context, prng.stream('sessions'), (own) => sessions.round(own), CLIENTS),
       this.addJobs(context),
     ].map((client) => attempts.run('a client', client));
     await attempts.run('growing', this.grow(bank));

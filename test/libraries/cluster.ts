@@ -31,8 +31,12 @@ declare module 'vitest' {
   }
 }
 
-/** Only queues/presets.test.mjs uses this prefix. For all other tests, the cluster has to place keys by itself. */
-const PLACEMENTS = [['bullmq', '--prefix', 'preset:']];
+/**
+ * The job queues run without `quorate place`, except in queues/presets.test.mjs. bottleneck (`b_`) declares all its keys, so
+ * the cluster doesn't place them. But it drops a client that takes a second to respond, and its scripts can be that slow
+ * when they compete for locks in eight shards.
+ */
+const PLACEMENTS = [['bullmq', '--prefix', 'preset:'], ['prefix', 'b_']];
 
 function addressesOf(nodes: readonly ServerNode[]): Address[] {
   return nodes.map(({ ports, resp }) => ({ host: '127.0.0.1', port: ports.resp, url: `redis://${resp}` }));
