@@ -39,6 +39,7 @@ export class Call<T> implements ClientOperation {
   ttlOnly = false;
   envelopeOnly = false;
   isReadCommand = false;
+  isScriptTrial = false;
   consistency: Consistency = Consistency.linearizable;
   maxStalenessMs = 0;
   traceParent = '';

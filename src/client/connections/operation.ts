@@ -66,6 +66,8 @@ export interface ClientOperation {
   readonly envelopeOnly?: boolean;
   /** True for a `call` whose command is known not to write. */
   readonly isReadCommand?: boolean;
+  /** True for one of a script's first runs. Later operations on `key` aren't sent until it has a response. */
+  readonly isScriptTrial?: boolean;
   readonly consistency: Consistency;
   /** Applies to `stale` reads. Undefined or 0 selects the server's default. */
   readonly maxStalenessMs?: number;

@@ -39,6 +39,7 @@
  */
 import {
   equalBytes,
+  hashBytes,
   NO_PLACEMENTS,
   SLOT_COUNT,
   type ErrorReason,
@@ -133,6 +134,8 @@ export interface ShardQueue<Stream> {
   trialsUntil: MonoMs;
   /** The trial in flight, or `NO_INDEX`. */
   trial: number;
+  /** The hashes of the first keys of the operations in `sent` that have `isScriptTrial`. */
+  readonly scriptTrials: Set<number>;
 }
 
 function createShardQueue<Stream>(
@@ -161,6 +164,7 @@ function createShardQueue<Stream>(
     isLosingKeys: leaderQueue?.isLosingKeys ?? false,
     trialsUntil: 0,
     trial: NO_INDEX,
+    scriptTrials: new Set(),
   };
 }
 
@@ -320,6 +324,9 @@ export class ShardQueues<Stream> {
     const pendingIndex = this.nextInOrder(queue);
     if (pendingIndex === NO_INDEX || (this.isRemapDue && this.mayUseMovingKeys(pendingIndex)))
       return NO_INDEX;
+    const { scriptTrials } = queue;
+    if (scriptTrials.size > 0 && scriptTrials.has(hashBytes(this.table.operation(pendingIndex).key)))
+      return NO_INDEX;
     return this.table.numberOf(pendingIndex) === this.sendableUpTo && this.queues.some(this.isBeforeBarrier)
       ? NO_INDEX
       : pendingIndex;
@@ -451,6 +458,8 @@ export class ShardQueues<Stream> {
     table.remove(listOf(queue, table.placeOf(pendingIndex)), pendingIndex);
     table.insert(queue.sent, pendingIndex);
     if (!isRead(table.operation(pendingIndex))) queue.sentWrites++;
+    if (table.operation(pendingIndex).isScriptTrial === true && !this.hasKeysOfOtherShards(pendingIndex))
+      queue.scriptTrials.add(hashBytes(table.operation(pendingIndex).key));
     if (now < queue.trialsUntil && !queue.isLosingKeys && this.mayBeRejected(pendingIndex, queue))
       queue.trial = pendingIndex;
   }
@@ -613,6 +622,8 @@ export class ShardQueues<Stream> {
   private removeSent(pendingIndex: number, queue: ShardQueue<Stream>, operation: ClientOperation): void {
     this.table.remove(queue.sent, pendingIndex);
     if (!isRead(operation)) queue.sentWrites--;
+    if (operation.isScriptTrial === true && queue.scriptTrials.delete(hashBytes(operation.key)))
+      this.markReady(queue);
     if (pendingIndex !== queue.trial) return;
     queue.trial = NO_INDEX;
     this.markReady(queue);

@@ -6,7 +6,7 @@
  * that the first argument is that key. If it isn't, the server runs nothing and returns the key's position, and the
  * client sends the call again. Every call is treated as a write. Blocking commands take another path (blocking/).
  */
-import { copyBytes, EMPTY_BYTES, equalBytes, isBytes, QuorateError } from '../../base/index.js';
+import { copyBytes, EMPTY_BYTES, equalBytes, hashBytes, isBytes, QuorateError } from '../../base/index.js';
 import {
   CALL_OPERATION,
   decodeReply,
@@ -67,10 +67,18 @@ export type Reply<Text = string> =
 
 const OPTIONS = [...CALL_OPTIONS, 'as'];
 const EVAL_OPTIONS = [...OPTIONS, 'keys', 'args', 'readOnly'];
+/**
+ * A script is retried if it needs keys of another shard, unless a later operation on its keys has completed. So its first
+ * runs with each first key are trials (docs/decisions/0136-automatic-placement.md).
+ */
+const SCRIPT_TRIALS = 16;
+const TRIAL_COUNTERS = 4096;
 
 export class CommandCalls {
   /** For commands whose first key isn't their first argument, the key's last known position (starting at 1). */
   private readonly keyPositions = new Map<string, number>();
+  /** By a hash of the script's length and first key. */
+  private readonly trialCounts = new Uint8Array(TRIAL_COUNTERS);
 
   /**
    * `onWrite` runs before and after each call. It gets all of the call's arguments, because any argument may be a key
@@ -137,11 +145,20 @@ export class CommandCalls {
         isReadOnly ? convert(reply) : resultOfWrite(reply, convert),
       );
       call.isReadCommand = isReadOnly;
+      call.isScriptTrial = !isReadOnly && this.takeTrial(script, key);
       call.otherKeys = keys.filter((other) => !equalBytes(other, key));
       if (!isReadOnly) this.onWrite((written = keys), false);
       return call;
     });
     return result.finally(() => this.onWrite(written, true));
+  }
+
+  private takeTrial(script: string, key: Uint8Array): boolean {
+    const at = (hashBytes(key) + script.length) & (TRIAL_COUNTERS - 1);
+    const count = this.trialCounts[at] as number;
+    if (count === SCRIPT_TRIALS || this.deps.dispatcher.routes.shards.length === 1) return false;
+    this.trialCounts[at] = count + 1;
+    return true;
   }
 }
 
