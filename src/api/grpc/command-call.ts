@@ -175,14 +175,19 @@ export class CommandCall implements CallCounts, CommandCaller {
     this.keyAt = command.firstKeyIn(args);
     if (this.keyAt !== 0) this.key = copyBytes(args.bytes, args.start(this.keyAt), args.end(this.keyAt));
     this.slot = deps.gateway.placements.slotOf(call.database, this.key);
-    const located = this.checksShards ? deps.gateway.locate(call.database, command, args) : this.slot;
+    // A script without keys stays in the shard that its client chose. The keys that it uses are moved there.
+    const isPinned = this.hasShard || headerFlags !== 0;
+    const located =
+      this.checksShards && !(isPinned && this.keyAt === 0)
+        ? deps.gateway.locate(call.database, command, args)
+        : this.slot;
     // Only a script can run apart from its first key, if that key is empty or missing.
     const isElsewhere =
       located !== ACROSS_SHARDS && deps.gateway.commonSlot(located, this.slot) === ACROSS_SHARDS;
     if (located === ACROSS_SHARDS || isElsewhere) this.slot = located;
     this.isMisrouted = routedBy !== null && !equalBytes(routedBy, this.key);
     if (this.isMisrouted) return null;
-    if (isElsewhere && (this.hasShard || headerFlags !== 0)) return SCRIPT_ELSEWHERE;
+    if (isElsewhere && isPinned) return SCRIPT_ELSEWHERE;
     const isWrite = this.script === null ? command.isWrite : !runsAsRead(command, this.script);
     const flags = isWrite ? headerFlags : 0;
     this.blocks = command.blocks(args);

@@ -151,8 +151,7 @@ export function* runEval(
     const start = readValue(reader);
     // Empty keys aren't checked, because BullMQ passes an empty string for a key that it doesn't need.
     if (i < keyCount && start < reader.position) c.checkKey(bytes, start, reader.position);
-    if (keyCount === 0)
-      c.usedKeys.onArgument(state.placements, state.database, bytes, start, reader.position);
+    if (keyCount === 0) c.usedKeys.onArgument(state.ownership, state.database, bytes, start, reader.position);
     work.charge(1);
     if (work.shouldPause) yield;
   }

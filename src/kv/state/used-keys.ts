@@ -7,6 +7,7 @@
 import {
   ALL_KEYS,
   hashBytes,
+  hasSlot,
   LINK_KEPT_MS,
   LINK_PARTS_MAX,
   LINK_PREFIX_BYTES_MAX,
@@ -16,6 +17,7 @@ import {
   type LinkedKeys,
   type LinkOwner,
   type LinkPart,
+  type OwnedKeys,
 } from '../../base/index.js';
 import { LINK_RENEW_MS, LINKS_MAX, OWNER_LINKS_MAX, useOf, type KeyLinks } from './key-links.js';
 
@@ -201,22 +203,20 @@ export class UsedKeys {
     this.phase = 'declaring';
     this.summary.clear();
     this.declared.fill(0);
-    this.hasUndeclared = false;
+    this.hasUndeclared = this.needsFirstSlot = false;
     this.slot = NO_KEY_YET;
     this.scriptPlacement = undefined;
   }
 
-  /** Call this for each argument of a script without keys. The first one that has a placement decides where it runs. */
-  onArgument(
-    placements: KeyPlacements,
-    database: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-  ): void {
-    if (this.slot !== NO_KEY_YET) return;
-    const placement = placements.match(database, bytes, start, end);
+  /**
+   * Call this for each argument of a script without keys. The first one that has a placement decides where it runs. The
+   * SDK doesn't route by arguments, so its script may be in another shard than that placement.
+   */
+  onArgument(owned: OwnedKeys, database: number, bytes: Uint8Array, start: number, end: number): void {
+    if (this.slot !== NO_KEY_YET || this.needsFirstSlot) return;
+    const placement = owned.placements.match(database, bytes, start, end);
     if (placement === undefined || placement.database !== undefined) return;
+    if (!hasSlot(owned, placement.slot)) return void (this.needsFirstSlot = true);
     this.slot = placement.slot;
     this.summary.add(database, bytes, start, end, false);
   }
