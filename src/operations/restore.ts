@@ -323,13 +323,14 @@ async function restoreHeld(job: Job, hold: SlotMigrationHold): Promise<RestoreRe
 }
 
 /**
- * Placements are restored before the keys, so that no keys have to be moved. The new cluster's own placements are kept.
+ * Placements are restored before the keys, so that no keys have to be moved. The new cluster's manual placements are kept.
  */
 async function restorePlacements({ calls, placements }: Job): Promise<void> {
   if (placements.length === 0) return;
   const own = await calls.placements();
   for (const { slot, ...wanted } of placements) {
-    if (own.find(wanted) !== undefined) continue;
+    const present = own.find(wanted);
+    if (present !== undefined && present.automatic === undefined) continue;
     const shard = calls.shards.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot)?.id;
     await calls.persist(() => calls.admin.call('place', { action: 'add', ...wanted, shard }));
   }
