@@ -25,15 +25,18 @@ import {
 import { BusTopic, type MessageBus } from '../bus/index.js';
 import {
   chooseHomes,
+  EVICTED_RATIO_MAX,
   withLink,
   YIELDED_TO_PLACEMENT,
   type KeyPlacer,
   type ShardCount,
+  type SlotMigrationMemory,
 } from '../coordinator/index.js';
 import type { CommandGateway } from '../gateway/index.js';
 import type { ClusterView } from '../membership/index.js';
 import {
   encodeSlotMigrationStep,
+  isOwnershipUnconfirmed,
   isPlanFinished,
   openSlotMigration,
   placementsOf,
@@ -55,8 +58,16 @@ const OWNER_WANTED_MAX = 64;
 const WANTED_MS = 600_000;
 /** An automatic split is stopped once a link has waited this long for it. */
 const YIELD_AFTER_MS = 1000;
+/** The split of a larger shard isn't stopped, because all of its writes could soon fail. */
+const YIELDING_BYTES_MAX = 2.5 * 1024 ** 3;
 /** A placement that failed is refused for this long, because each try reads all keys. */
 const FAILURE_KEPT_MS = 60_000;
+/**
+ * A user who may not write all keys gets this many tries at once, and one more per interval. Each try reads all keys and
+ * holds up splits, and the quota alone doesn't limit them, because a wider placement frees entries.
+ */
+const TRIES_MAX = 48;
+const TRY_INTERVAL_MS = 300_000;
 const CLEAN_UP_MS = 600_000;
 const REFUSAL_EVENT_MS = 600_000;
 
@@ -72,6 +83,7 @@ export interface AutomaticPlacementsDeps {
   readonly coordination: () => Pick<Coordination, 'state' | 'propose'>;
   readonly leaderOf: (group: GroupId) => NodeId;
   readonly bytesOf: (shard: GroupId) => number;
+  readonly memory: Pick<SlotMigrationMemory, 'fitsPlacement'>;
   readonly askUsage: (shard: GroupId, done: (usage: SlotUsageResponse | null) => void) => void;
 }
 
@@ -80,6 +92,8 @@ export class AutomaticPlacements implements KeyPlacer {
   private readonly wanted = new Map<string, { readonly link: LinkedKeys; readonly sinceMs: MonoMs }>();
   /** By `describePlaced`. */
   private readonly failures = new Map<string, { readonly why: string; readonly atMs: MonoMs }>();
+  /** When each owner will have all of its tries again. */
+  private readonly restedAtMs = new Map<number, MonoMs>();
   /** The plan that this node has started, and the placements that it adds or moves. */
   private running: { readonly plan: number; readonly changed: readonly KeyPlacement[] } | null = null;
   private isBusy = false;
@@ -142,7 +156,9 @@ export class AutomaticPlacements implements KeyPlacer {
 
   private withLink(table: KeyPlacements, link: LinkedKeys): KeyPlacements | string {
     const next = withLink(table, link, this.deps.clock.wallMs());
-    if (typeof next === 'string') return next;
+    if (typeof next === 'string' || next === table) return next;
+    const restMs = (this.restedAtMs.get(link.owner) ?? -Infinity) - this.deps.clock.monoMs();
+    if (restMs > (TRIES_MAX - 1) * TRY_INTERVAL_MS) return 'the user has needed too many placements recently';
     const failures = changesOf(table, next).map((each) => this.failures.get(describePlaced(each)));
     return failures.find((each) => each !== undefined)?.why ?? next;
   }
@@ -168,6 +184,7 @@ export class AutomaticPlacements implements KeyPlacer {
     if (state === null || !clusterSettingsOf(state).placesAutomatically) return wanted.clear();
     if (this.isBusy) return;
     for (const [keys, { atMs }] of failures) if (nowMs - atMs >= FAILURE_KEPT_MS) failures.delete(keys);
+    for (const [owner, atMs] of this.restedAtMs) if (atMs <= nowMs) this.restedAtMs.delete(owner);
     if (running !== null) {
       const plan = state.plans.find(({ id }) => id === running.plan);
       if (plan !== undefined && !isPlanFinished(plan)) return;
@@ -181,7 +198,7 @@ export class AutomaticPlacements implements KeyPlacer {
     const [oldest] = wanted.values();
     if (open !== undefined) {
       if (oldest !== undefined && nowMs - oldest.sinceMs >= YIELD_AFTER_MS) this.interrupt(open);
-    } else if (restoreOf(state) !== null) return;
+    } else if (restoreOf(state) !== null || isOwnershipUnconfirmed(state)) return;
     else if (oldest !== undefined) this.placeWanted(state);
     else if (nowMs - this.cleanedAtMs >= CLEAN_UP_MS) {
       this.cleanedAtMs = nowMs;
@@ -191,14 +208,15 @@ export class AutomaticPlacements implements KeyPlacer {
 
   /** Only one slot migration can run at a time. A split that is stopped keeps its finished slices. */
   private interrupt(plan: SlotMigrationPlan): void {
-    const { isAutomatic, phase } = plan.slotMigration;
+    const { isAutomatic, phase, source } = plan.slotMigration;
     if (plan.kind !== 'split' || isAutomatic !== true || phase !== 'copying') return;
+    if (this.deps.bytesOf(source) > YIELDING_BYTES_MAX) return;
     this.isBusy = true;
     this.deps.coordination().propose(encodeSlotMigrationStep(plan, 'abort', YIELDED_TO_PLACEMENT), this.done);
   }
 
   private placeWanted(state: MetaState): void {
-    const { gateway, placements, bytesOf } = this.deps;
+    const { gateway, placements, bytesOf, memory, clock } = this.deps;
     const current = placementsOf(state);
     let table = current;
     for (const [id, { link }] of this.wanted) {
@@ -207,11 +225,17 @@ export class AutomaticPlacements implements KeyPlacer {
       else table = next;
     }
     if (table === current) return;
+    const owners = new Set([...this.wanted.values()].map(({ link }) => link.owner));
+    owners.delete(0);
     const onCounts = (counts: readonly ShardCount[]): void => {
-      const next = chooseHomes(table, counts, bytesOf);
+      for (const owner of owners)
+        this.restedAtMs.set(owner, (this.restedAtMs.get(owner) ?? clock.monoMs()) + TRY_INTERVAL_MS);
+      const next = chooseHomes(table, counts, bytesOf, (shard, bytes) =>
+        memory.fitsPlacement(shard, bytes, EVICTED_RATIO_MAX),
+      );
       if (typeof next !== 'number') return this.replace(state, next, 'place keys that are used together');
       const group = changesOf(current, table).filter(({ slot }) => slot === next);
-      this.fail(group, "they don't fit into one shard");
+      this.fail(group, "they don't fit into one shard, or into its nodes' memory");
       this.done();
     };
     this.isBusy = true;

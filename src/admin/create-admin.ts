@@ -66,6 +66,7 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
     placements,
     bytesOf,
     askUsage,
+    memory: allocator.slotMigration,
     coordination: () => coordination,
   });
   const all = { ...context, ...deps, slotUsage, whyCopyDoesNotFit, placer };

@@ -159,6 +159,16 @@ export class SlotMigrationMemory implements CopyMemory {
     );
   }
 
+  /** Whether a shard's nodes can take `bytes` from the other shards. True if it is too early to tell. */
+  fitsPlacement(target: GroupId, bytes: number, evictedRatioMax: number): boolean {
+    const inputs = this.deps.inputsOf(this.deps.state());
+    if (inputs === null) return true;
+    const sources = inputs.shards.map(({ id }) => id).filter((id) => id !== target);
+    const total = sources.reduce((sum, id) => sum + (inputs.uses.get(id)?.charge ?? 0), 0);
+    const copy = { sources, targets: [target], ratio: bytes / Math.max(1, bytes, total), evictedRatioMax };
+    return whyCopyDoesNotFit({ ...inputs, copy }) === null;
+  }
+
   /** The inputs as they would be during a copy that hasn't started. */
   private inputsFor(
     state: MetaState,

@@ -46,7 +46,7 @@ export type {
   ShardSettings,
 } from './ports.js';
 export { Balancer } from './balancing/balancer.js';
-export { SMALLER_PERCENT_MIN, type WhyCopyDoesNotFit } from './balancing/policy.js';
+export { EVICTED_RATIO_MAX, SMALLER_PERCENT_MIN, type WhyCopyDoesNotFit } from './balancing/policy.js';
 export {
   splitPointOf,
   SPREAD_BYTES_RATIO,

@@ -95,7 +95,7 @@ const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
  * An automatic split may evict at most this fraction of a node's memory to make space for the copy. That matters if
  * one slot is very large, or if a node gets the new shard and has no replica of the old one.
  */
-const EVICTED_RATIO_MAX = 1 / 10;
+export const EVICTED_RATIO_MAX = 1 / 10;
 
 /** `text` explains the decision with numbers. It never names keys. */
 export type BalanceDecision = { readonly text: string; readonly shard: GroupId } & (

@@ -45,8 +45,9 @@ const RANDOM_ID = /(?<=:)(?=[^:]*\d)[^:]{20,}[:}]$/;
 const SIGNIFICANT_BYTES_MIN = 1024 ** 2;
 /** No placement fills a shard beyond this size, at which it slows down writes. */
 const HOME_BYTES_MAX = 3 * 1024 ** 3;
-/** A placement that was made for size may make room for another one after this time. */
+/** A placement that was made for size may make room for another such placement after this time. */
 const REPLACEABLE_AFTER_MS = 600_000;
+const TOO_MANY = 'the user has too many automatic placements';
 
 /** Returns a table in which the linked keys are in one slot, or the reason why there is none. */
 export function withLink(table: KeyPlacements, link: LinkedKeys, nowMs: number): KeyPlacements | string {
@@ -58,16 +59,25 @@ export function withLink(table: KeyPlacements, link: LinkedKeys, nowMs: number):
   );
   const quota = Math.max(share, table.list.filter(isOwn).length);
 
-  const keys = keysToPlace(generalized(link, table.list.filter(isOwn)), table);
-  const needsFirstSlot = link.needsFirstSlot && keys.some(({ database }) => database === undefined);
-  let next = join(table, keys, { ...link, needsFirstSlot }, nowMs);
+  const withKeysOf = (wider: LinkedKeys): KeyPlacements | string => {
+    const keys = keysToPlace(wider, table);
+    const needsFirstSlot = link.needsFirstSlot && keys.some(({ database }) => database === undefined);
+    return join(table, keys, { ...link, needsFirstSlot }, nowMs);
+  };
+  // Keys that start with an ID have no common prefix. There are few databases, so they may exceed the quota.
+  const withAllKeys = (): KeyPlacements | string => {
+    const all = link.isForSize ? TOO_MANY : withKeysOf({ ...link, parts: [ALL_KEYS, ...link.parts] });
+    const most = link.owner === 0 ? AUTOMATIC_PLACEMENTS_MAX - others.length : quota;
+    return typeof all !== 'string' && all.list.filter(isOwn).length <= most ? all : TOO_MANY;
+  };
+  let next = withKeysOf(generalized(link, table.list.filter(isOwn)));
   while (typeof next !== 'string') {
     const own = next.list.filter(isOwn);
     const isOverQuota = own.length > quota;
     const smaller: KeyPlacements | undefined =
       (isOverQuota ? withoutOldest(next, own, link, nowMs) : undefined) ??
       withWiderPrefix(next, widerPrefixes(own, isOverQuota), link, nowMs);
-    if (smaller === undefined) return isOverQuota ? 'the user has too many automatic placements' : next;
+    if (smaller === undefined) return isOverQuota ? withAllKeys() : next;
     next = smaller;
   }
   return next;
@@ -133,9 +143,9 @@ function withoutOldest(
   nowMs: number,
 ): KeyPlacements | undefined {
   const ageMsOf = ({ automatic }: KeyPlacement): number =>
-    automatic?.isForSize === true ? nowMs - automatic.sinceMs : 0;
+    automatic?.isForSize === true ? nowMs - automatic.sinceMs : -Infinity;
   const oldest = own
-    .filter((each) => ageMsOf(each) >= REPLACEABLE_AFTER_MS)
+    .filter((each) => ageMsOf(each) >= (link.isForSize ? REPLACEABLE_AFTER_MS : 0))
     .sort((a, b) => ageMsOf(b) - ageMsOf(a))
     .find((each) => areTogether(link, table.without(each)));
   return oldest && table.without(oldest);
@@ -189,6 +199,7 @@ export function chooseHomes(
   table: KeyPlacements,
   counts: readonly ShardCount[],
   bytesOf: (shard: GroupId) => number,
+  hasMemory: (shard: GroupId, addedBytes: number) => boolean = () => true,
 ): KeyPlacements | Slot {
   const sizes = new Map(counts.map((count) => [count, bytesOf(count.range.shard)]));
   let { list } = table;
@@ -198,10 +209,13 @@ export function chooseHomes(
     const sizeAfter = (count: ShardCount): number => (sizes.get(count) ?? 0) + bytes - bytesIn(count);
     const placedIn = ({ range }: ShardCount): number =>
       list.filter(({ slot }) => hasSlot(range, slot)).length;
+    const fits = (count: ShardCount): boolean =>
+      sizeAfter(count) <= HOME_BYTES_MAX &&
+      hasMemory(count.range.shard, sizeAfter(count) - bytesOf(count.range.shard));
     const isSmall = bytes < SIGNIFICANT_BYTES_MIN;
     const [home] = counts
       .filter(({ range }) => group >= SLOT_COUNT || hasSlot(range, group))
-      .filter((count) => isSmall || bytesIn(count) === bytes || sizeAfter(count) <= HOME_BYTES_MAX)
+      .filter((count) => isSmall || bytesIn(count) === bytes || fits(count))
       .sort((a, b) => (isSmall ? placedIn(a) - placedIn(b) : 0) || bytesIn(b) - bytesIn(a));
     if (home === undefined) return group;
     sizes.set(home, sizeAfter(home));

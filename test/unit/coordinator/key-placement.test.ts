@@ -84,11 +84,22 @@ test("E338 a user places only its own keys, and can't move another user's", () =
 });
 
 test('E338 users who take all that they can leave room for the next one', () => {
-  const greedy = (owner: number) => range(100, (i) => linkOf(`u${owner}-${i}:*`, { ...TENANT, owner }));
+  const greedy = (owner: number) =>
+    range(100, (i) => linkOf(`u${owner}-${i}:*`, { ...TENANT, owner, isForSize: true }));
   expect(placed(greedy(1)).list).toHaveLength(16);
   const table = placed(range(5, greedy).flat());
-  expect(withLink(table, linkOf('u1-new:*', { ...TENANT, owner: 1 }), 0)).toMatch(/too many/);
+  expect(withLink(table, linkOf('u1-new:*', { ...TENANT, owner: 1, isForSize: true }), 0)).toMatch(
+    /too many/,
+  );
   expect(withLink(table, linkOf('t:a:*', TENANT), 0)).toBeInstanceOf(KeyPlacements);
+});
+
+test('scripts whose keys start with an ID get their database, or all keys of their user', () => {
+  const links = (user = {}) => range(70, (i) => linkOf(`u${i}:*`, user));
+  expect(groupsOf(placed(links()))).toContain('database 0');
+  expect(groupsOf(placed(links(TENANT)))).toEqual(['prefix u, prefix t:a:']);
+  // Placements that were made for size make room first.
+  expect(groupsOf(placed([...links({ isForSize: true }), linkOf('q:*')]))).toContain('prefix q:');
 });
 
 test('a job that renames a new large key every hour never runs out of placements', () => {
