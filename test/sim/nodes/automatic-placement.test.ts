@@ -199,3 +199,56 @@ test(
     expect(await cache.eval(read, { keys: ['r:'], args: range(9, (i) => `r:${i}`), readOnly: true })).toBe(0);
   }),
 );
+
+test(
+  "E336 the SDK's concurrent scripts stay in order, and its scripts without keys reach placed keys",
+  playing(
+    async (cache, world) => {
+      const add = "redis.call('SET', ARGV[1], 1) return redis.call('INCR', KEYS[1])";
+      for (const queue of ['a:', 'b:']) {
+        const jobs = range(30, (i) => cache.eval(add, { keys: [`${queue}id`], args: [queue + i] }));
+        expect(await Promise.all(jobs)).toEqual(range(30, (i) => i + 1));
+      }
+      await world.sleep(1000);
+      for (const key of ['a:id', 'b:id']) expect(await cache.eval(INCREMENT, { args: [key] })).toBe(31);
+    },
+    { shards: 2, nodes: 1 },
+  ),
+);
+
+test("E338 a placement that would evict much of a node's cache is refused", () => {
+  const world = new BackupWorld(2, 11, undefined, { nodes: 1 });
+  world.set('eviction.policy', 'lru');
+  world.set('memory.max', '4mb');
+  world.run(5000);
+  for (const prefix of ['k:a', 'k:b', 'k:c']) world.fill(prefix, 100, 10_000);
+  world.run(5000);
+  const [reply] = world.ask(['EVAL', "return #redis.call('KEYS', 'k:*')", '0']);
+  expect([reply, world.number('DBSIZE')]).toEqual([expect.stringContaining("nodes' memory"), 300]);
+});
+
+test("E338 a user can't cause one slot migration after another", () => {
+  const world = new BackupWorld(2, 12, undefined, { nodes: 1 });
+  world.ask(['ACL', 'SETUSER', 'tenant', 'on', '>a-long-password', '+@all', '~t:*']);
+  const list = (prefix: string): string[] => [
+    'EVAL',
+    "return redis.call('KEYS', KEYS[1] .. '*')",
+    '1',
+    prefix,
+  ];
+  const widening = range(50, (i) => list('t:'.repeat(50 - i)));
+  const replies = world.ask(['AUTH', 'tenant', 'a-long-password'], ...widening);
+  expect(replies.filter((reply) => reply.includes('too many placements recently'))).toHaveLength(2);
+  expect(world.ask(list('other:')).join()).not.toContain('error');
+});
+
+test("a backup's placement replaces an automatic one", async () => {
+  const world = new BackupWorld(2, 13, undefined, { nodes: 1 });
+  await world.json('place celery');
+  await world.json('backup create backups');
+  const other = new BackupWorld(2, 14, world.store, { nodes: 1 });
+  other.ask(['EVAL', "return redis.call('DBSIZE')", '0']);
+  other.run(1000);
+  await other.json('restore backups --yes');
+  expect(placementsOf(stateOf(other)).isQueue(0)).toBe(true);
+});
