@@ -60,7 +60,7 @@ const WANTED_MS = 600_000;
 const YIELD_AFTER_MS = 1000;
 /** The split of a larger shard isn't stopped, because all of its writes could soon fail. */
 const YIELDING_BYTES_MAX = 2.5 * 1024 ** 3;
-/** A placement that failed is refused for this long, because each try reads all keys. */
+/** A placement that failed isn't tried again for this long, because each try reads all keys. */
 const FAILURE_KEPT_MS = 60_000;
 /**
  * A user who may not write all keys gets this many tries at once, and one more per interval. Each try reads all keys and
@@ -68,6 +68,8 @@ const FAILURE_KEPT_MS = 60_000;
  */
 const TRIES_MAX = 48;
 const TRY_INTERVAL_MS = 300_000;
+/** The cause may be temporary, so requests keep waiting instead of being refused. */
+const ABORTED = 'the plan that moved them was aborted';
 const CLEAN_UP_MS = 600_000;
 const REFUSAL_EVENT_MS = 600_000;
 
@@ -128,6 +130,7 @@ export class AutomaticPlacements implements KeyPlacer {
     const { clock, events, coordination } = this.deps;
     if (coordination().state() === null || this.wanted.has(linkIdOf(link))) return '';
     const refusal = this.whyNot(link);
+    if (refusal === ABORTED) return '';
     if (refusal === null) this.place(link);
     else if (clock.monoMs() - this.refusedAtMs >= REFUSAL_EVENT_MS) {
       this.refusedAtMs = clock.monoMs();
@@ -188,8 +191,7 @@ export class AutomaticPlacements implements KeyPlacer {
     if (running !== null) {
       const plan = state.plans.find(({ id }) => id === running.plan);
       if (plan !== undefined && !isPlanFinished(plan)) return;
-      if (plan?.state === 'aborted')
-        this.fail(running.changed, `plan ${plan.id}, which moved them, was aborted`);
+      if (plan?.state === 'aborted') this.fail(running.changed, ABORTED);
       this.running = null;
     }
     for (const [id, { link, sinceMs }] of wanted)

@@ -116,7 +116,10 @@ function join(
   const added = all.filter(
     (keys) => ![...table.list, ...all].some((each) => each !== keys && coversKeys(each, keys)),
   );
-  if (!all.every((keys) => ownsKeys(link, keys) || !added.includes(keys)))
+  // Joining another user's group would keep that user from moving it. An operator's group never moves anyway.
+  const isManual = (keys: PlacedKeys): boolean =>
+    table.list.some((each) => each.automatic === undefined && coversKeys(each, keys));
+  if (!all.every((keys) => ownsKeys(link, keys) || isManual(keys)))
     return "the user isn't allowed to write all keys with that prefix";
   if (added.some(overlapsSdkKeys)) return 'the SDK needs these keys in their own shards';
   const overlaps = (each: KeyPlacement): boolean =>

@@ -79,9 +79,9 @@ test("E338 an operator's placements never move", () => {
 test("E338 a user places only its own keys, and can't move another user's", () => {
   expect(groupsOf(placed([linkOf('*', TENANT)]))).toEqual(['prefix u, prefix t:a:']);
   expect(withLink(NO_PLACEMENTS, linkOf('u1 t:b:*', TENANT), 0)).toMatch(/isn't allowed/);
-  expect(withLink(placed([linkOf('x:*'), linkOf('y:*')]), linkOf('x:* y:*', TENANT), 0)).toMatch(
-    /other placements/,
-  );
+  const table = placed([linkOf('x:* u1:*'), linkOf('y:* u2:*')]);
+  expect(withLink(table, linkOf('x:* u3:*', TENANT), 0)).toMatch(/isn't allowed/);
+  expect(withLink(table, linkOf('u1:* u2:*', TENANT), 0)).toMatch(/other placements/);
 });
 
 test('E338 users who take all that they can leave room for the next one', () => {
