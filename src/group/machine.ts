@@ -123,6 +123,8 @@ export interface Machine extends StateMachine {
   itemOf?(hash: number, version: number, into: Item): boolean;
   /** Visits one page of items. Start with `cursor` 0, then pass the previous result until it is 0 again. */
   sweep?(cursor: number, into: Item, visit: () => void): number;
+  /** Visits a database's collections that have at least `HUGE_COLLECTION_BYTES`. */
+  visitHuge?(database: number, into: Item, visit: () => void): void;
   /** Reports key accesses to the sampler. Loading a snapshot detaches the sampler. */
   setSampler?(sampler: KeySampler | null): void;
   /**

@@ -242,6 +242,8 @@ export interface Kv extends StateMachine, ValueLengths {
   itemOf(hash: number, version: number, into: Item): boolean;
   /** Visits the items of one page of one database (`Databases.sweep`). */
   sweep(cursor: number, into: Item, visit: () => void): number;
+  /** Visits a database's huge collections (`Table.visitHuge`). */
+  visitHuge(database: number, into: Item, visit: () => void): void;
   /** Sets the key sampler, which isn't part of the state. Loading a snapshot removes the sampler. */
   setSampler(sampler: KeySampler | null): void;
   /** Compacts the table by at most `itemsMax` items to release memory. Returns false if there was nothing to do. */

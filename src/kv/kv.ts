@@ -649,6 +649,13 @@ class ShardKv implements Kv, LocalState {
     return state.databases.sweep(cursor, into, state.slotMigration.mayHaveOrphans ? visitOwn : visit);
   }
 
+  visitHuge(database: number, into: Item, visit: () => void): void {
+    const { state } = this;
+    state.databases
+      .toRead(database)
+      .visitHuge(into, () => (state.isOrphaned(database, into) ? undefined : visit()));
+  }
+
   setSampler(sampler: KeySampler | null): void {
     this.state.sampler = sampler;
   }

@@ -1,9 +1,10 @@
 /**
  * Takes a random sample of a shard's keys, to estimate how its memory is distributed. Each database is ordered by a
  * hash of the key, so the first pages of a scan are a random sample. A shard with few keys is counted exactly.
+ * So are huge collections, because a sample would miss one long queue among many small keys.
  */
 import type { Machine } from '../group/index.js';
-import { chargeOf, databaseOfCursor, firstCursorOf, Item } from '../kv/index.js';
+import { chargeOf, databaseOfCursor, firstCursorOf, HUGE_COLLECTION_BYTES, Item } from '../kv/index.js';
 
 /** Ends the sample early if keys are longer than this on average. */
 const BYTES_PER_KEY_MAX = 256;
@@ -24,14 +25,20 @@ export function sampleKeySizes<T>(
   const databases = machine.databaseStats?.() ?? [];
   const item = new Item();
   const sampled: { label: T; bytes: number; weight: number }[] = [];
+  const huge: SampledKey<T>[] = [];
+  const bytesOfItem = (): number => chargeOf(item.keyEnd - item.keyStart, item.valueEnd - item.valueStart);
   for (const { database, items } of databases) {
+    let others = items;
+    machine.visitHuge?.(database, item, () => {
+      huge.push({ label: labelOf(item, database), keys: 1, memoryBytes: bytesOfItem() });
+      others--;
+    });
     const first = sampled.length;
     let keyBytes = 0;
     const visit = (): void => {
-      const { keyStart, keyEnd, valueStart, valueEnd } = item;
-      const bytes = chargeOf(keyEnd - keyStart, valueEnd - valueStart);
-      sampled.push({ label: labelOf(item, database), bytes, weight: 0 });
-      keyBytes += keyEnd - keyStart;
+      if (item.forest !== null && item.valueEnd >= HUGE_COLLECTION_BYTES) return;
+      sampled.push({ label: labelOf(item, database), bytes: bytesOfItem(), weight: 0 });
+      keyBytes += item.keyEnd - item.keyStart;
     };
     const isEnough = (): boolean =>
       (sampled.length - first) * databases.length >= keysMax ||
@@ -39,14 +46,17 @@ export function sampleKeySizes<T>(
     let cursor = firstCursorOf(database);
     do cursor = machine.sweep?.(cursor, item, visit) ?? 0;
     while (cursor !== 0 && databaseOfCursor(cursor) === database && !isEnough());
-    for (const key of sampled.slice(first)) key.weight = items / (sampled.length - first);
+    for (const key of sampled.slice(first)) key.weight = Math.max(1, others) / (sampled.length - first);
   }
   // A sample can miss a very large value, or give it too much weight. The total is known, so scale the sizes to match
   // it.
-  const scale = (machine.memory?.charge ?? 0) / sampled.reduce((sum, key) => sum + key.weight * key.bytes, 0);
-  return sampled.map(({ label, bytes, weight }) => ({
-    label,
-    keys: weight,
-    memoryBytes: weight * bytes * scale,
-  }));
+  const restBytes = huge.reduce((left, key) => left - key.memoryBytes, machine.memory?.charge ?? 0);
+  const scale = Math.max(0, restBytes) / sampled.reduce((sum, key) => sum + key.weight * key.bytes, 0);
+  return huge.concat(
+    sampled.map(({ label, bytes, weight }) => ({
+      label,
+      keys: weight,
+      memoryBytes: weight * bytes * scale,
+    })),
+  );
 }

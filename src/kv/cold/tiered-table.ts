@@ -206,6 +206,10 @@ export class TieredTable implements Table {
     return this.hot.sweep(cursor, into, visit);
   }
 
+  visitHuge(into: Item, visit: () => void): void {
+    this.hot.visitHuge(into, visit);
+  }
+
   /** A point-in-time view of the items in memory. The items on disk have a separate view, which `cold` provides. */
   freeze(): FrozenItems {
     return this.hot.freeze();

@@ -419,6 +419,14 @@ export class CompactTable implements Table {
     }
   }
 
+  visitHuge(into: Item, visit: () => void): void {
+    for (const number of this.store.large.huge) {
+      this.store.view(LARGE_FROM + number, into);
+      visit();
+    }
+    into.release();
+  }
+
   sweep(cursor: number, into: Item, visit: () => void): number {
     const { index, store, hasher } = this;
     index.open(cursor);

@@ -29,6 +29,9 @@ const LARGE_ITEMS_MAX = 2 ** 28;
 /** The spare space after an extended value, as a fraction of its length. */
 const SPARE_RATIO = 1 / 8;
 
+/** A collection of at least this size is *huge*. A shard has at most a few thousand of them. */
+export const HUGE_COLLECTION_BYTES = 1024 * 1024;
+
 export class LargeItem {
   readCount = 0;
   /** The hash of the key, once a scan has computed it; else -1. */
@@ -96,6 +99,8 @@ export class LargeItems {
   spareBytes = 0;
   /** Bytes of removed items that are still in a frozen view; counted once for each view. */
   pinnedBytes = 0;
+  /** The numbers of the huge collections. */
+  readonly huge = new Set<number>();
   /** The part of `contentBytes` that is in trees. */
   private forestBytes = 0;
   private isRetired = false;
@@ -138,16 +143,16 @@ export class LargeItems {
     large.borrowed = borrowed;
     large.isSummed = borrowed === null;
     large.type = item.type;
-    if (forest !== null) {
-      large.forest = forest.clone();
-      this.setForestBytes(large, item.valueEnd);
-    }
     let number = this.free.pop();
     if (number === undefined) {
       number = this.parts.length * PART_ITEMS;
       assert(number < LARGE_ITEMS_MAX, 'too many large items');
       this.parts.push({ items: new Array<LargeItem | null>(PART_ITEMS).fill(null), epoch: this.epoch });
       for (let i = PART_ITEMS - 1; i > 0; i--) this.free.push(number + i);
+    }
+    if (forest !== null) {
+      large.forest = forest.clone();
+      this.setForestBytes(number, large, item.valueEnd);
     }
     this.writablePart(number)[number & (PART_ITEMS - 1)] = large;
     this.count++;
@@ -256,7 +261,7 @@ export class LargeItems {
     large.type = item.type;
     large.digestA = digest.a;
     large.digestB = digest.b;
-    this.setForestBytes(large, item.valueEnd);
+    this.setForestBytes(number, large, item.valueEnd);
   }
 
   private isShown(item: LargeItem): boolean {
@@ -279,7 +284,9 @@ export class LargeItems {
     return item;
   }
 
-  private setForestBytes(item: LargeItem, bytes: number): void {
+  private setForestBytes(number: number, item: LargeItem, bytes: number): void {
+    if (bytes >= HUGE_COLLECTION_BYTES) this.huge.add(number);
+    else if (item.forestBytes >= HUGE_COLLECTION_BYTES) this.huge.delete(number);
     this.forestBytes += bytes - item.forestBytes;
     this.contentBytes += bytes - item.forestBytes;
     item.forestBytes = bytes;
@@ -301,6 +308,7 @@ export class LargeItems {
     const item = this.at(number);
     this.contentBytes -= item.contentBytes;
     this.forestBytes -= item.forestBytes;
+    this.huge.delete(number);
     this.spareBytes -= item.spareBytes;
     this.pin(number, item);
     item.addUsers(-1);
