@@ -29,5 +29,6 @@ export * from './prng.js';
 export * from './sequence-window.js';
 export * from './shapes.js';
 export { isSystemFile } from './system-files.js';
+export * from './trend.js';
 export * from './work-limits.js';
 export * from './listener-limits.js';

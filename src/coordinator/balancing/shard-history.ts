@@ -7,6 +7,7 @@ import {
   hasSlot,
   hasSlots,
   slotCountOf,
+  Trend,
   type Slot,
   type SlotRange,
   type GroupId,
@@ -101,9 +102,7 @@ export class LevelHistories {
 export class ShardHistory {
   /** The median over the last window, in key operations per second, so that short bursts are ignored. */
   load = 0;
-  /** How fast the shard grew between its last two reports. */
-  growthBytesPerMs = 0;
-  private lastSize: { readonly atMs: MonoMs; readonly bytes: number } | null = null;
+  private readonly size = new Trend();
   readonly known = new Streak();
   /**
    * `hot`: above the load threshold for a split. `busy`: above the lower threshold that applies if a split would give
@@ -129,6 +128,11 @@ export class ShardHistory {
     public usage: ShardUsage,
   ) {}
 
+  /** How fast the shard grew between its last two reports. */
+  get growthBytesPerMs(): number {
+    return this.size.latestPerMs;
+  }
+
   get isMeasured(): boolean {
     return this.samples.length === STEPS_PER_WINDOW;
   }
@@ -142,9 +146,7 @@ export class ShardHistory {
     const middle = (sorted.length - 1) / 2;
     const load = ((sorted[Math.floor(middle)] ?? 0) + (sorted[Math.ceil(middle)] ?? 0)) / 2;
     this.load = load;
-    const { atMs, bytes } = this.lastSize ?? { atMs: nowMs, bytes: usage.bytes };
-    this.growthBytesPerMs = Math.max(0, usage.bytes - bytes) / Math.max(1, nowMs - atMs);
-    this.lastSize = { atMs: nowMs, bytes: usage.bytes };
+    this.size.add(usage.bytes, nowMs);
     this.known.update(true, nowMs);
     this.hot.update(load >= splitLoad, nowMs);
     this.busy.update(load >= splitLoad * SPREAD_LOAD_RATIO, nowMs);

@@ -5,7 +5,7 @@
  * a *least speed*, which rises as the source approaches the size limit. While the copy is behind that speed, it sends
  * several large batches at a time.
  */
-import type { MonoMs } from '../../base/index.js';
+import { Trend, type MonoMs } from '../../base/index.js';
 import { SHARD_BYTES_MAX } from '../../kv/index.js';
 
 export interface RoundPace {
@@ -36,20 +36,21 @@ export class CopyPace {
   private owedBytes = 0;
   private roundAtMs: MonoMs | null = null;
   private changedAtMs: MonoMs | null = null;
-  private sample: { readonly atMs: MonoMs; readonly bytes: number } | null = null;
+  private sourceSize = new Trend();
   private neededBytesPerSecond = 0;
 
   /** Call this before each attempt. The source shrinks between attempts, so its growth can't be measured across them. */
   restart(): void {
-    this.roundAtMs = this.changedAtMs = this.sample = null;
+    this.roundAtMs = this.changedAtMs = null;
+    this.sourceSize = new Trend();
     this.owedBytes = 0;
   }
 
   /** Records the source's size, and the fraction of it that has yet to move. */
   onSourceSize(bytes: number, ratioLeft: number, nowMs: MonoMs): void {
-    const sample = (this.sample ??= { atMs: nowMs, bytes });
-    if (nowMs - sample.atMs < GROWTH_SAMPLE_MS) return;
-    const growthPerSecond = (1000 * Math.max(0, bytes - sample.bytes)) / (nowMs - sample.atMs);
+    this.sourceSize.add(bytes, nowMs);
+    if (this.sourceSize.spanMs < GROWTH_SAMPLE_MS) return;
+    const growthPerSecond = 1000 * this.sourceSize.averagePerMs;
     const secondsLeft = bytes >= 0.9 * SHARD_BYTES_MAX ? 0 : (SHARD_BYTES_MAX - bytes) / growthPerSecond;
     this.neededBytesPerSecond = (bytes * ratioLeft) / Math.max(1, secondsLeft * TIME_LEFT_RATIO);
   }
