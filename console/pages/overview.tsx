@@ -5,6 +5,7 @@ import { useState } from 'preact/hooks';
 import type { Finding } from '../../src/operations/findings/finding.js';
 import { isOver } from '../../src/operations/plans.js';
 import { problemsOf, shardsWithSlots } from '../../src/operations/health.js';
+import { describeLimit } from '../../src/operations/limit-text.js';
 import type { ResponseOf } from '../data/api.js';
 import { useCell } from '../data/cell.js';
 import { compact, count, latency, NONE, percent, sentence, size, sum } from '../data/format.js';
@@ -35,6 +36,7 @@ export function OverviewPage(): VNode {
               </p>
             )}
             <Figures load={data} />
+            <FirstLimit />
             <Charts load={data} />
             <div class="columns">
               <Doctor isLarge={data.nodes.length + data.silent.length > DOCTOR_NODES_MAX} />
@@ -139,6 +141,16 @@ function Figures({ load: { samples, nodes, shards } }: { load: Load }): VNode {
         {fullest && `on node ${fullest.id}`}
       </Figure>
     </div>
+  );
+}
+
+function FirstLimit(): VNode | null {
+  const limit = useFollowed<ResponseOf<'advice'>>('advice').data?.firstLimit;
+  if (!limit) return null;
+  return (
+    <p>
+      <b>First limit:</b> {describeLimit(limit)}.
+    </p>
   );
 }
 

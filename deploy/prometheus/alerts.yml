@@ -50,6 +50,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: a shard hasn't been split and will reject writes when it reaches 3.5 GiB"
           description: "Next: run `quorate doctor` to see which shard it is and what prevents the split."
+      - alert: QuorateSlotFilling
+        expr: quorate_slot_seconds_left < 86400
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: a slot or placement, which can't be split, keeps growing and will reject writes within a day (slot {{ $labels.slot }}, about {{ $value | humanizeDuration }} left)"
+          description: "Next: run `quorate doctor` to see the placement, then check the queue's workers, delete data, or spread it over more slots."
       - alert: QuorateFollowerBehind
         expr: quorate_follow_lag_seconds > 60
         for: 2m

@@ -67,6 +67,15 @@ export const ALERTS: readonly Alert[] = [
     todo: 'run `quorate doctor` to see which shard it is and what prevents the split',
   },
   {
+    name: 'QuorateSlotFilling',
+    expr: 'quorate_slot_seconds_left < 86400',
+    holds: '5m',
+    severity: 'ticket',
+    means: "a slot or placement, which can't be split, keeps growing and will reject writes within a day",
+    subject: 'slot {{ $labels.slot }}, about {{ $value | humanizeDuration }} left',
+    todo: "run `quorate doctor` to see the placement, then check the queue's workers, delete data, or spread it over more slots",
+  },
+  {
     name: 'QuorateFollowerBehind',
     expr: 'quorate_follow_lag_seconds > 60',
     holds: '2m',

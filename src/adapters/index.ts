@@ -43,6 +43,7 @@ export {
   fatalReasonOf,
   onStopRequest,
 } from './process/process-end.js';
+export { registerCpuMetrics } from './telemetry/cpu-metrics.js';
 export { createPromRenderer, registerProcessMetrics } from './telemetry/prom-metrics.js';
 export { readSettings, storeSettings } from './disk/settings-files.js';
 export { NodePort } from './peers/node-port.js';

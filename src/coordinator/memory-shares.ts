@@ -64,6 +64,11 @@ export interface NodeLimits {
   readonly itemsMax: number;
 }
 
+/** The part of a node's memory limit that is divided among its shards. */
+export function chargeBytesMax({ bytesMax }: NodeLimits): number {
+  return Math.floor(bytesMax * (1 - OVERHEAD_RATIO));
+}
+
 /** The latest report from a shard's leader. */
 export interface ShardUse {
   readonly charge: number;
@@ -155,7 +160,7 @@ interface Dimension {
 }
 
 const BYTES: Dimension = {
-  limitOf: ({ bytesMax }) => Math.floor(bytesMax * (1 - OVERHEAD_RATIO)),
+  limitOf: chargeBytesMax,
   shareOf: ({ bytesMax }) => bytesMax,
   useOf: ({ charge }) => charge,
   budgetOf: ({ budgetBytes }) => budgetBytes,

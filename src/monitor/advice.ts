@@ -6,6 +6,7 @@ import {
   count,
   decodeUtf8,
   describeLink,
+  describePlaced,
   EMPTY_BYTES,
   encodeUtf8,
   placeCommandOf,
@@ -14,9 +15,9 @@ import {
   segmentOf,
   widestLink,
 } from '../base/index.js';
-import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../kv/index.js';
+import { MEMORY_FACTORS, SHARD_BYTES_MAX, sumByPrefix, type PrefixCounts } from '../kv/index.js';
 import { placementsOf, shardWithId, wantedReplicas, type MetaState } from '../meta/index.js';
-import type { Advice, AdviceResponse, ShardUsage, UsageResponse } from '../ports/index.js';
+import type { Advice, AdviceResponse, LimitUsage, ShardUsage, UsageResponse } from '../ports/index.js';
 import {
   clusterSettingsOf,
   describeByteSize,
@@ -32,6 +33,7 @@ import {
   SPREAD_LOAD_RATIO,
   tooLargeBytes,
 } from '../coordinator/index.js';
+import { rankLimits, SLOT_HORIZON_SECONDS } from './forecasts.js';
 import { shardAdvice } from './shard-advice.js';
 import { mostConflicts } from './transaction-watch.js';
 
@@ -59,8 +61,7 @@ const CONFLICTS_MIN = 100;
 const CONFLICTS_PER_SECOND_MIN = 1;
 const PREFIXES_NAMED_MAX = 3;
 const SHARDS_NAMED_MAX = 5;
-const HOUR_MS = 3_600_000;
-const DISK_HORIZON_MS = 7 * 24 * HOUR_MS;
+const DISK_HORIZON_SECONDS = 7 * 86_400;
 
 interface Facts {
   readonly nodes: readonly UsageResponse[];
@@ -68,6 +69,7 @@ interface Facts {
   readonly prefixes: readonly PrefixCounts[];
   readonly rules: readonly PrefixRule[];
   readonly windowMs: number;
+  readonly limits: readonly LimitUsage[];
 }
 
 export function adviceFor(
@@ -76,8 +78,13 @@ export function adviceFor(
 ): Omit<AdviceResponse, 'silentNodes'> {
   const prefixes = sumByPrefix(nodes.flatMap((node) => node.prefixes));
   const windowMs = Math.max(0, ...nodes.map((node) => node.windowMs));
-  const facts = { nodes, state, prefixes, rules: rulesOf(state.settings), windowMs };
+  const limits = rankLimits(
+    nodes.flatMap((node) => node.limits),
+    state,
+  );
+  const facts = { nodes, limits, state, prefixes, rules: rulesOf(state.settings), windowMs };
   const advisers = [
+    fillingSlots,
     unsplitShards,
     splitsAndMerges,
     mostConflicting,
@@ -87,7 +94,7 @@ export function adviceFor(
     shortTtls,
     mostEvicted,
   ];
-  return { advice: advisers.flatMap((advise) => advise(facts)), windowMs };
+  return { advice: advisers.flatMap((advise) => advise(facts)), windowMs, firstLimit: limits[0] };
 }
 
 /** Reports shards that should be split but can't be, and shards that are too large even though they can be split. */
@@ -163,13 +170,38 @@ function mostConflicting({ nodes, state }: Facts): Advice[] {
   return [{ ...advice, prefix }];
 }
 
-function fillingDisks({ nodes }: Facts): Advice[] {
-  return nodes.flatMap(({ node, diskSpareBytes, diskBytesPerHour }) => {
-    const leftMs = (HOUR_MS * diskSpareBytes) / diskBytesPerHour;
-    if (!(leftMs > 0 && leftMs < DISK_HORIZON_MS)) return [];
+function fillingSlots({ limits }: Facts): Advice[] {
+  const adviseOn = (limit: LimitUsage): Advice[] => {
+    const { kind, shard, slot, prefix, database, used, max, growthPerHour, secondsLeft = Infinity } = limit;
+    if (kind !== 'slot' || secondsLeft >= SLOT_HORIZON_SECONDS) return [];
+    const isPlaced = prefix !== '' || database !== undefined;
+    const isMemory = max < SHARD_BYTES_MAX;
     const what =
-      `its disk will be full in about ${timeText(leftMs)}, and it will then reject writes: ` +
-      `${sizeText(diskSpareBytes)} left, filling at ${sizeText(diskBytesPerHour)} per hour`;
+      `it will fill ${isMemory ? `the memory of node ${limit.node}` : 'its shard'} in about ${timeText(1000 * Math.max(1, secondsLeft))}, and writes will then be rejected. ` +
+      `Slot ${slot} in shard ${shard} holds ${sizeText(used)} of at most ${sizeText(max)}, and grows by ${sizeText(growthPerHour)} per hour. No split can divide a slot`;
+    const spread = isPlaced
+      ? 'replace the placement with narrower ones, such as one per queue'
+      : 'spread the data over more keys or hash tags';
+    const next = `if it is a queue, check its workers. Otherwise delete data, ${isMemory ? 'raise memory.max, ' : ''}or ${spread}. To see the largest keys`;
+    const subject = isPlaced
+      ? `the placement of ${prefix === '' ? describePlaced(limit) : patternOf(encodeUtf8(prefix))}`
+      : `slot ${slot}`;
+    return [
+      {
+        ...about('slot_filling', subject, what, next, ['quorate top --keys --once']),
+        prefix: encodeUtf8(prefix),
+      },
+    ];
+  };
+  return limits.flatMap(adviseOn).slice(0, SHARDS_NAMED_MAX);
+}
+
+function fillingDisks({ limits }: Facts): Advice[] {
+  return limits.flatMap(({ kind, node, used, max, growthPerHour, secondsLeft = 0 }) => {
+    if (kind !== 'disk' || secondsLeft === 0 || secondsLeft >= DISK_HORIZON_SECONDS) return [];
+    const what =
+      `its disk will be full in about ${timeText(1000 * secondsLeft)}, and it will then reject writes: ` +
+      `${sizeText(max - used)} left, filling at ${sizeText(growthPerHour)} per hour`;
     const next = 'free up or add disk space, or move its replicas to other nodes';
     return about('disk_filling', `node ${node}`, what, next, [`quorate node drain ${node}`]);
   });

@@ -6,7 +6,7 @@ import { Monitor, type MonitorDeps } from './monitor.js';
 
 export type MonitoringDeps = Pick<
   MonitorDeps,
-  'events' | 'dispatcher' | 'resp' | 'access' | 'limits' | 'writeRejection'
+  'events' | 'dispatcher' | 'resp' | 'access' | 'limits' | 'memory' | 'writeRejection'
 >;
 
 export type MonitoringParts = ReturnType<typeof createMonitoring>;

@@ -18,6 +18,7 @@ import {
   type MemberLiveness,
 } from '../membership/index.js';
 import { eventListOn } from './event-log.js';
+import { SLOT_HORIZON_SECONDS } from './forecasts.js';
 
 const COLLECT_MS = 1000;
 
@@ -183,6 +184,7 @@ export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
   QuorateOutOfMemory: alert('shards_out_of_memory', 60, 'writes are rejected because memory is full'),
   QuoratePrefixFull: alert('rule_full_shards', 60, 'writes to a prefix are rejected because it is full'),
   QuorateShardTooLarge: alert('shards_too_large', 300, "a shard is approaching the size limit and hasn't been split"),
+  QuorateSlotFilling: alert('slot_seconds_left', 300, "a slot or placement, which can't be split, will be full within a day", (left) => left < SLOT_HORIZON_SECONDS),
   QuorateTransactionsStuck: alert('cross_shard_stuck', 30, 'stuck cross-shard transactions keep keys locked'),
   QuorateLogStalled: alert('log_write_stalled', 15, 'a log write is stalled'),
   QuorateLogNotSynced: alert('log_sync_disabled', 60, 'a power loss would lose acknowledged writes'),

@@ -10,7 +10,7 @@ import type { RoleChange } from '../raft/index.js';
 import { noLeaderOf, type NodeService, type Replied } from '../membership/index.js';
 import { adviceFor } from './advice.js';
 import { estimateSlotSizes } from './slot-sizes.js';
-import { DiskTrend, KeySampling, NodeStats, type NodeStatsDeps } from './node-stats.js';
+import { KeySampling, NodeStats, type NodeStatsDeps } from './node-stats.js';
 import { BigKeys, TOP_KEYS_MAX, type BigKeysDeps } from './big-keys.js';
 import { joinClients, joinSlotLoads, joinSlowCommands, joinTopKeys, type Replies } from './cluster-stats.js';
 import {
@@ -23,6 +23,7 @@ import {
   type NodeEventsDeps,
 } from './event-sources.js';
 import { handleEvents, EventSender, type EventReaderDeps, type EventSenderDeps } from './event-log.js';
+import { LimitMeter, type LimitMeterDeps } from './limit-meter.js';
 import { joinPrefixes, PrefixMeter, type PrefixMeterDeps } from './prefix-stats.js';
 import { linksOf, ShardMeter, type ShardUsageDeps } from './shard-usage.js';
 import { joinTransactions, TransactionWatch, type TransactionWatchDeps } from './transaction-watch.js';
@@ -36,9 +37,10 @@ export type MonitorDeps = EventSenderDeps &
   AlertEventsDeps &
   BigKeysDeps &
   PrefixMeterDeps &
+  LimitMeterDeps &
   ShardUsageDeps &
   TransactionWatchDeps &
-  Omit<NodeStatsDeps, 'sampling' | 'bigKeys' | 'diskTrend' | 'shards' | 'transactions'>;
+  Omit<NodeStatsDeps, 'sampling' | 'bigKeys' | 'limitMeter' | 'shards' | 'transactions'>;
 
 type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'prefixes' | 'transactions' | 'usage';
 type Request<M extends Surveyed> = ControlMethods[M]['request'];
@@ -56,17 +58,17 @@ export class Monitor implements NodeService {
   private readonly polled: readonly { poll(nowMs: MonoMs): void }[];
 
   constructor(private readonly deps: MonitorDeps) {
-    const diskTrend = new DiskTrend(deps.metrics);
+    const limitMeter = new LimitMeter(deps);
     const sampling = (this.sampling = new KeySampling(deps));
     const bigKeys = (this.bigKeys = new BigKeys(deps));
     const shards = (this.shards = new ShardMeter(deps, sampling.sampler));
     const transactions = (this.transactionWatch = new TransactionWatch(deps));
-    this.figures = new NodeStats({ ...deps, sampling, bigKeys, diskTrend, shards, transactions });
+    this.figures = new NodeStats({ ...deps, sampling, bigKeys, limitMeter, shards, transactions });
     this.prefixMeter = new PrefixMeter(deps, sampling);
     this.nodeEvents = new NodeEvents(deps);
     this.sender = new EventSender(deps);
     const watchers = [this.nodeEvents, new MemberEvents(deps), new AlertEvents(deps)];
-    this.polled = [sampling, shards, diskTrend, transactions, ...watchers, this.sender];
+    this.polled = [sampling, shards, limitMeter, transactions, ...watchers, this.sender];
     deps.access.control.onLoginRejected = (user, { protocol, address }) => {
       const who = user === '' ? 'an unknown user' : `user ${user}`;
       deps.events.record('login_rejected', `a login by ${who} from ${address} (${protocol}) was rejected`);

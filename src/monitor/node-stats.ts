@@ -4,7 +4,7 @@
  */
 import type { AccessControl } from '../access/index.js';
 import type { RespServer } from '../api/index.js';
-import { SLOT_COUNT, type MetricsRegistry, type MonoMs, type NodeId, type WallMs } from '../base/index.js';
+import { SLOT_COUNT, type NodeId, type WallMs } from '../base/index.js';
 import type { NodeLimits } from '../coordinator/index.js';
 import type { Host } from '../host/index.js';
 import { KeySampler, LOAD_STEP_MS, SLOTS_PER_RANGE } from '../kv/index.js';
@@ -21,6 +21,7 @@ import type {
 import { clusterSettingsOf } from '../settings/index.js';
 import type { ClusterView } from '../membership/index.js';
 import { TOP_KEYS_MAX, type BigKeys, type BigKeysResult } from './big-keys.js';
+import type { LimitMeter } from './limit-meter.js';
 import type { ShardMeter } from './shard-usage.js';
 import type { TransactionWatch } from './transaction-watch.js';
 
@@ -40,7 +41,7 @@ export interface NodeStatsDeps {
   readonly resp: RespServer;
   readonly sampling: KeySampling;
   readonly bigKeys: BigKeys;
-  readonly diskTrend: DiskTrend;
+  readonly limitMeter: LimitMeter;
   readonly shards: ShardMeter;
   readonly transactions: TransactionWatch;
 }
@@ -106,18 +107,18 @@ export class NodeStats {
   }
 
   usage(shardsOnly = false): UsageResponse {
-    const { nodeId: node, sampling, limits, diskTrend, shards, transactions } = this.deps;
+    const { nodeId: node, sampling, limits, limitMeter, shards, transactions } = this.deps;
     const { prefixes } = sampling.sampler;
     const { bytesMax: memoryBytesMax, itemsMax: memoryItemsMax } = limits;
-    const { spareBytes: diskSpareBytes, bytesPerHour: diskBytesPerHour } = diskTrend;
-    const space = { memoryBytesMax, memoryItemsMax, diskSpareBytes, diskBytesPerHour };
     return {
       node,
       windowMs: prefixes.windowMs,
       prefixes: shardsOnly ? [] : prefixes.all(),
       shards: shards.usage(),
       conflicts: shardsOnly ? undefined : transactions.usage(),
-      ...space,
+      memoryBytesMax,
+      memoryItemsMax,
+      limits: shardsOnly ? [] : limitMeter.usage(),
     };
   }
 
@@ -190,53 +191,4 @@ export class KeySampling {
 
 function retentionOf({ settings }: MetaState): string {
   return JSON.stringify(settings.filter(({ name }) => RETENTION_SETTING.test(name)));
-}
-
-const SAMPLE_MS = 60_000;
-const SAMPLES_MIN = 15;
-const SAMPLES_MAX = 360;
-const HOUR_MS = 3_600_000;
-
-/**
- * Estimates how fast this node's disk is filling. The log constantly grows and is truncated, so single measurements are
- * meaningless. Instead, this keeps a few hours of samples, and compares the peak free space in the oldest third of them
- * with the peak in the newest third.
- */
-export class DiskTrend {
-  /** Free bytes above the reserve, once a minute, oldest first. */
-  private readonly samples: number[] = [];
-  private sampleAtMs: MonoMs | null = null;
-
-  constructor(private readonly metrics: Pick<MetricsRegistry, 'gaugeValues'>) {}
-
-  poll(nowMs: MonoMs): void {
-    // The free space isn't known right after startup.
-    this.sampleAtMs ??= nowMs + SAMPLE_MS;
-    if (nowMs < this.sampleAtMs) return;
-    this.sampleAtMs = nowMs + SAMPLE_MS;
-    if (this.samples.push(this.spareBytes) > SAMPLES_MAX) this.samples.shift();
-  }
-
-  /** Free bytes above the reserve. At zero, the node rejects writes. */
-  get spareBytes(): number {
-    const [free = 0] = this.metrics.gaugeValues('disk_free_bytes');
-    const [reserve = 0] = this.metrics.gaugeValues('disk_reserve_bytes');
-    return Math.max(0, Math.floor(free - reserve));
-  }
-
-  /**
-   * How fast the disk is filling. Returns 0 unless the free space fell from the first third of the samples to the
-   * second, and again to the last, because a single large file isn't a trend.
-   */
-  get bytesPerHour(): number {
-    const { samples, spareBytes } = this;
-    if (samples.length < SAMPLES_MIN) return 0;
-    const third = Math.floor(samples.length / 3);
-    const first = Math.max(...samples.slice(0, third));
-    const middle = Math.max(...samples.slice(third, -third));
-    const last = Math.max(...samples.slice(-third), spareBytes);
-    const [earlier, later] = [first - middle, middle - last];
-    if (Math.min(earlier, later) <= (first - last) / 10) return 0;
-    return Math.max(0, Math.round(((first - last) * HOUR_MS) / ((samples.length - third) * SAMPLE_MS)));
-  }
 }

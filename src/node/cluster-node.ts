@@ -293,6 +293,7 @@ export class ClusterNode {
       dispatcher,
       resp,
       access,
+      memory,
       limits,
       writeRejection,
     }));

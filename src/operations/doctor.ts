@@ -4,6 +4,7 @@
  */
 import type { AdminClient } from './cluster.js';
 import { findCoordinators, findInCluster, findUnequalSettings } from './findings/cluster-findings.js';
+import { findIdleCores } from './findings/cpu-findings.js';
 import { collectFacts, isExpectedNode, type Facts, type FactSources } from './findings/facts.js';
 import type { Finding } from './findings/finding.js';
 import { findInNodes } from './findings/node-findings.js';
@@ -73,6 +74,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findInAccess(facts),
     ...findUnequalSettings(facts),
     ...findInNodes(facts),
+    ...findIdleCores(facts),
     ...findFullPrefixes(facts),
     ...findLimitHits(facts),
     ...findCrossShardTransactions(facts),

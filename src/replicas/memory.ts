@@ -327,7 +327,7 @@ export class Memory {
  * Estimates the memory used by evictable keys and by orphaned keys (keys that the shard holds but doesn't own). It
  * assumes that orphaned keys resemble the shard's own keys. An orphaned key can move to disk, but is never evicted.
  */
-function partsOfCharge(
+export function partsOfCharge(
   machine: Machine,
   policy: EvictionPolicy,
 ): Pick<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {

@@ -23,6 +23,7 @@ import {
   createTracer,
   levelLog,
   loadFastCompressor,
+  machineCores,
   machineMemoryBytes,
   nodeFiles,
   NodePort,
@@ -39,7 +40,13 @@ import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
 import { TOO_MANY_CLIENTS } from '../api/index.js';
 import { ClientMemory, countLimitHit, InputBudget } from '../base/index.js';
 import type { ListenerKind, NodePorts } from '../ports/index.js';
-import { defaultMemoryMax, isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js';
+import {
+  defaultMemoryMax,
+  isLocalNode,
+  memoryPlan,
+  processCount,
+  type NodeSettings,
+} from '../settings/index.js';
 
 /**
  * Extra time on top of `shutdown.timeoutMs` for closing files and connections. Acknowledged writes are safe even
@@ -85,6 +92,11 @@ export function resolveMemory(settings: NodeSettings, servers: number, processes
 /** How many servers share this machine, as set by `quorate dev`. */
 export function nodesHere(): number {
   return Math.max(1, Number(process.env['QUORATE_NODES_HERE']) || 1);
+}
+
+/** Resolves `processes` for this server's part of the machine. */
+export function processCountHere(settings: NodeSettings): number {
+  return processCount(settings, machineCores() / nodesHere(), machineMemoryBytes() / nodesHere());
 }
 
 /** How long to wait for a graceful shutdown. */

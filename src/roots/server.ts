@@ -27,6 +27,7 @@ import {
   onStopRequest,
   profileProcess,
   readSettings,
+  registerCpuMetrics,
   registerProcessMetrics,
   RequestLog,
   scavengeOnMainThread,
@@ -55,6 +56,7 @@ import {
   createAuthenticator,
   createNodePorts,
   nodesHere,
+  processCountHere,
   resolveMemory,
   stopMsMaxOf,
   type NodePortsDeps,
@@ -218,6 +220,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   const metrics = new MetricsRegistry();
   const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
   const stopSampling = registerProcessMetrics(metrics, VERSION);
+  const stopCpuSampling = registerCpuMetrics(metrics, processCountHere({ ...settings, processes: 'auto' }));
   const requestLog = new RequestLog(logger, systemClock);
   const diagnostics: Diagnostics = {
     logs: logger,
@@ -279,6 +282,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
         clearTimeout(timer);
         tls.stop();
         stopSampling();
+        stopCpuSampling();
         ports.controlClient.close();
         if (ports.tracer === undefined) done(true);
         else ports.tracer.flush(() => done(true));

@@ -9,8 +9,6 @@ import {
   fatalReasonOf,
   ForkedProcess,
   listenShared,
-  machineCores,
-  machineMemoryBytes,
   nodeFiles,
   onStopRequest,
   ProcessDirectories,
@@ -27,14 +25,13 @@ import {
   describeRespListener,
   isLocalNode,
   JOIN_TOKEN_VARIABLE,
-  processCount,
   settingsOfProcess,
   tlsOfListener,
   type LoadedSettings,
   type NodeSettings,
 } from '../settings/index.js';
 import { checkFormat } from '../storage/index.js';
-import { nodesHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
+import { nodesHere, processCountHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
 
 /** After a stop request, a process normally exits within `stopMsMaxOf`. A hung process is killed this much later. */
 const KILL_AFTER_MS = 2_000;
@@ -51,7 +48,7 @@ export interface Processes {
 }
 
 export function processesOf(settings: NodeSettings): Processes {
-  const count = processCount(settings, machineCores() / nodesHere(), machineMemoryBytes() / nodesHere());
+  const count = processCountHere(settings);
   const stored = settings.storage === 'disk' ? new ProcessDirectories(settings.data).numbers() : [];
   const wanted = Array.from({ length: count }, (_, i) => i + 1);
   return { count, numbers: [...wanted, ...stored.filter((number) => number > count)] };

@@ -22,14 +22,52 @@ export function machineMemoryBytes(read: ReadText = readText): number {
  * from the cgroup, because Node.js 20 doesn't take it into account.
  */
 export function machineCores(read: ReadText = readText, cores = availableParallelism()): number {
-  const quotas = groupsOf('cpu', read).map((group) => {
-    const text =
-      read(`${group}/cpu.max`) ||
-      `${read(`${group}/cpu.cfs_quota_us`)} ${read(`${group}/cpu.cfs_period_us`)}`;
-    const [quota, period] = text.split(' ');
-    return Number(quota) / Number(period);
+  return lowest([cores, ...groupsOf('cpu', read).map((group) => quotaOf(group, read))]);
+}
+
+/** A cgroup's CPU quota in cores. Without a quota, this isn't a positive number. */
+function quotaOf(group: string, read: ReadText): number {
+  const text =
+    read(`${group}/cpu.max`) || `${read(`${group}/cpu.cfs_quota_us`)} ${read(`${group}/cpu.cfs_period_us`)}`;
+  const [quota, period] = text.split(' ');
+  return Number(quota) / Number(period);
+}
+
+/** The unit of /proc/stat. */
+const TICKS_A_SECOND = 100;
+
+/** Running totals, which include the work of other processes. */
+export interface CpuTimes {
+  /** The idle time of the cores on which the process may run. Always 0 on systems other than Linux. */
+  readonly idleSeconds: number;
+  /** The process's cgroups that have a quota. */
+  readonly quotas: readonly { readonly cores: number; readonly usedSeconds: number }[];
+}
+
+export function readCpuTimes(read: ReadText = readText): CpuTimes {
+  const allowed = /^Cpus_allowed_list:\s*(\S+)/m.exec(read('/proc/self/status'))?.[1] ?? '0-Infinity';
+  const ranges = allowed.split(',').map((range) => range.split('-').map(Number));
+  let idleTicks = 0;
+  for (const [, core, idle, waiting] of read('/proc/stat').matchAll(/^cpu(\d+) \d+ \d+ \d+ (\d+) (\d+)/gm))
+    if (ranges.some(([first = 0, last = first]) => Number(core) >= first && Number(core) <= last))
+      idleTicks += Number(idle) + Number(waiting);
+  const quotas = groupsOf('cpu', read).flatMap((group) => {
+    const cores = quotaOf(group, read);
+    if (!(cores > 0)) return [];
+    const micros =
+      /^usage_usec (\d+)/m.exec(read(`${group}/cpu.stat`))?.[1] ??
+      Number(read(`${group}/cpuacct.usage`)) / 1000;
+    return { cores, usedSeconds: Number(micros) / MICROSECONDS_A_SECOND };
   });
-  return lowest([cores, ...quotas]);
+  return { idleSeconds: idleTicks / TICKS_A_SECOND, quotas };
+}
+
+/** How many more cores the process could have used between two readings. */
+export function idleCoresBetween(before: CpuTimes, after: CpuTimes, seconds: number): number {
+  const unused = after.quotas.map(
+    ({ cores, usedSeconds }, i) => cores - (usedSeconds - (before.quotas[i]?.usedSeconds ?? 0)) / seconds,
+  );
+  return Math.max(0, Math.min((after.idleSeconds - before.idleSeconds) / seconds, ...unused));
 }
 
 /**

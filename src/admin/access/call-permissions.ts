@@ -170,8 +170,12 @@ const KEY_REDACTORS: {
         : { ...row, prefix: EMPTY_BYTES, isHidden: true },
     ),
   }),
-  advice: (response, user) => ({
+  advice: ({ firstLimit, ...response }, user) => ({
     ...response,
+    firstLimit:
+      firstLimit === undefined || mayReadAll(encodeUtf8(firstLimit.prefix), user)
+        ? firstLimit
+        : { ...firstLimit, prefix: '' },
     advice: response.advice.map((advice) => {
       if (advice.prefix.length === 0 || mayReadAll(advice.prefix, user)) return advice;
       const subject = "a prefix that you don't have permission to read";

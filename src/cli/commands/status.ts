@@ -5,6 +5,7 @@ import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { isInMemory } from '../../base/index.js';
 import { isAccessError, orFailure } from '../../operations/cluster.js';
 import { outageOf, outageOfCluster, problemsOf, shardsWithSlots } from '../../operations/health.js';
+import { describeLimit } from '../../operations/limit-text.js';
 import { membersKnownTo, parseStatus } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
 import { count, durationText } from '../../operations/text.js';
@@ -38,6 +39,8 @@ export function define(status: Command, { cluster }: CommandSetup): void {
 const SHARDS_SHOWN = 32;
 /** How long to wait when checking whether a node is up. */
 const PROBE_MS = 3_000;
+/** The first limit comes from all nodes. If one of them hangs, the status is shown without it after this time. */
+const LIMIT_MS = 1_000;
 
 /** The errors that a cluster returns when it has no coordinator. */
 const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
@@ -59,10 +62,13 @@ async function showStatus(run: CommandRun): Promise<number> {
   const outage = outageOfCluster(reply);
   const problems = problemsOf(reply);
   const storage = isInMemory(reply.clusterId) ? 'memory' : 'disk';
-  run.print({ ...reply, storage, plans: reply.plans.map(planData), problems }, [
+  const advised = await orFailure(run.call('advice', {}, LIMIT_MS));
+  const firstLimit = QuorateError.is(advised) ? null : (advised.firstLimit ?? null);
+  run.print({ ...reply, storage, plans: reply.plans.map(planData), problems, firstLimit }, [
     ...(outage === null ? [] : describeOutage(outage)),
     summary(reply),
     ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
+    ...(firstLimit === null ? [] : [`first limit: ${describeLimit(firstLimit)}`]),
     ...describeReadOnly(reply, Date.now()),
     ...problems.map((problem) => `! ${problem}`),
     ...describeCluster(reply, run.deps.tty.width),

@@ -230,8 +230,7 @@ function lockedKeysText(parts: readonly StuckTransaction[]): string {
 export function findAdvice({ advice }: Facts): Finding[] {
   return advice.flatMap(({ kind, subject, what, next, commands }) => {
     const known = FINDING_KINDS.find((each) => each === kind);
-    return known === undefined
-      ? []
-      : (known === 'shard_too_large' ? problem : notice)(known, `${subject}: ${what}`, next, ...commands);
+    const report = known === 'shard_too_large' || known === 'slot_filling' ? problem : notice;
+    return known === undefined ? [] : report(known, `${subject}: ${what}`, next, ...commands);
   });
 }

@@ -4139,14 +4139,17 @@ export interface AdviceResponse {
   /** How long key usage has been measured. */
   readonly windowMs: number;
   readonly silentNodes: readonly number[];
+  /** The limit with the least time left or, if nothing is growing, the fullest one. */
+  readonly firstLimit?: LimitUsage | undefined;
 }
 export const ADVICE_RESPONSE: pb.JsonMessageType<AdviceResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): AdviceResponse => ({ advice: [], windowMs: 0, silentNodes: [] }),
+  create: (): AdviceResponse => ({ advice: [], windowMs: 0, silentNodes: [], firstLimit: undefined }),
   readField(m: pb.Draft<AdviceResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.advice = pb.append(m.advice, pb.readMessage(r, tag, ADVICE)); return;
       case 2: m.windowMs = r.expect(tag, 0).uint64(); return;
       case 3: m.silentNodes = pb.readUint32List(r, tag, m.silentNodes); return;
+      case 4: m.firstLimit = pb.readMessage(r, tag, LIMIT_USAGE, m.firstLimit); return;
       default: r.skip(tag);
     }
   },
@@ -4154,12 +4157,64 @@ export const ADVICE_RESPONSE: pb.JsonMessageType<AdviceResponse> = /* @__PURE__ 
     pb.writeMessages(w, 1, ADVICE, m.advice);
     pb.writeUint64(w, 2, pb.clamp64(m.windowMs));
     pb.writeUint32List(w, 3, m.silentNodes);
+    pb.writeMessage(w, 4, LIMIT_USAGE, m.firstLimit, false);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { advice: pb.listSchema(ADVICE.schema(use)), windowMs: pb.SCALAR_SCHEMAS.uint64, silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { advice: pb.listSchema(ADVICE.schema(use)), windowMs: pb.SCALAR_SCHEMAS.uint64, silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), firstLimit: LIMIT_USAGE.schema(use) }, [], ['firstLimit']),
+});
+
+/** A limit at which the cluster stops growing, and how close it is. */
+export interface LimitUsage {
+  /** A node's `memory`, `keys` or `disk`, the size of a `slot`, the size of a `shard` that isn't split automatically, or the number of `shards`. */
+  readonly kind: string;
+  /** The node that measured it. */
+  readonly node: number;
+  /** `shard` is set for a shard or slot, and `slot` for a slot. */
+  readonly shard: number;
+  readonly slot: number;
+  /** The slot's largest placement, if any. `prefix` is empty if the user has no permission to read its keys. */
+  readonly prefix: string;
+  readonly database?: number | undefined;
+  /** In bytes, keys or shards. Data that can be evicted doesn't count. For a disk, `used` is the size of the node's data in memory, and `max` adds the disk space that is left. */
+  readonly used: number;
+  readonly max: number;
+  /** Without sustained growth, `growth_per_hour` is 0 and `seconds_left` is unset. */
+  readonly growthPerHour: number;
+  readonly secondsLeft?: number | undefined;
+}
+export const LIMIT_USAGE: pb.JsonMessageType<LimitUsage> = /* @__PURE__ */ pb.messageType({
+  create: (): LimitUsage => ({ kind: '', node: 0, shard: 0, slot: 0, prefix: '', database: undefined, used: 0, max: 0, growthPerHour: 0, secondsLeft: undefined }),
+  readField(m: pb.Draft<LimitUsage>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.kind = r.expect(tag, 2).text(); return;
+      case 2: m.node = r.expect(tag, 0).uint32(); return;
+      case 3: m.shard = r.expect(tag, 0).uint32(); return;
+      case 4: m.slot = r.expect(tag, 0).uint32(); return;
+      case 5: m.prefix = r.expect(tag, 2).text(); return;
+      case 6: m.database = r.expect(tag, 0).uint32(); return;
+      case 7: m.used = r.expect(tag, 0).uint64(); return;
+      case 8: m.max = r.expect(tag, 0).uint64(); return;
+      case 9: m.growthPerHour = r.expect(tag, 0).uint64(); return;
+      case 10: m.secondsLeft = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<LimitUsage>) {
+    pb.writeString(w, 1, m.kind);
+    pb.writeUint32(w, 2, pb.clamp32(m.node));
+    pb.writeUint32(w, 3, pb.clamp32(m.shard));
+    pb.writeUint32(w, 4, pb.clamp32(m.slot));
+    pb.writeString(w, 5, m.prefix);
+    pb.writeOptionalUint32(w, 6, m.database);
+    pb.writeUint64(w, 7, pb.clamp64(m.used));
+    pb.writeUint64(w, 8, pb.clamp64(m.max));
+    pb.writeUint64(w, 9, pb.clamp64(m.growthPerHour));
+    pb.writeOptionalUint32(w, 10, m.secondsLeft);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { kind: pb.SCALAR_SCHEMAS.string, node: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, slot: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, database: pb.SCALAR_SCHEMAS.uint32, used: pb.SCALAR_SCHEMAS.uint64, max: pb.SCALAR_SCHEMAS.uint64, growthPerHour: pb.SCALAR_SCHEMAS.uint64, secondsLeft: pb.SCALAR_SCHEMAS.uint32 }, [], ['database', 'secondsLeft']),
 });
 
 export interface Advice {
-  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards`, `one_shard`, `split_blocked`, `shard_too_large` or `prefix_conflicts`. */
+  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards`, `one_shard`, `split_blocked`, `shard_too_large`, `slot_filling` or `prefix_conflicts`. */
   readonly kind: string;
   /** Empty if the advice doesn't concern a prefix, or if `hidden` is set. */
   readonly prefix: Uint8Array;
@@ -4230,7 +4285,7 @@ export const RECORD_EVENTS_RESPONSE: pb.JsonMessageType<RecordEventsResponse> = 
 });
 
 export interface UsageRequest {
-  /** Omit `prefixes` from the response. */
+  /** Omit `prefixes`, `conflicts` and `limits` from the response. */
   readonly shardsOnly: boolean;
 }
 export const USAGE_REQUEST: pb.JsonMessageType<UsageRequest> = /* @__PURE__ */ pb.messageType({
@@ -4254,16 +4309,14 @@ export interface UsageResponse {
   /** The node's `memory.max` and `memory.maxItems` settings, or 0 for no limit. */
   readonly memoryBytesMax: number;
   readonly memoryItemsMax: number;
-  /** The disk space left before the node rejects writes, and the rate at which it has recently been shrinking. */
-  readonly diskSpareBytes: number;
-  readonly diskBytesPerHour: number;
   /** The shards that this node leads, except those without slots. */
   readonly shards: readonly ShardUsage[];
   /** Unset if there have been no recent conflicts. */
   readonly conflicts?: ConflictUsage | undefined;
+  readonly limits: readonly LimitUsage[];
 }
 export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, diskSpareBytes: 0, diskBytesPerHour: 0, shards: [], conflicts: undefined }),
+  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, shards: [], conflicts: undefined, limits: [] }),
   readField(m: pb.Draft<UsageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.node = r.expect(tag, 0).uint32(); return;
@@ -4271,10 +4324,9 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
       case 3: m.prefixes = pb.append(m.prefixes, pb.readMessage(r, tag, PREFIX_USAGE_INFO)); return;
       case 4: m.memoryBytesMax = r.expect(tag, 0).uint64(); return;
       case 5: m.memoryItemsMax = r.expect(tag, 0).uint64(); return;
-      case 6: m.diskSpareBytes = r.expect(tag, 0).uint64(); return;
-      case 7: m.diskBytesPerHour = r.expect(tag, 0).uint64(); return;
       case 8: m.shards = pb.append(m.shards, pb.readMessage(r, tag, SHARD_USAGE)); return;
       case 9: m.conflicts = pb.readMessage(r, tag, CONFLICT_USAGE, m.conflicts); return;
+      case 10: m.limits = pb.append(m.limits, pb.readMessage(r, tag, LIMIT_USAGE)); return;
       default: r.skip(tag);
     }
   },
@@ -4284,12 +4336,11 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
     pb.writeMessages(w, 3, PREFIX_USAGE_INFO, m.prefixes);
     pb.writeUint64(w, 4, pb.clamp64(m.memoryBytesMax));
     pb.writeUint64(w, 5, pb.clamp64(m.memoryItemsMax));
-    pb.writeUint64(w, 6, pb.clamp64(m.diskSpareBytes));
-    pb.writeUint64(w, 7, pb.clamp64(m.diskBytesPerHour));
     pb.writeMessages(w, 8, SHARD_USAGE, m.shards);
     pb.writeMessage(w, 9, CONFLICT_USAGE, m.conflicts, false);
+    pb.writeMessages(w, 10, LIMIT_USAGE, m.limits);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, diskSpareBytes: pb.SCALAR_SCHEMAS.uint64, diskBytesPerHour: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)), conflicts: CONFLICT_USAGE.schema(use) }, [], ['conflicts']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)), conflicts: CONFLICT_USAGE.schema(use), limits: pb.listSchema(LIMIT_USAGE.schema(use)) }, [], ['conflicts']),
 });
 
 /** The commands that ran into a locked key on this node. */
@@ -4905,7 +4956,7 @@ export const MONITOR_SERVICE = {
   prefixes: { path: '/quorate.v1.Monitor/Prefixes', request: PREFIXES_REQUEST, response: PREFIXES_RESPONSE },
   /** Returns stuck cross-shard transactions, and the keys with the most lock conflicts. */
   transactions: { path: '/quorate.v1.Monitor/Transactions', request: TRANSACTIONS_REQUEST, response: TRANSACTIONS_RESPONSE },
-  /** Returns recommendations, such as how to raise the hit rate, and predicts when disks will be full. */
+  /** Returns recommendations, such as how to raise the hit rate, and predicts which limit will be reached first. */
   advice: { path: '/quorate.v1.Monitor/Advice', request: ADVICE_REQUEST, response: ADVICE_RESPONSE },
   /** The next four calls inspect the process of the member given in `node`, where 0 means the member that receives the call. See docs/operations/logs.md. */
   logLevel: { path: '/quorate.v1.Monitor/LogLevel', request: LOG_LEVEL_REQUEST, response: LOG_LEVEL_RESPONSE },

@@ -321,6 +321,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     });
     await page.keyboard.type('got');
     await see('All nodes and shards are healthy');
+    await see('First limit:');
     expect(await page.evaluate('document.documentElement.style.colorScheme')).toBe('dark');
   });
 

@@ -35,6 +35,8 @@ interface Case {
   readonly well: Series;
   /** The alert's labels, other than the node. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** The alert's value, as its summary shows it. */
+  readonly value?: string;
 }
 
 const flat = (value: number): string => `${value}x400`;
@@ -90,6 +92,11 @@ const CASES: Readonly<Record<string, Case>> = {
   QuorateFollowerBehind: gauge('quorate_follow_lag_seconds', 90, 2),
   QuoratePrefixFull: gauge('quorate_rule_full_shards', 1, 0),
   QuorateShardTooLarge: gauge('quorate_shards_too_large', 1, 0),
+  QuorateSlotFilling: {
+    ...gauge('quorate_slot_seconds_left{slot="7"}', 86_399, 86_400),
+    labels: { slot: '7' },
+    value: '23h 59m 59s',
+  },
   QuorateEvicting: {
     ill: { 'quorate_cache_evicted_total{reason="memory"}': '0+1x400' },
     well: { 'quorate_cache_evicted_total{reason="memory"}': flat(9) },
@@ -192,18 +199,16 @@ function onNode(series: string): string {
 }
 
 /** Builds a promtool test that checks whether the alert is firing at the given times, in seconds. */
-function playAlert(
-  rule: Rule,
-  series: Series,
-  labels: Case['labels'],
-  fires: readonly [number, boolean][],
-): object {
+function playAlert(rule: Rule, series: Series, fires: readonly [number, boolean][]): object {
+  const { labels, value = '' } = CASES[rule.alert] as Case;
   const expected = {
     exp_labels: { ...rule.labels, ...labels, node: 'n1' },
     exp_annotations: Object.fromEntries(
       Object.entries(rule.annotations).map(([name, text]) => [
         name,
-        text.replace(/\{\{ \$labels\.(\w+) \}\}/g, (_, label: string) => labels?.[label] ?? 'n1'),
+        text
+          .replace(/\{\{ \$labels\.(\w+) \}\}/g, (_, label: string) => labels?.[label] ?? 'n1')
+          .replace(/\{\{ \$value .*?\}\}/, value),
       ]),
     ),
   };
@@ -220,14 +225,14 @@ function playAlert(
 
 /** Tests a rule with values that must trigger the alert, and with values just below the threshold. */
 function playBoth(rule: Rule): object[] {
-  const { ill, well, labels } = CASES[rule.alert] as Case;
+  const { ill, well } = CASES[rule.alert] as Case;
   const holdsS = seconds(rule.for);
   // Rates and counts need several samples, and the evaluation falls between two samples.
   const firedS = holdsS + 2107;
   const early: [number, boolean][] = holdsS > 0 ? [[holdsS - STEP_S, false]] : [];
   return [
-    playAlert(rule, ill, labels, [...early, [firedS, true]]),
-    playAlert(rule, well, labels, [
+    playAlert(rule, ill, [...early, [firedS, true]]),
+    playAlert(rule, well, [
       [holdsS, false],
       [firedS, false],
     ]),

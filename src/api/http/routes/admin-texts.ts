@@ -2,7 +2,7 @@
 
 /** Keyed by the path after /v1/admin/. */
 export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
-  advice: 'Get recommendations, such as how to raise the hit rate, and disk space forecasts',
+  advice: 'Get recommendations, such as how to raise the hit rate, and the limit that will be reached first',
   'can-stop': 'Check whether every shard keeps its quorum if a node stops',
   checkpoint: 'Make every replica of a shard write a checkpoint',
   clients: 'List the clients of all nodes',

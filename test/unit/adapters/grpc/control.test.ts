@@ -146,7 +146,12 @@ const SAMPLES: {
     request: { shardsOnly: true },
     response: {
       ...{ node: 1, windowMs: 2, prefixes: [], memoryBytesMax: 3, memoryItemsMax: 4 },
-      ...{ diskSpareBytes: 5, diskBytesPerHour: 6 },
+      limits: [
+        {
+          ...{ kind: 'slot', node: 1, shard: 2, slot: 3, prefix: '', database: 0 },
+          ...{ used: 5, max: 2 ** 33, growthPerHour: 6, secondsLeft: 0 },
+        },
+      ],
       shards: [
         {
           ...{ shard: 1, firstSlot: 2, lastSlot: 9, bytes: 2 ** 31, isMeasured: true, load: 7 },
