@@ -20,9 +20,9 @@ function describeUsage(limit: LimitUsage): string {
   const bytes = `${bytesText(used)} of ${bytesText(max)}`;
   switch (kind) {
     case 'memory':
-      return `the memory of node ${node} (${bytes} can't be evicted)`;
+      return `the memory of node ${node} (${bytes}, not counting evictable keys)`;
     case 'keys':
-      return `the number of keys on node ${node} (${used} of ${max} can't be evicted)`;
+      return `the number of keys on node ${node} (${used} of ${max}, not counting evictable keys)`;
     case 'disk':
       return `the disk of node ${node} (${bytesText(max - used)} left)`;
     case 'shard':

@@ -32,7 +32,7 @@ it('a nearly full limit comes before a distant one, and a growing limit before a
       { kind: 'keys', used: 990 },
     ),
   ).toEqual([
-    "the number of keys on node 1 (990 of 1000 can't be evicted)",
+    'the number of keys on node 1 (990 of 1000, not counting evictable keys)',
     'the disk of node 1 (900 B left), reached in about 8 days',
     'the number of shards (800 of 1000)',
     "the size of shard 4, which isn't split automatically (100 B of 1000 B)",
@@ -44,7 +44,7 @@ it("a server's processes share their memory, and a slot's replicas count once", 
   expect(
     rank({ node: 2 }, { node: 3, growthPerHour: 1600 }, slot, { ...slot, node: 2, growthPerHour: 600 }),
   ).toEqual([
-    "the memory of node 2 (200 B of 1000 B can't be evicted), reached in about 30 min",
+    'the memory of node 2 (200 B of 1000 B, not counting evictable keys), reached in about 30 min',
     "the size of database 0 in slot 7, which can't be split (100 B of 1000 B), reached in about 1 h 30 min",
   ]);
 });
