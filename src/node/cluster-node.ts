@@ -297,6 +297,7 @@ export class ClusterNode {
       dispatcher,
       resp,
       access,
+      memory,
       limits,
       writeRejection,
     }));
