@@ -108,7 +108,8 @@ export function handleSlotMigration(
         rejections: rejections.map(({ message }) => message),
       });
     if (rejections[0] !== undefined) return reply(rejections[0], null);
-    coordination.propose(encodeBeginSlotMigration(wanted), (rejection, id) => {
+    const isAutomatic = request.action === 'split' && request.isAutomatic === true;
+    coordination.propose(encodeBeginSlotMigration({ ...wanted, isAutomatic }), (rejection, id) => {
       if (rejection !== null) return reply(rejection, null);
       const fields = { correlationId: correlationIdOf(request), plan: id, kind, note };
       ports.logger.child({ component: 'coordinator' }).info('plan started', fields);

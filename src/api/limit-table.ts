@@ -472,14 +472,15 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     name: 'shard_bytes',
     what: "The data of a shard that can't be split",
     value: { fixed: `${kv.SHARD_BYTES_MAX} bytes`, why: "A shard's table can't address more" },
-    effect: 'Keys are evicted, or writes fail with `OOM`',
+    effect: 'Keys are evicted, or writes fail with `SHARD_FULL` (`OOM the shard has reached its size limit`)',
     metric: 'shards_too_large',
   },
   {
     name: 'stored_result_bytes',
     what: "What a command such as `SUNIONSTORE` adds to a shard. It may use the shard's free memory and 1/16 of its budget",
     value: { setting: 'memory.max' },
-    effect: 'The command fails with `OOM`, and no keys are evicted for it',
+    effect:
+      'The command fails with `OOM`, and no keys are evicted for it. The budget then grows if the nodes have free memory',
     metric: 'requests_total{outcome="error"}',
   },
   {

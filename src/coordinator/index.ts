@@ -4,7 +4,7 @@
  */
 export { needsMemory, type SlotMigrationMemory } from './copy-memory.js';
 export { MemoryAllocator, PRESSURE_MS, type MemoryAllocatorDeps } from './memory-allocator.js';
-export type { NodeLimits } from './memory-shares.js';
+export { hasSpareMemory, type NodeLimits } from './memory-shares.js';
 export { compareAddresses, initialVersion, planGenesis, type GenesisOptions } from './genesis.js';
 export { LeaderBalance, ShutdownTransfers } from './leaders.js';
 export {

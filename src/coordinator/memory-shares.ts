@@ -141,6 +141,14 @@ export function nextShares(inputs: ShareInputs): NewShare[] {
   return changed;
 }
 
+/** Whether a node that needs `bytes` and `items` still has enough memory left to raise a share. */
+export function hasSpareMemory(limits: NodeLimits, bytes: number, items: number): boolean {
+  return (
+    bytes < FULL_RATIO * (BYTES.limitOf(limits) || Infinity) &&
+    items < FULL_RATIO * (ITEMS.limitOf(limits) || Infinity)
+  );
+}
+
 /** One of the two quantities that a share limits: bytes or items. Both are handled in the same way. */
 interface Dimension {
   readonly limitOf: (limits: NodeLimits) => number;
@@ -280,8 +288,26 @@ function targetsOf(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     // keys that it can't evict, as long as the other shards don't need theirs.
     const keptOf = (group: GroupId): number =>
       Math.min(present(group), partsOf(uses.get(group), d).kept * (1 + HEADROOM_RATIO));
-    const neededOf = (group: GroupId): number => floor + Math.max(wanted(group) * WANT_RATIO, claimed(group));
-    return withSpareMoved(parts, groups.map(keptOf), groups.map(neededOf));
+    const neededOf = (group: GroupId): number => {
+      const use = uses.get(group);
+      // Under pressure, a shard wants more than its budget, however little of that it uses by now.
+      const soon = Math.min(wanted(group), use === undefined ? Infinity : d.useOf(use) * WANT_RATIO);
+      return floor + Math.max(soon * WANT_RATIO, claimed(group));
+    };
+    // A shard that has run short and can't evict also gets the even parts that other shards don't use.
+    const urgentOf = (group: GroupId): number =>
+      uses.get(group)?.isUnderPressure === true
+        ? Math.min(partsOf(uses.get(group), d).kept * WANT_RATIO, d.ceiling)
+        : 0;
+    const [kept, reserves] = [groups.map(keptOf), groups.map(neededOf)];
+    const raised = withSpareMoved(withSpareMoved(parts, kept, reserves), groups.map(urgentOf), reserves);
+    // Keys that can't be evicted also come before the other shards' room to grow.
+    const heldOf = (group: GroupId): number => Math.min(present(group), partsOf(uses.get(group), d).kept);
+    const usedOf = (group: GroupId): number => {
+      const use = uses.get(group);
+      return floor + (use === undefined ? present(group) : d.useOf(use));
+    };
+    return withSpareMoved(raised, groups.map(heldOf), groups.map(usedOf));
   };
   const targets = new Map<GroupId, number>();
   for (const [node, groups] of groupsByNode(shards)) {

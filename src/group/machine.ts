@@ -156,6 +156,8 @@ export interface MachineMemory extends ValueLengths {
   readonly isDroppingOrphans: boolean;
   /** Whether any placement points to this shard. A placement keeps all keys of a prefix or database in one shard. */
   readonly hasPlacedKeys: boolean;
+  /** How many commands this replica has rejected while applying them, because they didn't fit in the budget. */
+  readonly lackOfMemoryCount: number;
   /** The part of `charge` used by keys that have a placement and are never evicted. */
   readonly queueBytes: number;
   /** The total number of bytes that the items count against the shard's budget. */

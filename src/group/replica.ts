@@ -293,12 +293,29 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.admission.lackedAtMs;
   }
 
+  set lackedMemoryAtMs(atMs: MonoMs) {
+    this.admission.lackedAtMs = atMs;
+  }
+
   /**
    * Announces that the shard's memory budget may grow before `untilMs`. Until then, a write that doesn't fit waits
    * instead of being rejected immediately.
    */
   expectBudgetUntil(untilMs: MonoMs): void {
     this.admission.expectsBudgetUntilMs = untilMs;
+  }
+
+  /**
+   * While the node has unused memory beyond this shard's budget, a write waits for that memory instead of being
+   * rejected. While the node `isLoading` a backup or a copy and has room, it also waits instead of evicting.
+   */
+  setSpareMemory(hasSpare: boolean, isLoading: boolean): void {
+    this.admission.hasNodeSpareMemory = hasSpare;
+    this.admission.isLoading = isLoading;
+  }
+
+  get postponesEviction(): boolean {
+    return this.admission.postponesEviction;
   }
 
   /** Whether there are commands to propose or reject in the next turn. */

@@ -63,7 +63,14 @@ export {
 } from './encoding/messages.js';
 export type * from './scripts/lua/host.js';
 export { SCRIPT_KEPT_MS } from './state/script-table.js';
-export { chargeOf, ITEM_CHARGE_BYTES, NO_BUDGET, SHARD_BYTES_MAX, type Budget } from './eviction/budget.js';
+export {
+  chargeOf,
+  isLargestBudget,
+  ITEM_CHARGE_BYTES,
+  NO_BUDGET,
+  SHARD_BYTES_MAX,
+  type Budget,
+} from './eviction/budget.js';
 export type { EvictionPolicy, Evictor } from './eviction/evictor.js';
 export { encodePopRanges, readPopRanges } from './commands/pop-ranges.js';
 export { isStranded, keyOfUndo, withStranded } from './state/unacknowledged-pops.js';

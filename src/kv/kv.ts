@@ -482,6 +482,10 @@ class ShardKv implements Kv, LocalState {
     return this.state.slotMigration.isDropping;
   }
 
+  get lackOfMemoryCount(): number {
+    return this.writes.context.lackOfMemoryCount;
+  }
+
   get hasPlacedKeys(): boolean {
     const { state } = this;
     return !state.ownsAllSlots && state.placements.list.some(({ slot }) => state.ownsSlot(slot));

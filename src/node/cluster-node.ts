@@ -188,6 +188,7 @@ export class ClusterNode {
       onClusterLost: options.onClusterLost,
       shutdown: () => this.shutdown,
       isStopped: () => this.isStopped,
+      isRestoring: () => this.admin.isRestoring(),
       askUsage: (shard, done) => this.admin.askUsage(shard, done),
       askGroup: (group, done) => this.admin.coordination.askMembers(group, done),
       onPause: (pausedMs) => this.admin.coordination.coordinator.countPause(pausedMs),

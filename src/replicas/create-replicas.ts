@@ -39,7 +39,7 @@ export interface ReplicaOptions {
 
 export interface ReplicasDeps
   extends
-    Pick<MemoryDeps, 'askUsage'>,
+    Pick<MemoryDeps, 'askUsage' | 'isRestoring'>,
     Pick<LifecycleDeps, 'askGroup'>,
     Pick<ClusterLossDeps, 'served' | 'onClusterLost'> {
   readonly options: ReplicaOptions;
@@ -62,6 +62,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     limits,
     seed,
     askUsage: deps.askUsage,
+    isRestoring: deps.isRestoring,
     proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
   });
   const loader: ReplicaLoader = new ReplicaLoader({

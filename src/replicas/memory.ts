@@ -17,6 +17,7 @@ import {
 } from '../base/index.js';
 import { encodeMemoryReport, encodeAccessStats, type MemoryReport, type MemoryRow } from '../codec/index.js';
 import {
+  hasSpareMemory,
   MemoryAllocator,
   needsMemory,
   PRESSURE_MS,
@@ -72,6 +73,7 @@ export interface MemoryDeps extends Pick<MemoryAllocatorDeps, 'askUsage' | 'prop
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
   readonly leaderOf: (group: GroupId) => NodeId;
+  readonly isRestoring: () => boolean;
   /** The limits in this node's settings. 0 means no limit. */
   readonly limits: NodeLimits;
   /** Gives replicas on different nodes different random sequences. */
@@ -92,6 +94,9 @@ export class Memory {
   private reported = new Map<GroupId, MemoryRow>();
   /** When each shard led by this node was last seen growing quickly. */
   private readonly grewAtMs = new WeakMap<Replica, MonoMs>();
+  /** When each shard last postponed evictions for a restore or a copy. */
+  private readonly postponedAtMs = new WeakMap<Replica, MonoMs>();
+  private readonly lackOfMemoryCounts = new WeakMap<Replica, number>();
   private accessStatsAtMs: MonoMs = 0;
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
@@ -201,6 +206,7 @@ export class Memory {
       this.allocator.hurryUntil(this.migratesSlotsUntilMs);
       for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
     }
+    this.findSpareMemory(nowMs);
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
     // Also report when the meta group's leader changes, because a new leader has no reports yet.
     if (
@@ -215,6 +221,34 @@ export class Memory {
   }
 
   // ---- shards led by this node ------------------------------------------------------------------------------------
+
+  /** Tells each shard whether its budget could grow into memory that the node's other shards don't use. */
+  private findSpareMemory(nowMs: MonoMs): void {
+    const { ownLimits } = this;
+    let [bytes, items] = [0, 0];
+    for (const { machine } of this.deps.host.all()) {
+      bytes += machine.memory?.charge ?? 0;
+      items += machine.memory?.itemCount ?? 0;
+    }
+    const hasLoader = this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
+    const isLoading = hasLoader && hasSpareMemory(ownLimits, bytes, items);
+    for (const replica of this.deps.host.all()) {
+      if (replica.machine.memory === undefined) continue;
+      const { budget, charge, itemCount, lackOfMemoryCount } = replica.machine.memory;
+      const hasSpare = hasSpareMemory(
+        ownLimits,
+        bytes - charge + budget.bytesMax,
+        items - itemCount + budget.itemsMax,
+      );
+      const mayGrow = hasSpareMemory(ownLimits, budget.bytesMax, budget.itemsMax);
+      replica.setSpareMemory(hasSpare, isLoading && mayGrow);
+      if (replica.postponesEviction) this.postponedAtMs.set(replica, nowMs);
+      // The leader can't foresee how much a script will store, so the budget grows for the retry.
+      if (lackOfMemoryCount === (this.lackOfMemoryCounts.get(replica) ?? 0)) continue;
+      this.lackOfMemoryCounts.set(replica, lackOfMemoryCount);
+      if (hasSpare && replica.serves) replica.lackedMemoryAtMs = nowMs;
+    }
+  }
 
   /** Keeps proposing the share as the shard's budget until the budget is applied. */
   private applyShare(group: GroupId, nowMs: MonoMs): void {
@@ -294,6 +328,8 @@ export class Memory {
     for (const replica of this.deps.host.all()) {
       const { memory } = replica.machine;
       if (memory === undefined || !replica.serves) continue;
+      // The last shard of a load is still under pressure afterward, and must not take memory that the others use.
+      const keepsKeys = nowMs - (this.postponedAtMs.get(replica) ?? -Infinity) < 2 * PRESSURE_MS;
       rows.push({
         group: replica.group,
         charge: memory.charge,
@@ -302,7 +338,7 @@ export class Memory {
         budgetBytes: memory.budget.bytesMax,
         budgetItems: memory.budget.itemsMax,
         queueBytes: memory.queueBytes,
-        ...partsOfCharge(replica.machine, this.settings.evictionPolicy),
+        ...partsOfCharge(replica.machine, keepsKeys ? 'none' : this.settings.evictionPolicy),
         isUnderPressure:
           nowMs - Math.max(this.grewAtMs.get(replica) ?? -Infinity, replica.lackedMemoryAtMs) < PRESSURE_MS,
       });

@@ -8,6 +8,8 @@ import type { ControlFailure, Timers } from '../../ports/index.js';
 
 const REJECTIONS: Partial<Record<ErrorReason, string>> = {
   OUT_OF_MEMORY: 'is out of memory',
+  SHARD_FULL: 'has reached its size limit',
+  MEMORY_SHARE_EXCEEDED: 'has too small a share of the memory',
   TOO_LARGE: "doesn't have enough memory for these keys",
 };
 

@@ -354,6 +354,10 @@ function failureOf(error: number): ControlFailure {
   if (error === KvError.prefixFull)
     return { code: 'PREFIX_FULL', message: "a prefix has reached its rule's memory limit" };
   if (error === KvError.outOfMemory) return { code: 'OUT_OF_MEMORY', message: 'the shard is out of memory' };
+  if (error === KvError.shardFull)
+    return { code: 'SHARD_FULL', message: 'the shard has reached its size limit' };
+  if (error === KvError.shareExceeded)
+    return { code: 'MEMORY_SHARE_EXCEEDED', message: 'the shard has too small a share of the memory' };
   if (error === KvError.tooMuchWork)
     return { code: 'TOO_LARGE', message: 'the batch exceeds the work limit' };
   if (error === KvError.readOnly) return { code: 'READ_ONLY', message: 'the cluster is read-only' };

@@ -133,6 +133,7 @@ export class WritePauses {
           version: kv.lastVersion,
           timeMs: Math.max(wallMs, kv.timestampMs()),
           keys: kv.figures().items,
+          memoryBytes: kv.charge,
           stateHash: kv.stateHash(),
         },
         ownership: ownership.take(),

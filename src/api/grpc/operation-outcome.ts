@@ -47,6 +47,14 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   },
   [KvError.noSuchKey]: { reason: 'INVALID_ARGUMENT', message: 'the key does not exist' },
   [KvError.outOfMemory]: { reason: 'OUT_OF_MEMORY', message: 'the shard is out of memory' },
+  [KvError.shardFull]: {
+    reason: 'SHARD_FULL',
+    message: 'the shard has reached its size limit and must be split (see quorate doctor)',
+  },
+  [KvError.shareExceeded]: {
+    reason: 'MEMORY_SHARE_EXCEEDED',
+    message: "the request needs more than is left of its shard's share of the memory; retry in a few seconds",
+  },
   [KvError.prefixFull]: {
     reason: 'PREFIX_FULL',
     message: "the key's prefix has reached its memory limit (see quorate rules list)",
@@ -361,6 +369,8 @@ function expectSafeInt(tag: number, reader: ByteReader, min: number): number {
 const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
   OUT_OF_MEMORY: 200,
   PREFIX_FULL: 200,
+  SHARD_FULL: 200,
+  MEMORY_SHARE_EXCEEDED: 200,
   DISK_FULL: 1000,
   RESTORING: 1000,
   NOT_INITIALIZED: 500,

@@ -29,6 +29,8 @@ const STATUSES: Partial<Record<ErrorReason, number>> = {
   OUT_OF_MEMORY: 507,
   DISK_FULL: 507,
   PREFIX_FULL: 507,
+  SHARD_FULL: 507,
+  MEMORY_SHARE_EXCEEDED: 507,
 };
 
 export interface ApiFailure {

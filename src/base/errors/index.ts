@@ -102,6 +102,16 @@ export const ERROR_REASONS = {
   TARGET_TOO_SLOW: { number: 34, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'TRYAGAIN' },
   /** The key's prefix has reached its rule's memory limit. The write was logged, but changed nothing. */
   PREFIX_FULL: { number: 40, retry: 'backoff', definite: true, grpc: 'RESOURCE_EXHAUSTED', resp: 'OOM' },
+  /** The shard has reached the size limit for a shard. More memory wouldn't help, but a split would. */
+  SHARD_FULL: { number: 41, retry: 'backoff', definite: true, grpc: 'RESOURCE_EXHAUSTED', resp: 'OOM' },
+  /** One request needs more than is left of its shard's share of the memory. The share may grow. */
+  MEMORY_SHARE_EXCEEDED: {
+    number: 42,
+    retry: 'backoff',
+    definite: true,
+    grpc: 'RESOURCE_EXHAUSTED',
+    resp: 'OOM',
+  },
   /** The client hasn't authenticated, or its password or token was rejected. */
   UNAUTHENTICATED: { number: 45, retry: 'never', definite: true, grpc: 'UNAUTHENTICATED', resp: 'NOAUTH' },
   PERMISSION_DENIED: {
@@ -242,3 +252,8 @@ export class QuorateError extends Error {
   }
 }
 recognizeInAllCopies(QuorateError, 'QuorateError');
+
+/** Whether a write was rejected because it didn't fit in its shard, whichever limit it hit. */
+export function isLackOfMemory(reason: unknown): boolean {
+  return reason === 'OUT_OF_MEMORY' || reason === 'SHARD_FULL' || reason === 'MEMORY_SHARE_EXCEEDED';
+}

@@ -9,7 +9,14 @@
  * in the meantime, or is running a long request. So short deadlines, full memory and heavy load don't open a breaker.
  * One slow call triggers probes of all shards, because shards rarely fail alone.
  */
-import { concatBytes, encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+import {
+  concatBytes,
+  encodeUtf8,
+  isLackOfMemory,
+  QuorateError,
+  type GroupId,
+  type MonoMs,
+} from '../../base/index.js';
 import { Consistency, OperationKind } from '../../codec/cache/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
@@ -168,5 +175,5 @@ export function isUnavailable(error: unknown): error is QuorateError {
 export function isFull(error: unknown): boolean {
   if (!QuorateError.is(error)) return false;
   const reason = error.details['lastReason'] ?? error.code;
-  return reason === 'OUT_OF_MEMORY' || reason === 'PREFIX_FULL' || reason === 'DISK_FULL';
+  return isLackOfMemory(reason) || reason === 'PREFIX_FULL' || reason === 'DISK_FULL';
 }

@@ -7,6 +7,7 @@ import {
   assert,
   ERROR_REASONS,
   isForAnyReplica,
+  isLackOfMemory,
   QuorateError,
   reasonFromNumber,
   type ErrorReason,
@@ -182,7 +183,7 @@ export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSes
   // The session has stored this error as the write's response, so a retry would get it again. Retrying would also hold
   // up the shard's operations on other prefixes, which aren't at their limit.
   if (reason === 'PREFIX_FULL') return false;
-  if (operation.isOptional === true && (reason === 'OUT_OF_MEMORY' || reason === 'DISK_FULL')) return false;
+  if (operation.isOptional === true && (isLackOfMemory(reason) || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');
 }
 

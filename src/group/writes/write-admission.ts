@@ -7,7 +7,8 @@
  *   it may fit soon          the write waits for up to `ADMISSION_WAIT_MS`
  *   the cold tier has space  the write is proposed, and its keys go straight to disk
  *   it needs no extra space  the write is proposed, because it replaces a value that is at least as large
- *   otherwise                the write is rejected with `OUT_OF_MEMORY`, or `TOO_LARGE` if it can never fit
+ *   otherwise                the write is rejected with the cause: `OUT_OF_MEMORY` if a node's memory is full,
+ *                            `SHARD_FULL` at `SHARD_BYTES_MAX`, or `TOO_LARGE` if it can never fit
  *
  * A write waits in these cases:
  * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items.
@@ -16,10 +17,10 @@
  *   may be rolled back. The shard may therefore only appear to be full, which is no reason to evict or reject.
  * - The shard is close to `SHARD_BYTES_MAX` during a slot migration. The delay slows clients down, so that splits catch up.
  * - A checkpoint is being written and is keeping overwritten items in memory.
- * - The shard's budget may be about to grow, for one of two reasons. A placement may keep all keys of a prefix or
- *   database in this shard, and such a shard asks for more memory as it fills up. Or a transfer of slots between shards
- *   (a slot migration) may have temporarily reduced the budgets. This wait lasts up to `BUDGET_WAIT_MS`. If it times
- *   out, later writes skip it until the shard gets a new budget.
+ * - The shard's budget may be about to grow, for one of three reasons. The node may have memory that no shard uses. A
+ *   placement may keep all keys of a prefix or database in this shard, and such a shard takes memory from caches. Or a
+ *   transfer of slots between shards (a slot migration) may have temporarily reduced the budgets. This wait lasts up to
+ *   `BUDGET_WAIT_MS`. If it times out, later writes skip it until the shard gets a new budget.
  *
  * Invariants:
  * - A connection's commands stay in order, so a waiting write blocks the commands after it.
@@ -32,6 +33,7 @@ import {
   ByteReader,
   ByteWriter,
   ENTRY_HEADER_BYTES,
+  isLackOfMemory,
   readU32,
   type ErrorReason,
   type LogIndex,
@@ -40,6 +42,7 @@ import {
 import {
   growth,
   growthOf,
+  isLargestBudget,
   limitGrowth,
   mayMoveValues,
   SHARD_BYTES_MAX,
@@ -130,6 +133,10 @@ export class WriteAdmission implements CommandSink {
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** The shard's budget may grow before this time, so writes that don't fit wait for it. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
+  /** Whether the node has unused memory beyond this shard's budget. */
+  hasNodeSpareMemory = false;
+  /** Whether a restore or a copy is the cluster's only writer, and the node has room for more of it. */
+  isLoading = false;
   /**
    * The last budget version under which a write waited the whole `BUDGET_WAIT_MS` without getting enough memory. Later
    * writes don't wait for a larger budget until the version changes.
@@ -333,9 +340,8 @@ export class WriteAdmission implements CommandSink {
         ? this.decide(item)
         : 'admitted';
       if (verdict === 'waits') break;
-      const isExempt = verdict === 'OUT_OF_MEMORY' && this.mayPassWhileFull();
       // A script (whose growth is only an estimate) may free memory, so it must be able to run when memory is full.
-      if (verdict === 'admitted' || isExempt || growth.isEstimate) {
+      if (verdict === 'admitted' || growth.isEstimate) {
         reservations.add(reservation, growth.bytes, growth.items);
         reservations.noteCommand(reservation, batch.data, start, end);
       } else {
@@ -373,7 +379,10 @@ export class WriteAdmission implements CommandSink {
   private decide({ sinceMs }: WaitingBatch): 'admitted' | 'waits' | ErrorReason {
     const { reservations, isSettled } = this;
     const { budget, evictor } = this.memory as MachineMemory;
-    if (isTooLarge(budget)) return this.isBudgetTemporary ? 'OUT_OF_MEMORY' : 'TOO_LARGE';
+    if (isTooLarge(budget)) {
+      if (!this.isBudgetTemporary) return 'TOO_LARGE';
+      return this.mayPassWhileFull() ? 'admitted' : 'MEMORY_SHARE_EXCEEDED';
+    }
     const fits = reservations.excessBytes(growth.bytes) === 0 && reservations.excessItems(growth.items) === 0;
     this.waitsForCheckpoint = fits && reservations.isPinnedExcess(growth.bytes);
     if (isSettled && fits && !this.waitsForCheckpoint) return 'admitted';
@@ -384,13 +393,22 @@ export class WriteAdmission implements CommandSink {
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
     // A script runs even when memory is full, so it stops waiting once no eviction is in flight. Otherwise, with
     // nothing to evict, every script that takes jobs from a full queue would wait for the whole timeout.
-    const isEvictionOver = evictor === null || (growth.isEstimate && reservations.evictionsInFlight === 0);
+    const isEvictionOver =
+      evictor === null ||
+      this.postponesEviction ||
+      (growth.isEstimate && reservations.evictionsInFlight === 0);
     if (!isWaitOver && !(isSettled && !fits && isEvictionOver)) return 'waits';
     if (!fits) this.lackedAtMs = nowMs;
-    if (fits || !this.mayBudgetGrow) return 'OUT_OF_MEMORY';
-    if (nowMs - sinceMs < BUDGET_WAIT_MS) return isQueueFull ? 'OVERLOADED' : 'waits';
-    this.finalBudgetVersion = budget.version;
-    return 'OUT_OF_MEMORY';
+    if (this.mayPassWhileFull()) return 'admitted';
+    // Only a checkpoint or an earlier leader's entries are in the way.
+    if (fits) return 'OVERLOADED';
+    if (this.mayBudgetGrow) {
+      if (nowMs - sinceMs < BUDGET_WAIT_MS) return isQueueFull ? 'OVERLOADED' : 'waits';
+      this.finalBudgetVersion = budget.version;
+    }
+    return isLargestBudget(budget) && reservations.excessBytes(growth.bytes) > 0
+      ? 'SHARD_FULL'
+      : 'OUT_OF_MEMORY';
   }
 
   /**
@@ -401,9 +419,17 @@ export class WriteAdmission implements CommandSink {
     return this.host.clock.monoMs() < this.expectsBudgetUntilMs;
   }
 
+  /**
+   * Whether writes wait for a larger budget instead of evicting. A restore or a copy may fill one shard after another,
+   * faster than the shares follow, and would otherwise lose keys although they all fit.
+   */
+  get postponesEviction(): boolean {
+    return this.isLoading && this.mayBudgetGrow;
+  }
+
   private get mayBudgetGrow(): boolean {
     const { budget, hasPlacedKeys } = this.memory as MachineMemory;
-    const isExpected = hasPlacedKeys || this.isBudgetTemporary;
+    const isExpected = this.hasNodeSpareMemory || this.isLoading || hasPlacedKeys || this.isBudgetTemporary;
     return isExpected && budget.version > this.finalBudgetVersion;
   }
 
@@ -421,7 +447,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   private reject(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
-    if (reason === 'OUT_OF_MEMORY') this.rejectedAtMs = this.host.clock.monoMs();
+    if (isLackOfMemory(reason)) this.rejectedAtMs = this.host.clock.monoMs();
     (batch.sinks[i] as CommandSink).onRejected(batch.tokens[i] as number, reason, 0, batch.data, start, end);
   }
 
@@ -442,7 +468,7 @@ export class WriteAdmission implements CommandSink {
     const bytes = reservations.excessBytes(wanted.bytes);
     const items = reservations.excessItems(wanted.items);
     if ((bytes === 0 && items === 0) || evictor === null || !this.isSettled) return;
-    if (this.replica.machine.isPaused === true) return;
+    if (this.replica.machine.isPaused === true || this.postponesEviction) return;
     let freedBytes = bytes > 0 ? evictor.choose(bytes, EVICT_COUNT_MAX, victims) : 0;
     const missing = Math.min(EVICT_COUNT_MAX, items) - victims.length;
     if (missing > 0) freedBytes += evictor.choose(Number.MAX_SAFE_INTEGER, missing, victims);

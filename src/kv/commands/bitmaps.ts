@@ -15,7 +15,7 @@ import {
   type Arguments,
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
-import { KvError, putError, putInt } from '../encoding/result.js';
+import { putError, putInt } from '../encoding/result.js';
 import type { Pausable, RemainingWork } from '../work-budget.js';
 import { NO_EXPIRY, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
@@ -217,7 +217,7 @@ function* runBitop(c: CommandContext): Pausable<void> {
     shortest = Math.min(shortest, sourceLength);
     if (c.shouldPause()) yield;
   }
-  if (!c.hasMemoryFor(length)) return putError(out, KvError.outOfMemory);
+  if (!c.hasMemoryFor(length)) return putError(out, c.lackOfMemory().error);
 
   const value = c.scratch(length);
   c.state.work.spendHeap(length);

@@ -18,15 +18,16 @@ import {
 import { EncodedArguments, lengthOf, rejectOverLimit, type Arguments } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import {
-  OUT_OF_MEMORY,
+  KvError,
   PREFIX_FULL,
   putBytes,
+  Rejection,
   RESULT_BYTES_MAX,
   Tag,
   WRONG_TYPE,
   type StreamOpener,
 } from '../encoding/result.js';
-import { chargeLimit } from '../eviction/budget.js';
+import { chargeLimit, isLargestBudget, isNearlyFull } from '../eviction/budget.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
@@ -176,6 +177,8 @@ export class CommandContext implements CollectionHost {
   keyEnd = 0;
   /** The running script, or null. */
   script: { readonly canCatchOutOfMemory: boolean; placementHint(): PlacementHint } | null = null;
+  /** Not replicated. When it rises, the leader asks for a larger budget. */
+  lackOfMemoryCount = 0;
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
   count = 0;
   /** Any other data that a command needs to pass to those functions. */
@@ -546,7 +549,7 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Stores a collection from `open` under a new version, or deletes its key if it is empty. Does nothing if it is unchanged.
-   * @throws PREFIX_FULL, OUT_OF_MEMORY if the collection has grown and doesn't fit. The stored collection is then
+   * @throws PREFIX_FULL, `lackOfMemory` if the collection has grown and doesn't fit. The stored collection is then
    * unchanged.
    */
   save(collection: Collection, event: EventName): void {
@@ -573,12 +576,12 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Replaces the key in argument `keyAt`, whatever its type, with a collection from `create`. The key gets no expiry.
-   * @throws PREFIX_FULL, OUT_OF_MEMORY
+   * @throws PREFIX_FULL, `lackOfMemory`
    */
   saveAs(collection: Collection, keyAt: number, event: EventName): void {
     const exists = this.find(keyAt);
     const addedBytes = collection.charge - (exists && !this.state.found.isCold ? this.foundLength : 0);
-    if (!collection.isEmpty && addedBytes > 0 && !this.hasMemoryFor(addedBytes)) throw OUT_OF_MEMORY;
+    if (!collection.isEmpty && addedBytes > 0 && !this.hasMemoryFor(addedBytes)) throw this.lackOfMemory();
     collection.keyAt = keyAt;
     collection.exists = exists;
     collection.isChanged = true;
@@ -590,10 +593,10 @@ export class CommandContext implements CollectionHost {
    * Called by a command such as LMOVE, which takes elements from a queue but has to store something to do so. Such a
    * command must run even when memory is full (`growth: null`), so it may exceed the memory limit by
    * `DRAIN_OVERDRAFT_BYTES` (see `ShardState.isDraining`).
-   * @throws OUT_OF_MEMORY if that overdraft is used up.
+   * @throws `lackOfMemory` if that overdraft is used up.
    */
   beginDraining(): void {
-    if (!this.hasMemoryFor(-DRAIN_OVERDRAFT_BYTES)) throw OUT_OF_MEMORY;
+    if (!this.hasMemoryFor(-DRAIN_OVERDRAFT_BYTES)) throw this.lackOfMemory();
   }
 
   get work(): WorkBudget {
@@ -649,7 +652,8 @@ export class CommandContext implements CollectionHost {
   private checkMemoryOfTrees(addedBytes: number): void {
     const { draft, rules, isDraining } = this.state;
     if (addedBytes <= 0 || isDraining || rules.areLimitsSuspended) return;
-    if (!this.hasMemoryFor(addedBytes - (rules.hasTier ? 0 : UNPACKING_OVERDRAFT_BYTES))) throw OUT_OF_MEMORY;
+    if (!this.hasMemoryFor(addedBytes - (rules.hasTier ? 0 : UNPACKING_OVERDRAFT_BYTES)))
+      throw this.lackOfMemory();
     if (rules.hasTier && rules.ruleOf(draft)?.hasMemoryFor(addedBytes) === false) throw PREFIX_FULL;
   }
 
@@ -735,6 +739,18 @@ export class CommandContext implements CollectionHost {
    */
   hasMemoryFor(count: number): boolean {
     return this.ignoresLimits || this.state.charge + count <= chargeLimit(this.state.budget);
+  }
+
+  /**
+   * Counts a command that doesn't fit, and returns the rejection that names the cause. A request reaches a full shard
+   * only after the leader has waited for any memory that the nodes can spare, so in that case their memory is full.
+   */
+  lackOfMemory(chargeBefore = this.state.charge): Rejection {
+    const { budget, ownsAllSlots } = this.state;
+    this.lackOfMemoryCount++;
+    if (isLargestBudget(budget)) return new Rejection(KvError.shardFull);
+    const isNodeFull = ownsAllSlots || isNearlyFull(budget, chargeBefore);
+    return new Rejection(isNodeFull ? KvError.outOfMemory : KvError.shareExceeded);
   }
 
   /**

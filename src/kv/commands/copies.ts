@@ -19,7 +19,7 @@ import {
 } from '../../base/index.js';
 import { integerAt, lengthOf, reject, SYNTAX_ERROR, type Arguments } from '../encoding/arguments.js';
 import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js';
-import { OUT_OF_MEMORY, putArray, putBytes, putInt, putNil } from '../encoding/result.js';
+import { putArray, putBytes, putInt, putNil } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { STRING_TYPE, type StoredItem } from '../table/item.js';
 import type { Collection, ValueType } from '../types/collection.js';
@@ -215,7 +215,7 @@ function* runLoadPiece(c: CommandContext): Pausable<void> {
   // Delete the staging key first, or the collection's memory would count twice. The drawback is that the staged pieces
   // are lost if the collection is then rejected by a limit on its key prefix.
   if (version !== 0 && c.find(5)) {
-    if (!isKept && !c.hasMemoryFor(collection.charge - c.foundLength)) throw OUT_OF_MEMORY;
+    if (!isKept && !c.hasMemoryFor(collection.charge - c.foundLength)) throw c.lackOfMemory();
     c.deleteFound();
   }
   if (!isKept) publish(c, collection, timeMs === 0 ? -1 : c.expiryOf(timeMs, (flags & LoadFlag.isTtl) === 0));

@@ -16,7 +16,7 @@ import {
 } from '../../base/index.js';
 import { integerAt, lengthOf, type Arguments } from '../encoding/arguments.js';
 import { beginCall, malformed, putDatabase, putNumber, putValue } from '../encoding/command-encoding.js';
-import { OUT_OF_MEMORY, putInt, putOk, Tag } from '../encoding/result.js';
+import { putInt, putOk, Tag } from '../encoding/result.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { STRING_TYPE } from '../table/item.js';
 import type { Collection } from '../types/collection.js';
@@ -126,7 +126,7 @@ function* runImportKey(c: CommandContext): Pausable<void> {
   const exists = c.find(1);
   if (form === Form.string) {
     const addedBytes = image.remaining - (exists && !state.found.isCold ? c.foundLength : 0);
-    if (addedBytes > 0 && !state.rules.hasTier && !c.hasMemoryFor(addedBytes)) throw OUT_OF_MEMORY;
+    if (addedBytes > 0 && !state.rules.hasTier && !c.hasMemoryFor(addedBytes)) throw c.lackOfMemory();
     c.store(exists, expiryMs || NO_EXPIRY, args.bytes, image.position, image.end, event);
   } else if (exists && form === Form.expiry) state.putFoundWithExpiry(expiryMs);
   else if (exists) state.removeFound(EventKind.deleted, event);

@@ -193,7 +193,7 @@ function copyFound(
     if (exists && (!replaces || (database === sourceDatabase && isFirstKey(args, targetAt)))) return replaces;
     // Moving a key takes no additional memory, unless the key comes from disk.
     if ((!isMove || isCold) && !c.hasMemoryFor(length)) {
-      putError(c.out, KvError.outOfMemory);
+      putError(c.out, c.lackOfMemory().error);
       return null;
     }
     if (draft.forest === null) c.chargeBytes(length);

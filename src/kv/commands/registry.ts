@@ -318,8 +318,9 @@ function otherShardText({ script, state }: CommandContext, key: Uint8Array): str
   );
 }
 
+const MEMORY_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.shardFull, KvError.shareExceeded];
 /** Errors that depend on the state of the whole shard, not only on a command's keys. */
-const SHARD_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.prefixFull, KvError.notServedYet];
+const SHARD_ERRORS: readonly number[] = [...MEMORY_ERRORS, KvError.prefixFull, KvError.notServedYet];
 /** The errors for size limits that Redis doesn't have. */
 const SIZE_ERRORS: readonly number[] = [KvError.tooLarge, KvError.valueTooLong, KvError.tooLargeAcrossShards];
 
@@ -334,6 +335,6 @@ function endNested({ state, guard, script }: CommandContext, out: ByteWriter, ma
   if (out.length === mark || out.buffer[mark] !== Tag.error) return;
   const error = out.buffer[mark + 1] as KvError;
   if (guard !== null && SHARD_ERRORS.includes(error)) throw new Rejection(error);
-  if (!state.canRollBack || (error === KvError.outOfMemory && script?.canCatchOutOfMemory === true)) return;
+  if (!state.canRollBack || (MEMORY_ERRORS.includes(error) && script?.canCatchOutOfMemory === true)) return;
   if (SIZE_ERRORS.includes(error) || SHARD_ERRORS.includes(error)) throw new Rejection(error);
 }

@@ -16,7 +16,6 @@ import {
   type Arguments,
 } from '../encoding/arguments.js';
 import {
-  OUT_OF_MEMORY,
   putArray,
   putErrorText,
   putInt,
@@ -176,7 +175,7 @@ class Delivery {
     const { c, stream } = this;
     const addedBytes = stream.charge - this.chargeBefore;
     if (addedBytes > 0) {
-      if (!c.hasMemoryFor(addedBytes - DRAIN_OVERDRAFT_BYTES)) throw OUT_OF_MEMORY;
+      if (!c.hasMemoryFor(addedBytes - DRAIN_OVERDRAFT_BYTES)) throw c.lackOfMemory();
       c.beginDraining();
     }
     c.save(stream, this.event);

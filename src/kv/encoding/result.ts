@@ -103,6 +103,10 @@ export const KvError = {
   prefixFull: 30,
   /** A script built a string or table beyond the fixed limit on its size. Not applied. */
   luaValueTooLarge: 31,
+  /** Like `outOfMemory`, but the budget is the largest that a shard can have. Not applied. */
+  shardFull: 32,
+  /** Like `outOfMemory`, but the shard wasn't full before the request, and its budget may grow. Not applied. */
+  shareExceeded: 33,
   /** The shard is read-only. Not applied. */
   readOnly: 57,
   /** Applying the request threw an exception, and an operator skipped it (`quorate shard skip`). Not applied. */
@@ -129,7 +133,6 @@ export class Rejection {
 }
 
 export const WRONG_TYPE = new Rejection(KvError.wrongType);
-export const OUT_OF_MEMORY = new Rejection(KvError.outOfMemory);
 export const PREFIX_FULL = new Rejection(KvError.prefixFull);
 export const REPLY_TOO_LARGE = new Rejection(KvError.tooLarge);
 

@@ -42,6 +42,15 @@ export function chargeOfItem(item: StoredItem): number {
 export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 const EXCESS_SHARE = 1 / 16;
 
+/** Whether `SHARD_BYTES_MAX` is what limits the shard. A budget grows in steps of at least 1/64, so it may stop short. */
+export function isLargestBudget({ bytesMax }: Budget): boolean {
+  return bytesMax === 0 || bytesMax >= SHARD_BYTES_MAX * (63 / 64);
+}
+
+export function isNearlyFull({ bytesMax }: Budget, charge: number): boolean {
+  return charge >= bytesMax * (1 - EXCESS_SHARE);
+}
+
 /**
  * The total charge at which the state machine itself rejects commands that copy values. This check is needed because
  * the leader can only estimate how much memory they need. The leader evicts items before this point, so the budget

@@ -19,6 +19,10 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   OUT_OF_MEMORY: "OOM command not allowed when used memory > 'maxmemory'.",
   PREFIX_FULL:
     'OOM the prefix of the key has reached its memory limit (see quorate rules list); nothing was applied',
+  SHARD_FULL:
+    'OOM the shard has reached its size limit of 3.5 GiB and must be split (see quorate doctor); nothing was applied',
+  MEMORY_SHARE_EXCEEDED:
+    "OOM the request needs more than is left of its shard's share of the memory; nothing was applied. Retry in a few seconds, or raise memory.max",
   DISK_FULL: 'MISCONF the disk is nearly full, writes are rejected; nothing was applied',
   DEADLINE_EXCEEDED: 'TRYAGAIN the command was not started in time; nothing was applied',
   TOO_MANY_HOPS: 'CLUSTERDOWN the shard has no stable leader; nothing was applied',
@@ -56,6 +60,8 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
 export const PART_REJECTIONS: readonly ErrorReason[] = [
   'OUT_OF_MEMORY',
   'PREFIX_FULL',
+  'SHARD_FULL',
+  'MEMORY_SHARE_EXCEEDED',
   'DISK_FULL',
   'TOO_LARGE',
   'OVERLOADED',
@@ -112,6 +118,8 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.transactionTooLarge]:
     'ERR the replies of the transaction are larger than this server allows; nothing was applied. Read less in one transaction',
   [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
+  [KvError.shardFull]: FAILURE_TEXTS.SHARD_FULL,
+  [KvError.shareExceeded]: FAILURE_TEXTS.MEMORY_SHARE_EXCEEDED,
   [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,
   [KvError.skipped]:

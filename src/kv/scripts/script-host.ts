@@ -37,7 +37,6 @@ import { MESSAGE_BATCH_BYTES, putMessage } from '../encoding/messages.js';
 import {
   beginReply,
   endReply,
-  KvError,
   LONG_RESULT_BYTES,
   putArray,
   putBytes,
@@ -109,6 +108,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   hasCalledUnsupported = false;
   /** The number of write commands that the script has called, including the one that is running. */
   private writeCount = 0;
+  private chargeBeforeWrites = 0;
   private readonly result = new ByteWriter(64);
   /**
    * Whether the script has popped or removed an element, which is the first thing a queue worker's script does. If so,
@@ -271,9 +271,10 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   private readonly run = (c: CommandContext): RemainingWork => {
     const { command, args } = this;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
-    if (command.isWrite) this.writeCount++;
+    if (command.isWrite && this.writeCount++ === 0) this.chargeBeforeWrites = c.state.charge;
     this.isDraining ||= c.state.isDraining;
-    if (this.exceedsMemory(command, args)) return putError(c.out, KvError.outOfMemory);
+    if (this.exceedsMemory(command, args))
+      return putError(c.out, c.lackOfMemory(this.chargeBeforeWrites).error);
     beginNested(c, this.database, command.isWrite);
     c.state.isDraining = this.isDraining;
     return runCommand(c, command, args);

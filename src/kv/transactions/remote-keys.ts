@@ -10,7 +10,7 @@ import { CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
 import { rejectOverLimit } from '../encoding/arguments.js';
 import { DATABASE_COUNT, malformed, readKey } from '../encoding/command-encoding.js';
-import { OUT_OF_MEMORY, putArray, putBytes } from '../encoding/result.js';
+import { putArray, putBytes } from '../encoding/result.js';
 import { REMOTE_KEY_BYTES_MAX, keyIdOf } from '../encoding/transaction-encoding.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
@@ -224,6 +224,6 @@ function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, 
     !mayGoToDisk &&
     !c.hasMemoryFor(addedBytes - (state.isDraining ? DRAIN_OVERDRAFT_BYTES : 0))
   )
-    throw OUT_OF_MEMORY;
+    throw c.lackOfMemory();
   copyFound(inner, c, name, event);
 }

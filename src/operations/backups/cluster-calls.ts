@@ -21,7 +21,7 @@ const CALL_MS_MAX = 10_000;
 const RETRY_BACKOFF = new Backoff(20, 1000);
 
 /**
- * Transient errors. `OUT_OF_MEMORY` clears when the shard gets a larger share of the memory or finishes its checkpoint.
+ * Transient errors. A lack of memory clears when the shard gets a larger share, or has moved keys to disk.
  */
 const TRANSIENT_CODES: ReadonlySet<ErrorReason> = new Set([
   'UNAVAILABLE',
@@ -34,6 +34,8 @@ const TRANSIENT_CODES: ReadonlySet<ErrorReason> = new Set([
   'OVERLOADED',
   'QUOTA_EXCEEDED',
   'OUT_OF_MEMORY',
+  'MEMORY_SHARE_EXCEEDED',
+  'SHARD_FULL',
   'DEADLINE_EXCEEDED',
   'OUTCOME_UNKNOWN',
 ]);
@@ -113,6 +115,12 @@ export class ClusterCalls {
     return new KeyPlacements(
       (await this.askLeader(META_GROUP, 'place', { action: 'list', prefix: '' })).placements,
     );
+  }
+
+  /** Lists the cluster settings, or the entries of another kind, such as rules. */
+  async settings(name = ''): Promise<ControlMethods['config']['response']['settings']> {
+    return (await this.persist(() => this.admin.call('config', { action: 'list', name, value: '' })))
+      .settings;
   }
 
   persist<T>(work: (attempt: number) => Promise<T>): Promise<T> {

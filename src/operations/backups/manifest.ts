@@ -204,7 +204,7 @@ function isWellFormed(manifest: Manifest): boolean {
           areCounts(offset, bytes - 1, plainBytes) && Math.max(bytes / 2, plainBytes) <= LOG_PART_BYTES_MAX,
       ) &&
       shards.every((s) =>
-        areCounts(s.id, s.index, s.term, s.version, s.timeMs, s.keys, s.checkpoint.index),
+        areCounts(s.id, s.index, s.term, s.version, s.timeMs, s.keys, s.memoryBytes, s.checkpoint.index),
       ) &&
       shards.every(({ committed, skipped }) => Array.isArray(committed) && Array.isArray(skipped)) &&
       shards.every(({ firstSlot }, i) => firstSlot === (shards[i - 1]?.lastSlot ?? -1) + 1) &&

@@ -27,6 +27,15 @@ import { DATABASES, Target, type DatabaseChoice } from './target.js';
 /** While `quorate follow` runs, the reason in the cluster's `readOnly` setting starts with this text. */
 export const FOLLOWING = 'it follows ';
 
+const ADD_MEMORY = 'give the cluster more memory (`quorate doctor`)';
+/** What the user has to do before the copy can finish, by error code. */
+const REMEDIES: Readonly<Record<string, string>> = {
+  OUT_OF_MEMORY: ADD_MEMORY,
+  MEMORY_SHARE_EXCEEDED: ADD_MEMORY,
+  PREFIX_FULL: ADD_MEMORY,
+  SHARD_FULL: 'split the shard that has reached its size limit (`quorate doctor`)',
+};
+
 export interface ClaimOptions {
   /**
    * Shown to rejected clients and in `quorate status`. A command with the same `reason` and `choice` resumes an earlier
@@ -234,11 +243,8 @@ export class Claim {
         () => error,
       );
     const state = this.writer === 0 ? 'some keys may have been written' : 'the cluster stays read-only';
-    const isFull =
-      error.code === 'PREFIX_FULL' ||
-      error.code === 'OUT_OF_MEMORY' ||
-      error.details['lastReason'] === 'OUT_OF_MEMORY';
-    const first = isFull ? 'give the cluster more memory (`quorate doctor`)' : error.details['next'];
+    const first =
+      REMEDIES[error.code] ?? REMEDIES[error.details['lastReason'] ?? ''] ?? error.details['next'];
     const next = `${first === undefined ? '' : `${first}; `}${state}: run the command again to finish the copy`;
     return new QuorateError(error.code, error.message, { next });
   }

@@ -1880,9 +1880,11 @@ export interface ShardAtCut {
   readonly timeMs: number;
   readonly keys: number;
   readonly stateHash: string;
+  /** What the keys count against the shard's memory budget. */
+  readonly memoryBytes: number;
 }
 export const SHARD_AT_CUT: pb.JsonMessageType<ShardAtCut> = /* @__PURE__ */ pb.messageType({
-  create: (): ShardAtCut => ({ id: 0, firstSlot: 0, lastSlot: 0, index: 0, term: 0, version: 0, timeMs: 0, keys: 0, stateHash: '' }),
+  create: (): ShardAtCut => ({ id: 0, firstSlot: 0, lastSlot: 0, index: 0, term: 0, version: 0, timeMs: 0, keys: 0, stateHash: '', memoryBytes: 0 }),
   readField(m: pb.Draft<ShardAtCut>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.id = r.expect(tag, 0).uint32(); return;
@@ -1894,6 +1896,7 @@ export const SHARD_AT_CUT: pb.JsonMessageType<ShardAtCut> = /* @__PURE__ */ pb.m
       case 7: m.timeMs = r.expect(tag, 0).uint64(); return;
       case 8: m.keys = r.expect(tag, 0).uint64(); return;
       case 9: m.stateHash = r.expect(tag, 2).text(); return;
+      case 10: m.memoryBytes = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -1907,8 +1910,9 @@ export const SHARD_AT_CUT: pb.JsonMessageType<ShardAtCut> = /* @__PURE__ */ pb.m
     pb.writeUint64(w, 7, pb.clamp64(m.timeMs));
     pb.writeUint64(w, 8, pb.clamp64(m.keys));
     pb.writeString(w, 9, m.stateHash);
+    pb.writeUint64(w, 10, pb.clamp64(m.memoryBytes));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, version: pb.SCALAR_SCHEMAS.uint64, timeMs: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64, stateHash: pb.SCALAR_SCHEMAS.string }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, version: pb.SCALAR_SCHEMAS.uint64, timeMs: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64, stateHash: pb.SCALAR_SCHEMAS.string, memoryBytes: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 const CUT_STEP_KIND = { check: 1, pause: 2, resume: 3 } as const;
@@ -3176,9 +3180,11 @@ export interface SplitShardRequest {
   readonly force: boolean;
   readonly dryRun: boolean;
   readonly forwarded: boolean;
+  /** Treat the new shard like one that was split off automatically, so that it is merged again if it stays small. */
+  readonly isAutomatic?: boolean | undefined;
 }
 export const SPLIT_SHARD_REQUEST: pb.JsonMessageType<SplitShardRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): SplitShardRequest => ({ group: 0, at: 0, parts: 0, nodes: [], force: false, dryRun: false, forwarded: false }),
+  create: (): SplitShardRequest => ({ group: 0, at: 0, parts: 0, nodes: [], force: false, dryRun: false, forwarded: false, isAutomatic: undefined }),
   readField(m: pb.Draft<SplitShardRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.group = r.expect(tag, 0).uint32(); return;
@@ -3188,6 +3194,7 @@ export const SPLIT_SHARD_REQUEST: pb.JsonMessageType<SplitShardRequest> = /* @__
       case 5: m.force = r.expect(tag, 0).bool(); return;
       case 6: m.dryRun = r.expect(tag, 0).bool(); return;
       case 7: m.forwarded = r.expect(tag, 0).bool(); return;
+      case 8: m.isAutomatic = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -3199,8 +3206,9 @@ export const SPLIT_SHARD_REQUEST: pb.JsonMessageType<SplitShardRequest> = /* @__
     pb.writeBool(w, 5, m.force);
     pb.writeBool(w, 6, m.dryRun);
     pb.writeBool(w, 7, m.forwarded);
+    pb.writeBool(w, 8, m.isAutomatic);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, at: pb.SCALAR_SCHEMAS.uint32, parts: pb.SCALAR_SCHEMAS.uint32, nodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), force: pb.SCALAR_SCHEMAS.bool, dryRun: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, at: pb.SCALAR_SCHEMAS.uint32, parts: pb.SCALAR_SCHEMAS.uint32, nodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), force: pb.SCALAR_SCHEMAS.bool, dryRun: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool, isAutomatic: pb.SCALAR_SCHEMAS.bool }, [], ['isAutomatic']),
 });
 
 export interface MergeShardsRequest {

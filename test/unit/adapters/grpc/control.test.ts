@@ -19,7 +19,7 @@ import { skipWithout } from '../../../support/platforms/features.js';
 
 const POSITION = {
   ...{ id: 3, firstSlot: 1, lastSlot: 9, index: 9, term: 2 },
-  ...{ version: 2 ** 33, timeMs: 2 ** 41, keys: 5, stateHash: 'ab' },
+  ...{ version: 2 ** 33, timeMs: 2 ** 41, keys: 5, memoryBytes: 900, stateHash: 'ab' },
 };
 
 const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: '[::1]:3', respMoved: '[::1]:5', http: 'h:4' };

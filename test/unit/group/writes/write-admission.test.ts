@@ -281,6 +281,33 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['3: ok']);
   });
 
+  it('E337 waits for a larger budget while the node has spare memory, unless it only replaces a value', () => {
+    const shard = new Shard(2 * ITEM_BYTES, 'none');
+    shard.t.replica.setSpareMemory(true, false);
+    shard.fill(2);
+    shard.set(1, key(0));
+    shard.set(2, 'zz');
+    shard.tickFor(2 * ADMISSION_WAIT_MS);
+    expect(shard.told()).toEqual(['1: ok']);
+    // Another node of the shard has nothing to spare, so the budget stays. Only the first write waits for it.
+    shard.tickFor(ADMISSION_WAIT_MS);
+    shard.set(3, 'zz');
+    shard.settle();
+    expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY', '3: rejected OUT_OF_MEMORY']);
+  });
+
+  it('E339 evicts during a restore or an import only once the budget has failed to grow', () => {
+    const shard = new Shard(2 * ITEM_BYTES);
+    shard.t.replica.setSpareMemory(true, true);
+    shard.fill(2);
+    shard.set(1, 'zz');
+    shard.tickFor(3 * ADMISSION_WAIT_MS);
+    expect(shard.ops().flat()).not.toContain(Op.evict);
+    shard.set(2, 'zz');
+    shard.settle();
+    expect(shard.told()).toEqual(['1: rejected OUT_OF_MEMORY', '2: ok']);
+  });
+
   it('is reported for a minute while the replica is the leader', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.fill(2);
@@ -376,7 +403,7 @@ describe('a shard without a budget', () => {
     shard.set(2, 'zz');
     shard.write(3, delCommand('aa'));
     shard.settle();
-    expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY', expect.stringMatching(/^3/)]);
+    expect(shard.told()).toEqual(['2: rejected SHARD_FULL', expect.stringMatching(/^3/)]);
     expect(shard.t.kv.itemCount).toBe(2);
   });
 
@@ -503,7 +530,7 @@ describe('while a checkpoint retains overwritten values', () => {
     shard.write(1000, delCommand('key1'));
     shard.tickFor(ADMISSION_WAIT_MS);
     const told = shard.told();
-    expect(told.filter((line) => line.endsWith('rejected OUT_OF_MEMORY')).length).toBeGreaterThan(0);
+    expect(told.filter((line) => line.endsWith('rejected OVERLOADED')).length).toBeGreaterThan(0);
     expect(told.at(-1)).toBe('1000: 1');
     source.release?.();
     shard.set(1, 'key2');

@@ -1,7 +1,7 @@
 /** A script that runs out of memory can't remove data and then fail to store it. */
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { encodeSetBudget } from '../../../../src/kv/index.js';
+import { encodeSetBudget, SHARD_BYTES_MAX } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { call, cmd, KvDriver } from '../kv-driver.js';
 import { setRules } from '../rules/rule-driver.js';
@@ -11,8 +11,8 @@ const w = new ByteWriter();
 encodeSetBudget(w, { version: 1, bytesMax: 10_000, itemsMax: 0 });
 const BUDGET = w.take();
 
-function shardWith(limit: Uint8Array): KvDriver {
-  const d = new KvDriver({ scripts: scriptRunner, valueBytesMax: 4e6 });
+function shardWith(limit: Uint8Array, lastSlot = 16_383): KvDriver {
+  const d = new KvDriver({ scripts: scriptRunner, valueBytesMax: 4e6, lastSlot });
   d.apply(limit, cmd.set('job', 'work'));
   return d;
 }
@@ -33,4 +33,21 @@ describe.each([
 
 test('E301 as in Redis, a script can catch the OOM error of its first write', () => {
   expect(shardWith(BUDGET).run(evalCommand(`return ${STORE}.err:sub(1, 3)`))).toBe('=$3\r\nOOM\r\n');
+});
+
+describe('E338 a script that runs out of memory names the cause', () => {
+  const withCharge = (d: KvDriver, charge: number): KvDriver => {
+    Object.defineProperty((d.kv as unknown as { state: object }).state, 'charge', { get: () => charge });
+    return d;
+  };
+  test.each([
+    ['shardFull', 'size limit', () => withCharge(shardWith(cmd.set('a', '')), SHARD_BYTES_MAX - 1000)],
+    ['shareExceeded', "shard's share", () => shardWith(BUDGET, 16_382)],
+    ['outOfMemory', 'maxmemory', () => withCharge(shardWith(BUDGET, 16_382), 10_000)],
+  ])('%s', (error, text, create) => {
+    const d = create();
+    expect(d.run(evalCommand(`redis.call('GETDEL', 'job') ${STORE}`))).toBe(`-${error}`);
+    expect(d.read(call('exists', 'job'))).toBe(1n);
+    expect(d.run(evalCommand(`return ${STORE}.err`))).toContain(text);
+  });
 });

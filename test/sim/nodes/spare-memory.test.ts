@@ -1,0 +1,33 @@
+/** A shard that has used up its share gets the memory that the node's other shards don't use. */
+import { expect, test } from 'vitest';
+import { ReshardingWorld } from '../worlds/resharding-world.js';
+
+const USABLE_BYTES = 56 * 1024 * 1024;
+
+function limitedWorld(): ReshardingWorld {
+  const world = new ReshardingWorld(4, 1, undefined, { nodes: 1 });
+  world.set('memory.max', '64mb');
+  world.run(7000);
+  return world;
+}
+
+test('E337 writes to one of several shards get OOM only when the node is nearly full', () => {
+  const world = limitedWorld();
+  const length = 500_000;
+  let [written, reply] = [-1, ''];
+  do reply = world.ask(['SET', `{a}${++written}`, 'v'.repeat(length)]).join();
+  while (reply.includes('OK'));
+  expect(reply).toContain('OOM command not allowed');
+  expect((written * length) / USABLE_BYTES).toBeGreaterThan(0.89);
+});
+
+test('E338 a script that stores more than its shard’s share succeeds when it is retried', () => {
+  const world = limitedWorld();
+  const script = "local v = string.rep('v', 1e6) for i = 1, 18 do redis.call('SET', KEYS[1] .. i, v) end";
+  const store = (): string => world.ask(['EVAL', script, '1', '{a}']).join();
+  expect(store()).toContain('share of the memory');
+  expect(world.number('DBSIZE')).toBe(0);
+  world.run(3000);
+  store();
+  expect(world.number('DBSIZE')).toBe(18);
+});
