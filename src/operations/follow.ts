@@ -34,6 +34,7 @@ import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
 import { CopyCounts, type CopySummary } from './copies/copy-counts.js';
 import type { DatabaseChoice } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
+import { splitAhead, type ExpectedData } from './split-ahead.js';
 
 /**
  * The `readOnly.check` setting holds one of these words and a number. `promote` sets `requested`, and the follower
@@ -86,9 +87,9 @@ export async function followRedis(
     { sleep: admin.ports.sleep, note },
   );
   const counts = new CopyCounts(options.onSkipped, note);
-  await source.verify();
+  const expected = await source.verify(claimOptions.choice);
   return withBulk(admin, (bulk) =>
-    follow({ admin, bulk, source, counts, onProgress }, { ...options, ...claimOptions }),
+    follow({ admin, bulk, source, counts, onProgress, expected }, { ...options, ...claimOptions }),
   );
 }
 
@@ -122,6 +123,8 @@ export function followCluster(
 async function follow(
   deps: Pick<FollowingDeps, 'admin' | 'source' | 'counts'> & {
     readonly bulk: BulkClient;
+    /** Absent if the source's size isn't known. */
+    readonly expected?: readonly ExpectedData[];
     readonly onProgress: OnProgress;
   },
   { choice, mode, advice, stateFileOf }: FollowOptions & Omit<ClaimOptions, 'reason'>,
@@ -132,6 +135,7 @@ async function follow(
   const reason = `${FOLLOWING}${source.name} until it is promoted`;
   const claim = new Claim(admin, bulk, { choice, mode, advice, reason, follows: source.name });
   await claim.check();
+  if (!claim.isResumed) await splitAhead(admin, deps.expected ?? [], onProgress);
 
   const following = new Following({ ...deps, claim, stateFile, note, wallMs: () => bulk.wallMs });
   let promoted: boolean;

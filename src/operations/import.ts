@@ -1,11 +1,11 @@
 /**
- * Runs a one-time import from any source: checks the source, makes the cluster read-only for everyone else
- * (copies/claim.ts) and copies the keys.
+ * Runs a one-time import from any source: checks the source, adds shards for its data, makes the cluster read-only for
+ * everyone else (copies/claim.ts) and copies the keys.
  */
 import { QuorateError } from '../base/errors/index.js';
-import { NO_PLACEMENTS } from '../base/index.js';
+import { NO_PLACEMENTS, SLOT_COUNT } from '../base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
-import { ITEM_CHARGE_BYTES } from '../kv/index.js';
+import { chargeOf, ITEM_CHARGE_BYTES } from '../kv/index.js';
 import type { AdminClient } from './cluster.js';
 import { Claim, claimOptionsOf, Promoted, withBulk, type CopyOptions } from './copies/claim.js';
 import { entriesOf, reportTo, type Report } from './copies/file-entries.js';
@@ -14,6 +14,7 @@ import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
 import { CopyCounts, type CopySummary, type SourceEntry } from './copies/copy-counts.js';
 import { Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
+import { splitAhead, type ExpectedData } from './split-ahead.js';
 
 export type { CopyOptions } from './copies/claim.js';
 export type { Method, RedisServer } from './copies/redis/redis-source.js';
@@ -56,8 +57,8 @@ export interface ImportEstimate extends CopySummary {
 
 interface Input {
   readonly name: string;
-  /** Checks that the input is readable, before the cluster is changed. */
-  verify(): Promise<void>;
+  /** Checks that the input is readable, before the cluster is changed. Returns its size, if that is known. */
+  verify(choice: DatabaseChoice | null, store: KeyStore): Promise<readonly ExpectedData[]>;
   copyTo(target: Target, signal: AbortSignal): Promise<void>;
 }
 
@@ -77,7 +78,10 @@ export function importKeys(
     });
     await claim.check();
     const checking = (): Status => ({ kind: 'checking', source: input.name });
-    if (!(await reporting(ports, onProgress, checking, () => input.verify()))) throw interrupted();
+    let expected: readonly ExpectedData[] = [];
+    const verify = async (): Promise<void> => void (expected = await input.verify(claimOptions.choice, bulk));
+    if (!(await reporting(ports, onProgress, checking, verify))) throw interrupted();
+    await splitAhead(admin, expected, onProgress);
 
     const beganMs = ports.monoMs();
     const status = (): Status => ({
@@ -142,7 +146,7 @@ function inputOf(
     const source = new RedisSource({ ...from, follows: false, timeoutMs }, { sleep: ports.sleep, note });
     return {
       name: source.name,
-      verify: () => source.verify(),
+      verify: (choice) => source.verify(choice),
       copyTo(target, signal) {
         const mirror = new Mirror(source, target, ports.sleep);
         return runMirror(source, mirror, null, signal, async (ended) => {
@@ -154,16 +158,33 @@ function inputOf(
   const read = (report: Report): ReturnType<typeof entriesOf> => entriesOf(from.name, from.read(), report);
   return {
     name: from.name,
-    async verify() {
-      if (from.isRereadable) await checkEntries(read(() => undefined));
-    },
+    verify: async (choice, store) =>
+      from.isRereadable
+        ? checkEntries(
+            read(() => undefined),
+            choice,
+            store,
+          )
+        : [],
     copyTo: (target, signal) => copyEntries(read(reportTo(note, target.counts)), target, signal),
   };
 }
 
-/** Verifies a file by reading all its entries. */
-export async function checkEntries(file: AsyncIterable<readonly SourceEntry[]>): Promise<void> {
-  for await (const entries of file) void entries;
+/** Verifies a file by reading all its entries. Returns how much data each of the cluster's slots will get. */
+export async function checkEntries(
+  file: AsyncIterable<readonly SourceEntry[]>,
+  choice: DatabaseChoice | null,
+  { placements, clusterMs }: Pick<KeyStore, 'placements' | 'clusterMs'>,
+): Promise<ExpectedData[]> {
+  const bytes = new Float64Array(SLOT_COUNT);
+  for await (const entries of file) {
+    for (const { database, key, value, expiresAtMs } of entries) {
+      const isExpired = expiresAtMs !== 0 && expiresAtMs <= clusterMs;
+      if (value === null || isExpired || database !== (choice?.from ?? database)) continue;
+      (bytes[placements.slotOf(choice?.to ?? database, key)] as number) += chargeOf(key.length, value.length);
+    }
+  }
+  return Array.from(bytes, (memoryBytes, slot) => ({ firstSlot: slot, lastSlot: slot, memoryBytes }));
 }
 
 /**

@@ -25,6 +25,7 @@ interface Copied {
 /** The state of a running step. Each status replaces the previous one. */
 export type Status =
   | { readonly kind: 'transfer'; readonly step: Step; readonly bytes: number; readonly elapsedMs: number }
+  | { readonly kind: 'splitting'; readonly done: number; readonly total: number }
   | { readonly kind: 'checking'; readonly source: string }
   | ({ readonly kind: 'read' | 'exported' } & Copied)
   | ({ readonly kind: 'imported'; readonly elapsedMs: number } & Copied)
@@ -57,6 +58,8 @@ export function describeProgress(status: Status): string {
       const left = done === 0 ? '' : `, ${durationText(elapsedMs * (total / done - 1))} left`;
       return `${verb} ${unit} ${done + 1} of ${total}: ${bytesText(Math.round(bytes))} at ${rateText(bytes, elapsedMs)}${left}`;
     }
+    case 'splitting':
+      return `adding shard ${status.done + 1} of ${status.total}`;
     case 'checking':
       return `checking ${status.source}`;
     case 'read':

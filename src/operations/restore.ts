@@ -3,8 +3,8 @@
  * settings and users (docs/decisions/0056-restores.md).
  */
 import { QuorateError, type ErrorReason } from '../base/errors/index.js';
-import { EMPTY_BYTES } from '../base/index.js';
-import type { ControlMethods, MetaBackup, RestoreState } from '../ports/index.js';
+import { ALL_SLOTS, EMPTY_BYTES } from '../base/index.js';
+import type { MetaBackup, RestoreState } from '../ports/index.js';
 import { RULE_SETTING } from '../settings/rules/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import {
@@ -45,6 +45,7 @@ import {
 import { unlessInterrupted, usageError, type AdminClient } from './cluster.js';
 import { continueRestore, describeRestore } from './health.js';
 import { notesTo, Pace, type OnProgress } from './progress.js';
+import { memoryOf, splitAhead, type ExpectedData } from './split-ahead.js';
 import { count, shellWord, timeText } from './text.js';
 
 /** Progress is recorded at most this often, because each update is sent to all nodes. */
@@ -57,7 +58,9 @@ const CLOCK_MARGIN_MS = 60_000;
 
 /** What the user has to do before the restore can resume. */
 const REMEDIES: Partial<Record<ErrorReason, string>> = {
-  OUT_OF_MEMORY: 'give the nodes more memory, add nodes, or split a shard that is at its size limit; then ',
+  OUT_OF_MEMORY: 'give the nodes more memory, or add nodes; then ',
+  MEMORY_SHARE_EXCEEDED: 'give the nodes more memory; then ',
+  SHARD_FULL: 'split the shard with `quorate shard split`; then ',
   TOO_LARGE: 'give the nodes more memory; then ',
   PREFIX_FULL: 'raise the limit that `quorate rules list` shows; then ',
   DISK_FULL: 'free up or add disk space; then ',
@@ -119,6 +122,7 @@ interface Job {
   readonly users: Uint8Array;
   /** Each placement keeps a prefix or database in one shard. Placements are restored only if settings are too. */
   readonly placements: MetaBackup['placements'];
+  readonly expected: readonly ExpectedData[];
 }
 
 export async function restoreBackup(
@@ -139,6 +143,8 @@ async function checkAndRestore(job: Job): Promise<RestoreResult> {
   if (options.replace === true)
     await admin.ports.confirm?.(`keys that start with "${options.into}" will be overwritten`);
   await checkFiles(job);
+  // No shard can be split while the restore holds slot migrations.
+  await splitAhead(admin, job.expected, job.onProgress, job.settings.restored);
   return unlessInterrupted(admin.ports, restore(job), () => {
     const next = 'run the same command to resume, or `quorate restore --abort` to cancel';
     return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the restore is unfinished', { next });
@@ -183,7 +189,19 @@ async function prepare(
     settings,
     users,
     placements: isWhole && options.settings ? meta.placements : [],
+    expected: expectedData(manifest, meta, options),
   };
+}
+
+/** Empty if only a prefix is restored, because a backup doesn't record the sizes of prefixes. */
+function expectedData(
+  { shards }: Manifest,
+  { placements }: MetaBackup,
+  { prefix = '', into = '', settings }: RestoreOptions,
+): readonly ExpectedData[] {
+  if (prefix !== '') return [];
+  const keepsSlots = into === '' && (settings || placements.length === 0);
+  return keepsSlots ? shards : [{ ...ALL_SLOTS, memoryBytes: memoryOf(shards) }];
 }
 
 export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
@@ -327,6 +345,8 @@ async function restoreHeld(job: Job, hold: SlotMigrationHold): Promise<RestoreRe
  */
 async function restorePlacements({ calls, placements }: Job): Promise<void> {
   if (placements.length === 0) return;
+  // Shards may have been added since the checks.
+  await calls.reload(calls.cluster.mapVersion);
   const own = await calls.placements();
   for (const { slot, ...wanted } of placements) {
     if (own.find(wanted) !== undefined) continue;
@@ -543,7 +563,7 @@ export interface SettingsPlan {
 /** Chooses the settings to restore. A setting that was already changed in the new cluster keeps its value. */
 async function planSettings(calls: ClusterCalls, settings: Settings): Promise<SettingsPlan> {
   if (settings.length === 0) return { restored: [], leftOut: [] };
-  const rows = [...(await listSettings(calls, '')), ...(await listSettings(calls, RULE_SETTING))];
+  const rows = [...(await calls.settings()), ...(await calls.settings(RULE_SETTING))];
   const present = new Map(rows.map((row) => [row.name, row]));
   const isRestored = ({ name, value }: Settings[number]): boolean => {
     const row = present.get(name);
@@ -563,15 +583,7 @@ function tierRules(settings: Settings): Settings {
 
 /** Whether any of the cluster's rules gives keys a TTL when they are written. */
 async function hasTtlRule(calls: ClusterCalls): Promise<boolean> {
-  return (await listSettings(calls, RULE_SETTING)).some(({ value }) => value.includes('ttl='));
-}
-
-async function listSettings(
-  calls: ClusterCalls,
-  name: string,
-): Promise<ControlMethods['config']['response']['settings']> {
-  return (await calls.persist(() => calls.admin.call('config', { action: 'list', name, value: '' })))
-    .settings;
+  return (await calls.settings(RULE_SETTING)).some(({ value }) => value.includes('ttl='));
 }
 
 async function writeSettings(calls: ClusterCalls, settings: Settings): Promise<void> {

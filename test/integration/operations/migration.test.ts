@@ -587,3 +587,12 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     expect((await follower.ended).code).toBe(0);
   });
 });
+
+// This test is last, because it changes the shared cluster's shards.
+it.skipIf(!hasRedis())('E336 an import adds shards for the size that Redis reports', async () => {
+  const { url, redis } = await startRedis();
+  await redis.eval("for i = 1, 400 do redis.call('SET', i, string.rep('v', 10000)) end", 0);
+  await run('config set shards.splitBytes 1mb --yes');
+  expect(await run(`import ${url}`)).toMatchObject({ code: 0, err: has('adding 3 shards') });
+  expect([await quorate.dbsize(), bulk.shards.length]).toEqual([400, 6]);
+});

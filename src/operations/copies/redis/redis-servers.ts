@@ -112,6 +112,26 @@ export class RedisServers {
     await Promise.all(this.primaries.map((address) => this.checkServer(address)));
   }
 
+  /**
+   * The memory that the servers use for keys and values, or 0 if they don't show it. One database's part is estimated
+   * from its number of keys.
+   */
+  async dataBytes(database?: number): Promise<number> {
+    let bytes = 0;
+    for (const address of this.primaries) {
+      const connection = await this.at(address);
+      let [all, wanted] = [0, 0];
+      for (const [name, figures] of await connection.info('keyspace')) {
+        const keys = Number(/^keys=(\d+)/.exec(figures)?.[1] ?? 0);
+        all += keys;
+        if (database === undefined || name === `db${database}`) wanted += keys;
+      }
+      const used = Number((await connection.info('memory')).get('used_memory_dataset'));
+      if (wanted > 0 && Number.isSafeInteger(used)) bytes += Math.round((used * wanted) / all);
+    }
+    return bytes;
+  }
+
   /** How far the server's clock is ahead of the target's; null if that isn't known. */
   aheadMsOf(address: string): number | null {
     return this.clocks.get(address) ?? null;

@@ -7,10 +7,11 @@ import { setMaxListeners } from 'node:events';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import { lineOf } from '../../bytes-text.js';
+import type { ExpectedData } from '../../split-ahead.js';
 import { reportLibraries, reportTo } from '../file-entries.js';
 import type { Mirror, SourceProgress, Source } from '../mirror.js';
 import type { SourceEntry } from '../copy-counts.js';
-import type { KeyPage } from '../target.js';
+import type { DatabaseChoice, KeyPage } from '../target.js';
 import { RedisServers, scanKeys } from './redis-servers.js';
 import { NotificationFeed } from './notification-feed.js';
 import { ErrorReply, type ConnectionSettings } from './redis-connection.js';
@@ -59,11 +60,15 @@ export class RedisSource implements Source {
     this.seeds = [options.address];
   }
 
-  /** Fails if a server is unreachable, rejects the login, or may be missing data, as an out-of-sync replica may. */
-  async verify(): Promise<void> {
+  /**
+   * Fails if a server is unreachable, rejects the login, or may be missing data, as an out-of-sync replica may. Returns
+   * the estimated size of the data to copy.
+   */
+  async verify(choice: DatabaseChoice | null): Promise<ExpectedData[]> {
     const ended = new AbortController();
     try {
-      await this.findServers(ended.signal, Date.now);
+      const servers = await this.findServers(ended.signal, Date.now);
+      return [{ ...ALL_SLOTS, memoryBytes: await servers.dataBytes(choice?.from) }];
     } finally {
       ended.abort();
     }

@@ -10,7 +10,7 @@ import { ExportWriter } from '../../../../../src/operations/copies/json-lines.js
 import { StateFile } from '../../../../../src/operations/follow.js';
 import { checkEntries } from '../../../../../src/operations/import.js';
 import type { SourceEntry } from '../../../../../src/operations/copies/copy-counts.js';
-import { slotOfKey } from '../../../../../src/base/index.js';
+import { NO_PLACEMENTS, slotOfKey } from '../../../../../src/base/index.js';
 import { RdbReader } from '../../../../../src/base/rdb/index.js';
 import { FakeCluster } from '../../../../support/clients/cluster-replies.js';
 import { describeKeys, stateOf } from '../../../../support/clients/cluster-keys.js';
@@ -206,7 +206,11 @@ describe('an RDB file', () => {
       rdbOf(names.map((key) => `\x00${String.fromCharCode(key.length)}${key}\x01v`).join(''));
     const isInDoubt = async (bytes: Buffer): Promise<boolean> => {
       let found = false;
-      await checkEntries(entriesOf('it', Readable.from([bytes]), (_, isWarning) => (found ||= isWarning)));
+      await checkEntries(
+        entriesOf('it', Readable.from([bytes]), (_, isWarning) => (found ||= isWarning)),
+        null,
+        { placements: NO_PLACEMENTS, clusterMs: 0 },
+      );
       return found;
     };
     const third = keys.filter((key) => slotOfKey(Buffer.from(key)) <= 5460);

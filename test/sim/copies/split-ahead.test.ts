@@ -1,0 +1,117 @@
+/** Restores and imports add the shards that their data needs before they write it. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+
+import { ALL_SLOTS, QuorateError } from '../../../src/base/index.js';
+import { BulkClient } from '../../../src/client/index.js';
+import { ExportWriter } from '../../../src/operations/copies/json-lines.js';
+import { splitSlotsOf } from '../../../src/operations/split-ahead.js';
+import { stateOf } from '../../support/clients/cluster-keys.js';
+import { FollowingWorld } from '../worlds/following-world.js';
+import { ReshardingWorld } from '../worlds/resharding-world.js';
+
+const KEYS = 300;
+const VALUE_BYTES = 10_000;
+
+test.each([
+  ['data that fits', 8192, [50, 50], []],
+  ['evenly spread data', 16_384, [300], [4096, 8192, 12_288]],
+  ['small shards of a backup', 4096, [40, 40, 40, 40], [8192]],
+  ['a large shard between small ones', 4096, [10, 150, 10], [4096, 6144, 8192]],
+  ['one huge slot', 1, [0, 900, 0], []],
+  ['two huge slots', 1, [0, 900, 0, 900], [3]],
+])('the slots to split at for %s', (_what, width, sizes, slots) => {
+  const expected = sizes.map((memoryBytes, i) => ({
+    firstSlot: i * width,
+    lastSlot: (i + 1) * width - 1,
+    memoryBytes,
+  }));
+  expect(splitSlotsOf(ALL_SLOTS, expected, 100)).toEqual(slots);
+});
+
+describe('E336 a restore', () => {
+  let source: ReshardingWorld;
+  const newCluster = (): ReshardingWorld => new ReshardingWorld(1, 2, source.store, { nodes: 1 });
+  const restore = async (world: ReshardingWorld): Promise<string> => {
+    const { code, err } = await world.quorate('restore backups');
+    expect([code, world.number('DBSIZE')], err).toEqual([0, KEYS]);
+    return err;
+  };
+  beforeAll(async () => {
+    source = new ReshardingWorld(1, 1, undefined, { nodes: 1 });
+    source.set('shards.splitBytes', '1mb');
+    await source.json('place bullmq');
+    source.fillMany('key:', KEYS, VALUE_BYTES);
+    await source.json('backup create backups');
+  });
+
+  test('splits empty shards by the backup’s settings, into shards that can merge again', async () => {
+    const world = newCluster();
+    expect(await restore(world)).toContain('adding 3 shards');
+    expect(world.state.shards.filter(({ isAutomatic }) => isAutomatic)).toHaveLength(3);
+    expect(world.metric('slot_migration_copied_bytes_total')[0]).toBeLessThan(VALUE_BYTES);
+  });
+
+  test('adds no shards if automatic splits are off', async () => {
+    const world = newCluster();
+    world.set('shards.autoSplit', 'off');
+    expect(await restore(world)).toContain('shards.autoSplit is off');
+    expect(world.state.shards).toHaveLength(1);
+  });
+
+  test('loads the keys anyway if its user may not split shards', async () => {
+    const world = newCluster();
+    world.beforeCall = (method) => {
+      if (method === 'manage') throw new QuorateError('PERMISSION_DENIED', 'not allowed');
+    };
+    expect(await restore(world)).toContain("can't be split first: not allowed");
+  });
+
+  test('adds the missing shards when it resumes, although the killed run still holds slot migrations', async () => {
+    const world = newCluster();
+    world.set('shards.autoSplit', 'off');
+    let batches = 0;
+    world.beforeCall = (_method, _address, request) => {
+      if (batches > 3) throw new Error('killed');
+      if ('action' in request && request.action === 'put') batches++;
+    };
+    await expect(world.quorate('restore backups')).rejects.toThrow('killed');
+    world.beforeCall = () => undefined;
+    world.set('shards.autoSplit', 'on');
+    expect(await restore(world)).toMatch(/adding 3 shards[^]*resuming/);
+    expect(world.state.shards).toHaveLength(4);
+  });
+});
+
+test('E339 a restore that fills one shard after another evicts nothing while the node has room', async () => {
+  const source = new ReshardingWorld(4, 1, undefined, { nodes: 1 });
+  source.fillMany('key:', 2800, 1000);
+  await source.json('backup create backups');
+  const world = new ReshardingWorld(1, 2, source.store, { nodes: 1 });
+  world.set('shards.splitBytes', '1mb');
+  world.set('memory.maxItems', '4000');
+  world.set('eviction.policy', 'lru');
+  await world.json('restore backups --rate 256kb');
+  world.run(5000);
+  expect([world.state.shards.length, world.number('DBSIZE')]).toEqual([4, 2800]);
+});
+
+test('E336 an import of a file splits for the keys that it will write', () => {
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-split-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const [file, writer] = [path.join(directory, 'keys'), new ExportWriter()];
+  const states = Array.from({ length: 2 * KEYS }, (_, i) =>
+    stateOf(`key:${i >> 1}`, 'v'.repeat(VALUE_BYTES), i % 2),
+  );
+  writeFileSync(file, Buffer.concat([writer.head('source', 0), writer.lines(states), writer.end()]));
+  const world = new FollowingWorld(1);
+  return world.play(async (_source, target) => {
+    await world.run('config set shards.splitBytes 1mb --yes');
+    const { code, err } = await world.run(`import ${file} --database 1`);
+    expect([code, err]).toEqual([0, expect.stringContaining('adding 2 shards')]);
+    expect(Object.keys(await world.keysOf(target))).toHaveLength(KEYS);
+    expect(new BulkClient(target).shards).toHaveLength(4);
+  });
+});
