@@ -589,7 +589,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
 });
 
 // This test is last, because it changes the shared cluster's shards.
-it.skipIf(!hasRedis())('E336 an import adds shards for the size that Redis reports', async () => {
+it.skipIf(!hasRedis())('E339 an import adds shards for the size that Redis reports', async () => {
   const { url, redis } = await startRedis();
   await redis.eval("for i = 1, 400 do redis.call('SET', i, string.rep('v', 10000)) end", 0);
   await run('config set shards.splitBytes 1mb --yes');

@@ -31,7 +31,7 @@ test.each([
   expect(splitSlotsOf(ALL_SLOTS, expected, 100)).toEqual(slots);
 });
 
-describe('E336 a restore', () => {
+describe('E339 a restore', () => {
   let source: ReshardingWorld;
   const newCluster = (): ReshardingWorld => new ReshardingWorld(1, 2, source.store, { nodes: 1 });
   const restore = async (world: ReshardingWorld): Promise<string> => {
@@ -85,7 +85,7 @@ describe('E336 a restore', () => {
   });
 });
 
-test('E339 a restore that fills one shard after another evicts nothing while the node has room', async () => {
+test('E342 a restore that fills one shard after another evicts nothing while the node has room', async () => {
   const source = new ReshardingWorld(4, 1, undefined, { nodes: 1 });
   source.fillMany('key:', 2800, 1000);
   await source.json('backup create backups');
@@ -98,7 +98,7 @@ test('E339 a restore that fills one shard after another evicts nothing while the
   expect([world.state.shards.length, world.number('DBSIZE')]).toEqual([4, 2800]);
 });
 
-test('E336 an import of a file splits for the keys that it will write', () => {
+test('E339 an import of a file splits for the keys that it will write', () => {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-split-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const [file, writer] = [path.join(directory, 'keys'), new ExportWriter()];

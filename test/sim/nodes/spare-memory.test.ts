@@ -11,7 +11,7 @@ function limitedWorld(): ReshardingWorld {
   return world;
 }
 
-test('E337 writes to one of several shards get OOM only when the node is nearly full', () => {
+test('E340 writes to one of several shards get OOM only when the node is nearly full', () => {
   const world = limitedWorld();
   const length = 500_000;
   let [written, reply] = [-1, ''];
@@ -21,7 +21,7 @@ test('E337 writes to one of several shards get OOM only when the node is nearly 
   expect((written * length) / USABLE_BYTES).toBeGreaterThan(0.89);
 });
 
-test('E338 a script that stores more than its shard’s share succeeds when it is retried', () => {
+test('E341 a script that stores more than its shard’s share succeeds when it is retried', () => {
   const world = limitedWorld();
   const script = "local v = string.rep('v', 1e6) for i = 1, 18 do redis.call('SET', KEYS[1] .. i, v) end";
   const store = (): string => world.ask(['EVAL', script, '1', '{a}']).join();

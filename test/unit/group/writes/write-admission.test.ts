@@ -281,7 +281,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['3: ok']);
   });
 
-  it('E337 waits for a larger budget while the node has spare memory, unless it only replaces a value', () => {
+  it('E340 waits for a larger budget while the node has spare memory, unless it only replaces a value', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.t.replica.setSpareMemory(true, false);
     shard.fill(2);
@@ -296,7 +296,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY', '3: rejected OUT_OF_MEMORY']);
   });
 
-  it('E339 evicts during a restore or an import only once the budget has failed to grow', () => {
+  it('E342 evicts during a restore or an import only once the budget has failed to grow', () => {
     const shard = new Shard(2 * ITEM_BYTES);
     shard.t.replica.setSpareMemory(true, true);
     shard.fill(2);

@@ -35,7 +35,7 @@ test('E301 as in Redis, a script can catch the OOM error of its first write', ()
   expect(shardWith(BUDGET).run(evalCommand(`return ${STORE}.err:sub(1, 3)`))).toBe('=$3\r\nOOM\r\n');
 });
 
-describe('E338 a script that runs out of memory names the cause', () => {
+describe('E341 a script that runs out of memory names the cause', () => {
   const withCharge = (d: KvDriver, charge: number): KvDriver => {
     Object.defineProperty((d.kv as unknown as { state: object }).state, 'charge', { get: () => charge });
     return d;
