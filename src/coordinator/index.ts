@@ -4,7 +4,7 @@
  */
 export { needsMemory, type SlotMigrationMemory } from './copy-memory.js';
 export { MemoryAllocator, PRESSURE_MS, type MemoryAllocatorDeps } from './memory-allocator.js';
-export type { NodeLimits } from './memory-shares.js';
+export { chargeBytesMax, hasSpareMemory, type NodeLimits } from './memory-shares.js';
 export { compareAddresses, initialVersion, planGenesis, type GenesisOptions } from './genesis.js';
 export { LeaderBalance, ShutdownTransfers } from './leaders.js';
 export {
@@ -46,7 +46,7 @@ export type {
   ShardSettings,
 } from './ports.js';
 export { Balancer } from './balancing/balancer.js';
-export { SMALLER_PERCENT_MIN, type WhyCopyDoesNotFit } from './balancing/policy.js';
+export { EVICTED_RATIO_MAX, SMALLER_PERCENT_MIN, type WhyCopyDoesNotFit } from './balancing/policy.js';
 export {
   splitPointOf,
   SPREAD_BYTES_RATIO,

@@ -123,6 +123,8 @@ export interface Machine extends StateMachine {
   itemOf?(hash: number, version: number, into: Item): boolean;
   /** Visits one page of items. Start with `cursor` 0, then pass the previous result until it is 0 again. */
   sweep?(cursor: number, into: Item, visit: () => void): number;
+  /** Visits a database's collections that have at least `HUGE_COLLECTION_BYTES`. */
+  visitHuge?(database: number, into: Item, visit: () => void): void;
   /** Reports key accesses to the sampler. Loading a snapshot detaches the sampler. */
   setSampler?(sampler: KeySampler | null): void;
   /**
@@ -156,6 +158,8 @@ export interface MachineMemory extends ValueLengths {
   readonly isDroppingOrphans: boolean;
   /** Whether any placement points to this shard. A placement keeps all keys of a prefix or database in one shard. */
   readonly hasPlacedKeys: boolean;
+  /** How many commands this replica has rejected while applying them, because they didn't fit in the budget. */
+  readonly lackOfMemoryCount: number;
   /** The part of `charge` used by keys that have a placement and are never evicted. */
   readonly queueBytes: number;
   /** The total number of bytes that the items count against the shard's budget. */

@@ -176,6 +176,8 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly isDroppingOrphans: boolean;
   /** Whether a placement points to this shard. A placement keeps all keys of a prefix or database in one shard. */
   readonly hasPlacedKeys: boolean;
+  /** How many commands this replica has rejected while applying them, because they didn't fit in the budget. */
+  readonly lackOfMemoryCount: number;
   /** The part of `charge` used by keys that have a placement and are never evicted. */
   readonly queueBytes: number;
   /**
@@ -242,6 +244,8 @@ export interface Kv extends StateMachine, ValueLengths {
   itemOf(hash: number, version: number, into: Item): boolean;
   /** Visits the items of one page of one database (`Databases.sweep`). */
   sweep(cursor: number, into: Item, visit: () => void): number;
+  /** Visits a database's huge collections (`Table.visitHuge`). */
+  visitHuge(database: number, into: Item, visit: () => void): void;
   /** Sets the key sampler, which isn't part of the state. Loading a snapshot removes the sampler. */
   setSampler(sampler: KeySampler | null): void;
   /** Compacts the table by at most `itemsMax` items to release memory. Returns false if there was nothing to do. */

@@ -482,6 +482,10 @@ class ShardKv implements Kv, LocalState {
     return this.state.slotMigration.isDropping;
   }
 
+  get lackOfMemoryCount(): number {
+    return this.writes.context.lackOfMemoryCount;
+  }
+
   get hasPlacedKeys(): boolean {
     const { state } = this;
     return !state.ownsAllSlots && state.placements.list.some(({ slot }) => state.ownsSlot(slot));
@@ -652,6 +656,13 @@ class ShardKv implements Kv, LocalState {
     const visitOwn = (): void =>
       state.isOrphaned(state.databases.sweptDatabase, into) ? undefined : visit();
     return state.databases.sweep(cursor, into, state.slotMigration.mayHaveOrphans ? visitOwn : visit);
+  }
+
+  visitHuge(database: number, into: Item, visit: () => void): void {
+    const { state } = this;
+    state.databases
+      .toRead(database)
+      .visitHuge(into, () => (state.isOrphaned(database, into) ? undefined : visit()));
   }
 
   setSampler(sampler: KeySampler | null): void {

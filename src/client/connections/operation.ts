@@ -7,6 +7,7 @@ import {
   assert,
   ERROR_REASONS,
   isForAnyReplica,
+  isLackOfMemory,
   QuorateError,
   reasonFromNumber,
   type ErrorReason,
@@ -66,6 +67,8 @@ export interface ClientOperation {
   readonly envelopeOnly?: boolean;
   /** True for a `call` whose command is known not to write. */
   readonly isReadCommand?: boolean;
+  /** True for one of a script's first runs. Later operations on `key` aren't sent until it has a response. */
+  readonly isScriptTrial?: boolean;
   readonly consistency: Consistency;
   /** Applies to `stale` reads. Undefined or 0 selects the server's default. */
   readonly maxStalenessMs?: number;
@@ -182,7 +185,7 @@ export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSes
   // The session has stored this error as the write's response, so a retry would get it again. Retrying would also hold
   // up the shard's operations on other prefixes, which aren't at their limit.
   if (reason === 'PREFIX_FULL') return false;
-  if (operation.isOptional === true && (reason === 'OUT_OF_MEMORY' || reason === 'DISK_FULL')) return false;
+  if (operation.isOptional === true && (isLackOfMemory(reason) || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');
 }
 

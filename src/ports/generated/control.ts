@@ -1918,9 +1918,11 @@ export interface ShardAtCut {
   readonly timeMs: number;
   readonly keys: number;
   readonly stateHash: string;
+  /** What the keys count against the shard's memory budget. */
+  readonly memoryBytes: number;
 }
 export const SHARD_AT_CUT: pb.JsonMessageType<ShardAtCut> = /* @__PURE__ */ pb.messageType({
-  create: (): ShardAtCut => ({ id: 0, firstSlot: 0, lastSlot: 0, index: 0, term: 0, version: 0, timeMs: 0, keys: 0, stateHash: '' }),
+  create: (): ShardAtCut => ({ id: 0, firstSlot: 0, lastSlot: 0, index: 0, term: 0, version: 0, timeMs: 0, keys: 0, stateHash: '', memoryBytes: 0 }),
   readField(m: pb.Draft<ShardAtCut>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.id = r.expect(tag, 0).uint32(); return;
@@ -1932,6 +1934,7 @@ export const SHARD_AT_CUT: pb.JsonMessageType<ShardAtCut> = /* @__PURE__ */ pb.m
       case 7: m.timeMs = r.expect(tag, 0).uint64(); return;
       case 8: m.keys = r.expect(tag, 0).uint64(); return;
       case 9: m.stateHash = r.expect(tag, 2).text(); return;
+      case 10: m.memoryBytes = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -1945,8 +1948,9 @@ export const SHARD_AT_CUT: pb.JsonMessageType<ShardAtCut> = /* @__PURE__ */ pb.m
     pb.writeUint64(w, 7, pb.clamp64(m.timeMs));
     pb.writeUint64(w, 8, pb.clamp64(m.keys));
     pb.writeString(w, 9, m.stateHash);
+    pb.writeUint64(w, 10, pb.clamp64(m.memoryBytes));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, version: pb.SCALAR_SCHEMAS.uint64, timeMs: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64, stateHash: pb.SCALAR_SCHEMAS.string }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, version: pb.SCALAR_SCHEMAS.uint64, timeMs: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64, stateHash: pb.SCALAR_SCHEMAS.string, memoryBytes: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 const CUT_STEP_KIND = { check: 1, pause: 2, resume: 3 } as const;
@@ -3214,9 +3218,11 @@ export interface SplitShardRequest {
   readonly force: boolean;
   readonly dryRun: boolean;
   readonly forwarded: boolean;
+  /** Treat the new shard like one that was split off automatically, so that it is merged again if it stays small. */
+  readonly isAutomatic?: boolean | undefined;
 }
 export const SPLIT_SHARD_REQUEST: pb.JsonMessageType<SplitShardRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): SplitShardRequest => ({ group: 0, at: 0, parts: 0, nodes: [], force: false, dryRun: false, forwarded: false }),
+  create: (): SplitShardRequest => ({ group: 0, at: 0, parts: 0, nodes: [], force: false, dryRun: false, forwarded: false, isAutomatic: undefined }),
   readField(m: pb.Draft<SplitShardRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.group = r.expect(tag, 0).uint32(); return;
@@ -3226,6 +3232,7 @@ export const SPLIT_SHARD_REQUEST: pb.JsonMessageType<SplitShardRequest> = /* @__
       case 5: m.force = r.expect(tag, 0).bool(); return;
       case 6: m.dryRun = r.expect(tag, 0).bool(); return;
       case 7: m.forwarded = r.expect(tag, 0).bool(); return;
+      case 8: m.isAutomatic = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -3237,8 +3244,9 @@ export const SPLIT_SHARD_REQUEST: pb.JsonMessageType<SplitShardRequest> = /* @__
     pb.writeBool(w, 5, m.force);
     pb.writeBool(w, 6, m.dryRun);
     pb.writeBool(w, 7, m.forwarded);
+    pb.writeBool(w, 8, m.isAutomatic);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, at: pb.SCALAR_SCHEMAS.uint32, parts: pb.SCALAR_SCHEMAS.uint32, nodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), force: pb.SCALAR_SCHEMAS.bool, dryRun: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, at: pb.SCALAR_SCHEMAS.uint32, parts: pb.SCALAR_SCHEMAS.uint32, nodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), force: pb.SCALAR_SCHEMAS.bool, dryRun: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool, isAutomatic: pb.SCALAR_SCHEMAS.bool }, [], ['isAutomatic']),
 });
 
 export interface MergeShardsRequest {
@@ -4177,14 +4185,17 @@ export interface AdviceResponse {
   /** How long key usage has been measured. */
   readonly windowMs: number;
   readonly silentNodes: readonly number[];
+  /** The limit with the least time left or, if nothing is growing, the fullest one. */
+  readonly firstLimit?: LimitUsage | undefined;
 }
 export const ADVICE_RESPONSE: pb.JsonMessageType<AdviceResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): AdviceResponse => ({ advice: [], windowMs: 0, silentNodes: [] }),
+  create: (): AdviceResponse => ({ advice: [], windowMs: 0, silentNodes: [], firstLimit: undefined }),
   readField(m: pb.Draft<AdviceResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.advice = pb.append(m.advice, pb.readMessage(r, tag, ADVICE)); return;
       case 2: m.windowMs = r.expect(tag, 0).uint64(); return;
       case 3: m.silentNodes = pb.readUint32List(r, tag, m.silentNodes); return;
+      case 4: m.firstLimit = pb.readMessage(r, tag, LIMIT_USAGE, m.firstLimit); return;
       default: r.skip(tag);
     }
   },
@@ -4192,12 +4203,64 @@ export const ADVICE_RESPONSE: pb.JsonMessageType<AdviceResponse> = /* @__PURE__ 
     pb.writeMessages(w, 1, ADVICE, m.advice);
     pb.writeUint64(w, 2, pb.clamp64(m.windowMs));
     pb.writeUint32List(w, 3, m.silentNodes);
+    pb.writeMessage(w, 4, LIMIT_USAGE, m.firstLimit, false);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { advice: pb.listSchema(ADVICE.schema(use)), windowMs: pb.SCALAR_SCHEMAS.uint64, silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { advice: pb.listSchema(ADVICE.schema(use)), windowMs: pb.SCALAR_SCHEMAS.uint64, silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), firstLimit: LIMIT_USAGE.schema(use) }, [], ['firstLimit']),
+});
+
+/** A limit at which the cluster stops growing, and how close it is. */
+export interface LimitUsage {
+  /** A node's `memory`, `keys` or `disk`, the size of a `slot`, the size of a `shard` that isn't split automatically, or the number of `shards`. */
+  readonly kind: string;
+  /** The node that measured it. */
+  readonly node: number;
+  /** `shard` is set for a shard or slot, and `slot` for a slot. */
+  readonly shard: number;
+  readonly slot: number;
+  /** The slot's largest placement, if any. `prefix` is empty if the user has no permission to read its keys. */
+  readonly prefix: string;
+  readonly database?: number | undefined;
+  /** In bytes, keys or shards. Data that can be evicted doesn't count. For a disk, `used` is the size of the node's data in memory, and `max` adds the disk space that is left. */
+  readonly used: number;
+  readonly max: number;
+  /** Without sustained growth, `growth_per_hour` is 0 and `seconds_left` is unset. */
+  readonly growthPerHour: number;
+  readonly secondsLeft?: number | undefined;
+}
+export const LIMIT_USAGE: pb.JsonMessageType<LimitUsage> = /* @__PURE__ */ pb.messageType({
+  create: (): LimitUsage => ({ kind: '', node: 0, shard: 0, slot: 0, prefix: '', database: undefined, used: 0, max: 0, growthPerHour: 0, secondsLeft: undefined }),
+  readField(m: pb.Draft<LimitUsage>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.kind = r.expect(tag, 2).text(); return;
+      case 2: m.node = r.expect(tag, 0).uint32(); return;
+      case 3: m.shard = r.expect(tag, 0).uint32(); return;
+      case 4: m.slot = r.expect(tag, 0).uint32(); return;
+      case 5: m.prefix = r.expect(tag, 2).text(); return;
+      case 6: m.database = r.expect(tag, 0).uint32(); return;
+      case 7: m.used = r.expect(tag, 0).uint64(); return;
+      case 8: m.max = r.expect(tag, 0).uint64(); return;
+      case 9: m.growthPerHour = r.expect(tag, 0).uint64(); return;
+      case 10: m.secondsLeft = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<LimitUsage>) {
+    pb.writeString(w, 1, m.kind);
+    pb.writeUint32(w, 2, pb.clamp32(m.node));
+    pb.writeUint32(w, 3, pb.clamp32(m.shard));
+    pb.writeUint32(w, 4, pb.clamp32(m.slot));
+    pb.writeString(w, 5, m.prefix);
+    pb.writeOptionalUint32(w, 6, m.database);
+    pb.writeUint64(w, 7, pb.clamp64(m.used));
+    pb.writeUint64(w, 8, pb.clamp64(m.max));
+    pb.writeUint64(w, 9, pb.clamp64(m.growthPerHour));
+    pb.writeOptionalUint32(w, 10, m.secondsLeft);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { kind: pb.SCALAR_SCHEMAS.string, node: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, slot: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, database: pb.SCALAR_SCHEMAS.uint32, used: pb.SCALAR_SCHEMAS.uint64, max: pb.SCALAR_SCHEMAS.uint64, growthPerHour: pb.SCALAR_SCHEMAS.uint64, secondsLeft: pb.SCALAR_SCHEMAS.uint32 }, [], ['database', 'secondsLeft']),
 });
 
 export interface Advice {
-  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards`, `one_shard`, `split_blocked`, `shard_too_large` or `prefix_conflicts`. */
+  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards`, `one_shard`, `split_blocked`, `shard_too_large`, `slot_filling` or `prefix_conflicts`. */
   readonly kind: string;
   /** Empty if the advice doesn't concern a prefix, or if `hidden` is set. */
   readonly prefix: Uint8Array;
@@ -4268,7 +4331,7 @@ export const RECORD_EVENTS_RESPONSE: pb.JsonMessageType<RecordEventsResponse> = 
 });
 
 export interface UsageRequest {
-  /** Omit `prefixes` from the response. */
+  /** Omit `prefixes`, `conflicts` and `limits` from the response. */
   readonly shardsOnly: boolean;
 }
 export const USAGE_REQUEST: pb.JsonMessageType<UsageRequest> = /* @__PURE__ */ pb.messageType({
@@ -4292,16 +4355,14 @@ export interface UsageResponse {
   /** The node's `memory.max` and `memory.maxItems` settings, or 0 for no limit. */
   readonly memoryBytesMax: number;
   readonly memoryItemsMax: number;
-  /** The disk space left before the node rejects writes, and the rate at which it has recently been shrinking. */
-  readonly diskSpareBytes: number;
-  readonly diskBytesPerHour: number;
   /** The shards that this node leads, except those without slots. */
   readonly shards: readonly ShardUsage[];
   /** Unset if there have been no recent conflicts. */
   readonly conflicts?: ConflictUsage | undefined;
+  readonly limits: readonly LimitUsage[];
 }
 export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, diskSpareBytes: 0, diskBytesPerHour: 0, shards: [], conflicts: undefined }),
+  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, shards: [], conflicts: undefined, limits: [] }),
   readField(m: pb.Draft<UsageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.node = r.expect(tag, 0).uint32(); return;
@@ -4309,10 +4370,9 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
       case 3: m.prefixes = pb.append(m.prefixes, pb.readMessage(r, tag, PREFIX_USAGE_INFO)); return;
       case 4: m.memoryBytesMax = r.expect(tag, 0).uint64(); return;
       case 5: m.memoryItemsMax = r.expect(tag, 0).uint64(); return;
-      case 6: m.diskSpareBytes = r.expect(tag, 0).uint64(); return;
-      case 7: m.diskBytesPerHour = r.expect(tag, 0).uint64(); return;
       case 8: m.shards = pb.append(m.shards, pb.readMessage(r, tag, SHARD_USAGE)); return;
       case 9: m.conflicts = pb.readMessage(r, tag, CONFLICT_USAGE, m.conflicts); return;
+      case 10: m.limits = pb.append(m.limits, pb.readMessage(r, tag, LIMIT_USAGE)); return;
       default: r.skip(tag);
     }
   },
@@ -4322,12 +4382,11 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
     pb.writeMessages(w, 3, PREFIX_USAGE_INFO, m.prefixes);
     pb.writeUint64(w, 4, pb.clamp64(m.memoryBytesMax));
     pb.writeUint64(w, 5, pb.clamp64(m.memoryItemsMax));
-    pb.writeUint64(w, 6, pb.clamp64(m.diskSpareBytes));
-    pb.writeUint64(w, 7, pb.clamp64(m.diskBytesPerHour));
     pb.writeMessages(w, 8, SHARD_USAGE, m.shards);
     pb.writeMessage(w, 9, CONFLICT_USAGE, m.conflicts, false);
+    pb.writeMessages(w, 10, LIMIT_USAGE, m.limits);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, diskSpareBytes: pb.SCALAR_SCHEMAS.uint64, diskBytesPerHour: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)), conflicts: CONFLICT_USAGE.schema(use) }, [], ['conflicts']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)), conflicts: CONFLICT_USAGE.schema(use), limits: pb.listSchema(LIMIT_USAGE.schema(use)) }, [], ['conflicts']),
 });
 
 /** The commands that ran into a locked key on this node. */
@@ -4988,7 +5047,7 @@ export const MONITOR_SERVICE = {
   prefixes: { path: '/quorate.v1.Monitor/Prefixes', request: PREFIXES_REQUEST, response: PREFIXES_RESPONSE },
   /** Returns stuck cross-shard transactions, and the keys with the most lock conflicts. */
   transactions: { path: '/quorate.v1.Monitor/Transactions', request: TRANSACTIONS_REQUEST, response: TRANSACTIONS_RESPONSE },
-  /** Returns recommendations, such as how to raise the hit rate, and predicts when disks will be full. */
+  /** Returns recommendations, such as how to raise the hit rate, and predicts which limit will be reached first. */
   advice: { path: '/quorate.v1.Monitor/Advice', request: ADVICE_REQUEST, response: ADVICE_RESPONSE },
   /** The next four calls inspect the process of the member given in `node`, where 0 means the member that receives the call. See docs/operations/logs.md. */
   logLevel: { path: '/quorate.v1.Monitor/LogLevel', request: LOG_LEVEL_REQUEST, response: LOG_LEVEL_RESPONSE },

@@ -20,7 +20,7 @@ import { linkOf } from '../../../support/links.js';
 
 const POSITION = {
   ...{ id: 3, firstSlot: 1, lastSlot: 9, index: 9, term: 2 },
-  ...{ version: 2 ** 33, timeMs: 2 ** 41, keys: 5, stateHash: 'ab' },
+  ...{ version: 2 ** 33, timeMs: 2 ** 41, keys: 5, memoryBytes: 900, stateHash: 'ab' },
 };
 
 const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: '[::1]:3', respMoved: '[::1]:5', http: 'h:4' };
@@ -147,7 +147,12 @@ const SAMPLES: {
     request: { shardsOnly: true },
     response: {
       ...{ node: 1, windowMs: 2, prefixes: [], memoryBytesMax: 3, memoryItemsMax: 4 },
-      ...{ diskSpareBytes: 5, diskBytesPerHour: 6 },
+      limits: [
+        {
+          ...{ kind: 'slot', node: 1, shard: 2, slot: 3, prefix: '', database: 0 },
+          ...{ used: 5, max: 2 ** 33, growthPerHour: 6, secondsLeft: 0 },
+        },
+      ],
       shards: [
         {
           ...{ shard: 1, firstSlot: 2, lastSlot: 9, bytes: 2 ** 31, isMeasured: true, load: 7 },
