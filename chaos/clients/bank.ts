@@ -31,10 +31,15 @@ export class Bank {
   }
 
   run(clients?: number): Promise<void> {
-    return runTransactionClients(this.context, this.prng, (prng) => {
-      const [accounts, tokens] = prng.pick(this.ledgers);
-      return this.recordViolation((prng.chance(TOKENS_CHANCE) ? tokens : accounts).round(prng));
-    }, clients);
+    return runTransactionClients(
+      this.context,
+      this.prng,
+      (prng) => {
+        const [accounts, tokens] = prng.pick(this.ledgers);
+        return this.recordViolation((prng.chance(TOKENS_CHANCE) ? tokens : accounts).round(prng));
+      },
+      clients,
+    );
   }
 
   /** Audits once more, when the cluster is healthy. */

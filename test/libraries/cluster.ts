@@ -36,7 +36,10 @@ declare module 'vitest' {
  * the cluster doesn't place them. But it drops a client that takes a second to respond, and its scripts can be that slow
  * when they compete for locks in eight shards.
  */
-const PLACEMENTS = [['bullmq', '--prefix', 'preset:'], ['prefix', 'b_']];
+const PLACEMENTS = [
+  ['bullmq', '--prefix', 'preset:'],
+  ['prefix', 'b_'],
+];
 
 function addressesOf(nodes: readonly ServerNode[]): Address[] {
   return nodes.map(({ ports, resp }) => ({ host: '127.0.0.1', port: ports.resp, url: `redis://${resp}` }));
