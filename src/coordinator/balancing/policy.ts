@@ -192,12 +192,21 @@ export class BalancePolicy {
       whyCopyDoesNotFit: this.whyCopyDoesNotFit,
       canPlace: this.canPlace,
     };
-    if (!isSettled(round, reports)) return null;
+    const replied = new Set(reports.map(({ node }) => node));
+    // A node that didn't respond may have just failed, and must not be chosen for anything.
+    if (state.nodes.some(({ id }) => facts.isAlive(id) && !replied.has(id))) return null;
+    const decision = urgentSplit(round) ?? (isSettled(round, replied) ? this.improve(round, given) : null);
+    if (decision !== null) this.changedAtMs = nowMs;
+    return decision;
+  }
+
+  /** Decides on a change that can wait until the cluster has settled. */
+  private improve(round: Round, given: PlanningFacts): BalanceDecision | null {
+    const { state, settings, shards } = round;
+    const isMeasured = shards.every((shard) => shard.isMeasured);
     const decision =
-      // Moves can continue for as long as the load keeps shifting, and they can't help a shard that is far too large or
-      // too busy for one node. Such a shard is therefore split before any move is considered.
-      splitBySize(round, 2 * settings.splitBytes) ??
-      splitByGrowth(round) ??
+      // Moves can continue for as long as the load keeps shifting, and they can't help a shard that is too busy for one
+      // node. Such a shard is therefore split before any move is considered.
       (isMeasured ? this.splitByLoad(round, 1 + UNEVEN_RATIO) : null) ??
       (isMeasured ? this.move(round) : null) ??
       splitBySize(round, settings.splitBytes) ??
@@ -209,7 +218,6 @@ export class BalancePolicy {
     // The planner (planning/planner.ts) balances the number of replicas per node, and its plans take priority over this
     // decision. The planner is expensive, so it runs last.
     if (decision.kind !== 'leaders' && neededPlans(state, given).length > 0) return null;
-    this.changedAtMs = nowMs;
     return decision;
   }
 
@@ -285,15 +293,13 @@ export class BalancePolicy {
 }
 
 /**
- * Whether the balancer may make a change. It must wait while a plan is running, while nodes are joining, leaving or not
- * responding, and while leadership is moving back to a preferred node.
+ * Whether the balancer may make a change that isn't urgent. It must wait while a plan is running, while nodes are joining,
+ * leaving or down, and while leadership is moving back to a preferred node.
  */
-function isSettled({ state, settings, facts, shards }: Round, reports: readonly LeaderReport[]): boolean {
-  const replied = new Set(reports.map(({ node }) => node));
+function isSettled({ state, settings, facts, shards }: Round, replied: ReadonlySet<NodeId>): boolean {
   return (
     facts.areNodesStable &&
     state.plans.every(isPlanFinished) &&
-    state.nodes.every(({ id }) => replied.has(id) || !facts.isAlive(id)) &&
     shards.every(
       ({ shard, displaced }) =>
         shard.replicas.every(({ node }) => replied.has(node)) &&
@@ -331,6 +337,18 @@ function mayMigrateSlots({ state, settings, facts }: Round): boolean {
   // would stay.
   const isHeld = holdsOf(state).some((hold) => !isHoldExpired(hold, facts.nowMs));
   return settings.splitsAutomatically && !wasAborted && !isHeld && !isOwnershipUnconfirmed(state);
+}
+
+/**
+ * Splits a shard that is far too large, or will soon be full. This doesn't wait for replica moves or for nodes that are
+ * down, because those can take longer than the shard has left.
+ */
+function urgentSplit(round: Round): BalanceDecision | null {
+  const { state, settings } = round;
+  const isBlocked = state.plans.some(
+    (plan) => !isPlanFinished(plan) && (plan.slotMigration !== undefined || plan.kind === 'recover'),
+  );
+  return isBlocked ? null : (splitBySize(round, tooLargeBytes(settings)) ?? splitByGrowth(round));
 }
 
 function splitBySize(round: Round, bytesMin: number): BalanceDecision | null {

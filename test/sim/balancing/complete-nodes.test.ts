@@ -105,6 +105,44 @@ test('one shard spreads to added nodes because of its size, and merges back once
   ]);
 });
 
+test.each(['the coordinator is down', 'a follower is down', 'a replica is moving'])(
+  'E343 a shard is split while %s, but only if it is too large',
+  (trouble) => {
+    const world = new BalancedWorld(1, 7, { nodes: 4 });
+    const keys = world.fill('a', 100, 12_000);
+    const holders = world.shard(1).replicas.map(({ node }) => node);
+    const coordinator = world.leaderOf(0).nodeId;
+    const from = must(
+      holders.findLast((node) => node !== coordinator),
+      'a follower',
+    );
+    expect(holders).toContain(coordinator);
+    if (trouble === 'a replica is moving') {
+      const to = must(
+        [1, 2, 3, 4].find((node) => !holders.includes(node)),
+        'an empty node',
+      );
+      world.cluster.call(
+        world.leaderOf(0),
+        'manage',
+        { action: 'migrate', group: 1, from, to, dryRun: false, forwarded: false },
+        () => undefined,
+      );
+      world.stepUntil('moving', 5000, () => world.plan(1) !== null);
+      world.manage({ action: 'pause', plan: 1 });
+    } else world.cluster.crash(world.machineOf(trouble.includes('follower') ? from : coordinator), 'kill');
+    world.run(3000);
+    world.set('shards.splitBytes', '1mb');
+    world.run(15_000);
+    const plans = world.plans;
+    expect(plans).toEqual(trouble === 'a replica is moving' ? ['migrate paused'] : []);
+    keys.push(...world.fill('b', 100, 12_000));
+    world.until('split', 15_000, () => (world.plans.includes('split done') ? null : world.plans.join()));
+    expect(world.plans).toEqual([...plans, 'split done']);
+    expect(world.number('EXISTS', ...keys)).toBe(200);
+  },
+);
+
 test('a hot shard splits at the median of its load, and its halves get different leaders', () => {
   const world = new BalancedWorld(1, 4);
   world.set('shards.splitLoad', '300');
