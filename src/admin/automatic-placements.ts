@@ -1,9 +1,9 @@
 /**
  * Adds automatic placements for waiting requests and before splits, and removes unused ones
- * (docs/decisions/0136-automatic-placement.md). It acts only on the coordinator. Nothing here is replicated: whoever needs
+ * (docs/decisions/0136-automatic-placement.md). It acts only on the coordinator. Nothing here is replicated: a node that needs
  * a placement keeps asking for it.
  *
- *   placementRequest:  link (base/linked-keys.ts)        reply:  string16 refusal, which is empty if there is none
+ *   placementRequest:  link (base/linked-keys.ts)        reply:  string16 rejection, which is empty if there is none
  */
 import {
   areTogether,
@@ -71,7 +71,7 @@ const TRY_INTERVAL_MS = 300_000;
 /** The cause may be temporary, so requests keep waiting instead of being refused. */
 const ABORTED = 'the plan that moved them was aborted';
 const CLEAN_UP_MS = 600_000;
-const REFUSAL_EVENT_MS = 600_000;
+const REJECTION_EVENT_MS = 600_000;
 
 export interface AutomaticPlacementsDeps {
   readonly nodeId: NodeId;
@@ -102,20 +102,20 @@ export class AutomaticPlacements implements KeyPlacer {
   private isScheduled = false;
   private isStopped = false;
   private cleanedAtMs: MonoMs = -Infinity;
-  private refusedAtMs: MonoMs = -Infinity;
+  private rejectedAtMs: MonoMs = -Infinity;
   private readonly done = (): void => void (this.isBusy = false);
 
   constructor(private readonly deps: AutomaticPlacementsDeps) {
     deps.bus.handle(BusTopic.placementRequest, (r, reply) => {
-      const refusal = this.onRequest(readLink(r));
-      reply((w) => w.string16(refusal));
+      const rejection = this.onRequest(readLink(r));
+      reply((w) => w.string16(rejection));
     });
   }
 
   /** Asks the coordinator, from any node. See `Placer.request`. */
-  request(link: LinkedKeys, onRefused: (why: string) => void): void {
+  request(link: LinkedKeys, onRejected: (why: string) => void): void {
     const { nodeId, bus, leaderOf } = this.deps;
-    const onReply = (refusal: string): void => (refusal === '' ? undefined : onRefused(refusal));
+    const onReply = (rejection: string): void => (rejection === '' ? undefined : onRejected(rejection));
     const leader = leaderOf(META_GROUP);
     if (leader === nodeId) onReply(this.onRequest(link));
     else if (leader !== 0)
@@ -129,17 +129,17 @@ export class AutomaticPlacements implements KeyPlacer {
   private onRequest(link: LinkedKeys): string {
     const { clock, events, coordination } = this.deps;
     if (coordination().state() === null || this.wanted.has(linkIdOf(link))) return '';
-    const refusal = this.whyNot(link);
-    if (refusal === ABORTED) return '';
-    if (refusal === null) this.place(link);
-    else if (clock.monoMs() - this.refusedAtMs >= REFUSAL_EVENT_MS) {
-      this.refusedAtMs = clock.monoMs();
-      events.record('placement', `a request failed, and its keys weren't placed because ${refusal}`, {
+    const rejection = this.whyNot(link);
+    if (rejection === ABORTED) return '';
+    if (rejection === null) this.place(link);
+    else if (clock.monoMs() - this.rejectedAtMs >= REJECTION_EVENT_MS) {
+      this.rejectedAtMs = clock.monoMs();
+      events.record('placement', `a request failed, and its keys weren't placed because ${rejection}`, {
         node: 0,
         shard: 0,
       });
     }
-    return refusal ?? '';
+    return rejection ?? '';
   }
 
   whyNot(link: LinkedKeys): string | null {

@@ -116,7 +116,9 @@ export function isLinkPrefix(text: string): boolean {
 
 /** Identifies a link, apart from its time. */
 export function linkIdOf(link: LinkedKeys): string {
-  const parts = link.parts.map(({ prefix, isExact }) => `${Number(isExact)}${prefix}`).sort();
+  const parts = link.parts
+    .map(({ prefix, isExact }) => `${Number(isExact)}${prefix}`)
+    .sort((a, b) => (a < b ? -1 : 1));
   return [link.owner, link.databases, ...FLAGS.map((name) => link[name]), ...parts].join('\n');
 }
 

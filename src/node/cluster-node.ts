@@ -221,7 +221,7 @@ export class ClusterNode {
       isRestoring: () => this.admin.isRestoring(),
       placer: {
         isOn: () => clusterSettingsOf(view.state).placesAutomatically,
-        request: (link, onRefused) => this.admin.placer.request(link, onRefused),
+        request: (link, onRejected) => this.admin.placer.request(link, onRejected),
       },
     });
     const { gateway, dispatcher, forwardServer, relays, streams, sessions } = routing;

@@ -12,15 +12,15 @@ import type { CommandReplies } from '../pending/command-replies.js';
 import type { PendingTable } from '../pending/pending-table.js';
 
 const ASK_AGAIN_MS = 250;
-/** For this long after a refusal, requests with the same link fail without waiting. */
-const REFUSAL_KEPT_MS = 1000;
+/** For this long after a rejection, requests with the same link fail without waiting. */
+const REJECTION_KEPT_MS = 1000;
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLargeAcrossShards);
 
 export interface Placer {
   /** The setting `shards.autoPlace`. */
   isOn(): boolean;
-  /** Asks the coordinator to place the keys. The request may get lost. `onRefused` may be called from inside this call. */
-  request(link: LinkedKeys, onRefused: (why: string) => void): void;
+  /** Asks the coordinator to place the keys. The request may get lost. `onRejected` may be called from inside this call. */
+  request(link: LinkedKeys, onRejected: (why: string) => void): void;
 }
 
 /** The keys that a request needs in one shard. */
@@ -45,7 +45,7 @@ interface Wait {
   readonly requests: Map<number, { readonly need: Need; readonly onTogether: () => void }>;
   checkedMap: ShardMap | null;
   askedAtMs: MonoMs;
-  refusal: string | null;
+  rejection: string | null;
 }
 
 export class PlacementWaits {
@@ -55,18 +55,20 @@ export class PlacementWaits {
 
   /** If not, the request fails with `errorOf`. */
   mayWait(link: LinkedKeys): boolean {
-    return this.deps.placer.isOn() && this.refusalOf(link) === null;
+    return this.deps.placer.isOn() && this.rejectionOf(link) === null;
   }
 
-  errorOf({ link, text }: Need, refusal = this.refusalOf(link)): Uint8Array {
+  errorOf({ link, text }: Need, rejection = this.rejectionOf(link)): Uint8Array {
     if (text === undefined) return TOO_LARGE;
-    const why = refusal === null ? '' : ` (not done automatically, because ${refusal})`;
+    const why = rejection === null ? '' : ` (not done automatically, because ${rejection})`;
     return resultOf((w) => putErrorText(w, text + why));
   }
 
-  private refusalOf(link: LinkedKeys): string | null {
+  private rejectionOf(link: LinkedKeys): string | null {
     const wait = this.waits.get(linkIdOf(link));
-    return wait === undefined || this.deps.now() - wait.askedAtMs >= REFUSAL_KEPT_MS ? null : wait.refusal;
+    return wait === undefined || this.deps.now() - wait.askedAtMs >= REJECTION_KEPT_MS
+      ? null
+      : wait.rejection;
   }
 
   /** A later poll calls `onTogether`, or fails the request if the coordinator refuses. Its deadline still applies. */
@@ -78,9 +80,9 @@ export class PlacementWaits {
       requests: new Map(),
       checkedMap: null,
       askedAtMs: -Infinity,
-      refusal: null,
+      rejection: null,
     };
-    wait.refusal = null;
+    wait.rejection = null;
     wait.requests.set(handle, { need, onTogether });
     this.waits.set(id, wait);
   }
@@ -94,22 +96,22 @@ export class PlacementWaits {
     const { table, replies, placer } = this.deps;
     const [map, nowMs] = [this.deps.map(), this.deps.now()];
     for (const [id, wait] of this.waits) {
-      const { link, requests, refusal } = wait;
+      const { link, requests, rejection } = wait;
       const isTogether = wait.checkedMap !== map && areTogether(link, map.placements);
       wait.checkedMap = map;
       for (const [handle, { need, onTogether }] of requests) {
         const pendingIndex = table.indexOf(handle);
-        if (pendingIndex >= 0 && !isTogether && refusal === null) continue;
+        if (pendingIndex >= 0 && !isTogether && rejection === null) continue;
         requests.delete(handle);
         if (pendingIndex < 0) continue;
         if (isTogether) onTogether();
-        else replies.replySoon(handle, this.errorOf(need, refusal));
+        else replies.replySoon(handle, this.errorOf(need, rejection));
       }
       if (requests.size === 0) {
-        if (isTogether || nowMs - wait.askedAtMs >= REFUSAL_KEPT_MS) this.waits.delete(id);
+        if (isTogether || nowMs - wait.askedAtMs >= REJECTION_KEPT_MS) this.waits.delete(id);
       } else if (nowMs - wait.askedAtMs >= ASK_AGAIN_MS) {
         wait.askedAtMs = nowMs;
-        placer.request(link, (why) => (wait.refusal = why));
+        placer.request(link, (why) => (wait.rejection = why));
       }
     }
   }

@@ -197,7 +197,7 @@ export class Permissions {
 function linkOwnerOf(grants: readonly Grant[]): LinkOwner {
   const ownedPrefixes = [...new Set(grants.flatMap((grant) => grant.writablePrefixes()))]
     .filter(isLinkPrefix)
-    .sort();
+    .sort((a, b) => (a < b ? -1 : 1));
   if (ownedPrefixes[0] === '') return { owner: 0, ownedPrefixes: [''] };
   return { owner: hashBytes(encodeUtf8(ownedPrefixes.join('\n'))) >>> 0 || 1, ownedPrefixes };
 }
