@@ -61,7 +61,7 @@ export function chooseVictim(
   return node === undefined ? null : { node, roles: ROLES.filter((each) => holders[each].includes(node)) };
 }
 
-/** The node for the queue clients, which is never killed. It leads nothing at first, so that the leaders can be. */
-export function chooseSpared({ nodes, shards, coordinator }: ClusterResponse): number {
-  return nodes.find(({ id }) => id !== coordinator && shards.every(({ leader }) => leader !== id))?.id ?? 0;
+/** The node for the queue clients, which is never killed. At first, it is no group's preferred leader. */
+export function chooseSpared({ nodes, shards }: ClusterResponse): number {
+  return nodes.find(({ id }) => shards.every(({ replicas }) => replicas[0]?.node !== id))?.id ?? 0;
 }

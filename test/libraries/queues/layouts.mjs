@@ -12,8 +12,9 @@ export function onEachLayout(define) {
     const [producer, worker, observer] = nodes;
     describe.concurrent(name, () => define({ producer, worker, observer }));
   }
-  // If a library got all of database 0 placed, the other tests would no longer run across shards.
-  if (process.env.REDIS_URL === undefined) afterAll(async () => expect(await countSlots('a', 'b')).toBe(2));
+  // If a library got all of database 0 or of `bull:` placed, later tests would no longer need their own placements.
+  if (process.env.REDIS_URL === undefined)
+    afterAll(async () => expect(await countSlots('bull:a', 'bull:b')).toBe(2));
 }
 
 /** The number of different slots that these keys have in the cluster with 16 shards. */

@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { describePlaced, LINK_KEPT_MS, META_GROUP } from '../../../src/base/index.js';
 import { TRIALS } from '../../../src/gateway/routing/script-trials.js';
 import { EMPTY_META, openSlotMigration, placementsOf } from '../../../src/meta/index.js';
+import { sendRedis } from '../clients/resp-call.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 import { playing } from '../worlds/cache-world.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
@@ -59,6 +60,18 @@ test('E336 a script that a later command has overtaken is not run after it', () 
   const [script, set] = world.ask(increment('{b}'), ['SET', '{b}', '10']);
   expect([script, set]).toEqual([expect.stringContaining('TRYAGAIN'), expect.stringContaining('OK')]);
   expect(numbersOf(world.ask(increment('{b}'), increment('{c}')))).toEqual([11, 1]);
+});
+
+test('E336 queues that start together on 16 shards are placed within a second, while their clients compete for locks', () => {
+  const world = new BackupWorld(16, 11, undefined, { requestTimeoutMs: 1000 });
+  const clients = range(8, (queue) => {
+    world.run(15);
+    const job = addJob(`bull:q${queue}:`, ...range(9, (i) => `key${i}`));
+    return world.cluster.machines.map((machine) => sendRedis(world, machine, [job, job]));
+  });
+  for (const ofQueue of clients)
+    expect(ofQueue.flatMap((replies) => replies()).sort()).toEqual(range(6, (i) => String(i + 1)));
+  expect(placed(world)).toHaveLength(8);
 });
 
 test('E336 every way to use an undeclared key works', () => {
