@@ -621,13 +621,18 @@ export class CompactTable implements Table {
     this.oldDigest.forget();
   }
 
-  private split(): void {
-    const { index, duePages } = this;
-    // Prefetch the page's items, because a split hashes each item's key.
-    index.openPage(index.directory.splitPage);
+  /** Call this before hashing all keys of the open page, so that the cache misses overlap. */
+  private prefetchKeys(): void {
+    const { index } = this;
     const count = Math.min(index.count, prefetchedPositions.length);
     for (let slot = 0; slot < count; slot++) prefetchedPositions[slot] = index.positionAt(slot);
     this.store.prefetch(prefetchedPositions, count, 1);
+  }
+
+  private split(): void {
+    const { index, duePages } = this;
+    index.openPage(index.directory.splitPage);
+    this.prefetchKeys();
     const from = index.split();
     const added = index.directory.pageCount - 1;
     if (!duePages.has(from)) return;
@@ -688,6 +693,7 @@ export class CompactTable implements Table {
   private sortedFrom(hash: number): { hash: number; version: number; position: number }[] {
     const { index, store, scratch } = this;
     const list: { hash: number; version: number; position: number }[] = [];
+    this.prefetchKeys();
     for (let slot = 0; slot < index.count; slot++) {
       const position = index.positionAt(slot);
       store.view(position, scratch);
