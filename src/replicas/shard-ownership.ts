@@ -4,20 +4,20 @@
  * orphaned keys (keys that the shard no longer owns). Neither step needs the coordinator, so a coordinator crash can't
  * leave a shard blocked in the middle of a slot migration.
  */
-import { ByteWriter, type MonoMs } from '../base/index.js';
-import { CommandFlag, NO_REPLY, type Replica } from '../group/index.js';
+import { ByteWriter, type MapVersion, type MonoMs } from '../base/index.js';
+import { CommandFlag, type CommandSink, type Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { encodeDropOrphans, encodeSetOwnership } from '../kv/index.js';
 import { ownershipOf } from '../meta/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import type { ClusterView } from '../membership/index.js';
 
-/** After each step, pause for this multiple of the step's duration, up to a limit. */
-const REST_RATIO = 1;
+/** Pauses keep the steps from using more than this fraction of the leader's time. Waiting for a commit uses none. */
+const BUSY_RATIO_MAX = 1 / 2;
 const REST_MS_MAX = 50;
 /** The number of `dropOrphans` commands in one step, which takes a few milliseconds. Cold items take longer. */
-const DROPS_PER_STEP = 16;
-const COLD_DROPS_PER_STEP = 4;
+const DROPS_PER_STEP = 8;
+const COLD_DROPS_PER_STEP = 2;
 /**
  * Orphaned keys are kept for this long after a shard's ownership changes, so that deleting them doesn't delay the
  * requests that were waiting for the change.
@@ -34,7 +34,8 @@ export interface ShardOwnershipDeps {
 export class ShardOwnership {
   /** Replicas that have a command in flight or are pausing after one. */
   private readonly busy = new WeakSet<Replica>();
-  private readonly dropsFromMs = new WeakMap<Replica, number>();
+  /** Each shard's latest epoch, and when its leader first had work to do for that epoch. */
+  private readonly changes = new WeakMap<Replica, { readonly epoch: MapVersion; readonly atMs: MonoMs }>();
   private isStopped = false;
 
   constructor(private readonly deps: ShardOwnershipDeps) {}
@@ -54,18 +55,18 @@ export class ShardOwnership {
       const replica = shard.epoch === undefined ? null : host.replica(shard.id);
       const memory = replica?.machine.memory;
       if (replica === null || memory === undefined || !replica.serves || this.busy.has(replica)) continue;
-      const isBehind = memory.ownership.epoch < (shard.epoch ?? 0);
+      const epoch = Math.max(memory.ownership.epoch, shard.epoch ?? 0);
+      const isBehind = memory.ownership.epoch < epoch;
       if (!isBehind && !memory.isDroppingOrphans) continue;
       const nowMs = clock.monoMs();
-      if (isBehind) this.dropsFromMs.set(replica, nowMs + DROP_DELAY_MS);
-      else if (nowMs < (this.dropsFromMs.get(replica) ?? 0)) continue;
+      let change = this.changes.get(replica);
+      if (change?.epoch !== epoch) this.changes.set(replica, (change = { epoch, atMs: nowMs }));
+      if (!isBehind && nowMs < change.atMs + DROP_DELAY_MS) continue;
       const w = new ByteWriter(256);
       if (isBehind) encodeSetOwnership(w, ownershipOf(view.state, shard));
       else encodeDropOrphans(w);
       const count = isBehind ? 1 : memory.coldTier === null ? DROPS_PER_STEP : COLD_DROPS_PER_STEP;
-      for (let i = 1; i < count; i++)
-        replica.submitWrite(w.buffer, 0, w.length, NO_REPLY, 0, CommandFlag.alone);
-      this.propose(replica, w, nowMs);
+      this.propose(replica, w, count, nowMs);
     }
   }
 
@@ -73,18 +74,26 @@ export class ShardOwnership {
     this.isStopped = true;
   }
 
-  private propose(replica: Replica, command: ByteWriter, nowMs: MonoMs): void {
+  private propose(replica: Replica, command: ByteWriter, count: number, beganMs: MonoMs): void {
     const { clock, timers } = this.deps;
     const restFor = (restMs: number): void =>
       void timers.after(restMs, () => {
         this.busy.delete(replica);
         this.poll();
       });
-    const sink = {
-      onResult: () => restFor(Math.min(REST_MS_MAX, REST_RATIO * Math.ceil(clock.monoMs() - nowMs))),
-      onRejected: () => restFor(REST_MS_MAX),
+    let firstResultMs: MonoMs | undefined;
+    const sink: CommandSink = {
+      onResult: (number) => {
+        const nowMs = clock.monoMs();
+        firstResultMs ??= nowMs;
+        if (number < count) return;
+        const applyMs = ((nowMs - firstResultMs) * count) / Math.max(1, count - 1);
+        restFor(Math.min(REST_MS_MAX, Math.max(1, beganMs + applyMs / BUSY_RATIO_MAX - nowMs)));
+      },
+      onRejected: (number) => (number < count ? undefined : restFor(REST_MS_MAX)),
     };
     this.busy.add(replica);
-    replica.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone);
+    for (let number = 1; number <= count; number++)
+      replica.submitWrite(command.buffer, 0, command.length, sink, number, CommandFlag.alone);
   }
 }
