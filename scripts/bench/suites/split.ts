@@ -16,7 +16,7 @@ Splits the only shard of a three-node cluster in half, while standalone Redis cl
   list   the moving half has one long list; one client pushes to it, and another blocks on a second key in that half
 
 It reports the longest pause of writes to the moving slots (goal: at most 100 ms), their p99 latency before and during the
-split (goal: at most doubled), and how long the split took.
+split (goal: at most doubled), and how long the split took (goal: at most 45 s for 500 MB).
 
   --only PART        shard or list (default: both)
   --megabytes N      the size of the shard's keys and values (default 500)
@@ -29,6 +29,8 @@ split (goal: at most doubled), and how long the split took.
 Exit codes: 0 no errors and no data loss; 1 otherwise; 2 usage error. A missed goal is printed, but doesn't change the exit code.`;
 
 const PARTS = ['shard', 'list'];
+const SECONDS_GOAL = 45;
+const GOAL_MEGABYTES = 500;
 const PAUSE_MS_GOAL = 100;
 const P99_RATIO_GOAL = 2;
 /** The first slot that moves to the new shard. */
@@ -44,6 +46,7 @@ type Command = readonly (string | number)[];
 
 interface Scenario {
   readonly title: string;
+  readonly hasDurationGoal: boolean;
   readonly moving: (n: number) => Command;
   readonly staying: (n: number) => Command;
   /** Returns what is wrong after the split, given how many writes to the moving slots were acknowledged. */
@@ -127,6 +130,7 @@ async function fillShard(cluster: ChangingCluster, { megabytes, valueBytes }: Op
   };
   return {
     title: `a shard of ${megabytes} MB, with ${count.toLocaleString('en-US')} keys`,
+    hasDurationGoal: megabytes === GOAL_MEGABYTES,
     moving: () => overwrite(true),
     staying: () => overwrite(false),
     check: async () => {
@@ -148,6 +152,7 @@ async function fillList(cluster: ChangingCluster, { elements }: Options): Promis
   const woken = waiter.call('BLPOP', awaited, 0).catch(String);
   return {
     title: `a list of ${elements.toLocaleString('en-US')} elements`,
+    hasDurationGoal: false,
     moving: (n) => ['RPUSH', list, elementOf(elements + n)],
     staying: (n) => ['SET', `${STAYING_TAG}key`, n],
     check: async (acknowledged) => {
@@ -217,8 +222,9 @@ async function measure(
   const [{ pauseMs }, ratio] = [during[0], during[0].p99Ms / before[0].p99Ms];
   const verdict = (value: number, goal: number): string =>
     `goal: at most ${goal}, ${value <= goal ? 'met' : 'MISSED'}`;
+  const goal = scenario.hasDurationGoal ? ` (${verdict(seconds, SECONDS_GOAL)})` : '';
   print(
-    `\nduration: ${seconds.toFixed(1)} s, attempts: ${plan?.slotMigration?.attempts}, sealed for ${plan?.slotMigration?.pausedMs} ms`,
+    `\nduration: ${seconds.toFixed(1)} s${goal}, attempts: ${plan?.slotMigration?.attempts}, sealed for ${plan?.slotMigration?.pausedMs} ms`,
   );
   print(`longest pause: ${pauseMs.toFixed(0)} ms (${verdict(pauseMs, PAUSE_MS_GOAL)})`);
   print(`p99: ${ratio.toFixed(2)} times its value before the split (${verdict(ratio, P99_RATIO_GOAL)})`);
