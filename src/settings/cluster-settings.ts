@@ -276,7 +276,7 @@ export const CLUSTER_SETTINGS = {
     read: timeBetween(10, 5000),
   },
   'shards.copyBytesPerSecondMax': {
-    help: 'maximum rate at which keys are copied to another shard, for example in a split or merge; under load, copying slows to as little as 1/8 of this, unless the source shard is growing fast',
+    help: 'maximum rate at which keys are copied to another shard, for example in a split or merge; under load, copying slows to as little as 1/4 of this, unless the source shard is growing fast',
     fallback: '64mb',
     accepts: 'a size of at least 1kb, such as 32mb',
     read: (text) => {

@@ -228,7 +228,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'log.checkpointEntries': tuning(
     'integer',
     'COUNT',
-    "write a checkpoint after at most this many new entries in a Raft group's log",
+    "write a checkpoint after this many new entries in a Raft group's log, or after proportionally more if the group has over 64 MiB of data",
   ),
   'log.checkpointIntervalMs': tuning(
     'integer',

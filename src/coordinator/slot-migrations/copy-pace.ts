@@ -24,7 +24,7 @@ export const BEHIND: RoundPace = { copyBytes: 512 * 1024, restRatio: 1 / 2, batc
 /** The sources count as idle when none of the copied keys has changed for this long. */
 const IDLE_AFTER_MS = 1000;
 /** The least speed of a copy whose source isn't growing, as a fraction of the speed limit. */
-const LEAST_SPEED_RATIO = 1 / 8;
+const LEAST_SPEED_RATIO = 1 / 4;
 /** A copy should end within this fraction of the time until its source is full, because other shards may be waiting. */
 const TIME_LEFT_RATIO = 1 / 8;
 /** At a low speed limit, batches are smaller, so that the copy runs steadily. */

@@ -35,6 +35,14 @@ export interface CheckpointLimits {
  */
 const RECEIVED_MAX = 4;
 
+/**
+ * During a slot migration, the state counts as this many times its size (see `LARGE_STATE_BYTES`). A checkpoint would
+ * compete with the copy, and would write keys that are about to be dropped and keep them in memory.
+ */
+const MIGRATING_WEIGHT = 4;
+/** A shard can't tell whether another slice follows, so it assumes one for this long. */
+const BETWEEN_SLICES_MS = 2000;
+
 export class ReplicaCheckpoints implements CheckpointSource {
   readonly streams: SnapshotStreams;
   /** The replica's checkpoints, newest first. There are at most two. */
@@ -48,8 +56,9 @@ export class ReplicaCheckpoints implements CheckpointSource {
   /** Log bytes between the older checkpoint and the newest. */
   private bytesBetween = 0;
   private writing = false;
-  /** Whether the checkpoint in progress is routine: nothing is waiting for it, and the log is still short. */
+  /** Whether the checkpoint in progress is routine: nothing is waiting for it, and it may be throttled. */
   private isRoutine = false;
+  private migratingUntilMs = -Infinity;
   private stopped = false;
   /** A backup still has to read the entries after this index. */
   private keptAfter = Infinity;
@@ -90,11 +99,18 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   maybeStart(): void {
-    if (
-      this.due.isDue(this.limits) &&
-      this.due.isWorthWriting(this.replica.machine.figures?.().coldBytes ?? 0)
-    )
-      this.start(!this.due.isLogLong(this.limits));
+    const { due, limits } = this;
+    const { machine } = this.replica;
+    const { memory } = machine;
+    // Most calls end here, without measuring the state.
+    if (!due.isDue(limits)) return;
+    const nowMs = this.host.clock.monoMs();
+    if (memory !== undefined && (memory.ownership.next !== null || memory.isDroppingOrphans))
+      this.migratingUntilMs = nowMs + BETWEEN_SLICES_MS;
+    const isMigrating = nowMs < this.migratingUntilMs;
+    const bytes = (memory?.bytes ?? 0) * (isMigrating ? MIGRATING_WEIGHT : 1);
+    if (due.isDue(limits, bytes) && due.isWorthWriting(machine.figures?.().coldBytes ?? 0))
+      this.start(isMigrating || !due.isLogLong(limits, bytes));
   }
 
   /** Writes a checkpoint if the newest is older than `ageMs` and entries were applied since. */
@@ -366,6 +382,11 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
 /** A checkpoint is due once replaying the log after a restart would take longer than this. */
 const REPLAY_MS_MAX = 1000;
+/**
+ * Above this size of the state, the limits on replay time and entries grow in proportion, as the cost of a checkpoint
+ * does. With fixed limits, a large shard would write checkpoints all the time.
+ */
+const LARGE_STATE_BYTES = 64 * 1024 * 1024;
 
 /** A rough cost model for writing a checkpoint: a fixed cost for the file and its fsyncs, plus a cost per byte. */
 const WRITE_MS = 15;
@@ -392,6 +413,10 @@ const GOLDEN_RATIO = 1.618034;
 /** Estimates how many milliseconds it takes to write a checkpoint of this size. */
 function writeMs(stateBytes: number): number {
   return WRITE_MS + stateBytes / WRITE_BYTES_PER_MS;
+}
+
+function limitScale(stateBytes: number): number {
+  return Math.max(1, stateBytes / LARGE_STATE_BYTES);
 }
 
 export interface DueLimits {
@@ -438,12 +463,15 @@ export class CheckpointDue {
     return this.entries > 0;
   }
 
-  isDue(limits: DueLimits): boolean {
-    return this.entries > limits.entries || this.isLogLong(limits);
+  isDue(limits: DueLimits, stateBytes = 0): boolean {
+    return this.entries > limits.entries * limitScale(stateBytes) || this.isLogLong(limits, stateBytes);
   }
 
-  isLogLong(limits: DueLimits): boolean {
-    return this.bytes > Math.max(limits.bytes, this.checkpointBytes) || this.workMs > REPLAY_MS_MAX;
+  isLogLong(limits: DueLimits, stateBytes = 0): boolean {
+    return (
+      this.bytes > Math.max(limits.bytes, this.checkpointBytes) ||
+      this.workMs > REPLAY_MS_MAX * limitScale(stateBytes)
+    );
   }
 
   /**

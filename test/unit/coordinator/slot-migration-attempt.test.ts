@@ -137,17 +137,19 @@ function secondsFor(options: Partial<World>): number {
   return world.nowMs / 1000;
 }
 
-const SLOW_ROUNDS = { copyBytesPerSecondMax: 8 * 2 ** 20, delayMsOf: () => 30 };
+const SLOW_ROUNDS = { copyBytesPerSecondMax: 4 * 2 ** 20, delayMsOf: () => 30 };
 
-it('a copy from a busy shard is throttled, but keeps 1/8 of the allowed speed if rounds are slow', () => {
+it('a copy from a busy shard is throttled, but keeps 1/4 of the allowed speed if rounds are slow', () => {
   // 8 MiB at 1 MiB per second. Batches of a fixed size would take 40 s.
   expect(secondsFor(SLOW_ROUNDS)).toBeGreaterThan(7);
   expect(secondsFor(SLOW_ROUNDS)).toBeLessThan(10);
-  expect(secondsFor({ ...SLOW_ROUNDS, copyBytesPerSecondMax: 24 * 2 ** 20 })).toBeLessThan(4);
+  expect(secondsFor({ ...SLOW_ROUNDS, copyBytesPerSecondMax: 12 * 2 ** 20 })).toBeLessThan(4);
 });
 
 it('a copy speeds up if its source would soon be full', () => {
-  expect(secondsFor({ ...SLOW_ROUNDS, growthBytesPerSecond: 20e6 })).toBeLessThan(4);
+  const options = { ...SLOW_ROUNDS, copyBytesPerSecondMax: 8 * 2 ** 20 };
+  // At the least speed, it would take 4 s.
+  expect(secondsFor({ ...options, growthBytesPerSecond: 20e6 })).toBeLessThan(3.3);
 });
 
 const slowWrites = (op: number): number => (op === Op.receive ? 400 : 1);

@@ -1,6 +1,10 @@
 /** When a checkpoint is due, based on the bytes, entries and work since the previous checkpoint started. */
 import { expect, test } from 'vitest';
-import { CheckpointDue, staggered } from '../../../../src/group/snapshots/replica-checkpoints.js';
+import {
+  CheckpointDue,
+  ReplicaCheckpoints,
+  staggered,
+} from '../../../../src/group/snapshots/replica-checkpoints.js';
 
 const LIMITS = { bytes: 1000, entries: 10 };
 
@@ -43,6 +47,48 @@ test('is due once a replay would take more than a second', () => {
   const due = new CheckpointDue();
   expect(applied(due, 4, 1, 250)).toBe(false);
   expect(applied(due, 1, 1, 1)).toBe(true);
+});
+
+test.each([
+  ['time', 4, 0, 1000],
+  ['entries', 40, 0, 0],
+])('a state of 256 MiB has four times the limit on %s', (_, count, bytes, tookMs) => {
+  const due = new CheckpointDue();
+  applied(due, count, bytes, tookMs);
+  expect(due.isDue(LIMITS, 2 ** 28)).toBe(false);
+  applied(due, 1, bytes, tookMs);
+  expect(due.isDue(LIMITS, 2 ** 28)).toBe(true);
+});
+
+/** A shard of 64 MiB that is dropping orphaned keys. `started` has `isRoutine` for each checkpoint. */
+function migratingShard() {
+  const memory = { bytes: 2 ** 26, ownership: { next: null }, isDroppingOrphans: true };
+  const clock = { nowMs: 0, monoMs: () => clock.nowMs };
+  const replica = { group: 1, id: 1, machine: { memory } };
+  const limits = { ...LIMITS, logBytesMax: 0 };
+  const checkpoints = new ReplicaCheckpoints(replica as never, { clock } as never, null as never, limits);
+  const started: unknown[] = [];
+  checkpoints.start = (isRoutine) => void started.push(isRoutine);
+  const apply = (bytes: number, tookMs: number): unknown[] => {
+    clock.nowMs += tookMs;
+    checkpoints.onApplied(bytes, tookMs);
+    checkpoints.maybeStart();
+    return started;
+  };
+  return { memory, apply };
+}
+
+test('a slot migration postpones a checkpoint, also between two slices', () => {
+  const { memory, apply } = migratingShard();
+  expect(apply(1, 1500)).toEqual([]);
+  memory.isDroppingOrphans = false;
+  expect(apply(1, 1000)).toEqual([]);
+  expect(apply(1, 1000)).toEqual([false]);
+});
+
+test('the log and its replay time stay bounded during a slot migration', () => {
+  expect(migratingShard().apply(1001, 0)).toEqual([true]);
+  expect(migratingShard().apply(1, 4001)).toEqual([true]);
 });
 
 test('entries applied while a checkpoint is being written count toward the next one', () => {
