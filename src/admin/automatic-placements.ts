@@ -134,7 +134,7 @@ export class AutomaticPlacements implements KeyPlacer {
     if (rejection === null) this.place(link);
     else if (clock.monoMs() - this.rejectedAtMs >= REJECTION_EVENT_MS) {
       this.rejectedAtMs = clock.monoMs();
-      events.record('placement', `a request failed, and its keys weren't placed because ${rejection}`, {
+      events.record('placement', `a request's keys weren't placed because ${rejection}`, {
         node: 0,
         shard: 0,
       });

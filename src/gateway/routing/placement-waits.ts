@@ -3,17 +3,30 @@
  * coordinator is asked repeatedly until the shard map has the keys together, so it needn't remember anything.
  */
 import { areTogether, linkIdOf, type LinkedKeys, type LinkOwner, type MonoMs } from '../../base/index.js';
-import { KvError, linkOfDeclaredKeys, putErrorText, readKeysApart, Tag } from '../../kv/index.js';
+import {
+  KvError,
+  linkOfDeclaredKeys,
+  putErrorText,
+  readKeysApart,
+  REMOTE_KEY_BYTES_MAX,
+  Tag,
+} from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { HeldRequest } from '../client-queue.js';
 import { divide, parse } from '../fan-out/division.js';
 import { resultOf } from '../fan-out/results.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import type { PendingTable } from '../pending/pending-table.js';
+import { scriptAt } from './script-trials.js';
 
 const ASK_AGAIN_MS = 250;
 /** For this long after a rejection, requests with the same link fail without waiting. */
 const REJECTION_KEPT_MS = 1000;
+/** A script's keys are also placed if its runs on them copy `REMOTE_KEY_BYTES_MAX` in total within this time. */
+const COPY_WINDOW_MS = 60_000;
+/** Smaller copies don't count, because they cost less than the rest of their transaction. */
+const COPY_BYTES_MIN = 16 * 1024;
+const COPYING_LINKS_MAX = 1024;
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLargeAcrossShards);
 
 export interface Placer {
@@ -50,6 +63,9 @@ interface Wait {
 
 export class PlacementWaits {
   private readonly waits = new Map<string, Wait>();
+  /** By `linkIdOf`, since `copyWindowMs`. */
+  private readonly copiedBytes = new Map<string, number>();
+  private copyWindowMs: MonoMs = -Infinity;
 
   constructor(private readonly deps: PlacementWaitsDeps) {}
 
@@ -85,6 +101,23 @@ export class PlacementWaits {
     wait.rejection = null;
     wait.requests.set(handle, { need, onTogether });
     this.waits.set(id, wait);
+  }
+
+  /** Without this, a queue whose scripts declare all their keys would copy its whole backlog for every job. */
+  onTransaction({ request, division }: HeldRequest, user: LinkOwner | undefined): void {
+    const { placer, now } = this.deps;
+    const bytes = typeof division === 'string' ? 0 : (division.copiedBytes?.() ?? 0);
+    if (bytes < COPY_BYTES_MIN || scriptAt(request, 0, request.length) < 0 || !placer.isOn()) return;
+    const link = linkOfRequest(request, user);
+    if (link === null) return;
+    if (now() - this.copyWindowMs >= COPY_WINDOW_MS || this.copiedBytes.size >= COPYING_LINKS_MAX) {
+      this.copyWindowMs = now();
+      this.copiedBytes.clear();
+    }
+    const id = linkIdOf(link);
+    const total = bytes + (this.copiedBytes.get(id) ?? 0);
+    this.copiedBytes.set(id, total % REMOTE_KEY_BYTES_MAX);
+    if (total >= REMOTE_KEY_BYTES_MAX) placer.request(link, () => undefined);
   }
 
   has(handle: number): boolean {
@@ -129,10 +162,14 @@ export function needOfTransaction(
   // If a script's own keys are together, it is another command of its transaction that needs copies of remote keys.
   const { request, origin } = held;
   const map = held.map as ShardMap;
-  if (user !== undefined && divide(request, origin, map) === 'severalShards') {
-    const { keys, nested } = parse(request);
-    const link = linkOfDeclaredKeys(nested?.flatMap((each) => each.keys) ?? keys, user);
+  if (divide(request, origin, map) === 'severalShards') {
+    const link = linkOfRequest(request, user);
     if (link !== null && !areTogether(link, map.placements)) return { link, text: apart?.text };
   }
   return apart === null ? error : resultOf((w) => putErrorText(w, apart.text));
+}
+
+function linkOfRequest(request: Uint8Array, user: LinkOwner | undefined): LinkedKeys | null {
+  const { keys, nested } = parse(request);
+  return user === undefined ? null : linkOfDeclaredKeys(nested?.flatMap((each) => each.keys) ?? keys, user);
 }

@@ -6,7 +6,6 @@
 import { readU32, type KeyPlacements, type Slot } from '../../base/index.js';
 import { COMMAND_HEADER_BYTES, firstScriptAt, isScript, isTransaction } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
-import type { Placer } from './placement-waits.js';
 
 /** With two shards, an undeclared key is in the script's shard half of the time, so one trial would prove little. */
 export const TRIALS = 16;
@@ -29,7 +28,7 @@ export class ScriptTrials {
 
   constructor(
     private readonly map: () => ShardMap,
-    private readonly placer: Pick<Placer, 'isOn'>,
+    private readonly placer: { isOn(): boolean },
   ) {}
 
   /** Whether a request for `slot` would be a trial. */

@@ -408,8 +408,13 @@ export class Sequencer {
   private finalResultOf(queue: ClientQueue, held: HeldRequest, result: Uint8Array): Uint8Array | null {
     const { table, placements, trials } = this.deps;
     const pendingIndex = table.indexOf(held.handle);
-    if (result[0] !== Tag.error || pendingIndex < 0) return result;
-    const need = needOfTransaction(held, result, table.clientOf(pendingIndex).linkOwner);
+    if (pendingIndex < 0) return result;
+    const { linkOwner } = table.clientOf(pendingIndex);
+    if (result[0] !== Tag.error) {
+      placements.onTransaction(held, linkOwner);
+      return result;
+    }
+    const need = needOfTransaction(held, result, linkOwner);
     if (need instanceof Uint8Array) return need;
     if (!placements.mayWait(need.link)) return placements.errorOf(need);
     if (need.text !== undefined) trials.onKeysApart(held.request);

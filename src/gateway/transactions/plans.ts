@@ -62,6 +62,8 @@ export interface Round extends Division {
    * Returns the next round, given one result per piece, none of which is an error. The last round has `join` instead.
    */
   readonly next?: (results: readonly Uint8Array[]) => Round;
+  /** In a first round: returns the size of the remote keys in the last attempt, if the request needs any. */
+  readonly copiedBytes?: () => number;
   /** See `PartFlag.drains`. */
   readonly drains?: true;
   /** The request's result if a watched key has changed. Default: nil. */
@@ -301,6 +303,7 @@ function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Roun
   }
   const keys = [...byId.values()];
   const firstBytesMax = Math.max(FIRST_READ_KEY_BYTES_MIN, Math.floor(FIRST_READ_BYTES / keys.length));
+  let copiedBytes = 0;
   const read = readImages(keys, firstBytesMax, () => {
     const host = shardWithMostBytes(keys, map);
     const remoteKeys = keys.filter(({ slot }) => map.shardIdOfSlot(slot) !== host);
@@ -309,13 +312,14 @@ function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Roun
       remoteKeys.some(({ image }) => image === null)
         ? reply(TOO_LARGE)
         : runWithRemoteKeys(request, remoteKeys, ownKeys, map);
-    if (remoteKeys.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > REMOTE_KEY_BYTES_MAX)
-      return reply(TOO_LARGE);
+    copiedBytes = remoteKeys.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    if (copiedBytes > REMOTE_KEY_BYTES_MAX) return reply(TOO_LARGE);
     const unread = remoteKeys.filter(({ image }) => image === null);
     return unread.length === 0 ? run() : readImages(unread, REMOTE_KEY_BYTES_MAX, run);
   });
   return {
     ...read,
+    copiedBytes: () => copiedBytes,
     pieces: [...read.pieces, ...(nested === undefined ? [] : piecesOfWatches(parsed.keys, map))],
   };
 }

@@ -112,6 +112,20 @@ test('E337 keys that are too large to copy for each request are moved together',
   expect(placed(world)).toEqual(['key b']);
 });
 
+test('E337 so are the keys of a script that keeps copying a smaller backlog', () => {
+  const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
+  const runScripts = (count: number): void => {
+    const script = ['EVAL', "return redis.call('STRLEN', KEYS[1])", '2', 'a', 'b'];
+    expect(numbersOf(world.ask(...range(count, () => script)))).toEqual(range(count, () => 2 ** 20));
+    world.run(3000);
+  };
+  for (const key of ['a', 'b']) world.ask(['SET', key, 'x'.repeat(2 ** 20)]);
+  runScripts(10);
+  expect(placed(world)).toEqual([]);
+  runScripts(10);
+  expect(placed(world)).toEqual(['key a', 'key b']);
+});
+
 test.each(['the balancer', 'an operator'])(
   'E229 keys are placed before %s splits their shard',
   async (who) => {
