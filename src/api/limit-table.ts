@@ -219,7 +219,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'cross_shard_bytes',
-    what: 'The values that a command or script moves between shards. Too many keys get the same error',
+    what: "The values that a command or script moves between shards, if they can't be placed automatically. Too many keys get the same error",
     value: { fixed: `${kv.REMOTE_KEY_BYTES_MAX} bytes`, why: 'They are copied through the log' },
     redis: 'Redis Cluster rejects keys in different slots',
     errors: ['too many or too large'],

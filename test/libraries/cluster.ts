@@ -83,7 +83,7 @@ async function start(
 ): Promise<ServerNode[]> {
   // A queue's first request waits for a slot migration, and a busy machine must not make it time out.
   // sim/nodes/automatic-placement checks how long it waits.
-  const nodes = await createNodes(sandbox, 3, ['--limits-request-timeout-ms', '30000']);
+  const nodes = await createNodes(sandbox, 3, shards > 1 ? ['--limits-request-timeout-ms', '30000'] : []);
   await startCluster(sandbox, nodes, shards);
   for (const words of placements) {
     const { code, err } = await sandbox.run('place', ...words, '--endpoint', nodes[0]?.grpc ?? '');

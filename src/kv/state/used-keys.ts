@@ -27,6 +27,8 @@ export const ANY_SLOT = -1;
 const NO_KEY_YET = -2;
 /** A transaction records the links of this many scripts. */
 const FOUND_LINKS_MAX = 4;
+/** Prefixes that share only their first segment stay separate while a link has at most this many parts. */
+const SIBLING_PARTS_MAX = 4;
 const FILTER_BITS = 2048;
 const [COLON, OPEN_BRACE, CLOSE_BRACE] = [0x3a, 0x7b, 0x7d];
 const SEPARATORS = encodeUtf8('_-./');
@@ -77,7 +79,7 @@ class Part {
 }
 
 /**
- * Summarizes keys as one common prefix for each first segment. A key without a prefix is a part by itself. If there are
+ * Summarizes keys by their common prefixes. A key without a prefix is a part by itself. If there are
  * too many parts, the summary is "all keys".
  */
 class KeySummary {
@@ -102,7 +104,12 @@ class KeySummary {
       while (same < most && part.bytes[same] === bytes[start + same]) same++;
       if (same === part.length && (!part.isExact || (same === end - start && !isPrefix))) return;
       same = segmentsLength(bytes, start, same);
-      if (same > 0) return void (part.length = same);
+      if (same === 0) continue;
+      // Two queues, such as `bull:a:` and `bull:b:`, must not take all other queues with them.
+      const areSiblings =
+        segmentsLength(bytes, start, same - 1) === 0 &&
+        segmentsLength(bytes, start, namedLength(bytes, start, end)) > same;
+      if (!areSiblings || this.count > SIBLING_PARTS_MAX) return void (part.length = same);
     }
     const named = namedLength(bytes, start, end);
     const length = segmentsLength(bytes, start, named) || firstWordLength(bytes, start, named);

@@ -7,10 +7,10 @@ import { onEachLayout } from './layouts.mjs';
 const HOUR_MS = 3_600_000;
 
 onEachLayout(({ producer, worker, observer }) => {
-  const at = ({ host, port }, prefix = 'bull') => ({ connection: { host, port }, prefix });
+  const at = ({ host, port }) => ({ connection: { host, port } });
 
   /** Opens a queue. Everything is closed after the test, which fails if BullMQ reported an error. */
-  async function open(name, { expect, onTestFinished }, prefix) {
+  async function open(name, { expect, onTestFinished }) {
     const errors = [];
     const opened = [];
     onTestFinished(async () => {
@@ -22,12 +22,11 @@ onEachLayout(({ producer, worker, observer }) => {
       opened.push(part);
       return part.on('error', (error) => errors.push(error));
     };
-    const queue = track(new Queue(name, at(producer, prefix)));
+    const queue = track(new Queue(name, at(producer)));
     // Read from the start of the stream, because `$` would miss a job that finishes before the first XREAD.
-    const events = track(new QueueEvents(name, { ...at(observer, prefix), lastEventId: '0' }));
+    const events = track(new QueueEvents(name, { ...at(observer), lastEventId: '0' }));
     await events.waitUntilReady();
-    const work = (processor, options) =>
-      track(new Worker(name, processor, { ...at(worker, prefix), ...options }));
+    const work = (processor, options) => track(new Worker(name, processor, { ...at(worker), ...options }));
     return { queue, events, work, track };
   }
 
@@ -105,12 +104,11 @@ onEachLayout(({ producer, worker, observer }) => {
   });
 
   it('runs a flow across two queues', async (context) => {
-    // The cluster places the two queues' common prefix. With `bull`, that would place the other tests' queues too.
-    const parents = await open('totals', context, 'flows');
-    const children = await open('parts', context, 'flows');
+    const parents = await open('totals', context);
+    const children = await open('parts', context);
     children.work(async (job) => job.data.n ** 2);
     parents.work(async (job) => Object.values(await job.getChildrenValues()).reduce((a, b) => a + b));
-    const { job } = await parents.track(new FlowProducer(at(producer, 'flows'))).add({
+    const { job } = await parents.track(new FlowProducer(at(producer))).add({
       name: 'sum',
       queueName: 'totals',
       children: [1, 2, 3].map((n) => ({ name: 'square', queueName: 'parts', data: { n } })),

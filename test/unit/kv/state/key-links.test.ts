@@ -52,6 +52,10 @@ test('a script with undeclared keys links the narrowest prefixes that cover its 
     '1 {a}* {b}* {1}z',
   ]);
   expect(after(script('ok:\x1b:1', 'ok:\x1b:2'), script('a', '\x1b'))).toEqual(['1 ok:*', '1 *']);
+  expect(after(script('bull:a:id', 'bull:b:1:deps', 'bull:b:wait', 'bull:a:1'))).toEqual([
+    '1 bull:a:* bull:b:*',
+  ]);
+  expect(after(script('u:0:x', ...range(20, (i) => `u:${i}:x`)))[0]).toMatch(/^1 u:\* /);
   expect(after(script('b_one_settings', 'b_one_jobs'))).toEqual(['1 b_*']);
   expect(after(script('a', ...range(20, String)))).toEqual(['1 *']);
 });
