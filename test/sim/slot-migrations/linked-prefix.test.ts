@@ -7,9 +7,10 @@ afterEach(() => void vi.unstubAllEnvs());
 
 test('a rejection and a dry run hide a prefix that the user may not read', async () => {
   const world = new ReshardingWorld(1, 1);
-  world.ask(['RPUSH', 'acme:a', 'x'], ['LMOVE', 'acme:a', 'acme:b', 'LEFT', 'LEFT']);
+  world.set('shards.autoPlace', 'off');
+  world.ask(['EVAL', "return redis.call('INCR', 'acme:b')", '1', 'acme:a']);
   for (const [user, keys, shown] of [
-    ['ann', '~acme:*', /prefix acme: together/],
+    ['ann', '~acme:*', /prefix acme: in shard 1/],
     ['eve', '~other:*', /^(?!.*acme).*keys that you don't have permission to read/s],
   ] as const) {
     world.ask(['ACL', 'SETUSER', user, 'on', '>pw', keys, '+get', '+quorate|manage', '+quorate|status']);

@@ -102,6 +102,7 @@ describe('cluster settings', () => {
       copiedUpToMs: 0,
       backupAgeMsMax: null,
       archiveLagMsMax: 300_000,
+      placesAutomatically: true,
     };
     expect(clusterSettingsOf({ settings: [] })).toEqual(defaults);
     const newer = [{ name: 'eviction.policy', value: 'newer' }];
