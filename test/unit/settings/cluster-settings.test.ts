@@ -121,6 +121,7 @@ describe('cluster settings', () => {
       { name: 'notify.keyspaceEvents', value: 'xE' },
     ];
     expect(clusterSettingsOf({ settings })).toEqual({
+      placesAutomatically: true,
       readOnly: null,
       copiedUpToMs: 0,
       backupAgeMsMax: null,
