@@ -120,7 +120,7 @@ export class ClusterNode {
   private readonly peerEvents: PeerEvents;
   /** In call order. The order matters only where a comment says so. */
   private readonly services: readonly NodeService[];
-  private isStopped = false;
+  isStopped = false;
   /** The node has given up its membership and is about to exit. */
   private isForgotten = false;
   private readonly shardMessages: ShardMessages;

@@ -628,9 +628,9 @@ class QuorateNode implements Node {
       this.earlyCalls.push(() => this.control(method, request, reply));
       return;
     }
-    const { self, clusterNode, uninitializedNode } = this;
+    const { ports, self, clusterNode, uninitializedNode } = this;
     const status = () => statusResponse(clusterNode, this.status());
-    handleControlCall({ self, clusterNode, uninitializedNode, status }, method, request, reply);
+    handleControlCall({ ports, self, clusterNode, uninitializedNode, status }, method, request, reply);
   };
 }
 

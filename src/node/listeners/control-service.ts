@@ -4,7 +4,13 @@
  */
 import { count, isAddress, META_GROUP } from '../../base/index.js';
 import { readMetaState } from '../../meta/index.js';
-import type { ControlFailure, ControlMethod, ControlMethods, Instance } from '../../ports/index.js';
+import type {
+  ControlFailure,
+  ControlMethod,
+  ControlMethods,
+  Instance,
+  NodePorts,
+} from '../../ports/index.js';
 import { isLabels } from '../../settings/index.js';
 import type { ClusterNode } from '../cluster-node.js';
 import {
@@ -18,6 +24,7 @@ import {
 } from '../../membership/index.js';
 
 export interface ControlledNode {
+  readonly ports: Pick<NodePorts, 'clock' | 'timers'>;
   readonly self: Instance | null;
   readonly uninitializedNode: UninitializedNode | null;
   readonly clusterNode: ClusterNode | null;
@@ -51,6 +58,13 @@ const HANDLERS: { readonly [M in ControlMethod]?: Handler<M> } = {
  */
 const META_LEADER_CALLS: readonly ControlMethod[] = ['join', 'report', 'config', 'upgrade', 'storeUsers'];
 
+/** The calls that wait for an election of the meta group, as clients' requests wait for a shard's. */
+const OPERATOR_CALLS: readonly ControlMethod[] = ['config', 'upgrade', 'manage', 'place'];
+/** The failures during an election that guarantee that nothing has changed. */
+const ELECTION_FAILURES: readonly string[] = ['SHARD_LEADER_UNKNOWN', 'NOT_LEADER', 'UNAVAILABLE'];
+const ELECTION_RETRY_MS = 50;
+const ELECTION_WAIT_MS = 3000;
+
 export function handleControlCall<M extends ControlMethod>(
   node: ControlledNode,
   method: M,
@@ -70,8 +84,28 @@ export function handleControlCall<M extends ControlMethod>(
     META_LEADER_CALLS.includes(method) &&
     isForwarded(request) &&
     leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
-  if (isMisrouted) reply(noLeaderOf(META_GROUP), null);
-  else (clusterNode.handlers as CallHandlers)[method](request, reply);
+  if (isMisrouted) return reply(noLeaderOf(META_GROUP), null);
+  const call = (done: Replied<M>): void => (clusterNode.handlers as CallHandlers)[method](request, done);
+  if (OPERATOR_CALLS.includes(method) && !isForwarded(request))
+    callAcrossElection(clusterNode, node.ports, call, reply);
+  else call(reply);
+}
+
+/** Retries a call while the meta group may be in a normal election. If it has long had no leader, the call fails at once. */
+function callAcrossElection<M extends ControlMethod>(
+  node: ClusterNode,
+  { clock, timers }: ControlledNode['ports'],
+  call: (done: Replied<M>) => void,
+  reply: Replied<M>,
+): void {
+  const untilMs = clock.monoMs() + ELECTION_WAIT_MS;
+  const done: Replied<M> = (failure, response) => {
+    const mayPass =
+      ELECTION_FAILURES.includes(failure?.code ?? '') && !node.served.unserved().includes(META_GROUP);
+    if (!mayPass || clock.monoMs() >= untilMs) return reply(failure, response);
+    timers.after(ELECTION_RETRY_MS, () => (node.isStopped ? reply(failure, null) : call(done)));
+  };
+  call(done);
 }
 
 function hello(node: ControlledNode, request: Request<'hello'>, reply: Replied<'hello'>): void {
