@@ -187,6 +187,8 @@ export class CommandContext implements CollectionHost {
   keyEnd = 0;
   /** The running script, or null. */
   script: { readonly canCatchOutOfMemory: boolean; placementHint(): PlacementHint } | null = null;
+  /** The script that finished last. The next one takes over its buffer. It also serves as a sample (scripts/lua/samples.ts). */
+  lastScript: { readonly result: ByteWriter } | null = null;
   /** Not replicated. When it rises, the leader asks for a larger budget. */
   lackOfMemoryCount = 0;
   /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */

@@ -196,12 +196,12 @@ export function key(at: number, flags: string, more = 0): KeySpec {
 
 /** Every `step`-th argument from `at` to the end. */
 export function keysFrom(at: number, flags: string, step = 1): KeySpec {
-  return { ...key(at, flags, -1), step };
+  return Object.assign(key(at, flags, -1), { step });
 }
 
 /** Argument `countAt` is the number of keys. The keys follow it, `step` arguments apart. */
 export function countedKeys(countAt: number, flags: string, step = 1): KeySpec {
-  return { ...key(countAt, flags), step, isCounted: true };
+  return Object.assign(key(countAt, flags), { step, isCounted: true });
 }
 
 export function firstKeyAt({ firstAt, isCounted, keyword }: KeySpec, args: Arguments): number {
@@ -287,6 +287,41 @@ export const NAMES_BYTES_MAX = 4 * 1024 * 1024;
 export const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 
+/** Gives all definitions the same fields in the same order. V8 otherwise has to search for a field on every access. */
+function blankDefinition(): object {
+  return {
+    name: undefined,
+    arity: undefined,
+    flags: undefined,
+    keys: undefined,
+    categories: undefined,
+    tips: undefined,
+    keyFlags: undefined,
+    checkAccess: undefined,
+    group: undefined,
+    since: undefined,
+    summary: undefined,
+    complexity: undefined,
+    id: undefined,
+    clusterVersion: undefined,
+    isInternal: undefined,
+    growth: undefined,
+    acrossShards: undefined,
+    targetDatabaseOf: undefined,
+    clusterModeError: undefined,
+    scriptError: undefined,
+    patternAt: undefined,
+    metric: undefined,
+    returnsValues: undefined,
+    movesValues: undefined,
+    isTaking: undefined,
+    requeue: undefined,
+    waitOf: undefined,
+    isDeleting: undefined,
+    run: undefined,
+  } satisfies Record<keyof CommandDefinition, undefined>;
+}
+
 /** One entry of the registry: a data command, a command that a node handles locally, or a container of subcommands. */
 export class Command implements Action {
   readonly name: string;
@@ -306,7 +341,11 @@ export class Command implements Action {
   readonly onlyKeyAt: number;
   /** True for a client command that may have several keys and can't be split by shard. */
   readonly needsOneShard: boolean;
+  /** True for a data command with keys that a script may call with any arguments. */
+  readonly isPlain: boolean;
   readonly subcommands: Command[] = [];
+  /** Null unless it is a data command. */
+  readonly definition: CommandDefinition | null;
   /** The command's id in the log, or 0 if it isn't a data command. */
   readonly id: number;
   readonly clusterVersion: number;
@@ -317,12 +356,11 @@ export class Command implements Action {
   readonly keyFlags: CommandFacts['keyFlags'];
   readonly waitOf: CommandDefinition['waitOf'];
   private readonly checkAccess: AccessCheck | undefined;
+  /** The last key spec, if it reaches to the end of the command. */
+  private readonly trailingKeys: KeySpec | undefined;
 
-  /** `definition` is null unless it is a data command. */
-  constructor(
-    facts: CommandFacts,
-    readonly definition: CommandDefinition | null,
-  ) {
+  constructor(facts: CommandFacts, definition: CommandDefinition | null) {
+    this.definition = definition && Object.assign(blankDefinition(), definition);
     const { name, flags, keys = [] } = facts;
     const group = definition?.group ?? '';
     this.name = name;
@@ -337,12 +375,16 @@ export class Command implements Action {
     this.keySpecs = keys;
     this.keys = keys.filter((spec) => !spec.flags.includes('not_key'));
     const [first] = this.keys;
+    this.trailingKeys = this.keys.slice(-1).find(({ last }) => last < 0);
     this.onlyKeyAt = this.keys.length === 1 && first?.last === 0 && !first.isCounted ? first.firstAt : 0;
     // A blocked client waits on every shard that has one of its keys. The exceptions are BLMOVE and BRPOPLPUSH, which
     // have a target key, and XREADGROUP, which reads from all of its streams at once.
     const waitsInEach = flags.includes('blocking') && this.keys.length === 1 && name !== 'xreadgroup';
     const isExempt = definition?.acrossShards !== undefined || definition?.isInternal === true || waitsInEach;
     this.needsOneShard = first !== undefined && this.onlyKeyAt === 0 && !isExempt;
+    const isRestricted =
+      flags.includes('noscript') || flags.includes('pubsub') || definition?.scriptError !== undefined;
+    this.isPlain = definition !== null && first !== undefined && !isRestricted;
     this.id = definition?.id ?? 0;
     this.clusterVersion = definition?.clusterVersion ?? KNOWN_VERSIONS.min;
     this.isWrite = flags.includes('write');
@@ -366,8 +408,8 @@ export class Command implements Action {
    * checks this when the command runs, not when it is queued.
    */
   hasWholeKeys(count: number): boolean {
-    const spec = this.keys[this.keys.length - 1];
-    return spec === undefined || spec.last >= 0 || (count + spec.last + 1 - spec.firstAt) % spec.step === 0;
+    const spec = this.trailingKeys;
+    return spec === undefined || (count + spec.last + 1 - spec.firstAt) % spec.step === 0;
   }
 
   /** Whether the command waits for its keys with these arguments, which must fit the arity. False if they are invalid. */

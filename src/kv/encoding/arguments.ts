@@ -1,5 +1,5 @@
 /** A command's arguments, and helpers that parse them as words and numbers. */
-import { copyBytes, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
+import { copyBytes, decodeLatin1, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
 
 /** Argument `index` is `bytes[start(index), end(index))`. Argument 0 is the command's name, which `count` includes. */
 export interface Arguments {
@@ -106,8 +106,6 @@ export function reject(text: string): never {
 // Words.
 
 const STAR = 42;
-/** Text is converted in pieces, because the number of arguments in a function call is limited. */
-const TEXT_PIECE_BYTES = 4096;
 /** The longest glob pattern. Matching a 64 KiB key against a longer pattern would block the event loop for too long. */
 export const PATTERN_BYTES_MAX = 1024;
 
@@ -151,14 +149,7 @@ export function lower(byte: number): number {
  */
 export function textOf(args: Arguments, index: number, bytesMax = 128): string {
   const start = args.start(index);
-  const end = Math.min(args.end(index), start + bytesMax);
-  // Appending one character at a time would build a rope with one object per character, which the GC has to copy.
-  let text = '';
-  for (let at = start; at < end; at += TEXT_PIECE_BYTES) {
-    const piece = args.bytes.subarray(at, Math.min(end, at + TEXT_PIECE_BYTES));
-    text += Reflect.apply(String.fromCharCode, null, piece) as string;
-  }
-  return text;
+  return decodeLatin1(args.bytes, start, Math.min(args.end(index), start + bytesMax));
 }
 
 /**

@@ -35,7 +35,14 @@
  *
  * A request with an unknown op, or with bytes left over, gets the result `malformed`.
  */
-import { EMPTY_BYTES, readU32, ShortBytesError, type ByteReader, ByteWriter } from '../../base/index.js';
+import {
+  EMPTY_BYTES,
+  readU32,
+  decodeLatin1,
+  ShortBytesError,
+  type ByteReader,
+  ByteWriter,
+} from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from './arguments.js';
 
 /**
@@ -571,12 +578,10 @@ export function putDigest(w: ByteWriter, digest: string): void {
   for (let i = 0; i < DIGEST_BYTES; i++) w.u8(digest.charCodeAt(i));
 }
 
-const digestCodes = new Array<number>(DIGEST_BYTES).fill(0);
-
 /** Reads a digest, as in `Script`. Throws `ShortBytesError`. */
 export function readDigest(reader: ByteReader): string {
-  for (let i = 0; i < DIGEST_BYTES; i++) digestCodes[i] = reader.u8();
-  return String.fromCharCode(...digestCodes);
+  reader.skip(DIGEST_BYTES);
+  return decodeLatin1(reader.buffer, reader.position - DIGEST_BYTES, reader.position);
 }
 
 /** The position of `keyCount` in a script whose operands are `bytes[at, end)`. It may be past `end` if they are malformed. */

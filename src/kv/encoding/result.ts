@@ -11,6 +11,7 @@
  *     error: u8 KvError | for `KvError.other`: u16 length + Redis' error text | [link | u8, see `KeysApart`]
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
  *     reply: u32 length + a script's reply in RESP3
+ *     verbatim: u16 length + text for people. Only scripts get it.
  *     unacknowledged: the result of a pop, such as LPOP. The pop can be undone until the node that the client is
  *       connected to confirms delivery. The gateway removes this tag.
  *     stream: u32 node | u64 id | u32 size, the handle of a long result that this node has yet to send
@@ -49,6 +50,7 @@ export const Tag = {
   nullArray: 13,
   pairs: 14,
   table: 15,
+  verbatim: 16,
   unacknowledged: 21,
   stream: 22,
 } as const;

@@ -83,7 +83,7 @@ export function writeError(w: ByteWriter, text: string): void {
 }
 
 /** Removes trailing line breaks and replaces the others with spaces, as Redis does. */
-function oneLine(text: string): string {
+export function oneLine(text: string): string {
   return /[\r\n]/.test(text) ? text.replace(/[\r\n]+$/, '').replace(/[\r\n]/g, ' ') : text;
 }
 
@@ -225,7 +225,7 @@ function writeLatin1(w: ByteWriter, text: string): void {
   w.length = at;
 }
 
-// Encodes the state machine's results (encoding/result.ts) as RESP replies, for clients and for scripts.
+// Encodes the state machine's results (encoding/result.ts) as RESP replies.
 
 /** Whether each pair of a collection with this tag is an array of its own. */
 export function hasNestedPairs(tag: number, version: RespVersion): boolean {

@@ -5,7 +5,7 @@
  * be identical on all replicas, even when an old log is replayed. Read docs/decisions/0041-scripts.md before you change
  * either.
  */
-import { ByteReader, ByteWriter, MatchBudget, PlacementHint } from '../../base/index.js';
+import { ByteReader, ByteWriter, EMPTY_BYTES, MatchBudget, PlacementHint } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
 import type { Permissions } from '../acl/index.js';
 import { KeysApartError, type CommandContext } from '../commands/command-context.js';
@@ -25,25 +25,22 @@ import {
   wrongArityText,
   type Arguments,
 } from '../encoding/arguments.js';
-import { readValue } from '../encoding/command-encoding.js';
+import { GROWN_VALUE_BYTES_MAX, readValue } from '../encoding/command-encoding.js';
 import { MESSAGE_BATCH_BYTES, putMessage } from '../encoding/messages.js';
 import {
-  beginReply,
-  endReply,
-  LONG_RESULT_BYTES,
   putArray,
   putBytes,
   putError,
+  putErrorText,
   putInt,
   putOk,
   putString,
   putText,
+  Tag,
 } from '../encoding/result.js';
 import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
-import { ResultEncoder, writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
-import { SlicedEncoder } from '../resp/sliced-encoder.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
-import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
+import { stepsForBytes, type RemainingWork } from '../work-budget.js';
 import type { ScriptHost, ScriptInput } from './lua/host.js';
 import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/used-keys.js';
@@ -55,11 +52,14 @@ export const MESSAGES_BYTES_MAX = 64 * 1024 * 1024;
  * arguments, but a script may write more than that.
  */
 const OVERDRAFT_BYTES = 1024 * 1024;
-/** The cost of looking up the command and encoding its reply. */
+/** With this much free memory, whatever a short command can store fits, so its growth needn't be estimated. */
+const AMPLE_BYTES = 2 * GROWN_VALUE_BYTES_MAX;
+const SHORT_COMMAND_BYTES_MAX = 16 * 1024;
+/** The cost of looking up and validating the command. */
 const CALL_STEPS = 100;
 const ARGUMENT_STEPS = 10;
-/** A long result is encoded in slices of this size, between which the script can pause. Each byte takes about a step. */
-const ENCODED_SLICE_BYTES = 64 * 1024;
+/** A larger buffer for results isn't kept for the shard's next script. */
+const KEPT_RESULT_BYTES_MAX = 16 * 1024;
 const MESSAGE_HEAD_BYTES = 9;
 
 const NOT_ALLOWED = 'ERR This Redis command is not allowed from script';
@@ -86,13 +86,13 @@ export type ScriptObserver = (
 ) => number;
 
 // These shared objects are never in use across a pause.
-const encoder = new ResultEncoder();
 const estimate = new GrowthEstimate();
 const matchBudget = new MatchBudget();
 
 /** One run of a script. */
 export class ShardScriptHost implements ScriptHost, CommandCaller {
   readonly scriptsEnabled = true;
+  readonly result: ByteWriter;
   database: number;
   /** The batches of messages that the script has published, or null if there are none. */
   messages: ByteWriter[] | null = null;
@@ -102,7 +102,6 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   /** The number of write commands that the script has called, including the one that is running. */
   private writeCount = 0;
   private chargeBeforeWrites = 0;
-  private readonly result = new ByteWriter(64);
   /**
    * Whether the script has popped or removed an element, which is the first thing a queue worker's script does. If so,
    * its later writes may exceed the memory limit by an extra `DRAIN_OVERDRAFT_BYTES`, so that workers can still empty a
@@ -113,14 +112,16 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   private tickUs = 0;
   /** The database in which the script was sent, before any SELECT. */
   private readonly firstDatabase: number;
+  private inputBytes: Uint8Array;
+  private readonly argumentsStart: number;
   private hint: PlacementHint | null = null;
   // The command that is running.
-  private command!: Command;
-  private args!: Arguments;
+  private command: Command | null = null;
+  private args: Arguments | null = null;
 
   constructor(
     private readonly context: CommandContext,
-    private readonly input: ScriptInput,
+    input: ScriptInput,
     private readonly isReadOnly: boolean,
     private readonly isInTransaction: boolean,
     /** Null if the script is unrestricted. */
@@ -129,6 +130,20 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     private readonly observer: ScriptObserver | null,
   ) {
     this.database = this.firstDatabase = context.state.database;
+    this.inputBytes = input.bytes;
+    this.argumentsStart = input.argumentsStart;
+    this.result = context.lastScript?.result ?? new ByteWriter();
+    context.lastScript = null;
+  }
+
+  /** Call it when the script has finished. Drops everything that may be large. */
+  close(): void {
+    const { context, result } = this;
+    if (result.buffer.length > KEPT_RESULT_BYTES_MAX) result.buffer = EMPTY_BYTES;
+    result.reset();
+    this.inputBytes = EMPTY_BYTES;
+    this.messages = this.hint = this.args = null;
+    context.lastScript = this;
   }
 
   /** The time of this run, in microseconds since the epoch. No other run on the shard has the same. */
@@ -152,13 +167,14 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
 
   /** Returns a new hint with whatever decides the script's shard, to which the caller adds the key that is elsewhere. */
   placementHint(): PlacementHint {
-    return (this.hint ??= hintOf(this.input, this.firstDatabase)).copy();
+    return (this.hint ??= hintOf(this.inputBytes, this.argumentsStart, this.firstDatabase)).copy();
   }
 
-  call(args: Arguments, version: RespVersion, reply: ByteWriter): Pausable<void> | null {
+  call(args: Arguments): RemainingWork {
     const { context, result } = this;
     const { work, ownership } = context.state;
     work.charge(CALL_STEPS + ARGUMENT_STEPS * args.count);
+    result.reset();
     const command = this.find(args);
     const error = command === undefined ? unknownText(args) : this.errorOf(command, args);
     if (command === undefined || error !== '') {
@@ -166,17 +182,12 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
         command === undefined
           ? error !== UNKNOWN
           : error === NOT_ALLOWED && !command.flags.includes('noscript');
-      writeError(reply, error);
-      return null;
+      return putErrorText(result, error);
     }
     work.shortenSlice(this.observer?.(args, this.database, ownership.firstSlot, context.local === null) ?? 0);
     this.command = command;
     this.args = args;
-    result.reset();
-    const rest = runNested(context, args.end(args.count - 1) - args.start(0), result, this.run);
-    if (rest !== undefined || result.length > LONG_RESULT_BYTES) return this.finish(rest, version, reply);
-    encoder.encode(reply, result.buffer, 0, result.length, version, command.name);
-    return null;
+    return runNested(context, args.end(args.count - 1) - args.start(0), result, runScriptCommand);
   }
 
   isAllowed(args: Arguments): boolean | undefined {
@@ -202,6 +213,12 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
    * @throws LimitError, KeysApartError
    */
   private errorOf(command: Command, args: Arguments): string {
+    const isUnrestricted = this.permissions === null && !(this.isReadOnly && command.isWrite);
+    const isValid = command.isPlain && command.fitsArity(args.count) && command.sizeErrorOf(args) === '';
+    return isUnrestricted && isValid ? '' : this.findError(command, args);
+  }
+
+  private findError(command: Command, args: Arguments): string {
     const error = validateCommand(command, args, this);
     // Redis has other texts for these two errors in scripts.
     if (error?.check === 'arity') return WRONG_ARITY;
@@ -265,8 +282,10 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     );
   }
 
-  private readonly run = (c: CommandContext): RemainingWork => {
-    const { command, args } = this;
+  /** Runs the command that `call` has validated. */
+  run(c: CommandContext): RemainingWork {
+    const command = this.command as Command;
+    const args = this.args as Arguments;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
     if (command.isWrite && this.writeCount++ === 0) this.chargeBeforeWrites = c.state.charge;
     this.isDraining ||= c.state.isDraining;
@@ -275,7 +294,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     beginNested(c, this.database, command.isWrite);
     c.state.isDraining = this.isDraining;
     return runCommand(c, command, args);
-  };
+  }
 
   /**
    * Whether the command must be rejected for lack of memory. As in Redis, this applies only to commands that need more
@@ -283,39 +302,25 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
    */
   private exceedsMemory(command: Command, args: Arguments): boolean {
     if (!command.isWrite || this.context.ignoresLimits) return false;
-    estimate.reset().add(command, args, this.database, null);
     const { budget, charge } = this.context.state;
     const limit = Math.min(chargeLimit(NO_BUDGET), (budget.bytesMax || Infinity) + OVERDRAFT_BYTES);
+    if (limit - charge >= AMPLE_BYTES && args.end(args.count - 1) <= SHORT_COMMAND_BYTES_MAX) return false;
+    estimate.reset().add(command, args, this.database, null);
     return (
       estimate.items > 0 && charge + estimate.bytes > limit + (this.isDraining ? DRAIN_OVERDRAFT_BYTES : 0)
     );
   }
+}
 
-  private *finish(rest: RemainingWork, version: RespVersion, reply: ByteWriter): Pausable<void> {
-    if (rest !== undefined) yield* rest;
-    const { result, command } = this;
-    const { work } = this.context.state;
-    if (work.shouldPause) yield;
-    if (result.length <= LONG_RESULT_BYTES) {
-      encoder.encode(reply, result.buffer, 0, result.length, version, command.name);
-      return;
-    }
-    // Growing later would copy the reply without pausing. Memory that is never written costs nothing.
-    reply.reserve(result.length + (result.length >>> 1));
-    const reader = new ByteReader(result.buffer, 0, result.length);
-    for (const sliced = new SlicedEncoder(version, command.name); !sliced.isDone;) {
-      sliced.encode(reply, reply.length + ENCODED_SLICE_BYTES, reader, encoder);
-      work.shortenSlice(ENCODED_SLICE_BYTES);
-      if (work.shouldPause) yield;
-    }
-  }
+function runScriptCommand(c: CommandContext): RemainingWork {
+  return (c.script as ShardScriptHost).run(c);
 }
 
 /**
  * A script runs in the shard of its non-empty keys. If it has no keys, a placement can attract it by its database or by
  * its first argument. If all of its keys are empty, only its database can.
  */
-function hintOf({ bytes, argumentsStart }: ScriptInput, database: number): PlacementHint {
+function hintOf(bytes: Uint8Array, argumentsStart: number, database: number): PlacementHint {
   const reader = new ByteReader(bytes, argumentsStart);
   const [keyCount, argumentCount] = [reader.u32(), reader.u32()];
   const hint = new PlacementHint();
@@ -375,9 +380,8 @@ const info: NodeCommand = ({ out }, args) => {
   const texts = INFO_SECTIONS.filter(([name]) => wantsAll || hasWord(args, 1, [name])).map(
     ([, text]) => text,
   );
-  const begunAt = beginReply(out);
-  writeVerbatim(out, 3, texts.join('\r\n'));
-  endReply(out, begunAt);
+  out.u8(Tag.verbatim);
+  out.string16(texts.join('\r\n'));
 };
 
 /**

@@ -183,6 +183,8 @@ export function* runEval(
   const savepoint = isRead ? null : state.savepoint();
   const succeeded = yield* runScript(compiled, input, host, out);
   c.script = null;
+  const { messages } = host;
+  host.close();
   endReply(out, begunAt);
   if (out.length - begunAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
   // A script may probe for a command and do without it. If it fails instead, its transaction must not go on to write.
@@ -193,6 +195,5 @@ export function* runEval(
   c.usedKeys.endScript(succeeded, state.links, c.nowMs);
   if (savepoint !== null && succeeded) state.releaseSavepoint(savepoint);
   else if (savepoint !== null) yield* state.rollBack(savepoint);
-  if (succeeded && host.messages !== null)
-    for (const batch of host.messages) state.messages.push(batch.view());
+  if (succeeded && messages !== null) for (const batch of messages) state.messages.push(batch.view());
 }

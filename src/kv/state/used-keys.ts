@@ -204,7 +204,7 @@ export class UsedKeys {
     this.isTracking = false;
     this.phase = 'none';
     this.sizePlacement = undefined;
-    this.found.length = 0;
+    if (this.found.length > 0) this.found.length = 0;
   }
 
   /** Starts a command or transaction that uses its keys together. */
@@ -286,7 +286,8 @@ export class UsedKeys {
     this.phase = 'none';
     if (!succeeded || !this.hasUndeclared || this.found.length >= FOUND_LINKS_MAX) return;
     if (this.slot !== ANY_SLOT) return this.renew(this.scriptPlacement, known, nowMs);
-    let [count, ownCount] = [0, 0];
+    let count = 0;
+    let ownCount = 0;
     for (let at = known.list.length - 1; at >= 0; at--) {
       const link = known.list[at] as LinkedKeys;
       if (link.isPlaced || nowMs - link.usedMs >= LINK_KEPT_MS) continue;

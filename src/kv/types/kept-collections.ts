@@ -24,7 +24,13 @@ export function hostForReading(work: WorkBudget): CollectionHost {
   return { work, hash: onlyReads, beginEdit: onlyReads, shouldPause: () => false };
 }
 
-const OUTSIDE = hostForReading(new WorkBudget(Infinity, Infinity));
+const OUTSIDE = hostForReading(new WorkBudget());
+
+/** No piece exceeds this budget. An infinite one would make V8 store the steps of all budgets as doubles. */
+function outsideHost(): CollectionHost {
+  OUTSIDE.work.reset(2 ** 30, 2 ** 30);
+  return OUTSIDE;
+}
 
 export interface ReadPiece {
   readonly bytes: Uint8Array;
@@ -35,7 +41,7 @@ export interface ReadPiece {
 }
 
 /** The piece of a collection that begins with its `index`-th portable element. */
-export function readPiece(item: StoredItem, index: number, host = OUTSIDE): ReadPiece {
+export function readPiece(item: StoredItem, index: number, host = outsideHost()): ReadPiece {
   const type = must(valueTypeWithCode(item.type), 'the type of a collection');
   const collection = takeCollection(type, host, item);
   const writer = new PieceWriter(type.name);

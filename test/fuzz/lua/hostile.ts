@@ -8,6 +8,15 @@ import vm from 'node:vm';
 
 import { createSha1 } from '../../../src/adapters/hashes.js';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
+import {
+  putArray,
+  putBytes,
+  putErrorText,
+  putInt,
+  putNil,
+  putOk,
+  putString,
+} from '../../../src/kv/encoding/result.js';
 import { compileScript, runScript, type CompiledScript } from '../../../src/kv/scripts/lua/engine.js';
 import type { ScriptHost } from '../../../src/kv/scripts/lua/host.js';
 import { BudgetExceededError, SLICE_STEPS, WorkBudget, type Pausable } from '../../../src/kv/work-budget.js';
@@ -35,33 +44,41 @@ for (const text of [...KEYS, ...ARGUMENTS]) {
 
 /** A host without data. ECHO returns its argument, and SLOW pauses. */
 function fakeHost(budget: WorkBudget, seed: number): ScriptHost {
-  function* slowly(reply: ByteWriter): Pausable<void> {
+  const result = new ByteWriter();
+  function* slowly(): Pausable<void> {
     for (let i = 0; i < 10; i++) {
       budget.charge(100);
       if (budget.shouldPause) yield;
     }
-    reply.utf8(':1\r\n');
+    putInt(result, 1);
   }
   return {
     createSha1,
     onLimit: () => undefined,
     randomSeed: () => seed,
     isAllowed: () => true,
-    call(args, version, reply) {
+    result,
+    call(args) {
+      result.reset();
       const word = (i: number): Buffer => Buffer.from(args.bytes.subarray(args.start(i), args.end(i)));
       budget.charge(200);
       const name = args.end(0) - args.start(0) < 10 ? word(0).toString().toUpperCase() : '';
-      if (name === 'SLOW') return slowly(reply);
+      if (name === 'SLOW') return slowly();
       if (name === 'ECHO' && args.count > 1) {
         const text = word(1);
         budget.chargeBytes(text.length);
-        reply.utf8(`$${text.length}\r\n`);
-        reply.bytes(text);
-        reply.utf8('\r\n');
-      } else if (name === 'NESTED') reply.utf8('*3\r\n*2\r\n:1\r\n+OK\r\n*0\r\n$1\r\na\r\n');
-      else if (name === 'GET') reply.utf8(version === 2 ? '$-1\r\n' : '_\r\n');
-      else reply.utf8(name === 'SET' ? '+OK\r\n' : '-ERR unknown command\r\n');
-      return null;
+        putBytes(result, text);
+      } else if (name === 'NESTED') {
+        putArray(result, 3);
+        putArray(result, 2);
+        putInt(result, 1);
+        putOk(result);
+        putArray(result, 0);
+        putString(result, 'a');
+      } else if (name === 'GET') putNil(result);
+      else if (name === 'SET') putOk(result);
+      else putErrorText(result, 'ERR unknown command');
+      return undefined;
     },
   };
 }

@@ -1,17 +1,18 @@
 /** Compiles and runs Redis scripts. This is the only file of the Lua engine that the rest of the state machine uses. */
-import type { ByteWriter } from '../../../base/index.js';
+import { decodeLatin1, type ByteWriter } from '../../../base/index.js';
 import type { Pausable } from '../../work-budget.js';
 import type { ScriptHost, ScriptInput } from './host.js';
 import { RespType } from './codecs/resp-types.js';
 import type { Chunk } from './compiler/bytecode.js';
 import { compile, isCompileLimit, SCRIPT_BYTES_MAX } from './compiler/parser.js';
-import { getGlobal, RunGlobals } from './globals.js';
+import { getGlobal } from './globals.js';
 import { readArguments, RedisSession, writeErrorReply, writeReply } from './libraries/redis.js';
-import { STRING_BYTES_MAX, stringFromBytes } from './strings.js';
+import { STRING_BYTES_MAX } from './strings.js';
 import { LuaError } from './values.js';
 import { Interpreter } from './vm/interpreter.js';
 import { Machine } from './vm/machine.js';
 
+export { createSamples } from './samples.js';
 export { isCompileLimit, SCRIPT_BYTES_MAX, STRING_BYTES_MAX };
 
 const CHUNK_NAME = 'user_script';
@@ -38,7 +39,7 @@ export class CompiledScript {
 /** Returns the compiled script, or the text of the error reply as a byte string. */
 export function compileScript(text: Uint8Array, digest: string): CompiledScript | string {
   // One byte beyond the limit is enough for the compiler to reject the text.
-  let source = stringFromBytes(text, 0, Math.min(text.length, SCRIPT_BYTES_MAX + 1));
+  let source = decodeLatin1(text, 0, Math.min(text.length, SCRIPT_BYTES_MAX + 1));
   if (source.startsWith('#!') && text.length <= SCRIPT_BYTES_MAX) {
     const lineEnd = source.indexOf('\n');
     source = lineEnd < 0 ? '' : source.slice(lineEnd);
@@ -63,13 +64,11 @@ export function* runScript(
   input.budget.charge(RUN_STEPS);
   const machine = new Machine(script.chunk, getGlobal, input.budget, host);
   const interpreter = new Interpreter(machine);
-  const globals = machine.state(RunGlobals);
   machine.state(RedisSession).host = host;
   const replyStart = reply.length;
   let error: LuaError | null;
   try {
-    [globals.keys, globals.argv] = yield* readArguments(machine, input);
-    machine.roots.push(globals.keys, globals.argv);
+    machine.inputs = yield* readArguments(machine, input);
     while (!interpreter.run()) yield;
     error = interpreter.error;
     if (error === null) yield* writeReply(machine, interpreter.result, reply);
@@ -86,5 +85,5 @@ export function* runScript(
 /** Returns the text of the reply that `runScript` appended at `start` if it is an error, whether raised or returned. */
 export function errorOfReply(reply: ByteWriter, start: number): string | null {
   const isError = reply.buffer[start] === RespType.error;
-  return isError ? stringFromBytes(reply.buffer, start + 1, reply.length - '\r\n'.length) : null;
+  return isError ? decodeLatin1(reply.buffer, start + 1, reply.length - '\r\n'.length) : null;
 }

@@ -2,6 +2,7 @@
  * The global variables. They are read-only, so all scripts share them. Only `KEYS`, `ARGV` and `_G` are created for
  * each run, and the table `_G` is only built if the script uses it.
  */
+import { INPUT_NAMES } from './compiler/bytecode.js';
 import { BASE_GLOBALS } from './libraries/base.js';
 import { BIT_LIBRARY } from './libraries/bit.js';
 import { CJSON_LIBRARY } from './libraries/cjson.js';
@@ -15,6 +16,7 @@ import { STRUCT_LIBRARY } from './libraries/struct.js';
 import { TABLE_LIBRARY } from './libraries/table.js';
 import { newTable, type LuaTable } from './table.js';
 import type { LuaError, LuaValue, Runtime } from './values.js';
+import { machineOf } from './vm/machine.js';
 
 const SHARED_GLOBALS = new Map<string, LuaValue>([
   ...BASE_GLOBALS,
@@ -41,9 +43,7 @@ const GLOBALS_METATABLE = defineLibrary({
 });
 
 /** The globals that differ between runs. */
-export class RunGlobals {
-  keys: LuaValue = undefined;
-  argv: LuaValue = undefined;
+class RunGlobals {
   private table: LuaTable | null = null;
 
   constructor(private readonly runtime: Runtime) {}
@@ -54,8 +54,7 @@ export class RunGlobals {
     const { budget } = this.runtime;
     const table = newTable(this.runtime);
     for (const [name, value] of SHARED_GLOBALS) table.put(name, value, budget);
-    table.put('KEYS', this.keys, budget);
-    table.put('ARGV', this.argv, budget);
+    INPUT_NAMES.forEach((name, i) => table.put(name, machineOf(this.runtime).inputs[i], budget));
     table.put('_G', table, budget);
     table.metatable = GLOBALS_METATABLE;
     table.isReadOnly = true;
@@ -63,14 +62,14 @@ export class RunGlobals {
   }
 }
 
-/** @throws LuaError if there is no such variable. */
+/**
+ * Looks up any global variable other than the `INPUT_NAMES`.
+ * @throws LuaError if there is no such variable.
+ */
 export function getGlobal(runtime: Runtime, name: string): LuaValue {
   runtime.budget.charge(1);
   const value = SHARED_GLOBALS.get(name);
   if (value !== undefined) return value;
-  const globals = runtime.state(RunGlobals);
-  if (name === 'KEYS') return globals.keys;
-  if (name === 'ARGV') return globals.argv;
-  if (name === '_G') return globals.asTable();
+  if (name === '_G') return runtime.state(RunGlobals).asTable();
   throw missingGlobal(runtime, name);
 }

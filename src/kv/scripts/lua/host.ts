@@ -2,7 +2,7 @@
 import type { ByteWriter } from '../../../base/index.js';
 import type { CreateSha1 } from '../../../ports/index.js';
 import type { Arguments } from '../../encoding/arguments.js';
-import type { Pausable, WorkBudget } from '../../work-budget.js';
+import type { RemainingWork, WorkBudget } from '../../work-budget.js';
 
 /** A script's inputs, as positions in `bytes`. */
 export interface ScriptInput {
@@ -19,14 +19,16 @@ export interface ScriptInput {
 export interface ScriptHost {
   /** For `redis.sha1hex`. */
   readonly createSha1: CreateSha1;
+  /** The result of the last command (encoding/result.ts). */
+  readonly result: ByteWriter;
   /**
-   * Runs a command and appends its reply in the given RESP version. Returns null if the reply is complete, or else a
+   * Runs a command, and replaces the contents of `result`. Returns nothing if the result is complete, or else a
    * generator that finishes the work. Charges the budget for the command, but not for converting the arguments and the
-   * reply. Returning a generator costs budget steps, and every replica must count the same steps. So the decision to
+   * result. Returning a generator costs budget steps, and every replica must count the same steps. So the decision to
    * return one must not depend on `shouldPause`, which can differ between replicas.
    * @throws BudgetExceededError
    */
-  call(args: Arguments, version: 2 | 3, reply: ByteWriter): Pausable<void> | null;
+  call(args: Arguments): RemainingWork;
   /** Returns the seed for `math.random`, which is below 2^48. Called only if the script needs it. */
   randomSeed(): number;
   /**

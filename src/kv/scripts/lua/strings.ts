@@ -23,26 +23,6 @@ export function copyOfString(text: string): string {
   return [text.charAt(0), text.slice(1)].join('');
 }
 
-/** The maximum number of arguments for one `String.fromCharCode` call. They are passed on V8's stack. */
-const CHUNK_BYTES = 4096;
-/** Scratch arrays for short strings, one of each length. Filling one is faster than creating a view. */
-const SHORT_CODES = Array.from({ length: 65 }, (_, length) => Array.from({ length }, () => 0));
-
-/** The bytes `[start, end)` as a Lua string. Charges nothing. */
-export function stringFromBytes(bytes: Uint8Array, start = 0, end = bytes.length): string {
-  const codes = SHORT_CODES[end - start];
-  if (codes !== undefined) {
-    for (let i = 0; i < codes.length; i++) codes[i] = bytes[start + i] as number;
-    return String.fromCharCode.apply(null, codes);
-  }
-  let text = '';
-  for (let at = start; at < end; at += CHUNK_BYTES) {
-    const chunk = bytes.subarray(at, Math.min(end, at + CHUNK_BYTES));
-    text += String.fromCharCode.apply(null, chunk as unknown as number[]);
-  }
-  return text;
-}
-
 /** Appends the bytes `[start, end)` of a Lua string. Charges nothing. */
 export function writeString(out: ByteWriter, text: string, start = 0, end = text.length): void {
   out.reserve(end - start);

@@ -24,7 +24,7 @@ export const ENTRIES_MAX = 2 * 1024 * 1024;
  */
 const COLLISIONS_MAX = 256;
 /** Up to this many entries are searched without an index. */
-const UNINDEXED_ENTRIES_MAX = 8;
+const UNINDEXED_ENTRIES_MAX = 16;
 /** For a key longer than this, each comparison is charged by the byte. */
 const SHORT_STRING_BYTES = 32;
 /** A script can't pause while a key is being hashed, so the hash covers only the start of a huge key. */

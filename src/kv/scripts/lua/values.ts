@@ -73,10 +73,24 @@ export type Task<T = Results> = Generator<Call | undefined, T, LuaValue[]>;
 /** A library function. It owns `args`. If it returns a `Task` (a generator), that task finishes the call. */
 export type NativeBody = (runtime: Runtime, args: LuaValue[]) => Results | Task;
 
+/**
+ * Handles a library function's usual calls, without a frame or an array of arguments. The arguments are
+ * `values[start, end)`, and `isUsed` is false if the caller discards the result. Returns null if the body has to run.
+ */
+export type Shortcut = (
+  runtime: Runtime,
+  values: readonly LuaValue[],
+  start: number,
+  end: number,
+  isUsed: boolean,
+) => LuaValue | Task | null;
+
 /** An upper estimate of V8's memory for a library function that a script creates, including its JavaScript closures. */
 export const NATIVE_FUNCTION_BYTES = 384;
 
 export class NativeFunction extends LuaFunction {
+  shortcut: Shortcut | null = null;
+
   constructor(
     /** The function's name in error messages. */
     readonly name: string,
@@ -90,6 +104,11 @@ export class NativeFunction extends LuaFunction {
 
   get memoryBytes(): number {
     return NATIVE_FUNCTION_BYTES;
+  }
+
+  withShortcut(shortcut: Shortcut): this {
+    this.shortcut = shortcut;
+    return this;
   }
 }
 

@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { createSha1 } from '../../../../src/adapters/hashes.js';
 import { beginReply, endReply, ResultEncoder } from '../../../../src/kv/index.js';
+import { KvError, putBytes, putErrorText, putString, Tag } from '../../../../src/kv/encoding/result.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/lua/host.js';
 import { DIGEST, evalLua, runLua, startLua } from './run-lua.js';
 
@@ -21,17 +22,18 @@ function toResp2(reply: string): string {
 }
 
 /** Replies with the last argument, after a pause. */
-const SLOW_ECHO: ScriptHost = {
-  *call(args, _version, reply) {
+const slowEcho = (result = new ByteWriter()): ScriptHost => ({
+  result,
+  *call(args) {
     yield;
-    const last = args.bytes.subarray(args.start(args.count - 1), args.end(args.count - 1));
-    reply.bytes(Buffer.from(bulk(Buffer.from(last).toString('latin1')), 'latin1'));
+    result.reset();
+    putBytes(result, args.bytes, args.start(args.count - 1), args.end(args.count - 1));
   },
   createSha1,
   onLimit: () => undefined,
   randomSeed: () => 1,
   isAllowed: (args) => [undefined, true, false][args.count - 1],
-};
+});
 
 describe('the reply of a script', () => {
   it.each<[string, string, string?]>([
@@ -83,25 +85,67 @@ describe('the reply of a script', () => {
 });
 
 describe('the redis library', () => {
-  it.each([
-    ['*5|:-7|$0||$-1|*-1|*1|*0', '[-7,"",false,false,[{}]]'],
-    ['*2|+OK|-ERR a', '[{"ok":"OK"},{"err":"ERR a"}]'],
-    [':9223372036854775807', '9.2233720368548e+18'],
-    ['*4|#t|_|#f|,1.5', '[true,null,false,{"double":1.5}]'],
-    ['%2|$1|a|~1|$1|b|$1|c|%0', '{"map":{"a":{"set":{"b":true}},"c":{"map":{}}}}'],
-    ['*2|(12|=5|txt:a', '[{"big_number":"12"},{"verbatim_string":{"format":"txt","string":"a"}}]'],
-  ])('converts the reply %s', (reply, json) => {
-    expect(evalLua('return cjson.encode(redis.call("x"))', { call: () => lines(reply) })).toBe(json);
+  const text = (value: string): number[] => [...Buffer.from(value)];
+  const head = (tag: number, count: number): number[] => [tag, 0, 0, 0, count];
+  const string = (value: string): number[] => [...head(Tag.bytes, value.length), ...text(value)];
+  const ones = Array.from({ length: 6 }, () => 255);
+  const double = [Tag.double, 3, ...text('1.5')];
+
+  it.each<[string, string, (number | number[])[]]>([
+    [
+      '[-7,"",false,false,[{}]]',
+      '[-7,"",null,null,[{}]]',
+      [
+        head(Tag.array, 5),
+        Tag.int,
+        255,
+        ones,
+        249,
+        string(''),
+        Tag.nil,
+        Tag.nullArray,
+        head(Tag.array, 1),
+        head(Tag.array, 0),
+      ],
+    ],
+    [
+      '[{"ok":"OK"},{"ok":"set"},{"err":"E a"}]',
+      'the same',
+      [head(Tag.array, 3), Tag.ok, Tag.text, 3, text('set'), Tag.error, KvError.other, 0, 3, text('E\na')],
+    ],
+    ['9.2233720368548e+18', 'the same', [Tag.int, 127, ones, 255]],
+    [
+      '["a",["b"],"c",{}]',
+      '{"map":{"a":{"set":{"b":true}},"c":{"map":{}}}}',
+      [head(Tag.map, 2), string('a'), head(Tag.set, 1), string('b'), string('c'), head(Tag.map, 0)],
+    ],
+    [
+      '["a","1.5","b","1.5"]',
+      '[["a",{"double":1.5}],["b",{"double":1.5}]]',
+      [head(Tag.pairs, 2), string('a'), double, string('b'), double],
+    ],
+    [
+      '[["a",{}],["b",["c"]]]',
+      '{"map":{"a":{},"b":["c"]}}',
+      [head(Tag.table, 2), string('a'), head(Tag.array, 0), string('b'), head(Tag.array, 1), string('c')],
+    ],
+    ['"a"', '{"verbatim_string":{"format":"txt","string":"a"}}', [Tag.verbatim, 0, 1, text('a')]],
+  ])('converts a result to %s, and with RESP3 to %s', (resp2, resp3, bytes) => {
+    const call = (result: ByteWriter): void => result.bytes(Uint8Array.from(bytes.flat()));
+    const source = 'return cjson.encode(redis.call("x"))';
+    expect(evalLua(source, { call })).toBe(resp2);
+    expect(evalLua(`redis.setresp(3) ${source}`, { call })).toBe(resp3 === 'the same' ? resp2 : resp3);
   });
 
-  it('passes numbers with 17 digits, and the version of RESP', () => {
-    const call = (args: string[], version: number): string => bulk(`${version}: ${args.join(' ')}`);
-    const source = 'local a = redis.call("", -1, 0.1, 2^53, 1e17) redis.setresp(3) return a, redis.call(1)';
-    expect(evalLua(source, { call })).toBe('2:  -1 0.10000000000000001 9007199254740992 1e+17, 3: 1');
+  it.each([0, 20_000])('passes numbers with 17 digits, after a string of %i bytes', (length) => {
+    const call = (result: ByteWriter, args: string[]): void => putString(result, args.slice(1).join(' '));
+    const source = `return redis.call(("x"):rep(${length}), -1, 0.1, 2^53, 1e17)`;
+    expect(evalLua(source, { call })).toBe('-1 0.10000000000000001 9007199254740992 1e+17');
   });
 
   it.each([
     ['redis.call("x")', 'error: E failed'],
+    ['(function() redis.call("x") end)()', 'error: E failed'],
     ['redis.pcall("x").err', 'E failed'],
     ['redis.call()', 'error: Please specify at least one argument for this redis lib call'],
     ['redis.pcall("x", nil).err', 'ERR Lua redis lib command arguments must be strings or integers'],
@@ -112,12 +156,14 @@ describe('the redis library', () => {
       'nil, nil, false',
     ],
   ])('%s gives %s', (expression, expected) => {
-    expect(evalLua(`return ${expression}`, { call: () => '-E failed\r\n' })).toBe(expected);
+    expect(evalLua(`return ${expression}`, { call: (result) => putErrorText(result, 'E failed') })).toBe(
+      expected,
+    );
   });
 
   it('asks the host for permissions', () => {
     const source = 'local f = redis.acl_check_cmd return f("a", "b"), f("a", "b", "c"), pcall(f, "a")';
-    expect(evalLua(source, { host: SLOW_ECHO })).toBe(
+    expect(evalLua(source, { host: slowEcho() })).toBe(
       'true, false, false, ERR Invalid command passed to redis.acl_check_cmd()',
     );
   });
@@ -129,7 +175,7 @@ describe('the redis library', () => {
   it.each([1, 100_000])('keeps the commands of interleaved scripts apart (%i bytes)', (length) => {
     const source = 'redis.call("echo", "") return redis.call("echo", ARGV[1])';
     const texts = ['a', '\xff'].map((byte) => byte.repeat(length));
-    const runs = texts.map((text) => startLua(source, { argv: [text], host: SLOW_ECHO, sliceSteps: 1 }));
+    const runs = texts.map((text) => startLua(source, { argv: [text], host: slowEcho(), sliceSteps: 1 }));
     let steps;
     do steps = runs.map((run) => run.next());
     while (steps.some((step) => step.done !== true));

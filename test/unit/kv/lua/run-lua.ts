@@ -1,6 +1,7 @@
 /** Runs a Lua script for a test. All strings are byte strings, with one code unit per byte. */
 import { createSha1 } from '../../../../src/adapters/hashes.js';
 import { ByteWriter } from '../../../../src/base/index.js';
+import { putOk } from '../../../../src/kv/encoding/result.js';
 import { compileScript, runScript, type CompiledScript } from '../../../../src/kv/scripts/lua/engine.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/lua/host.js';
 import { BudgetExceededError, SLICE_STEPS, WORK_LIMITS, WorkBudget } from '../../../../src/kv/work-budget.js';
@@ -12,8 +13,8 @@ export interface LuaOptions {
   readonly steps?: number;
   readonly memoryBytes?: number;
   readonly sliceSteps?: number;
-  /** Returns the reply to a command, in RESP. By default, every command replies OK. */
-  readonly call?: (args: string[], version: 2 | 3) => string;
+  /** Appends a command's result. By default, every command replies OK. */
+  readonly call?: (result: ByteWriter, args: string[]) => void;
   /** Replaces `call`. */
   readonly host?: ScriptHost;
 }
@@ -44,13 +45,15 @@ function encodeArguments(keys: readonly string[], argv: readonly string[]): Uint
 }
 
 function hostOf(call: NonNullable<LuaOptions['call']>, seed: number): ScriptHost {
+  const result = new ByteWriter();
   return {
-    call(args, version, reply) {
+    result,
+    call(args) {
       const words = Array.from({ length: args.count }, (_, i) =>
         textOf(args.bytes.subarray(args.start(i), args.end(i))),
       );
-      reply.bytes(Buffer.from(call(words, version), 'latin1'));
-      return null;
+      result.reset();
+      call(result, words);
     },
     createSha1,
     onLimit: () => undefined,
@@ -74,7 +77,7 @@ export function* startLua(
     return { reply: `-${script}\r\n`, isOk: false, exceeded: null, steps: 0, memoryBytes: 0, pauses: 0 };
   const budget = new WorkBudget(steps, memoryBytes);
   const bytes = encodeArguments(options.keys ?? [], options.argv ?? []);
-  const host = options.host ?? hostOf(options.call ?? (() => '+OK\r\n'), options.seed ?? 1);
+  const host = options.host ?? hostOf(options.call ?? putOk, options.seed ?? 1);
   const out = new ByteWriter();
   const run = runScript(script, { bytes, argumentsStart: 0, budget }, host, out);
   let pauses = 0;

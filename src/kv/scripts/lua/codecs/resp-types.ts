@@ -1,4 +1,4 @@
-/** Byte constants shared by the RESP reader and writer. */
+/** The byte constants of a script's reply. */
 
 /** The first byte of an element. */
 export const RespType = {

@@ -158,7 +158,7 @@ export class RespWriter implements Job {
       this.host.onLimit(TOO_DEEP);
       return this.writeLine(RespType.error, `ERR ${TOO_DEEP}`);
     }
-    if (this.writeSpecialTable(table)) return budget.charge(RESP3_TYPE_STEPS);
+    if (table.entries.length > 0 && this.writeSpecialTable(table)) return budget.charge(RESP3_TYPE_STEPS);
     const { array } = table;
     let length = 0;
     while (length < array.length && array[length] !== undefined) length++;

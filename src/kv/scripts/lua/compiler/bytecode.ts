@@ -15,6 +15,9 @@ export const REGISTER_MASK = 0xff;
 /** A special count that means all values up to the top of the stack. */
 export const ALL = -1;
 
+/** The global variables that hold a script's inputs. */
+export const INPUT_NAMES: readonly string[] = ['KEYS', 'ARGV'];
+
 export const Op = {
   /** R[A] = V(B) */
   move: 0,
@@ -22,7 +25,7 @@ export const Op = {
   getUpvalue: 1,
   /** Upvalue A = V(B) */
   setUpvalue: 2,
-  /** R[A] = the global variable named by constant B */
+  /** R[A] = the global variable named by constant B. C is its index in `INPUT_NAMES`, or -1. */
   getGlobal: 3,
   /** Fails, since globals are read-only. */
   setGlobal: 4,

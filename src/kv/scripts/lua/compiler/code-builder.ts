@@ -3,6 +3,7 @@ import type { WorkBudget } from '../../../work-budget.js';
 import type { LuaValue } from '../values.js';
 import {
   ALL,
+  INPUT_NAMES,
   INSTRUCTION_WORDS,
   LINE_SHIFT,
   Op,
@@ -233,7 +234,7 @@ export class CodeBuilder {
     const local = name.local < 0 ? undefined : this.locals[name.local];
     let variable: Expression;
     if (local === undefined) {
-      variable = this.expression(Op.getGlobal, constant);
+      variable = this.expression(Op.getGlobal, constant, INPUT_NAMES.indexOf(name.text));
       variable.origin = originBits(Origin.global, constant);
     } else if (local.owner === this.scope) {
       const origin = originBits(Origin.local, constant);

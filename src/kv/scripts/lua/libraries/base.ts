@@ -18,6 +18,7 @@ import {
   type NativeBody,
   type Results,
   type Runtime,
+  type Shortcut,
   type Task,
 } from '../values.js';
 import { metamethod, metatableOf, NEXT, NEXT_ELEMENT, rawEqual, toNumber } from '../vm/operators.js';
@@ -160,6 +161,9 @@ function tostring(runtime: Runtime, args: LuaValue[]): Results | Task {
   return text;
 }
 
+const toDecimalNumber: Shortcut = (runtime, values, start, end) =>
+  end === start + 1 ? toNumber(values[start], runtime.budget) : null;
+
 function tonumber(runtime: Runtime, args: LuaValue[]): LuaValue {
   const base = checkInteger(runtime, args, 1, 10);
   if (base === 10) return toNumber(checkAny(runtime, args, 0), runtime.budget);
@@ -283,7 +287,6 @@ const FUNCTIONS: Readonly<Record<string, NativeBody>> = {
   rawset,
   select,
   setmetatable,
-  tonumber,
   tostring,
   type: (runtime, args) => typeName(checkAny(runtime, args, 0)),
   unpack,
@@ -293,5 +296,6 @@ const FUNCTIONS: Readonly<Record<string, NativeBody>> = {
 export const BASE_GLOBALS = new Map<string, LuaValue>([
   ...Object.entries(FUNCTIONS).map(([name, body]) => [name, new NativeFunction(name, body)] as const),
   ['next', NEXT],
+  ['tonumber', new NativeFunction('tonumber', tonumber).withShortcut(toDecimalNumber)],
   ['_VERSION', 'Lua 5.1'],
 ]);

@@ -28,7 +28,7 @@ import {
 export type Switch = 'off' | 'on';
 
 /** The settings of one instance of `cjson`, with their defaults. They last for one run. */
-class JsonSettings {
+export class JsonSettings {
   /** Whether an excessively sparse array becomes an object instead of an error. */
   sparseConvert: Switch = 'off';
   /**
@@ -69,7 +69,7 @@ for (const [character, letter] of Object.entries(SHORT_ESCAPES))
 const NEEDS_ESCAPE = Uint8Array.from(ESCAPES, (escape) => escape.length);
 
 /** `cjson.encode`. */
-class JsonEncoder implements FunctionJob {
+export class JsonEncoder implements FunctionJob {
   private readonly budget: WorkBudget;
   private readonly out: StringBuilder;
   private isStarted = false;
@@ -234,7 +234,7 @@ interface Container {
 }
 
 /** `cjson.decode`. Strings are bytes: UTF-8 isn't validated, and `\u` escapes are converted to UTF-8. */
-class JsonDecoder implements FunctionJob {
+export class JsonDecoder implements FunctionJob {
   private readonly budget: WorkBudget;
   private at = 0;
   private tokenStart = 0;

@@ -36,7 +36,7 @@ const Type = {
   negativeFixInt: 0xe0,
 } as const;
 
-class Packer implements FunctionJob {
+export class Packer implements FunctionJob {
   private readonly budget: WorkBudget;
   private readonly out: StringBuilder;
   private packedCount = 0;
@@ -142,7 +142,7 @@ interface Container {
   key: LuaValue;
 }
 
-class Unpacker implements FunctionJob {
+export class Unpacker implements FunctionJob {
   private readonly values: LuaValue[] = [];
   private open: Container | null = null;
 

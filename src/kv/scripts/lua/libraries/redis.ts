@@ -2,19 +2,11 @@
 import { ByteWriter } from '../../../../base/index.js';
 import type { Sha1 } from '../../../../ports/index.js';
 import type { Arguments } from '../../../encoding/arguments.js';
-import type { Pausable, WorkBudget } from '../../../work-budget.js';
+import { Tag } from '../../../encoding/result.js';
+import type { Pausable, RemainingWork, WorkBudget } from '../../../work-budget.js';
 import type { ScriptHost } from '../host.js';
-import {
-  chargeScan,
-  finishJob,
-  PIECE_BYTES,
-  runBatch,
-  runJob,
-  type FunctionJob,
-  type Job,
-} from '../codecs/job.js';
-import { RespReader, tableWith } from '../codecs/resp-reader.js';
-import { RespType } from '../codecs/resp-types.js';
+import { chargeScan, finishJob, PIECE_BYTES, runJob, type FunctionJob } from '../codecs/job.js';
+import { ResultReader, tableWith } from '../codecs/result-reader.js';
 import {
   doubleToString,
   isLineBreak,
@@ -25,14 +17,28 @@ import {
 import { numberToString, stringToNumber } from '../numbers.js';
 import { allocateString, writeString } from '../strings.js';
 import type { LuaTable } from '../table.js';
-import { LuaError, NO_RESULTS, type LuaValue, type Results, type Runtime, type Task } from '../values.js';
+import {
+  LuaError,
+  NativeFunction,
+  NO_RESULTS,
+  type LuaValue,
+  type NativeBody,
+  type Results,
+  type Runtime,
+  type Shortcut,
+  type Task,
+} from '../values.js';
 import { defineLibrary } from '../library.js';
 
-export { readArguments } from '../codecs/resp-reader.js';
+export { readArguments } from '../codecs/result-reader.js';
 export { writeErrorReply } from '../codecs/resp-writer.js';
 
 /** The maximum total size of one command's arguments. */
 export const COMMAND_BYTES_MAX = 64 * 1024 * 1024;
+const COMMAND_TOO_LARGE = `the command's arguments are larger than the limit of ${COMMAND_BYTES_MAX} bytes`;
+/** A command within these limits is encoded without a pause. */
+const SHORT_COMMAND_BYTES_MAX = 16 * 1024;
+const SHORT_COMMAND_ARGUMENTS_MAX = 256;
 /** Larger buffers aren't kept for the next command. */
 const KEPT_BYTES_MAX = 256 * 1024;
 const CALL_STEPS = 8;
@@ -48,7 +54,11 @@ const REPL_ALL = 3;
 export class RedisSession {
   /** Set by the engine before the script starts. */
   host: ScriptHost | null = null;
-  version: 2 | 3 = 2;
+  readonly reader: ResultReader;
+
+  constructor(runtime: Runtime) {
+    this.reader = new ResultReader(runtime);
+  }
 }
 
 /**
@@ -58,21 +68,34 @@ export class RedisSession {
 export function writeReply(runtime: Runtime, value: LuaValue, out: ByteWriter): Pausable<void> {
   const { budget } = runtime;
   return finishJob(
-    new RespWriter(value, runtime.state(RedisSession).version, out, budget, runtime.host),
+    new RespWriter(value, runtime.state(RedisSession).reader.version, out, budget, runtime.host),
     budget,
   );
 }
 
-/** The bytes of a command and of its reply. */
-class CommandBuffers implements Arguments {
-  readonly command = new ByteWriter(1024);
-  readonly reply = new ByteWriter(1024);
-  readonly reader = new RespReader();
-  readonly ends: number[] = [];
+/** A command's arguments as bytes. */
+class CommandBytes implements Arguments {
+  /**
+   * An instance that the next command can reuse. A command owns its instance until it is done, so scripts that are paused
+   * at the same time never share one.
+   */
+  private static spare: CommandBytes | null = null;
   count = 0;
+  private readonly out = new ByteWriter(SHORT_COMMAND_BYTES_MAX);
+  private readonly ends: number[] = [];
+
+  static take(): CommandBytes {
+    const command = CommandBytes.spare ?? new CommandBytes();
+    CommandBytes.spare = null;
+    return command;
+  }
+
+  release(): void {
+    if (this.out.buffer.length <= KEPT_BYTES_MAX) CommandBytes.spare = this;
+  }
 
   get bytes(): Uint8Array {
-    return this.command.buffer;
+    return this.out.buffer;
   }
 
   start(index: number): number {
@@ -81,141 +104,123 @@ class CommandBuffers implements Arguments {
 
   end(index: number): number {
     // Clamp the index. The rest of `ends` is left over from earlier commands, and may differ between replicas.
-    return this.ends[Math.min(index, this.count - 1)] as number;
-  }
-}
-
-/**
- * Buffers that the next command can reuse. A command owns its buffers until it is done, so scripts that are paused at
- * the same time never share them.
- */
-let spareBuffers: CommandBuffers | null = null;
-
-/** One command: it encodes the arguments, has the `ScriptHost` run the command, and converts the reply. */
-class Command implements Job {
-  /** The host's unfinished work. It has to finish before the next `advance`. */
-  hostWork: Pausable<void> | null = null;
-  private readonly buffers = spareBuffers ?? new CommandBuffers();
-  private readonly session: RedisSession;
-  private isSent = false;
-  /** How much of the current argument has been written. */
-  private offset = 0;
-  /** Set if the arguments were rejected. */
-  private problem: string | null = null;
-
-  constructor(
-    private readonly runtime: Runtime,
-    private readonly args: LuaValue[],
-    private readonly raisesErrors: boolean,
-  ) {
-    spareBuffers = null;
-    this.session = runtime.state(RedisSession);
-    this.buffers.command.reset();
-    this.buffers.reply.reset();
-    this.buffers.count = 0;
-    if (args.length === 0) this.problem = 'Please specify at least one argument for this redis lib call';
+    return this.ends[index < this.count ? index : this.count - 1] as number;
   }
 
-  /** Returns true at the end of a phase: when the arguments are encoded, and again when the reply is converted. */
-  advance(): boolean {
-    if (this.problem !== null) return true;
-    return this.isSent ? this.buffers.reader.advance(this.runtime) : this.encodePiece();
-  }
-
-  send(): void {
-    const { buffers, session } = this;
-    this.isSent = true;
-    if (this.problem === null)
-      this.hostWork = (session.host as ScriptHost).call(buffers, session.version, buffers.reply);
-  }
-
-  beginReply(): void {
-    this.buffers.reader.begin(this.buffers.reply.buffer);
-  }
-
-  results(): LuaValue {
-    const { buffers, problem } = this;
-    const isError = problem !== null || buffers.reply.buffer[0] === RespType.error;
-    const reply = buffers.reader.take();
-    this.release();
-    const value = problem === null ? reply : errorTable(this.runtime, problem);
-    if (isError && this.raisesErrors) throw new LuaError(value);
-    return value;
-  }
-
-  isAllowed(): boolean {
-    if (this.problem !== null) fail(this.runtime, this.problem);
-    const isAllowed = (this.session.host as ScriptHost).isAllowed(this.buffers);
-    this.release();
-    return isAllowed ?? fail(this.runtime, 'Invalid command passed to redis.acl_check_cmd()');
-  }
-
-  private release(): void {
-    const { command, reply } = this.buffers;
-    if (Math.max(command.buffer.length, reply.buffer.length) <= KEPT_BYTES_MAX) spareBuffers = this.buffers;
-  }
-
-  private encodePiece(): boolean {
-    const { args, buffers, offset } = this;
-    const { budget } = this.runtime;
-    const value = args[buffers.count];
-    const text = typeof value === 'number' ? doubleToString(value, budget) : value;
-    if (typeof text !== 'string')
-      this.problem = 'Lua redis lib command arguments must be strings or integers';
-    else if (offset === 0) this.reserve(text.length);
-    if (typeof text !== 'string' || this.problem !== null) return true;
-    const end = Math.min(text.length, offset + PIECE_BYTES);
-    chargeScan(budget, end - offset);
-    writeString(buffers.command, text, offset, end);
-    this.offset = end < text.length ? end : 0;
-    if (this.offset === 0) buffers.ends[buffers.count++] = buffers.command.length;
-    return buffers.count === args.length;
-  }
-
-  private reserve(bytes: number): void {
-    const { budget } = this.runtime;
-    const total = this.buffers.command.length + bytes;
-    budget.charge(ARGUMENT_STEPS);
-    if (total > COMMAND_BYTES_MAX) {
-      this.problem = `the command's arguments are larger than the limit of ${COMMAND_BYTES_MAX} bytes`;
-      this.runtime.host.onLimit(this.problem);
-      return;
+  /** Encodes `values[start, end)`. Returns false if they are invalid, or too long to encode without a pause. */
+  encodeShort(values: readonly LuaValue[], start: number, end: number, budget: WorkBudget): boolean {
+    if (start === end || end - start > SHORT_COMMAND_ARGUMENTS_MAX) return false;
+    const { ends, bytes } = this;
+    let length = 0;
+    let count = 0;
+    for (; start + count < end; count++) {
+      const value = values[start + count];
+      const text = typeof value === 'number' ? doubleToString(value, budget) : value;
+      if (typeof text !== 'string' || length + text.length > SHORT_COMMAND_BYTES_MAX) break;
+      for (let i = 0; i < text.length; i++) bytes[length++] = text.charCodeAt(i);
+      ends[count] = length;
     }
-    // The buffer grows by doubling.
-    if (total > KEPT_BYTES_MAX) budget.allocate(2 * Math.min(bytes, total - KEPT_BYTES_MAX));
-    this.buffers.command.reserve(bytes);
+    this.count = count;
+    budget.charge(ARGUMENT_STEPS * count);
+    chargeScan(budget, length);
+    return start + count === end;
+  }
+
+  /** Encodes any arguments. Returns why they were rejected, or null. */
+  *encode({ budget, host }: Runtime, values: readonly LuaValue[]): Pausable<string | null> {
+    if (values.length === 0) return 'Please specify at least one argument for this redis lib call';
+    const { out } = this;
+    this.count = out.length = 0;
+    for (const value of values) {
+      const text = typeof value === 'number' ? doubleToString(value, budget) : value;
+      if (typeof text !== 'string') return 'Lua redis lib command arguments must be strings or integers';
+      const total = out.length + text.length;
+      budget.charge(ARGUMENT_STEPS);
+      if (total > COMMAND_BYTES_MAX) {
+        host.onLimit(COMMAND_TOO_LARGE);
+        return COMMAND_TOO_LARGE;
+      }
+      // The buffer grows by doubling.
+      if (total > KEPT_BYTES_MAX) budget.allocate(2 * Math.min(text.length, total - KEPT_BYTES_MAX));
+      out.reserve(text.length);
+      for (let at = 0; at < text.length; at += PIECE_BYTES) {
+        const end = Math.min(text.length, at + PIECE_BYTES);
+        chargeScan(budget, end - at);
+        writeString(out, text, at, end);
+        if (budget.shouldPause) yield;
+      }
+      this.ends[this.count++] = out.length;
+    }
+    return null;
   }
 }
 
-function callCommand(runtime: Runtime, args: LuaValue[], raisesErrors: boolean): Results | Task {
-  const { budget } = runtime;
-  budget.charge(CALL_STEPS);
-  const command = new Command(runtime, args, raisesErrors);
-  if (!runBatch(command, budget)) return finishEncoding(command, budget);
-  command.send();
-  if (command.hostWork !== null) return finishHostWork(command, budget);
-  command.beginReply();
-  return runJob(command, budget);
-}
+/** Returns `redis.call` or `redis.pcall`. */
+function commandCaller(name: string, raisesErrors: boolean): NativeFunction {
+  const callShort: Shortcut = (runtime, values, start, end, isUsed) => {
+    const { budget } = runtime;
+    const command = CommandBytes.take();
+    budget.charge(CALL_STEPS);
+    if (!command.encodeShort(values, start, end, budget)) {
+      command.release();
+      return null;
+    }
+    const session = runtime.state(RedisSession);
+    const rest = (session.host as ScriptHost).call(command);
+    if (rest !== undefined) return finishCall(runtime, command, rest);
+    command.release();
+    const { reader } = session;
+    beginResult(session);
+    if (!isUsed) return undefined;
+    return reader.advance() ? reader.results() : (runJob(reader, budget) as LuaValue | Task);
+  };
 
-function* finishEncoding(command: Command, budget: WorkBudget): Task {
-  yield* finishJob(command, budget);
-  command.send();
-  return yield* finishHostWork(command, budget);
-}
+  function* callLong(runtime: Runtime, args: LuaValue[]): Task {
+    const command = CommandBytes.take();
+    const problem = yield* command.encode(runtime, args);
+    if (problem === null)
+      return yield* finishCall(
+        runtime,
+        command,
+        (runtime.state(RedisSession).host as ScriptHost).call(command),
+      );
+    command.release();
+    return raisesErrors ? fail(runtime, problem) : errorTable(runtime, problem);
+  }
 
-function* finishHostWork(command: Command, budget: WorkBudget): Task {
-  if (command.hostWork !== null) yield* command.hostWork;
-  command.beginReply();
-  yield* finishJob(command, budget);
-  return command.results();
+  function* finishCall(runtime: Runtime, command: CommandBytes, rest: RemainingWork): Task {
+    if (rest !== undefined) yield* rest;
+    command.release();
+    const session = runtime.state(RedisSession);
+    beginResult(session);
+    yield* finishJob(session.reader, runtime.budget);
+    return session.reader.results();
+  }
+
+  /** @throws LuaError */
+  function beginResult({ host, reader }: RedisSession): void {
+    const { result } = host as ScriptHost;
+    reader.begin(result);
+    if (!raisesErrors || result.buffer[0] !== Tag.error) return;
+    reader.advance();
+    throw new LuaError(reader.results());
+  }
+
+  const body: NativeBody = (runtime, args) => {
+    const result = callShort(runtime, args, 0, args.length, true);
+    return result === null ? callLong(runtime, args) : result;
+  };
+  return new NativeFunction(name, body).withShortcut(callShort);
 }
 
 function* checkPermission(runtime: Runtime, args: LuaValue[]): Task {
   runtime.budget.charge(4 * CALL_STEPS);
-  const command = new Command(runtime, args, true);
-  yield* finishJob(command, runtime.budget);
-  return command.isAllowed();
+  const command = CommandBytes.take();
+  const problem = yield* command.encode(runtime, args);
+  command.release();
+  if (problem !== null) fail(runtime, problem);
+  const isAllowed = (runtime.state(RedisSession).host as ScriptHost).isAllowed(command);
+  return isAllowed ?? fail(runtime, 'Invalid command passed to redis.acl_check_cmd()');
 }
 
 /** A scratch buffer. Its contents aren't kept between calls of `advance`. */
@@ -279,7 +284,7 @@ function setResp(runtime: Runtime, args: LuaValue[]): Results {
   if (args.length !== 1) fail(runtime, 'redis.setresp() requires one argument.');
   const version = toInteger(runtime, args[0]);
   if (version !== 2 && version !== 3) fail(runtime, 'RESP version must be 2 or 3.');
-  runtime.state(RedisSession).version = version;
+  runtime.state(RedisSession).reader.version = version;
   return NO_RESULTS;
 }
 
@@ -320,8 +325,8 @@ function fail(runtime: Runtime, message: string): never {
 }
 
 export const REDIS_LIBRARY = defineLibrary({
-  call: (runtime, args) => callCommand(runtime, args, true),
-  pcall: (runtime, args) => callCommand(runtime, args, false),
+  call: commandCaller('call', true),
+  pcall: commandCaller('pcall', false),
   acl_check_cmd: checkPermission,
   error_reply: errorReply,
   status_reply: statusReply,

@@ -2,10 +2,11 @@
  * Lua's `string` library. It is not in ../libraries/ because the virtual machine needs it: the metatable of strings
  * uses it as `__index`.
  */
+import { decodeLatin1 } from '../../../../base/index.js';
 import type { WorkBudget } from '../../../work-budget.js';
 import { checkInteger, checkString, defineLibrary, RESULTS_MAX, withManyNumbers } from '../library.js';
 import { numberToString } from '../numbers.js';
-import { allocateString, StringBuilder, stringFromBytes, substring } from '../strings.js';
+import { allocateString, StringBuilder, substring } from '../strings.js';
 import { LuaTable } from '../table.js';
 import {
   Call,
@@ -212,7 +213,7 @@ function char(runtime: Runtime, args: LuaValue[]): string {
     if (code < 0 || code > 0xff) throw runtime.argumentError(i, 'invalid value');
     bytes[i] = code;
   }
-  return stringFromBytes(bytes, 0, args.length);
+  return decodeLatin1(bytes, 0, args.length);
 }
 
 function rep(runtime: Runtime, args: LuaValue[]): string {
@@ -234,7 +235,7 @@ function bytewise(fill: ChunkFiller): NativeBody {
     const length = Math.min(text.length - start, CHUNK_BYTES);
     budget.charge(6 + length);
     fill(text, start, length);
-    return stringFromBytes(chunk, 0, length);
+    return decodeLatin1(chunk, 0, length);
   };
   function* convertSlowly(text: string, budget: WorkBudget): Task {
     const out = new StringBuilder(budget);

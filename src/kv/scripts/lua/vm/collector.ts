@@ -54,7 +54,7 @@ class Traversal {
   ) {
     this.budget = machine.budget;
     this.mark = ++machine.lastMark;
-    this.pending = [machine.roots, [machine.thread]];
+    this.pending = [machine.inputs, [machine.thread]];
   }
 
   /** Returns false, without finishing, if the values need more than `bytesMax`. */

@@ -214,7 +214,7 @@ function runInstructions(machine: Machine, frame: Frame, closure: Closure): void
         continue;
       }
       case 3 satisfies Ops['getGlobal']:
-        stack[base + a] = machine.getGlobal(machine, constants[b] as string);
+        stack[base + a] = c >= 0 ? machine.inputs[c] : machine.getGlobal(machine, constants[b] as string);
         continue;
       case 4 satisfies Ops['setGlobal']:
         throw machine.error('Attempt to modify a readonly table');
@@ -223,7 +223,12 @@ function runInstructions(machine: Machine, frame: Frame, closure: Closure): void
         const object = read(b, stack, base, constants);
         if (op === Op.getMethod) stack[base + a + 1] = object;
         budget.charge(LOOKUP_STEPS);
-        result = getIndex(machine, object, read(c, stack, base, constants), b);
+        const key = read(c, stack, base, constants);
+        if (object instanceof LuaTable && object.metatable === null) {
+          stack[base + a] = object.get(key, budget);
+          continue;
+        }
+        result = getIndex(machine, object, key, b);
         break;
       }
       case 6 satisfies Ops['setIndex']: {

@@ -124,8 +124,6 @@ export class Thread extends LuaObject {
   status: 'suspended' | 'running' | 'normal' | 'dead' = 'suspended';
   /** Null before it starts and after it ends. */
   frame: Frame | null = null;
-  /** The registers of all frames. It never shrinks. */
-  readonly stack: LuaValue[] = [undefined];
   /** The slot just past a list of values whose length is known only at run time, such as a call's results. */
   top = 0;
   /**
@@ -139,7 +137,12 @@ export class Thread extends LuaObject {
   chargedFrameCount = 0;
   resumer: Thread | null = null;
 
-  constructor(id: number, body: Closure) {
+  /** @param stack The registers of all frames. It never shrinks. */
+  constructor(
+    id: number,
+    body: Closure,
+    readonly stack: LuaValue[],
+  ) {
     super(id);
     this.stack[0] = body;
   }
@@ -193,12 +196,15 @@ const THREAD_STEPS = 100;
 export type GlobalLookup = (runtime: Runtime, name: string) => LuaValue;
 
 const NO_UPVALUES: readonly Upvalue[] = [];
+/** The main thread starts with a copy of this stack, which most scripts never outgrow. */
+const MAIN_STACK: LuaValue[] = [];
+while (MAIN_STACK.length < 112) MAIN_STACK.push(undefined);
 
 export class Machine implements OperatorRuntime {
   /** The running thread. */
   thread: Thread;
-  /** The values that the script can reach without a variable. */
-  readonly roots: LuaValue[] = [];
+  /** The values of `INPUT_NAMES`. */
+  inputs: LuaValue[] = [];
   /** The number of waiting tasks that don't say which values they refer to (`Call.kept`). */
   opaqueTasks = 0;
   /** The number of the last traversal (collector.ts). */
@@ -213,7 +219,8 @@ export class Machine implements OperatorRuntime {
     readonly budget: WorkBudget,
     readonly host: Runtime['host'],
   ) {
-    this.thread = this.newThread(this.load(main));
+    budget.spendHeap(SLOT_BYTES * MAIN_STACK.length);
+    this.thread = this.newThread(this.load(main), MAIN_STACK.slice());
     this.thread.status = 'running';
   }
 
@@ -224,10 +231,10 @@ export class Machine implements OperatorRuntime {
   }
 
   state<T>(kind: new (runtime: Runtime) => T): T {
-    const index = this.stateKinds.indexOf(kind);
-    if (index >= 0) return this.states[index] as T;
+    const { stateKinds } = this;
+    for (let i = 0; i < stateKinds.length; i++) if (stateKinds[i] === kind) return this.states[i] as T;
     const state = new kind(this);
-    this.stateKinds.push(kind);
+    stateKinds.push(kind);
     this.states.push(state);
     return state;
   }
@@ -418,9 +425,16 @@ export class Machine implements OperatorRuntime {
       this.start(this.pushFrame(base, resultSlot, resultCount, isNested), callee, count);
     } else if (callee instanceof NativeFunction) {
       this.budget.charge(NATIVE_CALL_STEPS);
+      const { shortcut } = callee;
+      const end = slot + 1 + count;
+      // A call that has begun must get its frame if it returns a task.
+      const mayBegin = shortcut !== null && !isNested && this.depth < DEPTH_MAX;
+      const begun = mayBegin ? shortcut(this, thread.stack, slot + 1, end, resultCount !== 0) : null;
+      if (typeof begun !== 'object' || begun instanceof LuaObject)
+        return this.placeResult(begun, resultSlot, resultCount);
       const frame = this.pushFrame(slot, resultSlot, resultCount, isNested);
       frame.native = callee;
-      const result = callee.body(this, this.readValues(slot + 1, slot + 1 + count));
+      const result = begun ?? callee.body(this, this.readValues(slot + 1, end));
       if (typeof result !== 'object' || result instanceof LuaObject || Array.isArray(result)) {
         this.finishNative(frame, result as Results);
       } else {
@@ -523,16 +537,20 @@ export class Machine implements OperatorRuntime {
     const { resultSlot, resultCount } = frame;
     this.popFrame(frame);
     if (Array.isArray(results)) this.copyValues(results, 0, results.length, resultSlot, resultCount);
-    else if (resultCount === 1) this.thread.stack[resultSlot] = results as LuaValue;
-    else this.copyValues([results as LuaValue], 0, 1, resultSlot, resultCount);
+    else this.placeResult(results as LuaValue, resultSlot, resultCount);
+  }
+
+  private placeResult(value: LuaValue, slot: number, wanted: number): void {
+    if (wanted === 1) this.thread.stack[slot] = value;
+    else if (wanted !== 0) this.copyValues([value], 0, 1, slot, wanted);
   }
 
   // Coroutines.
 
-  newThread(body: Closure): Thread {
+  newThread(body: Closure, stack: LuaValue[] = [undefined]): Thread {
     this.budget.allocate(THREAD_BYTES);
     this.budget.charge(THREAD_STEPS);
-    return new Thread(this.newId(), body);
+    return new Thread(this.newId(), body, stack);
   }
 
   /** Switches to a suspended coroutine. */
