@@ -60,6 +60,9 @@ const CALL_STEPS = 100;
 const ARGUMENT_STEPS = 10;
 /** A larger buffer for results isn't kept for the shard's next script. */
 const KEPT_RESULT_BYTES_MAX = 16 * 1024;
+/** A node's first calls run in unoptimized code, at a tenth of the speed. Their slices are shorter, so that heartbeats aren't late. */
+const COLD_CALLS = 10_000;
+const COLD_CALL_STEPS = 2500;
 const MESSAGE_HEAD_BYTES = 9;
 
 const NOT_ALLOWED = 'ERR This Redis command is not allowed from script';
@@ -84,6 +87,13 @@ export type ScriptObserver = (
   slot: number,
   isReplicated: boolean,
 ) => number;
+
+/** What a node's scripts share. It differs between replicas, so it may only affect where a script pauses. */
+interface NodeScripts {
+  readonly observer: ScriptObserver | null;
+  /** The number of commands that scripts have called, up to `COLD_CALLS`. */
+  callCount: number;
+}
 
 // These shared objects are never in use across a pause.
 const estimate = new GrowthEstimate();
@@ -127,7 +137,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     /** Null if the script is unrestricted. */
     private readonly permissions: Permissions | null,
     readonly createSha1: CreateSha1,
-    private readonly observer: ScriptObserver | null,
+    private readonly node: NodeScripts,
   ) {
     this.database = this.firstDatabase = context.state.database;
     this.inputBytes = input.bytes;
@@ -184,7 +194,13 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
           : error === NOT_ALLOWED && !command.flags.includes('noscript');
       return putErrorText(result, error);
     }
-    work.shortenSlice(this.observer?.(args, this.database, ownership.firstSlot, context.local === null) ?? 0);
+    if (this.node.callCount < COLD_CALLS) {
+      this.node.callCount++;
+      work.shortenSlice(COLD_CALL_STEPS);
+    }
+    work.shortenSlice(
+      this.node.observer?.(args, this.database, ownership.firstSlot, context.local === null) ?? 0,
+    );
     this.command = command;
     this.args = args;
     return runNested(context, args.end(args.count - 1) - args.start(0), result, runScriptCommand);

@@ -52,6 +52,7 @@ export class MissingScriptError extends Error {
 /** The script execution state that all shards on a node share. None of it affects results or the work budget. */
 export class ScriptRunner {
   observer: ScriptObserver | null = null;
+  callCount = 0;
   /** The ACL rules of recent scripts, the newest first. */
   private readonly permissions: Permissions[] = [];
 
@@ -176,7 +177,7 @@ export function* runEval(
     transaction !== null,
     permissions,
     runner.compiled.createSha1,
-    runner.observer,
+    runner,
   );
   c.script = host;
   c.usedKeys.runScript(state.placements, state.database, permissions?.linkOwner);
