@@ -52,10 +52,18 @@ export function toStored(
   name = 'value',
 ): string | Uint8Array {
   if (form === undefined && typeof value === 'string' && isBareString(value)) return value;
-  const coded = encodeInForm(formats, value, form, name);
-  return form === 'raw'
-    ? coded.payload
-    : encodeEntry({ ...coded, kind: EntryKind.value, staleMs: 0, tags: [] });
+  const { codec, isCompressed, payload, mayOmitEnvelope = false } = encodeInForm(formats, value, form, name);
+  if (form === 'raw') return payload;
+  // Adding fields to a spread object would take longer than the rest of the call.
+  return encodeEntry({
+    codec,
+    isCompressed,
+    payload,
+    mayOmitEnvelope,
+    kind: EntryKind.value,
+    staleMs: 0,
+    tags: [],
+  });
 }
 
 /** Throws INVALID_ARGUMENT. */

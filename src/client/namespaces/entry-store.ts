@@ -476,7 +476,7 @@ export class EntryStore {
     const { state, freshMs } = entryStateOf(entry, found.ttlMs, tags);
     if (state === 'missing') return missing;
     const live = state === 'fresh' && entry.kind === EntryKind.value ? entry : null;
-    return { ...decoded, state, version: found.version, freshMs, live };
+    return { value: decoded.value, bytes: decoded.bytes, state, version: found.version, freshMs, live };
   }
 }
 
@@ -486,7 +486,8 @@ function setCallOf(fullKey: Uint8Array, draft: Draft): Call<Written> {
 
 function bytesOf({ coded, staleMs, tags }: Draft): Uint8Array {
   const kind = coded === null ? EntryKind.nothing : EntryKind.value;
-  return encodeEntry({ ...(coded ?? NOTHING), kind, staleMs, tags });
+  const { codec, isCompressed, payload, mayOmitEnvelope = false }: CodedValue = coded ?? NOTHING;
+  return encodeEntry({ codec, isCompressed, payload, mayOmitEnvelope, kind, staleMs, tags });
 }
 
 function expiryOf({ freshMs, staleMs }: Draft): ExpiryOptions {
