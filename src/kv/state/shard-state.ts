@@ -612,13 +612,16 @@ export class ShardState {
 
   /**
    * Returns the trees that store the large collection in `found`. The caller changes them in place and then calls
-   * `putDraft`. Returns null if the change may have to be rolled back, in which case the caller must change a clone.
+   * `putDraft`. Returns null if the change may still be rejected, in which case the caller must change a clone.
    * Every replica makes the same choice.
    */
   forestToEdit(): Forest | null {
     const { found, journal, rules } = this;
-    if (rules.hasLimits || rules.hasTier || journal?.hasSaved(found) === false) return null;
-    return this.table.forestToEdit(found);
+    if (rules.hasLimits || rules.hasTier) return null;
+    // A replica with a frozen view gets a clone here, which replaces the trees that were found.
+    found.forest = this.table.forestToEdit(found);
+    journal?.saveTrees(found, found.forest);
+    return found.forest;
   }
 
   /** Gives the found item a new expiry (0 for none) and a new version. */

@@ -15,6 +15,7 @@ import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../base/index
 import { EventKind, EventName } from '../feed/feed-events.js';
 import type { ChangeFeed } from '../feed/feed.js';
 import type { ShardRules } from '../rules/shard-rules.js';
+import { ForestHistory } from '../table/forest-history.js';
 import { Item, STRING_TYPE } from '../table/item.js';
 import { SMALL_BYTES_MAX } from '../table/segment-store.js';
 import type { Table } from '../table/table.js';
@@ -42,13 +43,17 @@ const CHANGE_STEPS = 50;
 /** The size of a record, excluding its key and value but including its entry in `starts`. */
 const RECORD_BYTES = 64;
 /**
- * The cost of saving a collection's trees. The saved trees share their tree pages with the live collection, so the next
- * change has to copy the tree pages from the root to a leaf.
+ * The cost of saving a collection's trees. It is the same whether their history only records edits, or takes a clone,
+ * after which the next change copies the tree pages from the root to a leaf.
  */
 const FOREST_STEPS = 200;
 const FOREST_BYTES = 8 * 1024;
 /** The memory of a clone whose pages are never copied. */
 const CLONE_BYTES = 512;
+/** The most that reversing one edit of a tree costs. */
+const REVERSAL_STEPS = 300;
+/** The event kind of a record from `saveTrees`, until its command stores the collection. */
+const NO_EVENT = 255;
 
 const Undo = {
   /** The key was absent. */
@@ -60,7 +65,7 @@ const Undo = {
   edit: 3,
   /** Calls the newest of `callbacks`. */
   call: 4,
-  /** u64 version | u64 expiryMs | u8 type; the value is the newest of `forests`. */
+  /** u64 version | u64 expiryMs | u8 type | u8 edit count, which is a version in the newest of `forests` */
   putForest: 5,
   /** An earlier record restores this key. */
   nothing: 6,
@@ -84,7 +89,7 @@ interface IntermediateForest {
   /** Its position in `forests`. */
   readonly at: number;
   readonly version: number;
-  readonly chargedBytes: number;
+  chargedBytes: number;
 }
 
 export class UndoJournal {
@@ -100,7 +105,11 @@ export class UndoJournal {
   /** Saved values that are too large for a page, in the order of their records. */
   private readonly largeValues: Uint8Array[] = [];
   /** Null if a forest has been released, because an earlier record restores its key. */
-  private readonly forests: (Forest | null)[] = [];
+  private readonly forests: (ForestHistory | null)[] = [];
+  /** If the newest record is from `saveTrees` and has no event yet: the trees, and their item's charge and version. */
+  private edited: Forest | null = null;
+  private editedBytes = 0;
+  private editedVersion = 0;
   private readonly intermediateForests: IntermediateForest[] = [];
   /** The memory of removed items that hasn't been charged. */
   private movedBytes = 0;
@@ -123,8 +132,22 @@ export class UndoJournal {
   }
 
   /** Whether the item is a collection whose key was saved since the newest savepoint, and so needn't be saved again. */
-  hasSaved(item: Item): boolean {
+  private hasSaved(item: Item): boolean {
     return item.type !== STRING_TYPE && item.version > this.savepointVersion;
+  }
+
+  /**
+   * Call before `forest`, which holds `found`'s records, is changed in place. The command may be stopped before it
+   * stores the collection, so this can't wait for `saveItem`.
+   */
+  saveTrees(found: Item, forest: Forest): void {
+    if (this.hasSaved(found)) return;
+    const { state } = this;
+    this.beginRecord(NO_EVENT, state.database, found, EventName.ofKind, state.lastVersion + 1);
+    this.saveForest(found, forest);
+    this.edited = forest;
+    this.editedBytes = found.valueEnd;
+    this.editedVersion = found.version;
   }
 
   /**
@@ -133,11 +156,17 @@ export class UndoJournal {
    */
   saveItem(kind: EventKind, name: EventName, changed: Item): void {
     const { item, state } = this;
-    const page = this.beginRecord(kind, state.database, changed, name);
     const { hash, keyBytes, keyStart, keyEnd } = changed;
-    const exists = state.table.find(hash, keyBytes, keyStart, keyEnd, item);
     const recordBytes = RECORD_BYTES + keyEnd - keyStart;
     const isRemoval = kind !== EventKind.set && kind !== EventKind.expiry;
+    if (this.edited !== null && this.edited === changed.forest) {
+      this.setEvent(kind, name);
+      if (!isRemoval) this.onGrowth(changed.valueEnd - this.editedBytes);
+      const isMoved = isRemoval && this.editedVersion <= this.versionBefore;
+      return this.charge(recordBytes + this.bytesOfNewestForest(isRemoval), isMoved);
+    }
+    const page = this.beginRecord(kind, state.database, changed, name);
+    const exists = state.table.find(hash | 0, keyBytes, keyStart, keyEnd, item);
     const length = exists ? item.valueEnd - item.valueStart : 0;
     if (!isRemoval)
       this.onGrowth(changed.valueEnd - changed.valueStart - length + (exists ? 0 : recordBytes));
@@ -145,29 +174,59 @@ export class UndoJournal {
     if (!exists) page.u8(Undo.remove);
     else if (this.hasSaved(item)) page.u8(Undo.nothing);
     else valueBytes = this.saveValue(item, isRemoval);
-    const isMoved = exists && isRemoval && !item.isCold && item.version <= this.versionBefore;
-    if (isMoved) this.movedBytes += recordBytes + valueBytes;
-    else state.work.spend(0, recordBytes + valueBytes);
+    this.charge(recordBytes + valueBytes, exists && isRemoval && !item.isCold && item.version <= this.versionBefore);
     item.release();
+  }
+
+  /** Completes the record from `saveTrees`. */
+  private setEvent(kind: EventKind, name: EventName): void {
+    const at = (this.starts[this.length - 1] as number) % PAGE_BYTES;
+    this.page.buffer[at] = kind;
+    this.page.buffer[at + 1] = name;
+    this.edited = null;
+  }
+
+  private charge(bytes: number, isMoved: boolean): void {
+    if (isMoved) this.movedBytes += bytes;
+    else this.state.work.spend(0, bytes);
+  }
+
+  private saveHead(undo: number, item: Item): void {
+    const { page } = this;
+    page.u8(undo);
+    page.u64(item.version);
+    page.u64(item.expiryMs);
+    page.u8(item.type);
+  }
+
+  private saveForest(item: Item, forest: Forest): void {
+    const history = ForestHistory.of(forest);
+    this.saveHead(Undo.putForest, item);
+    this.page.u8(history.editCount);
+    const at = this.forests.push(history) - 1;
+    if (item.version > this.versionBefore)
+      this.intermediateForests.push({ change: this.length - 1, at, version: item.version, chargedBytes: 0 });
+    this.state.work.spend(FOREST_STEPS);
+  }
+
+  /** Returns what to charge for the newest record's forest, and notes it for `releaseSince`. */
+  private bytesOfNewestForest(isRemoval: boolean): number {
+    const bytes = isRemoval ? CLONE_BYTES : FOREST_BYTES;
+    const saved = this.intermediateForests.at(-1);
+    if (saved?.change === this.length - 1) saved.chargedBytes = bytes;
+    return bytes;
   }
 
   /** Returns the memory that the saved value takes in addition to what the table has used for it. */
   private saveValue(item: Item, isRemoval: boolean): number {
     const { page, state } = this;
-    page.u8(item.forest !== null ? Undo.putForest : item.isCold ? Undo.putCold : Undo.putHot);
-    page.u64(item.version);
-    page.u64(item.expiryMs);
-    page.u8(item.type);
+    if (item.forest !== null) {
+      this.saveForest(item, item.forest);
+      return this.bytesOfNewestForest(isRemoval);
+    }
+    this.saveHead(item.isCold ? Undo.putCold : Undo.putHot, item);
     const length = item.valueEnd - item.valueStart;
     const isIntermediate = item.version > this.versionBefore;
-    if (item.forest !== null) {
-      const chargedBytes = isRemoval ? CLONE_BYTES : FOREST_BYTES;
-      const at = this.forests.push(item.forest.clone()) - 1;
-      if (isIntermediate)
-        this.intermediateForests.push({ change: this.length - 1, at, version: item.version, chargedBytes });
-      state.work.spend(FOREST_STEPS);
-      return chargedBytes;
-    }
     if (length <= SMALL_BYTES_MAX || item.isCold)
       return this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
     // No copy is needed, because a large item has its own buffer, which is never written to after the item is replaced.
@@ -263,6 +322,7 @@ export class UndoJournal {
   undoLast(): void {
     const { item, present, reader, state } = this;
     const start = this.starts.pop() as number;
+    this.edited = null;
     this.readRecord(start);
     // The record may not have been charged, so its space must be reused. It stays readable until the next change.
     while (this.pages.length > 1 + start / PAGE_BYTES) this.pages.pop();
@@ -274,8 +334,8 @@ export class UndoJournal {
     if (undo === Undo.nothing) return;
     if (undo === Undo.call) return this.callbacks.pop()?.();
     if (this.intermediateForests.at(-1)?.change === this.length) this.intermediateForests.pop();
-    const forest = undo === Undo.putForest ? (this.forests.pop() as Forest | null) : undefined;
-    if (forest === null) return;
+    const history = undo === Undo.putForest ? (this.forests.pop() as ForestHistory | null) : undefined;
+    if (history === null) return;
     const { table, rules } = state;
     const { hash, keyBytes, keyStart, keyEnd } = item;
     const exists = table.find(hash, keyBytes, keyStart, keyEnd, present);
@@ -297,8 +357,12 @@ export class UndoJournal {
     item.version = reader.u64();
     item.expiryMs = reader.u64();
     const type = reader.u8();
-    if (forest !== undefined) item.setForest(type, forest);
-    else this.readValue();
+    if (history === undefined) this.readValue();
+    else {
+      item.setForest(type, history.restore(reader.u8()));
+      state.work.shortenSlice(REVERSAL_STEPS * history.editCount);
+      history.release();
+    }
     item.type = type;
     rules.count(database, item, 1);
     table.put(item);
@@ -317,19 +381,21 @@ export class UndoJournal {
       return false;
     }
     const kind = this.readRecord(start);
-    this.state.feed.record(kind, this.item.version, this.database, this.item, this.name);
+    if (kind !== NO_EVENT) this.state.feed.record(kind, this.item.version, this.database, this.item, this.name);
     this.state.work.shortenSlice(CHANGE_STEPS / 2);
     return true;
   }
 
   private beginRecord(
-    kind: EventKind,
+    kind: EventKind | typeof NO_EVENT,
     database: number,
     changed: Item,
     name: EventName = EventName.ofKind,
+    version = this.state.lastVersion,
   ): ByteWriter {
     const { pages, starts, state } = this;
-    if (starts.length === 0) this.versionBefore = state.lastVersion - 1;
+    this.edited = null;
+    if (starts.length === 0) this.versionBefore = version - 1;
     if (this.page.length >= PAGE_BYTES) pages.push((this.page = new ByteWriter(2 * PAGE_BYTES)));
     const { page } = this;
     const keyLength = changed.keyEnd - changed.keyStart;
@@ -337,7 +403,7 @@ export class UndoJournal {
     page.u8(kind);
     page.u8(name);
     page.u8(database);
-    page.u64(state.lastVersion);
+    page.u64(version);
     page.u32(changed.hash);
     page.u32(keyLength);
     page.bytes(changed.keyBytes, changed.keyStart, changed.keyEnd);
@@ -356,7 +422,7 @@ export class UndoJournal {
   }
 
   /** Fills `item` with a change's key and version, and leaves the reader just after them. */
-  private readRecord(start: number): EventKind {
+  private readRecord(start: number): EventKind | typeof NO_EVENT {
     const { item } = this;
     const page = this.pages[Math.floor(start / PAGE_BYTES)] as ByteWriter;
     const reader = this.reader.reset(page.buffer, start % PAGE_BYTES, page.length);
@@ -386,6 +452,7 @@ export class UndoJournal {
     while (this.forests.length > 0) this.forests.pop()?.release();
     this.item.release();
     this.present.release();
+    this.edited = null;
     this.reader.reset(EMPTY_BYTES);
     this.starts.length = this.committedCount = this.movedBytes = 0;
     if (this.intermediateForests.length > 0) this.intermediateForests.length = 0;

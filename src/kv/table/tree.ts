@@ -95,8 +95,17 @@ function pageAt(level: number): Page {
   return (path[level] ??= new Page());
 }
 
+export interface TreeObserver {
+  /** The edit removes `removedCount` records at `rank`, and may then insert one there. */
+  beforeEdit(tree: Tree, rank: number, removedCount: number, inserts: boolean): void;
+  /** Called instead of `beforeEdit` before all records are removed. */
+  beforeRelease(): void;
+}
+
 export class Tree extends Summary {
   root = NO_BLOCK;
+  /** A clone starts without an observer. */
+  observer: TreeObserver | null = null;
   /**
    * An edit copies a shared page before changing it. This counts the bytes of such pages whose originals may still be
    * needed by a frozen (point-in-time) view of the shard's table. The table reads and resets this count.
@@ -114,6 +123,7 @@ export class Tree extends Summary {
 
   /** Removes all records in constant time. */
   release(): void {
+    this.observer?.beforeRelease();
     if (this.root !== NO_BLOCK) release(this.root);
     this.root = NO_BLOCK;
     this.reset(this.isSorted);
@@ -124,6 +134,7 @@ export class Tree extends Summary {
     const length = end - start;
     const isBlob = length > INLINE_BYTES_MAX;
     const cellBytes = isBlob ? BLOB_CELL_BYTES : 1 + length;
+    this.observer?.beforeEdit(this, rank, 0, true);
     if (this.root === NO_BLOCK) this.root = left.create(Kind.leaf).number;
     let depth = this.descend(rank);
     for (; !pageAt(depth).hasRoomFor(cellBytes); depth = this.descend(rank)) this.split(depth, rank);
@@ -151,6 +162,7 @@ export class Tree extends Summary {
   remove(from: number, to: number): void {
     if (from >= to) return;
     if (to - from === this.count) return this.release();
+    this.observer?.beforeEdit(this, from, to - from, false);
     const isAtEnd = from === 0 || to === this.count;
     if (to - from <= FEW_RECORDS && (this.isSorted || isAtEnd)) {
       while (to > from && this.removeQuickly(from === 0 ? 0 : to - 1)) to--;
