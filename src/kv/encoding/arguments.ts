@@ -226,20 +226,25 @@ export function parseDigits(bytes: Uint8Array, start: number, end: number): numb
   return value;
 }
 
-/** Writes a safe integer, or any 64-bit bigint, at the end of `into`. Returns where the text starts. */
-export function printInteger(value: number | bigint, into: Uint8Array): number {
-  let at = into.length;
-  if (typeof value === 'bigint') {
+/** Writes a safe integer, or any 64-bit bigint, before `end` in `into`. Returns where the text starts. */
+export function printInteger(value: number | bigint, into: Uint8Array, end = into.length): number {
+  let at = end;
+  if (typeof value === 'bigint' || Math.abs(value) > Number.MAX_SAFE_INTEGER) {
     const text = value.toString();
     for (let i = text.length - 1; i >= 0; i--) into[--at] = text.charCodeAt(i);
     return at;
   }
-  let rest = Math.abs(value);
-  do {
-    const tens = Math.floor(rest / 10);
-    into[--at] = ZERO + (rest - tens * 10);
-    rest = tens;
-  } while (rest > 0);
+  // Two parts of 32 bits are much faster to divide than one double.
+  const high = (Math.abs(value) / 1e9) | 0;
+  at = printDigits((Math.abs(value) - high * 1e9) | 0, high === 0 ? 1 : 9, into, at);
+  at = printDigits(high, 0, into, at);
   if (value < 0) into[--at] = MINUS;
+  return at;
+}
+
+function printDigits(value: number, digitsMin: number, into: Uint8Array, end: number): number {
+  let at = end;
+  for (let rest = value; rest > 0 || end - at < digitsMin; rest = (rest / 10) | 0)
+    into[--at] = ZERO + (rest % 10);
   return at;
 }

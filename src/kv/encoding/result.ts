@@ -33,6 +33,7 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import type { Forest } from '../table/tree.js';
+import { INT64_TEXT_BYTES_MAX, printInteger } from './arguments.js';
 
 export const Tag = {
   ok: 0,
@@ -181,9 +182,16 @@ export function putInt(w: ByteWriter, value: number | bigint): void {
   else w.i64(BigInt(value));
 }
 
+const doubleDigits = new Uint8Array(INT64_TEXT_BYTES_MAX);
+
 export function putDouble(w: ByteWriter, value: number): void {
-  const text = formatDouble(value);
   w.u8(Tag.double);
+  if (value !== 0 && Number.isSafeInteger(value)) {
+    const start = printInteger(value, doubleDigits);
+    w.u8(doubleDigits.length - start);
+    return w.bytes(doubleDigits, start);
+  }
+  const text = formatDouble(value);
   w.u8(text.length);
   w.utf8(text);
 }

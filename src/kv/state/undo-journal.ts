@@ -37,6 +37,7 @@ import { copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 const PAGE_BYTES = 512 * 1024;
 /** A page whose buffer has grown beyond this size isn't kept between requests. */
 const KEPT_BYTES_MAX = 64 * 1024;
+const KEPT_CHANGES_MAX = 256;
 const INITIAL_BYTES = 256;
 /** The cost of saving a change, and then committing or undoing it. */
 const CHANGE_STEPS = 50;
@@ -98,9 +99,11 @@ export class UndoJournal {
    * back to.
    */
   savepointVersion = 0;
+  /** The number of saved changes. */
+  length = 0;
   private page = new ByteWriter(INITIAL_BYTES);
   private readonly pages = [this.page];
-  /** Where each change begins: number of the page * `PAGE_BYTES` + offset. */
+  /** Where each change begins: number of the page * `PAGE_BYTES` + offset. It may be longer than `length`. */
   private readonly starts: number[] = [];
   /** Saved values that are too large for a page, in the order of their records. */
   private readonly largeValues: Uint8Array[] = [];
@@ -125,11 +128,6 @@ export class UndoJournal {
   private readonly present = new Item();
 
   constructor(private readonly state: JournaledState) {}
-
-  /** The number of saved changes. */
-  get length(): number {
-    return this.starts.length;
-  }
 
   /** Whether the item is a collection whose key was saved since the newest savepoint, and so needn't be saved again. */
   private hasSaved(item: Item): boolean {
@@ -174,7 +172,10 @@ export class UndoJournal {
     if (!exists) page.u8(Undo.remove);
     else if (this.hasSaved(item)) page.u8(Undo.nothing);
     else valueBytes = this.saveValue(item, isRemoval);
-    this.charge(recordBytes + valueBytes, exists && isRemoval && !item.isCold && item.version <= this.versionBefore);
+    this.charge(
+      recordBytes + valueBytes,
+      exists && isRemoval && !item.isCold && item.version <= this.versionBefore,
+    );
     item.release();
   }
 
@@ -314,14 +315,14 @@ export class UndoJournal {
 
   /** Whether the newest change is an edit. Undoing an edit of a borrowed value would copy it without pausing. */
   get isLastAnEdit(): boolean {
-    this.readRecord(this.starts.at(-1) as number);
+    this.readRecord(this.starts[this.length - 1] as number);
     return this.reader.u8() === Undo.edit;
   }
 
   /** Undoes the newest change. Leaves its database selected. */
   undoLast(): void {
     const { item, present, reader, state } = this;
-    const start = this.starts.pop() as number;
+    const start = this.starts[--this.length] as number;
     this.edited = null;
     this.readRecord(start);
     // The record may not have been charged, so its space must be reused. It stays readable until the next change.
@@ -375,13 +376,13 @@ export class UndoJournal {
    * is now empty.
    */
   commitNext(): boolean {
-    const start = this.starts[this.committedCount++];
-    if (start === undefined) {
+    if (this.committedCount === this.length) {
       this.clear();
       return false;
     }
-    const kind = this.readRecord(start);
-    if (kind !== NO_EVENT) this.state.feed.record(kind, this.item.version, this.database, this.item, this.name);
+    const kind = this.readRecord(this.starts[this.committedCount++] as number);
+    if (kind !== NO_EVENT)
+      this.state.feed.record(kind, this.item.version, this.database, this.item, this.name);
     this.state.work.shortenSlice(CHANGE_STEPS / 2);
     return true;
   }
@@ -395,16 +396,16 @@ export class UndoJournal {
   ): ByteWriter {
     const { pages, starts, state } = this;
     this.edited = null;
-    if (starts.length === 0) this.versionBefore = version - 1;
+    if (this.length === 0) this.versionBefore = version - 1;
     if (this.page.length >= PAGE_BYTES) pages.push((this.page = new ByteWriter(2 * PAGE_BYTES)));
     const { page } = this;
     const keyLength = changed.keyEnd - changed.keyStart;
-    starts.push((pages.length - 1) * PAGE_BYTES + page.length);
+    starts[this.length++] = (pages.length - 1) * PAGE_BYTES + page.length;
     page.u8(kind);
     page.u8(name);
     page.u8(database);
     page.u64(version);
-    page.u32(changed.hash);
+    page.u32(changed.hash | 0);
     page.u32(keyLength);
     page.bytes(changed.keyBytes, changed.keyStart, changed.keyEnd);
     state.work.spend(CHANGE_STEPS + stepsForBytes(keyLength));
@@ -454,7 +455,8 @@ export class UndoJournal {
     this.present.release();
     this.edited = null;
     this.reader.reset(EMPTY_BYTES);
-    this.starts.length = this.committedCount = this.movedBytes = 0;
+    if (this.starts.length > KEPT_CHANGES_MAX) this.starts.length = 0;
+    this.length = this.committedCount = this.movedBytes = 0;
     if (this.intermediateForests.length > 0) this.intermediateForests.length = 0;
     if (this.largeValues.length + this.callbacks.length > 0)
       this.largeValues.length = this.callbacks.length = 0;

@@ -82,8 +82,11 @@ export class Block {
     const entry = 3 * (number & PART_MASK);
     const slot = slots[part[entry] as number] as Slot;
     this.number = number;
-    this.bytes = slot.bytes;
-    this.view = slot.view;
+    // Most blocks are in the same arena as the previous one, and storing a reference costs more than comparing it.
+    if (this.view !== slot.view) {
+      this.bytes = slot.bytes;
+      this.view = slot.view;
+    }
     this.at = slot.start + (part[entry + 1] as number);
     return this;
   }

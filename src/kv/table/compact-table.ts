@@ -123,7 +123,7 @@ export class CompactTable implements Table {
   find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item): boolean {
     const slot = (this.lookupSlot = this.locate(hash | 0, bytes, start, end));
     if (slot < 0) return false;
-    this.store.view(this.index.positionAt(slot), into);
+    this.store.view(this.index.positionAt(slot) | 0, into);
     into.hash = hash >>> 0;
     return true;
   }
@@ -194,9 +194,9 @@ export class CompactTable implements Table {
       this.putBorrowed(item, lookupSlot);
     } else if (lookupSlot >= 0) {
       const old = index.positionAt(lookupSlot);
-      store.view(old, scratch);
+      store.view(old | 0, scratch);
       const { readCount, version } = scratch;
-      this.uncount(old, scratch);
+      this.uncount(scratch);
       digest.ofItem(item);
       if (item.forest !== null && scratch.forest !== null) {
         store.large.replaceForest(old - LARGE_FROM, item, digest);
@@ -226,7 +226,7 @@ export class CompactTable implements Table {
     const old = slot < 0 ? -1 : index.positionAt(slot);
     if (old >= 0) {
       store.view(old, scratch);
-      this.uncount(old, scratch);
+      this.uncount(scratch);
     }
     const value = new BorrowedValue(item);
     const position = LARGE_FROM + store.large.add(item, value.digest, old < 0 ? 0 : scratch.readCount, value);
@@ -291,7 +291,7 @@ export class CompactTable implements Table {
     assert(position >= LARGE_FROM, 'only a large item can be edited');
     while (this.borrowing.has(position)) this.copyPiece(position);
     store.view(position, scratch);
-    this.uncount(position, scratch);
+    this.uncount(scratch);
     store.large.edit(position - LARGE_FROM, version, offset, bytes, start, end, valueLength);
     this.itemCount++;
     if (scratch.expiryMs !== 0) this.countExpiry(scratch.expiryMs, 1);
@@ -374,7 +374,7 @@ export class CompactTable implements Table {
     index.open(hash);
     const slot = index.slotOf(hash, position);
     assert(store.versionOf(position) === item.version, 'the item to remove was replaced since it was found');
-    this.uncount(position, item);
+    this.uncount(item);
     index.removeAt(slot);
     store.delete(position);
     if (index.wantsMerge) this.merge();
@@ -554,13 +554,14 @@ export class CompactTable implements Table {
     const { index, store } = this;
     index.open(hash);
     for (let slot = index.match(hash, 0); slot >= 0; slot = index.match(hash, slot + 1)) {
-      if (store.hasKey(index.positionAt(slot), bytes, start, end)) return slot;
+      if (store.hasKey(index.positionAt(slot) | 0, bytes, start, end)) return slot;
     }
     return -1;
   }
 
-  /** Subtracts the item at `position`, which `view` points to, from the counts and sums. */
-  private uncount(position: number, view: Item): void {
+  /** Subtracts the stored item that `view` points to from the counts and sums. */
+  private uncount(view: Item): void {
+    const { position } = view;
     const { oldDigest, lanes } = this;
     this.itemCount--;
     this.contentBytes -= contentBytesOf(view);

@@ -21,6 +21,7 @@ interface DigestedItem {
   readonly valueBytes: Uint8Array;
   readonly valueStart: number;
   readonly valueEnd: number;
+  readonly valueView: DataView | null;
   readonly type: number;
   readonly forest: { readonly trees: readonly RecordSums[] } | null;
 }
@@ -101,13 +102,10 @@ export class KeyHasher {
  * size, or its digest would differ.
  */
 export const DIGEST_BLOCK_BYTES = 4096;
-/**
- * A field (such as a key or value) below this length is read byte by byte. Every field may be in a different buffer,
- * and creating a `DataView` for so few bytes isn't worth the cost.
- */
+/** A field (such as a key or value) below this length is always read byte by byte. */
 const VIEW_BYTES_MIN = 16;
 /** The minimum length for using `stripes`. For fewer bytes, merging its four sums would cost more than they save. */
-const STRIPED_BYTES_MIN = 64;
+export const STRIPED_BYTES_MIN = 64;
 /** The digest's multipliers: xxHash32's primes. They are exported because the bundler inlines only exported constants. */
 export const PRIME_A = 0x9e3779b1;
 export const PRIME_B = 0x85ebca77;
@@ -172,7 +170,8 @@ export class Digest {
    * split at multiples of `DIGEST_BLOCK_BYTES`.
    */
   wholeWords(bytes: Uint8Array, start: number, end: number): void {
-    if (end - start >= VIEW_BYTES_MIN) {
+    // Every field may be in a different buffer, and creating a `DataView` for a short field isn't worth the cost.
+    if (end - start >= STRIPED_BYTES_MIN || (end - start >= VIEW_BYTES_MIN && bytes === this.source)) {
       this.longBytes(bytes, start, end);
     } else {
       for (let i = start; i < end; i += 4) {
@@ -211,6 +210,7 @@ export class Digest {
     if (item.forest !== null) return this.endWithTrees(item.forest.trees);
     const { valueBytes, valueStart, valueEnd } = item;
     const wordsEnd = valueEnd - ((valueEnd - valueStart) & 3);
+    if (item.valueView !== null) this.use(valueBytes, item.valueView);
     this.wholeWords(valueBytes, valueStart, wordsEnd);
     this.tail(valueBytes, wordsEnd, valueEnd);
     this.end();
@@ -236,12 +236,14 @@ export class Digest {
     this.end();
   }
 
+  /** A view of all these bytes, which is reused until other bytes are read. */
+  viewOf(bytes: Uint8Array): DataView {
+    if (this.source !== bytes) this.use(bytes, new DataView(bytes.buffer, bytes.byteOffset, bytes.length));
+    return this.view;
+  }
+
   private longBytes(bytes: Uint8Array, start: number, end: number): void {
-    if (this.source !== bytes) {
-      this.source = bytes;
-      this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-    }
-    const { view } = this;
+    const view = this.viewOf(bytes);
     let at = start;
     while (end - at >= STRIPED_BYTES_MIN) {
       const count = Math.min(DIGEST_BLOCK_BYTES, (end - at) & ~15);

@@ -3,8 +3,9 @@
  * that fills it or changes the table. The buffers that it points to can't be garbage collected while the view is
  * reachable.
  */
-import { EMPTY_BYTES } from '../../base/index.js';
+import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import type { Forest } from './tree.js';
+import { copyWords, type ViewedBytes } from './word-copy.js';
 
 /** No item in memory has this position. */
 const COLD_POSITION = -1;
@@ -37,6 +38,8 @@ export class Item {
   valueBytes: Uint8Array = EMPTY_BYTES;
   valueStart = 0;
   valueEnd = 0;
+  /** An existing view of all of `valueBytes`, which saves creating one. `setValue` resets it. */
+  valueView: DataView | null = null;
   /**
    * Whether the value's bytes are immutable, so that the table may keep a reference to them and copy them later.
    * `setValue` resets this flag.
@@ -80,6 +83,7 @@ export class Item {
     this.valueBytes = bytes;
     this.valueStart = start;
     this.valueEnd = end;
+    this.valueView = null;
     this.isValueRetainable = false;
     this.type = STRING_TYPE;
     this.forest = null;
@@ -104,4 +108,10 @@ export class Item {
     this.setKey(EMPTY_BYTES, 0, 0);
     this.setValue(EMPTY_BYTES, 0, 0);
   }
+}
+
+export function copyValue(to: ViewedBytes, at: number, item: StoredItem): void {
+  const { valueBytes, valueView, valueStart, valueEnd } = item;
+  if (valueView === null) copyInto(to.bytes, at, valueBytes, valueStart, valueEnd);
+  else copyWords(to, at, valueBytes, valueView, valueStart, valueEnd - valueStart);
 }

@@ -12,6 +12,7 @@
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { addReferences, Block, BLOCK_HEAD_BYTES, blockCounts, freeBlock, moveBytes } from './blocks.js';
+import { copyWords } from './word-copy.js';
 
 export const PAGE_BYTES = 2048;
 export const INLINE_BYTES_MAX = 254;
@@ -53,7 +54,8 @@ const garbage: number[] = [];
 const pendingReleases: (() => boolean)[] = [];
 let allocatedBeforeReclaim = 0;
 
-const scratch = new Uint8Array(PAGE_BYTES);
+const scratchBytes = new Uint8Array(PAGE_BYTES);
+const scratch = { bytes: scratchBytes, view: new DataView(scratchBytes.buffer) };
 
 export class Page extends Block {
   create(kind: number): this {
@@ -91,9 +93,11 @@ export class Page extends Block {
     return this.field(COUNT_AT);
   }
 
-  /** How full the page is, from 0 to 1. */
-  get fill(): number {
-    return this.isLeaf ? this.field(USED_AT) / LEAF_CAPACITY : this.count / CHILDREN_MAX;
+  /** How full the page is, in percent. */
+  get fillPercent(): number {
+    return (
+      (this.isLeaf ? (100 * this.field(USED_AT)) / LEAF_CAPACITY : (100 * this.count) / CHILDREN_MAX) | 0
+    );
   }
 
   /** Acquires (1) or releases (-1) a reference to each child or blob in `[from, to)`. */
@@ -125,7 +129,7 @@ export class Page extends Block {
         const start = source.cellAt(from + i);
         const size = source.sizeOfCell(start);
         const at = this.insertCell(count + i, size, source.bytes[start] === BLOB_MARK);
-        copyInto(this.bytes, at, source.bytes, start, start + size);
+        copyWords(this, at, source.bytes, source.view, start, size);
       }
       return;
     }
@@ -211,10 +215,10 @@ export class Page extends Block {
     for (let i = 0; i < count; i++) {
       const cell = this.cellAt(i);
       const size = this.sizeOfCell(cell);
-      copyInto(scratch, (offset -= size), bytes, cell, cell + size);
+      copyWords(scratch, (offset -= size), bytes, view, cell, size);
       view.setUint16(at + OFFSETS_AT + 2 * i, offset, true);
     }
-    copyInto(bytes, at + offset, scratch, offset, PAGE_BYTES);
+    copyInto(bytes, at + offset, scratchBytes, offset, PAGE_BYTES);
     view.setUint16(at + CELLS_AT, offset, true);
   }
 

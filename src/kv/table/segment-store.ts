@@ -13,8 +13,9 @@
 import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
 import type { Digest } from './hashing.js';
-import { STRING_TYPE, type Item } from './item.js';
+import { copyValue, STRING_TYPE, type Item } from './item.js';
 import { LargeItems, viewLarge } from './large-items.js';
+import { copyWords } from './word-copy.js';
 
 /** Positions at or above this value refer to large items. */
 export const LARGE_FROM = 0xf0000000;
@@ -139,7 +140,9 @@ export class SegmentStore {
     this.prefetchedSum = sum;
   }
 
-  hasKey(position: number, bytes: Uint8Array, start: number, end: number): boolean {
+  /** The position may be signed, here and in `view`, because V8 allocates memory for an argument above 2^31. */
+  hasKey(signed: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const position = signed >>> 0;
     let own: Uint8Array;
     let at: number;
     if (position >= LARGE_FROM) {
@@ -172,7 +175,8 @@ export class SegmentStore {
   }
 
   /** Fills all fields of `into` except the hash. */
-  view(position: number, into: Item): void {
+  view(signed: number, into: Item): void {
+    const position = signed >>> 0;
     into.position = position;
     if (position >= LARGE_FROM) {
       viewLarge(this.large.at(position - LARGE_FROM), into);
@@ -426,6 +430,8 @@ const NONE = -1;
 class GarbageLists {
   /** First segment of each list. */
   private readonly first = new Int32Array(LIST_COUNT).fill(NONE);
+  /** All higher lists are empty. While the only garbage is in an open segment, every write looks for a victim. */
+  private highest = 0;
 
   constructor(private readonly segments: readonly (Segment | null)[]) {}
 
@@ -438,6 +444,7 @@ class GarbageLists {
     segment.next = next;
     if (next !== NONE) this.at(next).previous = segment.number;
     this.first[list] = segment.number;
+    this.highest = Math.max(this.highest, list);
   }
 
   remove(segment: Segment): void {
@@ -458,8 +465,8 @@ class GarbageLists {
 
   /** A segment with roughly the most garbage, or null if all segments have less than 1/256 garbage. */
   most(): Segment | null {
-    for (let list = LIST_COUNT - 1; list > 0; list--) {
-      const number = this.first[list] as number;
+    for (; this.highest > 0; this.highest--) {
+      const number = this.first[this.highest] as number;
       if (number !== NONE) return this.at(number);
     }
     return null;
@@ -593,7 +600,6 @@ const EXPIRY_BASE_MS = 1_577_836_800_000;
 const LONG_EXPIRY_MIN_MS = EXPIRY_BASE_MS + LONG_EXPIRY * 2 ** 32;
 const SHORT_EXPIRY_BYTES = 5;
 const LONG_EXPIRY_BYTES = 8;
-const WORD_COPY_MAX = 512;
 
 const NO_VIEW = new DataView(new ArrayBuffer(0));
 
@@ -684,7 +690,7 @@ export class Segment implements SlotHolder {
       copyInto(bytes, at, keyBytes, item.keyStart, item.valueEnd);
     else {
       copyInto(bytes, at, keyBytes, item.keyStart, keyEnd);
-      copyInto(bytes, at + keyLength, valueBytes, valueStart, item.valueEnd);
+      copyValue(this, at + keyLength, item);
     }
     return offset;
   }
@@ -714,7 +720,7 @@ export class Segment implements SlotHolder {
       bodyBytes,
     );
     if (at < 0) return -1;
-    copyBetween(this, at, other, other.start + bodyStart, bodyBytes);
+    copyWords(this, at, other.bytes, other.view, other.start + bodyStart, bodyBytes);
     return offset;
   }
 
@@ -732,7 +738,7 @@ export class Segment implements SlotHolder {
     if (formOf(version - this.baseVersion) > form) return false;
     putVersion(bytes, start + offset + 1, form, version, this.baseVersion);
     if (expiryMs !== 0) putExpiry(bytes, start + bodyStart, expiryMs);
-    copyInto(bytes, start + keyEnd, item.valueBytes, valueStart, item.valueEnd);
+    copyValue(this, start + keyEnd, item);
     return true;
   }
 
@@ -872,6 +878,7 @@ function viewItem(segment: Segment, offset: number, layout: ItemLayout, into: It
   into.setKey(bytes, start + layout.keyStart, start + layout.keyEnd);
   into.setValue(bytes, start + layout.keyEnd, start + layout.valueEnd);
   into.type = layout.type;
+  if (layout.type !== STRING_TYPE) into.valueView = segment.view;
 }
 
 function formOf(difference: number): number {
@@ -941,17 +948,4 @@ function putU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 1] = value >>> 16;
   bytes[at + 2] = value >>> 8;
   bytes[at + 3] = value;
-}
-
-/** Copies from one arena to another. Copying words is several times as fast as copying bytes. */
-function copyBetween(to: Segment, at: number, source: Segment, from: number, count: number): void {
-  if (count > WORD_COPY_MAX) {
-    to.bytes.set(source.bytes.subarray(from, from + count), at);
-    return;
-  }
-  const target = to.view;
-  const view = source.view;
-  const wordsEnd = count & ~3;
-  for (let i = 0; i < wordsEnd; i += 4) target.setInt32(at + i, view.getInt32(from + i));
-  for (let i = wordsEnd; i < count; i++) to.bytes[at + i] = source.bytes[from + i] as number;
 }

@@ -10,7 +10,7 @@
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { addReferences, NO_BLOCK } from './blocks.js';
-import { Digest } from './hashing.js';
+import { Digest, STRIPED_BYTES_MIN } from './hashing.js';
 import {
   BLOB_CELL_BYTES,
   BLOB_MARK,
@@ -21,15 +21,17 @@ import {
   emptyRecordView,
   INLINE_BYTES_MAX,
   Kind,
+  OFFSETS_AT,
   Page,
   PAGE_BYTES,
   PREFIX_WORDS,
   release,
   type RecordView,
 } from './pages.js';
+import { copyWords } from './word-copy.js';
 
 /** Two neighbors are merged if they fill at most this much of one page. */
-const MERGED_FILL_MAX = 0.9;
+const MERGED_PERCENT_MAX = 90;
 /** A range of up to this many records is removed one by one, which avoids rehashing the rest of their page. */
 const FEW_RECORDS = 8;
 
@@ -148,14 +150,34 @@ export class Tree extends Summary {
       leaf.view.setInt32(at + 5, length, true);
       leaf.view.setInt32(at + 9, added.a, true);
       leaf.view.setInt32(at + 13, added.b, true);
-    } else copyInto(leaf.bytes, at + 1, bytes, start, end);
+    } else writeRecord(leaf, at + 1, bytes, start, end);
     if (this.isSorted || rank === 0 || rank === this.count) {
-      this.countOnPath(depth, 1, added, chargeOfRecord(length, this.isSorted), rank === 0);
+      this.addOnPath(depth, 1, chargeOfRecord(length, this.isSorted), added.a, added.b, rank === 0);
     } else {
       for (let level = depth; level > 0; level--)
         this.describe(pageAt(level - 1), indexes[level - 1] as number, pageAt(level));
       this.copy(this.summarize(pageAt(0)));
     }
+  }
+
+  /** Like `remove` and `insert` at this rank. In a sorted tree, a short record of the same length is overwritten. */
+  replace(rank: number, bytes: Uint8Array, start: number, end: number): void {
+    const depth = this.descend(rank);
+    const leaf = pageAt(depth);
+    const index = indexes[depth] as number;
+    if (!this.isSorted || end - start > INLINE_BYTES_MAX || leaf.bytes[leaf.cellAt(index)] !== end - start) {
+      this.remove(rank, rank + 1);
+      return this.insert(rank, bytes, start, end);
+    }
+    if (this.observer !== null) {
+      this.observer.beforeEdit(this, rank, 1, true);
+      // The observer may have cloned the tree, whose pages are then shared.
+      this.descend(rank);
+    }
+    this.digestCell(leaf, index);
+    writeRecord(leaf, leaf.cellAt(index) + 1, bytes, start, end);
+    added.ofRecord(bytes, start, end);
+    this.addOnPath(depth, 0, 0, (added.a - stored.a) | 0, (added.b - stored.b) | 0, false);
   }
 
   /** Removes the records with the ranks in `[from, to)`. */
@@ -186,8 +208,8 @@ export class Tree extends Summary {
     this.digestCell(leaf, index);
     leaf.addReferences(index, index + 1, -1);
     leaf.remove(index, index + 1);
-    this.countOnPath(depth, -1, stored, storedCharge, rank === 0);
-    if (leaf.fill < 0.5) {
+    this.addOnPath(depth, -1, -storedCharge, -stored.a | 0, -stored.b | 0, rank === 0);
+    if (leaf.fillPercent < 50) {
       let level = depth - 1;
       while (level >= 0 && this.mergeAround(pageAt(level), indexes[level] as number)) level--;
       if (level < 0) this.shorten();
@@ -250,43 +272,39 @@ export class Tree extends Summary {
   }
 
   /**
-   * Updates the totals along `path` for one record that was added (1) or removed (-1). In an unsorted tree, the record
-   * must be first or last.
+   * Adds to the totals along `path`, for one record that was added (`count` is 1), removed (-1) or replaced (0). In an
+   * unsorted tree, the record must be first or last.
    */
-  private countOnPath(depth: number, sign: number, { a, b }: Digest, charge: number, isFirst: boolean): void {
-    let isNewFirst = this.isSorted && indexes[depth] === 0;
+  private addOnPath(
+    depth: number,
+    count: number,
+    charge: number,
+    a: number,
+    b: number,
+    isFirst: boolean,
+  ): void {
+    const { isSorted } = this;
+    let isNewFirst = isSorted && indexes[depth] === 0;
     for (let level = depth - 1; level >= 0; level--) {
-      const page = pageAt(level);
+      const page = path[level] as Page;
       const index = indexes[level] as number;
-      const shift = this.shiftOf(
-        page.get(Column.count, index),
-        page.get(Column.sumA, index),
-        sign,
-        a,
-        isFirst,
-      );
-      page.add(Column.count, index, sign);
-      page.add(Column.charge, index, sign * charge);
-      page.add(Column.sumA, index, Math.imul(sign, a));
-      page.add(Column.sumB, index, Math.imul(sign, (b + shift) | 0));
+      const { view } = page;
+      const at = page.at + 4 * index;
+      const oldCount = view.getInt32(at + Column.count, true);
+      const oldSumA = view.getInt32(at + Column.sumA, true);
+      const shift = isSorted ? 0 : shiftOf(oldCount, oldSumA, count, a, isFirst);
+      view.setInt32(at + Column.count, oldCount + count, true);
+      view.setInt32(at + Column.charge, (view.getInt32(at + Column.charge, true) + charge) | 0, true);
+      view.setInt32(at + Column.sumA, (oldSumA + a) | 0, true);
+      view.setInt32(at + Column.sumB, (view.getInt32(at + Column.sumB, true) + b + shift) | 0, true);
       if (isNewFirst) setPrefix(page, index, pageAt(level + 1));
       isNewFirst &&= index === 0;
     }
-    const shift = this.shiftOf(this.count, this.sumA, sign, a, isFirst);
-    this.count += sign;
-    this.charge += sign * charge;
-    this.sumA = (this.sumA + Math.imul(sign, a)) | 0;
-    this.sumB = (this.sumB + Math.imul(sign, (b + shift) | 0)) | 0;
-  }
-
-  /**
-   * The rank-dependent part of the change to `sumB` when the first or last record is added or removed. At the front,
-   * the ranks of all other records shift by one. At the end, the record's rank is the number of other records.
-   */
-  private shiftOf(count: number, sumA: number, sign: number, a: number, isFirst: boolean): number {
-    if (this.isSorted) return 0;
-    if (isFirst) return sign > 0 ? sumA : (sumA - a) | 0;
-    return Math.imul(sign > 0 ? count : count - 1, a);
+    const shift = isSorted ? 0 : shiftOf(this.count, this.sumA, count, a, isFirst);
+    this.count += count;
+    this.charge += charge;
+    this.sumA = (this.sumA + a) | 0;
+    this.sumB = (this.sumB + b + shift) | 0;
   }
 
   /**
@@ -312,8 +330,13 @@ export class Tree extends Summary {
     right.append(page, kept);
     page.remove(kept, page.count);
     parent.insertChild(index + 1, right.number);
-    this.describe(parent, index, page);
     this.describe(parent, index + 1, right);
+    // Subtracting the moved records saves hashing the others.
+    parent.add(Column.count, index, -total.count);
+    parent.add(Column.charge, index, -total.charge | 0);
+    parent.add(Column.sumA, index, -total.sumA | 0);
+    const shift = this.isSorted ? 0 : Math.imul(parent.get(Column.count, index), total.sumA);
+    parent.add(Column.sumB, index, -(total.sumB + shift) | 0);
   }
 
   /** Merges a child with one of its neighbors, if they fit into one page. */
@@ -326,7 +349,7 @@ export class Tree extends Summary {
   private merge(parent: Page, index: number): boolean {
     left.open(parent.get(Column.child, index));
     right.open(parent.get(Column.child, index + 1));
-    if (left.fill + right.fill > MERGED_FILL_MAX) return false;
+    if (left.fillPercent + right.fillPercent > MERGED_PERCENT_MAX) return false;
     parent.set(Column.child, index, this.openToEdit(left, left.number));
     left.append(right, 0);
     right.addReferences(0, right.count, 1);
@@ -345,7 +368,7 @@ export class Tree extends Summary {
     }
   }
 
-  /** Recomputes all columns that `parent` stores for a child. */
+  /** Recomputes all columns that `parent` stores for a child, and leaves the child's totals in `total`. */
   private describe(parent: Page, index: number, child: Page): void {
     setFigures(parent, index, this.summarize(child));
     if (this.isSorted) setPrefix(parent, index, child);
@@ -376,6 +399,22 @@ export class Tree extends Summary {
     }
     storedCharge = chargeOfRecord(length, this.isSorted);
   }
+}
+
+/** A long record is copied through the view that its digest needs anyway. */
+function writeRecord(leaf: Page, at: number, bytes: Uint8Array, start: number, end: number): void {
+  if (end - start < STRIPED_BYTES_MIN) copyInto(leaf.bytes, at, bytes, start, end);
+  else copyWords(leaf, at, bytes, added.viewOf(bytes), start, end - start);
+}
+
+/**
+ * The rank-dependent part of the change to `sumB` when the first or last record is added (`sign` is 1) or removed (-1),
+ * which changes `sumA` by `a`. At the front, the ranks of all other records shift by one. At the end, the record's rank
+ * is the number of other records.
+ */
+function shiftOf(count: number, sumA: number, sign: number, a: number, isFirst: boolean): number {
+  if (isFirst) return sign > 0 ? sumA : -(sumA + a) | 0;
+  return Math.imul(sign > 0 ? count : count - 1, a);
 }
 
 /**
@@ -483,38 +522,46 @@ export class TreeReader {
     probed.show(rank - this.from, into);
   }
 
-  /** In a sorted tree, the number of records that sort before `bytes[start, end)`. */
+  /**
+   * In a sorted tree, the number of records that sort before `bytes[start, end)`. Queues add at the end and remove at
+   * the start, so on a page at either edge of the tree, the search tries that edge first.
+   */
   rankOf(bytes: Uint8Array, start: number, end: number): number {
-    if (this.tree.root === NO_BLOCK) return 0;
+    const { root, count: treeCount } = this.tree;
+    if (root === NO_BLOCK) return 0;
     const first = wordAt(bytes, start, end);
     const second = wordAt(bytes, start + 4, end);
     const third = wordAt(bytes, start + 8, end);
     let from = 0;
-    for (probed.open(this.tree.root); !probed.isLeaf;) {
+    let count = treeCount;
+    for (probed.open(root); !probed.isLeaf;) {
+      const { view, at, count: childCount } = probed;
       // Finds the last child whose first record sorts before the bytes, or else the first child.
       let low = 0;
-      for (let high = probed.count - 1; low < high;) {
-        const middle = (low + high + 1) >>> 1;
+      let high = childCount - 1;
+      let middle = from + count === treeCount ? high : from === 0 ? 1 : childCount >>> 1;
+      for (; low < high; middle = (low + high + 1) >>> 1) {
+        const prefixAt = at + Column.prefix + 4 * middle;
         const order =
-          compareWords(probed.get(Column.prefix, middle), first) ||
-          compareWords(probed.get(Column.prefix + COLUMN_BYTES, middle), second) ||
-          compareWords(probed.get(Column.prefix + 2 * COLUMN_BYTES, middle), third) ||
+          compareWords(view.getInt32(prefixAt, true), first) ||
+          compareWords(view.getInt32(prefixAt + COLUMN_BYTES, true), second) ||
+          compareWords(view.getInt32(prefixAt + 2 * COLUMN_BYTES, true), third) ||
           compareRecord(firstRecordBelow(probed.get(Column.child, middle)), bytes, start, end);
         if (order < 0) low = middle;
         else high = middle - 1;
       }
-      for (let i = 0; i < low; i++) from += probed.get(Column.count, i);
-      probed.open(probed.get(Column.child, low));
+      const countsAt = at + Column.count;
+      if (2 * low < childCount) for (let i = 0; i < low; i++) from += view.getInt32(countsAt + 4 * i, true);
+      else {
+        from += count;
+        for (let i = low; i < childCount; i++) from -= view.getInt32(countsAt + 4 * i, true);
+      }
+      count = view.getInt32(countsAt + 4 * low, true);
+      probed.open(view.getInt32(at + Column.child + 4 * low, true));
     }
     this.setLeaf(from);
-    let low = 0;
-    for (let high = probed.count; low < high;) {
-      const middle = (low + high) >>> 1;
-      probed.show(middle, shown);
-      if (compareRecord(shown, bytes, start, end) < 0) low = middle + 1;
-      else high = middle;
-    }
-    return from + low;
+    const guess = from + count === treeCount ? count - 1 : from === 0 ? 0 : count >>> 1;
+    return from + searchLeaf(probed, guess, first, bytes, start, end);
   }
 
   private setLeaf(from: number): void {
@@ -522,6 +569,32 @@ export class TreeReader {
     this.from = from;
     this.to = from + probed.count;
   }
+}
+
+/** The number of the leaf's records that sort before `bytes[start, end)`, whose `wordAt(start)` is `first`. */
+function searchLeaf(
+  leaf: Page,
+  guess: number,
+  first: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): number {
+  const { view, at } = leaf;
+  let low = 0;
+  for (let high = leaf.count, middle = guess; low < high; middle = (low + high) >>> 1) {
+    const cell = at + view.getUint16(at + OFFSETS_AT + 2 * middle, true);
+    const length = view.getUint8(cell);
+    let order =
+      length < 4 || length === BLOB_MARK ? 0 : compareWords(view.getInt32(cell + 1) ^ 0x80000000, first);
+    if (order === 0) {
+      leaf.show(middle, shown);
+      order = compareRecord(shown, bytes, start, end);
+    }
+    if (order < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 function compareWords(a: number, b: number): number {

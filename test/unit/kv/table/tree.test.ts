@@ -75,6 +75,14 @@ test.each([
         }
         tree.insert(rank, record, 0, record.length);
         model.splice(rank, 0, record);
+        const changed = Buffer.from(random.chance(0.8) ? record : record.subarray(1)).fill(
+          7,
+          record.length >>> 1,
+        );
+        if (step % 8 === 0 && (!isSorted || [rank, rank + 1].includes(lowerBound(model, changed)))) {
+          tree.replace(rank, changed, 0, changed.length);
+          model[rank] = changed;
+        }
       } else {
         const count = Math.min(
           model.length,
