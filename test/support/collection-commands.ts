@@ -90,6 +90,8 @@ const ODD_ELEMENTS = ['', '-1', '03', INT64_MAX, '9223372036854775808', '\x00\xf
 const ODD_SCORES = ['inf', '-inf', '-0', '0.1', '-2.5', '1e-7', '1e300', '9007199254740993', '0x10'];
 /** Sizes below, at and above the maximum number of elements in a packed value. */
 const SIZES = [1, 4, 10, 60, 100, 125, 127, 128, 129, 140, 400];
+/** A hash also changes its form when it stops keeping its order. */
+const HASH_SIZES = [...SIZES, 511, 513];
 /** Enough for a tree of three levels. */
 const LARGE_SIZE = 3000;
 
@@ -195,7 +197,7 @@ export function drawKeyCommand(prng: Prng, type: TypeName): Words {
 /** Returns commands that fill some keys of this type with elements. */
 export function drawFill(prng: Prng, type: TypeName): Words[] {
   const fill = (key: string): Words[] => {
-    const size = prng.chance(0.02) ? LARGE_SIZE : prng.pick(SIZES);
+    const size = prng.chance(0.02) ? LARGE_SIZE : prng.pick(type === 'hash' ? HASH_SIZES : SIZES);
     const style = prng.pick([
       elementOf,
       elementOf,

@@ -16,16 +16,24 @@ import {
   wordAt,
   type Arguments,
 } from '../encoding/arguments.js';
-import { putArray, putBytes, putNil, putPairs, putString, REPLY_TOO_LARGE } from '../encoding/result.js';
+import {
+  putArray,
+  putBytes,
+  putNil,
+  putNullArray,
+  putPairs,
+  putString,
+  REPLY_TOO_LARGE,
+} from '../encoding/result.js';
 import { chargeOfRecord } from '../table/tree.js';
-import type { Collection, ValueType } from '../types/collection.js';
+import type { ValueType } from '../types/collection.js';
 import type { Members } from '../types/members.js';
-import { stepsForBytes, type Pausable } from '../work-budget.js';
+import { stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 import { key, type CommandDefinition, type Wait } from './command.js';
 import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
 import { RankSet } from './rank-set.js';
-import { putOrStream } from './streamed-result.js';
+import { putOrStream, type PutElement } from './streamed-result.js';
 
 // Parts of definitions.
 
@@ -83,7 +91,10 @@ export const storesResult: CommandDefinition['growth'] & {} = (growth, _args, ke
 
 export const MUST_BE_POSITIVE = 'ERR value is out of range, must be positive';
 const FLOAT_TEXT_BYTES_MAX = 5 * 1024;
-const SHORT_INTEGER_DIGITS_MAX = 15;
+const SHORT_FLOAT_BYTES_MAX = 20;
+const MINUS = 0x2d;
+const POINT = 0x2e;
+const ZERO = 0x30;
 const DECIMAL = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 const HEXADECIMAL = /^[+-]?0x(?=\.?[\da-f])([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const FLOAT_STEPS = 40;
@@ -112,6 +123,27 @@ export function parseFloatText(text: string): number {
   return sign * value;
 }
 
+/**
+ * Parses digits with an optional minus sign and decimal point, if the digits form a safe integer. Both that integer and
+ * the power of ten are then exact, so their quotient is rounded correctly. Returns NaN for any other text.
+ */
+export function parseShortFloat(bytes: Uint8Array, start: number, end: number): number {
+  const first = start < end && bytes[start] === MINUS ? start + 1 : start;
+  if (first === end || end - first > SHORT_FLOAT_BYTES_MAX) return NaN;
+  let digits = 0;
+  let divisor = 0;
+  for (let at = first; at < end; at++) {
+    const digit = (bytes[at] as number) - ZERO;
+    if (digit >= 0 && digit <= 9) {
+      digits = digits * 10 + digit;
+      divisor *= 10;
+    } else if (bytes[at] === POINT && divisor === 0 && at > first) divisor = 1;
+    else return NaN;
+  }
+  if (digits > Number.MAX_SAFE_INTEGER) return NaN;
+  return (first === start ? digits : -digits) / (divisor || 1);
+}
+
 /** Returns argument `at` as text for number parsing. If the argument is too long, returns text that doesn't parse. */
 export function floatTextOf(args: Arguments, at: number): string {
   return lengthOf(args, at) > FLOAT_TEXT_BYTES_MAX ? '?' : textOf(args, at, FLOAT_TEXT_BYTES_MAX);
@@ -126,12 +158,11 @@ export function floatAt(
   errorText = 'ERR value is not a valid float',
   c?: CommandContext,
 ): number {
-  const length = lengthOf(args, at);
-  const digits =
-    length > 0 && length <= SHORT_INTEGER_DIGITS_MAX
-      ? parseDigits(args.bytes, args.start(at), args.end(at))
-      : -1;
-  if (digits >= 0) return digits;
+  const short = parseShortFloat(args.bytes, args.start(at), args.end(at));
+  return Number.isNaN(short) ? longFloatAt(args, at, errorText, c) : short;
+}
+
+function longFloatAt(args: Arguments, at: number, errorText: string, c?: CommandContext): number {
   const text = floatTextOf(args, at);
   c?.state.work.spend(FLOAT_STEPS + (/x/i.test(text) ? 2048 : 0) + text.length);
   const value = parseFloatText(text);
@@ -187,11 +218,27 @@ export function waitsForMany(
   };
 }
 
-/** Converts inclusive indexes, which count from the end if they are negative, to a range `[from, to)` of `size` elements. */
-export function rangeOf(first: number, last: number, size: number): [from: number, to: number] {
-  const from = Math.max(0, first < 0 ? size + first : first);
-  const to = Math.min(size, (last < 0 ? size + last : last) + 1);
-  return from < to ? [from, to] : [0, 0];
+/** The indexes in `[from, to)`. */
+export interface IndexRange {
+  from: number;
+  to: number;
+}
+
+const range: IndexRange = { from: 0, to: 0 };
+
+/** Returns the range in an object that is valid until the next call or pause. An empty range starts at 0. */
+export function indexRange(from: number, to: number): IndexRange {
+  range.from = from < to ? from | 0 : 0;
+  range.to = from < to ? to | 0 : 0;
+  return range;
+}
+
+/** Converts inclusive indexes, which count from the end if they are negative, to an `indexRange` of `size` elements. */
+export function rangeOf(first: number, last: number, size: number): IndexRange {
+  return indexRange(
+    Math.max(0, first < 0 ? size + first : first),
+    Math.min(size, (last < 0 ? size + last : last) + 1),
+  );
 }
 
 /** Whether two arguments have the same bytes. */
@@ -199,18 +246,27 @@ export function isSameArgument(args: Arguments, a: number, b: number): boolean {
   return equalBytes(args.bytes, args.bytes, args.start(a), args.end(a), args.start(b), args.end(b));
 }
 
-/** Opens the first of the keys in `[firstAt, endAt)` that exists; null if there is none. */
-export function* openFirst<C extends Collection>(
+/** Calls `pop` for the first of the keys in `[firstAt, endAt)` that exists. If there is none, replies with a null array. */
+export function popFromFirst(
   c: CommandContext,
   firstAt: number,
   endAt: number,
-  type: ValueType<C>,
-): Pausable<C | null> {
-  for (let at = firstAt; at < endAt; at++) {
-    if (c.find(at)) return c.openFound(at, type);
-    if (c.shouldPause()) yield;
-  }
-  return null;
+  pop: PopFound,
+): RemainingWork {
+  c.count = 0;
+  return c.repeat(pop, firstAt, endAt, isMissing, popIfFound);
+}
+
+/** Pops from the key in argument `keyAt`, which `find` has just found. */
+type PopFound = (c: CommandContext, keyAt: number) => RemainingWork;
+
+function isMissing(c: CommandContext, _pop: PopFound, at: number): boolean {
+  if (c.find(at)) c.count = at;
+  return c.count === 0;
+}
+
+function popIfFound(c: CommandContext, pop: PopFound): RemainingWork {
+  return c.count === 0 ? putNullArray(c.out) : pop(c, c.count);
 }
 
 // Replies. A command writes its reply before it removes anything, so no data is lost if the reply is too large.
@@ -251,13 +307,15 @@ export function putMember(c: ReplyContext, { bytes, memberStart, memberEnd }: Me
   putElement(c, bytes, memberStart, memberEnd);
 }
 
-/** Calls `put` for each member, in the order of a scan. The members must be the end of the result. */
-export function putEach<M extends Members>(c: CommandContext, members: M, put: PutMember<M>): Pausable<void> {
-  return putOrStream(c, members, members.size, (reply, each, rank) => {
-    each.read(rank);
-    put(reply, each);
-  });
+/** Returns a function for `putOrStream` that calls `put` for members in the order of a scan. */
+export function inOrder<M extends Members>(put: PutMember<M>): PutElement<M> {
+  return (c, members, position) => {
+    members.readInOrder(position);
+    put(c, members);
+  };
 }
+
+export const putMemberInOrder = inOrder(putMember);
 
 /** Positions `members` on the member in argument `at`. Returns its rank, or `ABSENT`. */
 export function findArgument({ args }: CommandContext, members: Members, at: number): number {
@@ -316,7 +374,7 @@ export function* runRandomMembers<M extends Members>(
   const count = replyCount(c, exact < 0 ? -Number(exact) : Math.min(size, Number(exact)));
   const put = hasValues ? putPair : putMember;
   if (args.count > 2) (hasValues ? putPairs : putArray)(out, count);
-  if (exact >= size) return yield* putEach(c, members, put);
+  if (exact >= size) return yield* putOrStream(c, members, size, inOrder(put)) ?? [];
   if (exact > 1) return yield* putSample(c, members, count, put);
   for (let i = 0; i < count; i++) {
     members.read(c.random.below(size));
@@ -333,7 +391,7 @@ const END_OF_CURSORS = 2 ** 32;
 const PAGE_BYTES_MAX = 1024 * 1024;
 
 /**
- * HSCAN, SSCAN and ZSCAN. A packed (small) collection is returned whole. For a large collection, the cursor is the next
+ * HSCAN, SSCAN and ZSCAN. A small collection is returned whole. For a large collection, the cursor is the next
  * member's hash. So a scan can continue on any replica, and returns every member that exists during the whole scan.
  * `put` appends `width` results for each member.
  */
@@ -357,16 +415,16 @@ export function* runMemberScan<M extends Members>(
     else pattern = isWord(args, at, 'match') ? patternAt(args, at + 1) : reject(SYNTAX_ERROR);
   }
   const glob = pattern === null ? null : new Glob(pattern);
-  const { isPacked, size } = members;
-  const first = isPacked ? 0 : cursor < END_OF_CURSORS ? members.rankOfHash(cursor) : size;
+  const { isOrdered, size } = members;
+  const first = isOrdered ? 0 : cursor < END_OF_CURSORS ? members.rankOfHash(cursor) : size;
   const mark = out.length;
   let matched = 0;
   let nextCursor = 0;
   for (let rank = first, lastHash = 0; rank < size; rank++) {
-    members.read(rank);
+    members.readInOrder(rank);
     const { bytes, memberStart, memberEnd, memberHash } = members;
     const isFull = rank - first >= countMax || out.length - mark > PAGE_BYTES_MAX;
-    if (!isPacked && isFull && memberHash !== lastHash) {
+    if (!isOrdered && isFull && memberHash !== lastHash) {
       nextCursor = memberHash;
       break;
     }

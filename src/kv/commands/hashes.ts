@@ -24,11 +24,12 @@ import type { RemainingWork } from '../work-budget.js';
 import {
   ADDS,
   addsElements,
+  inOrder,
   findArgument,
   INSPECTS,
-  putEach,
   putElement,
   putMember,
+  putMemberInOrder,
   RANDOM,
   READS,
   READS_FAST,
@@ -36,11 +37,11 @@ import {
   runMemberScan,
   runRandomMembers,
   UNORDERED,
-  type PutMember,
 } from './collections.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 import { parseDecimal, SUM_TEXT_BYTES_MAX } from './decimal.js';
+import { putOrStream, type PutElement } from './streamed-result.js';
 import { addFloat, addInt64 } from './strings.js';
 
 function putValue(c: ReplyContext, { bytes, valueStart, valueEnd }: Hash): void {
@@ -67,10 +68,13 @@ function doNothing(): void {
   // The result is complete.
 }
 
-function runGetAll(c: CommandContext, putHead: typeof putArray, put: PutMember<Hash>): RemainingWork {
+const putValueInOrder = inOrder(putValue);
+const putPairInOrder = inOrder(putPair);
+
+function runGetAll(c: CommandContext, putHead: typeof putArray, put: PutElement<Hash>): RemainingWork {
   const hash = c.open(1, HASH);
   putHead(c.out, hash.size);
-  return putEach(c, hash, put);
+  return putOrStream(c, hash, hash.size, put);
 }
 
 function runHstrlen(c: CommandContext): void {
@@ -271,21 +275,21 @@ export const HASH_COMMANDS: readonly CommandDefinition[] = [
     id: 251,
     name: 'hgetall',
     summary: 'Get all fields and values of a hash',
-    run: (c) => runGetAll(c, putMap, putPair),
+    run: (c) => runGetAll(c, putMap, putPairInOrder),
   },
   {
     ...ALL,
     id: 252,
     name: 'hkeys',
     summary: 'Get all fields of a hash',
-    run: (c) => runGetAll(c, putArray, putMember),
+    run: (c) => runGetAll(c, putArray, putMemberInOrder),
   },
   {
     ...ALL,
     id: 253,
     name: 'hvals',
     summary: 'Get all values of a hash',
-    run: (c) => runGetAll(c, putArray, putValue),
+    run: (c) => runGetAll(c, putArray, putValueInOrder),
   },
   {
     ...GROUP,

@@ -30,7 +30,7 @@ import {
   isSameArgument,
   multiPopOf,
   MUST_BE_POSITIVE,
-  openFirst,
+  popFromFirst,
   POPS,
   putArgument,
   putElement,
@@ -107,23 +107,26 @@ function runPop(c: CommandContext, isLeft: boolean): RemainingWork {
   return count === null ? popOne(c, list, isLeft) : popMany(c, list, isLeft, count);
 }
 
-function* runBlockingPop(c: CommandContext, isLeft: boolean): Pausable<void> {
-  timeoutMsAt(c.args, c.args.count - 1);
-  const list = yield* openFirst(c, 1, c.args.count - 1, LIST);
-  if (list === null) return putNullArray(c.out);
-  putArray(c.out, 2);
-  putArgument(c, list.keyAt);
-  popOne(c, list, isLeft);
+function blockingPopper(isLeft: boolean): CommandDefinition['run'] {
+  const pop = (c: CommandContext, keyAt: number): void => popOne(c, openNamed(c, keyAt), isLeft);
+  return (c) => {
+    timeoutMsAt(c.args, c.args.count - 1);
+    return popFromFirst(c, 1, c.args.count - 1, pop);
+  };
 }
 
-function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
+function runMultiPop(c: CommandContext, hasTimeout: boolean): RemainingWork {
   const { firstAt, endAt, isFirstEnd, count } = multiPopOf(c.args, hasTimeout ? 2 : 1, ENDS);
   if (hasTimeout) timeoutMsAt(c.args, 1);
-  const list = yield* openFirst(c, firstAt, endAt, LIST);
-  if (list === null) return putNullArray(c.out);
+  return popFromFirst(c, firstAt, endAt, (_, keyAt) => popMany(c, openNamed(c, keyAt), isFirstEnd, count));
+}
+
+/** Opens the list that was found, and starts a reply of two parts with its key. */
+function openNamed(c: CommandContext, keyAt: number): List {
+  const list = c.openFound(keyAt, LIST);
   putArray(c.out, 2);
-  putArgument(c, list.keyAt);
-  yield* popMany(c, list, isFirstEnd, count);
+  putArgument(c, keyAt);
+  return list;
 }
 
 /**
@@ -181,18 +184,20 @@ function runLset(c: CommandContext): void {
   putOk(c.out);
 }
 
-function* runLrange(c: CommandContext): Pausable<void> {
-  const [first, last] = [integerAt(c.args, 2), integerAt(c.args, 3)];
+function runLrange(c: CommandContext): RemainingWork {
+  const first = integerAt(c.args, 2);
+  const last = integerAt(c.args, 3);
   const list = c.open(1, LIST);
-  const [from, to] = rangeOf(first, last, list.size);
+  const { from, to } = rangeOf(first, last, list.size);
   putArray(c.out, to - from);
-  yield* putOrStream(c, list, to - from, (reply, each, position) => putAt(reply, each, from + position));
+  return putOrStream(c, list, to - from, putAt, from);
 }
 
 function runLtrim(c: CommandContext): void {
-  const [first, last] = [integerAt(c.args, 2), integerAt(c.args, 3)];
+  const first = integerAt(c.args, 2);
+  const last = integerAt(c.args, 3);
   const list = c.open(1, LIST);
-  const [from, to] = rangeOf(first, last, list.size);
+  const { from, to } = rangeOf(first, last, list.size);
   // As in Redis, it counts as a change even if it removes nothing.
   if (list.exists) list.beforeEdit();
   list.remove(to, list.size);
@@ -245,10 +250,24 @@ function* runLinsert(c: CommandContext): Pausable<void> {
   putInt(c.out, list.size);
 }
 
-function* runLrem(c: CommandContext): Pausable<void> {
-  const { args } = c;
-  const count = integerAt(args, 2);
+function runLrem(c: CommandContext): RemainingWork {
+  const count = integerAt(c.args, 2);
   const list = c.open(1, LIST);
+  if (!list.isPacked) return removeMatches(c, list, count);
+  // A packed list is too short to need a pause.
+  const { size } = list;
+  const sizeMin = count === 0 ? 0 : size - Math.abs(count);
+  for (let kept = 0; kept < list.size && list.size > sizeMin;) {
+    const index = count < 0 ? list.size - 1 - kept : kept;
+    if (isArgumentAt(c, list, index, 3)) list.remove(index, index + 1);
+    else kept++;
+  }
+  c.save(list, EventName.lrem);
+  putInt(c.out, size - list.size);
+}
+
+function* removeMatches(c: CommandContext, list: List, count: number): Pausable<void> {
+  const { args } = c;
   let from = list.size;
   let to = 0;
   const search = { isBackwards: count < 0, countMax: Math.abs(count) };
@@ -367,7 +386,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     name: 'blpop',
     requeue: 'lpush',
     summary: 'Remove and get the first element of a list, or wait for one',
-    run: (c) => runBlockingPop(c, true),
+    run: blockingPopper(true),
   },
   {
     ...BLOCKING_POP,
@@ -375,7 +394,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     name: 'brpop',
     requeue: 'rpush',
     summary: 'Remove and get the last element of a list, or wait for one',
-    run: (c) => runBlockingPop(c, false),
+    run: blockingPopper(false),
   },
   {
     ...MULTI_POP,

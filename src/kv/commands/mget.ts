@@ -95,9 +95,11 @@ function* streamValues(c: CommandContext, streams: StreamOpener): Pausable<void>
     if (c.shouldPause()) yield;
   }
   c.out.length = c.resultAt + ARRAY_HEAD_BYTES;
-  yield* putOrStream(c, values, keyCount, (reply, list, i) => {
-    const { bytes, start, end } = list.at(i);
-    if (isFound[i] === 1) putElement(reply, bytes, start, end);
-    else putNil(reply.out);
-  });
+  yield* (
+    putOrStream(c, values, keyCount, (reply, list, i) => {
+      const { bytes, start, end } = list.at(i);
+      if (isFound[i] === 1) putElement(reply, bytes, start, end);
+      else putNil(reply.out);
+    }) ?? []
+  );
 }

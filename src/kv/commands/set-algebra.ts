@@ -126,7 +126,7 @@ function* runSets(c: CommandContext, operation: Operation, isStored: boolean): P
     result.add(bytes, memberStart, memberEnd);
     c.onBuilt(result);
   });
-  if (!isStored) return yield* putMembers(c, result);
+  if (!isStored) return yield* putMembers(c, result) ?? [];
   c.saveAs(result, 1, EventName[`s${operation}store`]);
   putInt(c.out, result.size);
 }
@@ -187,7 +187,7 @@ function* runSortedSets(
     );
     c.onBuilt(result);
   });
-  if (output === 'reply') return yield* putRange(c, result, 0, result.size, false, hasScores);
+  if (output === 'reply') return yield* putRange(c, result, 0, result.size, false, hasScores) ?? [];
   c.saveAs(result, 1, EventName[`z${operation}store`]);
   putInt(c.out, result.size);
 }

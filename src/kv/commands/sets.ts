@@ -14,8 +14,8 @@ import {
   isSameArgument,
   MUST_BE_POSITIVE,
   POPS,
-  putEach,
   putMember,
+  putMemberInOrder,
   putSample,
   RANDOM,
   READS,
@@ -28,6 +28,7 @@ import {
 } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
+import { putOrStream } from './streamed-result.js';
 
 /** The cost of reading a popped member, finding it again, and removing it. */
 const POP_STEPS = 130;
@@ -65,9 +66,9 @@ function runSmismember(c: CommandContext): RemainingWork {
   return c.repeat(set, 2, c.args.count, putIsMember, () => undefined);
 }
 
-export function putMembers(c: CommandContext, set: MemberSet): Pausable<void> {
+export function putMembers(c: CommandContext, set: MemberSet): Pausable<void> | undefined {
   putSet(c.out, set.size);
-  return putEach(c, set, putMember);
+  return putOrStream(c, set, set.size, putMemberInOrder);
 }
 
 function runSmove(c: CommandContext): void {
@@ -87,17 +88,26 @@ function runSmove(c: CommandContext): void {
   c.save(target, EventName.sadd);
 }
 
-function* runSpop(c: CommandContext): Pausable<void> {
-  const { args, out } = c;
+function runSpop(c: CommandContext): RemainingWork {
+  const { args } = c;
   if (args.count > 3) reject(SYNTAX_ERROR);
-  const hasCount = args.count === 3;
-  const countMax = hasCount ? integerFrom(args, 2, 0, MUST_BE_POSITIVE) : 1;
+  if (args.count === 3) return popMany(c, integerFrom(args, 2, 0, MUST_BE_POSITIVE));
   const set = c.open(1, SET);
-  if (!hasCount && !set.exists) return putNil(out);
+  if (!set.exists) return putNil(c.out);
+  const rank = set.size === 1 ? 0 : c.random.below(set.size);
+  set.read(rank);
+  putMember(c, set);
+  set.removeAt(rank);
+  c.save(set, EventName.spop);
+}
+
+function* popMany(c: CommandContext, countMax: number): Pausable<void> {
+  const { out } = c;
+  const set = c.open(1, SET);
   const count = replyCount(c, Math.min(countMax, set.size));
-  if (hasCount) putSet(out, count);
+  putSet(out, count);
   if (count === set.size) {
-    yield* putEach(c, set, putMember);
+    yield* putOrStream(c, set, set.size, putMemberInOrder) ?? [];
     set.clear();
   } else {
     const firstAt = out.length;

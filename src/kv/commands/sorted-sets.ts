@@ -18,7 +18,6 @@ import {
   putErrorText,
   putInt,
   putNil,
-  putNullArray,
   putPairs,
   putString,
 } from '../encoding/result.js';
@@ -32,12 +31,14 @@ import {
   findArgument,
   floatAt,
   floatTextOf,
+  indexRange,
   INSPECTS,
   integerFrom,
   multiPopOf,
   MUST_BE_POSITIVE,
-  openFirst,
   parseFloatText,
+  parseShortFloat,
+  popFromFirst,
   POPS,
   putArgument,
   putMember,
@@ -53,6 +54,7 @@ import {
   timeoutMsAt,
   waitsForMany,
   waitsForOne,
+  type IndexRange,
   type PutMember,
 } from './collections.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
@@ -108,13 +110,20 @@ export function putRange(
   to: number,
   isReversed: boolean,
   hasScores: boolean,
-): Pausable<void> {
+): Pausable<void> | undefined {
   (hasScores ? putPairs : putArray)(c.out, to - from);
-  const put = hasScores ? putPair : putMember;
-  return putOrStream(c, zset, to - from, (reply, each, position) => {
-    each.at(isReversed ? to - 1 - position : from + position);
-    put(reply, each);
-  });
+  const put = hasScores ? putPairAt : putMemberAt;
+  return putOrStream(c, zset, to - from, put, isReversed ? to - 1 : from, isReversed ? -1 : 1);
+}
+
+function putMemberAt(c: ReplyContext, zset: SortedSet, index: number): void {
+  zset.at(index);
+  putMember(c, zset);
+}
+
+function putPairAt(c: ReplyContext, zset: SortedSet, index: number): void {
+  zset.at(index);
+  putPair(c, zset);
 }
 
 // Adding and removing members.
@@ -123,12 +132,18 @@ const ADD_OPTIONS = ['nx', 'xx', 'gt', 'lt', 'ch', 'incr'] as const;
 /** Each option's bit in `c.options`. The higher bits hold the argument index of the first score. */
 const Add = { nx: 1, xx: 2, gt: 4, lt: 8, ch: 16, incr: 32 } as const;
 const ADD_BITS = 6;
+const OPTION_BYTES_MAX = 4;
 
 function runZadd(c: CommandContext, given: number): RemainingWork {
   const { args } = c;
   let options = given;
   let firstAt = 2;
-  for (let word; (word = wordAt(args, firstAt, ADD_OPTIONS)) !== undefined; firstAt++) options |= Add[word];
+  for (
+    let word;
+    lengthOf(args, firstAt) <= OPTION_BYTES_MAX && (word = wordAt(args, firstAt, ADD_OPTIONS)) !== undefined;
+    firstAt++
+  )
+    options |= Add[word];
   const pairs = (args.count - firstAt) / 2;
   if (pairs === 0 || !Number.isInteger(pairs)) reject(SYNTAX_ERROR);
   if (options & Add.nx && options & Add.xx)
@@ -218,138 +233,145 @@ function runZrank(c: CommandContext, isReversed: boolean): void {
 // Ranges.
 
 type RangeKind = 'rank' | 'score' | 'lex';
-/** A parsed range. Returns the indexes `[from, to)` that it covers in a sorted set. */
-type Range = (zset: SortedSet) => [from: number, to: number];
-/** One end of a range: the index at which the range begins, or before which it ends. */
-type Bound = (zset: SortedSet) => number;
 
 const EXCLUSIVE = 0x28; // (
 const INCLUSIVE = 0x5b; // [
 const MINUS = 0x2d;
 const PLUS = 0x2b;
 
-function scoreBoundAt(c: CommandContext, at: number, isMax: boolean): Bound {
-  const text = floatTextOf(c.args, at);
-  const isExclusive = text.startsWith('(');
-  const number = isExclusive ? text.slice(1) : text;
+/** The first byte of an argument, or 0 if it is empty. */
+function markAt(args: Arguments, at: number): number {
+  return lengthOf(args, at) === 0 ? 0 : (args.bytes[args.start(at)] as number);
+}
+
+function scoreBoundAt(c: CommandContext, at: number): number {
+  const { args } = c;
+  const skipped = markAt(args, at) === EXCLUSIVE ? 1 : 0;
+  const short = parseShortFloat(args.bytes, args.start(at) + skipped, args.end(at));
+  if (!Number.isNaN(short)) return short;
+  if (isWord(args, at, '-inf')) return -Infinity;
+  if (isWord(args, at, '+inf')) return Infinity;
+  const text = floatTextOf(args, at);
+  const number = text.startsWith('(') ? text.slice(1) : text;
   c.state.work.spend(PRINT_STEPS + text.length + (/x/i.test(text) ? 2048 : 0));
   const score = number === '' ? 0 : parseFloatText(number.replace(/^[ \t-\r]+/, ''));
-  if (Number.isNaN(score)) reject('ERR min or max is not a float');
-  return (zset) => zset.indexOfScore(score, isMax !== isExclusive);
+  return Number.isNaN(score) ? reject('ERR min or max is not a float') : score;
+}
+
+function checkLexBound(args: Arguments, at: number): void {
+  const mark = markAt(args, at);
+  if (lengthOf(args, at) === 1 && (mark === MINUS || mark === PLUS)) return;
+  if (mark !== EXCLUSIVE && mark !== INCLUSIVE) reject('ERR min or max not valid string range item');
 }
 
 /** As in Redis, lexicographical ranges make sense only if all scores are equal. */
-function lexBoundAt({ args }: CommandContext, at: number, isMax: boolean): Bound {
-  const length = lengthOf(args, at);
-  const mark = length === 0 ? 0 : args.bytes[args.start(at)];
-  if (length === 1 && mark === MINUS) return () => 0;
-  if (length === 1 && mark === PLUS) return (zset) => zset.size;
-  if (mark !== EXCLUSIVE && mark !== INCLUSIVE) reject('ERR min or max not valid string range item');
-  return (zset) => {
-    if (zset.size === 0) return 0;
-    zset.at(0);
-    return zset.indexOf(
-      zset.score,
-      args.bytes,
-      args.start(at) + 1,
-      args.end(at),
-      isMax === (mark === INCLUSIVE),
-    );
-  };
+function indexOfLexBound(zset: SortedSet, args: Arguments, at: number, isMax: boolean): number {
+  const mark = markAt(args, at);
+  if (mark === MINUS) return 0;
+  if (mark === PLUS) return zset.size;
+  zset.at(0);
+  return zset.indexOf(
+    zset.score,
+    args.bytes,
+    args.start(at) + 1,
+    args.end(at),
+    isMax === (mark === INCLUSIVE),
+  );
 }
 
-/**
- * Parses the range in the arguments `at` and `at + 1`. In a reversed range, ranks count from the highest member, and
- * the maximum comes before the minimum.
- */
-function rangeAt(c: CommandContext, at: number, kind: RangeKind, isReversed = false): Range {
-  if (kind === 'rank') {
-    const [first, last] = [integerAt(c.args, at), integerAt(c.args, at + 1)];
-    return ({ size }) => {
-      const [from, to] = rangeOf(first, last, size);
-      return isReversed ? [size - to, size - from] : [from, to];
-    };
-  }
-  const boundAt = kind === 'score' ? scoreBoundAt : lexBoundAt;
-  const min = boundAt(c, isReversed ? at + 1 : at, false);
-  const max = boundAt(c, isReversed ? at : at + 1, true);
-  return (zset) => {
-    const from = min(zset);
-    return [from, Math.max(from, max(zset))];
-  };
-}
-
-interface RangeOptions {
-  kind: RangeKind;
-  isReversed: boolean;
-  hasScores: boolean;
-  offset: number;
+/** The arguments of a range command. They are used before the command can pause, so all calls share one object. */
+class RangeQuery {
+  isReversed = false;
+  hasScores = false;
+  private kind: RangeKind = 'rank';
+  private offset = 0;
   /** The maximum number of members to return. A negative number means no limit. */
-  limit: number;
-}
+  private limit = -1;
+  /** The arguments with the two bounds, and their values unless they are lexicographical. */
+  private minAt = 0;
+  private maxAt = 0;
+  private min = 0;
+  private max = 0;
 
-/**
- * Parses the options of a range command. If the command's name implies the kind of range and its direction, as
- * ZREVRANGEBYSCORE does, pass them as `fixed`.
- */
-function rangeOptionsOf(
-  args: Arguments,
-  firstAt: number,
-  isStored: boolean,
-  fixed?: Pick<RangeOptions, 'kind' | 'isReversed'>,
-): RangeOptions {
-  const options: RangeOptions = {
-    kind: 'rank',
-    isReversed: false,
-    hasScores: false,
-    offset: 0,
-    limit: -1,
-    ...fixed,
-  };
-  for (let at = firstAt; at < args.count; at++) {
-    const isKindOpen = fixed === undefined && options.kind === 'rank';
-    if (!isStored && isWord(args, at, 'withscores')) options.hasScores = true;
-    else if (isWord(args, at, 'limit') && at + 2 < args.count) {
-      options.offset = integerAt(args, ++at);
-      options.limit = integerAt(args, ++at);
-    } else if (fixed === undefined && !options.isReversed && isWord(args, at, 'rev'))
-      options.isReversed = true;
-    else if (isKindOpen && isWord(args, at, 'bylex')) options.kind = 'lex';
-    else if (isKindOpen && isWord(args, at, 'byscore')) options.kind = 'score';
-    else reject(SYNTAX_ERROR);
+  /**
+   * Parses the range and the options that follow the key in argument `keyAt`, and opens the key. If the command's name
+   * implies the kind of range and its direction, as ZREVRANGEBYSCORE does, pass them. In a reversed range, ranks count
+   * from the highest member, and the maximum comes before the minimum.
+   */
+  open(c: CommandContext, keyAt: number, kind?: RangeKind, isReversed = false): SortedSet {
+    const { args } = c;
+    this.kind = kind ?? 'rank';
+    this.isReversed = isReversed;
+    this.readOptions(args, keyAt + 3, keyAt > 1, kind !== undefined);
+    const isSwapped = this.isReversed && this.kind !== 'rank';
+    this.minAt = keyAt + (isSwapped ? 2 : 1);
+    this.maxAt = keyAt + (isSwapped ? 1 : 2);
+    if (this.kind === 'lex') {
+      checkLexBound(args, this.minAt);
+      checkLexBound(args, this.maxAt);
+    } else {
+      this.min = this.kind === 'rank' ? integerAt(args, this.minAt) : scoreBoundAt(c, this.minAt);
+      this.max = this.kind === 'rank' ? integerAt(args, this.maxAt) : scoreBoundAt(c, this.maxAt);
+    }
+    return c.open(keyAt, SORTED_SET);
   }
-  if (options.limit !== -1 && options.kind === 'rank')
-    reject('ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX');
-  if (options.hasScores && options.kind === 'lex')
-    reject('ERR syntax error, WITHSCORES not supported in combination with BYLEX');
-  return options;
+
+  /** The indexes that the range and the options select. */
+  select({ args }: CommandContext, zset: SortedSet): IndexRange {
+    const { isReversed, offset, limit } = this;
+    const { size } = zset;
+    if (this.kind === 'rank') {
+      const range = rangeOf(this.min, this.max, size);
+      return isReversed ? indexRange(size - range.to, size - range.from) : range;
+    }
+    if (size === 0 || offset < 0) return indexRange(0, 0);
+    const from = this.indexOfBound(zset, args, false);
+    const to = this.indexOfBound(zset, args, true);
+    const count = Math.min(to - from - offset, limit < 0 ? size : limit);
+    const first = isReversed ? to - offset - count : from + offset;
+    return indexRange(first, first + count);
+  }
+
+  /** The index at which the range begins, or before which it ends. */
+  private indexOfBound(zset: SortedSet, args: Arguments, isMax: boolean): number {
+    const at = isMax ? this.maxAt : this.minAt;
+    if (this.kind === 'lex') return indexOfLexBound(zset, args, at, isMax);
+    return zset.indexOfScore(isMax ? this.max : this.min, isMax !== (markAt(args, at) === EXCLUSIVE));
+  }
+
+  private readOptions(args: Arguments, firstAt: number, isStored: boolean, isFixed: boolean): void {
+    this.hasScores = false;
+    this.offset = 0;
+    this.limit = -1;
+    for (let at = firstAt; at < args.count; at++) {
+      const isKindOpen = !isFixed && this.kind === 'rank';
+      if (!isStored && isWord(args, at, 'withscores')) this.hasScores = true;
+      else if (isWord(args, at, 'limit') && at + 2 < args.count) {
+        this.offset = integerAt(args, ++at);
+        this.limit = integerAt(args, ++at);
+      } else if (!isFixed && !this.isReversed && isWord(args, at, 'rev')) this.isReversed = true;
+      else if (isKindOpen && isWord(args, at, 'bylex')) this.kind = 'lex';
+      else if (isKindOpen && isWord(args, at, 'byscore')) this.kind = 'score';
+      else reject(SYNTAX_ERROR);
+    }
+    if (this.limit !== -1 && this.kind === 'rank')
+      reject('ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX');
+    if (this.hasScores && this.kind === 'lex')
+      reject('ERR syntax error, WITHSCORES not supported in combination with BYLEX');
+  }
 }
 
-/**
- * Opens the key in argument `keyAt`, and parses the range that follows the key. Returns the sorted set, and the indexes
- * `[from, to)` that the range and the options select.
- */
-function select(
-  c: CommandContext,
-  keyAt: number,
-  { kind, isReversed, offset, limit }: RangeOptions,
-): [SortedSet, number, number] {
-  const range = rangeAt(c, keyAt + 1, kind, isReversed);
-  const zset = c.open(keyAt, SORTED_SET);
-  const [from, to] = range(zset);
-  if (kind === 'rank') return [zset, from, to];
-  if (offset < 0 || offset >= to - from) return [zset, 0, 0];
-  const count = Math.min(to - from - offset, limit < 0 ? Infinity : limit);
-  return isReversed ? [zset, to - offset - count, to - offset] : [zset, from + offset, from + offset + count];
-}
+const query = new RangeQuery();
 
-function runRange(c: CommandContext, fixed?: Pick<RangeOptions, 'kind' | 'isReversed'>): RemainingWork {
-  const options = rangeOptionsOf(c.args, 4, false, fixed);
-  return putRange(c, ...select(c, 1, options), options.isReversed, options.hasScores);
+function runRange(c: CommandContext, kind?: RangeKind, isReversed = false): RemainingWork {
+  const zset = query.open(c, 1, kind, isReversed);
+  const { from, to } = query.select(c, zset);
+  return putRange(c, zset, from, to, query.isReversed, query.hasScores);
 }
 
 function* runZrangestore(c: CommandContext): Pausable<void> {
-  const [source, from, to] = select(c, 2, rangeOptionsOf(c.args, 5, true));
+  const source = query.open(c, 2);
+  const { from, to } = query.select(c, source);
   const result = c.create(SORTED_SET);
   yield* forEachIn(c, source, from, to, false, (_, { score, bytes, memberStart, memberEnd }) => {
     result.set(result.find(bytes, memberStart, memberEnd), score, bytes, memberStart, memberEnd);
@@ -360,26 +382,34 @@ function* runZrangestore(c: CommandContext): Pausable<void> {
 }
 
 function runCount(c: CommandContext, kind: RangeKind): void {
-  const [from, to] = rangeAt(c, 2, kind)(c.open(1, SORTED_SET));
+  const { from, to } = query.select(c, query.open(c, 1, kind));
   putInt(c.out, to - from);
 }
 
-function* removeRange(
+function removeRange(
   c: CommandContext,
   zset: SortedSet,
   from: number,
   to: number,
   event: EventName,
-): Pausable<void> {
+): RemainingWork {
   const rest = zset.removeRange(from, to);
-  if (rest !== undefined) yield* rest;
+  return rest === undefined ? c.save(zset, event) : saveAfter(c, zset, rest, event);
+}
+
+function* saveAfter(
+  c: CommandContext,
+  zset: SortedSet,
+  work: Pausable<void>,
+  event: EventName,
+): Pausable<void> {
+  yield* work;
   c.save(zset, event);
 }
 
 function runRemoveRange(c: CommandContext, kind: RangeKind, event: EventName): RemainingWork {
-  const range = rangeAt(c, 2, kind);
-  const zset = c.open(1, SORTED_SET);
-  const [from, to] = range(zset);
+  const zset = query.open(c, 1, kind);
+  const { from, to } = query.select(c, zset);
   putInt(c.out, to - from);
   return removeRange(c, zset, from, to, event);
 }
@@ -387,7 +417,22 @@ function runRemoveRange(c: CommandContext, kind: RangeKind, event: EventName): R
 // Popping.
 
 /** Calls `put` for the lowest or highest `count` members, and then removes them. */
-function* pop(
+function pop(
+  c: CommandContext,
+  zset: SortedSet,
+  isMin: boolean,
+  count: number,
+  put: PutMember<SortedSet>,
+): RemainingWork {
+  if (count === 0) return;
+  if (count > 1) return popMany(c, zset, isMin, count, put);
+  const index = isMin ? 0 : zset.size - 1;
+  zset.at(index);
+  put(c, zset);
+  return removeRange(c, zset, index, index + 1, isMin ? EventName.zpopmin : EventName.zpopmax);
+}
+
+function* popMany(
   c: CommandContext,
   zset: SortedSet,
   isMin: boolean,
@@ -396,7 +441,8 @@ function* pop(
 ): Pausable<void> {
   const from = isMin ? 0 : zset.size - count;
   yield* forEachIn(c, zset, from, from + count, !isMin, put);
-  yield* removeRange(c, zset, from, from + count, isMin ? EventName.zpopmin : EventName.zpopmax);
+  const rest = removeRange(c, zset, from, from + count, isMin ? EventName.zpopmin : EventName.zpopmax);
+  if (rest !== undefined) yield* rest;
 }
 
 function runPop(c: CommandContext, isMin: boolean): RemainingWork {
@@ -410,16 +456,20 @@ function runPop(c: CommandContext, isMin: boolean): RemainingWork {
   return pop(c, zset, isMin, count, putPair);
 }
 
-function* runBlockingPop(c: CommandContext, isMin: boolean): Pausable<void> {
-  timeoutMsAt(c.args, c.args.count - 1);
-  const zset = yield* openFirst(c, 1, c.args.count - 1, SORTED_SET);
-  if (zset === null) return putNullArray(c.out);
-  putArray(c.out, 3);
-  putArgument(c, zset.keyAt);
-  yield* pop(c, zset, isMin, 1, putPair);
+function blockingPopper(isMin: boolean): CommandDefinition['run'] {
+  const popFound = (c: CommandContext, keyAt: number): RemainingWork => {
+    const zset = c.openFound(keyAt, SORTED_SET);
+    putArray(c.out, 3);
+    putArgument(c, keyAt);
+    return pop(c, zset, isMin, 1, putPair);
+  };
+  return (c) => {
+    timeoutMsAt(c.args, c.args.count - 1);
+    return popFromFirst(c, 1, c.args.count - 1, popFound);
+  };
 }
 
-function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
+function runMultiPop(c: CommandContext, hasTimeout: boolean): RemainingWork {
   const {
     firstAt,
     endAt,
@@ -427,13 +477,14 @@ function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
     count: countMax,
   } = multiPopOf(c.args, hasTimeout ? 2 : 1, ['min', 'max']);
   if (hasTimeout) timeoutMsAt(c.args, 1);
-  const zset = yield* openFirst(c, firstAt, endAt, SORTED_SET);
-  if (zset === null) return putNullArray(c.out);
-  const count = replyCount(c, Math.min(countMax, zset.size));
-  putArray(c.out, 2);
-  putArgument(c, zset.keyAt);
-  putArray(c.out, count);
-  yield* pop(c, zset, isFirstEnd, count, putNestedPair);
+  return popFromFirst(c, firstAt, endAt, (_, keyAt) => {
+    const zset = c.openFound(keyAt, SORTED_SET);
+    const count = replyCount(c, Math.min(countMax, zset.size));
+    putArray(c.out, 2);
+    putArgument(c, zset.keyAt);
+    putArray(c.out, count);
+    return pop(c, zset, isFirstEnd, count, putNestedPair);
+  });
 }
 
 // Definitions.
@@ -564,7 +615,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     id: 311,
     name: 'zrevrange',
     summary: 'The same as ZRANGE with REV',
-    run: (c) => runRange(c, { kind: 'rank', isReversed: true }),
+    run: (c) => runRange(c, 'rank', true),
   },
   {
     ...RANGE,
@@ -572,7 +623,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     name: 'zrangebyscore',
     since: '1.0.5',
     summary: 'The same as ZRANGE with BYSCORE',
-    run: (c) => runRange(c, { kind: 'score', isReversed: false }),
+    run: (c) => runRange(c, 'score'),
   },
   {
     ...RANGE,
@@ -580,7 +631,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     name: 'zrevrangebyscore',
     since: '2.2.0',
     summary: 'The same as ZRANGE with BYSCORE REV',
-    run: (c) => runRange(c, { kind: 'score', isReversed: true }),
+    run: (c) => runRange(c, 'score', true),
   },
   {
     ...RANGE,
@@ -588,7 +639,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     name: 'zrangebylex',
     since: '2.8.9',
     summary: 'The same as ZRANGE with BYLEX',
-    run: (c) => runRange(c, { kind: 'lex', isReversed: false }),
+    run: (c) => runRange(c, 'lex'),
   },
   {
     ...RANGE,
@@ -596,7 +647,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     name: 'zrevrangebylex',
     since: '2.8.9',
     summary: 'The same as ZRANGE with BYLEX REV',
-    run: (c) => runRange(c, { kind: 'lex', isReversed: true }),
+    run: (c) => runRange(c, 'lex', true),
   },
   {
     ...GROUP,
@@ -653,14 +704,14 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     id: 322,
     name: 'bzpopmin',
     summary: 'Remove and get the member with the lowest score, or wait for one',
-    run: (c) => runBlockingPop(c, true),
+    run: blockingPopper(true),
   },
   {
     ...BLOCKING_POP,
     id: 323,
     name: 'bzpopmax',
     summary: 'Remove and get the member with the highest score, or wait for one',
-    run: (c) => runBlockingPop(c, false),
+    run: blockingPopper(false),
   },
   {
     ...MULTI_POP,

@@ -227,7 +227,7 @@ export function putEntry(c: ReplyContext, stream: Stream, index: number): void {
  * An array of `count` entries from the index `first` on, in the direction of `step`. Unless the array is the end of the
  * result, clear `c.streams` first.
  */
-export function putEntries(
+export function* putEntries(
   c: CommandContext,
   stream: Stream,
   first: number,
@@ -235,7 +235,6 @@ export function putEntries(
   step: 1 | -1 = 1,
 ): Pausable<void> {
   putArray(c.out, count);
-  return putOrStream(c, stream, count, (reply, each, position) =>
-    putEntry(reply, each, first + step * position),
-  );
+  yield* putOrStream(c, stream, count, putEntry, first, step) ?? [];
+  if (c.shouldPause()) yield;
 }

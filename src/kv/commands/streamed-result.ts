@@ -12,34 +12,73 @@ import { hostForReading } from '../types/kept-collections.js';
 import { WorkBudget, type Pausable } from '../work-budget.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
 
-/** Appends the reply for the element at this position of the result. */
-export type PutElement<C extends Collection> = (c: ReplyContext, collection: C, position: number) => void;
+/** Appends the reply for the element with this index. */
+export type PutElement<C extends Collection> = (c: ReplyContext, collection: C, index: number) => void;
+
+/** This much of a result is written without pausing, and so without a generator. */
+const SHORT_RESULT_COUNT_MAX = 128;
+const SHORT_RESULT_BYTES_MAX = 16 * 1024;
 
 /**
- * Appends `count` elements, which must be the end of the command's result. If they are many and the caller accepts
- * slices, it replaces the whole result with the handle of a stream instead.
+ * Appends `count` elements, from the index `first` on in the direction of `step`. They must be the end of the command's
+ * result. If they are many and the caller accepts slices, it replaces the whole result with the handle of a stream
+ * instead. Returns the remaining work, if there is any.
  */
-export function* putOrStream<C extends Collection>(
+export function putOrStream<C extends Collection>(
   c: CommandContext,
   collection: C,
   count: number,
   put: PutElement<C>,
-): Pausable<void> {
-  const { out, resultAt, builtBytes } = c;
+  first = 0,
+  step: 1 | -1 = 1,
+): Pausable<void> | undefined {
+  const { out, builtBytes } = c;
   // If the node can't keep a collection that was built for this read, it would drop it in the middle of the reply.
-  const isWhole = collection.isPacked || (builtBytes > 0 && c.streams?.canKeep(builtBytes) === false);
-  const streams = isWhole ? null : c.streams;
-  if (streams === null && count > c.replyElementsMax) throw REPLY_TOO_LARGE;
+  if (collection.isPacked || (builtBytes > 0 && c.streams?.canKeep(builtBytes) === false)) c.streams = null;
+  if (c.streams === null && count > c.replyElementsMax) throw REPLY_TOO_LARGE;
   const headEnd = out.length;
-  const expectedBytes = count === 0 ? 0 : (collection.charge / collection.size) * count;
   for (let position = 0; position < count; position++) {
-    if (streams !== null && Math.max(expectedBytes, out.length - resultAt) > streams.wholeBytesMax) {
+    const isLong = count > SHORT_RESULT_COUNT_MAX || out.length - headEnd > SHORT_RESULT_BYTES_MAX;
+    if (isLong || needsStream(c, collection, count))
+      return putRest(c, collection, count, byPosition(put, first, step), headEnd, position);
+    put(c, collection, first + step * position);
+  }
+  return undefined;
+}
+
+/** Returns a function that takes an element's position in the result, instead of its index. */
+function byPosition<C extends Collection>(put: PutElement<C>, first: number, step: number): PutElement<C> {
+  return (c, collection, position) => put(c, collection, first + step * position);
+}
+
+function needsStream(
+  { streams, out, resultAt }: CommandContext,
+  collection: Collection,
+  count: number,
+): boolean {
+  if (streams === null) return false;
+  return (
+    Math.max((collection.charge / collection.size) * count, out.length - resultAt) > streams.wholeBytesMax
+  );
+}
+
+function* putRest<C extends Collection>(
+  c: CommandContext,
+  collection: C,
+  count: number,
+  put: PutElement<C>,
+  headEnd: number,
+  from: number,
+): Pausable<void> {
+  const { out, resultAt } = c;
+  for (let position = from; position < count; position++) {
+    if (c.shouldPause()) yield;
+    if (needsStream(c, collection, count)) {
       const source = new StreamedResult(copyBytes(out.buffer, resultAt, headEnd), collection, count, put);
       out.length = resultAt;
-      return streams.open(source, out, builtBytes);
+      return c.streams?.open(source, out, c.builtBytes);
     }
     put(c, collection, position);
-    if (c.shouldPause()) yield;
   }
 }
 

@@ -5,7 +5,7 @@
  * byte strings, called records. The table, checkpoints, the state hash and the undo journal see only records, and
  * commands see only the subclass.
  */
-import { ByteWriter, EMPTY_BYTES, type CollectionType, type Element } from '../../base/index.js';
+import { ByteWriter, type CollectionType, type Element } from '../../base/index.js';
 import type { StoredItem } from '../table/item.js';
 import { Forest, Tree } from '../table/tree.js';
 import { stepsForBytes, stepsForKey, type Pausable, type WorkBudget } from '../work-budget.js';
@@ -141,8 +141,7 @@ export abstract class Collection implements RecordsOwner {
     this.expiryMs = item?.expiryMs ?? 0;
     this.isChanged = this.isEditable = this.ownsForest = false;
     if (item?.forest) this.useForest(item.forest);
-    else if (item !== null) this.records.usePacked(item.valueBytes, item.valueStart, item.valueEnd);
-    else if (this.type.canPack) this.records.usePacked(EMPTY_BYTES, 0, 0);
+    else if (item !== null || this.type.canPack) this.records.usePacked(item);
     else this.createForest();
   }
 
@@ -159,7 +158,7 @@ export abstract class Collection implements RecordsOwner {
   /** Sets the value of `item` to this collection. */
   show(item: StoredItem): void {
     if (this.forest !== null) return item.setForest(this.type.code, this.forest);
-    item.setValue(this.records.packed, 0, this.records.packedBytes);
+    this.records.showPacked(item);
     item.type = this.type.code;
   }
 
@@ -177,12 +176,13 @@ export abstract class Collection implements RecordsOwner {
     if (stored === null) return;
     this.ownsForest = editable === null;
     if (this.ownsForest) this.work.spend(CLONE_STEPS);
-    this.useForest(editable ?? stored.clone());
+    if (editable !== stored) this.useForest(editable ?? stored.clone());
   }
 
+  /** The hash is signed, because V8 allocates memory for an integer above 2^31. */
   protected hash(bytes: Uint8Array, start: number, end: number): number {
     this.work.spend(stepsForKey(end - start));
-    return (this.host as CollectionHost).hash(bytes, start, end);
+    return (this.host as CollectionHost).hash(bytes, start, end) | 0;
   }
 
   protected shouldPause(): boolean {
@@ -190,12 +190,12 @@ export abstract class Collection implements RecordsOwner {
   }
 
   /**
-   * Call this before inserting a record of the given length. Converts a packed collection to trees if the record
-   * doesn't fit.
+   * Call this before inserting a record of the given length, or replacing the one at `replacedRank` with it. Converts a
+   * packed collection to trees if the record doesn't fit.
    */
-  protected makeRoom(length: number): void {
+  protected makeRoom(length: number, replacedRank = -1): void {
     const { records } = this;
-    if (!this.isPacked || records.fitsPacked(length)) return;
+    if (!this.isPacked || records.fitsPacked(length, replacedRank)) return;
     const { count } = records;
     this.beforeEdit();
     this.createForest();

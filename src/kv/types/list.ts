@@ -58,14 +58,14 @@ export class List extends Collection {
   }
 
   /**
-   * Removes the `count` elements in `[from, to)` that equal `value`.
+   * Removes the `count` elements in `[from, to)` that equal `value`. The list must not be packed.
    * @throws BudgetExceededError before it changes anything.
    */
   *removeEqual(value: Uint8Array, from: number, to: number, count: number): Pausable<void> {
     if (count === to - from) return this.remove(from, to);
     const isEqual = (index: number): boolean => this.isAt(index, value, 0, value.length);
     const oneByOneSteps = PAGE_STEPS * count;
-    const copySteps = this.isPacked ? Infinity : COPY_STEPS * this.size + stepsForBytes(this.charge);
+    const copySteps = COPY_STEPS * this.size + stepsForBytes(this.charge);
     this.work.ensure(Math.min(oneByOneSteps, copySteps));
     if (copySteps < oneByOneSteps)
       return yield* this.retain(this.records, (index) => index < from || index >= to || !isEqual(index));

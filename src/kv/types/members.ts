@@ -7,19 +7,36 @@
  *   tree:     u32 hash | length | member | value    sorted by the member's hash code, so that code can serve as a scan
  *                                                   cursor on every replica
  *   length:   u8 below 255, else u8 255 | u32
+ *
+ * A hash within Redis' thresholds keeps its insertion order in a tree too (docs/decisions/0139-cheap-collections.md).
+ * Such a tree is *numbered*: each record ends with a u32 sequence number, and a trailer follows the last member.
+ *
+ *   trailer:  nine bytes 255 | u32 next sequence number
  */
 import { EMPTY_BYTES, readU32, type ByteWriter, type Element } from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, parseInt64 } from '../encoding/arguments.js';
+import type { StoredItem } from '../table/item.js';
 import type { RecordView } from '../table/pages.js';
 import { stepsForBytes } from '../work-budget.js';
-import { beginRecord, Collection, type ValueType } from './collection.js';
+import { beginRecord, Collection, type CollectionHost, type ValueType } from './collection.js';
 import type { Records } from './records.js';
 
 const HASH_BYTES = 4;
 const LONG_LENGTH = 255;
 export const ABSENT = -1;
 
-/** A collection of distinct members. A member's rank is its position in storage, which has no meaningful order. */
+/** Redis' defaults for `hash-max-listpack-entries` and `hash-max-listpack-value`. */
+const NUMBERED_COUNT_MAX = 512;
+const NUMBERED_STRING_BYTES_MAX = 64;
+const SEQUENCE_BYTES = 4;
+/** The fields are numbered from 0 again before a sequence number times `NUMBERED_COUNT_MAX` exceeds 31 bits. */
+const SEQUENCE_END = 2 ** 31 / NUMBERED_COUNT_MAX;
+/** The highest hash and an impossible length, so it sorts after all members. */
+const TRAILER = new Uint8Array(9).fill(255);
+/** The cost of sorting, for each field. */
+const SORT_STEPS = 6;
+
+/** A collection of distinct members. A member's rank is its position in storage. */
 export abstract class Members extends Collection {
   /**
    * The current member and its value, as set by the last `read` or `find`. Valid until the collection changes or the
@@ -32,8 +49,11 @@ export abstract class Members extends Collection {
   valueEnd = 0;
   /** The current member's hash. Not set if the collection is packed. */
   memberHash = 0;
+  protected isNumbered = false;
   /** The rank at which the member would be inserted, after an unsuccessful `find` in a tree. */
   private absentRank = 0;
+  /** The hash of the member that the last `find` in a tree looked for. */
+  private soughtHash = 0;
 
   /** The records that are sorted by hash, once the collection is large. */
   protected abstract get byHash(): Records;
@@ -43,14 +63,25 @@ export abstract class Members extends Collection {
     this.showEntry(this.byHash.read(rank));
   }
 
+  /** Whether the members have an order that doesn't depend on their hashes. Such a collection is small. */
+  get isOrdered(): boolean {
+    return this.isPacked || this.isNumbered;
+  }
+
+  /** Like `read`, but in the order in which clients see the members. */
+  readInOrder(position: number): void {
+    this.read(position);
+  }
+
   /** Moves to the member `bytes[start, end)` and returns its rank, or returns `ABSENT`. */
   find(bytes: Uint8Array, start: number, end: number): number {
     const { byHash } = this;
+    if (!this.isPacked) this.soughtHash = this.hash(bytes, start, end);
     const { buffer, length } = this.beginEntry(bytes, start, end);
     let rank = 0;
     if (this.isPacked) {
-      while (rank < byHash.count && !byHash.read(rank).startsWith(buffer, 0, length)) rank++;
-      if (rank === byHash.count) return ABSENT;
+      rank = byHash.findPacked(buffer, length);
+      if (rank < 0) return ABSENT;
     } else {
       rank = this.absentRank = byHash.rankOf(buffer, 0, length);
       if (rank === byHash.count || !byHash.read(rank).startsWith(buffer, 0, length)) return ABSENT;
@@ -76,11 +107,11 @@ export abstract class Members extends Collection {
     return this.bytes.subarray(this.memberStart, this.memberEnd);
   }
 
-  /** Starts a record and writes everything that precedes the value. */
+  /** Starts a record for the member that `find` has just looked for, and writes everything that precedes the value. */
   protected beginEntry(bytes: Uint8Array, start: number, end: number): ByteWriter {
     const w = beginRecord();
     this.work.spend(stepsForBytes(end - start));
-    if (!this.isPacked) w.u32(this.hash(bytes, start, end));
+    if (!this.isPacked) w.u32(this.soughtHash);
     w.u8(Math.min(end - start, LONG_LENGTH));
     if (end - start >= LONG_LENGTH) w.u32(end - start);
     w.bytes(bytes, start, end);
@@ -106,7 +137,7 @@ export abstract class Members extends Collection {
     this.bytes = bytes;
     this.memberStart = at;
     this.memberEnd = this.valueStart = at + length;
-    this.valueEnd = end;
+    this.valueEnd = hasHash && this.isNumbered ? end - SEQUENCE_BYTES : end;
   }
 }
 
@@ -119,8 +150,32 @@ export const HASH: ValueType<Hash> = {
 };
 
 export class Hash extends Members {
+  private nextSequence = 0;
+  /** For each field of a numbered tree, `sequence number * NUMBERED_COUNT_MAX + rank`, ascending. Computed on demand. */
+  private order: Int32Array | null = null;
+
   override get encoding(): string {
-    return this.isPacked ? 'listpack' : 'hashtable';
+    return this.isOrdered ? 'listpack' : 'hashtable';
+  }
+
+  override get size(): number {
+    return this.records.count - (this.isNumbered ? 1 : 0);
+  }
+
+  override open(host: CollectionHost, item: StoredItem | null): void {
+    super.open(host, item);
+    const { count } = this.records;
+    this.isNumbered = false;
+    this.nextSequence = 0;
+    this.order = null;
+    if (this.isPacked || this.type !== HASH || count === 0 || count > NUMBERED_COUNT_MAX + 1) return;
+    const last = this.records.peek(count - 1);
+    this.isNumbered = last.startsWith(TRAILER, 0, TRAILER.length);
+    if (this.isNumbered) this.nextSequence = sequenceOf(last);
+  }
+
+  override readInOrder(position: number): void {
+    this.read(this.isNumbered ? this.rankAt(position) : position);
   }
 
   protected override get byHash(): Records {
@@ -128,8 +183,8 @@ export class Hash extends Members {
   }
 
   override *elementsFrom(index: number): Generator<Element, void> {
-    for (let rank = index; rank < this.size; rank++) {
-      this.read(rank);
+    for (let position = index; position < this.size; position++) {
+      this.readInOrder(position);
       yield this.type === SET
         ? [this.member]
         : [this.member, this.bytes.subarray(this.valueStart, this.valueEnd)];
@@ -157,23 +212,26 @@ export class Hash extends Members {
     valueStart: number,
     valueEnd: number,
   ): void {
-    const { records } = this;
-    let at = rank;
-    if (rank !== ABSENT) records.remove(rank, rank + 1);
-    else at = this.isPacked ? this.packedRankOf(bytes, start, end) : this.rankToInsert;
+    const isShort = Math.max(end - start, valueEnd - valueStart) <= NUMBERED_STRING_BYTES_MAX;
     if (this.isPacked) {
-      this.makeRoom((end - start < LONG_LENGTH ? 1 : 5) + end - start + valueEnd - valueStart);
-      if (!this.isPacked) {
-        this.find(bytes, start, end);
-        at = this.rankToInsert;
-      }
+      this.isNumbered = isShort && this.type === HASH;
+      this.makeRoom((end - start < LONG_LENGTH ? 1 : 5) + end - start + valueEnd - valueStart, rank);
+      if (this.isPacked) this.isNumbered = false;
+      else rank = this.find(bytes, start, end);
+    } else if (this.isNumbered) {
+      const staysNumbered = isShort && (rank !== ABSENT || this.size < NUMBERED_COUNT_MAX);
+      if (!staysNumbered || this.nextSequence === SEQUENCE_END) this.renumber(staysNumbered);
     }
     const w = this.beginEntry(bytes, start, end);
     w.bytes(value, valueStart, valueEnd);
-    records.insert(at, w.buffer, 0, w.length);
+    if (rank === ABSENT)
+      return this.insert(this.isPacked ? this.packedRankOf(bytes, start, end) : this.rankToInsert, w);
+    if (this.isNumbered) w.u32(sequenceOf(this.records.peek(rank)));
+    this.records.replace(rank, w.buffer, 0, w.length);
   }
 
   removeAt(rank: number): void {
+    this.order = null;
     this.records.remove(rank, rank + 1);
   }
 
@@ -189,10 +247,61 @@ export class Hash extends Members {
 
   protected override addUnpacked(bytes: Uint8Array, start: number, end: number): void {
     this.showEntry({ bytes, start, end }, false);
-    const w = this.beginEntry(bytes, this.memberStart, this.memberEnd);
-    w.bytes(bytes, this.valueStart, end);
-    this.records.insert(this.records.rankOf(w.buffer, 0, w.length), w.buffer, 0, w.length);
+    const { memberStart, memberEnd } = this;
+    this.find(bytes, memberStart, memberEnd);
+    const w = this.beginEntry(bytes, memberStart, memberEnd);
+    w.bytes(bytes, memberEnd, end);
+    this.insert(this.rankToInsert, w);
   }
+
+  private insert(rank: number, w: ByteWriter): void {
+    if (this.isNumbered) w.u32(this.nextSequence);
+    this.records.insert(rank, w.buffer, 0, w.length);
+    if (this.isNumbered) this.writeTrailer(this.nextSequence + 1);
+  }
+
+  private writeTrailer(nextSequence: number): void {
+    const { records } = this;
+    const w = beginRecord();
+    w.bytes(TRAILER);
+    w.u32(nextSequence);
+    if (this.nextSequence === 0) records.insert(records.count, w.buffer, 0, w.length);
+    else records.replace(records.count - 1, w.buffer, 0, w.length);
+    this.nextSequence = nextSequence;
+    this.order = null;
+  }
+
+  /** In a numbered tree, the rank of the field with this position in insertion order. */
+  private rankAt(position: number): number {
+    if (this.order === null) {
+      const order = new Int32Array(this.size);
+      for (let rank = 0; rank < order.length; rank++)
+        order[rank] = sequenceOf(this.records.peek(rank)) * NUMBERED_COUNT_MAX + rank;
+      this.work.spend(SORT_STEPS * order.length);
+      this.order = order.sort();
+    }
+    return (this.order[position] as number) & (NUMBERED_COUNT_MAX - 1);
+  }
+
+  /** Numbers the fields from 0, or removes their numbers. Their ranks stay the same. */
+  private renumber(staysNumbered: boolean): void {
+    const { records, size } = this;
+    for (let position = 0; position < size; position++) {
+      const rank = staysNumbered ? this.rankAt(position) : position;
+      const { bytes, start, end } = records.read(rank);
+      const w = beginRecord();
+      w.bytes(bytes, start, end - SEQUENCE_BYTES);
+      if (staysNumbered) w.u32(position);
+      records.replace(rank, w.buffer, 0, w.length);
+    }
+    this.isNumbered = staysNumbered;
+    if (staysNumbered) this.writeTrailer(size);
+    else records.remove(size, size + 1);
+  }
+}
+
+function sequenceOf({ bytes, end }: RecordView): number {
+  return readU32(bytes, end - SEQUENCE_BYTES);
 }
 
 export const SET: ValueType<MemberSet> = {

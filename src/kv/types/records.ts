@@ -9,8 +9,10 @@
  * version.
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
+import { copyValue, type StoredItem } from '../table/item.js';
 import type { RecordView } from '../table/pages.js';
 import { compareRecord, TreeReader, type Tree } from '../table/tree.js';
+import type { ViewedBytes } from '../table/word-copy.js';
 import { stepsForBytes, type WorkBudget } from '../work-budget.js';
 
 export const PACKED_COUNT_MAX = 128;
@@ -29,6 +31,7 @@ const EDIT_STEPS = 40;
  */
 export const PAGE_STEPS = 300;
 const SHORT_RANGE_MAX = 8;
+const NO_BYTES: ViewedBytes = { bytes: EMPTY_BYTES, view: new DataView(EMPTY_BYTES.buffer) };
 
 /** The collection that records belong to. */
 export interface RecordsOwner {
@@ -48,7 +51,8 @@ export class Records implements RecordView {
   /** Null while the records are packed. */
   tree: Tree | null = null;
   /** A copy of the packed value. Record `i`, with its length, is `packed[offsets[i], offsets[i + 1])`. */
-  packed: Uint8Array = EMPTY_BYTES;
+  private packed: Uint8Array = EMPTY_BYTES;
+  private viewed = NO_BYTES;
   private readonly offsets = [0];
   private packedCount = 0;
   private readonly reader = new TreeReader();
@@ -64,21 +68,29 @@ export class Records implements RecordView {
     return this.offsets[this.packedCount] as number;
   }
 
-  /** Starts with the packed value `bytes[start, end)`. */
-  usePacked(bytes: Uint8Array, start: number, end: number): void {
+  /** Starts with the item's packed value, or with an empty one. */
+  usePacked(item: StoredItem | null): void {
     const { offsets } = this;
     this.tree = null;
     this.packedCount = this.lastRank = 0;
-    this.reserve(end - start);
+    if (item === null) return;
+    const length = item.valueEnd - item.valueStart;
+    this.reserve(length);
     const { packed } = this;
-    copyInto(packed, 0, bytes, start, end);
+    copyValue(this.viewed, 0, item);
     let count = 0;
-    for (let at = 0; at < end - start; offsets[++count] = at) {
+    for (let at = 0; at < length; offsets[++count] = at) {
       const first = packed[at] as number;
       at += first < 128 ? 1 + first : 2 + (((first & 127) << 8) | (packed[at + 1] as number));
     }
     this.packedCount = count;
-    this.owner.work.spend(count + (stepsForBytes(end - start) >>> 2));
+    this.owner.work.spend(count + (stepsForBytes(length) >>> 2));
+  }
+
+  /** Sets the value of `item` to the packed value. */
+  showPacked(item: StoredItem): void {
+    item.setValue(this.packed, 0, this.packedBytes);
+    item.valueView = this.viewed.view;
   }
 
   useTree(tree: Tree): void {
@@ -93,9 +105,43 @@ export class Records implements RecordView {
     this.packedCount = this.lastRank = 0;
   }
 
-  /** Whether one more record of this length leaves a packed value within its limits. */
-  fitsPacked(length: number): boolean {
-    return this.packedCount < PACKED_COUNT_MAX && this.packedBytes + 2 + length <= PACKED_BYTES_MAX;
+  /**
+   * Whether a record of this length leaves a packed value within its limits. It replaces the record at `replacedRank`,
+   * unless that is negative.
+   */
+  fitsPacked(length: number, replacedRank: number): boolean {
+    const { offsets } = this;
+    if (replacedRank < 0 && this.packedCount >= PACKED_COUNT_MAX) return false;
+    const freedBytes =
+      replacedRank < 0 ? 0 : (offsets[replacedRank + 1] as number) - (offsets[replacedRank] as number);
+    return this.packedBytes - freedBytes + 2 + length <= PACKED_BYTES_MAX;
+  }
+
+  /**
+   * Moves to the first packed record that starts with `bytes[0, length)`, and returns its rank, or -1. `length` must not
+   * be 0.
+   */
+  findPacked(bytes: Uint8Array, length: number): number {
+    const { packed, offsets, packedCount } = this;
+    const first = bytes[0];
+    let comparedBytes = 0;
+    let rank = 0;
+    for (; rank < packedCount; rank++) {
+      let at = offsets[rank] as number;
+      at += 1 + ((packed[at] as number) >>> 7);
+      if (packed[at] !== first || at + length > (offsets[rank + 1] as number)) continue;
+      // Names tend to differ at their ends.
+      let last = length - 1;
+      while (last > 0 && packed[at + last] === bytes[last]) last--;
+      comparedBytes += length - last;
+      if (last === 0) break;
+    }
+    const { work } = this.owner;
+    work.spend((rank >>> 1) + (comparedBytes >>> 3));
+    work.onVisited(rank, offsets[rank] as number);
+    if (rank === packedCount) return -1;
+    this.read(rank);
+    return rank;
   }
 
   /** Moves to the record with this rank, which must be less than `count`. */
@@ -158,21 +204,44 @@ export class Records implements RecordView {
   insert(rank: number, bytes: Uint8Array, start: number, end: number): void {
     const length = end - start;
     this.owner.beforeEdit();
-    const { tree, offsets, packedBytes } = this;
+    const { tree, offsets } = this;
     this.owner.work.spend(EDIT_STEPS + stepsForBytes(length) + this.extraStepsOf(rank, rank));
     if (tree !== null) {
       tree.insert(rank, bytes, start, end);
       return this.useTree(tree);
     }
-    const size = length + (length < 128 ? 1 : 2);
+    for (let i = this.packedCount++; i >= rank; i--) offsets[i + 1] = offsets[i] as number;
+    this.writePacked(rank, bytes, start, end);
+  }
+
+  /** Like `insert`, but replaces the record with this rank. */
+  replace(rank: number, bytes: Uint8Array, start: number, end: number): void {
+    this.owner.beforeEdit();
+    const { tree } = this;
+    this.owner.work.spend(2 * (EDIT_STEPS + this.extraStepsOf(rank, rank + 1)) + stepsForBytes(end - start));
+    this.owner.work.onVisited(1, 0);
+    if (tree === null) return this.writePacked(rank, bytes, start, end);
+    tree.replace(rank, bytes, start, end);
+    this.useTree(tree);
+  }
+
+  /** Overwrites the space of the record with this rank, and moves the later records if its size changes. */
+  private writePacked(rank: number, bytes: Uint8Array, start: number, end: number): void {
+    const { offsets, packedBytes, packedCount } = this;
+    const length = end - start;
     const at = offsets[rank] as number;
-    this.reserve(packedBytes + size);
+    const recordAt = at + (length < 128 ? 1 : 2);
+    const next = offsets[rank + 1] as number;
+    const shift = recordAt + length - next;
+    this.reserve(packedBytes + shift);
     const { packed } = this;
-    if (at < packedBytes) packed.copyWithin(at + size, at, packedBytes);
+    if (shift !== 0) {
+      if (next < packedBytes) packed.copyWithin(next + shift, next, packedBytes);
+      for (let i = rank + 1; i <= packedCount; i++) offsets[i] = (offsets[i] as number) + shift;
+    }
     packed[at] = 128 | (length >>> 8);
-    packed[at + size - length - 1] = length;
-    copyInto(packed, at + size - length, bytes, start, end);
-    for (let i = this.packedCount++; i >= rank; i--) offsets[i + 1] = (offsets[i] as number) + size;
+    packed[recordAt - 1] = length;
+    copyInto(packed, recordAt, bytes, start, end);
   }
 
   /** Removes the records with the ranks in `[from, to)`. In a tree this takes about the same time for any number of them. */
@@ -187,7 +256,8 @@ export class Records implements RecordView {
       return this.useTree(tree);
     }
     const size = (offsets[to] as number) - (offsets[from] as number);
-    this.packed.copyWithin(offsets[from] as number, offsets[to] as number, this.packedBytes);
+    if (to < this.packedCount)
+      this.packed.copyWithin(offsets[from] as number, offsets[to] as number, this.packedBytes);
     for (let i = to; i <= this.packedCount; i++) offsets[i - to + from] = (offsets[i] as number) - size;
     this.packedCount -= to - from;
   }
@@ -206,5 +276,6 @@ export class Records implements RecordView {
     const larger = new Uint8Array(Math.min(PACKED_BYTES_MAX, 2 * byteCount));
     larger.set(this.packed);
     this.packed = larger;
+    this.viewed = { bytes: larger, view: new DataView(larger.buffer) };
   }
 }

@@ -21,8 +21,8 @@ const double = new DataView(new ArrayBuffer(SCORE_BYTES));
 function putScore(w: ByteWriter, score: number): void {
   double.setFloat64(0, score === 0 ? 0 : score);
   const mask = score < 0 ? -1 : 0;
-  w.u32((double.getInt32(0) ^ (mask | 0x80000000)) >>> 0);
-  w.u32((double.getInt32(4) ^ mask) >>> 0);
+  w.u32(double.getInt32(0) ^ (mask | 0x80000000));
+  w.u32(double.getInt32(4) ^ mask);
 }
 
 function readScore(bytes: Uint8Array, at: number): number {
@@ -128,13 +128,13 @@ export class SortedSet extends Members {
    * into this set's memory.
    */
   set(rank: number, score: number, bytes: Uint8Array, start: number, end: number): void {
-    const hashedRank = rank === ABSENT ? this.rankToInsert : rank;
-    if (rank !== ABSENT) this.remove(rank, bytes, start, end);
+    if (rank !== ABSENT) this.removeOrdered(rank, bytes, start, end);
     const wasPacked = this.isPacked;
     this.makeRoom(SCORE_BYTES + end - start);
     const { buffer, length } = beginOrdered(score, bytes, start, end);
     this.records.insert(this.records.rankOf(buffer, 0, length), buffer, 0, length);
-    if (!this.isPacked) this.addHashed(wasPacked ? ABSENT : hashedRank, score, bytes, start, end);
+    if (!this.isPacked)
+      this.setHashed(wasPacked ? this.find(bytes, start, end) : rank, score, bytes, start, end);
   }
 
   /**
@@ -142,9 +142,13 @@ export class SortedSet extends Members {
    * set's memory.
    */
   remove(rank: number, bytes: Uint8Array, start: number, end: number): void {
+    this.removeOrdered(rank, bytes, start, end);
+    if (!this.isPacked) this.byHash.remove(rank, rank + 1);
+  }
+
+  private removeOrdered(rank: number, bytes: Uint8Array, start: number, end: number): void {
     const index = this.isPacked ? rank : this.indexOf(this.score, bytes, start, end);
     this.records.remove(index, index + 1);
-    if (!this.isPacked) this.byHash.remove(rank, rank + 1);
   }
 
   /**
@@ -187,16 +191,17 @@ export class SortedSet extends Members {
     this.byHash.remove(rank, rank + 1);
   }
 
-  /** Adds a member to the second tree at `rank`. Looks up the rank if `rank` is `ABSENT`. */
-  private addHashed(rank: number, score: number, bytes: Uint8Array, start: number, end: number): void {
-    const { byHash } = this;
+  /** Sets a member's score in the second tree, where `find` has just returned `rank` for it. */
+  private setHashed(rank: number, score: number, bytes: Uint8Array, start: number, end: number): void {
     const w = this.beginEntry(bytes, start, end);
     putScore(w, score);
-    byHash.insert(rank === ABSENT ? byHash.rankOf(w.buffer, 0, w.length) : rank, w.buffer, 0, w.length);
+    if (rank === ABSENT) this.byHash.insert(this.rankToInsert, w.buffer, 0, w.length);
+    else this.byHash.replace(rank, w.buffer, 0, w.length);
   }
 
   protected override addUnpacked(bytes: Uint8Array, start: number, end: number): void {
     super.addUnpacked(bytes, start, end);
-    this.addHashed(ABSENT, readScore(bytes, start), bytes, start + SCORE_BYTES, end);
+    const memberStart = start + SCORE_BYTES;
+    this.setHashed(this.find(bytes, memberStart, end), readScore(bytes, start), bytes, memberStart, end);
   }
 }

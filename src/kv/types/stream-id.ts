@@ -7,6 +7,7 @@
  * consists of two numbers and typically takes seven bytes.
  */
 import { EMPTY_BYTES, readU32, type ByteWriter } from '../../base/index.js';
+import { printInteger } from '../encoding/arguments.js';
 import type { RecordView } from '../table/pages.js';
 
 const WORD = 2 ** 32;
@@ -88,18 +89,8 @@ class U64 {
 
   /** Writes decimal text that ends at `end`, and returns where it starts. */
   print(into: Uint8Array, end: number): number {
-    if (this.high >>> 0 >= SAFE_HIGH_END) {
-      const text = String(this.exact);
-      for (let i = text.length - 1; i >= 0; i--) into[--end] = text.charCodeAt(i);
-      return end;
-    }
-    let rest = this.value;
-    do {
-      const tens = Math.floor(rest / 10);
-      into[--end] = ZERO + (rest - tens * 10);
-      rest = tens;
-    } while (rest > 0);
-    return end;
+    if (this.high >>> 0 >= SAFE_HIGH_END) return printInteger(this.exact, into, end);
+    return printInteger(this.value, into, end);
   }
 
   /**
@@ -218,6 +209,7 @@ const number = new U64();
 
 /** `value` must not be negative. It is capped at 2^53 - 1. */
 export function writeNumber(w: ByteWriter, value: number, isWide = false): void {
+  if (value < 128 && !isWide) return w.u8(value);
   number.value = Math.min(value, Number.MAX_SAFE_INTEGER);
   number.write(w, isWide);
 }

@@ -322,10 +322,8 @@ export class Stream extends Collection {
     this.maxDeletedId.write(w, true);
     writeNumber(w, this.removedCount, true);
     writeNumber(w, this.nextNumber, true);
-    // Insert the new head before removing the old one, so that the tree keeps its page.
-    const hasHead = tagged.count > 0;
-    tagged.insert(0, w.buffer, 0, w.length);
-    if (hasHead) tagged.remove(1, 2);
+    if (tagged.count > 0) tagged.replace(0, w.buffer, 0, w.length);
+    else tagged.insert(0, w.buffer, 0, w.length);
   }
 }
 

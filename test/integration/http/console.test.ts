@@ -182,7 +182,8 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     const numbers = Array.from({ length: 130 }, (_, i) => String(i));
     const types = {
       list: [['RPUSH', ...numbers.map((n) => `${SCRIPT}${n}`)]],
-      hash: [['HSET', ...numbers.flatMap((n) => [`field ${n}`, n])]],
+      // With short values, the hash would be returned in one page.
+      hash: [['HSET', ...numbers.flatMap((n) => [`field ${n}`, n.padEnd(65, '.')])]],
       set: [['SADD', ...numbers]],
       zset: [['ZADD', ...numbers.flatMap((n) => [n, `member ${n}`])]],
       stream: numbers.map((n) => ['XADD', '*', 'number', n]),

@@ -712,3 +712,11 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
     JSON.parse(readFileSync(new URL('../../golden/slot-migration-v1.json', import.meta.url), 'utf8')),
   );
 });
+
+test('E363 a hash at the thresholds of Redis keeps its order in its new shard', () => {
+  const pair = new Pair();
+  const words = numbers(0, 2 * 512).map((word) => word.padEnd(64, '.'));
+  pair.source.run(call('hset', '{a}h', ...words));
+  pair.begin().catchUp().finish();
+  expect(pair.target.run(call('hgetall', '{a}h'))).toEqual(words.map((word) => `$${word}`));
+});

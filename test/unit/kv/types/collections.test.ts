@@ -2,13 +2,17 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 
-import { encodeUtf8, fromHex, toHex } from '../../../../src/base/index.js';
+import { encodeUtf8, fromHex, hashBytes, toHex } from '../../../../src/base/index.js';
 import { growthOf, SLICE_STEPS } from '../../../../src/kv/index.js';
+import { blockCounts } from '../../../../src/kv/table/blocks.js';
 import { emptyRecordView } from '../../../../src/kv/table/pages.js';
 import { TreeReader, type Tree } from '../../../../src/kv/table/tree.js';
+import { takeCollection } from '../../../../src/kv/types/collection.js';
+import { HASH } from '../../../../src/kv/types/members.js';
+import { WorkBudget } from '../../../../src/kv/work-budget.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { evalCommand } from '../../../support/script-engine.js';
-import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, restOf, type Shown } from '../kv-driver.js';
+import { applyTo, chunksOf, cmd, encodeEntry, latin1, loadedFrom, restOf, type Shown } from '../kv-driver.js';
 import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from './types-driver.js';
 
 const TYPES = ['list', 'hash', 'set', 'zset'] as const;
@@ -84,15 +88,43 @@ describe.each(FORMS)('a %s collection', (_form, count) => {
   });
 });
 
-test('a collection becomes large beyond 128 elements or 4 KiB, and stays so', () => {
+test('a hash gives up its order beyond 512 fields, or with a long value beyond 4 KiB, and never regains it', () => {
   const d = new TypesDriver();
   const encodingOf = (key: string): Shown => d.do(`object|encoding encoding ${key}`);
-  d.fill('hash', 'many', 128);
+  d.fill('hash', 'many', 512);
   d.do('hset long f', ['v'.repeat(4000)]);
   d.do('hset many m5 changed');
   expect([encodingOf('many'), encodingOf('long')]).toEqual(['$listpack', '$listpack']);
   d.apply(command('hset many more v'), command('hset long g', ['v'.repeat(100)]), command('hdel long f'));
   expect([encodingOf('many'), encodingOf('long')]).toEqual(['$hashtable', '$hashtable']);
+});
+
+test('E364 a hash keeps its order when its sequence numbers run out', () => {
+  const host = { work: new WorkBudget(), hash: hashBytes, beginEdit: () => null, shouldPause: () => false };
+  const hash = takeCollection(HASH, host, null);
+  const fields = range(300, (i) => `f${i}`);
+  for (const field of fields.map((each) => encodeUtf8(each))) {
+    if (hash.size === 200) Object.assign(hash, { nextSequence: 2 ** 22 - 5 });
+    hash.addElement([field, field]);
+  }
+  expect([...hash.elementsFrom(0)].map((pair) => pair.map(latin1))).toEqual(
+    fields.map((field) => [field, field]),
+  );
+  hash.close();
+});
+
+test.each([
+  ['one field too many', 'new', 'v'],
+  ['a long value', 'm7', 'v'.repeat(65)],
+])('E364 a hash that gives up its order for %s keeps its fields', (_why, field, value) => {
+  const d = new TypesDriver();
+  d.fill('hash', 'h', 512);
+  d.do('hset h', [field, value]);
+  const expected = new Map(range(512, (i) => [`m${i}`, `$${i}`])).set(field, `$${value}`);
+  expect([d.do('hlen h'), d.do('hmget h', [...expected.keys()]), d.do('object|encoding encoding h')]).toEqual(
+    [BigInt(expected.size), [...expected.values()], '$hashtable'],
+  );
+  d.kv.close();
 });
 
 test('E186 a scan returns every persistent field, although the hash becomes a tree and the replica changes', () => {
@@ -101,18 +133,18 @@ test('E186 a scan returns every persistent field, although the hash becomes a tr
   const scan = (cursor: string): [string, string[]] =>
     d.read(command(`hscan h ${cursor} count 7`)) as [string, string[]];
   expect(scan('0')).toMatchObject(['$0', { length: 200 }]);
-  d.fill('hash', 'h', 500);
+  d.fill('hash', 'h', 600);
   const seen = new Set<string>();
   let calls = 0;
   for (let cursor = '0'; calls++ === 0 || cursor !== '0';) {
     const [next, page] = scan(cursor);
     cursor = next.slice(1);
     for (const word of page) seen.add(word);
-    d.apply(command(`hset h added${calls} v`), command(`hdel h m${499 - calls}`));
+    d.apply(command(`hset h added${calls} v`), command(`hdel h m${599 - calls}`));
     if (calls % 10 === 0) d.kv = loadedFrom(chunksOf(d.kv));
   }
   expect(calls).toBeGreaterThan(50);
-  expect(range(400, (i) => `$m${i}`).filter((field) => !seen.has(field))).toEqual([]);
+  expect(range(490, (i) => `$m${i}`).filter((field) => !seen.has(field))).toEqual([]);
 });
 
 test('E188 the rehash finds two list elements that were exchanged in memory', () => {
@@ -193,6 +225,33 @@ test.each([false, true])(
     expect(liveBlocks()).toBe(blocks);
   },
 );
+
+test('E362 scripts that change a few elements copy no pages, alone or in a transaction', () => {
+  const d = new TypesDriver();
+  for (const type of TYPES) d.fill(type, type, 1000);
+  d.do('xadd stream * f v');
+  const script = evalCommand(
+    `redis.call('RPUSH', 'list', redis.call('LPOP', 'list')) redis.call('ZPOPMIN', 'zset')
+    redis.call('PEXPIRE', 'hash', 5000) redis.call('HINCRBY', 'hash', 'm500', 1) redis.call('SPOP', 'set')
+    redis.call('XADD', 'stream', '*', 'f', 'v') return 7`,
+    ['list'],
+  );
+  const { allocated } = blockCounts;
+  expect(d.apply(script, cmd.transaction([script, script])).flat()).toEqual(range(3, () => '=:7\r\n'));
+  expect(blockCounts.allocated).toBe(allocated);
+  d.kv.close();
+});
+
+test('a score with few digits is parsed to the same double as any other', () => {
+  const d = new TypesDriver();
+  const texts = '0.1 -0.3 1. 007 1234567890.123456 9007199254740991 9007199254740993 0.000000000000000001';
+  for (const text of texts.split(' ')) {
+    d.do(`zadd z ${text} short ${text}e0 long`);
+    expect([d.do('zscore z short'), d.do(`zcount z ${text} ${text}`)]).toEqual([d.do('zscore z long'), 2n]);
+  }
+  for (const text of ['-', '.', '-.', '1.2.3', '1-', ''])
+    expect(d.do('zadd z', [text, 'm'])).toBe('-ERR value is not a valid float');
+});
 
 test('a script saves each collection once, however often it changes it', () => {
   const d = new TypesDriver({}, { limits: { requestMemoryBytesMax: 4 * 1024 * 1024 } });

@@ -4,7 +4,7 @@ import { PieceWriter, type CollectionType } from '../../../../src/base/index.js'
 import { RdbReader, writeCrc64 } from '../../../../src/base/rdb/index.js';
 import { describeCollection, describeKeys } from '../../../support/clients/cluster-keys.js';
 import { payloadsOf, SAMPLE_COMMANDS } from '../../../support/clients/sample-collections.js';
-import { KvDriver, type Shown } from '../kv-driver.js';
+import { chunksOf, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
 import { command, isCorrupt, liveBlocks, range, TypesDriver } from './types-driver.js';
 
 const BAD_FORMAT = '-ERR Bad data format';
@@ -56,6 +56,23 @@ function withFooter(body: Iterable<number>, version = 10): Buffer {
   writeCrc64(payload, 0, payload.length - 8, payload, payload.length - 8);
   return payload;
 }
+
+test('E363 a hash at the thresholds of Redis keeps its order in every kind of copy', () => {
+  const d = newDriver();
+  const [first = '', second = '', ...rest] = range(512, (i) => String(i).padEnd(64, '.'));
+  d.do('hset h', [first, '', second, '', ...rest.flatMap((field) => [field, field])]);
+  d.apply(command('hdel h', [first]), command('hset h', [first, first, second, second]));
+  expect(d.script(`redis.call('HSET', 'h', 'more', 1) error('undone')`)).toContain('undone');
+  d.do('copy h copied');
+  d.do('restore restored 0', [bytesOf(d.do('dump h'))]);
+  d.do('load-piece loaded', [readRange(d, 'h')?.piece ?? '', 0, 0]);
+  const chunks = chunksOf(d.kv);
+  d.kv.close();
+  d.kv = loadedFrom(chunks);
+  const expected = [second, ...rest, first].flatMap((field) => [`$${field}`, `$${field}`]);
+  for (const key of ['h', 'copied', 'restored', 'loaded'])
+    expect(d.do(`hgetall ${key}`), key).toEqual(expected);
+});
 
 describe('RESTORE', () => {
   test.each(['redis-6.2', 'redis-7.0', 'redis-8.8', 'valkey-9.1'])(
