@@ -62,6 +62,33 @@ function drawn<T>(draw: (prng: Prng) => T): fc.Arbitrary<T> {
   return fc.noShrink(fc.noBias(fc.nat())).map((seed) => draw(new Prng(seed)));
 }
 
+/** Unlike the commands in it, this script has no allowed differences, so the order of its results is compared. */
+const READ_IN_ORDER = `local key = KEYS[1]
+  return {redis.call('HGETALL', key), redis.call('HKEYS', key), redis.call('HVALS', key), redis.call('HSCAN', key, 0)}`;
+
+/** Changes and copies a hash that stays within Redis' thresholds for keeping the order of its fields. */
+function drawOrderedHash(prng: Prng): Command[] {
+  const [key, copy] = [`${QUIET_PREFIX}ordered`, `${QUIET_PREFIX}copy`];
+  const count = prng.pick([5, 5, 130, 512]);
+  const width = prng.pick([0, 64]);
+  const fieldOf = (i = prng.below(count)): string => `f${i}`.padEnd(width, '.');
+  const value = (): string => 'v'.repeat(prng.pick([0, 1, 64]));
+  const changes = Array.from({ length: 10 }, () =>
+    prng.pick([
+      ['HDEL', key, fieldOf(), fieldOf()],
+      ['HSET', key, fieldOf(), value(), fieldOf(), value()],
+      ['HINCRBY', key, fieldOf(), '7'],
+    ]),
+  );
+  return [
+    ['HSET', key, ...Array.from({ length: count }, (_, i) => [fieldOf(i), value()]).flat()],
+    ...changes,
+    ['COPY', key, copy],
+    ['EVAL', DUMP_AND_RESTORE, '1', copy],
+    ...[key, copy].map((each) => ['EVAL', READ_IN_ORDER, '1', each]),
+  ];
+}
+
 /**
  * Returns a stream generator for each type that has some of these commands. A script or transaction that copies values
  * between shards emits only one event per key. So with several shards, events are compared only in streams without
@@ -102,8 +129,9 @@ function streamsByType(
         fc.array(others, { maxLength: 1 }),
         drawn((prng) => drawFill(prng, type)),
         lists,
+        drawn((prng) => (type === 'hash' ? drawOrderedHash(prng) : [])),
       )
-      .map(([other, fill, work]) => [...other.flat(), ...fill, ...work.flat(), ...last]);
+      .map(([other, fill, work, ordered]) => [...other.flat(), ...fill, ...work.flat(), ...last, ...ordered]);
     return fc.record({
       version: fc.constantFrom(2, 3),
       batches: commands.map((all) => [
