@@ -9,9 +9,9 @@
  *   length:   u8 below 255, else u8 255 | u32
  *
  * A hash within Redis' thresholds keeps its insertion order in a tree too (docs/decisions/0139-cheap-collections.md).
- * Such a tree is *numbered*: each record ends with a u32 sequence number, and a trailer follows the last member.
+ * Such a tree is *numbered*: each record ends with a u16 sequence number, and a trailer follows the last member.
  *
- *   trailer:  nine bytes 255 | u32 next sequence number
+ *   trailer:  nine bytes 255 | u16 next sequence number
  */
 import { EMPTY_BYTES, readU32, type ByteWriter, type Element } from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, parseInt64 } from '../encoding/arguments.js';
@@ -28,13 +28,11 @@ export const ABSENT = -1;
 /** Redis' defaults for `hash-max-listpack-entries` and `hash-max-listpack-value`. */
 const NUMBERED_COUNT_MAX = 512;
 const NUMBERED_STRING_BYTES_MAX = 64;
-const SEQUENCE_BYTES = 4;
-/** The fields are numbered from 0 again before a sequence number times `NUMBERED_COUNT_MAX` exceeds 31 bits. */
-const SEQUENCE_END = 2 ** 31 / NUMBERED_COUNT_MAX;
+const SEQUENCE_BYTES = 2;
+/** At this number, the fields are numbered from 0 again. It is low, because sorting uses the numbers as indexes. */
+const SEQUENCE_END = 4 * NUMBERED_COUNT_MAX;
 /** The highest hash and an impossible length, so it sorts after all members. */
 const TRAILER = new Uint8Array(9).fill(255);
-/** The cost of sorting, for each field. */
-const SORT_STEPS = 6;
 
 /** A collection of distinct members. A member's rank is its position in storage. */
 export abstract class Members extends Collection {
@@ -151,8 +149,8 @@ export const HASH: ValueType<Hash> = {
 
 export class Hash extends Members {
   private nextSequence = 0;
-  /** For each field of a numbered tree, `sequence number * NUMBERED_COUNT_MAX + rank`, ascending. Computed on demand. */
-  private order: Int32Array | null = null;
+  /** Starts with the ranks of a numbered tree's fields, in insertion order. Computed on demand. */
+  private order: Int16Array | null = null;
 
   override get encoding(): string {
     return this.isOrdered ? 'listpack' : 'hashtable';
@@ -226,7 +224,7 @@ export class Hash extends Members {
     w.bytes(value, valueStart, valueEnd);
     if (rank === ABSENT)
       return this.insert(this.isPacked ? this.packedRankOf(bytes, start, end) : this.rankToInsert, w);
-    if (this.isNumbered) w.u32(sequenceOf(this.records.peek(rank)));
+    if (this.isNumbered) w.u16(sequenceOf(this.records.peek(rank)));
     this.records.replace(rank, w.buffer, 0, w.length);
   }
 
@@ -255,7 +253,7 @@ export class Hash extends Members {
   }
 
   private insert(rank: number, w: ByteWriter): void {
-    if (this.isNumbered) w.u32(this.nextSequence);
+    if (this.isNumbered) w.u16(this.nextSequence);
     this.records.insert(rank, w.buffer, 0, w.length);
     if (this.isNumbered) this.writeTrailer(this.nextSequence + 1);
   }
@@ -264,7 +262,7 @@ export class Hash extends Members {
     const { records } = this;
     const w = beginRecord();
     w.bytes(TRAILER);
-    w.u32(nextSequence);
+    w.u16(nextSequence);
     if (this.nextSequence === 0) records.insert(records.count, w.buffer, 0, w.length);
     else records.replace(records.count - 1, w.buffer, 0, w.length);
     this.nextSequence = nextSequence;
@@ -274,13 +272,14 @@ export class Hash extends Members {
   /** In a numbered tree, the rank of the field with this position in insertion order. */
   private rankAt(position: number): number {
     if (this.order === null) {
-      const order = new Int32Array(this.size);
-      for (let rank = 0; rank < order.length; rank++)
-        order[rank] = sequenceOf(this.records.peek(rank)) * NUMBERED_COUNT_MAX + rank;
-      this.work.spend(SORT_STEPS * order.length);
-      this.order = order.sort();
+      const order = (this.order = new Int16Array(this.nextSequence).fill(ABSENT));
+      for (let rank = 0, { size } = this; rank < size; rank++)
+        order[sequenceOf(this.records.peek(rank))] = rank;
+      let count = 0;
+      for (const rank of order) if (rank !== ABSENT) order[count++] = rank;
+      this.work.spend(order.length >>> 1);
     }
-    return (this.order[position] as number) & (NUMBERED_COUNT_MAX - 1);
+    return this.order[position] as number;
   }
 
   /** Numbers the fields from 0, or removes their numbers. Their ranks stay the same. */
@@ -291,7 +290,7 @@ export class Hash extends Members {
       const { bytes, start, end } = records.read(rank);
       const w = beginRecord();
       w.bytes(bytes, start, end - SEQUENCE_BYTES);
-      if (staysNumbered) w.u32(position);
+      if (staysNumbered) w.u16(position);
       records.replace(rank, w.buffer, 0, w.length);
     }
     this.isNumbered = staysNumbered;
@@ -301,7 +300,7 @@ export class Hash extends Members {
 }
 
 function sequenceOf({ bytes, end }: RecordView): number {
-  return readU32(bytes, end - SEQUENCE_BYTES);
+  return ((bytes[end - 2] as number) << 8) | (bytes[end - 1] as number);
 }
 
 export const SET: ValueType<MemberSet> = {

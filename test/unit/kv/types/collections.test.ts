@@ -2,17 +2,14 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 
-import { encodeUtf8, fromHex, hashBytes, toHex } from '../../../../src/base/index.js';
+import { encodeUtf8, fromHex, toHex } from '../../../../src/base/index.js';
 import { growthOf, SLICE_STEPS } from '../../../../src/kv/index.js';
 import { blockCounts } from '../../../../src/kv/table/blocks.js';
 import { emptyRecordView } from '../../../../src/kv/table/pages.js';
 import { TreeReader, type Tree } from '../../../../src/kv/table/tree.js';
-import { takeCollection } from '../../../../src/kv/types/collection.js';
-import { HASH } from '../../../../src/kv/types/members.js';
-import { WorkBudget } from '../../../../src/kv/work-budget.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { evalCommand } from '../../../support/script-engine.js';
-import { applyTo, chunksOf, cmd, encodeEntry, latin1, loadedFrom, restOf, type Shown } from '../kv-driver.js';
+import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, restOf, type Shown } from '../kv-driver.js';
 import { command, isCorrupt, liveBlocks, range, stateOf, TypesDriver } from './types-driver.js';
 
 const TYPES = ['list', 'hash', 'set', 'zset'] as const;
@@ -100,17 +97,22 @@ test('a hash gives up its order beyond 512 fields, or with a long value beyond 4
 });
 
 test('E364 a hash keeps its order when its sequence numbers run out', () => {
-  const host = { work: new WorkBudget(), hash: hashBytes, beginEdit: () => null, shouldPause: () => false };
-  const hash = takeCollection(HASH, host, null);
-  const fields = range(300, (i) => `f${i}`);
-  for (const field of fields.map((each) => encodeUtf8(each))) {
-    if (hash.size === 200) Object.assign(hash, { nextSequence: 2 ** 22 - 5 });
-    hash.addElement([field, field]);
+  const d = new TypesDriver();
+  d.fill('hash', 'h', 200);
+  const fields = range(200, (i) => `m${i}`);
+  for (let round = 0; round < 50; round++) {
+    const moved = fields.splice(round, 90).reverse();
+    fields.push(...moved);
+    d.apply(
+      command('hdel h', moved),
+      command(
+        'hset h',
+        moved.flatMap((field) => [field, field.slice(1)]),
+      ),
+    );
+    expect(d.do('hgetall h')).toEqual(fields.flatMap((field) => [`$${field}`, `$${field.slice(1)}`]));
   }
-  expect([...hash.elementsFrom(0)].map((pair) => pair.map(latin1))).toEqual(
-    fields.map((field) => [field, field]),
-  );
-  hash.close();
+  d.kv.close();
 });
 
 test.each([
