@@ -35,7 +35,7 @@ function edit(random: Prng, tree: Tree): void {
   else tree.remove(rank, Math.min(tree.count, rank + (random.chance(0.85) ? 1 : random.below(12))));
 }
 
-test('E360 a history restores every saved version, and leaves clones unchanged', () => {
+test('E345 a history restores every saved version, and leaves clones unchanged', () => {
   const blocks = liveBlocks();
   const random = new Prng(1);
   const forest = new Forest([new Tree(false), new Tree(true)]);
@@ -85,7 +85,7 @@ function dataOf(kv: Kv): number[] {
 }
 
 test.each([1, 2])(
-  'E361 failed scripts leave no trace, and cost the same on every replica, seed %i',
+  'E346 failed scripts leave no trace, and cost the same on every replica, seed %i',
   (seed) => {
     const blocks = liveBlocks();
     const random = new Prng(seed);

@@ -713,7 +713,7 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
   );
 });
 
-test('E363 a hash at the thresholds of Redis keeps its order in its new shard', () => {
+test('E348 a hash at the thresholds of Redis keeps its order in its new shard', () => {
   const pair = new Pair();
   const words = numbers(0, 2 * 512).map((word) => word.padEnd(64, '.'));
   pair.source.run(call('hset', '{a}h', ...words));

@@ -96,7 +96,7 @@ test('a hash gives up its order beyond 512 fields, or with a long value beyond 4
   expect([encodingOf('many'), encodingOf('long')]).toEqual(['$hashtable', '$hashtable']);
 });
 
-test('E364 a hash keeps its order when its sequence numbers run out', () => {
+test('E349 a hash keeps its order when its sequence numbers run out', () => {
   const d = new TypesDriver();
   d.fill('hash', 'h', 200);
   const fields = range(200, (i) => `m${i}`);
@@ -118,7 +118,7 @@ test('E364 a hash keeps its order when its sequence numbers run out', () => {
 test.each([
   ['one field too many', 'new', 'v'],
   ['a long value', 'm7', 'v'.repeat(65)],
-])('E364 a hash that gives up its order for %s keeps its fields', (_why, field, value) => {
+])('E349 a hash that gives up its order for %s keeps its fields', (_why, field, value) => {
   const d = new TypesDriver();
   d.fill('hash', 'h', 512);
   d.do('hset h', [field, value]);
@@ -228,7 +228,7 @@ test.each([false, true])(
   },
 );
 
-test('E362 scripts that change a few elements copy no pages, alone or in a transaction', () => {
+test('E347 scripts that change a few elements copy no pages, alone or in a transaction', () => {
   const d = new TypesDriver();
   for (const type of TYPES) d.fill(type, type, 1000);
   d.do('xadd stream * f v');

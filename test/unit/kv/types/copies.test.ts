@@ -57,7 +57,7 @@ function withFooter(body: Iterable<number>, version = 10): Buffer {
   return payload;
 }
 
-test('E363 a hash at the thresholds of Redis keeps its order in every kind of copy', () => {
+test('E348 a hash at the thresholds of Redis keeps its order in every kind of copy', () => {
   const d = newDriver();
   const [first = '', second = '', ...rest] = range(512, (i) => String(i).padEnd(64, '.'));
   d.do('hset h', [first, '', second, '', ...rest.flatMap((field) => [field, field])]);
