@@ -2,6 +2,7 @@
 import { parseArgs } from 'node:util';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
+import { valuesOf } from '../../../chaos/processes/parse-metrics.js';
 import { slotOf } from '../../../chaos/slot-ranges.js';
 import { SLOT_COUNT } from '../../../src/base/index.js';
 import { table } from '../../docs/table.js';
@@ -21,6 +22,7 @@ Connects 64 standalone Redis clients to one of three nodes, and runs these parts
   hot    the same, but all clients use the same two keys
   mset   MSET of 10 random keys, compared with a listener with transactions=fast
   mget   the same for MGET
+For each side, it prints the log entries that all shards together commit per request.
 The last part uses one client that writes at a fixed rate:
   cut    how long the cuts of a continuous archive pause writes (goal: at most 50 ms)
 
@@ -49,6 +51,10 @@ type Options = ReturnType<typeof readOptions>;
 interface Side {
   readonly address: string;
   readonly draw: (random: Random) => Request;
+}
+
+interface Measurement extends LoadResult {
+  readonly entriesPerRequest: number;
 }
 
 interface Comparison {
@@ -153,9 +159,39 @@ function comparisonsOf(address: string, fastAddress: string, { shards, keyCount 
   ];
 }
 
+async function measureSide(
+  cluster: RunningQuorate,
+  { address, draw }: Side,
+  pipeline: number,
+  seconds: number,
+): Promise<Measurement> {
+  // Each of the three nodes has a replica of every shard.
+  const countEntries = async (): Promise<number> =>
+    valuesOf((await cluster.metrics()).slice(0, 1), 'raft_commit_index').reduce(
+      (sum, index) => sum + index,
+      0,
+    );
+  const entriesBefore = await countEntries();
+  // Both counts include the warm-up. Each client also draws one request that it doesn't send.
+  let requests = -CLIENTS;
+  const result = await runMultiKeyLoad({
+    address,
+    draw(random) {
+      requests++;
+      return draw(random);
+    },
+    pids: cluster.pids,
+    seconds,
+    warmSeconds: WARM_SECONDS,
+    clients: CLIENTS,
+    pipeline,
+  });
+  return { ...result, entriesPerRequest: ((await countEntries()) - entriesBefore) / requests };
+}
+
 /** Prints the table, and returns the errors that clients got. */
 async function compare(
-  { pids }: RunningQuorate,
+  cluster: RunningQuorate,
   comparisons: readonly Comparison[],
   { rounds, seconds }: Options,
 ): Promise<string[]> {
@@ -163,32 +199,27 @@ async function compare(
     PIPELINES.map((pipeline) => ({
       ...comparison,
       pipeline,
-      results: { atomic: [] as LoadResult[], baseline: [] as LoadResult[] },
+      results: { atomic: [] as Measurement[], baseline: [] as Measurement[] },
     })),
   );
   const errors: string[] = [];
   for (let round = 0; round <= rounds; round++)
     for (const row of rows)
       for (const side of rotate(['atomic', 'baseline'] as const, round)) {
-        const timing = { pids, seconds, warmSeconds: WARM_SECONDS };
-        const result = await runMultiKeyLoad({
-          ...row[side],
-          ...timing,
-          clients: CLIENTS,
-          pipeline: row.pipeline,
-        });
+        const result = await measureSide(cluster, row[side], row.pipeline, seconds);
         if (result.errors > 0) errors.push(`${row.part}, pipeline ${row.pipeline}: ${result.errorText}`);
         if (round > 0) row.results[side].push(result);
       }
   const whole = (values: number[]): string => Math.round(median(values)).toLocaleString('en-US');
-  const cellsOf = (results: LoadResult[]): string[] => [
+  const cellsOf = (results: Measurement[]): string[] => [
     whole(results.map(({ perSecond }) => perSecond)),
     whole(results.map(({ p99Ms }) => p99Ms)),
     whole(results.map(({ serverCpuSeconds, operations }) => (1e6 * serverCpuSeconds) / operations)),
+    median(results.map(({ entriesPerRequest }) => entriesPerRequest)).toFixed(2),
   ];
   const ratioOf = ({ atomic, baseline }: (typeof rows)[number]['results']): number =>
     median(atomic.map(({ perSecond }, i) => perSecond / (baseline[i] as LoadResult).perSecond));
-  const figures = ['per second', 'p99 ms', 'CPU µs'];
+  const figures = ['per second', 'p99 ms', 'CPU µs', 'log entries'];
   print(
     table(
       ['request', 'pipeline', ...figures, `baseline: ${figures[0]}`, ...figures.slice(1), 'throughput ratio'],
