@@ -236,8 +236,8 @@ export class HeldRequest {
   rejectedEpoch = 0;
   /** See `Attempt.isOrdered`. */
   isOrdered = false;
-  /** True if the request must not share a transaction, for example because it failed as part of a batch. */
-  isAlone = false;
+  /** The size limit of the request's batch. It shrinks when a batch fails, and is 1 if the request must run alone. */
+  batchRequestsMax = Infinity;
   /** The map that `division` is based on. */
   map: ShardMap | null = null;
   division: Round | Indivisible = 'otherKeys';

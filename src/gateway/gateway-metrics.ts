@@ -13,6 +13,7 @@ export interface GatewayMetrics {
   readonly forwardsRepeated: Counter;
   readonly rerouted: Counter;
   readonly transactions: Readonly<Record<AttemptOutcome, Counter>>;
+  readonly transactionsBatched: Counter;
   readonly transactionsResolved: (outcome: 'committed' | 'aborted') => Counter;
   readonly popsRequeued: Counter;
   readonly forwardsPassedOn: Counter;
@@ -45,6 +46,10 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
     transactions: Object.fromEntries(
       ATTEMPT_OUTCOMES.map((outcome) => [outcome, attempts(outcome)]),
     ) as GatewayMetrics['transactions'],
+    transactionsBatched: registry.counter(
+      'cross_shard_batched_total',
+      'Cross-shard requests that completed in a batch with other requests',
+    ),
     transactionsResolved: (outcome) =>
       registry.counter(
         'cross_shard_resolved_total',

@@ -21,6 +21,7 @@ import { assert, copyBytes, type ErrorReason, type MonoMs, type NodeId } from '.
 import {
   coordinatorOf,
   Footprint,
+  isBatch,
   isLockedResult,
   KvError,
   LOCKED_KEY_NAME_BYTES_MAX,
@@ -42,6 +43,8 @@ import type { ReplicaContext } from './replica-context.js';
  * shorter than a request's default deadline.
  */
 export const LOCK_WAIT_MS_MAX = 4000;
+/** A batch of transactions gives up sooner, because most of its requests may not need the locked key. */
+const BATCH_WAIT_MS_MAX = 250;
 /** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
 /**
@@ -87,13 +90,18 @@ class QueuedCommand implements CommandSink {
     readonly queueId: number,
     public needs: LockSet,
     public isUncertain: boolean,
-    readonly sinceMs: MonoMs,
+    /** It moves while the shard is running a long request. */
+    public sinceMs: MonoMs,
   ) {
     if (sink.reroutes === true) this.reroutes = true;
   }
 
   get isPrepare(): boolean {
     return this.command[0] === Op.prepare;
+  }
+
+  get isStepOfBatch(): boolean {
+    return isBatch(this.command, 0) && isTransactionOp(this.command[0] as number);
   }
 
   has(partFlag: number): boolean {
@@ -155,6 +163,8 @@ export class LockQueue {
   private checkedAt: number | null = null;
   /** Until this entry is applied, entries from earlier leaders may lock keys that the state doesn't show as locked. */
   private settledIndex = 0;
+  /** The time of the last tick, if the shard was running a long request then. */
+  private busyAtMs: MonoMs | null = null;
 
   constructor(
     private readonly replica: ReplicaContext,
@@ -256,7 +266,7 @@ export class LockQueue {
       this.send(queued);
       return true;
     }
-    if (isBlocked && queued.mayWait) {
+    if (isBlocked && queued.mayWait && !this.holdsUpBatch(queued)) {
       this.waiting.push(queued);
       if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);
       if (queued.command[0] === Op.seal && !this.isStuckForLong) this.wanted.add(needs);
@@ -266,6 +276,11 @@ export class LockQueue {
       this.replica.markDirty();
     }
     return false;
+  }
+
+  private holdsUpBatch({ isStepOfBatch, needs, sinceMs }: QueuedCommand): boolean {
+    if (!isStepOfBatch) return false;
+    return this.stuck.blocks(needs) || this.host.clock.monoMs() - sinceMs >= BATCH_WAIT_MS_MAX;
   }
 
   private want(needs: LockSet): void {
@@ -341,7 +356,12 @@ export class LockQueue {
   }
 
   /** Called on every tick. Detects stuck transactions and times out commands that have waited too long. */
-  tick(nowMs: MonoMs): void {
+  tick(nowMs: MonoMs, isInLongRequest: boolean): void {
+    // No lock can be released during a long request, so that time doesn't count.
+    if (isInLongRequest && this.busyAtMs !== null)
+      for (const queued of this.waiting)
+        if (!queued.isStepOfBatch) queued.sinceMs += nowMs - Math.max(this.busyAtMs, queued.sinceMs);
+    this.busyAtMs = isInLongRequest ? nowMs : null;
     this.stuck.clear();
     this.isStuckForLong = false;
     if (this.waiting.length === 0) return;

@@ -502,7 +502,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.ruleMaintenance.tick();
       this.redelivery.tick(nowMs);
       this.admission.tick();
-      this.locks.tick(nowMs);
+      this.locks.tick(nowMs, this.isLeadingLongRequest);
       if (this.quiescence.tick()) this.checkpoints.streams.onQuiesced();
     }
     const isApplyBusy = this.applier.hasEntries && !this.mayDelayApply;

@@ -69,10 +69,20 @@ export class DirectTransactions {
     for (const isOrdered of [false, true]) {
       const outcomes: Outcome[] = [];
       const isRead = !isWriteOp(request[0] as number);
-      const attempt = { plan, map, routingEpochs: new Map(), isRead, isOrdered, deadline: 0, flags: 0 };
+      const attempt = {
+        plan,
+        map,
+        views: new Map(),
+        isRead,
+        isBatch: false,
+        isOrdered,
+        deadline: () => 0,
+        flags: 0,
+      };
       this.coordinator.run(attempt, (outcome) => outcomes.push(outcome));
       while (this.tasks.length > 0) this.tasks.shift()?.();
       const [outcome] = outcomes;
+      if (outcome?.kind === 'done') return outcome.results[0] as Uint8Array;
       if (outcome !== undefined && 'result' in outcome) return outcome.result;
     }
     throw new Error('the transaction has no result after two attempts');

@@ -138,9 +138,7 @@ export interface Parsed {
 }
 
 export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Division | Indivisible {
-  // This case doesn't need `parse`, which allocates several objects per key.
-  const called = isCall(request[0] as number) ? commandOfCall(request, 0, request.length) : undefined;
-  const byKey = divideByKey(request, called, origin, map);
+  const byKey = divideCallByKey(request, origin, map);
   if (byKey !== null) return byKey;
   const parsed = parse(request);
   if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
@@ -153,6 +151,12 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
   if (typeof division === 'string' || !isScript(request[0] as number)) return division;
   const { slot } = division.pieces[0] as Piece;
   return map.shardIdOfSlot(slot) === origin.shard ? division : whole(slot, withText(request, origin));
+}
+
+/** Like `divideByKey`. It doesn't need `parse`, which allocates several objects per key. */
+export function divideCallByKey(request: Uint8Array, origin: Origin, map: ShardMap): Division | null {
+  const command = isCall(request[0] as number) ? commandOfCall(request, 0, request.length) : undefined;
+  return divideByKey(request, command, origin, map);
 }
 
 /**
@@ -240,15 +244,18 @@ function divideByKey(
   for (let at = 1; at < args.count; at += step) slots.push(slotAt(map, database, args, at));
   const { groupOf, groupSlots } = groupByShard(slots, map);
   if (groupSlots.length <= 1) return whole(slots[0] ?? origin.slot, request);
-  const writers = groupSlots.map(() => beginPartOfCall(request));
-  // A key's encoding starts where the previous argument ends.
-  groupOf.forEach((group, key) =>
-    writers[group]?.bytes(request, args.end(key * step), args.end((key + 1) * step)),
-  );
-  return {
-    pieces: writers.map((w, group) => ({ slot: groupSlots[group] as Slot, request: w.view() })),
-    join: (results) => joinResults(join, results, groupOf),
-  };
+  const keysOfGroups = groupSlots.map((): number[] => []);
+  groupOf.forEach((group, key) => keysOfGroups[group]?.push(key));
+  // The pieces share one buffer, because allocating a buffer costs more than filling it.
+  const w = new ByteWriter(request.length + CALL_HEAD_BYTES * (groupSlots.length - 1));
+  const pieces = keysOfGroups.map((keys, group) => {
+    const start = w.length;
+    beginPartOfCall(w, request);
+    // A key's encoding starts where the previous argument ends.
+    for (const key of keys) w.bytes(request, args.end(key * step), args.end((key + 1) * step));
+    return { slot: groupSlots[group] as Slot, request: w.buffer.subarray(start, w.length) };
+  });
+  return { pieces, join: (results) => joinResults(join, results, groupOf) };
 }
 
 /**

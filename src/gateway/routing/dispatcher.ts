@@ -157,6 +157,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   private readonly pops: Pops;
   private readonly router: CommandRouter;
   private readonly views: ShardViews;
+  private readonly runner: TransactionRunner;
   private readonly sequencer: Sequencer;
   private readonly placements: PlacementWaits;
   private readonly trials: ScriptTrials;
@@ -273,6 +274,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       placer: deps.placer,
     });
     this.trials = new ScriptTrials(deps.map, deps.placer);
+    this.runner = new TransactionRunner({ table, spans, coordinator, views, metrics, timers, now });
     this.sequencer = new Sequencer({
       placements: this.placements,
       trials: this.trials,
@@ -283,7 +285,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       isStopped,
       rejections,
       replies: this.replies,
-      transactions: new TransactionRunner({ table, spans, coordinator, views, rejections }),
+      transactions: this.runner,
       replace: (pendingIndex, replacements) => this.replace(pendingIndex, replacements),
     });
     metrics.registerForwardPending(() => this.forwarder.pending);
@@ -646,6 +648,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.lastSweepMs = nowMs;
     this.router.followLeaders();
     this.failOverdue(nowMs);
+    this.runner.failOverdue(nowMs);
     this.forwarder.sweep(nowMs);
   }
 

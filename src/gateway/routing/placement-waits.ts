@@ -106,7 +106,7 @@ export class PlacementWaits {
   /** Without this, a queue whose scripts declare all their keys would copy its whole backlog for every job. */
   onTransaction({ request, division }: HeldRequest, user: LinkOwner | undefined): void {
     const { placer, now } = this.deps;
-    const bytes = typeof division === 'string' ? 0 : (division.copiedBytes?.() ?? 0);
+    const bytes = typeof division === 'string' ? 0 : (division.remote?.copiedBytes ?? 0);
     if (bytes < COPY_BYTES_MIN || scriptAt(request, 0, request.length) < 0 || !placer.isOn()) return;
     const link = linkOfRequest(request, user);
     if (link === null) return;

@@ -9,7 +9,7 @@
  * Invariant: near the end of a slot migration, a shard is *sealed*: it rejects commands on the moving keys. If a sealed
  * shard might reject a command, the client's later commands aren't sent until that command finishes.
  */
-import { ALL_SLOTS, assert, copyBytes, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
+import { ALL_SLOTS, assert, Slab, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
 import { isInLog } from '../../group/index.js';
 import {
   isLockedResult,
@@ -75,6 +75,7 @@ type Progress = 'done' | 'awaited' | 'skipped' | 'transaction' | 'shard' | 'clie
 
 export class Sequencer {
   private readonly holding = new Set<ClientQueue>();
+  private readonly slab = new Slab();
   private readonly due = new Set<ClientQueue>();
 
   constructor(private readonly deps: SequencerDeps) {}
@@ -91,23 +92,24 @@ export class Sequencer {
       slot: table.slotOf(pendingIndex),
       ...optionsOf(table.clientOf(pendingIndex)),
     };
-    return this.add(pendingIndex, copyBytes(bytes, start, end), origin, false);
+    return this.add(pendingIndex, this.slab.copy(bytes, start, end), origin, false);
   }
 
   /** Holds a request until it can run as a cross-shard transaction. */
   holdTransaction(pendingIndex: number, { bytes, start, end, slots }: Request): void {
     const { table, views } = this.deps;
     const { placements, routingVersion } = views.map;
+    // Spreading objects here would cost as much as planning the request.
     const origin: Origin = {
-      ...optionsOf(table.clientOf(pendingIndex)),
+      scriptOf: optionsOf(table.clientOf(pendingIndex)).scriptOf,
       shard: 0,
-      keys: { ...ALL_SLOTS, placements },
+      keys: { firstSlot: ALL_SLOTS.firstSlot, lastSlot: ALL_SLOTS.lastSlot, placements },
       slot: 0,
       atomicity: 'cluster',
       slots: slots?.slice(),
       routingVersion,
     };
-    this.add(pendingIndex, copyBytes(bytes, start, end), origin, true);
+    this.add(pendingIndex, this.slab.copy(bytes, start, end), origin, true);
   }
 
   /** Holds a command whose shard rejected it with STALE_MAP or no longer exists. */
@@ -149,7 +151,8 @@ export class Sequencer {
 
   private waitForPlacement(queue: ClientQueue, held: HeldRequest, need: Need): void {
     queue.holdAll();
-    held.waitsForPlacement = held.isAlone = true;
+    held.waitsForPlacement = true;
+    held.batchRequestsMax = 1;
     this.deps.placements.wait(held.handle, need, () => {
       held.waitsForPlacement = false;
       this.stepSoon(queue);
@@ -202,12 +205,12 @@ export class Sequencer {
   }
 
   /** Extends the deadline if the queue has made progress, and returns it. */
-  private renewDeadline(pendingIndex: number): MonoMs {
+  private readonly renewDeadline = (pendingIndex: number): MonoMs => {
     const { table, replies } = this.deps;
     const { progressAtMs, timeoutMs, holdsAll } = table.queueOf(pendingIndex);
     table.setDeadline(pendingIndex, Math.max(table.deadlineOf(pendingIndex), progressAtMs + timeoutMs));
     return holdsAll && replies.hasRoom ? table.extendDeadline(pendingIndex) : table.deadlineOf(pendingIndex);
-  }
+  };
 
   /** Fails a held request at its deadline. */
   failOverdue(pendingIndex: number): void {
@@ -246,6 +249,7 @@ export class Sequencer {
       else if (reason === 'transaction') this.runTransaction(queue);
       else queue.waitingFor = reason;
     }
+    this.deps.transactions.startBatches();
   };
 
   /** Sends as many held requests as possible, and returns what the rest are waiting for. */
@@ -381,7 +385,7 @@ export class Sequencer {
       if (table.stateOf(pendingIndex) === PendingState.queued) continue;
       const isLater = table.sequenceOf(pendingIndex) >= transaction.sequence;
       if (!isLater || !table.has(pendingIndex, Mark.waitsForClient)) return false;
-      transaction.isAlone = true;
+      transaction.batchRequestsMax = 1;
     }
     return true;
   }
@@ -391,12 +395,10 @@ export class Sequencer {
     const { table, transactions, now } = this.deps;
     assert(queue.holdsAll, 'new requests could overtake a transaction');
     queue.waitingFor = 'responses';
-    const batch = transactions.batchOf(queue);
-    const indexes = batch.map(({ handle }) => table.indexOf(handle));
-    const [deadline] = indexes.map((pendingIndex) => this.renewDeadline(pendingIndex));
-    if ((deadline as MonoMs) <= now()) return this.failOverdue(indexes[0] as number);
+    const pendingIndex = table.indexOf((queue.held[0] as HeldRequest).handle);
+    if (this.renewDeadline(pendingIndex) <= now()) return this.failOverdue(pendingIndex);
     queue.waitingFor = 'transaction';
-    transactions.run(batch, (results) => {
+    transactions.run(queue, this.renewDeadline, (batch, results) => {
       assert(queue.held[0] === batch[0], 'a request overtook a running transaction');
       queue.waitingFor = 'responses';
       if (results !== null) this.finishTransaction(queue, batch, results);
@@ -426,6 +428,9 @@ export class Sequencer {
     const first = this.finalResultOf(queue, batch[0] as HeldRequest, results[0] as Uint8Array);
     if (first === null) return;
     results[0] = first;
+    // A batch returns no error that placing keys would fix, but its copies count toward a placement.
+    for (let at = 1; at < batch.length; at++)
+      this.finalResultOf(queue, batch[at] as HeldRequest, results[at] as Uint8Array);
     if (first[0] !== Tag.failed && !isLockedResult(first, 0)) queue.progressAtMs = this.deps.now();
     queue.held.splice(0, batch.length);
     if (queue.held.length === 0) this.endHolding(queue);

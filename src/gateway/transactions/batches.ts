@@ -1,21 +1,22 @@
-/**
- * Lets a connection's pipelined requests share one cross-shard transaction. Otherwise each would wait for the previous
- * one to commit. If the batch fails, nothing was applied, and its requests then run one by one.
- */
-import { ByteWriter, readU32 } from '../../base/index.js';
-import {
-  COMMAND_HEADER_BYTES,
-  commandOfCall,
-  isCall,
-  isTransaction,
-  putArray,
-  Taking,
-  takingOf,
-} from '../../kv/index.js';
-import type { Round } from './plans.js';
+/** Which cross-shard requests can share a transaction, and their common plan (docs/decisions/0138-transaction-batches.md). */
+import { readU32 } from '../../base/index.js';
+import { COMMAND_HEADER_BYTES, hasRequestFields, isTransaction, isWriteOp, Op } from '../../kv/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import { Effect, EffectReader } from '../blocking/key-effects.js';
+import type { Piece } from '../fan-out/division.js';
+import { planOfScripts, resultsOf, type RemoteRequest, type Round } from './plans.js';
 
-export const BATCH_REQUESTS_MAX = 256;
+/** Only requests of the same kind share a batch. */
+export type BatchKind = 'read' | 'write' | 'script';
+
+export const BATCH_REQUESTS_MAX: Readonly<Record<BatchKind, number>> = {
+  read: 512,
+  write: 512,
+  script: 64,
+};
 export const BATCH_BYTES_MAX = 256 * 1024;
+/** Keeps a batch of scripts within the limit on one request's keys (plans.ts). */
+const SCRIPT_KEYS_MAX = 256;
 
 /**
  * Whether a request's plan (see plans.ts) needs a cross-shard transaction. If not, one shard runs the whole request.
@@ -24,33 +25,52 @@ export function isAcrossShards({ join, next }: Round): boolean {
   return join !== null || next !== undefined;
 }
 
-/**
- * Whether the request may join a batch. Requests that need multiple rounds or are likely to fail are excluded. So are
- * commands such as pops, whose reply may be the only copy of the data that they removed.
- */
-export function mayShareTransaction(request: Uint8Array, { pieces, next, ifChanged }: Round): boolean {
-  const [op = 0, headerFlags] = request;
-  if (next !== undefined || ifChanged !== undefined || pieces.length === 0 || headerFlags !== 0) return false;
-  if (isTransaction(op)) return readU32(request, COMMAND_HEADER_BYTES) === 0;
-  const command = isCall(op) ? commandOfCall(request, 0, request.length) : undefined;
-  return (
-    command !== undefined &&
-    command.keys.length > 0 &&
-    takingOf(request, 0, request.length) === Taking.nothing
-  );
+/** Returns null if the request runs alone, because it needs rounds of its own or has a condition that may well fail. */
+export function batchKindOf(request: Uint8Array, plan: Round): BatchKind | null {
+  const op = request[0] as number;
+  if (!isAcrossShards(plan) || plan.pieces.length === 0 || hasRequestFields(request, 0)) return null;
+  if (op === Op.eval) return plan.pieces.length <= SCRIPT_KEYS_MAX ? 'script' : null;
+  const watches = isTransaction(op) && readU32(request, COMMAND_HEADER_BYTES) > 0;
+  if (watches || plan.next !== undefined || plan.ifChanged !== undefined) return null;
+  return isWriteOp(op) ? 'write' : 'read';
 }
 
-/** Combines the plans into one round, whose result is an array of the plans' results. */
-export function combine(plans: readonly Round[]): Round {
-  const joinAll = (results: readonly Uint8Array[]): Uint8Array => {
-    const w = new ByteWriter(1024);
-    putArray(w, plans.length);
-    let at = 0;
-    for (const { pieces, join } of plans) {
-      const own = results.slice(at, (at += pieces.length));
-      w.bytes(join?.(own) ?? (own[0] as Uint8Array));
-    }
-    return w.view();
+/**
+ * Returns a function to call with each write of one client's pipeline. It returns true if the write may remove elements
+ * that an earlier one adds. They can't share a batch then, because blocked clients must be served in between.
+ */
+export function createRemovalCheck(): (request: Uint8Array) => boolean {
+  const added = new Set<number>();
+  const adding: number[] = [];
+  let removesAdded = false;
+  const reader = new EffectReader({
+    onKey(hash, effects) {
+      if ((effects & Effect.adds) !== 0) adding.push(hash);
+      removesAdded ||= (effects & Effect.removes) !== 0 && added.has(hash);
+    },
+    onAllKeys: () => void (removesAdded ||= added.size > 0),
+  });
+  return (request) => {
+    reader.read(request, 0, request.length);
+    for (const hash of adding.splice(0)) added.add(hash);
+    return removesAdded;
   };
-  return { pieces: plans.flatMap(({ pieces }) => pieces), join: joinAll };
+}
+
+/** Combines the plans of requests of one kind. */
+export function combine(plans: readonly Round[], map: ShardMap): Round {
+  if (plans[0]?.remote !== undefined)
+    return planOfScripts(
+      plans.map(({ remote }) => remote as RemoteRequest),
+      map,
+    );
+  const pieces: Piece[] = [];
+  for (const plan of plans) for (const piece of plan.pieces) pieces.push(piece);
+  const joinEach = (results: readonly Uint8Array[]): Uint8Array[] => {
+    let at = 0;
+    return plans.map(
+      (plan) => resultsOf(plan, results.slice(at, (at += plan.pieces.length)))[0] as Uint8Array,
+    );
+  };
+  return { pieces, join: null, joinEach };
 }

@@ -29,6 +29,8 @@ import {
   encodeForget,
   isLockedResult,
   KvError,
+  markAsBatch,
+  NESTED_LENGTH_BYTES,
   Op,
   PartFlag,
   putFailed,
@@ -43,11 +45,13 @@ import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
 import type { BusyShards } from '../busy-shards.js';
 import { ClientQueue } from '../client-queue.js';
+import type { Piece } from '../fan-out/division.js';
 import { elementsOf } from '../fan-out/results.js';
 import { isDefiniteFailure } from '../pending/command-replies.js';
 import { internalClient, Request, type GatewayClient } from '../request.js';
-import { Latches, type Latch } from './latches.js';
-import type { Round } from './plans.js';
+import type { ShardView } from '../shard-view.js';
+import { resultsOf, type Round } from './plans.js';
+import type { Wave } from './wave.js';
 
 /**
  * The timeout of two requests: `finish`, which tells a participant the outcome, and `forget`, which drops the primary's
@@ -60,11 +64,11 @@ export const FINISH_MS = 2000;
  * consider the transaction abandoned, and have it aborted (resolver.ts).
  */
 const ORDERED_MS_MAX = 750;
-/** How long a transaction waits for this node's earlier transactions on the same keys before it starts anyway. */
-const LATCH_WAIT_MS_MAX = 500;
 /** Commit records are dropped in batches, this often. */
-const FORGET_MS = 20;
+const FORGET_MS = 200;
 const BYTES_HEAD_BYTES = 5;
+/** Enough for the fields before a step's part, unless there are many participants. */
+const STEP_HEAD_BYTES = 128;
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
 
 /** Sends a request to the shard that it names. */
@@ -84,33 +88,41 @@ export interface Attempt {
   /** The map that the plan is based on. */
   readonly map: ShardMap;
   /** The routing epoch of each shard of the plan, which lets it detect a request that was routed with an old map. */
-  readonly routingEpochs: ReadonlyMap<GroupId, number>;
+  readonly views: ReadonlyMap<GroupId, Pick<ShardView, 'routingEpoch'>>;
   readonly isRead: boolean;
+  /** Whether the plan combines several requests. See `HeaderFlag.batch`. */
+  readonly isBatch: boolean;
   /**
    * True if an earlier attempt had a conflict. This attempt then takes its locks in shard order, and waits for them.
    */
   readonly isOrdered: boolean;
-  /** It is read for each step, because it moves while a shard is busy. */
-  readonly deadline: MonoMs;
+  /** Returns the deadline of the next step. */
+  readonly deadline: () => MonoMs;
   /** See `GatewayClient.deadlineMaxOf`. */
   readonly deadlineMax?: MonoMs;
   /** See `Request.flags`. */
   readonly flags: number;
   /** The parent span of the steps, if the request is traced. */
   readonly span?: Span | null;
-  /** The client's queue, which counts the transaction while it is committed but unfinished. */
-  readonly queue?: ClientQueue;
+  /** The clients' queues, which count the transaction while it is committed but unfinished. */
+  readonly queues?: readonly ClientQueue[];
+  readonly wave?: Wave | undefined;
+  /** Called when the attempt's locks are released, or this node is no longer responsible for them. */
+  readonly onUnlocked?: () => void;
 }
 
 /**
- * How an attempt ended. With any kind except `done`, nothing was applied.
- * - `done`: `result` is the request's result, which may be OUTCOME_UNKNOWN.
- * - `failed`: `result` is the error.
+ * How an attempt ended. With any kind except `done` and `unknown`, nothing was applied.
+ * - `done`: `results` has the result of each request.
+ * - `unknown`: it may have committed, and `result` is the failure.
+ * - `failed`: `result` is the error, and `shard` is where it came from.
  * - `conflict`: a retry may succeed.
  * - `stale`: `shard` no longer serves the request's keys.
  */
 export type Outcome =
-  | { readonly kind: 'done' | 'failed'; readonly result: Uint8Array }
+  | { readonly kind: 'done'; readonly results: readonly Uint8Array[] }
+  | { readonly kind: 'unknown'; readonly result: Uint8Array }
+  | { readonly kind: 'failed'; readonly result: Uint8Array; readonly shard?: GroupId }
   | { readonly kind: 'conflict' }
   | { readonly kind: 'stale'; readonly shard: GroupId };
 
@@ -136,49 +148,44 @@ interface Transaction {
   readonly id: TransactionId;
   /** The shards that may have locks. */
   readonly locked: Set<GroupId>;
-  readonly latch: Latch | null;
-  readonly queue: Attempt['queue'];
+  readonly attempt: Attempt;
   /** Empty after the first round, because the locks then keep the keys from moving. */
-  routingEpochs: Attempt['routingEpochs'];
+  views: Attempt['views'];
   phase: 'locking' | 'inDoubt' | 'rejected' | 'committed' | 'aborted';
 }
 
 export class TransactionCoordinator {
-  private readonly latches: Latches;
   private lastSequence = 0;
   /** The running attempts that may hold locks. */
-  private readonly running = new Map<Attempt, TransactionId>();
+  private readonly running = new Map<Attempt, Transaction>();
   /** The commits that all participants have finished, by primary shard. */
   private readonly finished = new Map<GroupId, TransactionId[]>();
 
-  constructor(private readonly deps: TransactionCoordinatorDeps) {
-    this.latches = new Latches(deps.timers);
-  }
+  constructor(private readonly deps: TransactionCoordinatorDeps) {}
 
   /** `done` is never called from inside this call. */
   run(attempt: Attempt, done: (outcome: Outcome) => void): void {
     const { deps } = this;
+    attempt.wave?.onStart();
     const onOutcome = (outcome: Outcome): void => {
       this.running.delete(attempt);
       deps.metrics.transactions[labelOf(outcome, attempt.isRead)].inc();
+      attempt.wave?.onOutcome();
       done(outcome);
     };
-    const start = (latch: Latch | null): void => {
-      const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt, latch);
-      new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
-    };
-    // Queuing behind this node's other transactions (latches.ts) avoids the abort that happens when parallel `prepare`
-    // requests run into a lock. A transaction on two shards doesn't need to queue. It sends only one `prepare`, because
-    // the primary gets its commands with `decide`, and a single `prepare` waits for locks instead of being rejected.
-    if (attempt.isRead || attempt.routingEpochs.size <= 2) return start(null);
-    const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
-    this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);
+    const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt);
+    new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
+  }
+
+  /** Whether the attempt is waiting for the reply to its `decide`. */
+  isInDoubt(attempt: Attempt): boolean {
+    return this.running.get(attempt)?.phase === 'inDoubt';
   }
 
   /** Yields the running transactions that use one of these shards. */
   *waitingFor(busy: BusyShards): Iterable<TransactionId> {
-    for (const [{ routingEpochs }, id] of this.running)
-      if ([...routingEpochs.keys()].some((shard) => busy.has(shard))) yield id;
+    for (const [{ views }, { id }] of this.running)
+      if ([...views.keys()].some((shard) => busy.has(shard))) yield id;
   }
 
   private nextId(): TransactionId {
@@ -186,14 +193,14 @@ export class TransactionCoordinator {
     return { coordinator: this.deps.coordinatorId, sequence: this.lastSequence };
   }
 
-  private *commit(attempt: Attempt, latch: Latch | null): Steps<Outcome> {
-    const { map, isRead, routingEpochs, queue } = attempt;
+  private *commit(attempt: Attempt): Steps<Outcome> {
+    const { map, isRead, views } = attempt;
     const { clock } = this.deps;
     const id = this.nextId();
-    this.running.set(attempt, id);
     const primary = (partsOf(attempt.plan, map).at(-1) as Part).shard;
-    const transaction: Transaction = { id, locked: new Set(), latch, queue, routingEpochs, phase: 'locking' };
-    for (let round = attempt.plan; ; transaction.routingEpochs = new Map()) {
+    const transaction: Transaction = { id, locked: new Set(), attempt, views, phase: 'locking' };
+    this.running.set(attempt, transaction);
+    for (let round = attempt.plan; ; transaction.views = new Map()) {
       const isFirst = round === attempt.plan;
       const flags =
         (isRead ? PartFlag.read : 0) |
@@ -210,7 +217,7 @@ export class TransactionCoordinator {
         const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
         const together = parts.splice(0, waits ? 1 : parts.length);
         const replies = yield together.map((part) =>
-          stepOf(part, round, transaction.routingEpochs, 0, (w) => beginPrepare(w, prepareHead, primary)),
+          stepOf(part, round, transaction.views, 0, (w) => beginPrepare(w, prepareHead, primary)),
         );
         for (const [at, { shard }] of together.entries())
           if (mayHaveRun(replies[at] as Uint8Array)) transaction.locked.add(shard);
@@ -219,6 +226,8 @@ export class TransactionCoordinator {
       }
       if (round.next !== undefined) {
         round = round.next(results);
+        if (round.error !== undefined)
+          return this.abort(transaction, { kind: 'failed', result: round.error });
         continue;
       }
       const part = last ?? { shard: primary, indexes: [] };
@@ -240,9 +249,7 @@ export class TransactionCoordinator {
     const others = [...transaction.locked].filter((shard) => shard !== part.shard);
     // A read needs no commit record, because its locks are released whatever the outcome.
     const [reply] = (yield [
-      stepOf(part, round, transaction.routingEpochs, flags, (w) =>
-        beginDecide(w, head, isRead ? [] : others),
-      ),
+      stepOf(part, round, transaction.views, flags, (w) => beginDecide(w, head, isRead ? [] : others)),
     ]) as [Uint8Array];
     // Whatever became of a read, it has written nothing.
     if (isRead || !mayHaveRun(reply)) transaction.phase = 'rejected';
@@ -251,14 +258,14 @@ export class TransactionCoordinator {
       return this.abort(transaction, CONFLICT);
     }
     if (!isRead && reply[0] !== Tag.array && mayHaveRun(reply)) {
-      this.unlatch(transaction);
-      return { kind: 'done', result: reply };
+      transaction.attempt.onUnlocked?.();
+      return { kind: 'unknown', result: reply };
     }
     const failure = collect([part], [reply], results, round, true, Infinity);
     if (failure !== null) return this.abort(transaction, failure);
     transaction.phase = 'committed';
     this.finish(transaction, others, true, isRead ? null : part.shard);
-    return { kind: 'done', result: joined(round, results) };
+    return { kind: 'done', results: resultsOf(round, results) };
   }
 
   private abort(transaction: Transaction, outcome: Outcome): Outcome {
@@ -279,28 +286,29 @@ export class TransactionCoordinator {
     isCommitted: boolean,
     primary: GroupId | null,
   ): void {
-    if (shards.length === 0) return this.unlatch(transaction);
+    if (shards.length === 0) return transaction.attempt.onUnlocked?.();
     const { id } = transaction;
     const { clock, submit } = this.deps;
     const w = new ByteWriter(32);
     encodeFinish(w, id, isCommitted);
-    const queue = isCommitted ? transaction.queue : undefined;
-    queue?.beginFinishing();
+    const queues = isCommitted ? (transaction.attempt.queues ?? []) : [];
+    for (const queue of queues) queue.beginFinishing();
     let missing = shards.length;
     let isFinished = true;
     const client = internalClient((_token, bytes, start) => {
       isFinished &&= bytes[start] === Tag.ok;
       if (--missing > 0) return;
       if (isFinished && primary !== null) this.forgetSoon(primary, id);
-      this.unlatch(transaction);
-      queue?.endFinishing();
+      transaction.attempt.onUnlocked?.();
+      for (const queue of queues) queue.endFinishing();
     });
-    for (const shard of shards)
-      submit(client, Request.of(w.view(), clock.monoMs() + FINISH_MS).toShard(shard));
-  }
-
-  private unlatch({ latch }: Transaction): void {
-    if (latch !== null) this.latches.release(latch);
+    const send = (): void => {
+      const request = Request.of(w.view(), clock.monoMs() + FINISH_MS);
+      for (const shard of shards) submit(client, request.toShard(shard));
+    };
+    const { wave } = transaction.attempt;
+    if (wave !== undefined && isCommitted) wave.afterOutcomes(clock.monoMs(), send);
+    else send();
   }
 
   forgetSoon(primary: GroupId, id: TransactionId): void {
@@ -323,7 +331,7 @@ export class TransactionCoordinator {
 }
 
 /** Reads without locks, and then checks that no key has changed since it was first read. */
-function* read({ plan, map, routingEpochs, flags }: Attempt): Steps<Outcome> {
+function* read({ plan, map, views, flags }: Attempt): Steps<Outcome> {
   let validations: Step[] | null = null;
   for (let round = plan; ;) {
     const parts = partsOf(round, map);
@@ -331,9 +339,7 @@ function* read({ plan, map, routingEpochs, flags }: Attempt): Steps<Outcome> {
     const pairs =
       parts.length === 0
         ? []
-        : yield parts.map((part) =>
-            stepOf(part, round, routingEpochs, flags, (w) => beginCommand(w, Op.readPart)),
-          );
+        : yield parts.map((part) => stepOf(part, round, views, flags, (w) => beginCommand(w, Op.readPart)));
     const elements = pairs.map((pair) => (pair[0] === Tag.array ? elementsOf(pair) : [pair]));
     const failure = collect(
       parts,
@@ -346,7 +352,7 @@ function* read({ plan, map, routingEpochs, flags }: Attempt): Steps<Outcome> {
     validations ??= parts.map(({ shard }, at) => {
       const w = new ByteWriter(64);
       beginCommand(w, Op.validate);
-      putRoutingEpoch(w.buffer, 0, routingEpochs.get(shard) ?? 0);
+      putRoutingEpoch(w.buffer, 0, views.get(shard)?.routingEpoch ?? 0);
       w.bytes((elements[at]?.[1] as Uint8Array).subarray(BYTES_HEAD_BYTES));
       return { shard, request: w.view(), flags };
     });
@@ -358,7 +364,7 @@ function* read({ plan, map, routingEpochs, flags }: Attempt): Steps<Outcome> {
       if (reply[0] !== Tag.int) return failureOf(reply, (validations[at] as Step).shard, round, true);
       if (reply.at(-1) === 0) return CONFLICT;
     }
-    return { kind: 'done', result: joined(round, results) };
+    return { kind: 'done', results: resultsOf(round, results) };
   }
 }
 
@@ -377,15 +383,17 @@ function partsOf({ pieces }: Round, map: ShardMap): Part[] {
 function stepOf(
   { shard, indexes }: Part,
   { pieces }: Round,
-  routingEpochs: Attempt['routingEpochs'],
+  views: Attempt['views'],
   flags: number,
   begin: (w: ByteWriter) => void,
 ): Step {
-  const w = new ByteWriter(64);
+  let bytes = STEP_HEAD_BYTES;
+  for (const index of indexes) bytes += NESTED_LENGTH_BYTES + (pieces[index] as Piece).request.length;
+  const w = new ByteWriter(bytes);
   begin(w);
-  putRoutingEpoch(w.buffer, 0, routingEpochs.get(shard) ?? 0);
+  putRoutingEpoch(w.buffer, 0, views.get(shard)?.routingEpoch ?? 0);
   for (const index of indexes) {
-    const { request } = pieces[index] as Round['pieces'][number];
+    const { request } = pieces[index] as Piece;
     appendCommand(w, request, 0, request.length);
   }
   return { shard, request: w.view(), flags };
@@ -420,10 +428,10 @@ function failureOf(reply: Uint8Array, shard: GroupId, round: Round, hasWaited: b
   if (hasReason(reply, 'STALE_MAP')) return { kind: 'stale', shard };
   if (reply[0] === Tag.int || (isLockedResult(reply, 0) && !hasWaited)) return CONFLICT;
   if (reply[0] === Tag.nil) return { kind: 'failed', result: round.ifChanged ?? reply };
-  if (!mayHaveRun(reply) || hasReason(reply, 'INTERNAL')) return { kind: 'failed', result: reply };
+  if (!mayHaveRun(reply) || hasReason(reply, 'INTERNAL')) return { kind: 'failed', result: reply, shard };
   const w = new ByteWriter(128);
   putFailed(w, 'UNAVAILABLE', `shard ${shard} did not respond, so the transaction was aborted`, 0);
-  return { kind: 'failed', result: w.view() };
+  return { kind: 'failed', result: w.view(), shard };
 }
 
 function hasReason([tag, number]: Uint8Array, reason: ErrorReason): boolean {
@@ -440,14 +448,9 @@ function mayHaveRun(reply: Uint8Array): boolean {
   );
 }
 
-function joined({ join }: Round, results: readonly Uint8Array[]): Uint8Array {
-  return join?.(results) ?? (results[0] as Uint8Array);
-}
-
-function labelOf(outcome: Outcome, isRead: boolean): AttemptOutcome {
-  if (outcome.kind === 'done')
-    return isRead ? 'read' : outcome.result[0] === Tag.failed ? 'unknown' : 'committed';
-  return outcome.kind === 'failed' ? 'aborted' : outcome.kind === 'stale' ? 'rerouted' : 'conflict';
+function labelOf({ kind }: Outcome, isRead: boolean): AttemptOutcome {
+  if (kind === 'done') return isRead ? 'read' : 'committed';
+  return kind === 'failed' ? 'aborted' : kind === 'stale' ? 'rerouted' : kind;
 }
 
 /** Sends the steps of one attempt. Each step's token is its index. */
@@ -472,7 +475,9 @@ class StepRunner implements GatewayClient {
     if (next.done === true) return this.done(next.value);
     this.replies = [];
     this.missing = next.value.length;
-    const { deadline, span } = this.attempt;
+    const { isBatch, span } = this.attempt;
+    const deadline = this.attempt.deadline();
+    if (isBatch) for (const { request } of next.value) markAsBatch(request);
     next.value.forEach(({ shard, request, flags }, at) =>
       this.submit(
         this,

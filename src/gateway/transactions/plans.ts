@@ -28,6 +28,7 @@ import {
   KEY_TOO_LONG,
   keyIdOf,
   KvError,
+  markAsBatch,
   putDatabase,
   putErrorText,
   putInt,
@@ -39,6 +40,7 @@ import {
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import {
+  divideCallByKey,
   divideCommand,
   divideStreamRead,
   divideTransaction,
@@ -62,8 +64,12 @@ export interface Round extends Division {
    * Returns the next round, given one result per piece, none of which is an error. The last round has `join` instead.
    */
   readonly next?: (results: readonly Uint8Array[]) => Round;
-  /** In a first round: returns the size of the remote keys in the last attempt, if the request needs any. */
-  readonly copiedBytes?: () => number;
+  /** Replaces `join` in the last round of a batch. Returns one result per request. */
+  readonly joinEach?: (results: readonly Uint8Array[]) => Uint8Array[];
+  /** Set instead of any pieces if a batch must be aborted. */
+  readonly error?: Uint8Array;
+  /** Set in the first round of a request that needs remote keys. */
+  readonly remote?: RemoteRequest;
   /** See `PartFlag.drains`. */
   readonly drains?: true;
   /** The request's result if a watched key has changed. Default: nil. */
@@ -81,6 +87,8 @@ const FIRST_READ_KEY_BYTES_MIN = 64;
  * key is read by a separate call, and `TransactionCoordinator` can't pause while those calls are built.
  */
 const REMOTE_KEYS_MAX = 32 * 1024;
+/** The scripts of a batch may write back this much in total. With larger values, sharing the rounds saves little. */
+const BATCH_COPIED_BYTES_MAX = 512 * 1024;
 const BYTES_HEAD_BYTES = 5;
 
 const WHOLE_SHARDS_TOO =
@@ -93,6 +101,11 @@ const ZERO = resultOf((w) => putInt(w, 0));
 const ONE = resultOf((w) => putInt(w, 1));
 const NO_TYPE = resultOf((w) => putText(w, 'none'));
 
+/** Returns one result per request, given the results of the last round's pieces. */
+export function resultsOf({ join, joinEach }: Round, results: readonly Uint8Array[]): Uint8Array[] {
+  return joinEach?.(results) ?? [join?.(results) ?? (results[0] as Uint8Array)];
+}
+
 /** A last round that writes nothing. */
 function reply(result: Uint8Array): Round {
   return { pieces: [], join: () => result };
@@ -103,6 +116,9 @@ function reply(result: Uint8Array): Round {
  * one piece and no `join` function to combine results. For `otherKeys`, see `Indivisible`.
  */
 export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Round | 'otherKeys' {
+  // A short request can't have a key that is too long.
+  const byKey = request.length <= KEY_BYTES_MAX ? divideCallByKey(request, origin, map) : null;
+  if (byKey !== null) return byKey;
   const parsed = parse(request);
   const { nested, command } = parsed;
   const isTooLong = ({ keys }: Parsed): boolean => keys.some(({ bytes }) => bytes.length > KEY_BYTES_MAX);
@@ -289,6 +305,15 @@ interface RemoteKey extends Key {
   sizeBytes: number;
 }
 
+export interface RemoteRequest {
+  /** It includes the text of its scripts. */
+  readonly request: Uint8Array;
+  /** By `keyIdOf`. */
+  readonly keys: ReadonlyMap<string, RemoteKey>;
+  /** The size of its remote keys in the last attempt. */
+  copiedBytes: number;
+}
+
 function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Round {
   const { nested } = parsed;
   if (nested?.some(({ command }) => command?.keys.length === 0) === true)
@@ -301,27 +326,41 @@ function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Roun
     byId.set(keyIdOf(database, bytes, 0, bytes.length), { database, bytes, slot, image: null, sizeBytes: 0 });
     if (byId.size > REMOTE_KEYS_MAX) return reply(TOO_LARGE);
   }
+  const remote = { request, keys: byId, copiedBytes: 0 };
+  const read = readAndRun([remote], byId, map);
+  const watches = nested === undefined ? [] : piecesOfWatches(parsed.keys, map);
+  return { ...read, remote, pieces: [...read.pieces, ...watches] };
+}
+
+/** Plans a batch of scripts, which run in one shard. */
+export function planOfScripts(scripts: readonly RemoteRequest[], map: ShardMap): Round {
+  return readAndRun(scripts, new Map(scripts.flatMap(({ keys }) => [...keys])), map);
+}
+
+function readAndRun(requests: readonly RemoteRequest[], byId: RemoteRequest['keys'], map: ShardMap): Round {
   const keys = [...byId.values()];
+  const isBatch = requests.length > 1;
+  const tooLarge = isBatch ? { pieces: [], join: null, error: TOO_LARGE } : reply(TOO_LARGE);
   const firstBytesMax = Math.max(FIRST_READ_KEY_BYTES_MIN, Math.floor(FIRST_READ_BYTES / keys.length));
-  let copiedBytes = 0;
-  const read = readImages(keys, firstBytesMax, () => {
+  return readImages(keys, firstBytesMax, () => {
     const host = shardWithMostBytes(keys, map);
-    const remoteKeys = keys.filter(({ slot }) => map.shardIdOfSlot(slot) !== host);
-    const ownKeys = keys.filter(({ slot }) => map.shardIdOfSlot(slot) === host);
+    const isRemote = ({ slot }: RemoteKey): boolean => map.shardIdOfSlot(slot) !== host;
+    const remoteKeys = keys.filter(isRemote);
+    const ownKeys = keys.filter((key) => !isRemote(key));
     const run = (): Round =>
       remoteKeys.some(({ image }) => image === null)
-        ? reply(TOO_LARGE)
-        : runWithRemoteKeys(request, remoteKeys, ownKeys, map);
-    copiedBytes = remoteKeys.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-    if (copiedBytes > REMOTE_KEY_BYTES_MAX) return reply(TOO_LARGE);
+        ? tooLarge
+        : runWithRemoteKeys(requests, remoteKeys, ownKeys, map);
+    let copiedBytes = 0;
+    for (const each of requests) {
+      const copied = [...each.keys.keys()].map((id) => byId.get(id) as RemoteKey).filter(isRemote);
+      each.copiedBytes = copied.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+      copiedBytes += each.copiedBytes;
+    }
+    if (copiedBytes > (isBatch ? BATCH_COPIED_BYTES_MAX : REMOTE_KEY_BYTES_MAX)) return tooLarge;
     const unread = remoteKeys.filter(({ image }) => image === null);
     return unread.length === 0 ? run() : readImages(unread, REMOTE_KEY_BYTES_MAX, run);
   });
-  return {
-    ...read,
-    copiedBytes: () => copiedBytes,
-    pieces: [...read.pieces, ...(nested === undefined ? [] : piecesOfWatches(parsed.keys, map))],
-  };
 }
 
 function readImages(keys: readonly RemoteKey[], bytesMax: number, then: () => Round): Round {
@@ -352,7 +391,7 @@ function shardWithMostBytes(keys: readonly RemoteKey[], map: ShardMap): number {
 }
 
 function runWithRemoteKeys(
-  request: Uint8Array,
+  requests: readonly RemoteRequest[],
   remoteKeys: readonly RemoteKey[],
   ownKeys: readonly RemoteKey[],
   map: ShardMap,
@@ -362,10 +401,15 @@ function runWithRemoteKeys(
     const call = resultOf((w) => encodeImportKey(w, database, bytes, image as Uint8Array));
     appendCommand(imports, call, 0, call.length);
   }
+  const { request } = requests[0] as RemoteRequest;
+  const isBatch = requests.length > 1;
   const isRead = !isWriteOp(request[0] as number);
   const w = new ByteWriter(imports.length + request.length + 64);
   beginWithRemoteKeys(w, isRead, imports.view(), ownKeys);
-  w.bytes(request);
+  if (isBatch) {
+    markAsBatch(w.buffer);
+    for (const each of requests) appendCommand(w, each.request, 0, each.request.length);
+  } else w.bytes(request);
   const pieces = [{ slot: (ownKeys[0] as RemoteKey).slot, request: w.view() }];
   const firstOf = ([pair]: readonly Uint8Array[]): Uint8Array =>
     elementsOf(pair as Uint8Array)[0] as Uint8Array;
@@ -377,7 +421,9 @@ function runWithRemoteKeys(
       const call = reader.view(reader.u32());
       changed.push({ slot: slotsOf(parse(call).keys, map)[0] as Slot, request: call });
     }
-    return { pieces: changed, join: () => result };
+    return isBatch
+      ? { pieces: changed, join: null, joinEach: () => elementsOf(result) }
+      : { pieces: changed, join: () => result };
   };
   return { pieces, join: null, next };
 }

@@ -1,131 +1,391 @@
 /**
- * Runs a client's held requests as a cross-shard transaction (docs/decisions/0116-transactions-across-shards.md). It
- * chooses the requests that share an attempt, and prepares the next attempt if that one applies nothing.
+ * Runs clients' held requests as cross-shard transactions (docs/decisions/0116-transactions-across-shards.md), in batches
+ * where possible (docs/decisions/0138-transaction-batches.md). If an attempt applies nothing, it prepares the next one.
  *
  * While an attempt runs, the gateway doesn't time its requests out, because only the coordinator can know the outcome.
  * The coordinator gets the deadline instead, and aborts the transaction if it passes before the decision is sent.
+ *
+ * Invariant: a request gets the error of an aborted attempt only if it ran alone.
  */
-import { Consistency, type Counter, type GroupId } from '../../base/index.js';
+import { Consistency, hashBytes, type GroupId, type MonoMs } from '../../base/index.js';
 import { consistencyOf, readFlags } from '../../group/index.js';
-import { Tag } from '../../kv/index.js';
+import { Footprint, isLockedResult, putFailed, Tag, type KeyHasher } from '../../kv/index.js';
+import type { Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { ClientQueue, HeldRequest } from '../client-queue.js';
-import { elementsOf } from '../fan-out/results.js';
+import type { Piece } from '../fan-out/division.js';
+import { resultOf } from '../fan-out/results.js';
+import type { GatewayMetrics } from '../gateway-metrics.js';
 import type { CommandSpans } from '../pending/command-spans.js';
 import { Mark, type PendingTable } from '../pending/pending-table.js';
 import { AWAITS_OUTCOME } from '../request.js';
 import { NEVER, type ShardView } from '../shard-view.js';
+import { Batcher, type Batch, type Member } from './batcher.js';
 import {
   BATCH_BYTES_MAX,
   BATCH_REQUESTS_MAX,
+  batchKindOf,
   combine,
-  isAcrossShards,
-  mayShareTransaction,
+  createRemovalCheck,
+  type BatchKind,
 } from './batches.js';
 import type { Attempt, Outcome, TransactionCoordinator } from './coordinator.js';
 import type { Round } from './plans.js';
+import { Wave } from './wave.js';
+
+/** How long a transaction waits for this node's earlier transactions before it starts anyway. */
+const WAIT_MS_MAX = 1000;
+/** How long a batch waits for a shard. It is longer than a batch may wait for a lock (group/lock-queue.ts). */
+const BATCH_STEP_MS_MAX = 500;
+/** A request with less time left starts at once, and alone. */
+const TIME_LEFT_MS_MIN = 200;
+/** The requests of a failed batch are tried again in this many batches. */
+const SPLIT_COUNT = 4;
+/** See `Batcher`. Reads gather sooner, because they don't have to wait for a disk. */
+const READ_LOAD_MAX = 25;
+const WRITE_LOAD_MAX = 100;
+const HASHER: KeyHasher = { hash: hashBytes };
+const TIMED_OUT = resultOf((w) => putFailed(w, 'OUTCOME_UNKNOWN', 'timed out waiting for a reply', 0));
 
 export interface TransactionRunnerDeps {
   readonly table: PendingTable;
   readonly spans: CommandSpans | null;
-  readonly coordinator: Pick<TransactionCoordinator, 'run'>;
+  readonly coordinator: Pick<TransactionCoordinator, 'run' | 'isInDoubt'>;
   /** See routing/shard-views.ts. */
   readonly views: {
     readonly map: ShardMap;
     of(shard: GroupId): ShardView;
     onRejected(view: ShardView): void;
   };
-  readonly rejections: Counter;
+  readonly metrics: GatewayMetrics;
+  readonly timers: Timers;
+  readonly now: () => MonoMs;
+}
+
+/** Receives one result per request, or null if nothing was applied and the requests should be tried again. */
+type OnResults = (requests: readonly HeldRequest[], results: Uint8Array[] | null) => void;
+
+class ClientMember implements Member {
+  readonly requests: HeldRequest[] = [];
+  /** The view of each piece's shard when the request was found ready. */
+  readonly views: ShardView[] = [];
+  readonly keys: number[] = [];
+  group = '';
+  bytes = 0;
+  requestsMax: number;
+  startByMs: MonoMs = -Infinity;
+  /** The earliest deadline of its requests, as last seen. */
+  deadline: MonoMs = Infinity;
+  isDone = false;
+
+  constructor(
+    readonly queue: ClientQueue,
+    readonly kind: BatchKind | null,
+    readonly isRead: boolean,
+    /** See `Attempt.flags`. */
+    readonly flags: number,
+    readonly onResults: OnResults,
+  ) {
+    this.requestsMax = kind === null ? 1 : BATCH_REQUESTS_MAX[kind];
+  }
+
+  get requestCount(): number {
+    return this.requests.length;
+  }
+
+  get load(): number {
+    return this.views.length - this.requests.length;
+  }
+
+  get waitsForKeys(): boolean {
+    return this.requests[0]?.isOrdered === false;
+  }
+
+  /** Unrelated scripts would have more of their values copied together than alone. */
+  get needsCommonKey(): boolean {
+    return this.kind === 'script';
+  }
 }
 
 export class TransactionRunner {
+  private readonly reads = new Batcher<ClientMember>(READ_LOAD_MAX);
+  private readonly writes = new Batcher<ClientMember>(WRITE_LOAD_MAX);
+  /** The running batches of writes. */
+  private readonly running = new Map<Attempt, readonly ClientMember[]>();
+  /** The shards that have kept a batch waiting, and haven't completed a transaction since. */
+  private readonly slowShards = new Set<GroupId>();
+  private isStartDue = false;
+  private readonly footprint = new Footprint();
+
   constructor(private readonly deps: TransactionRunnerDeps) {}
 
-  /** Returns the queue's first held request, and the following ones that can share its transaction. */
-  batchOf(queue: ClientQueue): HeldRequest[] {
-    const { table, views } = this.deps;
-    const { held } = queue;
-    const isOpen = (shard: GroupId): boolean => views.of(shard).openedAt !== NEVER;
-    let count = 1;
-    for (let at = 0, bytes = 0; held.length > 1 && at < Math.min(held.length, BATCH_REQUESTS_MAX); at++) {
-      const next = held[at] as HeldRequest;
-      const pendingIndex = table.indexOf(next.handle);
-      if (pendingIndex < 0 || next.isAlone || table.has(pendingIndex, Mark.awaitsOutcome)) break;
-      if ((bytes += next.request.length) > BATCH_BYTES_MAX) break;
-      queue.plan(next, views.map);
-      const { request, division, shards } = next;
-      if (typeof division === 'string' || !mayShareTransaction(request, division) || !shards.every(isOpen))
-        break;
-      // Single-shard commands are included only if a cross-shard transaction follows them in the batch.
-      if (next.isAtomic && isAcrossShards(division)) count = at + 1;
-    }
-    return held.slice(0, count);
+  /**
+   * Makes one attempt at the queue's first held request, and at the following ones that can share its transaction. Call
+   * `startBatches` afterward. `onResults` is never called from inside this call.
+   */
+  run(queue: ClientQueue, renewDeadline: (pendingIndex: number) => MonoMs, onResults: OnResults): void {
+    const { table, now } = this.deps;
+    const nowMs = now();
+    const first = queue.held[0] as HeldRequest;
+    const firstIndex = table.indexOf(first.handle);
+    const leftMs = table.deadlineOf(firstIndex) - nowMs;
+    const kind = this.kindOf(first, firstIndex, leftMs);
+    const member = new ClientMember(
+      queue,
+      kind,
+      !table.isWrite(firstIndex),
+      this.flagsOf(firstIndex),
+      onResults,
+    );
+    this.append(member, first, firstIndex);
+    if (kind !== null && queue.held.length > 1) this.appendPipelined(member, renewDeadline);
+    if (kind === null && (member.isRead || leftMs < TIME_LEFT_MS_MIN || hasOnePrepare(first)))
+      return this.attempt([member], null);
+    const primary = member.views.reduce((highest, { shard }) => Math.max(highest, shard), 0);
+    if (kind !== null) member.group = `${kind} ${member.isRead ? member.flags : primary} ${first.isOrdered}`;
+    member.startByMs = nowMs + Math.min(WAIT_MS_MAX, leftMs / 4);
+    this.batcherOf(member).add(member);
   }
 
-  /**
-   * Makes one attempt. `done` gets one result per request, or null if nothing was applied and the requests should be
-   * tried again. It is never called from inside this call.
-   */
-  run(batch: readonly HeldRequest[], done: (results: Uint8Array[] | null) => void): void {
-    const { table, coordinator } = this.deps;
+  private appendPipelined(member: ClientMember, renewDeadline: (pendingIndex: number) => MonoMs): void {
+    const { table, views, now } = this.deps;
+    const { queue, kind } = member;
+    const nowMs = now();
+    const removesAdded = kind === 'write' ? createRemovalCheck() : null;
+    removesAdded?.((member.requests[0] as HeldRequest).request);
+    while (member.requestCount < Math.min(queue.held.length, member.requestsMax)) {
+      const next = queue.held[member.requestCount] as HeldRequest;
+      const pendingIndex = table.indexOf(next.handle);
+      if (pendingIndex < 0 || next.batchRequestsMax <= member.requestCount) return;
+      queue.plan(next, views.map);
+      if (this.kindOf(next, pendingIndex, renewDeadline(pendingIndex) - nowMs) !== kind) return;
+      if (this.flagsOf(pendingIndex) !== member.flags || member.bytes + bytesOf(next) > BATCH_BYTES_MAX)
+        return;
+      if (removesAdded?.(next.request) === true) return;
+      this.append(member, next, pendingIndex);
+    }
+  }
+
+  /** Returns null if the request must run alone. */
+  private kindOf(held: HeldRequest, pendingIndex: number, leftMs: number): BatchKind | null {
+    const { table, views } = this.deps;
+    const { request, division, shards } = held;
+    if (typeof division === 'string' || !held.isAtomic || held.batchRequestsMax <= 1) return null;
+    if (leftMs < TIME_LEFT_MS_MIN || table.has(pendingIndex, Mark.awaitsOutcome)) return null;
+    if (bytesOf(held) > BATCH_BYTES_MAX) return null;
+    if (shards.some((shard) => views.of(shard).openedAt === NEVER || this.slowShards.has(shard))) return null;
+    const kind = batchKindOf(request, division);
+    return kind === 'read' && held.isOrdered ? null : kind;
+  }
+
+  private flagsOf(pendingIndex: number): number {
+    const { table } = this.deps;
+    if (table.isWrite(pendingIndex)) return table.has(pendingIndex, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
+    const asksQuorum = consistencyOf(table.flagsOf(pendingIndex)) === Consistency.quorum;
+    return readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable);
+  }
+
+  private append(member: ClientMember, held: HeldRequest, pendingIndex: number): void {
+    const { table, views } = this.deps;
+    table.beginTransaction(pendingIndex);
+    member.requests.push(held);
+    member.bytes += bytesOf(held);
+    member.requestsMax = Math.min(member.requestsMax, held.batchRequestsMax);
+    member.deadline = Math.min(member.deadline, table.deadlineOf(pendingIndex));
+    for (const shard of held.shards) member.views.push(views.of(shard));
+    if (member.isRead) return;
+    const request = member.queue.held.length === 1 ? lockingPartOf(held) : held.request;
+    for (const key of this.footprint.read(HASHER, request, 0, request.length).locks) member.keys.push(key);
+  }
+
+  private batcherOf({ isRead }: ClientMember): Batcher<ClientMember> {
+    return isRead ? this.reads : this.writes;
+  }
+
+  /** Starts the members that no longer have to wait. */
+  readonly startBatches = (): void => {
+    this.isStartDue = false;
+    const { timers, now } = this.deps;
+    if (this.reads.hasWaiting) for (const batch of this.reads.take(now())) this.start(batch);
+    if (!this.writes.hasWaiting) return;
+    const batches = this.writes.take(now());
+    const load = batches.reduce((sum, batch) => sum + batch.load, 0);
+    const wave = load >= WRITE_LOAD_MAX ? new Wave(timers, now()) : undefined;
+    for (const batch of batches) this.start(batch, wave);
+  };
+
+  private start(batch: Batch<ClientMember>, wave?: Wave): void {
+    const { table, views } = this.deps;
+    const isReady = ({ handle, map }: HeldRequest): boolean =>
+      map === views.map && table.indexOf(handle) >= 0;
+    // While a member was waiting, its keys may have moved, or its client may have left.
+    for (const member of batch.members)
+      if (!member.requests.every(isReady) || !member.views.every(({ isCurrent }) => isCurrent))
+        this.finish(member, null);
+    const members = batch.members.filter(({ isDone }) => !isDone);
+    if (members.length === 0) this.release(batch);
+    else this.attempt(members, batch, wave);
+  }
+
+  private release(batch: Batch<ClientMember> | null): void {
+    if (batch === null) return;
+    const batcher = this.batcherOf(batch.members[0] as ClientMember);
+    batcher.release(batch);
+    if (this.isStartDue || !batcher.hasWaiting) return;
+    this.isStartDue = true;
+    this.deps.timers.soon(this.startBatches);
+  }
+
+  /** A batch waits for its outcome indefinitely. This lets each member give up at its own deadline. */
+  failOverdue(nowMs: MonoMs): void {
+    for (const [attempt, members] of this.running) {
+      if (!this.deps.coordinator.isInDoubt(attempt)) continue;
+      for (const member of members)
+        if (member.deadline <= nowMs && this.deadlineOf(member) <= nowMs)
+          this.finish(
+            member,
+            member.requests.map(() => TIMED_OUT),
+          );
+    }
+  }
+
+  /** Deadlines move while a shard is busy. */
+  private deadlineOf(member: ClientMember): MonoMs {
+    const { table } = this.deps;
+    let deadline = Infinity;
+    for (const { handle } of member.requests) {
+      const pendingIndex = table.indexOf(handle);
+      deadline = Math.min(deadline, pendingIndex < 0 ? member.deadline : table.deadlineOf(pendingIndex));
+    }
+    return (member.deadline = deadline);
+  }
+
+  private attempt(members: readonly ClientMember[], batch: Batch<ClientMember> | null, wave?: Wave): void {
+    const { table, coordinator, metrics } = this.deps;
+    const { map } = this.deps.views;
+    const member = members[0] as ClientMember;
+    const { isRead } = member;
+    const requests = members.flatMap((each) => each.requests);
+    const first = requests[0] as HeldRequest;
+    const isBatch = requests.length > 1;
     const views = new Map<GroupId, ShardView>();
-    for (const { shards } of batch) for (const shard of shards) views.set(shard, this.deps.views.of(shard));
-    const attempt = this.attemptOf(batch, views);
-    for (const { handle } of batch) table.beginTransaction(table.indexOf(handle));
+    for (const each of members) for (const view of each.views) views.set(view.shard, view);
+    const attempt: Attempt = {
+      plan: isBatch
+        ? combine(
+            requests.map(({ division }) => division as Round),
+            map,
+          )
+        : (first.division as Round),
+      map,
+      views,
+      isRead,
+      isBatch,
+      isOrdered: first.isOrdered,
+      span: this.spanOf(requests),
+      queues: members.map(({ queue }) => queue),
+      deadline: () => (isBatch ? this.stepDeadlineOf(members) : this.deadlineOf(member)),
+      deadlineMax: isBatch ? -Infinity : table.deadlineMaxOf(table.indexOf(first.handle)),
+      flags: isBatch && !isRead ? AWAITS_OUTCOME : member.flags,
+      wave,
+      onUnlocked: () => this.release(batch),
+    };
+    if (isBatch && !isRead) this.running.set(attempt, members);
     coordinator.run(attempt, (outcome) => {
-      for (const { handle } of batch) {
-        const pendingIndex = table.indexOf(handle);
-        if (pendingIndex >= 0) table.endTransaction(pendingIndex);
+      this.running.delete(attempt);
+      if (batch !== null && outcome.kind === 'done') this.batcherOf(member).onSuccess(batch, this.deps.now());
+      else if (batch !== null) this.batcherOf(member).onFailure(batch);
+      if (isRead || slowShardOf(outcome) !== null) this.release(batch);
+      if (outcome.kind === 'done') {
+        if (isBatch) metrics.transactionsBatched.inc(requests.length);
+        if (this.slowShards.size > 0) for (const shard of views.keys()) this.slowShards.delete(shard);
+        let at = 0;
+        for (const each of members) this.finish(each, outcome.results.slice(at, (at += each.requestCount)));
+      } else if (outcome.kind === 'unknown' || (outcome.kind === 'failed' && !isBatch)) {
+        for (const each of members)
+          this.finish(
+            each,
+            each.requests.map(() => outcome.result),
+          );
+      } else {
+        this.prepareRetry(requests, views, isRead, outcome);
+        for (const each of members) this.finish(each, null);
       }
-      done(this.resultsOf(batch, views, outcome));
     });
   }
 
-  private attemptOf(batch: readonly HeldRequest[], views: ReadonlyMap<GroupId, ShardView>): Attempt {
-    const { table, spans } = this.deps;
-    const first = batch[0] as HeldRequest;
-    const firstIndex = table.indexOf(first.handle);
-    const indexes = batch.map(({ handle }) => table.indexOf(handle));
-    const isRead = !indexes.some((pendingIndex) => table.isWrite(pendingIndex));
-    const asksQuorum = indexes.some((index) => consistencyOf(table.flagsOf(index)) === Consistency.quorum);
-    const writeFlags = table.has(firstIndex, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
-    const plans = batch.map(({ division }) => division as Round);
-    let deadline = table.deadlineOf(firstIndex);
-    return {
-      plan: plans.length === 1 ? (first.division as Round) : combine(plans),
-      map: this.deps.views.map,
-      routingEpochs: new Map([...views].map(([shard, { routingEpoch }]) => [shard, routingEpoch])),
-      isRead,
-      isOrdered: first.isOrdered,
-      span: spans?.spanOf(first.handle) ?? null,
-      queue: table.queueOf(firstIndex),
-      get deadline() {
-        const pendingIndex = table.indexOf(first.handle);
-        return pendingIndex < 0 ? deadline : (deadline = table.deadlineOf(pendingIndex));
-      },
-      deadlineMax: table.deadlineMaxOf(firstIndex),
-      flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
-    };
+  /** A batch's steps appear in the trace of its first traced request. */
+  private spanOf(requests: readonly HeldRequest[]): Span | null {
+    const { spans } = this.deps;
+    let span: Span | null = null;
+    if (spans !== null) for (const { handle } of requests) span ??= spans.spanOf(handle) ?? null;
+    return span;
   }
 
-  private resultsOf(
-    batch: readonly HeldRequest[],
-    views: ReadonlyMap<GroupId, ShardView>,
-    outcome: Outcome,
-  ): Uint8Array[] | null {
-    const first = batch[0] as HeldRequest;
-    if (outcome.kind === 'conflict') first.isOrdered = true;
-    else if (outcome.kind === 'stale') {
-      const view = views.get(outcome.shard) as ShardView;
-      this.deps.rejections.inc();
-      if (batch.length > 1) first.isAlone = true;
-      else [first.rejectedBy, first.rejectedEpoch] = [view.shard, view.routingEpoch];
-      this.deps.views.onRejected(view);
-    } else if (outcome.kind === 'failed' && batch.length > 1) for (const held of batch) held.isAlone = true;
-    else {
-      const { result } = outcome;
-      return batch.length > 1 && result[0] === Tag.array ? elementsOf(result) : batch.map(() => result);
-    }
-    return null;
+  /** Leaves each member time for another attempt. */
+  private stepDeadlineOf(members: readonly ClientMember[]): MonoMs {
+    const nowMs = this.deps.now();
+    const earliest = members.reduce((least, { deadline }) => Math.min(least, deadline), Infinity);
+    return nowMs + Math.min(BATCH_STEP_MS_MAX, (earliest - nowMs) / 2);
   }
+
+  private prepareRetry(
+    requests: readonly HeldRequest[],
+    views: ReadonlyMap<GroupId, ShardView>,
+    isRead: boolean,
+    outcome: Outcome,
+  ): void {
+    const first = requests[0] as HeldRequest;
+    const isBatch = requests.length > 1;
+    const slowShard = slowShardOf(outcome);
+    if (outcome.kind === 'stale') {
+      const view = views.get(outcome.shard) as ShardView;
+      this.deps.metrics.rerouted.inc();
+      if (!isBatch) [first.rejectedBy, first.rejectedEpoch] = [view.shard, view.routingEpoch];
+      this.deps.views.onRejected(view);
+    }
+    if (slowShard !== null) this.slowShards.add(slowShard);
+    for (const held of requests) {
+      if (outcome.kind === 'conflict' && !(isRead && isBatch)) held.isOrdered = true;
+      else if (slowShard !== null && held.shards.includes(slowShard)) held.batchRequestsMax = 1;
+      else if (isBatch) held.batchRequestsMax = Math.ceil(requests.length / SPLIT_COUNT);
+    }
+  }
+
+  private finish(member: ClientMember, results: Uint8Array[] | null): void {
+    const { table } = this.deps;
+    if (member.isDone) return;
+    member.isDone = true;
+    for (const { handle } of member.requests) {
+      const pendingIndex = table.indexOf(handle);
+      if (pendingIndex >= 0) table.endTransaction(pendingIndex);
+    }
+    member.onResults(member.requests, results);
+  }
+}
+
+/** A single `prepare` waits for locks instead of being rejected, so its transaction needn't take turns on this node. */
+function hasOnePrepare({ division, shards }: HeldRequest): boolean {
+  return (division as Round).next === undefined && new Set(shards).size <= 2;
+}
+
+/** The primary shard of a transaction with one `prepare` takes no locks, so only the other shard's piece counts. */
+function lockingPartOf({ request, division, shards: [first = 0, second = 0] }: HeldRequest): Uint8Array {
+  const { pieces, next } = division as Round;
+  return pieces.length === 2 && next === undefined
+    ? (pieces[first < second ? 0 : 1] as Piece).request
+    : request;
+}
+
+/** The size of a planned request, including its script's text. */
+function bytesOf({ request, division }: HeldRequest): number {
+  return ((division as Round).remote?.request ?? request).length;
+}
+
+/** The shard that made an attempt fail because it was unavailable or a key stayed locked, or null. */
+function slowShardOf(outcome: Outcome): GroupId | null {
+  if (outcome.kind !== 'failed') return null;
+  return outcome.result[0] === Tag.failed || isLockedResult(outcome.result, 0)
+    ? (outcome.shard ?? null)
+    : null;
 }

@@ -816,6 +816,11 @@ export class CommandContext implements CollectionHost {
     return local.readClock;
   }
 
+  /** Gives the next request of a cross-shard transaction its own seed. */
+  resetRandom(): void {
+    if (this.local === null) this.prng = null;
+  }
+
   /** Random numbers for commands. A write gets the same ones on every replica. All reads share one generator. */
   get random(): Prng {
     return (this.prng ??= new Prng(this.local?.readSalt ?? seedOf(this.clock.tick(this.wallMs), this.salt)));

@@ -41,7 +41,7 @@ import {
   decodeLatin1,
   ShortBytesError,
   type ByteReader,
-  ByteWriter,
+  type ByteWriter,
 } from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from './arguments.js';
 
@@ -173,7 +173,8 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  * - `nodeSession`: the session belongs to a node, not to an SDK client. A node acknowledges its pops
  *   (requests/pops.ts). A shard's limits on sessions and stored replies are higher for nodes than for clients.
  * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
- *   keys that should stay in one shard (base/linked-keys.ts).
+ *   keys that should stay in one shard (base/linked-keys.ts). On the ops of a cross-shard transaction, it means that
+ *   several requests share the transaction, which lowers its limits (docs/decisions/0138-transaction-batches.md).
  * - `sliced`: the caller sends long replies to its client in slices. A read may then return the handle of a stream, and
  *   other results may be larger (docs/decisions/0133-streamed-replies.md). It has no effect on a nested command.
  */
@@ -209,12 +210,20 @@ export function allowSlices(bytes: Uint8Array, commandStart: number): void {
   (bytes[commandStart + 1] as number) |= HeaderFlag.sliced;
 }
 
+/** Sets `HeaderFlag.batch`. */
+export function markAsBatch(request: Uint8Array): void {
+  (request[1] as number) |= HeaderFlag.batch;
+}
+
+export function isBatch(bytes: Uint8Array, commandStart: number): boolean {
+  return ((bytes[commandStart + 1] as number) & HeaderFlag.batch) !== 0;
+}
+
 /** Begins a call for some of the keys of `call`. Its result will be joined with others, so it must not be streamed. */
-export function beginPartOfCall(call: Uint8Array): ByteWriter {
-  const w = new ByteWriter(256);
+export function beginPartOfCall(w: ByteWriter, call: Uint8Array): void {
+  const start = w.length;
   w.bytes(call, 0, CALL_HEAD_BYTES);
-  (w.buffer[1] as number) &= ~HeaderFlag.sliced;
-  return w;
+  (w.buffer[start + 1] as number) &= ~HeaderFlag.sliced;
 }
 
 /** Copies `HeaderFlag.sliced` to a request that replaces `original`, and returns that request. */
@@ -224,9 +233,9 @@ export function slicedLike(original: Uint8Array, request: Uint8Array): Uint8Arra
 }
 
 /** Whether the header of a command in a transaction has flags or a routing epoch, which only a request may have. */
-export function hasRequestFields(bytes: Uint8Array, commandStart: number): boolean {
+export function hasRequestFields(bytes: Uint8Array, commandStart: number, allowedFlags = 0): boolean {
   return (
-    ((bytes[commandStart + 1] as number) & ~HeaderFlag.sliced) !== 0 ||
+    ((bytes[commandStart + 1] as number) & ~(HeaderFlag.sliced | allowedFlags)) !== 0 ||
     routingEpochOf(bytes, commandStart) !== 0
   );
 }

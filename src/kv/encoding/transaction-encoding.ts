@@ -8,6 +8,7 @@
  *   readPart:            part                       validate: stamp
  *   withRemoteKeys, readWithRemoteKeys, only inside a part:
  *                        u32 length | remoteKeys | u32 count | own key… | request
+ *                        With `HeaderFlag.batch`, the request is a part of `eval`s, and its result is an array.
  *
  *   id:     u64 coordinator | u64 sequence
  *   part:   (u32 length | request)…                 fills the rest of the enclosing request

@@ -17,6 +17,7 @@ import {
   expectEnd,
   hasSession,
   HeaderFlag,
+  isBatch,
   isCall,
   isClientWrite,
   isSubjectToWorkSettings,
@@ -251,7 +252,7 @@ export class RequestRunner {
     switch (op) {
       case Op.transaction:
       case Op.readTransaction:
-        if (((bytes[start + 1] as number) & HeaderFlag.batch) === 0) context.usedKeys.begin(state.placements);
+        if (!isBatch(bytes, start)) context.usedKeys.begin(state.placements);
         return runTransaction(context, op === Op.readTransaction, this.scripts);
       case Op.eval:
       case Op.evalRead:
@@ -303,9 +304,9 @@ export class RequestRunner {
       case Op.addLinks:
         return runAddLinks(context, state);
       case Op.prepare:
-        return this.parts.prepare();
+        return this.parts.prepare(isBatch(bytes, start));
       case Op.decide:
-        return this.parts.decide();
+        return this.parts.decide(isBatch(bytes, start));
       case Op.finish:
         return this.parts.finish();
       case Op.resolveTransaction:
@@ -313,7 +314,7 @@ export class RequestRunner {
       case Op.forget:
         return this.parts.forget();
       case Op.readPart:
-        return this.parts.read();
+        return this.parts.read(isBatch(bytes, start));
       case Op.validate:
         return this.parts.validate();
       case Op.skipVersions:

@@ -20,6 +20,8 @@ import { beginNested, readCall, runCommand } from '../commands/registry.js';
 import {
   databaseOf,
   expectEnd,
+  HeaderFlag,
+  isBatch,
   isCall,
   isClientWrite,
   isScript,
@@ -57,6 +59,8 @@ const PART_BYTES_MAX = 64 * 1024 * 1024;
 const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
 const PREPARED_MAX = 16_384;
 const COMMITS_MAX = 65_536;
+const BATCH_STEPS_MAX = 10_000_000;
+const BATCH_REPLY_BYTES_MAX = 1024 * 1024;
 /**
  * The budget for a part's second run. Both runs cost about the same, and this is twice the highest budget that the
  * first run can have had, so the second run won't exhaust it.
@@ -74,6 +78,8 @@ const READ_ONLY = new Rejection(KvError.readOnly);
 export class PartRunner {
   /** The `PartFlag`s of the running part. */
   private flags = 0;
+  /** A further limit on the running part's result. */
+  private replyBytesMax = Infinity;
 
   constructor(
     private readonly c: CommandContext,
@@ -81,7 +87,8 @@ export class PartRunner {
     private readonly scripts: ScriptRunner | null,
   ) {}
 
-  *prepare(): Pausable<void> {
+  *prepare(isInBatch: boolean): Pausable<void> {
+    this.setLimits(isInBatch);
     const { c, state } = this;
     const { reader } = c;
     const { transactions } = state;
@@ -119,7 +126,8 @@ export class PartRunner {
     });
   }
 
-  *decide(): Pausable<void> {
+  *decide(isInBatch: boolean): Pausable<void> {
+    this.setLimits(isInBatch);
     const { c, state } = this;
     const { reader, out } = c;
     const { transactions } = state;
@@ -177,7 +185,8 @@ export class PartRunner {
    * Runs a part of a read-only transaction without taking locks. The result is the part's failure, or `array(2) [the
    * part's result, the encoded ReadStamp]`.
    */
-  *read(): Pausable<void> {
+  *read(isInBatch: boolean): Pausable<void> {
+    this.setLimits(isInBatch);
     const { c, state } = this;
     const { out } = c;
     const mark = out.length;
@@ -216,6 +225,19 @@ export class PartRunner {
     putInt(c.out, hasExpired || hasChanged ? 0 : 1);
   }
 
+  /**
+   * A batch gets no more than any of its requests would get alone, so none can use another's budget. The limits are low,
+   * so that a heavy request is soon separated from the others.
+   */
+  private setLimits(isInBatch: boolean): void {
+    this.replyBytesMax = isInBatch ? BATCH_REPLY_BYTES_MAX : Infinity;
+    if (!isInBatch) return;
+    const { work } = this.state;
+    const { sliceStepsLeft } = work;
+    work.reset(Math.min(work.stepsLeft, BATCH_STEPS_MAX), work.memoryBytesMax);
+    work.beginSlice(sliceStepsLeft);
+  }
+
   /** All rounds of a transaction see the keys as of the first round's time, but each round takes new ticks. */
   private firstRunMoment(earlier: PreparedPart | null): PartMoment {
     const { c, state } = this;
@@ -249,6 +271,7 @@ export class PartRunner {
     work.reset(SECOND_RUN.requestStepsMax, SECOND_RUN.requestMemoryBytesMax, SECOND_RUN.stepsPerElement);
     work.beginSlice(sliceStepsLeft);
     work.makeRepeatable();
+    this.setLimits(false);
     c.reader.reset(prepared.part);
     c.setIgnoresLimits(true);
     try {
@@ -321,6 +344,7 @@ export class PartRunner {
         out.length -= resultAt - mark;
         return false;
       }
+      if (out.length - firstAt > this.replyBytesMax) throw REPLY_TOO_LARGE;
       if (state.work.shouldPause) yield;
     }
     if (count > 1 && out.length - firstAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
@@ -334,10 +358,12 @@ export class PartRunner {
     const { buffer, position: start, end } = reader;
     const op = readOp(reader);
     const isWrite = isWriteOp(op);
-    if (hasRequestFields(buffer, start)) throw malformed('flags in a part');
+    if (hasRequestFields(buffer, start, op === Op.withRemoteKeys ? HeaderFlag.batch : 0))
+      throw malformed('flags in a part');
     if (isWrite && !c.isWrite) throw malformed('a write in a transaction of reads');
     if (state.readOnly.isOn && !c.ignoresLimits && isClientWrite(buffer, start, end)) throw READ_ONLY;
     beginNested(c, databaseOf(buffer, start), isWrite);
+    c.resetRandom();
     if (isCall(op)) {
       if ((this.flags & PartFlag.drains) !== 0) c.beginDraining();
       state.isDraining = (this.flags & PartFlag.drains) !== 0;
@@ -347,7 +373,7 @@ export class PartRunner {
     } else if (isTransaction(op)) yield* runTransaction(c, !isWrite, this.scripts);
     else if (isScript(op)) yield* runEval(c, !isWrite, this.scripts, null);
     else if ((op === Op.withRemoteKeys || op === Op.readWithRemoteKeys) && c === this.c)
-      yield* runWithRemoteKeys(c, this.state, {
+      yield* runWithRemoteKeys(c, this.state, isBatch(buffer, start), {
         part: (inner) => this.runPart(inner),
         request: (inner) => this.runRequest(inner),
       });

@@ -3,13 +3,23 @@
  * the request, on a scratch state that holds all of the request's keys. The keys that belong to other shards are called
  * *remote keys*. Large collections are shared with the scratch state instead of being copied. Afterward, the shard
  * stores its own changed keys, and returns the changed remote keys in the result. Each changed key gets one event in
- * the change feed.
+ * the change feed. The scripts of a batch share the scratch state, and each one's changes are stored separately.
  */
-import { appendCommand, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
+import { appendCommand, ByteReader, ByteWriter, PlacementHint, SLOT_COUNT } from '../../base/index.js';
 import { CommandContext, KeysApartError, type KeyGuard } from '../commands/command-context.js';
 import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
 import { rejectOverLimit } from '../encoding/arguments.js';
-import { DATABASE_COUNT, malformed, readKey } from '../encoding/command-encoding.js';
+import {
+  DATABASE_COUNT,
+  databaseOf,
+  KEY_BYTES_MAX,
+  keyCountOfScriptAt,
+  malformed,
+  Op,
+  readKey,
+  readOp,
+  readValue,
+} from '../encoding/command-encoding.js';
 import { putArray, putBytes } from '../encoding/result.js';
 import { REMOTE_KEY_BYTES_MAX, keyIdOf } from '../encoding/transaction-encoding.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
@@ -17,7 +27,7 @@ import { EventKind, EventName } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import { ShardState } from '../state/shard-state.js';
 import type { Item } from '../table/item.js';
-import type { Pausable } from '../work-budget.js';
+import { stepsForLookup, type Pausable } from '../work-budget.js';
 import { TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
 
 const ONLY_DECLARED_KEYS =
@@ -36,7 +46,8 @@ interface ScratchKey {
 
 /** Tracks the scratch state's keys. It observes their changes by acting as that state's change feed. */
 class ScratchKeys extends ChangeFeed implements KeyGuard {
-  readonly keys = new Map<string, ScratchKey>();
+  /** The keys that the running request may use. */
+  keys = new Map<string, ScratchKey>();
   /**
    * Which keys are being loaded into the scratch state, or null once loading has finished. During loading, every key
    * that is looked up in the scratch state is added to `keys`.
@@ -101,7 +112,12 @@ export interface NestedRunners {
  * Runs a request that carries remote keys (`Op.withRemoteKeys` or `Op.readWithRemoteKeys`). `c.reader` must be at its
  * operands. For a write, the caller must have created a savepoint.
  */
-export function* runWithRemoteKeys(c: CommandContext, state: ShardState, run: NestedRunners): Pausable<void> {
+export function* runWithRemoteKeys(
+  c: CommandContext,
+  state: ShardState,
+  isBatch: boolean,
+  run: NestedRunners,
+): Pausable<void> {
   const { reader, out, isWrite } = c;
   const { hashSeed, limits, work } = state;
   work.charge(SCRATCH_STEPS);
@@ -133,7 +149,9 @@ export function* runWithRemoteKeys(c: CommandContext, state: ShardState, run: Ne
     if (!(yield* run.part(inner))) throw malformed('remote keys');
     keys.loads = 'own';
     for (let left = reader.u32(); left > 0; left--) {
-      shareOwnKey(c, inner);
+      const database = reader.u8();
+      if (database >= DATABASE_COUNT) throw malformed('database of a key');
+      shareOwnKey(c, inner, database, reader.buffer.subarray(readKey(reader), reader.position));
       if (c.shouldPause()) yield;
     }
     keys.loads = null;
@@ -143,27 +161,85 @@ export function* runWithRemoteKeys(c: CommandContext, state: ShardState, run: Ne
     work.spend(0, heapBytes);
     scratch.budget = { ...scratch.budget, bytesMax: scratch.charge + Math.max(1, work.memoryBytesLeft) };
 
+    const writes = new ByteWriter(64);
+    const runOne = function* (request: Uint8Array): Pausable<void> {
+      inner.out = out;
+      inner.isWrite = isWrite;
+      inner.reader.reset(request);
+      yield* run.request(inner);
+      while (!scratch.commit()) yield;
+      for (const messages of scratch.messages.splice(0)) state.messages.push(messages);
+      inner.closeCollections();
+      yield* storeChanges(c, inner, keys.keys.values(), writes);
+    };
     putArray(out, 2);
-    inner.out = out;
-    inner.isWrite = isWrite;
-    inner.reader.reset(reader.buffer, reader.position, reader.end);
-    yield* run.request(inner);
-    while (!scratch.commit()) yield;
-    for (const messages of scratch.messages) state.messages.push(messages);
-    inner.closeCollections();
-    const writes = yield* storeChanges(c, inner, keys.keys.values());
-    putBytes(out, writes);
+    yield* isBatch ? runScripts(c, inner, keys, runOne) : runOne(reader.view(reader.remaining));
+    putBytes(out, writes.view());
   } finally {
     c.onAbandoned?.();
   }
 }
 
-/** Reads one of the shard's own keys from the request, and gives its item to the scratch state. */
-function shareOwnKey(c: CommandContext, inner: CommandContext): void {
-  const { reader, state } = c;
-  const database = reader.u8();
-  if (database >= DATABASE_COUNT) throw malformed('database of a key');
-  const name = reader.buffer.subarray(readKey(reader), reader.position);
+/** Runs the scripts of a batch, which are at `c.reader`'s position. Each one can use only the keys that it declares. */
+function* runScripts(
+  c: CommandContext,
+  inner: CommandContext,
+  keys: ScratchKeys,
+  runOne: (script: Uint8Array) => Pausable<void>,
+): Pausable<void> {
+  const { reader, out } = c;
+  const all = keys.keys;
+  putArray(out, 0);
+  const countAt = out.length - 4;
+  for (let count = 1; reader.remaining > 0; count++) {
+    const script = reader.view(reader.u32());
+    keys.keys = yield* declaredKeysOf(c, script, all);
+    inner.usedKeys.clear();
+    yield* runOne(script);
+    for (const key of keys.keys.values()) {
+      // The shard now uses the value that the script has built, so the scratch state must not edit it in place.
+      if (key.change !== null && !key.isRemoteKey) {
+        inner.state.select(key.database);
+        if (inner.findKey(key.name, 0, key.name.length)) inner.state.removeFound(EventKind.deleted);
+        shareOwnKey(c, inner, key.database, key.name);
+      }
+      key.change = null;
+      key.event = EventName.ofKind;
+      if (c.shouldPause()) yield;
+    }
+    c.work.setHeapBytes(0);
+    out.putU32(countAt, count);
+    if (c.shouldPause()) yield;
+  }
+}
+
+function* declaredKeysOf(
+  c: CommandContext,
+  script: Uint8Array,
+  all: ReadonlyMap<string, ScratchKey>,
+): Pausable<Map<string, ScratchKey>> {
+  const reader = new ByteReader(script);
+  if (readOp(reader) !== Op.eval) throw malformed('a batch with remote keys that is not all scripts');
+  reader.skip(keyCountOfScriptAt(script, reader.position, script.length) - reader.position);
+  const keyCount = reader.u32();
+  reader.u32();
+  const declared = new Map<string, ScratchKey>();
+  for (let left = keyCount; left > 0; left--) {
+    const start = readValue(reader);
+    const length = reader.position - start;
+    if (length > KEY_BYTES_MAX) throw malformed('key of a script');
+    c.work.charge(stepsForLookup(length, false));
+    const id = keyIdOf(databaseOf(script, 0), script, start, reader.position);
+    const key = all.get(id);
+    if (key !== undefined) declared.set(id, key);
+    if (c.shouldPause()) yield;
+  }
+  return declared;
+}
+
+/** Gives the item of one of the shard's own keys to the scratch state. */
+function shareOwnKey(c: CommandContext, inner: CommandContext, database: number, name: Uint8Array): void {
+  const { state } = c;
   inner.state.select(database);
   inner.findKey(name, 0, name.length);
   state.select(database, true);
@@ -188,13 +264,13 @@ function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, e
   }
 }
 
-/** Stores the shard's own changed keys. Returns the requests that write the changed remote keys in their shards. */
+/** Stores the shard's own changed keys. Appends the requests that write the changed remote keys to `writes`. */
 function* storeChanges(
   c: CommandContext,
   inner: CommandContext,
   keys: Iterable<ScratchKey>,
-): Pausable<Uint8Array> {
-  const writes = new ByteWriter(64);
+  writes: ByteWriter,
+): Pausable<void> {
   const call = new ByteWriter(64);
   for (const key of keys) {
     const { database, name, change } = key;
@@ -212,7 +288,6 @@ function* storeChanges(
     }
     if (c.shouldPause()) yield;
   }
-  return writes.view();
 }
 
 function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, exists: boolean): void {

@@ -69,6 +69,7 @@ export const MARKS = [
   'collection_scan_continued',
   'database_flushed',
   'cross_shard_request',
+  'cross_shard_batched',
   ...STEPS.map((step) => `slot_migration_${step}` as const),
   ...STEPS.map((step) => `struck_${step}` as const),
 ] as const;
@@ -109,6 +110,7 @@ const MARK_BY_METRIC: Readonly<Record<string, Mark>> = {
   raft_reads_in_log_total: 'read_in_log',
   raft_proposals_failed_total: 'proposal_rejected',
   forward_failures_total: 'forward_failed',
+  cross_shard_batched_total: 'cross_shard_batched',
   cache_evicted_total: 'evicted',
   rule_rejected_total: 'prefix_full',
   rule_evicted_total: 'evicted_by_rule',

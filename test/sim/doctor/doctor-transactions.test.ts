@@ -75,9 +75,10 @@ test('finding prefix_conflicts: the prefix with the most lock conflicts is place
   const world = await DoctorWorld.settled(2, 2);
   const [first, second] = [keyIn(world, 1, 'stock:'), keyIn(world, 2, 'stock:')];
   const contend = (): TransactionsResponse => {
-    for (let round = 0; round < 15; round++, world.run(500))
-      for (const machine of world.three)
-        for (let client = 0; client < 3; client++) send(world, machine, ['MSET', first, 'v', second, 'v']);
+    // Only different nodes' transactions conflict, because one node's share a batch or take turns.
+    for (let round = 0; round < 75; round++, world.run(100))
+      for (const machine of world.three) send(world, machine, ['MSET', first, 'v', second, 'v']);
+    world.run(1000);
     let reply: TransactionsResponse | null = null;
     world.cluster.call(
       world.three[0],

@@ -33,6 +33,7 @@ const LOCK_TABLE = 'src/kv/lock-table.ts';
 const PARTS = 'src/kv/transactions/parts.ts';
 const FOOTPRINT = 'src/kv/transactions/footprint.ts';
 const COORDINATOR = 'src/gateway/transactions/coordinator.ts';
+const RUNNER = 'src/gateway/transactions/transaction-runner.ts';
 const RESOLVER = 'src/gateway/transactions/resolver.ts';
 const SLOT_MIGRATION_COMMANDS = 'src/kv/requests/slot-migration-commands.ts';
 const CUT_TAKER = 'src/admin/backup/cut-taker.ts';
@@ -159,10 +160,10 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: "a coordinator doesn't abort while its decide may have been applied",
     arena: CRASHES,
     file: COORDINATOR,
-    find: "      return { kind: 'done', result: reply };",
+    find: "      return { kind: 'unknown', result: reply };",
     // The coordinator's own assertion would otherwise stop the run before a checker could.
     replace:
-      "      return this.abort(Object.assign(transaction, { phase: 'rejected' }), { kind: 'done', result: reply });",
+      "      return this.abort(Object.assign(transaction, { phase: 'rejected' }), { kind: 'unknown', result: reply });",
   },
   {
     name: 'parallel-attempt-waits',
@@ -171,6 +172,30 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     file: COORDINATOR,
     find: 'const prepareHead = waits ?',
     replace: 'const prepareHead = isFirst ?',
+  },
+  {
+    name: 'batch-shares-error',
+    rule: 'a request gets the error of an aborted attempt only if it ran alone',
+    arena: scenario('failingMembers'),
+    file: RUNNER,
+    find: "outcome.kind === 'failed' && !isBatch",
+    replace: "outcome.kind === 'failed'",
+  },
+  {
+    name: 'batch-shares-keys',
+    rule: "a script can't use a key that only another script of its batch declares",
+    arena: scenario('failingMembers'),
+    file: 'src/kv/transactions/remote-keys.ts',
+    find: 'keys.keys = yield* declaredKeysOf(c, script, all);',
+    replace: '',
+  },
+  {
+    name: 'batch-order-differs',
+    rule: "all shards run a batch's requests in the same order",
+    arena: { kind: 'node', ...TRANSACTION_RUNS.batches },
+    file: COORDINATOR,
+    find: 'else part.indexes.push(index);',
+    replace: 'else if (shard % 2 === 0) part.indexes.unshift(index); else part.indexes.push(index);',
   },
   {
     name: 'finish-at-present-time',

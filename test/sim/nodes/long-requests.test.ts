@@ -117,6 +117,19 @@ test('C7 a long script with keys in two shards runs to its end', () => {
   expect(world.askAt(via, 'MGET', KEY, KEY_OF_SHARD_2)).toBe('[1 1]');
 });
 
+test.each([
+  ['participant', KEY],
+  ['primary shard', KEY_OF_SHARD_2],
+])('C7 a batch of cross-shard transactions waits for a long script in its %s', (_, key) => {
+  const world = new SlowWorld({}, () => ({ ...SLOW, turnMs: 24, sliceSteps: 200 }));
+  const via = world.followerOf(2);
+  sendRedis(world, via, [['EVAL', SPIN, '1', key]]);
+  world.run(50);
+  const increment = [['MULTI'], ['INCR', KEY], ['INCR', KEY_OF_SHARD_2], ['EXEC']];
+  const replies = sendRedis(world, via, [...increment, ...increment])();
+  expect([replies[3], replies[7]]).toEqual(['[1 1]', '[2 2]']);
+});
+
 test('requests time out once a busy shard is cut off', () => {
   const world = new SlowWorld();
   const via = world.followerOf(1);

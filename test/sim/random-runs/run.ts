@@ -278,7 +278,12 @@ class Run {
     if (this.swarm.kinds.some(isSlotMigration) && this.swarm.memory === null)
       this.keyspaceClients.push(new SimKeyspaceClient(world, prng.stream('keyspace'), this.marks));
     if (this.swarm.hasCrossShardClients)
-      this.crossShard = new CrossShardClients(world, prng.stream('cross-shard'), this.swarm.memory !== null);
+      this.crossShard = new CrossShardClients(
+        world,
+        prng.stream('cross-shard'),
+        this.swarm.memory !== null,
+        this.swarm.hasCrossShardCrowd,
+      );
   }
 
   play(): void {

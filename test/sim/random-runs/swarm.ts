@@ -34,6 +34,8 @@ export interface Swarm {
   readonly hasCollections: boolean;
   /** Whether additional clients send cross-shard transactions. */
   readonly hasCrossShardClients: boolean;
+  /** Whether there are enough of those clients on one node to fill batches. */
+  readonly hasCrossShardCrowd?: boolean;
   /** A client's longest pause between two requests. */
   readonly thinkMsMax: number;
   readonly network: NetworkProfile;

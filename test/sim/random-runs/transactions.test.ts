@@ -8,9 +8,10 @@ import { TRANSACTION_RUNS } from '../transactions/runs.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation } from './run.js';
 
-test.each(['crashes', 'moving', 'full'] as const)(
+test.each(['crashes', 'moving', 'batches', 'full'] as const)(
   'E230 transactions across shards keep their sums, form no cycle, and leave no lock: %s',
   (name) => {
+    let batched = 0;
     for (let seed = 1; seed <= seedsToPlay(1, 60); seed++) {
       const report = runSimulation({
         seed,
@@ -20,6 +21,8 @@ test.each(['crashes', 'moving', 'full'] as const)(
       });
       expect(report.failure, `npm run sim -- --transactions ${name} --seed ${seed} --steps 200`).toBe(null);
       expect(report.marks.get('cross_shard_request')).toBeGreaterThan(0);
+      batched += report.marks.get('cross_shard_batched') ?? 0;
     }
+    if (name === 'batches') expect(batched).toBeGreaterThan(0);
   },
 );

@@ -13,6 +13,7 @@ import { TripletWorkload } from './triplet-workload.js';
 
 /** The simulated client has no SDK. Allowing RENAMENX would change the runs of the recorded seeds. */
 const OMITTED_KINDS = ['SDK transaction', 'bank audit by SDK MGET', 'SDK LMOVE', 'RENAMENX'];
+const CROWD_CLIENTS = 18;
 const BRANCHES = ['tx:{bank0}', 'tx:{bank1}', 'tx:{bank2}', 'tx:{bank3}'];
 const ACCOUNTS = BRANCHES.flatMap((branch) => [`${branch}a`, `${branch}b`]);
 
@@ -29,7 +30,7 @@ export class CrossShardClients {
   readonly conserving: readonly SimWorkload[];
 
   /** If `evicts` is true, any key may be evicted, which only the shared keys workload tolerates. */
-  constructor(world: ClientWorld, prng: Prng, evicts = false) {
+  constructor(world: ClientWorld, prng: Prng, evicts = false, hasCrowd = false) {
     const kinds = new RequestKinds(OMITTED_KINDS);
     // Clients start during the faults, so these workloads begin with no keys.
     this.conserving = [
@@ -51,8 +52,13 @@ export class CrossShardClients {
     const workloads = evicts
       ? [shared, shared, shared]
       : [shared, this.lists, this.lists, conserving, conserving, conserving];
-    this.clients = workloads.map(
-      (workload, i) => new SimWorkloadClient(world, prng.stream(`${i}`), workload),
+    const crowd = Array.from({ length: hasCrowd ? CROWD_CLIENTS : 0 }, (_, i) =>
+      i % 3 === 0 ? conserving : this.lists,
+    );
+    const oneNode = { ...world, addresses: world.addresses.slice(0, 1) };
+    this.clients = [...workloads, ...crowd].map(
+      (workload, i) =>
+        new SimWorkloadClient(i < workloads.length ? world : oneNode, prng.stream(`${i}`), workload),
     );
   }
 

@@ -36,6 +36,18 @@ export const TRANSACTION_RUNS = {
     ],
     swarm: { ...BUSY, faultsPerSecond: 5 },
   },
+  /** Many clients of one node share batches, while nodes fail and keys move. */
+  batches: {
+    faults: ['crash', 'pause', 'one_way', 'transfer', 'slot_migration', 'slot_migration'],
+    swarm: {
+      ...BUSY,
+      nodes: 3,
+      shards: 4,
+      clients: { resp: 1, sdk: 0, scanners: 0 },
+      faultsPerSecond: 1.5,
+      hasCrossShardCrowd: true,
+    },
+  },
   /** Parts pause, exceed their budgets, and use keys that are on disk or under rules. */
   hostile: {
     faults: ['crash', 'long_crash', 'transfer', 'slot_migration'],

@@ -11,95 +11,25 @@ import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { commandsOf, submitTo } from '../faults/late-commands.js';
 import { merging, splitting } from '../slot-migrations/requests.js';
-import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
-import { whatIsUnfinished } from './cross-shard-clients.js';
+import { BATCH_SCENARIOS } from './batch-scenarios.js';
+import {
+  A,
+  B,
+  C,
+  INCREMENT,
+  NEAR_A,
+  PARTICIPANT,
+  PRIMARY,
+  SHARDS,
+  STEPS,
+  TransactionWorld,
+} from './transaction-world.js';
 
-const SHARDS = 3;
-const [PARTICIPANT, PRIMARY] = [1, 3];
-const [A, NEAR_A] = keysOf(PARTICIPANT, SHARDS, 2) as [string, string];
-const [B] = keysOf(2, SHARDS, 1) as [string];
-const [C] = keysOf(PRIMARY, SHARDS, 1) as [string];
 const INCREMENT_ALL = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end";
-const INCREMENT = multi(['INCR', A], ['INCR', C]);
 /** The script needs an extra round, in which the primary shard also holds locks. */
 const BOTH_FORMS = [INCREMENT, [script(INCREMENT_ALL, [A, C])]];
-const STEPS = ['prepared', 'decided', 'finished'] as const;
 const RESOLVED_MS = 5_000;
-
-class TransactionWorld extends CacheWorld {
-  constructor(seed: number, nodes = 3) {
-    super({ shards: SHARDS, seed, nodes });
-  }
-
-  /** A node that leads neither the participant nor the primary shard. */
-  get bystander(): Machine {
-    const leaders = [PARTICIPANT, PRIMARY].map((group) => this.leaderOf(group));
-    return must(
-      this.cluster.machines.find((machine) => machine.life !== null && !leaders.includes(machine)),
-      'bystander',
-    );
-  }
-
-  get isLocked(): boolean {
-    return (this.checkers.owners.of(PARTICIPANT)?.preparedParts ?? 0) > 0;
-  }
-
-  /** Sends the request, and runs until the first replica has applied this step. Returns a function that waits for the replies. */
-  sendUntil(coordinator: Machine, request: RespRequest, step: (typeof STEPS)[number]): () => string[] {
-    const replies = sendRedis(this, coordinator, request);
-    const isDecided = (): boolean => (this.checkers.owners.of(PRIMARY)?.commitRecords ?? 0) > 0;
-    this.stepUntil('prepared', 1_000, () => this.isLocked);
-    if (step !== 'prepared') this.stepUntil('decided', 1_000, isDecided);
-    if (step === 'finished') this.stepUntil('finished', 1_000, () => !this.isLocked);
-    return replies;
-  }
-
-  /**
-   * In a five-node cluster, moves replicas so that the participant shares only one node with the other shards. Returns
-   * each side's remaining nodes.
-   */
-  separate(): { participantOnly: Machine[]; primaryOnly: Machine[] } {
-    const nodesOf = (group: number): number[] => this.shard(group).replicas.map(({ node }) => node);
-    this.set('rebalance', 'manual');
-    this.settle(({ shards }) => shards[0]?.replicas.length === 5);
-    const [common = 0, ...own] = nodesOf(PARTICIPANT);
-    const others = [1, 2, 3, 4, 5].filter((node) => node !== common && !own.includes(node));
-    for (const group of [2, PRIMARY]) {
-      for (const from of nodesOf(group).filter((node) => own.includes(node))) {
-        const to = must(
-          [common, ...others].find((node) => !nodesOf(group).includes(node)),
-          'node',
-        );
-        this.manage({ action: 'migrate', group, from, to });
-        this.settle(() => true);
-      }
-    }
-    const machinesOf = (nodes: number[]): Machine[] => nodes.map((node) => this.machineOf(node));
-    return { participantOnly: machinesOf(own), primaryOnly: machinesOf(others) };
-  }
-
-  untilFinished(msMax = 30_000): void {
-    const endMs = this.loop.now() + msMax;
-    while (this.loop.now() < endMs && whatIsUnfinished(this.checkers) !== null) this.run(20);
-    assert.equal(whatIsUnfinished(this.checkers), null);
-  }
-
-  restart(...machines: Machine[]): void {
-    for (const machine of machines) this.cluster.start(machine);
-    this.until('ready', 30_000, () => (this.cluster.ready ? null : 'not ready'));
-  }
-
-  /** Reads A and C with separate commands, so that no transaction hides a difference. */
-  counts(): number[] {
-    return [A, C].map((key) => Number(askRedis(this, this.leaderOf(PARTICIPANT), ['INCRBY', key, '0'])));
-  }
-
-  /** Whether any transaction was aborted by a `resolve`. */
-  get hasRaisedFloor(): boolean {
-    return this.cluster.machines.some(({ life }) => life?.kvs.some((kv) => kv.transactions.floor > 0));
-  }
-}
 
 function coordinatorDies(seed: number): void {
   const world = new TransactionWorld(seed);
@@ -335,7 +265,8 @@ async function readsAfterCommit(seed: number): Promise<void> {
 function coordinatorDiesWithWaiters(seed: number): void {
   const world = new TransactionWorld(seed);
   const coordinator = world.bystander;
-  for (let i = 0; i < 8; i++) sendRedis(world, coordinator, INCREMENT);
+  // WATCH keeps them out of batches, so they wait in the shard.
+  for (let i = 0; i < 8; i++) sendRedis(world, coordinator, [['WATCH', NEAR_A], ...INCREMENT]);
   const via = world.leaderOf(PARTICIPANT);
   world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(PRIMARY)?.commitRecords ?? 0) > 0);
   world.cluster.crash(coordinator, 'kill');
@@ -393,6 +324,7 @@ function coordinatorStops(seed: number): void {
 }
 
 export const TRANSACTION_SCENARIOS = {
+  ...BATCH_SCENARIOS,
   coordinatorDiesWithWaiters,
   slowNetwork,
   splitAmongSlowTransactions,

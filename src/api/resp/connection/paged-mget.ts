@@ -7,7 +7,7 @@
  * finishes. Once the reply has started, the only way to report a failure is to close the connection, so a failed page
  * is retried before giving up.
  */
-import { ByteReader, copyBytes, type ByteWriter, type MonoMs } from '../../../base/index.js';
+import { ByteReader, copyBytes, ByteWriter, type MonoMs } from '../../../base/index.js';
 import {
   ARRAY_HEAD_BYTES,
   beginPartOfCall,
@@ -65,7 +65,8 @@ export class PagedMget {
   /** Returns the MGET of the next page's keys, whose result must be passed to `takePage`. */
   nextPage(): Uint8Array {
     const { bytes, keys, next } = this;
-    const w = beginPartOfCall(bytes);
+    const w = new ByteWriter();
+    beginPartOfCall(w, bytes);
     w.bytes(bytes, keys.end(next), keys.end(next + this.count));
     this.isReading = true;
     return w.view();

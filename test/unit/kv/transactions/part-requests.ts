@@ -10,6 +10,7 @@ import {
   encodeImportKey,
   encodeResolveTransaction,
   isWriteOp,
+  markAsBatch,
   Op,
 } from '../../../../src/kv/index.js';
 
@@ -22,6 +23,11 @@ function requestOf(begin: (w: ByteWriter) => void, part: readonly Uint8Array[] =
 
 const idOf = (sequence: number): { coordinator: number; sequence: number } => ({ coordinator: 7, sequence });
 
+export function asBatch(request: Uint8Array): Uint8Array {
+  markAsBatch(request);
+  return request;
+}
+
 export const step = {
   prepare: (sequence: number, part: readonly Uint8Array[], flags = 0): Uint8Array =>
     requestOf((w) => beginPrepare(w, { id: idOf(sequence), flags, mapVersion: 3 }, 9), part),
@@ -33,11 +39,12 @@ export const step = {
   forget: (sequence: number): Uint8Array => requestOf((w) => encodeForget(w, [idOf(sequence)])),
   read: (part: readonly Uint8Array[]): Uint8Array => requestOf((w) => beginCommand(w, Op.readPart), part),
   validate: (stamp: Uint8Array): Uint8Array => Uint8Array.of(Op.validate, 0, 0, 0, ...stamp),
-  /** The remote keys are strings without an expiry. */
+  /** The remote keys are strings without an expiry. Several requests form a batch. */
   withRemoteKeys(
     remoteKeys: Record<string, string>,
     ownKeys: readonly string[],
     request: Uint8Array,
+    ...more: Uint8Array[]
   ): Uint8Array {
     const imports = Object.entries(remoteKeys).map(([key, value]) =>
       requestOf((w) =>
@@ -52,7 +59,9 @@ export const step = {
         requestOf(() => undefined, imports),
         keys,
       );
-      w.bytes(request);
+      if (more.length === 0) return w.bytes(request);
+      markAsBatch(w.buffer);
+      w.bytes(requestOf(() => undefined, [request, ...more]));
     });
   },
 };

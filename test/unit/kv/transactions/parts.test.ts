@@ -14,7 +14,7 @@ import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { encoded, setRules } from '../rules/rule-driver.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
 import { seedsToPlay } from '../../../support/runner/run-length.js';
-import { step } from './part-requests.js';
+import { asBatch, step } from './part-requests.js';
 
 const newShard = (): KvDriver => new KvDriver({ scripts: scriptRunner });
 
@@ -161,9 +161,38 @@ test('a script with remote keys may use only its declared keys', () => {
   expect(shard.read(call('dbsize'))).toBe(0n);
 });
 
+test('each script of a batch makes its own changes to large values, and an abort undoes them all', () => {
+  const shard = new KvDriver({ scripts: scriptRunner, valueBytesMax: 2 ** 21 });
+  shard.run(call('setrange', 'text', 99_999, 'x'));
+  shard.run(call('rpush', 'list', ...Array.from({ length: 3000 }, (_, i) => `element ${i}`)));
+  const edit = `redis.call('SETRANGE', KEYS[1], ARGV[1], 'y') redis.call('LPOP', KEYS[2]) assert(ARGV[1] ~= '1')`;
+  const scripts = ['0', '1', '2'].map((at) => evalCommand(edit, ['text', 'list', 'remoteKey'], [at]));
+  const part = [step.withRemoteKeys({ remoteKey: 'v' }, ['text', 'list'], scripts[0]!, ...scripts.slice(1))];
+  const look = (): Shown[] => [shard.read(call('getrange', 'text', 0, 2)), shard.read(call('llen', 'list'))];
+  shard.apply(asBatch(step.prepare(1, part)), step.finish(1, false));
+  expect(look()).toEqual(['$\0\0\0', 3000n]);
+  shard.apply(asBatch(step.prepare(2, part)), step.finish(2));
+  expect(look()).toEqual(['$y\0y', 2998n]);
+  expect(shard.kv.lastVersion).toBe(2 + 4);
+});
+
+test('a batch has lower limits on its work and its result than a single transaction', () => {
+  const shard = new KvDriver({ scripts: scriptRunner, valueBytesMax: 2 ** 21 });
+  shard.run(call('setrange', 'text', 1024 * 1024, 'x'));
+  const heavy = evalCommand("for i = 1, 100 do redis.call('BITCOUNT', KEYS[1]) end", ['text']);
+  for (const [sequence, request] of [heavy, cmd.get('text')].entries()) {
+    expect(shard.run(asBatch(step.decide(1 + sequence, [request])))).toMatch(/^-/);
+    expect(shard.run(step.decide(1 + sequence, [request]))).toHaveLength(1);
+  }
+});
+
 test('corrupt steps neither throw nor make replicas diverge', () => {
   const prng = new Prng(1);
   const moved = step.withRemoteKeys({ remoteKey: 'value' }, ['list'], call('rename', 'list', 'remoteKey'));
+  const increment = evalCommand("redis.call('SET', KEYS[2], redis.call('INCR', KEYS[1]))", [
+    'n',
+    'remoteKey',
+  ]);
   const samples = [
     step.prepare(1, [
       call('rpush', 'list', 'a', 'b'),
@@ -176,6 +205,7 @@ test('corrupt steps neither throw nor make replicas diverge', () => {
       evalCommand("return redis.call('GET', KEYS[1])", ['n']),
     ]),
     step.decide(1, []),
+    asBatch(step.prepare(1, [step.withRemoteKeys({ remoteKey: 'v' }, ['n'], increment, increment)])),
     step.read([step.withRemoteKeys({ remoteKey: 'value' }, ['n'], call('lcs', 'n', 'remoteKey'))]),
     step.validate(new Uint8Array(25)),
     ...[step.finish(1), step.finish(1, false), step.forget(1), step.forget(2), step.resolve(1)],
