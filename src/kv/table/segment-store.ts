@@ -327,6 +327,8 @@ export class SegmentStore {
 
   /** Memory of segments and large items. */
   get memoryBytes(): number {
+    // The arenas may have freed the segments already.
+    if (this.isRetired && this.views.length === 0) return this.large.memoryBytes;
     let bytes = this.segmentCount * SEGMENT_BYTES + this.large.memoryBytes;
     for (const open of [this.writing, this.compacting]) {
       if (open !== null) bytes -= SEGMENT_BYTES - this.arenas.residentBytesOf(open);

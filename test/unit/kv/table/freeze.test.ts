@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { encodeUtf8, Prng } from '../../../../src/base/index.js';
 import { EventKind } from '../../../../src/kv/feed/feed-events.js';
 import { Item } from '../../../../src/kv/table/item.js';
+import { SHARED_ARENAS } from '../../../../src/kv/table/arenas.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
 import type { FrozenItems } from '../../../../src/kv/table/table.js';
 import { latin1 } from '../kv-driver.js';
@@ -150,6 +151,20 @@ test('a flush keeps the items that a view has not read yet, and frees them as th
   take(frozen, 2000, seen);
   expect(seen).toHaveLength(5000);
   expect(table.pinnedBytes).toBe(0);
+});
+
+test("a second flush frees its items although a view of the first one's is still open", () => {
+  const state = new ShardState({ hashSeed: 7, firstSlot: 0, lastSlot: 16383 });
+  const { table } = state;
+  put(state, 'first', 'v');
+  const frozen = table.freeze();
+  state.clear();
+  const { pinnedBytes } = table;
+  put(state, 'second', 'v');
+  state.clear();
+  while (SHARED_ARENAS.reclaimRetired());
+  expect(table.pinnedBytes).toBe(pinnedBytes);
+  take(frozen, 2, []);
 });
 
 test('a view of a closed table ends early, and reports that', () => {
