@@ -241,7 +241,7 @@ export const nodeSettingsSchema = z.strictObject({
         .min(64 * KIB)
         .default(512 * MIB),
       /** A checkpoint is due after this many entries in a group's log, or more if its state is large. */
-      checkpointEntries: z.int().min(16).default(10_000),
+      checkpointEntries: z.int().min(16).default(100_000),
       /**
        * A checkpoint is due once a group's newest checkpoint is this old, if anything has been applied since. 0
        * disables this.

@@ -32,7 +32,7 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   'raft.quiesce': 'true',
   'log.sync': 'true',
   'log.checkpointBytes': '16777216',
-  'log.checkpointEntries': '10000',
+  'log.checkpointEntries': '100000',
   'log.checkpointIntervalMs': '300000',
   'log.bytesMax': '536870912',
   'snapshot.bytesPerSecondMax': '33554432',
