@@ -146,7 +146,7 @@ class Readings {
   buckets(name: string): number[] {
     const counts = new Array<number>(LATENCY_BUCKETS_SECONDS.length + 1).fill(0);
     for (const { cell } of this.families.find((other) => other.name === name)?.cells ?? [])
-      if (!(cell instanceof Counter))
+      if (!(cell instanceof Counter) && cell.count > 0)
         cell.counts.forEach((count, i) => (counts[i] = (counts[i] ?? 0) + count));
     return counts;
   }

@@ -51,12 +51,10 @@ import {
 import { createReplicas, type ReplicaOptions, type ReplicaParts } from '../replicas/index.js';
 import { createMonitoring, EventQueue, type MonitoringParts } from '../monitor/index.js';
 import { CatchUp, Readiness } from './readiness.js';
+import { pollServices } from './service-polls.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
-
-/** Time between two polls of the services. */
-const POLL_MS = 250;
 
 export interface ClusterNodeOptions extends ReplicaOptions {
   readonly ports: NodePorts;
@@ -411,7 +409,7 @@ export class ClusterNode {
         if (error !== null || this.isStopped) return done(error);
         this.host.start();
         this.membership.gossip.start();
-        this.poll();
+        pollServices(this.services, ports, () => this.isStopped);
         this.listeners.open(done);
       });
       this.membership.book.start(this.view.state, ports.clock.monoMs());
@@ -445,14 +443,6 @@ export class ClusterNode {
   /** Called when disk space is low. A checkpoint frees space, because the log before it can be deleted. */
   onDiskLow(): void {
     for (const replica of this.host.all()) replica.checkpoints.start();
-  }
-
-  private poll(): void {
-    if (this.isStopped) return;
-    const { clock, timers } = this.options.ports;
-    const nowMs = clock.monoMs();
-    for (const service of this.services) service.poll?.(nowMs);
-    timers.after(POLL_MS, () => this.poll());
   }
 
   // ---- the cluster's state -------------------------------------------------------------------------------------
