@@ -99,6 +99,12 @@ const IDLE_CHECKS = 4;
  * generation, which then has to grow again.
  */
 const GROWTH_BYTES_MIN = 16 * 1024 * 1024;
+/**
+ * A lightly loaded node counts as idle, but fills its young generation of 32 MiB again within seconds. That growth alone
+ * must not cause the next collection, so this limit applies while the node allocates `ALLOCATING_BYTES_MIN` per check.
+ */
+const REGROWTH_BYTES_MIN = 64 * 1024 * 1024;
+const ALLOCATING_BYTES_MIN = 128 * 1024;
 
 /** Decides when a collection is due: once per idle period, if memory has grown since the last one. */
 export class IdleTime {
@@ -107,11 +113,13 @@ export class IdleTime {
 
   /**
    * `busyShare` is the event loop utilization since the last call. `bytes` is the size of the heap plus all buffers.
+   * `wouldRegrow` means that a shrunken young generation would soon grow again.
    */
-  isDue(busyShare: number, bytes: number): boolean {
+  isDue(busyShare: number, bytes: number, wouldRegrow = false): boolean {
+    const growthBytesMin = wouldRegrow ? REGROWTH_BYTES_MIN : GROWTH_BYTES_MIN;
     this.leastBytes = Math.min(this.leastBytes, bytes);
     this.idleChecks = busyShare < IDLE_SHARE_MAX ? this.idleChecks + 1 : 0;
-    if (this.idleChecks < IDLE_CHECKS || bytes - this.leastBytes < GROWTH_BYTES_MIN) return false;
+    if (this.idleChecks < IDLE_CHECKS || bytes - this.leastBytes < growthBytesMin) return false;
     this.idleChecks = 0;
     this.leastBytes = Infinity;
     return true;
@@ -129,11 +137,16 @@ export function collectWhenIdle(shrinksHeap: boolean): void {
   // This lets the next burst regrow the young generation in two steps instead of five.
   if (shrinksHeap) v8.setFlagsFromString('--semi-space-growth-factor=16');
   const idleTime = new IdleTime();
+  let lastUsedBytes = 0;
   let last = performance.eventLoopUtilization();
   setInterval(() => {
     const now = performance.eventLoopUtilization();
-    const { total_physical_size: heapBytes, external_memory: bufferBytes } = v8.getHeapStatistics();
-    if (idleTime.isDue(performance.eventLoopUtilization(now, last).utilization, heapBytes + bufferBytes)) {
+    const heap = v8.getHeapStatistics();
+    const bytes = heap.total_physical_size + heap.external_memory;
+    // A decrease means that a young collection has run.
+    const wouldRegrow = shrinksHeap && Math.abs(heap.used_heap_size - lastUsedBytes) >= ALLOCATING_BYTES_MIN;
+    lastUsedBytes = heap.used_heap_size;
+    if (idleTime.isDue(performance.eventLoopUtilization(now, last).utilization, bytes, wouldRegrow)) {
       // A marking that starts under this flag also shrinks the heap. It is incremental, like any other.
       if (shrinksHeap) v8.setFlagsFromString('--optimize-for-size');
       triggerMarking();

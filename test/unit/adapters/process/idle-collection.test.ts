@@ -22,3 +22,13 @@ test('the next one is due when memory has grown from what the last one left', ()
   expect(dueAt(idleTime, 10, 0, 70 * MIB)).toEqual([]);
   expect(dueAt(idleTime, 10, 0, 80 * MIB)).toEqual([0]);
 });
+
+test('a light load that only refills the young generation causes no collection until it ends', () => {
+  const idleTime = new IdleTime();
+  dueAt(idleTime, 4, 0, 100 * MIB);
+  dueAt(idleTime, 10, 0, 60 * MIB);
+  expect(idleTime.isDue(0.05, 100 * MIB, true)).toBe(false);
+  expect(idleTime.isDue(0, 100 * MIB, false)).toBe(true);
+  dueAt(idleTime, 10, 0, 60 * MIB);
+  expect(idleTime.isDue(0.05, 130 * MIB, true)).toBe(true);
+});
