@@ -26,6 +26,7 @@ import {
   assert,
   ByteReader,
   ByteWriter,
+  keepShape,
   type GroupId,
   type MapVersion,
   type NodeAddresses,
@@ -95,6 +96,8 @@ export class ForwardedRequest {
 
   constructor(readonly bytes: Uint8Array) {}
 }
+
+keepShape(new ForwardedRequest(new Uint8Array(0)));
 
 /** Receives a frame's contents. `bytes[start, end)` is part of the frame and is valid only during the call. */
 export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFrameVisitor {

@@ -204,7 +204,9 @@ export function withReservation(
   reservation: MemoryReservation,
 ): WriteBatch {
   stampEntry(batch.data, stampMs);
-  return { ...batch, reservation };
+  // A spread's shape wouldn't survive an idle period (see `keepShape`).
+  const { data, count, sinks, tokens, readBarrier, reads, urgent } = batch;
+  return { data, count, sinks, tokens, readBarrier, reads, urgent, reservation };
 }
 
 /** Like `withReservation`, but also prepends a command. */
