@@ -18,6 +18,7 @@ export type * from './limit-hit.js';
 export * from './ids.js';
 export * from './correlation-ids.js';
 export * from './client-memory.js';
+export * from './in-flight-map.js';
 export * from './input-budget.js';
 export * from './key-placements.js';
 export * from './linked-keys.js';

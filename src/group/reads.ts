@@ -7,6 +7,7 @@ import {
   ByteWriter,
   Consistency,
   entryStampMs,
+  InFlightMap,
   keepShape,
   type ErrorReason,
   type LogIndex,
@@ -170,7 +171,7 @@ export class ReadQueue {
   private readonly open: (ReadBatch | null)[] = SOURCES.map(() => null);
   private lastId = 0;
   private lastBatchBytes = 0;
-  private readonly requested = new Map<number, ReadBatch>();
+  private readonly requested = new InFlightMap<number, ReadBatch>();
   /** The batches that have a read index, sorted by read index and then by id. */
   private confirmed: ReadBatch[] = [];
   /** The number of reads in open batches. */
@@ -315,7 +316,7 @@ export class ReadQueue {
   hasAnyUpTo(barrier: number): boolean {
     if (barrier === 0) return false;
     for (const batch of this.open) if (batch !== null && batch.id <= barrier) return true;
-    for (const id of this.requested.keys()) if (id <= barrier) return true;
+    for (const batch of this.requested.values()) if (batch.id <= barrier) return true;
     for (const batch of this.confirmed) if (batch.id <= barrier) return true;
     return false;
   }

@@ -275,6 +275,9 @@ export interface KeyCounts {
   valueBytes: number;
 }
 
+/** These outlive young collections, which have to copy them. To keep them small, the key is only in their name. */
+type StepCounts = Omit<KeyCounts, 'key'>;
+
 /**
  * The most accessed keys of the last minute, estimated from a sample. Each 10-second step counts a limited number of
  * keys. When a step reaches that limit, the less frequent half of its keys is dropped (lossy counting).
@@ -283,7 +286,7 @@ class HotKeys {
   private readonly windows = new TimeWindows(HOT_STEP_MS, HOT_STEPS, () => ({
     reads: 0,
     writes: 0,
-    keys: new Map<string, KeyCounts>(),
+    keys: new Map<string, StepCounts>(),
   }));
 
   advance(nowMs: WallMs): void {
@@ -293,12 +296,21 @@ class HotKeys {
   add({ key, database, slot, kind, valueBytes, weight }: SampledUse): void {
     const step = this.windows.present;
     const shown = key.subarray(0, KEY_BYTES_SHOWN_MAX);
-    const name = `${database} ${slot} ${key.length} ${textOfBytes(shown)}`;
+    // Unlike concatenation, `join` creates a single object.
+    const name = [textOfBytes(shown), database, slot, key.length].join(' ');
     let counts = step.keys.get(name);
     if (counts === undefined) {
       if (step.keys.size === HOT_KEYS_MAX) step.keys = moreFrequentHalf(step.keys);
-      const identity = { key: copyBytes(shown), keyBytes: key.length, database, slot };
-      counts = { samples: 0, reads: 0, misses: 0, writes: 0, valueBytes, ...identity };
+      counts = {
+        keyBytes: key.length,
+        database,
+        slot,
+        samples: 0,
+        reads: 0,
+        misses: 0,
+        writes: 0,
+        valueBytes,
+      };
       step.keys.set(name, counts);
     }
     const use = kind === 'write' ? 'writes' : 'reads';
@@ -311,7 +323,7 @@ class HotKeys {
 
   /** Returns the totals for all keys, and the `limit` most accessed keys. */
   top(limit: number): { windowMs: number; reads: number; writes: number; keys: KeyCounts[] } {
-    const sums = new Map<string, KeyCounts>();
+    const sums = new Map<string, StepCounts>();
     let [reads, writes] = [0, 0];
     for (const { counts: step } of this.windows.steps) {
       reads += step.reads;
@@ -324,9 +336,14 @@ class HotKeys {
       }
     }
     // Under light load every access is sampled, so even a single sample is exact.
-    const isCertain = (sum: KeyCounts): boolean => sum.samples >= Math.min(SAMPLES_MIN, usesOf(sum));
-    const keys = [...sums.values()].filter(isCertain).sort((a, b) => usesOf(b) - usesOf(a));
-    return { windowMs: this.windows.spanMs, reads, writes, keys: keys.slice(0, limit) };
+    const isCertain = ([, sum]: [string, StepCounts]): boolean =>
+      sum.samples >= Math.min(SAMPLES_MIN, usesOf(sum));
+    const ranked = [...sums].filter(isCertain).sort((a, b) => usesOf(b[1]) - usesOf(a[1]));
+    const keys = ranked.slice(0, limit).map(([name, sum]) => {
+      const shown = name.slice(0, Math.min(sum.keyBytes, KEY_BYTES_SHOWN_MAX));
+      return { ...sum, key: Uint8Array.from(shown, (character) => character.charCodeAt(0)) };
+    });
+    return { windowMs: this.windows.spanMs, reads, writes, keys };
   }
 
   clear(): void {
@@ -346,8 +363,8 @@ export function textOfBytes(bytes: Uint8Array): string {
 }
 
 /** Returns the more frequent half of the keys. Among equally frequent keys, it keeps the newer ones. */
-function moreFrequentHalf(keys: ReadonlyMap<string, KeyCounts>): Map<string, KeyCounts> {
-  return new Map([...keys].sort(([, a], [, b]) => a.samples - b.samples).slice(keys.size / 2));
+function moreFrequentHalf(keys: ReadonlyMap<string, StepCounts>): Map<string, StepCounts> {
+  return new Map([...keys].sort((a, b) => a[1].samples - b[1].samples).slice(keys.size / 2));
 }
 
 export const LOAD_STEP_MS = 10_000;

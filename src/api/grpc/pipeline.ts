@@ -21,6 +21,7 @@ import {
   assert,
   copyBytes,
   EMPTY_BYTES,
+  InFlightMap,
   WRITE_GRACE_MS,
   type ErrorReason,
   type MemoryAccount,
@@ -171,13 +172,13 @@ export class Pipeline
   /** Operations that the audit trail records once they have their results, by token. */
   private readonly audited = new Map<number, readonly AuditEvent[]>();
   /** The pending transactions, scans, clears and generic calls (Redis commands, see command-call.ts), by token. */
-  private readonly shardOperations = new Map<number, ShardOperation | CommandCall>();
+  private readonly shardOperations = new InFlightMap<number, ShardOperation | CommandCall>();
   /** The clients of the pending cross-shard operations (see `separateClient`). */
   private readonly separateClients = new Set<GatewayClient>();
   /** The shards from which the client has received values that they store in its session. */
   private readonly shardsWithKeptResults = new Set<number>();
   /** The keys of pending operations, by token. They are kept only while the slow log needs them. */
-  private readonly slowKeys = new Map<number, Uint8Array>();
+  private readonly slowKeys = new InFlightMap<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
   private readonly spans = new Map<number, Span>();
   /** The `traceparent` values of operations that have a trace context but aren't traced, by token. */

@@ -1,5 +1,12 @@
 /** A node's gRPC front end. It creates a handler for each call and stream, and holds their shared state. */
-import { assert, ByteWriter, copyBytes, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
+import {
+  assert,
+  ByteWriter,
+  copyBytes,
+  InFlightMap,
+  type ErrorReason,
+  type MetricsRegistry,
+} from '../../base/index.js';
 import { MalformedMessage, type SessionMessage, UNARY_RESPONSES } from '../../codec/cache/index.js';
 import {
   Request,
@@ -97,7 +104,7 @@ class Server implements CacheServer, PipelineDeps {
   scratch = new ByteWriter(1024);
   readonly request = new Request();
 
-  private readonly calls = new Set<SingleCall | BatchCall>();
+  private readonly calls = new InFlightMap<object, SingleCall | BatchCall>();
   private readonly pipelines = new Set<Pipeline>();
   private readonly largeCalls: LargeCalls;
   private readonly maps: ShardMapCalls;
@@ -134,7 +141,7 @@ class Server implements CacheServer, PipelineDeps {
 
   get pendingCount(): number {
     let count = 0;
-    for (const call of this.calls) count += call.pendingCount;
+    for (const call of this.calls.values()) count += call.pendingCount;
     for (const pipeline of this.pipelines) count += pipeline.pendingCount;
     return count;
   }
@@ -197,7 +204,7 @@ class Server implements CacheServer, PipelineDeps {
         ? new BatchCall(this, guard, method, reply, onOver)
         : new SingleCall(this, guard, method, reply, onOver);
     call.traceParent = traceParent;
-    this.calls.add(call);
+    this.calls.set(call, call);
     guard.beginChecks();
     try {
       call.start(request, deadlineMs);

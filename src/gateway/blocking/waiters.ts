@@ -6,7 +6,14 @@
  *   idle --park--> asked --the leader confirms--> parked
  *    ^---------------'------------------------------'  woken, rejected, leader changed, or messages lost
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, type GroupId, type NodeId } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  InFlightMap,
+  type GroupId,
+  type NodeId,
+} from '../../base/index.js';
 import { BusTopic, type BusListener } from '../../bus/index.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import { WAITER_BYTES_MAX, WaiterUpdate, type WaiterBus } from './waiter-messages.js';
@@ -54,7 +61,7 @@ export interface WaitersDeps {
 
 export class Waiters implements BusListener {
   /** Oldest first. */
-  private readonly waiters = new Map<number, Waiter>();
+  private readonly waiters = new InFlightMap<number, Waiter>();
   /** The last known leader of each shard that has had waiters. */
   private readonly leaders = new Map<GroupId, NodeId>();
   private lastId: number;

@@ -10,6 +10,7 @@ import {
   ByteReader,
   Consistency,
   ERROR_REASONS,
+  InFlightMap,
   keepShape,
   reasonFromNumber,
   Slab,
@@ -103,7 +104,7 @@ export interface ShardForwarderDeps {
 
 export class ShardForwarder {
   private readonly outboxes = new Map<NodeId, Outbox>();
-  private readonly batches = new Map<number, Batch>();
+  private readonly batches = new InFlightMap<number, Batch>();
   private readonly slab = new Slab();
   private nextNumber: number;
   private flushScheduled = false;

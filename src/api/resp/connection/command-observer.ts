@@ -6,7 +6,7 @@ import {
   type AuditTrail,
   type Login,
 } from '../../../access/index.js';
-import { decodeUtf8, type CorrelationIds, type MonoMs } from '../../../base/index.js';
+import { decodeUtf8, InFlightMap, type CorrelationIds, type MonoMs } from '../../../base/index.js';
 import type { ClusterDirectory } from '../../../topology/index.js';
 import {
   commandNamed,
@@ -46,7 +46,7 @@ export class CommandObserver implements ReplyListener {
   /** The sequence number of the last command that was sent to a shard. */
   private lastSequence = -1;
   /** The SHA1 of each pending script, by sequence number. Created on first use. */
-  private scripts: Map<number, string> | null = null;
+  private scripts: InFlightMap<number, string> | null = null;
 
   constructor(private readonly deps: ObserverDeps) {}
 
@@ -58,7 +58,7 @@ export class CommandObserver implements ReplyListener {
   }
 
   onScriptSent(sequence: number, script: string): void {
-    (this.scripts ??= new Map<number, string>()).set(sequence, script);
+    (this.scripts ??= new InFlightMap<number, string>()).set(sequence, script);
   }
 
   onError(sequence: number | null, command: string | null, reply: Uint8Array): void {

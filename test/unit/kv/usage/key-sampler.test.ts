@@ -43,3 +43,10 @@ it('keeps only the start of a long key, and discards future data when the clock 
   sampler.advance(50_000, 0, 0);
   expect([sampler.hotKeys.top(1).keys, sampler.slotLoad.since(0)]).toEqual([[], []]);
 });
+
+it('reports a key with any bytes unchanged', () => {
+  const sampler = new KeySampler();
+  const key = Uint8Array.of(0, 32, 49, 32, 128, 255);
+  read(sampler, key);
+  expect(sampler.hotKeys.top(1).keys).toMatchObject([{ key, keyBytes: 6 }]);
+});
