@@ -15,6 +15,12 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/targets.js'),
   },
   {
+    name: 'programs',
+    summary:
+      'BullMQ, Sidekiq, sessions and a rate limiter: rates and CPU time, compared with Redis and Valkey',
+    load: () => import('./suites/programs.js'),
+  },
+  {
     name: 'fill',
     summary: 'write amplification, rate and restart time with 4 million keys',
     load: () => import('./suites/fill.js'),
@@ -28,6 +34,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     name: 'profile',
     summary: 'the CPU time of a SET and a GET, by stage',
     load: () => import('./suites/profile.js'),
+  },
+  {
+    name: 'tail',
+    summary: 'the causes of tail latency: checkpoints, garbage collections and long event loop iterations',
+    load: () => import('./suites/tail.js'),
   },
   {
     name: 'scaling',

@@ -26,15 +26,14 @@ import { readCountersOf, findReadProblem } from './processes/read-proof.js';
 import { figureOf } from './results/report.js';
 import { rotate } from './results/rows.js';
 import type { Row, Turn } from './results/rows.js';
-import type { Results, Sample } from './results/samples.js';
+import { EMPTY_SAMPLE, type Results, type Sample } from './results/samples.js';
 import { startEtcd } from './systems/etcd.js';
 import { startMemcached } from './systems/memcached.js';
 import { measureTransferPause } from './transfer-pause.js';
-import { startCluster, startSingle } from './systems/quorate.js';
+import { leaderPortOf, startCluster, startSingle } from './systems/quorate.js';
 import type { RunningQuorate } from './systems/quorate.js';
 import { startRedis } from './systems/single-process.js';
 import { startFloor } from './systems/floor.js';
-import { fetchSlotMap } from './load/slot-map.js';
 import { isYcsb } from './load/ycsb.js';
 import { keyName } from './load/random.js';
 
@@ -498,11 +497,8 @@ async function driveClusterRow(
       return driveRedisBenchmark(context, row, pids, mapTarget(context, cluster), beforeMeasuring);
     case 'node':
       return drivePlain(context, row, cluster.forwardPorts[0] ?? 0, pids, beforeMeasuring);
-    case 'leader': {
-      const { addresses, ownerOf } = await fetchSlotMap(spread.addresses[0] ?? '', '');
-      const port = Number(addresses[ownerOf[0] as number]?.split(':').at(-1));
-      return drivePlain(context, row, port, pids, beforeMeasuring);
-    }
+    case 'leader':
+      return drivePlain(context, row, await leaderPortOf(cluster), pids, beforeMeasuring);
     case 'spread':
     case 'oneshard':
       return driveResp(context, row, spread);
@@ -529,18 +525,7 @@ function addressesOf(ports: readonly number[]): string[] {
 }
 
 function figureSample(value: number, unit: string, serverCpuSeconds: number): Sample {
-  return {
-    operations: 0,
-    seconds: 0,
-    perSecond: 0,
-    p50Ms: 0,
-    p99Ms: 0,
-    clientCpuSeconds: 0,
-    serverCpuSeconds,
-    errors: 0,
-    notes: [],
-    figure: { value, unit },
-  };
+  return { ...EMPTY_SAMPLE, serverCpuSeconds, figure: { value, unit } };
 }
 
 function describe(sample: Sample): string {

@@ -143,6 +143,7 @@ export function hasTool(name: string, arg = '--version'): boolean {
  */
 export const REDIS_PROGRAM = 'redis-check-rdb';
 export const REDIS_SERVER = ['bash', '-c', `exec -a redis-server ${REDIS_PROGRAM} "$@"`, 'bash'] as const;
+export const VALKEY_PROGRAM = 'valkey-server';
 
 const DIE_WITH_PARENT = hasTool('setpriv') ? ['setpriv', '--pdeathsig', 'KILL'] : [];
 

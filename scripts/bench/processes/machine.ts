@@ -16,6 +16,9 @@ export interface Conditions {
   readonly node: string;
   readonly etcd: string;
   readonly redis: string;
+  readonly valkey?: string;
+  /** The number and length of the rounds. */
+  readonly method?: string;
   readonly commit: string;
   readonly fsyncMedianMs: number;
   readonly fsyncP99Ms: number;
@@ -86,7 +89,7 @@ function probeFsyncMs(file: string): number[] {
   return tookMs;
 }
 
-function firstLine(program: string, args: readonly string[]): string {
+export function firstLine(program: string, args: readonly string[]): string {
   const result = spawnSync(program, args, { encoding: 'utf8', timeout: 5000 });
   return result.status === 0 ? (result.stdout.split('\n')[0] ?? '').slice(0, 60) : `no ${program}`;
 }

@@ -7,7 +7,7 @@ import path from 'node:path';
 
 import { table } from '../../docs/table.js';
 import type { Conditions } from '../processes/machine.js';
-import { fillTable, floorTables, targetTable } from './figure-tables.js';
+import { fillTable, floorTables, programTables, targetTable } from './figure-tables.js';
 import { figureOf, peerOf, rateRatio, whole } from './report.js';
 import { ROWS } from './rows.js';
 import type { Row } from './rows.js';
@@ -90,9 +90,20 @@ export function saveFigures(root: string, command: string, conditions: Condition
   save(root, FIGURES_FILE, saved);
 }
 
-function summaryOf({ date, commit, cpu, cores, memoryBytes, node, redis }: Conditions): string {
+function summaryOf({
+  date,
+  commit,
+  cpu,
+  cores,
+  memoryBytes,
+  node,
+  redis,
+  valkey,
+  method,
+}: Conditions): string {
   const machine = `${cores} cores (${cpu}), ${Math.round(memoryBytes / 2 ** 30)} GiB`;
-  return `${date.slice(0, 10)}, commit ${commit}, ${machine}, Node.js ${versionIn(node)}, Redis ${versionIn(redis)}`;
+  const more = (valkey ? `, Valkey ${versionIn(valkey)}` : '') + (method ? `, ${method}` : '');
+  return `${date.slice(0, 10)}, commit ${commit}, ${machine}, Node.js ${versionIn(node)}, Redis ${versionIn(redis)}${more}`;
 }
 
 function load<T>(root: string, file: string): T {
@@ -117,6 +128,8 @@ export function benchmarksPage(root: string): string {
       .join('') || 'Not measured yet.\n';
   const blocks = {
     'npm run bench -- targets --docs': `${floorTables(figures)}\n${sources('targets')}`,
+    'npm run bench -- programs --docs':
+      'programs' in saved ? `${programTables(figures)}\n${sources('programs')}` : '',
     'npm run bench -- fill --docs': `${fillTable(figures)}\n${sources('fill')}`,
     'npm run docs': targetTable(figures),
     'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE)),

@@ -1,10 +1,11 @@
 /**
- * Formats the results of the `targets` and `fill` suites as Markdown, for docs/reference/benchmarks.md and the
+ * Formats the results of the `targets`, `programs` and `fill` suites as Markdown, for docs/reference/benchmarks.md and the
  * terminal. Pure.
  */
 import { table } from '../../docs/table.js';
+import { PROGRAM_LABELS, SETUPS } from './program-figures.js';
 import { decimals, verdictCells } from './report.js';
-import { FLOOR_LOADS, checkTargets, type Figures } from './targets.js';
+import { FLOOR_LOADS, checkMeasuredTargets, type Figures } from './targets.js';
 
 function cell(figures: Figures, name: string): string {
   const value = figures[name];
@@ -58,6 +59,28 @@ export function floorTables(figures: Figures): string {
   return [rates, latencies, replication].join('\n');
 }
 
+/** Each figure is followed by its ratio to Redis. */
+export function programTables(figures: Figures): string {
+  const withRatio = (name: string): string =>
+    cell(figures, name) + (`${name}/redis` in figures ? ` (${cell(figures, `${name}/redis`)})` : '');
+  const lines = (namesOf: (program: string) => string[]): string[][] =>
+    Object.entries(PROGRAM_LABELS).map(([program, label]) => [label, ...namesOf(program).map(withRatio)]);
+  const setups = ['Redis', 'Valkey', '1 node', '`--processes 2`', '3 nodes'];
+  const rates = table(
+    ['Operations per second', ...setups],
+    lines((program) => SETUPS.map((setup) => `${setup}.${program}`)),
+  );
+  const cpu = table(
+    ['Server CPU µs per operation', ...setups, '3 nodes: leader', '3 nodes: each follower'],
+    lines((program) => [
+      ...SETUPS.map((setup) => `${setup}.${program}.cpu`),
+      `cluster.${program}.leader-cpu`,
+      `cluster.${program}.follower-cpu`,
+    ]),
+  );
+  return `${rates}\n${cpu}`;
+}
+
 const FILL_FIGURES = {
   'fill.written': 'bytes written per byte of log (journal, LevelDB logs and tables)',
   'fill.compacted': 'bytes rewritten by LevelDB compactions per byte of log',
@@ -76,6 +99,6 @@ export function fillTable(figures: Figures): string {
 }
 
 export function targetTable(figures: Figures): string {
-  const [head = [], ...lines] = verdictCells(checkTargets(figures));
+  const [head = [], ...lines] = verdictCells(checkMeasuredTargets(figures));
   return table(head, lines);
 }

@@ -15,6 +15,8 @@ export interface Sample {
   /** CPU time during the measurement, for the load generator and for all server processes. */
   readonly clientCpuSeconds: number;
   readonly serverCpuSeconds: number;
+  /** In the `programs` suite, the part of `serverCpuSeconds` that a cluster's leader used. */
+  readonly leaderCpuSeconds?: number;
   readonly errors: number;
   /** Caveats to print with this result. */
   readonly notes: readonly string[];
@@ -25,6 +27,18 @@ export interface Sample {
   /** For a paced run: the target rate. */
   readonly offeredPerSecond?: number;
 }
+
+export const EMPTY_SAMPLE: Sample = {
+  operations: 0,
+  seconds: 0,
+  perSecond: 0,
+  p50Ms: 0,
+  p99Ms: 0,
+  clientCpuSeconds: 0,
+  serverCpuSeconds: 0,
+  errors: 0,
+  notes: [],
+};
 
 export class Results {
   private readonly samples = new Map<string, Map<number, Sample>>();

@@ -3,6 +3,8 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
+import { measurePrograms, selectPrograms, startServer } from '../programs/measure.js';
+import { QUORATE_SETUPS } from '../results/program-figures.js';
 import { rotate, ROWS, selectRows, type Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';
 import { withCluster } from '../systems/quorate.js';
@@ -10,6 +12,7 @@ import { measureCluster } from '../turns.js';
 import { buildCommit } from '../guard/base-build.js';
 import { describeVerdicts, exitCodeOf, checkRow } from '../guard/verdict.js';
 
+const DEFAULT_ROWS = 'spread,writes,reads';
 const OPTIONS = {
   base: { type: 'string', default: 'HEAD~1' },
   'base-program': { type: 'string' },
@@ -17,14 +20,17 @@ const OPTIONS = {
   'rate-min': { type: 'string', default: '0.75' },
   rounds: { type: 'string', default: '5' },
   seconds: { type: 'string', default: '3' },
-  only: { type: 'string', default: 'spread,writes,reads' },
+  'warm-seconds': { type: 'string', default: '12' },
+  only: { type: 'string' },
+  programs: { type: 'string' },
   json: { type: 'boolean', default: false },
 } as const;
 
 export const HELP = `npm run bench -- guard [options]
 
-Builds another commit (the base), and measures it and this checkout alternately, each on a new, warmed-up cluster of
-three nodes. For every row, the median per-round ratio must be within both limits. This takes at least 15 minutes.
+Builds another commit (the base), and measures it and this checkout alternately: first plain commands on three nodes,
+and then Quorate's rows of the programs suite. For every row, the median per-round ratio must be within both limits.
+This takes about 30 minutes.
 
   --base COMMIT         the commit to compare with (default ${OPTIONS.base.default})
   --base-program FILE   compare with a prebuilt quorate.js instead of a commit
@@ -32,7 +38,9 @@ three nodes. For every row, the median per-round ratio must be within both limit
   --rate-min RATIO      lowest allowed throughput, relative to the base (default ${OPTIONS['rate-min'].default})
   --rounds N            number of rounds (default ${OPTIONS.rounds.default})
   --seconds N           how long each row is measured (default ${OPTIONS.seconds.default})
-  --only WORDS          select cluster rows, as in the compare suite (default ${OPTIONS.only.default})
+  --warm-seconds N      how long the nodes are warmed up (default ${OPTIONS['warm-seconds'].default})
+  --only WORDS          measure only these cluster rows of the compare suite (default ${DEFAULT_ROWS})
+  --programs WORDS      measure only these rows of the programs suite, and those of --only if it is given
   --json                print the verdicts as JSON on the last line
 
   npm run bench -- guard --base main
@@ -47,23 +55,43 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
     rateRatioMin: numberOption('rate-min', values['rate-min'], 0, 10),
   };
   const rounds = Math.floor(numberOption('rounds', values.rounds, 1, 100));
-  const options = { ...defaults.options, seconds: numberOption('seconds', values.seconds, 0.1, 600) };
+  const options = {
+    ...defaults.options,
+    rounds,
+    seconds: numberOption('seconds', values.seconds, 0.1, 600),
+    warmSeconds: numberOption('warm-seconds', values['warm-seconds'], 0, 600),
+  };
   const selection = selectRows(
     ROWS.filter((row) => row.turn === 'cluster'),
-    values.only.split(','),
+    (values.only ?? DEFAULT_ROWS).split(','),
   );
   if (!selection.ok) throw new UsageError(selection.problem);
+  const wantsAll = values.only === undefined && values.programs === undefined;
+  const rows = wantsAll || values.only !== undefined ? selection.rows : [];
+  const { setups, programs } =
+    wantsAll || values.programs !== undefined
+      ? selectPrograms(values.programs ?? '', QUORATE_SETUPS)
+      : { setups: [], programs: [] };
   const given = values['base-program'];
   const baseProgram = given === undefined ? await buildCommit(defaults, values.base) : path.resolve(given);
   const ours = { name: 'this checkout', program: defaults.program, results: new Results() };
   const base = { name: 'the base', program: baseProgram, results: new Results() };
-  for (let round = 0; round < rounds; round++) {
+  for (let round = 0; round < rounds && rows.length > 0; round++) {
     for (const { name, program, results } of rotate([base, ours], round)) {
       print(`round ${round + 1} of ${rounds}, ${name}`);
-      await measure({ ...defaults, options, program }, selection.rows, round, results);
+      await measure({ ...defaults, options, program }, rows, round, results);
     }
   }
-  const verdicts = selection.rows.map(({ id }) => checkRow(id, ours.results, base.results, rounds, bounds));
+  const ids = rows.map(({ id }) => id);
+  for (const setup of setups) {
+    const servers = await Promise.all(
+      [base, ours].map(({ program, results }) => startServer({ ...defaults, program }, setup, results)),
+    );
+    await measurePrograms({ ...defaults, options }, programs, servers);
+    ids.push(...programs.map((program) => `${setup}.${program}`));
+    await Promise.all(servers.map((server) => server.stop()));
+  }
+  const verdicts = ids.map((id) => checkRow(id, ours.results, base.results, rounds, bounds));
   print(
     `\nThis checkout relative to the base, median (lowest to highest) of ${rounds} rounds:\n${describeVerdicts(verdicts)}`,
   );

@@ -7,6 +7,7 @@ import path from 'node:path';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { inDirectory, type BenchContext, type RunningSystem } from '../bench-context.js';
+import { fetchSlotMap } from '../load/slot-map.js';
 import { until, type Child } from '../processes/children.js';
 
 export interface RunningQuorate extends RunningSystem {
@@ -95,6 +96,12 @@ export async function startSingle(
   await until(() => allRespond(nodes.httpPorts, '/readyz'), 'the node is ready', START_MS_MAX);
   await disableAutoSplit(context, nodes, directory);
   return nodes;
+}
+
+/** The RESP port of the first shard's leader. */
+export async function leaderPortOf({ forwardPorts }: RunningQuorate): Promise<number> {
+  const { addresses, ownerOf } = await fetchSlotMap(`127.0.0.1:${forwardPorts[0]}`, '');
+  return Number(addresses[ownerOf[0] as number]?.split(':').at(-1));
 }
 
 /** Disables automatic splits, so that the shard count stays as the benchmark requested. */

@@ -2,7 +2,9 @@
 import { describe, expect, it } from 'vitest';
 
 import { align, peerOf, perOperationUs, rowTable } from '../../../scripts/bench/results/report.js';
-import { floorTables } from '../../../scripts/bench/results/figure-tables.js';
+import { floorTables, programTables } from '../../../scripts/bench/results/figure-tables.js';
+import { PROGRAM_NAMES, programFiguresOf, SETUPS } from '../../../scripts/bench/results/program-figures.js';
+import { selectPrograms } from '../../../scripts/bench/programs/measure.js';
 import { ROWS } from '../../../scripts/bench/results/rows.js';
 import type { Row } from '../../../scripts/bench/results/rows.js';
 import { Results } from '../../../scripts/bench/results/samples.js';
@@ -46,12 +48,13 @@ describe('a target', () => {
   });
 
   it.each([
-    [5.1, 'missed'],
-    [5, 'reached'],
+    [2.7, 'missed'],
+    [2.6, 'reached'],
   ])('for a latency is an upper limit: a p99 of %f ms', (p99Ms, state) => {
     const results = new Results();
     results.add('node.mix.5000-per-second', 0, sample(1, { p99Ms }));
-    expect(verdict(results, 'node.mix.5000-per-second.p99')?.state).toBe(state);
+    results.add('floor.mix.5000-per-second', 0, sample(1, { p99Ms: 2 }));
+    expect(verdict(results, 'node.mix.5000-per-second.p99/floor')?.state).toBe(state);
   });
 
   it('pairs the two sides within rounds', () => {
@@ -68,10 +71,12 @@ describe('a target', () => {
     expect(verdict(results, 'node.writes.64x1/floor')?.state).toBe('not measured');
   });
 
-  it('gets its figure from the suite targets, or else from the suite fill', () => {
+  it('gets its figure from the suite targets or programs, or else from the suite fill', () => {
     const results = new Results();
     for (const { id } of TARGET_ROW_SETS.flat()) results.add(id, 0, sample(1000));
-    const figures = figuresOf(results);
+    for (const setup of SETUPS)
+      for (const program of PROGRAM_NAMES) results.add(`${setup}.${program}`, 0, sample(1000));
+    const figures = { ...figuresOf(results), ...programFiguresOf(results) };
     const missing = TARGETS.filter(({ figure }) => !(figure in figures)).map(({ figure }) => figure);
     expect(missing).toEqual([
       'fill.written',
@@ -80,7 +85,24 @@ describe('a target', () => {
       'restart.cpu/redis',
       'memory.per-key',
     ]);
-    expect(floorTables(figures)).not.toContain('| - |');
+    expect(floorTables(figures) + programTables(figures)).not.toContain('| - |');
+  });
+});
+
+describe('the rows of real programs', () => {
+  it('show the ratio to Redis, and the CPU time of each replica', () => {
+    const results = new Results();
+    results.add('redis.bullmq', 0, sample(4000, { serverCpuSeconds: 0.25 }));
+    results.add('cluster.bullmq', 0, sample(1000, { serverCpuSeconds: 2, leaderCpuSeconds: 0.8 }));
+    const tables = programTables(programFiguresOf(results));
+    expect(tables).toContain('| BullMQ job | 4,000 | - | - | - | 1,000 (0.25) |');
+    expect(tables).toContain('| BullMQ job | 250 | - | - | - | 2,000 (8.00) | 800 | 600 |');
+  });
+
+  it('are selected by setup and by program', () => {
+    expect(selectPrograms('bullmq', SETUPS)).toEqual({ setups: SETUPS, programs: ['bullmq'] });
+    expect(selectPrograms('single', SETUPS)).toEqual({ setups: ['single'], programs: PROGRAM_NAMES });
+    expect(() => selectPrograms('redis', ['single'])).toThrow('"redis" is not one of single, bullmq');
   });
 });
 
