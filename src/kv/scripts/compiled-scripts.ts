@@ -6,7 +6,7 @@ import { copyBytes, equalBytes, toHex } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
 import type { Script } from '../encoding/command-encoding.js';
 import type { CompiledScript } from './lua/engine.js';
-import { compileScript, createSamples } from './lua/engine.js';
+import { compileScript } from './lua/engine.js';
 
 const CACHE_BYTES_MAX = 64 * 1024 * 1024;
 /** The memory overhead of an entry, in addition to its text and code. */
@@ -27,8 +27,6 @@ interface Entry {
 export class CompiledScripts {
   /** The number of cache misses, each of which compiled a script. */
   missCount = 0;
-  /** Never read. Keeping them alive keeps the interpreter fast (lua/samples.ts). */
-  samples: readonly object[] | null = null;
   /** Keyed by digest, oldest first. */
   private readonly entries = new Map<string, Entry>();
   private bytes = 0;
@@ -48,7 +46,6 @@ export class CompiledScripts {
       }
     }
     this.missCount++;
-    this.samples ??= createSamples();
     const compiled = compileScript(text, toHex(Uint8Array.from(digest, (byte) => byte.charCodeAt(0))));
     if (known === undefined && typeof compiled !== 'string')
       this.add(digest, { text: copyBytes(text), compiled, verified: new WeakSet(), isUsed: false });

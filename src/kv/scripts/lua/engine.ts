@@ -7,12 +7,12 @@ import type { Chunk } from './compiler/bytecode.js';
 import { compile, isCompileLimit, SCRIPT_BYTES_MAX } from './compiler/parser.js';
 import { getGlobal } from './globals.js';
 import { readArguments, RedisSession, writeErrorReply, writeReply } from './libraries/redis.js';
+import { keepInterpreterShapes } from './samples.js';
 import { STRING_BYTES_MAX } from './strings.js';
 import { LuaError } from './values.js';
 import { Interpreter } from './vm/interpreter.js';
 import { Machine } from './vm/machine.js';
 
-export { createSamples } from './samples.js';
 export { isCompileLimit, SCRIPT_BYTES_MAX, STRING_BYTES_MAX };
 
 const CHUNK_NAME = 'user_script';
@@ -38,6 +38,7 @@ export class CompiledScript {
 
 /** Returns the compiled script, or the text of the error reply as a byte string. */
 export function compileScript(text: Uint8Array, digest: string): CompiledScript | string {
+  keepInterpreterShapes();
   // One byte beyond the limit is enough for the compiler to reject the text.
   let source = decodeLatin1(text, 0, Math.min(text.length, SCRIPT_BYTES_MAX + 1));
   if (source.startsWith('#!') && text.length <= SCRIPT_BYTES_MAX) {

@@ -1,10 +1,8 @@
 /**
- * Sample instances of the classes that otherwise exist only while a script runs.
- *
- * When an idle node shrinks its heap, V8 forgets the layout of each class that has no instance, and discards all machine
- * code that relies on it. Without the samples, the interpreter would start cold after every pause in the traffic.
+ * Sample instances of the classes that otherwise exist only while a script runs (see `keepShape`). Without them, the
+ * interpreter would start cold after every pause in the traffic.
  */
-import { ByteWriter } from '../../../base/index.js';
+import { ByteWriter, keepShape } from '../../../base/index.js';
 import { WorkBudget } from '../../work-budget.js';
 import { RespWriter } from './codecs/resp-writer.js';
 import { TableWalk } from './codecs/table-walk.js';
@@ -20,7 +18,15 @@ import { Call, LuaError } from './values.js';
 import { Interpreter } from './vm/interpreter.js';
 import { Frame, Machine, Upvalue } from './vm/machine.js';
 
-export function createSamples(): readonly object[] {
+let areKept = false;
+
+export function keepInterpreterShapes(): void {
+  // They are kept as one list, so that their integer fields stay integers.
+  if (!areKept) keepShape(createSamples());
+  areKept = true;
+}
+
+function createSamples(): readonly object[] {
   const budget = new WorkBudget();
   const host = { randomSeed: () => 0, onLimit: () => undefined };
   const machine = new Machine(compile('', '', 0).result as Chunk, getGlobal, budget, host);
