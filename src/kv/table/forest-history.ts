@@ -13,6 +13,8 @@ import { Forest, TreeReader, type Tree, type TreeObserver } from './tree.js';
 /** These limits bound a history's memory, and the work of `restore`. They don't affect results. */
 const EDITS_MAX = 64;
 const REMOVED_BYTES_MAX = 2048;
+/** A later clone would keep the inserted records, even if the request removes them again. */
+const INSERTED_BYTES_MAX = 4096;
 const REMOVED_RANGE_MAX = 8;
 const SPARE_HISTORIES_MAX = 32;
 
@@ -30,6 +32,7 @@ export class ForestHistory implements TreeObserver {
   private forest = NO_FOREST;
   private isRecording = false;
   private users = 0;
+  private insertedBytes = 0;
   /** For each edit, the index of its tree, its rank, and `INSERTED` or the length of the removed record. */
   private readonly edits: number[] = [];
   private removed: ByteWriter | null = null;
@@ -51,7 +54,7 @@ export class ForestHistory implements TreeObserver {
     if (this.isRecording) this.setRecording(false);
     else this.forest.release();
     this.forest = NO_FOREST;
-    this.editCount = 0;
+    this.editCount = this.insertedBytes = 0;
     this.removed?.reset();
     if (spare.length < SPARE_HISTORIES_MAX) spare.push(this);
   }
@@ -75,8 +78,10 @@ export class ForestHistory implements TreeObserver {
     return forest;
   }
 
-  beforeEdit(tree: Tree, rank: number, removedCount: number, inserts: boolean): void {
+  beforeEdit(tree: Tree, rank: number, removedCount: number, insertedBytes: number): void {
     const { editCount } = this;
+    const inserts = insertedBytes >= 0;
+    if (inserts && (this.insertedBytes += insertedBytes) > INSERTED_BYTES_MAX) return this.takeClone();
     if (removedCount > REMOVED_RANGE_MAX || editCount + removedCount >= EDITS_MAX) return this.takeClone();
     if (removedCount > 0 && !this.addRemovals(tree, rank, removedCount)) return this.takeClone();
     if (inserts) this.add(tree, rank, INSERTED);

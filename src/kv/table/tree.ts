@@ -98,8 +98,8 @@ function pageAt(level: number): Page {
 }
 
 export interface TreeObserver {
-  /** The edit removes `removedCount` records at `rank`, and may then insert one there. */
-  beforeEdit(tree: Tree, rank: number, removedCount: number, inserts: boolean): void;
+  /** The edit removes `removedCount` records at `rank`, and then inserts one there unless `insertedBytes` is -1. */
+  beforeEdit(tree: Tree, rank: number, removedCount: number, insertedBytes: number): void;
   /** Called instead of `beforeEdit` before all records are removed. */
   beforeRelease(): void;
 }
@@ -136,7 +136,7 @@ export class Tree extends Summary {
     const length = end - start;
     const isBlob = length > INLINE_BYTES_MAX;
     const cellBytes = isBlob ? BLOB_CELL_BYTES : 1 + length;
-    this.observer?.beforeEdit(this, rank, 0, true);
+    this.observer?.beforeEdit(this, rank, 0, length);
     if (this.root === NO_BLOCK) this.root = left.create(Kind.leaf).number;
     let depth = this.descend(rank);
     for (; !pageAt(depth).hasRoomFor(cellBytes); depth = this.descend(rank)) this.split(depth, rank);
@@ -170,7 +170,7 @@ export class Tree extends Summary {
       return this.insert(rank, bytes, start, end);
     }
     if (this.observer !== null) {
-      this.observer.beforeEdit(this, rank, 1, true);
+      this.observer.beforeEdit(this, rank, 1, end - start);
       // The observer may have cloned the tree, whose pages are then shared.
       this.descend(rank);
     }
@@ -184,7 +184,7 @@ export class Tree extends Summary {
   remove(from: number, to: number): void {
     if (from >= to) return;
     if (to - from === this.count) return this.release();
-    this.observer?.beforeEdit(this, from, to - from, false);
+    this.observer?.beforeEdit(this, from, to - from, -1);
     const isAtEnd = from === 0 || to === this.count;
     if (to - from <= FEW_RECORDS && (this.isSorted || isAtEnd)) {
       while (to > from && this.removeQuickly(from === 0 ? 0 : to - 1)) to--;

@@ -244,6 +244,28 @@ test('E347 scripts that change a few elements copy no pages, alone or in a trans
   d.kv.close();
 });
 
+test('a script that moves long elements through many lists keeps no copies of them for the undo', () => {
+  const d = new TypesDriver({}, { sliceSteps: 1000 });
+  for (let i = 0; i <= 40; i++) d.fill('list', `l${i}`, 130);
+  // A long element has its own block.
+  const script = `
+    for i = 1, 40 do
+      for _ = 1, 20 do redis.call('LMOVE', 'l' .. i - 1, 'l' .. i, 'RIGHT', 'RIGHT') end
+    end`;
+  d.do(
+    'rpush l0',
+    range(20, () => 'v'.repeat(5000)),
+  );
+  const blocks = liveBlocks();
+  let addedBlocks = 0;
+  d.kv.apply(d.log.length + 1, 1, encodeEntry(d.nowMs, [evalCommand(script, ['l0'])]), null);
+  for (; d.kv.isApplying; d.kv.continueApply()) addedBlocks = Math.max(addedBlocks, liveBlocks() - blocks);
+  expect(d.read(command('llen l40'))).toBe(150n);
+  expect(addedBlocks).toBeGreaterThan(0);
+  expect(addedBlocks).toBeLessThan(2 * 40);
+  d.kv.close();
+});
+
 test('a score with few digits is parsed to the same double as any other', () => {
   const d = new TypesDriver();
   const texts = '0.1 -0.3 1. 007 1234567890.123456 9007199254740991 9007199254740993 0.000000000000000001';
