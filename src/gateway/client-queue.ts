@@ -238,6 +238,8 @@ export class HeldRequest {
   isOrdered = false;
   /** The size limit of the request's batch. It shrinks when a batch fails, and is 1 if the request must run alone. */
   batchRequestsMax = Infinity;
+  /** The shard that first kept the request's batch waiting for too long. */
+  slowShard: GroupId | null = null;
   /** The map that `division` is based on. */
   map: ShardMap | null = null;
   division: Round | Indivisible = 'otherKeys';

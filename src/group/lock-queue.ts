@@ -100,8 +100,11 @@ class QueuedCommand implements CommandSink {
     return this.command[0] === Op.prepare;
   }
 
-  get isStepOfBatch(): boolean {
-    return isBatch(this.command, 0) && isTransactionOp(this.command[0] as number);
+  /** Whether it belongs to a batch whose requests need different keys in this shard. */
+  get isStepOfMixedBatch(): boolean {
+    return (
+      isBatch(this.command, 0) && isTransactionOp(this.command[0] as number) && !this.has(PartFlag.sameKeys)
+    );
   }
 
   has(partFlag: number): boolean {
@@ -278,8 +281,8 @@ export class LockQueue {
     return false;
   }
 
-  private holdsUpBatch({ isStepOfBatch, needs, sinceMs }: QueuedCommand): boolean {
-    if (!isStepOfBatch) return false;
+  private holdsUpBatch({ isStepOfMixedBatch, needs, sinceMs }: QueuedCommand): boolean {
+    if (!isStepOfMixedBatch) return false;
     return this.stuck.blocks(needs) || this.host.clock.monoMs() - sinceMs >= BATCH_WAIT_MS_MAX;
   }
 
@@ -360,7 +363,7 @@ export class LockQueue {
     // No lock can be released during a long request, so that time doesn't count.
     if (isInLongRequest && this.busyAtMs !== null)
       for (const queued of this.waiting)
-        if (!queued.isStepOfBatch) queued.sinceMs += nowMs - Math.max(this.busyAtMs, queued.sinceMs);
+        if (!queued.isStepOfMixedBatch) queued.sinceMs += nowMs - Math.max(this.busyAtMs, queued.sinceMs);
     this.busyAtMs = isInLongRequest ? nowMs : null;
     this.stuck.clear();
     this.isStuckForLong = false;
@@ -374,7 +377,8 @@ export class LockQueue {
       coordinators.add(part.id.coordinator);
     }
     for (const queued of this.waiting) {
-      if (queued.isPrepare && coordinators.has(coordinatorOf(queued.command)))
+      // A mixed batch is rejected anyway. If it were asked to resend, it would never be divided.
+      if (queued.isPrepare && !queued.isStepOfMixedBatch && coordinators.has(coordinatorOf(queued.command)))
         queued.isSuspect ||= this.stuck.blocks(queued.needs);
     }
     this.check(nowMs - LOCK_WAIT_MS_MAX);

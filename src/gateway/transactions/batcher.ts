@@ -75,6 +75,11 @@ export class Batcher<M extends Member> {
   /** No waiting member has an earlier `startByMs`. */
   private dueMs: MonoMs = Infinity;
   private readonly owners = new Map<number, Batch<M>>();
+  /**
+   * During `take`, the new batches whose key was taken over by a member that couldn't wait, by group and key. Without
+   * this, such members of alternating groups would each start a batch.
+   */
+  private readonly displaced = new Map<string, Batch<M>>();
   /** The running batches that aren't slow, oldest first. */
   private readonly recent = new Set<Batch<M>>();
   private recentLoad = 0;
@@ -116,8 +121,9 @@ export class Batcher<M extends Member> {
         newest.set(member.group, batch);
       }
       batch.add(member);
-      for (const key of member.keys) this.owners.set(key, batch);
+      for (const key of member.keys) this.own(key, batch);
     }
+    if (this.displaced.size > 0) this.displaced.clear();
     for (const batch of batches) {
       batch.isStarted = true;
       this.recent.add(batch);
@@ -136,7 +142,9 @@ export class Batcher<M extends Member> {
   }
 
   onSuccess({ members, startMs }: Batch<M>, nowMs: MonoMs): void {
-    this.usualMs += SMOOTHING * (nowMs - startMs - this.usualMs);
+    // After one long request, the next one must still count as slow.
+    const tookMs = Math.min(nowMs - startMs, SLOW_FACTOR * Math.max(this.usualMs, FIRST_USUAL_MS));
+    this.usualMs += SMOOTHING * (tookMs - this.usualMs);
     if (2 * members.length >= this.unrelatedMax) this.unrelatedMax *= GROWTH;
   }
 
@@ -160,7 +168,10 @@ export class Batcher<M extends Member> {
   private batchFor(member: M, newest: Batch<M> | undefined): Batch<M> | null {
     for (const key of member.keys) {
       const owner = this.owners.get(key);
-      if (owner?.isStarted === false) return owner.accepts(member) ? owner : null;
+      if (owner?.isStarted !== false) continue;
+      if (owner.accepts(member)) return owner;
+      const former = this.displaced.get(`${member.group} ${key}`);
+      return former?.accepts(member) === true ? former : null;
     }
     if (newest === undefined || member.needsCommonKey) return null;
     return newest.members.length + 1 <= this.unrelatedMax && newest.accepts(member) ? newest : null;
@@ -171,6 +182,13 @@ export class Batcher<M extends Member> {
     return keys.some(
       (key) => (this.owners.get(key) ?? batch) !== batch || (batch === null && this.wanted.has(key)),
     );
+  }
+
+  private own(key: number, batch: Batch<M>): void {
+    const owner = this.owners.get(key);
+    if (owner !== batch && owner?.isStarted === false)
+      this.displaced.set(`${owner.members[0]?.group} ${key}`, owner);
+    this.owners.set(key, batch);
   }
 
   private block(member: M): void {

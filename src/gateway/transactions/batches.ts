@@ -1,8 +1,17 @@
 /** Which cross-shard requests can share a transaction, and their common plan (docs/decisions/0138-transaction-batches.md). */
-import { readU32 } from '../../base/index.js';
-import { COMMAND_HEADER_BYTES, hasRequestFields, isTransaction, isWriteOp, Op } from '../../kv/index.js';
+import { hashBytes, readU32, type GroupId } from '../../base/index.js';
+import {
+  COMMAND_HEADER_BYTES,
+  Footprint,
+  hasRequestFields,
+  isTransaction,
+  isWriteOp,
+  Op,
+  type KeyHasher,
+} from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import { Effect, EffectReader } from '../blocking/key-effects.js';
+import type { HeldRequest } from '../client-queue.js';
 import type { Piece } from '../fan-out/division.js';
 import { planOfScripts, resultsOf, type RemoteRequest, type Round } from './plans.js';
 
@@ -17,6 +26,9 @@ export const BATCH_REQUESTS_MAX: Readonly<Record<BatchKind, number>> = {
 export const BATCH_BYTES_MAX = 256 * 1024;
 /** Keeps a batch of scripts within the limit on one request's keys (plans.ts). */
 const SCRIPT_KEYS_MAX = 256;
+const HASHER: KeyHasher = { hash: hashBytes };
+
+const footprint = new Footprint();
 
 /**
  * Whether a request's plan (see plans.ts) needs a cross-shard transaction. If not, one shard runs the whole request.
@@ -55,6 +67,34 @@ export function createRemovalCheck(): (request: Uint8Array) => boolean {
     for (const hash of adding.splice(0)) added.add(hash);
     return removesAdded;
   };
+}
+
+/** The result is valid until the next call. */
+export function footprintOf(request: Uint8Array): Footprint {
+  return footprint.read(HASHER, request, 0, request.length);
+}
+
+/** A hash of the keys that a planned request locks in a shard, or null if it may lock any key there. */
+export function hashOfKeysIn({ division, shards }: HeldRequest, shard: GroupId): number | null {
+  let hash = 0;
+  for (let at = shards.indexOf(shard); at >= 0; at = shards.indexOf(shard, at + 1)) {
+    const { locks, isUncertain, isWholeShard } = footprintOf(
+      ((division as Round).pieces[at] as Piece).request,
+    );
+    if (isUncertain || isWholeShard) return null;
+    for (const lock of locks) hash = Math.imul(hash ^ (hash >>> 15), 0x01000193) ^ lock;
+  }
+  return hash;
+}
+
+/** The shards in which all of these requests lock the same keys. There, none of them waits because of another. */
+export function shardsWithSameKeys(requests: readonly HeldRequest[]): GroupId[] {
+  const first = requests[0] as HeldRequest;
+  return [...new Set(first.shards)].filter((shard) => {
+    if (!requests.every(({ shards }) => shards.includes(shard))) return false;
+    const hash = hashOfKeysIn(first, shard);
+    return hash !== null && requests.every((held) => hashOfKeysIn(held, shard) === hash);
+  });
 }
 
 /** Combines the plans of requests of one kind. */

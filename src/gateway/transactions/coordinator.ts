@@ -92,12 +92,14 @@ export interface Attempt {
   readonly isRead: boolean;
   /** Whether the plan combines several requests. See `HeaderFlag.batch`. */
   readonly isBatch: boolean;
+  /** The shards whose steps get `PartFlag.sameKeys`. */
+  readonly sameKeysIn?: readonly GroupId[];
   /**
    * True if an earlier attempt had a conflict. This attempt then takes its locks in shard order, and waits for them.
    */
   readonly isOrdered: boolean;
-  /** Returns the deadline of the next step. */
-  readonly deadline: () => MonoMs;
+  /** Returns the deadline of the next step in a shard. */
+  readonly deadline: (shard: GroupId) => MonoMs;
   /** See `GatewayClient.deadlineMaxOf`. */
   readonly deadlineMax?: MonoMs;
   /** See `Request.flags`. */
@@ -217,7 +219,9 @@ export class TransactionCoordinator {
         const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
         const together = parts.splice(0, waits ? 1 : parts.length);
         const replies = yield together.map((part) =>
-          stepOf(part, round, transaction.views, 0, (w) => beginPrepare(w, prepareHead, primary)),
+          stepOf(part, round, transaction.views, 0, (w) =>
+            beginPrepare(w, headOf(part, prepareHead, attempt), primary),
+          ),
         );
         for (const [at, { shard }] of together.entries())
           if (mayHaveRun(replies[at] as Uint8Array)) transaction.locked.add(shard);
@@ -249,7 +253,9 @@ export class TransactionCoordinator {
     const others = [...transaction.locked].filter((shard) => shard !== part.shard);
     // A read needs no commit record, because its locks are released whatever the outcome.
     const [reply] = (yield [
-      stepOf(part, round, transaction.views, flags, (w) => beginDecide(w, head, isRead ? [] : others)),
+      stepOf(part, round, transaction.views, flags, (w) =>
+        beginDecide(w, headOf(part, head, transaction.attempt), isRead ? [] : others),
+      ),
     ]) as [Uint8Array];
     // Whatever became of a read, it has written nothing.
     if (isRead || !mayHaveRun(reply)) transaction.phase = 'rejected';
@@ -380,6 +386,10 @@ function partsOf({ pieces }: Round, map: ShardMap): Part[] {
   return [...parts.values()].sort((a, b) => a.shard - b.shard);
 }
 
+function headOf({ shard }: Part, head: PartHead, { sameKeysIn }: Attempt): PartHead {
+  return sameKeysIn?.includes(shard) === true ? { ...head, flags: head.flags | PartFlag.sameKeys } : head;
+}
+
 function stepOf(
   { shard, indexes }: Part,
   { pieces }: Round,
@@ -475,13 +485,12 @@ class StepRunner implements GatewayClient {
     if (next.done === true) return this.done(next.value);
     this.replies = [];
     this.missing = next.value.length;
-    const { isBatch, span } = this.attempt;
-    const deadline = this.attempt.deadline();
+    const { isBatch, span, deadline } = this.attempt;
     if (isBatch) for (const { request } of next.value) markAsBatch(request);
     next.value.forEach(({ shard, request, flags }, at) =>
       this.submit(
         this,
-        new Request().reset(request, 0, request.length, at, deadline).toShard(shard).with(flags, span),
+        new Request().reset(request, 0, request.length, at, deadline(shard)).toShard(shard).with(flags, span),
       ),
     );
   }

@@ -5,11 +5,12 @@
  * While an attempt runs, the gateway doesn't time its requests out, because only the coordinator can know the outcome.
  * The coordinator gets the deadline instead, and aborts the transaction if it passes before the decision is sent.
  *
- * Invariant: a request gets the error of an aborted attempt only if it ran alone.
+ * Invariant: a request gets the error of an aborted attempt only if it ran alone, or would have had to wait just as
+ * long alone.
  */
-import { Consistency, hashBytes, type GroupId, type MonoMs } from '../../base/index.js';
+import { Consistency, type GroupId, type MonoMs } from '../../base/index.js';
 import { consistencyOf, readFlags } from '../../group/index.js';
-import { Footprint, isLockedResult, putFailed, Tag, type KeyHasher } from '../../kv/index.js';
+import { isLockedResult, putFailed, Tag } from '../../kv/index.js';
 import type { Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { ClientQueue, HeldRequest } from '../client-queue.js';
@@ -27,6 +28,9 @@ import {
   batchKindOf,
   combine,
   createRemovalCheck,
+  footprintOf,
+  hashOfKeysIn,
+  shardsWithSameKeys,
   type BatchKind,
 } from './batches.js';
 import type { Attempt, Outcome, TransactionCoordinator } from './coordinator.js';
@@ -35,7 +39,10 @@ import { Wave } from './wave.js';
 
 /** How long a transaction waits for this node's earlier transactions before it starts anyway. */
 const WAIT_MS_MAX = 1000;
-/** How long a batch waits for a shard. It is longer than a batch may wait for a lock (group/lock-queue.ts). */
+/**
+ * How long a batch waits for a shard in which its requests have different keys. It is longer than the batch may wait for
+ * a lock there (group/lock-queue.ts).
+ */
 const BATCH_STEP_MS_MAX = 500;
 /** A request with less time left starts at once, and alone. */
 const TIME_LEFT_MS_MIN = 200;
@@ -44,7 +51,6 @@ const SPLIT_COUNT = 4;
 /** See `Batcher`. Reads gather sooner, because they don't have to wait for a disk. */
 const READ_LOAD_MAX = 25;
 const WRITE_LOAD_MAX = 100;
-const HASHER: KeyHasher = { hash: hashBytes };
 const TIMED_OUT = resultOf((w) => putFailed(w, 'OUTCOME_UNKNOWN', 'timed out waiting for a reply', 0));
 
 export interface TransactionRunnerDeps {
@@ -115,7 +121,6 @@ export class TransactionRunner {
   /** The shards that have kept a batch waiting, and haven't completed a transaction since. */
   private readonly slowShards = new Set<GroupId>();
   private isStartDue = false;
-  private readonly footprint = new Footprint();
 
   constructor(private readonly deps: TransactionRunnerDeps) {}
 
@@ -142,7 +147,8 @@ export class TransactionRunner {
     if (kind === null && (member.isRead || leftMs < TIME_LEFT_MS_MIN || hasOnePrepare(first)))
       return this.attempt([member], null);
     const primary = member.views.reduce((highest, { shard }) => Math.max(highest, shard), 0);
-    if (kind !== null) member.group = `${kind} ${member.isRead ? member.flags : primary} ${first.isOrdered}`;
+    if (kind !== null)
+      member.group = `${kind} ${member.isRead ? member.flags : primary} ${first.isOrdered}${this.slowKeysOf(first)}`;
     member.startByMs = nowMs + Math.min(WAIT_MS_MAX, leftMs / 4);
     this.batcherOf(member).add(member);
   }
@@ -152,7 +158,9 @@ export class TransactionRunner {
     const { queue, kind } = member;
     const nowMs = now();
     const removesAdded = kind === 'write' ? createRemovalCheck() : null;
-    removesAdded?.((member.requests[0] as HeldRequest).request);
+    const first = member.requests[0] as HeldRequest;
+    const slowKeys = this.slowKeysOf(first);
+    removesAdded?.(first.request);
     while (member.requestCount < Math.min(queue.held.length, member.requestsMax)) {
       const next = queue.held[member.requestCount] as HeldRequest;
       const pendingIndex = table.indexOf(next.handle);
@@ -161,7 +169,7 @@ export class TransactionRunner {
       if (this.kindOf(next, pendingIndex, renewDeadline(pendingIndex) - nowMs) !== kind) return;
       if (this.flagsOf(pendingIndex) !== member.flags || member.bytes + bytesOf(next) > BATCH_BYTES_MAX)
         return;
-      if (removesAdded?.(next.request) === true) return;
+      if (this.slowKeysOf(next) !== slowKeys || removesAdded?.(next.request) === true) return;
       this.append(member, next, pendingIndex);
     }
   }
@@ -173,9 +181,27 @@ export class TransactionRunner {
     if (typeof division === 'string' || !held.isAtomic || held.batchRequestsMax <= 1) return null;
     if (leftMs < TIME_LEFT_MS_MIN || table.has(pendingIndex, Mark.awaitsOutcome)) return null;
     if (bytesOf(held) > BATCH_BYTES_MAX) return null;
-    if (shards.some((shard) => views.of(shard).openedAt === NEVER || this.slowShards.has(shard))) return null;
+    if (shards.some((shard) => views.of(shard).openedAt === NEVER)) return null;
     const kind = batchKindOf(request, division);
-    return kind === 'read' && held.isOrdered ? null : kind;
+    if (kind === null) return null;
+    const slowKeys = this.slowKeysOf(held);
+    return slowKeys === null || (kind === 'read' && (held.isOrdered || slowKeys !== '')) ? null : kind;
+  }
+
+  /**
+   * Identifies the request's keys in slow shards, or returns null if they aren't known. Requests share a batch only if
+   * these keys are the same. If they all ran alone, the queue for a hot key would grow, and keep its shard slow.
+   */
+  private slowKeysOf(held: HeldRequest): string | null {
+    if (this.slowShards.size === 0 && held.slowShard === null) return '';
+    let keys = '';
+    for (const shard of new Set(held.shards)) {
+      if (shard !== held.slowShard && !this.slowShards.has(shard)) continue;
+      const hash = hashOfKeysIn(held, shard);
+      if (hash === null) return null;
+      keys += ` ${hash}`;
+    }
+    return keys;
   }
 
   private flagsOf(pendingIndex: number): number {
@@ -195,7 +221,7 @@ export class TransactionRunner {
     for (const shard of held.shards) member.views.push(views.of(shard));
     if (member.isRead) return;
     const request = member.queue.held.length === 1 ? lockingPartOf(held) : held.request;
-    for (const key of this.footprint.read(HASHER, request, 0, request.length).locks) member.keys.push(key);
+    for (const key of footprintOf(request).locks) member.keys.push(key);
   }
 
   private batcherOf({ isRead }: ClientMember): Batcher<ClientMember> {
@@ -241,11 +267,7 @@ export class TransactionRunner {
     for (const [attempt, members] of this.running) {
       if (!this.deps.coordinator.isInDoubt(attempt)) continue;
       for (const member of members)
-        if (member.deadline <= nowMs && this.deadlineOf(member) <= nowMs)
-          this.finish(
-            member,
-            member.requests.map(() => TIMED_OUT),
-          );
+        if (member.deadline <= nowMs && this.deadlineOf(member) <= nowMs) this.fail(member, TIMED_OUT);
     }
   }
 
@@ -270,6 +292,7 @@ export class TransactionRunner {
     const isBatch = requests.length > 1;
     const views = new Map<GroupId, ShardView>();
     for (const each of members) for (const view of each.views) views.set(view.shard, view);
+    const sameKeysIn = isBatch && !isRead ? shardsWithSameKeys(requests) : [];
     const attempt: Attempt = {
       plan: isBatch
         ? combine(
@@ -281,10 +304,12 @@ export class TransactionRunner {
       views,
       isRead,
       isBatch,
+      sameKeysIn,
       isOrdered: first.isOrdered,
       span: this.spanOf(requests),
       queues: members.map(({ queue }) => queue),
-      deadline: () => (isBatch ? this.stepDeadlineOf(members) : this.deadlineOf(member)),
+      deadline: (shard) =>
+        isBatch ? this.stepDeadlineOf(members, sameKeysIn.includes(shard)) : this.deadlineOf(member),
       deadlineMax: isBatch ? -Infinity : table.deadlineMaxOf(table.indexOf(first.handle)),
       flags: isBatch && !isRead ? AWAITS_OUTCOME : member.flags,
       wave,
@@ -295,20 +320,19 @@ export class TransactionRunner {
       this.running.delete(attempt);
       if (batch !== null && outcome.kind === 'done') this.batcherOf(member).onSuccess(batch, this.deps.now());
       else if (batch !== null) this.batcherOf(member).onFailure(batch);
-      if (isRead || slowShardOf(outcome) !== null) this.release(batch);
+      const slowShard = slowShardOf(outcome);
+      if (isRead || slowShard !== null) this.release(batch);
       if (outcome.kind === 'done') {
         if (isBatch) metrics.transactionsBatched.inc(requests.length);
         if (this.slowShards.size > 0) for (const shard of views.keys()) this.slowShards.delete(shard);
         let at = 0;
         for (const each of members) this.finish(each, outcome.results.slice(at, (at += each.requestCount)));
       } else if (outcome.kind === 'unknown' || (outcome.kind === 'failed' && !isBatch)) {
-        for (const each of members)
-          this.finish(
-            each,
-            each.requests.map(() => outcome.result),
-          );
+        for (const each of members) this.fail(each, outcome.result);
       } else {
         this.prepareRetry(requests, views, isRead, outcome);
+        if (outcome.kind === 'failed' && slowShard !== null && sameKeysIn.includes(slowShard))
+          this.failAfterWait(members, outcome.result);
         for (const each of members) this.finish(each, null);
       }
     });
@@ -322,11 +346,11 @@ export class TransactionRunner {
     return span;
   }
 
-  /** Leaves each member time for another attempt. */
-  private stepDeadlineOf(members: readonly ClientMember[]): MonoMs {
+  /** Leaves each member time for another attempt, unless that would have to wait for the same keys. */
+  private stepDeadlineOf(members: readonly ClientMember[], hasSameKeys: boolean): MonoMs {
     const nowMs = this.deps.now();
     const earliest = members.reduce((least, { deadline }) => Math.min(least, deadline), Infinity);
-    return nowMs + Math.min(BATCH_STEP_MS_MAX, (earliest - nowMs) / 2);
+    return hasSameKeys ? earliest : nowMs + Math.min(BATCH_STEP_MS_MAX, (earliest - nowMs) / 2);
   }
 
   private prepareRetry(
@@ -347,9 +371,23 @@ export class TransactionRunner {
     if (slowShard !== null) this.slowShards.add(slowShard);
     for (const held of requests) {
       if (outcome.kind === 'conflict' && !(isRead && isBatch)) held.isOrdered = true;
-      else if (slowShard !== null && held.shards.includes(slowShard)) held.batchRequestsMax = 1;
+      else if (slowShard !== null && held.slowShard === null && held.shards.includes(slowShard))
+        held.slowShard = slowShard;
       else if (isBatch) held.batchRequestsMax = Math.ceil(requests.length / SPLIT_COUNT);
     }
+  }
+
+  /** Fails the members that have waited for their own keys as long as they would have alone. */
+  private failAfterWait(members: readonly ClientMember[], result: Uint8Array): void {
+    for (const member of members)
+      if (isLockedResult(result, 0) || this.deadlineOf(member) <= this.deps.now()) this.fail(member, result);
+  }
+
+  private fail(member: ClientMember, result: Uint8Array): void {
+    this.finish(
+      member,
+      member.requests.map(() => result),
+    );
   }
 
   private finish(member: ClientMember, results: Uint8Array[] | null): void {

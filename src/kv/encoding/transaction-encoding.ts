@@ -63,6 +63,8 @@ export const PartFlag = {
    * empty a queue when memory is full.
    */
   drains: 8,
+  /** All requests of the batch have the same keys in this shard, so it waits for locks as long as one request would. */
+  sameKeys: 16,
 } as const;
 
 export interface PartHead {
@@ -99,7 +101,7 @@ function putPartHead(w: ByteWriter, { id, flags, mapVersion }: PartHead): void {
 
 export function readPartHead(reader: ByteReader): PartHead {
   const head = { id: readTransactionId(reader), flags: reader.u8(), mapVersion: reader.u64() };
-  if (head.flags >= 2 * PartFlag.drains) throw malformed('flags of a part');
+  if (head.flags >= 2 * PartFlag.sameKeys) throw malformed('flags of a part');
   return head;
 }
 

@@ -149,6 +149,31 @@ function memberMeetsLock(seed: number): void {
   assert.ok(world.isLocked);
 }
 
+/** Each batch has to wait longer for the other nodes' batches than one with different keys would. */
+function hotKeysOnSlowNetwork(seed: number): void {
+  const world = new TransactionWorld(seed, 3, 5_000);
+  world.network.setQuality({ delayMs: [25, 30] });
+  const connections = world.cluster.machines.flatMap((via) =>
+    sendTogether(
+      world,
+      via,
+      times(32, (i) => (i % 2 === 0 ? INCREMENT : COUNT)),
+    ),
+  );
+  for (const reply of connections) assert.match(reply(), /^\[?\d/);
+  assert.deepEqual(world.counts(), [connections.length, connections.length]);
+}
+
+function sameKeysStayLocked(seed: number): void {
+  const world = new TransactionWorld(seed, 5, 8_000);
+  const { participantOnly, primaryOnly } = world.separate([PRIMARY]);
+  world.sendUntil(must(primaryOnly[0], 'node'), INCREMENT, 'prepared');
+  for (const machine of primaryOnly) world.cluster.crash(machine, 'kill');
+  const requests = times(8, () => [['MSET', A, '1', B, '1']]);
+  for (const reply of askTogether(world, must(participantOnly[0], 'node'), requests))
+    assert.match(reply, /^TRYAGAIN a key is locked/);
+}
+
 function memberLosesShard(seed: number): void {
   const world = new TransactionWorld(seed, 5);
   const { participantOnly, primaryOnly } = world.separate();
@@ -223,6 +248,8 @@ export const BATCH_SCENARIOS = {
   hotKeys,
   failingMembers,
   memberMeetsLock,
+  hotKeysOnSlowNetwork,
+  sameKeysStayLocked,
   memberLosesShard,
   batchLosesLeader,
   batchStaysInDoubt,

@@ -17,8 +17,8 @@ export const INCREMENT = multi(['INCR', A], ['INCR', C]);
 export const STEPS = ['prepared', 'decided', 'finished'] as const;
 
 export class TransactionWorld extends CacheWorld {
-  constructor(seed: number, nodes = 3) {
-    super({ shards: SHARDS, seed, nodes });
+  constructor(seed: number, nodes = 3, requestTimeoutMs = 2_000) {
+    super({ shards: SHARDS, seed, nodes, requestTimeoutMs });
   }
 
   /** A node that leads neither the participant nor the primary shard. */
@@ -45,19 +45,20 @@ export class TransactionWorld extends CacheWorld {
   }
 
   /**
-   * In a five-node cluster, moves replicas so that the participant shares only one node with the other shards. Returns
-   * each side's remaining nodes.
+   * In a five-node cluster, moves replicas so that the participant shares only one node with the shards in `apart`,
+   * and all nodes with any other shard. Returns each side's remaining nodes.
    */
-  separate(): { participantOnly: Machine[]; primaryOnly: Machine[] } {
+  separate(apart = [2, PRIMARY]): { participantOnly: Machine[]; primaryOnly: Machine[] } {
     const nodesOf = (group: number): number[] => this.shard(group).replicas.map(({ node }) => node);
     this.set('rebalance', 'manual');
     this.settle(({ shards }) => shards[0]?.replicas.length === 5);
     const [common = 0, ...own] = nodesOf(PARTICIPANT);
     const others = [1, 2, 3, 4, 5].filter((node) => node !== common && !own.includes(node));
     for (const group of [2, PRIMARY]) {
-      for (const from of nodesOf(group).filter((node) => own.includes(node))) {
+      const [left, joined] = apart.includes(group) ? [own, others] : [others, own];
+      for (const from of nodesOf(group).filter((node) => left.includes(node))) {
         const to = must(
-          [common, ...others].find((node) => !nodesOf(group).includes(node)),
+          [common, ...joined].find((node) => !nodesOf(group).includes(node)),
           'node',
         );
         this.manage({ action: 'migrate', group, from, to });

@@ -28,6 +28,7 @@ function createBatcher() {
         return names;
       }),
     release: (names: string) => batcher.release(started.get(names) as Batch<Named>),
+    succeed: (names: string, nowMs: number) => batcher.onSuccess(started.get(names) as Batch<Named>, nowMs),
     fail: (names: string) => batcher.onFailure(started.get(names) as Batch<Named>),
   };
 }
@@ -86,4 +87,21 @@ test('each failure halves the next batches, except on a hot key', () => {
   for (const name of 'efgh') add(name, []);
   for (const name of 'ijkl') add(name, [1]);
   expect(take()).toEqual(['ef', 'gh', 'ijkl']);
+});
+
+test('E357 members that stop waiting for one key share batches, even if their groups alternate', () => {
+  const { add, take } = createBatcher();
+  for (const name of 'abcdef') add(name, [1], { group: 'ace'.includes(name) ? 'write' : 'script' });
+  expect(take(500)).toEqual(['ace', 'bdf']);
+});
+
+test("E358 a series of long requests doesn't make members on other keys wait longer", () => {
+  const { add, take, succeed } = createBatcher();
+  add('a', [1], { load: 100 });
+  take();
+  succeed('a', 10_000);
+  add('b', [2], { load: 100 });
+  take(10_000);
+  add('c', [3], { startByMs: 11_000 });
+  expect(take(10_100)).toEqual(['c']);
 });

@@ -4,12 +4,19 @@ import { expect, test, vi } from 'vitest';
 import { LockQueue } from '../../../src/group/lock-queue.js';
 import type { CommandSink, HostServices } from '../../../src/group/index.js';
 import type { ReplicaContext } from '../../../src/group/replica-context.js';
+import { isLockedResult, markAsBatch, PartFlag } from '../../../src/kv/index.js';
 import { cmd, KvDriver } from '../kv/kv-driver.js';
 import { step } from '../kv/transactions/part-requests.js';
 
-test('waiting commands are rechecked when a lock is released, not after every entry', () => {
+function createQueue() {
   const shard = new KvDriver();
-  const replica = { machine: shard.kv, raft: { role: 'leader' }, appliedIndex: 0 };
+  const replica = {
+    machine: shard.kv,
+    raft: { role: 'leader' },
+    appliedIndex: 0,
+    logTimeMs: () => Infinity,
+    markDirty() {},
+  };
   const host = {
     clock: { monoMs: () => 0 },
     metrics: { lockWaits: { inc() {} }, lockTimeouts: { inc() {} } },
@@ -21,6 +28,11 @@ test('waiting commands are rechecked when a lock is released, not after every en
     replica.appliedIndex++;
     queue.poll();
   };
+  return { shard, queue, pass, apply };
+}
+
+test('waiting commands are rechecked when a lock is released, not after every entry', () => {
+  const { shard, queue, pass, apply } = createQueue();
   const get = cmd.get('a');
   apply(step.prepare(1, [cmd.set('a', '1')]));
   queue.take(get, 0, get.length, {} as CommandSink, 0, 0, 1);
@@ -30,4 +42,22 @@ test('waiting commands are rechecked when a lock is released, not after every en
   expect(pass).not.toHaveBeenCalled();
   apply(step.finish(1));
   expect(pass).toHaveBeenCalledOnce();
+});
+
+test("E359 a batch behind its own node's stuck transaction gets an error that divides it, unless it has the same keys", () => {
+  const { queue, apply } = createQueue();
+  const replies: [number, boolean][] = [];
+  const sink: CommandSink = {
+    onResult: (token, bytes, start) => void replies.push([token, isLockedResult(bytes, start)]),
+    onRejected() {},
+  };
+  apply(step.prepare(1, [cmd.set('a', '1')]));
+  for (const [token, flags] of [PartFlag.waits, PartFlag.waits | PartFlag.sameKeys].entries()) {
+    const prepare = step.prepare(2 + token, [cmd.set('a', '2')], flags);
+    markAsBatch(prepare);
+    queue.take(prepare, 0, prepare.length, sink, token, 0, 0);
+  }
+  queue.tick(0, false);
+  queue.poll();
+  expect(replies).toEqual([[0, true]]);
 });
