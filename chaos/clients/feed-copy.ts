@@ -223,6 +223,9 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
   const items: Items = new Map();
   const item = new Item();
   let recordsLeft = 0;
+  // A long string continues in the following chunks.
+  let valueBytesLeft = 0;
+  let name = '';
   let ownership: Ownership | null = null;
   for (const chunk of chunks) {
     const reader = new ByteReader(chunk);
@@ -232,6 +235,13 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
     const database = kind === CHUNK_ITEMS ? 0 : reader.u8();
     if (kind === CHUNK_DATABASE_ITEMS) reader.skip(8);
     while (reader.remaining > 0) {
+      if (valueBytesLeft > 0) {
+        const start = reader.position;
+        reader.skip(Math.min(valueBytesLeft, reader.remaining));
+        valueBytesLeft -= reader.position - start;
+        if (items.has(name)) items.set(name, items.get(name) + latin1(chunk, start, reader.position));
+        continue;
+      }
       if (recordsLeft > 0) {
         const length = reader.u8();
         reader.skip(length === LONG_RECORD ? reader.u32() : length);
@@ -244,7 +254,9 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
       const taggedLength = reader.u32();
       const type = taggedLength >= HAS_TYPE ? reader.u8() : STRING_TYPE;
       const at = reader.position;
-      reader.skip(keyLength + (taggedLength % HAS_TYPE));
+      reader.skip(keyLength);
+      valueBytesLeft = Math.max(0, (taggedLength % HAS_TYPE) - reader.remaining);
+      reader.skip((taggedLength % HAS_TYPE) - valueBytesLeft);
       item.setValue(chunk, at + keyLength, reader.position);
       item.type = type;
       const recordCounts = Array.from({ length: taggedLength === HAS_TYPE ? reader.u8() : 0 }, () => {
@@ -252,8 +264,9 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
         return reader.u32();
       });
       for (const count of recordCounts) recordsLeft += count;
-      if (ownership !== null && !hasKey(ownership, database, chunk, at, at + keyLength)) continue;
-      items.set(nameOf(database, latin1(chunk, at, at + keyLength)), showItem(item, recordCounts));
+      name = nameOf(database, latin1(chunk, at, at + keyLength));
+      if (ownership === null || hasKey(ownership, database, chunk, at, at + keyLength))
+        items.set(name, showItem(item, recordCounts));
     }
   }
   return items;
@@ -271,9 +284,7 @@ function show(key: string): string {
 }
 
 function latin1(bytes: Uint8Array, start: number, end: number): string {
-  let text = '';
-  for (let i = start; i < end; i++) text += String.fromCharCode(bytes[i] as number);
-  return text;
+  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('latin1');
 }
 
 function failIf(condition: boolean, what: string): void {

@@ -310,3 +310,16 @@ test('a reader can resume from every valid position, and from no other', () => {
   }
   expect(good).toBeGreaterThan(300);
 });
+
+test('a copy can start from a snapshot whose long strings continue in later chunks', () => {
+  const kv = createKv({ ...DEFAULTS, valueBytesMax: 2 << 20 });
+  const values = { before: 'a', long: 'abc'.repeat(400_000), longer: 'defgh'.repeat(300_000), after: 'z' };
+  const commands = Object.entries(values).map(([key, value]) => cmd.set(key, value));
+  kv.apply(1, 1, encodeEntry(1_000_000, commands), null);
+  const copy = new FeedCopy();
+  const { reply, bytes } = readAt(kv, FEED_START, 1 << 20);
+  copy.take(reply, bytes, 0, bytes.length, (hash, version, into) => kv.itemOf(hash, version, into));
+
+  expect([...copy.items.keys()]).toEqual(Object.keys(values));
+  expect(copy.differenceFrom(itemsIn(chunksOf(kv, 65_536))) === null).toBe(true);
+});
