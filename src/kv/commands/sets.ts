@@ -3,7 +3,7 @@ import { readU32 } from '../../base/index.js';
 import { reject, SYNTAX_ERROR } from '../encoding/arguments.js';
 import { putArray, putInt, putNil, putSet } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
-import { ABSENT, SET, type MemberSet } from '../types/members.js';
+import { ABSENT, SET, type Hash } from '../types/members.js';
 import type { Pausable, RemainingWork } from '../work-budget.js';
 import {
   ADDS,
@@ -35,12 +35,12 @@ const POP_STEPS = 130;
 /** The size of the tag and the length that precede a member's bytes in a result. */
 const BYTES_HEAD_BYTES = 5;
 
-function addMember(c: CommandContext, set: MemberSet, at: number): void {
+function addMember(c: CommandContext, set: Hash, at: number): void {
   const { args } = c;
   if (set.add(args.bytes, args.start(at), args.end(at))) c.count++;
 }
 
-function removeMember(c: CommandContext, set: MemberSet, at: number): void {
+function removeMember(c: CommandContext, set: Hash, at: number): void {
   const rank = findArgument(c, set, at);
   if (rank === ABSENT) return;
   set.removeAt(rank);
@@ -49,14 +49,14 @@ function removeMember(c: CommandContext, set: MemberSet, at: number): void {
 
 /** SADD and SREM. */
 function changer(change: typeof addMember, event: EventName): CommandDefinition['run'] {
-  const finish = (c: CommandContext, set: MemberSet): void => {
+  const finish = (c: CommandContext, set: Hash): void => {
     c.save(set, event);
     putInt(c.out, c.count);
   };
   return (c) => c.repeat(c.open(1, SET), 2, c.args.count, change, finish);
 }
 
-function putIsMember(c: CommandContext, set: MemberSet, at: number): void {
+function putIsMember(c: CommandContext, set: Hash, at: number): void {
   putInt(c.out, findArgument(c, set, at) === ABSENT ? 0 : 1);
 }
 
@@ -66,7 +66,7 @@ function runSmismember(c: CommandContext): RemainingWork {
   return c.repeat(set, 2, c.args.count, putIsMember, () => undefined);
 }
 
-export function putMembers(c: CommandContext, set: MemberSet): Pausable<void> | undefined {
+export function putMembers(c: CommandContext, set: Hash): Pausable<void> | undefined {
   putSet(c.out, set.size);
   return putOrStream(c, set, set.size, putMemberInOrder);
 }

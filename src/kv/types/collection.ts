@@ -8,7 +8,7 @@
 import { ByteWriter, type CollectionType, type Element } from '../../base/index.js';
 import type { StoredItem } from '../table/item.js';
 import { Forest, Tree } from '../table/tree.js';
-import { stepsForBytes, stepsForKey, type Pausable, type WorkBudget } from '../work-budget.js';
+import { stepsForBytes, stepsForKey, WorkBudget, type Pausable } from '../work-budget.js';
 import { Records, type RecordsOwner } from './records.js';
 
 export interface ValueType<C extends Collection = Collection> {
@@ -50,6 +50,7 @@ const SCRATCH_KEPT_MAX = 64 * 1024;
 /** Closed collections by type code. They are reused, so that a command allocates nothing. */
 const spare: Collection[][] = [];
 const scratch = new ByteWriter(1024);
+const NO_WORK = new WorkBudget();
 
 /**
  * Returns an empty writer for building a record. All shards share it, so it is valid only until the next call or pause.
@@ -71,7 +72,10 @@ export function takeCollection<C extends Collection>(
   return collection;
 }
 
-/** A collection that a command has opened. */
+/**
+ * A collection that a command has opened. There are only four concrete subclasses, and all their fields are set by the
+ * constructor. With a fifth shape, V8 would look up each of these fields and methods in a hash table.
+ */
 export abstract class Collection implements RecordsOwner {
   /** The index of the argument that holds the collection's key, or 0 if there is none. */
   keyAt = 0;
@@ -80,7 +84,7 @@ export abstract class Collection implements RecordsOwner {
   expiryMs = 0;
   /** Whether it has changed since it was opened or saved. */
   isChanged = false;
-  work!: WorkBudget;
+  work = NO_WORK;
   private host: CollectionHost | null = null;
   /** The packed records, or the first tree's records. */
   protected readonly records: Records;

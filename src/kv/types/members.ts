@@ -147,13 +147,26 @@ export const HASH: ValueType<Hash> = {
   create: () => new Hash(HASH),
 };
 
+export const SET: ValueType<Hash> = {
+  code: 3,
+  name: 'set',
+  trees: [true],
+  canPack: true,
+  create: () => new Hash(SET),
+};
+
+/**
+ * A hash, or a set, which is a hash without values. While a set is packed, its integers come first and are sorted, as in
+ * Redis' sets of integers.
+ */
 export class Hash extends Members {
   private nextSequence = 0;
   /** Starts with the ranks of a numbered tree's fields, in insertion order. Computed on demand. */
   private order: Int16Array | null = null;
 
   override get encoding(): string {
-    return this.isOrdered ? 'listpack' : 'hashtable';
+    if (this.type === HASH) return this.isOrdered ? 'listpack' : 'hashtable';
+    return this.isPacked && this.integerAt(this.size - 1) !== null ? 'intset' : 'hashtable';
   }
 
   override get size(): number {
@@ -228,6 +241,13 @@ export class Hash extends Members {
     this.records.replace(rank, w.buffer, 0, w.length);
   }
 
+  /** Adds a member to a set, and returns whether it is new. `bytes` must not point into this set's memory. */
+  add(bytes: Uint8Array, start: number, end: number): boolean {
+    if (this.find(bytes, start, end) !== ABSENT) return false;
+    this.set(ABSENT, bytes, start, end, EMPTY_BYTES, 0, 0);
+    return true;
+  }
+
   removeAt(rank: number): void {
     this.order = null;
     this.records.remove(rank, rank + 1);
@@ -239,8 +259,22 @@ export class Hash extends Members {
   }
 
   /** Where a new member goes in the packed form. */
-  protected packedRankOf(_bytes: Uint8Array, _start: number, _end: number): number {
-    return this.size;
+  private packedRankOf(bytes: Uint8Array, start: number, end: number): number {
+    const mayBeInteger = this.type === SET && end - start <= INT64_TEXT_BYTES_MAX;
+    const added = mayBeInteger ? parseInt64(bytes, start, end) : null;
+    if (added === null) return this.size;
+    let low = 0;
+    for (let high = this.size; low < high;) {
+      const middle = (low + high) >>> 1;
+      if ((this.integerAt(middle) ?? Infinity) < added) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  private integerAt(rank: number): number | bigint | null {
+    this.read(rank);
+    return parseInt64(this.bytes, this.memberStart, this.memberEnd);
   }
 
   protected override addUnpacked(bytes: Uint8Array, start: number, end: number): void {
@@ -301,43 +335,4 @@ export class Hash extends Members {
 
 function sequenceOf({ bytes, end }: RecordView): number {
   return ((bytes[end - 2] as number) << 8) | (bytes[end - 1] as number);
-}
-
-export const SET: ValueType<MemberSet> = {
-  code: 3,
-  name: 'set',
-  trees: [true],
-  canPack: true,
-  create: () => new MemberSet(SET),
-};
-
-/** A hash without values. While it is packed, its integers come first and are sorted, as in Redis' sets of integers. */
-export class MemberSet extends Hash {
-  override get encoding(): string {
-    return this.isPacked && this.integerAt(this.size - 1) !== null ? 'intset' : 'hashtable';
-  }
-
-  /** Returns whether the member is new. `bytes` must not point into this set's memory. */
-  add(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.find(bytes, start, end) !== ABSENT) return false;
-    this.set(ABSENT, bytes, start, end, EMPTY_BYTES, 0, 0);
-    return true;
-  }
-
-  protected override packedRankOf(bytes: Uint8Array, start: number, end: number): number {
-    const added = end - start > INT64_TEXT_BYTES_MAX ? null : parseInt64(bytes, start, end);
-    if (added === null) return this.size;
-    let low = 0;
-    for (let high = this.size; low < high;) {
-      const middle = (low + high) >>> 1;
-      if ((this.integerAt(middle) ?? Infinity) < added) low = middle + 1;
-      else high = middle;
-    }
-    return low;
-  }
-
-  private integerAt(rank: number): number | bigint | null {
-    this.read(rank);
-    return parseInt64(this.bytes, this.memberStart, this.memberEnd);
-  }
 }
