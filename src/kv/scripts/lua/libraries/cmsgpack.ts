@@ -200,7 +200,8 @@ export class Unpacker implements FunctionJob {
   private skip(bytes: number): number {
     const { at } = this;
     if (bytes > this.text.length - at) throw this.runtime.error('Missing bytes in input.');
-    this.at += bytes;
+    // `bytes` may be a double, which would give the class a new shape that has no sample (../samples.ts).
+    this.at = (at + bytes) | 0;
     return at;
   }
 

@@ -336,12 +336,19 @@ export class Machine implements OperatorRuntime {
 
   private openUpvalue(frame: Frame, slot: number): Upvalue {
     let visited = 0;
+    let previous: Upvalue | null = null;
     let upvalue = frame.openUpvalues;
-    for (; upvalue !== null && upvalue.slot !== slot; upvalue = upvalue.next) visited++;
+    for (; upvalue !== null && upvalue.slot !== slot; previous = upvalue, upvalue = upvalue.next) visited++;
     this.budget.charge(1 + (visited >> 2));
-    if (upvalue !== null) return upvalue;
-    this.budget.allocate(UPVALUE_BYTES);
-    return (frame.openUpvalues = new Upvalue(this.thread, slot, frame.openUpvalues));
+    if (upvalue === null) {
+      this.budget.allocate(UPVALUE_BYTES);
+      return (frame.openUpvalues = new Upvalue(this.thread, slot, frame.openUpvalues));
+    }
+    if (previous === null) return upvalue;
+    // Move it to the front, because most functions of a long script capture the same few locals, such as `redis.call`.
+    previous.next = upvalue.next;
+    upvalue.next = frame.openUpvalues;
+    return (frame.openUpvalues = upvalue);
   }
 
   /** Moves the captured locals at `firstSlot` and above out of their registers. */
