@@ -11,8 +11,8 @@ export class ShortBytesError extends Error {
 
 export const EMPTY_BYTES = new Uint8Array(0);
 
-/** Up to this length, a loop copies faster than `set(subarray)`, which has to allocate a view. */
-const LOOP_COPY_MAX = 64;
+/** Up to this length, a loop copies about as fast as `set(subarray)`, which has to allocate a view. */
+const LOOP_COPY_MAX = 128;
 
 /** Copies `source[start, end)` to `target` at `at`. The two ranges must not overlap. */
 export function copyInto(
@@ -102,10 +102,13 @@ export class ByteWriter {
     this.length = 0;
   }
 
-  /** Ensures capacity for `count` more bytes. */
+  /** Ensures capacity for `count` more bytes. It is short, because V8 limits the total size of the code that it inlines. */
   reserve(count: number): void {
+    if (this.length + count > this.buffer.length) this.grow(count);
+  }
+
+  private grow(count: number): void {
     const needed = this.length + count;
-    if (needed <= this.buffer.length) return;
     let capacity = Math.max(1, this.buffer.length * 2);
     // Don't keep doubling for one large field. New memory is zero-filled, so that could take twice as long.
     if (capacity < needed && count >= LARGE_FIELD_BYTES) capacity = needed + LARGE_FIELD_BYTES;
@@ -241,9 +244,13 @@ export class ByteReader {
 
   private need(count: number): number {
     const at = this.position;
-    if (count > this.end - at) throw new ShortBytesError(`need ${count} bytes, have ${this.end - at}`);
+    if (count > this.end - at) throw this.shortage(count);
     this.position = at + count;
     return at;
+  }
+
+  private shortage(count: number): ShortBytesError {
+    return new ShortBytesError(`need ${count} bytes, have ${this.remaining}`);
   }
 
   u8(): number {

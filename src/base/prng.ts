@@ -6,24 +6,23 @@
  * one component doesn't change the numbers in another.
  */
 export class Prng {
-  private a: number;
-  private b: number;
-  private c: number;
-  private d: number;
+  private seed = 0;
+  private a = 0;
+  private b = 0;
+  private c = 0;
+  private d = 0;
 
-  constructor(private readonly seed: number) {
-    let state = seed >>> 0;
-    const next = (): number => {
-      state = (state + 0x9e3779b9) >>> 0;
-      let z = state;
-      z = Math.imul(z ^ (z >>> 16), 0x21f0aaad);
-      z = Math.imul(z ^ (z >>> 15), 0x735a2d97);
-      return (z ^ (z >>> 15)) >>> 0;
-    };
-    this.a = next();
-    this.b = next();
-    this.c = next();
-    this.d = next() | 1; // never the all-zero state
+  constructor(seed: number) {
+    this.reset(seed);
+  }
+
+  /** Starts over, like a new generator with this seed. */
+  reset(seed: number): void {
+    this.seed = seed | 0;
+    this.a = splitmix(this.seed, 1);
+    this.b = splitmix(this.seed, 2);
+    this.c = splitmix(this.seed, 3);
+    this.d = splitmix(this.seed, 4) | 1; // never the all-zero state
   }
 
   /** Returns an independent generator for a component. The same seed and name always produce the same numbers. */
@@ -82,4 +81,12 @@ export class Prng {
     }
     return list;
   }
+}
+
+/** The `n`th number of splitmix32, as a signed integer. */
+function splitmix(seed: number, n: number): number {
+  let z = (seed + Math.imul(n, 0x9e3779b9)) | 0;
+  z = Math.imul(z ^ (z >>> 16), 0x21f0aaad);
+  z = Math.imul(z ^ (z >>> 15), 0x735a2d97);
+  return z ^ (z >>> 15);
 }

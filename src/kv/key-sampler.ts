@@ -94,6 +94,13 @@ export interface KeyLookup {
   };
 }
 
+/** The shard in which an item is about to change. */
+interface ChangingState {
+  readonly timestampMs: number;
+  /** True on the replica that proposed the change. */
+  readonly hasCaller: boolean;
+}
+
 export class KeySampler {
   readonly hotKeys = new HotKeys();
   readonly slotLoad = new SlotLoad();
@@ -151,9 +158,9 @@ export class KeySampler {
       this.explain(lookup);
   }
 
-  /** Called on every replica before an item changes. `isCounted` is true on the replica that proposed the change. */
-  onChange(kind: EventKind, item: Item, nowMs: number, isCounted: boolean): void {
-    if ((item.hash & this.followedMask) === 0) this.follow(kind, item, nowMs, isCounted);
+  /** Called on every replica before an item changes. */
+  onChange(kind: EventKind, item: Item, state: ChangingState): void {
+    if ((item.hash & this.followedMask) === 0) this.follow(kind, item, state);
   }
 
   private sample(lookup: KeyLookup, isThere: boolean): void {
@@ -191,19 +198,19 @@ export class KeySampler {
     this.countdown = 1 + ((this.random >>> 8) % (2 * this.oneIn - 1));
   }
 
-  private follow(kind: EventKind, item: Item, nowMs: number, isCounted: boolean): void {
+  private follow(kind: EventKind, item: Item, state: ChangingState): void {
     const { hash, expiryMs } = item;
     if (kind === EventKind.expired) return;
     if (kind === EventKind.evicted) {
       const weight = this.followedMask + 1;
       const bytes = weight * chargeOfItem(item);
       (this.causes ??= new MissCauses()).onEvicted(hash, bytes);
-      if (!isCounted) return;
+      if (!state.hasCaller) return;
       const counts = this.prefixes.of(item.keyBytes.subarray(item.keyStart, item.keyEnd));
       counts.evictedKeys += weight;
       counts.evictedBytes += bytes;
     } else if (kind === EventKind.deleted || expiryMs === 0) this.causes?.forget(hash);
-    else (this.causes ??= new MissCauses()).onExpiring(hash, expiryMs, expiryMs - nowMs);
+    else (this.causes ??= new MissCauses()).onExpiring(hash, expiryMs, expiryMs - state.timestampMs);
   }
 
   private explain(lookup: KeyLookup): void {

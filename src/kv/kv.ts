@@ -268,7 +268,8 @@ class ShardKv implements Kv, LocalState {
           state.hasCaller = results !== null;
           const debt = isRead ? this.readDebt : state.debt;
           const isSkipped = entry.skipped?.includes(entry.position) === true;
-          if (!runner.start(data, start, end, state.timestampMs, debt, out, isSkipped)) return false;
+          runner.context.nowMs = state.timestampMs;
+          if (!runner.start(data, start, end, debt, out, isSkipped)) return false;
         }
         sliceSteps = runner.sliceSteps;
         if (state.messages.length > 0) this.publish(entry);
@@ -382,7 +383,8 @@ class ShardKv implements Kv, LocalState {
     reads.context.ownClock = null;
     state.isReading = state.hasCaller = true;
     reads.sliceSteps = this.sliceSteps;
-    return this.endReadSlice(reads.start(bytes, start, end, nowMs, null, out), appliedMs);
+    reads.context.nowMs = nowMs;
+    return this.endReadSlice(reads.start(bytes, start, end, null, out), appliedMs);
   }
 
   get wasReadShort(): boolean {
@@ -522,7 +524,8 @@ class ShardKv implements Kv, LocalState {
     const { context } = this.writes;
     this.assertBetweenEntries();
     state.slotMigration.isSealed = false;
-    context.beginRequest(applyOut, state.timestampMs);
+    context.nowMs = state.timestampMs;
+    context.beginRequest(applyOut);
     context.isWrite = true;
     state.work.beginSlice();
     for (const pause of undoAllPops(context, state)) {

@@ -171,13 +171,13 @@ export class WorkBudget {
       throw new BudgetExceededError('steps');
   }
 
-  /**
-   * Charges for work that can't stop halfway, and for memory that is retained until the request ends, without throwing.
-   * If this exceeds the budget, the next `check` throws. A negative `retainedBytes` returns memory.
-   */
-  spend(steps: number, retainedBytes = 0): void {
+  /** Charges for work that can't stop halfway, without throwing. If this exceeds the budget, the next `check` throws. */
+  spend(steps: number): void {
     this.stepsLeft -= steps;
-    if (retainedBytes === 0) return;
+  }
+
+  /** Like `spend`, for memory that is retained until the request ends. A negative number returns memory. */
+  spendMemory(retainedBytes: number): void {
     this.memoryBytesLeft -= retainedBytes;
     this.retainedBytes += retainedBytes;
     if (!this.isRepeatable) this.bytesUntilCollection -= retainedBytes;
@@ -207,9 +207,11 @@ export class WorkBudget {
   onFound(hash: number, elements: number, bytes: number): boolean {
     if (this.stepsPerElement === 0) return false;
     const isNew = this.foundKeys.add(hash);
-    this.spend(this.foundKeys.collisions >>> 2, isNew ? FOUND_KEY_BYTES : 0);
-    if (isNew) this.unearnedSteps += this.worthOf(elements, bytes);
-    return isNew;
+    this.spend(this.foundKeys.collisions >>> 2);
+    if (!isNew) return false;
+    this.spendMemory(FOUND_KEY_BYTES);
+    this.unearnedSteps += this.worthOf(elements, bytes);
+    return true;
   }
 
   /** Call it when the request reads or removes elements. */

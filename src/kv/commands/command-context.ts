@@ -221,7 +221,8 @@ export class CommandContext implements CollectionHost {
   salt = 0;
   /** Frees the resources of a paused request that is abandoned. */
   onAbandoned: (() => void) | null = null;
-  private prng: Prng | null = null;
+  private readonly prng = new Prng(0);
+  private isSeeded = false;
   private readonly opened: Collection[] = [];
   /** The collection whose key was looked up last, if the shard's hash table hasn't been used since. */
   private lookedUp: Collection | null = null;
@@ -237,9 +238,9 @@ export class CommandContext implements CollectionHost {
     readonly valueBytesMax: number,
   ) {}
 
-  beginRequest(out: ByteWriter, nowMs: number): void {
+  /** The caller also sets `nowMs`. V8 would allocate such a large number if it were an argument. */
+  beginRequest(out: ByteWriter): void {
     this.out = out;
-    this.nowMs = nowMs;
     this.versionBefore = this.state.lastVersion;
     this.script = this.streams = null;
     this.isSliced = false;
@@ -248,7 +249,7 @@ export class CommandContext implements CollectionHost {
     // The replica's own ticks may coincide with the shard's, so they need another salt.
     const { local } = this;
     this.salt = local !== null && this.ownClock === null ? local.readSalt : this.state.ownership.firstSlot;
-    if (local === null) this.prng = null;
+    if (local === null) this.isSeeded = false;
     else this.aheadOfWallMs = local.aheadOfWallMs;
   }
 
@@ -818,11 +819,14 @@ export class CommandContext implements CollectionHost {
 
   /** Gives the next request of a cross-shard transaction its own seed. */
   resetRandom(): void {
-    if (this.local === null) this.prng = null;
+    if (this.local === null) this.isSeeded = false;
   }
 
   /** Random numbers for commands. A write gets the same ones on every replica. All reads share one generator. */
   get random(): Prng {
-    return (this.prng ??= new Prng(this.local?.readSalt ?? seedOf(this.clock.tick(this.wallMs), this.salt)));
+    if (!this.isSeeded)
+      this.prng.reset(this.local?.readSalt ?? seedOf(this.clock.tick(this.wallMs), this.salt));
+    this.isSeeded = true;
+    return this.prng;
   }
 }

@@ -41,14 +41,14 @@ export function putOrStream<C extends Collection>(
     const isLong = count > SHORT_RESULT_COUNT_MAX || out.length - headEnd > SHORT_RESULT_BYTES_MAX;
     if (isLong || needsStream(c, collection, count))
       return putRest(c, collection, count, byPosition(put, first, step), headEnd, position);
-    put(c, collection, first + step * position);
+    put(c, collection, (first + step * position) | 0);
   }
   return undefined;
 }
 
 /** Returns a function that takes an element's position in the result, instead of its index. */
 function byPosition<C extends Collection>(put: PutElement<C>, first: number, step: number): PutElement<C> {
-  return (c, collection, position) => put(c, collection, first + step * position);
+  return (c, collection, position) => put(c, collection, (first + step * position) | 0);
 }
 
 function needsStream(

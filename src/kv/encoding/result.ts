@@ -26,6 +26,7 @@ import {
   ERROR_REASONS,
   putLink,
   readLink,
+  copyInto,
   writeU32,
   type LinkedKeys,
   type ByteWriter,
@@ -209,9 +210,12 @@ export function formatDouble(value: number): string {
 }
 
 export function putBytes(w: ByteWriter, source: Uint8Array, start = 0, end = source.length): void {
-  w.u8(Tag.bytes);
-  w.u32(end - start);
-  w.bytes(source, start, end);
+  w.reserve(5 + end - start);
+  const { buffer, length } = w;
+  buffer[length] = Tag.bytes;
+  writeU32(buffer, length + 1, end - start);
+  copyInto(buffer, length + 5, source, start, end);
+  w.length = length + 5 + end - start;
 }
 
 /** A bulk string with ASCII `text`. */

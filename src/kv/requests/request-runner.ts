@@ -159,7 +159,7 @@ export class RequestRunner {
 
   /**
    * Begins the request `bytes[start, end)`, and appends its result to `out`. Returns false if it paused; the bytes and
-   * `out` must then stay as they are until `resume` returns true.
+   * `out` must then stay as they are until `resume` returns true. The caller sets `context.nowMs` first.
    *
    * @param debt Tracks the shard's recent heavy work. A high debt lowers this request's budget, and this request may
    *   add to the debt. Null for a read outside the log.
@@ -170,7 +170,6 @@ export class RequestRunner {
     bytes: Uint8Array,
     start: number,
     end: number,
-    nowMs: number,
     debt: WorkDebt | null,
     out: ByteWriter,
     isSkipped = false,
@@ -184,7 +183,7 @@ export class RequestRunner {
     this.pop = null;
     this.versionedKeyAt = 0;
     this.clockBeforeUs = state.clock.lastUs;
-    context.beginRequest(out, nowMs);
+    context.beginRequest(out);
     context.usedKeys.clear();
     this.resetBudget(bytes[start] ?? 0);
     let rest: RemainingWork = undefined;

@@ -663,7 +663,7 @@ export class ShardState {
 
   /** Call before each change to an item. The change gets the version `lastVersion`. */
   private onChange(kind: EventKind, item: Item, name: EventName): void {
-    this.sampler?.onChange(kind, item, this.timestampMs, this.hasCaller);
+    this.sampler?.onChange(kind, item, this);
     this.sender?.onChange(this.database, item, kind !== EventKind.set && kind !== EventKind.expiry);
     if (this.journal === null) this.feed.record(kind, this.lastVersion, this.database, item, name);
     else this.journal.saveItem(kind, name, item);
@@ -693,7 +693,8 @@ export class ShardState {
     for (const database of cleared) {
       const table = databases.toRead(database);
       const steps = CLEAR_STEPS * Math.min(table.itemCount, 1) + RULE_STEPS * rules.list.length;
-      this.work.spend(steps, journal === null ? 0 : UNDO_BYTES_PER_STEP * steps);
+      this.work.spend(steps);
+      if (journal !== null) this.work.spendMemory(UNDO_BYTES_PER_STEP * steps);
       if (journal !== null) for (const { usage } of rules.list) undoSteps.push(usage.saveForUndo(database));
       rules.onCleared(database);
       if (this.slotMigration.mayHaveOrphans) undoSteps.push(this.slotMigration.onCleared(database));
@@ -702,7 +703,9 @@ export class ShardState {
       journal?.onDetached(table.contentBytes);
       if (journal === null) table.clear();
       else undoSteps.push(databases.detach(database));
-      if (journal !== null) this.work.spend(DETACH_STEPS, DETACHED_TABLE_BYTES);
+      if (journal === null) continue;
+      this.work.spend(DETACH_STEPS);
+      this.work.spendMemory(DETACHED_TABLE_BYTES);
     }
     this.onDatabaseChange(kind, cleared[0] as number, NO_ITEM, () =>
       undoSteps.reverse().forEach((undo) => undo()),

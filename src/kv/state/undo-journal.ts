@@ -189,7 +189,7 @@ export class UndoJournal {
 
   private charge(bytes: number, isMoved: boolean): void {
     if (isMoved) this.movedBytes += bytes;
-    else this.state.work.spend(0, bytes);
+    else this.state.work.spendMemory(bytes);
   }
 
   private saveHead(undo: number, item: Item): void {
@@ -242,7 +242,7 @@ export class UndoJournal {
   private onGrowth(bytes: number): void {
     const refilledBytes = Math.min(this.movedBytes, Math.max(0, bytes));
     this.movedBytes -= refilledBytes;
-    this.state.work.spend(0, refilledBytes);
+    this.state.work.spendMemory(refilledBytes);
   }
 
   /**
@@ -261,7 +261,7 @@ export class UndoJournal {
       }
       forests[saved.at]?.release();
       forests[saved.at] = null;
-      this.state.work.spend(0, -saved.chargedBytes);
+      this.state.work.spendMemory(-saved.chargedBytes);
     }
   }
 
@@ -287,7 +287,7 @@ export class UndoJournal {
     const { work } = this.state;
     const start = valueStart + from;
     const savedBytes = Math.min(count, length - from);
-    work.spend(0, RECORD_BYTES + keyEnd - keyStart + savedBytes);
+    work.spendMemory(RECORD_BYTES + keyEnd - keyStart + savedBytes);
     this.onGrowth(offset + count - length);
     if (savedBytes <= LONG_VALUE_BYTES) return void this.saveBytes(valueBytes, start, start + savedBytes);
     page.u32(savedBytes);
@@ -310,7 +310,7 @@ export class UndoJournal {
   saveCallback(kind: EventKind, database: number, event: Item, undo: () => void): void {
     this.beginRecord(kind, database, event).u8(Undo.call);
     this.callbacks.push(undo);
-    this.state.work.spend(0, RECORD_BYTES);
+    this.state.work.spendMemory(RECORD_BYTES);
   }
 
   /** Whether the newest change is an edit. Undoing an edit of a borrowed value would copy it without pausing. */

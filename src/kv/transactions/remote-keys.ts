@@ -133,7 +133,8 @@ export function* runWithRemoteKeys(
   scratch.clusterVersion = state.clusterVersion;
   scratch.timestampMs = Math.max(state.timestampMs, c.nowMs);
   scratch.lastVersion = scratch.timestampMs % 2 ** 32;
-  inner.beginRequest(new ByteWriter(64), scratch.timestampMs);
+  inner.nowMs = scratch.timestampMs;
+  inner.beginRequest(new ByteWriter(64));
   inner.aheadOfWallMs = c.aheadOfWallMs;
   inner.ownClock = c.clock;
   inner.salt = c.salt;
@@ -158,7 +159,7 @@ export function* runWithRemoteKeys(
     // The remote keys' memory isn't garbage, and what the request adds to the scratch state counts toward no shard.
     const { heapBytes } = work;
     work.setHeapBytes(0);
-    work.spend(0, heapBytes);
+    work.spendMemory(heapBytes);
     scratch.budget = { ...scratch.budget, bytesMax: scratch.charge + Math.max(1, work.memoryBytesLeft) };
 
     const writes = new ByteWriter(64);

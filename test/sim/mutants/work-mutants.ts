@@ -34,9 +34,9 @@ export const WORK_MUTANTS: readonly Mutant[] = [
       {
         // The read finishes at once and leaves the paused request's budget alone, so only clients can notice.
         file: 'src/kv/kv.ts',
-        find: '    return this.endReadSlice(reads.start(bytes, start, end, nowMs, null, out), appliedMs);\n',
+        find: '    return this.endReadSlice(reads.start(bytes, start, end, null, out), appliedMs);\n',
         replace: `    const work = { ...state.work };
-    let isDone = reads.start(bytes, start, end, nowMs, null, out);
+    let isDone = reads.start(bytes, start, end, null, out);
     for (; !isDone; isDone = reads.resume()) reads.sliceSteps = SLICE_STEPS;
     Object.assign(state.work, work);
     return this.endReadSlice(true, appliedMs);
