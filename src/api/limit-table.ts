@@ -9,7 +9,7 @@ import {
   HTTP_SMALL_BODY_BYTES_MAX,
   MATCH_STEPS_MAX,
 } from '../base/index.js';
-import { BLOCKED_KEYS_MAX } from '../gateway/port.js';
+import { BLOCKED_KEYS_MAX, WAITERS_BYTES_MAX } from '../gateway/port.js';
 import * as kv from '../kv/index.js';
 import type { ClusterSettingName, SettingName } from '../settings/index.js';
 import {
@@ -172,9 +172,9 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'reply_bytes',
-    what: 'A reply that is built whole, such as that of a pop, script or transaction. Reads of a collection are [streamed](../decisions/0133-streamed-replies.md) and have no limit, and a larger `MGET` is [streamed or read in pages](../decisions/0133-streamed-replies.md#mget)',
+    what: 'A reply that is built whole, such as that of a pop, script, transaction, `HMGET`, or `XREAD` of several streams in one shard. Reads of a collection are [streamed](../decisions/0133-streamed-replies.md) and have no limit, and a larger `MGET` is [streamed or read in pages](../decisions/0133-streamed-replies.md#mget)',
     value: {
-      fixed: `A quarter of the shard's memory, but at least ${kv.RESULT_BYTES_MAX} bytes and at most ${kv.SLICED_RESULT_BYTES_MAX} bytes. ${kv.RESULT_BYTES_MAX} bytes across shards, for a pop with a count, and for each call of a script, which are also limited to ${kv.REPLY_ELEMENTS_MAX} elements`,
+      fixed: `A quarter of the shard's memory, but at least ${kv.RESULT_BYTES_MAX} bytes and at most ${kv.SLICED_RESULT_BYTES_MAX} bytes. [Across shards](../decisions/0133-streamed-replies.md#across-shards), \`memory.max\` limits the total in the same way. ${kv.RESULT_BYTES_MAX} bytes for a pop with a count, and for each call of a script, which are also limited to ${kv.REPLY_ELEMENTS_MAX} elements`,
       why: MEMORY,
     },
     errors: [
@@ -453,6 +453,37 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     value: { fixed: `${kv.SESSIONS_MAX}`, why: MEMORY },
     effect: 'Writes in new sessions fail with `SESSIONS_FULL`',
     metric: 'sessions',
+  },
+  {
+    name: 'kept_replies',
+    what: 'The replies to writes that a shard [keeps](../decisions/0012-sessions.md#the-reply-buffer) until they have been received',
+    value: { fixed: `${kv.LONG_REPLY_BYTES_MAX} bytes, and one more reply`, why: MEMORY },
+    effect: 'Writes that return data wait',
+    metric: 'requests_pending',
+  },
+  {
+    name: 'unacknowledged_pops',
+    what: 'The popped elements that a shard keeps for [redelivery](../internals/spec.md#popped-elements) until their replies have been written',
+    value: { fixed: `${kv.UNACKNOWLEDGED_BYTES_MAX} bytes`, why: MEMORY },
+    effect: 'Pops wait',
+    metric: 'requests_pending',
+  },
+  {
+    name: 'waiters',
+    what: 'The [blocked commands](../decisions/0107-blocking-commands.md) that wait on the shards that a node leads',
+    value: { fixed: `${WAITERS_BYTES_MAX} bytes`, why: MEMORY },
+    effect: 'Further commands poll their keys, and may be served out of order',
+    metric: 'blocked_clients',
+  },
+  {
+    name: 'cross_shard_transactions',
+    what: "A shard's unfinished [cross-shard transactions](../decisions/0116-transactions-across-shards.md)",
+    value: {
+      fixed: `${kv.PREPARED_MAX} prepared ones with ${kv.PREPARED_BYTES_MAX} bytes of commands, and ${kv.COMMITS_MAX} committed ones`,
+      why: MEMORY,
+    },
+    effect: 'Further ones fail with `TRYAGAIN`',
+    metric: 'cross_shard_prepared',
   },
   {
     name: 'user_quotas',

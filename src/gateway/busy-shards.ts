@@ -1,7 +1,7 @@
 /**
  * Tells a long request from an outage (docs/decisions/0131-waiting-for-long-requests.md). A shard is *busy* while its
  * leader is in the middle of a long request. The leader announces that, and so does the coordinator of each transaction
- * that is waiting for a busy shard. Both announcements expire unless they are repeated.
+ * that is waiting for a busy shard or a long reply. Both announcements expire unless they are repeated.
  *
  *   shardBusy            u32 shard
  *   transactionWaiting   u64 coordinator | u64 sequence
@@ -28,7 +28,7 @@ export class BusyShards {
     return this.shards.has(shard);
   }
 
-  /** Whether the transaction's coordinator is alive, and is waiting for a busy shard. */
+  /** Whether the transaction's coordinator is alive, and is waiting for a busy shard or a long reply. */
   isWaiting(id: TransactionId): boolean {
     return this.transactions.size > 0 && this.transactions.has(transactionKeyOf(id));
   }
@@ -52,7 +52,7 @@ export interface BusyAnnouncerDeps {
   readonly bus: Pick<ClusterBus, 'listen' | 'linked' | 'send'>;
   readonly now: () => MonoMs;
   readonly replicas: () => Iterable<Pick<Replica, 'group' | 'isLeadingLongRequest'>>;
-  /** The transactions that this node coordinates, and that use a busy shard. */
+  /** The transactions that this node coordinates, and that wait for a busy shard or a long reply. */
   readonly waitingTransactions: () => Iterable<TransactionId>;
 }
 
@@ -77,7 +77,6 @@ export class BusyAnnouncer implements BusListener {
       this.announce(BusTopic.shardBusy, (w) => w.u32(shard));
     }
     this.paused = paused;
-    if (!busy.hasAny) return;
     for (const id of waitingTransactions()) {
       busy.addTransaction(id, nowMs);
       this.announce(BusTopic.transactionWaiting, (w) => putTransactionId(w, id));

@@ -236,6 +236,8 @@ export class HeldRequest {
   rejectedEpoch = 0;
   /** See `Attempt.isOrdered`. */
   isOrdered = false;
+  /** See `Attempt.isLong`. */
+  isLong = false;
   /** The size limit of the request's batch. It shrinks when a batch fails, and is 1 if the request must run alone. */
   batchRequestsMax = Infinity;
   /** The shard that first kept the request's batch waiting for too long. */

@@ -1,6 +1,7 @@
 /** Creates a node's gateway, and the parts that serve other nodes' gateways. */
-import type { ClientMemory, GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId } from '../base/index.js';
+import type { GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId } from '../base/index.js';
 import type { MessageBus } from '../bus/index.js';
+import { slicedReplyBytesMaxOf } from '../kv/index.js';
 import type { Entropy, Logger, PeerNetwork, Tracer } from '../ports/index.js';
 import { memoryPlan, type NodeSettings } from '../settings/index.js';
 import type { ClusterDirectory, Reachability } from '../topology/index.js';
@@ -19,7 +20,14 @@ import { ResultStreams } from './streams/result-streams.js';
 
 export interface CreateGatewayDeps extends Omit<
   DispatcherDeps,
-  'relays' | 'streams' | 'metrics' | 'sessions' | 'firstBatch' | 'coordinatorId' | 'inflightBytesMax'
+  | 'relays'
+  | 'streams'
+  | 'metrics'
+  | 'sessions'
+  | 'firstBatch'
+  | 'coordinatorId'
+  | 'inflightBytesMax'
+  | 'slicedReplyBytesMax'
 > {
   readonly bootNumber: number;
   readonly settings: NodeSettings;
@@ -28,7 +36,6 @@ export interface CreateGatewayDeps extends Omit<
   readonly logger: Logger;
   readonly tracer: Tracer | undefined;
   readonly input: InputBudget;
-  readonly memory: ClientMemory;
   /** The replicas put the long results of their reads here. */
   readonly sources: ResultSources;
   readonly peers: PeerNetwork;
@@ -71,6 +78,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     metrics,
     firstBatch: entropy.u32(),
     coordinatorId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
+    slicedReplyBytesMax: slicedReplyBytesMaxOf(dataBytesMaxOf(settings)),
     inflightBytesMax: Math.min(
       settings.limits.inflightBytesMax,
       memoryPlan(settings.memory.max).inflightBytesMax,
@@ -97,6 +105,10 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
   const memory = watchClientMemory(deps);
   const services = [announcer, dispatcher.strandedPops, dispatcher.transactions, waitQueues, streams, memory];
   return { gateway, dispatcher, forwardServer, relays, streams, sessions, services };
+}
+
+function dataBytesMaxOf({ memory }: NodeSettings): number {
+  return memory.max === 'auto' ? 0 : memory.max;
 }
 
 /** Lends the memory that the shards don't use to the node's clients, and reports how much the clients use. */
@@ -131,7 +143,7 @@ function watchClientMemory({
     'client_evictions_total',
     'Connections and streamed reads that were closed because the memory for clients was full',
   );
-  const dataBytesMax = settings.memory.max === 'auto' ? 0 : settings.memory.max;
+  const dataBytesMax = dataBytesMaxOf(settings);
   return {
     poll(nowMs) {
       let usedBytes = 0;

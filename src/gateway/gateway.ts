@@ -16,7 +16,7 @@ import {
 } from '../base/index.js';
 import { KvError, Tag, type Arguments, type Command } from '../kv/index.js';
 import { BlockedCommand, BlockedCommands, mayBlock, type BlockingDeps } from './blocking/blocked-command.js';
-import { divide, type Piece } from './fan-out/division.js';
+import { divide, fixedResultOf, type Piece } from './fan-out/division.js';
 import { JoinedResult } from './fan-out/joined-result.js';
 import { commonSlot, locate } from './fan-out/locate.js';
 import type { CommandGateway, ShardRange } from './port.js';
@@ -28,7 +28,6 @@ const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
 export interface GatewayDeps extends BlockingDeps {
   /** Calls the listener whenever the map may have changed. */
   readonly onMapChange: (listener: () => void) => void;
-  readonly streams: ResultStreams;
 }
 
 export class Gateway implements CommandGateway {
@@ -73,8 +72,8 @@ export class Gateway implements CommandGateway {
     );
     if (typeof division === 'string') return dispatcher.reply(client, request, SEVERAL_SHARDS);
     const { pieces, join } = division;
-    if (pieces.length === 0) return dispatcher.reply(client, request, join?.([]) as Uint8Array);
-    const joined = join === null ? null : new JoinedResult(client, request.token, division);
+    if (pieces.length === 0) return dispatcher.reply(client, request, fixedResultOf(division));
+    const joined = join === null ? null : new JoinedResult(this.deps, client, request.token, division);
     const { token, deadline, flags, span } = request;
     const piece = new Request();
     pieces.forEach(({ slot, request: bytes }: Piece, index) => {

@@ -8,6 +8,7 @@ import type { GatewayClient, Request } from './request.js';
 import type { ResultStreams } from './streams/result-streams.js';
 
 export { BLOCKED_KEYS_MAX } from './blocking/blocked-command.js';
+export { WAITERS_BYTES_MAX } from './blocking/wait-queues.js';
 export { ClientQueue, type BlockingRequest } from './client-queue.js';
 export type { Atomicity } from './fan-out/division.js';
 export {

@@ -153,6 +153,8 @@ export interface GatewayClient {
    * or knows of a busy shard, or the request is waiting for flow control or for a long result that is arriving.
    */
   onHeldUp?(): void;
+  /** Called after each slice while a request's long result is being fetched from another node. */
+  onProgress?(): void;
   /**
    * How many bytes the gateway may buffer for a read that is divided among shards, including the `bufferedBytes` that
    * it has already. Beyond that, a transaction fails with `KvError.transactionTooLarge`. A command fails with

@@ -74,7 +74,12 @@ export {
 } from './eviction/budget.js';
 export type { EvictionPolicy, Evictor } from './eviction/evictor.js';
 export { encodePopRanges, readPopRanges } from './commands/pop-ranges.js';
-export { isStranded, keyOfUndo, withStranded } from './state/unacknowledged-pops.js';
+export {
+  isStranded,
+  keyOfUndo,
+  UNACKNOWLEDGED_BYTES_MAX,
+  withStranded,
+} from './state/unacknowledged-pops.js';
 export { CHANGES_FILTERS_MAX } from './requests/changes-command.js';
 export {
   ChangesStatus,
@@ -181,7 +186,7 @@ export { RequestClock } from './state/request-clock.js';
 export { ACTIONS_MAX as BITFIELD_ACTIONS_MAX } from './commands/bitfield.js';
 export { REPLY_ELEMENTS_MAX } from './commands/command-context.js';
 export { ENTRY_BYTES_MAX as STREAM_ENTRY_BYTES_MAX } from './commands/streams.js';
-export { SESSIONS_MAX } from './sessions.js';
+export { LONG_REPLY_BYTES_MAX, SESSIONS_MAX } from './sessions.js';
 export { LCS_PRODUCT_MAX } from './commands/lcs.js';
 export { DIGESTED_BYTES_MAX } from './commands/strings.js';
 export { REPLY_DEPTH_MAX as LUA_REPLY_DEPTH_MAX } from './scripts/lua/codecs/resp-writer.js';
@@ -196,4 +201,5 @@ export {
 } from './scripts/lua/vm/machine.js';
 export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/script-host.js';
 export { linkOfDeclaredKeys } from './state/used-keys.js';
+export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/parts.js';
 export { firstScriptAt } from './transactions/transaction.js';

@@ -2,16 +2,38 @@
  * Runs cross-shard transactions step by step on in-memory state machines, using the real plans and the real
  * coordinator.
  */
-import { ALL_SLOTS, MetricsRegistry, type KeyPlacements, type Slot } from '../../src/base/index.js';
+import assert from 'node:assert/strict';
+
+import {
+  ALL_SLOTS,
+  ClientMemory,
+  InputBudget,
+  MetricsRegistry,
+  type KeyPlacements,
+  type Slot,
+} from '../../src/base/index.js';
 import { createGatewayMetrics } from '../../src/gateway/gateway-metrics.js';
 import type { ShardRange } from '../../src/gateway/index.js';
-import type { Origin } from '../../src/gateway/fan-out/division.js';
+import { fixedResultOf, type Origin } from '../../src/gateway/fan-out/division.js';
 import { isAcrossShards } from '../../src/gateway/transactions/batches.js';
-import { TransactionCoordinator, type Outcome } from '../../src/gateway/transactions/coordinator.js';
+import {
+  TransactionCoordinator,
+  type Outcome,
+  type TransactionCoordinatorDeps,
+} from '../../src/gateway/transactions/coordinator.js';
 import { planOf } from '../../src/gateway/transactions/plans.js';
-import { isWriteOp } from '../../src/kv/index.js';
+import { isSliced, isWriteOp, Op } from '../../src/kv/index.js';
 import type { Clock, Timers } from '../../src/ports/index.js';
 import { ShardMap, type ShardEntry } from '../../src/topology/index.js';
+
+type LongReplyDeps = Pick<TransactionCoordinatorDeps, 'streams' | 'memory' | 'slicedReplyBytesMax'>;
+
+/** With slices this short, joining pauses at almost every element. */
+const WITHOUT_STREAMS: LongReplyDeps = {
+  streams: { sliceBytes: 3, isLong: () => false, openHandle: () => assert.fail(), join: () => assert.fail() },
+  memory: new ClientMemory(Infinity, new InputBudget(Infinity, () => undefined), () => undefined),
+  slicedReplyBytesMax: Infinity,
+};
 
 export class DirectTransactions {
   private readonly tasks: (() => void)[] = [];
@@ -22,11 +44,15 @@ export class DirectTransactions {
   constructor(
     private readonly ranges: readonly ShardRange[],
     private readonly runStep: (shard: number, request: Uint8Array) => Uint8Array,
+    longReplies = WITHOUT_STREAMS,
   ) {
     const { tasks } = this;
+    const soon = (run: () => void): void => void tasks.push(run);
     this.coordinator = new TransactionCoordinator({
+      ...longReplies,
+      holders: new Set(),
       clock: { monoMs: () => 0, wallMs: () => 1 } as Clock,
-      timers: { after: (_ms: number, run: () => void) => void tasks.push(run) } as unknown as Timers,
+      timers: { after: (_ms: number, run: () => void) => soon(run), soon } as unknown as Timers,
       metrics: createGatewayMetrics(new MetricsRegistry()),
       coordinatorId: 1,
       submit: (client, request) => {
@@ -64,7 +90,7 @@ export class DirectTransactions {
     );
     if (plan === 'otherKeys') throw new Error('the map has not changed');
     const [first] = plan.pieces;
-    if (first === undefined) return plan.join?.([]) as Uint8Array;
+    if (first === undefined) return fixedResultOf(plan);
     if (!isAcrossShards(plan)) return this.runStep(map.shardIdOfSlot(first.slot), first.request);
     for (const isOrdered of [false, true]) {
       const outcomes: Outcome[] = [];
@@ -75,6 +101,9 @@ export class DirectTransactions {
         views: new Map(),
         isRead,
         isBatch: false,
+        isSliced: isSliced(request, 0),
+        mayStream: isSliced(request, 0) && request[0] === Op.callRead,
+        isLong: false,
         isOrdered,
         deadline: () => 0,
         flags: 0,

@@ -50,6 +50,7 @@ import {
   encodeAcknowledge,
   hasSession,
   HeaderFlag,
+  heldBytesOf,
   Op,
   putSessionFields,
 } from '../../kv/index.js';
@@ -715,7 +716,12 @@ export class Pipeline
 
   private beginParts(token: number, call: CommandCall, bytes: Uint8Array, start: number, end: number): void {
     const { deps } = this;
-    const rejection = admitLongResult(deps, this.resultOf(token), end - start, this.account.bytes);
+    const rejection = admitLongResult(
+      deps,
+      this.resultOf(token),
+      heldBytesOf(bytes, start, end),
+      this.account.bytes,
+    );
     if (rejection !== null) {
       deps.gateway.streams.discard(bytes, start);
       deps.outcome.reject(rejection);

@@ -37,6 +37,8 @@ import {
   databaseOf,
   EncodedArguments,
   encodeForKey,
+  isSliced,
+  keepResult,
   KvError,
   putDatabase,
   putErrorText,
@@ -54,8 +56,10 @@ import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { BlockingRequest, ClientQueue } from '../client-queue.js';
 import { ACROSS_SHARDS, locate, severalShardsText, slotAt } from '../fan-out/locate.js';
-import { joinTables, resultOf } from '../fan-out/results.js';
+import { streamTables } from '../fan-out/joiner.js';
+import { joinTables, resultOf, tablesOf } from '../fan-out/results.js';
 import { AWAITS_OUTCOME, Request, type GatewayClient, type Pop, type ShardDispatcher } from '../request.js';
+import type { ResultStreams } from '../streams/result-streams.js';
 import { WAITER_RENEWAL_MS } from './waiter-messages.js';
 import { Waiter, type WaiterHolder, type Waiters } from './waiters.js';
 
@@ -91,6 +95,7 @@ export interface BlockingDeps {
   /** The node's memory budget for client input. A large blocked command counts toward it. */
   readonly input: InputBudget;
   readonly memory: ClientMemory;
+  readonly streams: ResultStreams;
   readonly requestTimeoutMs: number;
 }
 
@@ -582,9 +587,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       const w = new ByteWriter(64);
       encodeForKey(w, command, args, wait, keyAt, this.idOf(keyAt));
       putDatabase(w.buffer, 0, database);
-      // The results of several reads are joined, so they can't be streamed.
-      const call = command.isWrite || keys.length === 1 ? slicedLike(this.call, w.view()) : w.view();
-      this.submit(round, slotAt(deps.map(), database, args, keyAt), call, index);
+      this.submit(round, slotAt(deps.map(), database, args, keyAt), slicedLike(this.call, w.view()), index);
     });
     this.setTimer();
   }
@@ -610,7 +613,10 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     const { round } = this;
-    if (round === null || token < round.firstToken) return pop?.requeue();
+    if (round === null || token < round.firstToken) {
+      this.deps.streams.discard(bytes, start);
+      return pop?.requeue();
+    }
     if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards)
       return this.ending === undefined ? this.followKeys() : this.finish(this.ending);
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
@@ -629,7 +635,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     }
     round.bytes += end - start;
     if (round.bytes > RESULT_BYTES_MAX) return this.finish(TOO_LARGE);
-    round.results[token - round.firstToken] = copyBytes(bytes, start, end);
+    round.results[token - round.firstToken] = keepResult(bytes, start, end);
     if (--round.missing > 0) return;
     this.round = null;
     if (round.kind === 'check') this.onChecked(round);
@@ -695,9 +701,15 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   /** Handles a try that took nothing, or that read several streams separately. */
-  private onTried({ results, isWhole }: Round): void {
-    const joined = joinTables(results);
-    if (joined !== null) return this.finish(joined);
+  private onTried({ results, isWhole, bytes }: Round): void {
+    const { streams } = this.deps;
+    const tables = tablesOf(results);
+    if (tables.length > 0) {
+      const isLong = bytes > streams.sliceBytes || tables.some(([tag]) => tag === Tag.stream);
+      return this.finish(
+        isLong && isSliced(this.call, 0) ? streamTables(streams, tables) : joinTables(tables),
+      );
+    }
     this.hasSeenNothing ||= isWhole;
     // Another client took the elements first. If the other keys aren't known to be empty, check again, because replying
     // nil would be wrong if one of them has elements.

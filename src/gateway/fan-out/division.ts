@@ -38,7 +38,6 @@ import {
   keyCountOfScriptAt,
   lastKeyAt,
   putWatchedKey,
-  putArray,
   putDatabase,
   putErrorText,
   putValue,
@@ -52,20 +51,14 @@ import {
   WRITER_DATABASE,
   type Command,
   type Join,
+  type Pausable,
   type Script,
   slicedLike,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
+import type { Joiner } from './joiner.js';
 import { slotAt } from './locate.js';
-import {
-  elementsOf,
-  joinArrays,
-  joinResults,
-  joinTables,
-  problemOf,
-  resultOf,
-  textOfProblem,
-} from './results.js';
+import { isProblem, joinResults, problemOf, resultOf, textOfProblem } from './results.js';
 
 /**
  * Each piece of a divided XREAD repeats the options, so this limits the number of streams multiplied by the number of
@@ -106,7 +99,24 @@ export interface Division {
    * Joins one result per piece. Only a transaction's results may be errors. Null if the only piece is the whole
    * request.
    */
-  readonly join: ((results: readonly Uint8Array[]) => Uint8Array) | null;
+  readonly join:
+    | ((results: readonly Uint8Array[], joiner: Joiner) => Uint8Array | Pausable<Uint8Array>)
+    | null;
+}
+
+/** Returns a request's result, given those of its pieces. */
+export function* resultOfDivision(
+  { join }: Division,
+  results: readonly Uint8Array[],
+  joiner: Joiner,
+): Pausable<Uint8Array> {
+  const joined = join?.(results, joiner) ?? (results[0] as Uint8Array);
+  return joined instanceof Uint8Array ? joined : yield* joined;
+}
+
+/** The result of a division without pieces, whose `join` needs no arguments. */
+export function fixedResultOf({ join }: Division): Uint8Array {
+  return (join as () => Uint8Array)();
 }
 
 /**
@@ -255,7 +265,8 @@ function divideByKey(
     for (const key of keys) w.bytes(request, args.end(key * step), args.end((key + 1) * step));
     return { slot: groupSlots[group] as Slot, request: w.buffer.subarray(start, w.length) };
   });
-  return { pieces, join: (results) => joinResults(join, results, groupOf) };
+  if (join !== 'array') return { pieces, join: (results) => joinResults(join, results) };
+  return { pieces, join: (results, joiner) => joiner.interleave(results, groupOf) };
 }
 
 /**
@@ -285,7 +296,7 @@ export function divideStreamRead(
     putDatabase(w.buffer, 0, databaseOf(request, 0));
     return { slot, request: w.view() };
   });
-  return { pieces, join: (results) => joinTables(results) ?? (results[0] as Uint8Array) };
+  return { pieces, join: (results, joiner) => joiner.tables(results) };
 }
 
 /**
@@ -347,23 +358,40 @@ export function divideTransaction(
   const groups = groupSlots.map(() => ({ watched: [...writer], pieces: [] as Piece[] }));
   pieces.forEach((piece, at) => groups[groupOf[at] as number]?.pieces.push(piece));
   keys.forEach((key, at) => groups[groupOf[pieces.length + at] as number]?.watched.push(key));
-  const join = (results: readonly Uint8Array[]): Uint8Array => {
-    const elements = elementsOf(joinArrays(results, groupOf.slice(0, pieces.length)));
-    const w = new ByteWriter(64);
-    putArray(w, divisions.length);
-    let at = 0;
-    for (const [index, division] of divisions.entries()) {
-      const own = elements.slice(at, (at += division.pieces.length));
-      w.bytes(errorOf(own, nested[index] as Parsed) ?? division.join?.(own) ?? (own[0] as Uint8Array));
-    }
-    return w.view();
-  };
   return {
-    pieces: groups.map((group, at) =>
-      transactionOf(groupSlots[at] as Slot, group.watched, group.pieces, origin),
-    ),
-    join,
+    pieces: groups.map((group, at) => {
+      const piece = transactionOf(groupSlots[at] as Slot, group.watched, group.pieces, origin);
+      slicedLike(request, piece.request);
+      return piece;
+    }),
+    join: (results, joiner) => joinTransaction(results, groupOf, divisions, nested, joiner),
   };
+}
+
+/** `resultOfPiece` says which result has the element for each piece of `divisions`. A problem stands for all of them. */
+function* joinTransaction(
+  results: readonly Uint8Array[],
+  resultOfPiece: readonly number[],
+  divisions: readonly Division[],
+  nested: readonly Parsed[],
+  joiner: Joiner,
+): Pausable<Uint8Array> {
+  const unused: Uint8Array[][] = [];
+  for (const result of results)
+    unused.push(isProblem(result) ? [] : (yield* joiner.elementsOf(result)).reverse());
+  const elements: Uint8Array[] = [];
+  let at = 0;
+  const takeNext = (): Uint8Array => {
+    const index = resultOfPiece[at++] as number;
+    return unused[index]?.pop() ?? (results[index] as Uint8Array);
+  };
+  for (const division of divisions) {
+    const own = division.pieces.map(takeNext);
+    const error = errorOf(own, nested[elements.length] as Parsed);
+    elements.push(error ?? (yield* resultOfDivision(division, own, joiner)));
+    if (joiner.shouldPauseAfterCommand()) yield* joiner.pause();
+  }
+  return yield* joiner.arrayOf(elements);
 }
 
 /**

@@ -4,20 +4,24 @@
  * and others only reject, for example because of a limit. The rejected commands then get errors, and the others get
  * their results, which may be the only copy of what they removed.
  */
-import { assert, copyBytes, type MonoMs } from '../../base/index.js';
+import { assert, type MonoMs } from '../../base/index.js';
 import {
   failureText,
   isTransaction,
   isWriteOp,
+  keepResult,
   KvError,
   PART_REJECTIONS,
   putErrorText,
   Tag,
+  type Pausable,
   type Script,
 } from '../../kv/index.js';
+import type { Timers } from '../../ports/index.js';
 import type { ClientQueue } from '../client-queue.js';
 import type { GatewayClient } from '../request.js';
-import type { Atomicity, Division } from './division.js';
+import { resultOfDivision, type Atomicity, type Division } from './division.js';
+import { Joiner, type JoinerStreams } from './joiner.js';
 import { isProblem, problemOf, reasonOf, resultOf } from './results.js';
 
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
@@ -37,6 +41,7 @@ export class JoinedResult implements GatewayClient {
   private droppedBytes = 0;
 
   constructor(
+    private readonly deps: { readonly timers: Timers; readonly streams: JoinerStreams },
     private readonly client: GatewayClient,
     private readonly token: number,
     private readonly division: Division,
@@ -85,16 +90,22 @@ export class JoinedResult implements GatewayClient {
     // A count takes no more room than the error that would replace it.
     const mustKeep = tag === Tag.error || tag === Tag.failed || tag === Tag.int;
     if (mustKeep || size <= this.dividedBytesMax(index, 0)) {
-      this.results[index] = copyBytes(bytes, start, end);
+      this.results[index] = keepResult(bytes, start, end);
       this.bufferedBytes += size;
       this.queue.bufferedBytes += size;
     } else {
       this.results[index] = TOO_LARGE;
       this.droppedBytes += size;
     }
-    if (--this.missing > 0) return;
-    const result = this.join();
-    this.queue.bufferedBytes -= this.bufferedBytes;
+    if (--this.missing === 0) this.advance(this.join());
+  }
+
+  private advance(joining: Pausable<Uint8Array>): void {
+    const { queue } = this;
+    const { done, value: result } = joining.next();
+    if (done !== true) return this.deps.timers.soon(() => this.advance(joining));
+    // If the client was forgotten during a pause, its count has been reset.
+    queue.bufferedBytes = Math.max(0, queue.bufferedBytes - this.bufferedBytes);
     this.client.onResult(this.token, result, 0, result.length);
   }
 
@@ -102,19 +113,22 @@ export class JoinedResult implements GatewayClient {
     return isWriteOp(this.division.pieces[index]?.request[0] as number);
   }
 
-  private join(): Uint8Array {
-    const { results } = this;
-    const { pieces, join } = this.division;
-    assert(join !== null, 'a request that was not divided has nothing to join');
+  private *join(): Pausable<Uint8Array> {
+    const { results, division } = this;
+    const { pieces } = division;
+    const joiner = new Joiner(this.deps.streams);
+    assert(division.join !== null, 'a request that was not divided has nothing to join');
     const problem = problemOf(results, (index) => this.isWriteAt(index));
-    if (problem === null || this.acceptsPartialResults) return join(results);
+    if (problem === null || this.acceptsPartialResults)
+      return yield* resultOfDivision(division, results, joiner);
     const isOfTransaction = isTransaction(pieces[0]?.request[0] as number);
     if (problem === TOO_LARGE) return isOfTransaction ? TRANSACTION_TOO_LARGE : this.tooLargeWithSize();
     const hasWritten = results.some((result, index) => !isProblem(result) && this.isWriteAt(index));
     const isOnlyRejected = results.every(
       (each) => each[0] !== Tag.failed || PART_REJECTIONS.includes(reasonOf(each)),
     );
-    return isOfTransaction && hasWritten && isOnlyRejected ? join(results.map(failureAsError)) : problem;
+    if (!isOfTransaction || !hasWritten || !isOnlyRejected) return problem;
+    return yield* resultOfDivision(division, results.map(failureAsError), joiner);
   }
 
   private tooLargeWithSize(): Uint8Array {

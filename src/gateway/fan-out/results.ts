@@ -12,12 +12,10 @@ import {
   KvError,
   kvErrorText,
   partlyAppliedText,
-  putArray,
   putFailed,
   putInt,
   putTable,
   readErrorText,
-  skipResult,
   Tag,
   worseFailure,
   type Join,
@@ -29,47 +27,24 @@ export function resultOf(put: (w: ByteWriter) => void): Uint8Array {
   return w.view();
 }
 
-/** Returns views of the results in an array. */
-export function elementsOf(array: Uint8Array): Uint8Array[] {
-  const elements: Uint8Array[] = [];
-  for (const reader = new ByteReader(array, ARRAY_HEAD_BYTES); reader.remaining > 0;) {
-    const start = reader.position;
-    skipResult(reader);
-    elements.push(array.subarray(start, reader.position));
-  }
-  return elements;
-}
-
-/** If the joined result is an array, `resultOfElement` says which result has each of its elements. */
-export function joinResults(
-  join: Join,
-  results: readonly Uint8Array[],
-  resultOfElement: readonly number[] = [],
-): Uint8Array {
+/** Joins the results of a command such as DEL or MSET. For arrays, see joiner.ts. */
+export function joinResults(join: Join, results: readonly Uint8Array[]): Uint8Array {
   if (join === 'ok') return results[0] as Uint8Array;
-  if (join === 'array') return joinArrays(results, resultOfElement);
   const sum = results.reduce((total, result) => total + new ByteReader(result, 1).u64(), 0);
   return resultOf((w) => putInt(w, sum));
 }
 
-/** Element `i` is the next one of `arrays[arrayOfElement[i]]`. A problem stands for each element of its array. */
-export function joinArrays(arrays: readonly Uint8Array[], arrayOfElement: readonly number[]): Uint8Array {
-  const w = new ByteWriter(arrays.reduce((sum, { length }) => sum + length, ARRAY_HEAD_BYTES));
-  putArray(w, arrayOfElement.length);
-  const readers = arrays.map((array) => (isProblem(array) ? null : new ByteReader(array, ARRAY_HEAD_BYTES)));
-  for (const index of arrayOfElement) {
-    const reader = readers[index] ?? new ByteReader(arrays[index] as Uint8Array);
-    const start = reader.position;
-    skipResult(reader);
-    w.bytes(reader.buffer, start, reader.position);
-  }
-  return w.view();
+/** Of the results of reads of one stream each, returns those that have entries. */
+export function tablesOf(results: readonly Uint8Array[]): Uint8Array[] {
+  return results.filter(([tag]) => tag === Tag.table || tag === Tag.stream);
 }
 
-/** Joins the results of reads of one stream each. Returns null if no stream had entries. */
-export function joinTables(results: readonly Uint8Array[]): Uint8Array | null {
-  const tables = results.filter(([tag]) => tag === Tag.table);
-  if (tables.length === 0) return null;
+export function headOfTables(tables: readonly Uint8Array[]): Uint8Array {
+  return resultOf((w) => putTable(w, tables.length));
+}
+
+/** Joins the results of `tablesOf`, none of which may be a handle. */
+export function joinTables(tables: readonly Uint8Array[]): Uint8Array {
   return resultOf((w) => {
     putTable(w, tables.length);
     for (const table of tables) w.bytes(table, ARRAY_HEAD_BYTES, table.length);

@@ -41,8 +41,6 @@ const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 const BATCH_NUMBERS = 1 << 20;
 /** A batch is dropped this long after its last deadline, unless one of its commands is still pending. */
 const BATCH_GRACE_MS = 2000;
-/** While a long result is being fetched, its command's deadline is at least this long after the last slice. */
-const FETCH_GRACE_MS = 2000;
 
 /** The commands of one frame. */
 class Batch {
@@ -205,8 +203,7 @@ export class ShardForwarder {
     const onProgress = (): boolean => {
       const pendingIndex = isAwaited() ? table.indexOf(handle) : -1;
       if (pendingIndex < 0) return false;
-      table.setDeadline(pendingIndex, Math.max(table.deadlineOf(pendingIndex), now() + FETCH_GRACE_MS));
-      table.clientOf(pendingIndex).onHeldUp?.();
+      table.onProgress(pendingIndex, now());
       return true;
     };
     const onFetched = (result: Uint8Array | null): void => {

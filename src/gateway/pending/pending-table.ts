@@ -8,6 +8,8 @@ import type { ShardView } from '../shard-view.js';
 const INDEX_BITS = 20;
 const PENDING_MAX = 1 << INDEX_BITS;
 const PENDING_RESERVED = 1 << 16;
+/** While a long result is being fetched, its command's deadline is at least this long after the last slice. */
+const FETCH_GRACE_MS = 2000;
 
 /**
  * - `held`: waiting in its shard's route to the leader (routing/shard-route.ts). A new command starts in this state.
@@ -148,6 +150,14 @@ export class PendingTable {
     );
     this.setDeadline(pendingIndex, deadline);
     return deadline;
+  }
+
+  /** Call this whenever more of the command's long result has arrived. */
+  onProgress(pendingIndex: number, nowMs: MonoMs): void {
+    const client = this.clientOf(pendingIndex);
+    this.setDeadline(pendingIndex, Math.max(this.deadlineOf(pendingIndex), nowMs + FETCH_GRACE_MS));
+    client.onHeldUp?.();
+    client.onProgress?.();
   }
 
   /** See `GatewayClient.deadlineMaxOf`. */

@@ -21,6 +21,7 @@ import {
   ERROR_REASONS,
   isForAnyReplica,
   Slab,
+  type ClientMemory,
   type ErrorReason,
   type GroupId,
   type MonoMs,
@@ -75,8 +76,9 @@ import { NodeSessions, type SessionGrants, type SubmitOwnWrite } from '../sessio
 import { StrandedPops } from '../sessions/stranded-pops.js';
 import type { ShardView } from '../shard-view.js';
 import type { ResultStreams } from '../streams/result-streams.js';
-import { TransactionCoordinator, type SubmitStep } from '../transactions/coordinator.js';
+import { TransactionCoordinator } from '../transactions/coordinator.js';
 import { TransactionResolver } from '../transactions/resolver.js';
+import type { SubmitStep } from '../transactions/step-runner.js';
 import { TransactionRunner } from '../transactions/transaction-runner.js';
 import { CommandRouter } from './command-router.js';
 import { PlacementWaits, type Placer } from './placement-waits.js';
@@ -106,6 +108,9 @@ export interface DispatcherDeps {
   readonly timers: Timers;
   readonly relays: Relays;
   readonly streams: ResultStreams;
+  readonly memory: ClientMemory;
+  /** See `TransactionCoordinatorDeps`. */
+  readonly slicedReplyBytesMax: number;
   readonly hints: LeaderHints;
   readonly map: () => ShardMap;
   /** Returns what a shard should own according to `map`. */
@@ -245,6 +250,10 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       clock,
       timers,
       metrics,
+      streams: deps.streams,
+      memory: deps.memory,
+      holders: new Set(),
+      slicedReplyBytesMax: deps.slicedReplyBytesMax,
       submit: submitStep,
       coordinatorId: deps.coordinatorId,
     }));
@@ -278,6 +287,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.sequencer = new Sequencer({
       placements: this.placements,
       trials: this.trials,
+      streams: deps.streams,
       table,
       views,
       timers,

@@ -21,12 +21,13 @@ import {
 } from '../../kv/index.js';
 import type { Timers } from '../../ports/index.js';
 import { HeldRequest, type ClientQueue, type WaitReason } from '../client-queue.js';
-import { sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';
+import { fixedResultOf, sealVerdictOf, type Origin, type Piece } from '../fan-out/division.js';
 import { JoinedResult } from '../fan-out/joined-result.js';
 import type { CommandReplies } from '../pending/command-replies.js';
 import { Mark, PendingState, type PendingTable } from '../pending/pending-table.js';
 import type { GatewayClient, Request } from '../request.js';
 import { NEVER, type ShardView } from '../shard-view.js';
+import type { ResultStreams } from '../streams/result-streams.js';
 import { isAcrossShards } from '../transactions/batches.js';
 import type { TransactionRunner } from '../transactions/transaction-runner.js';
 import { needOfTransaction, type Need, type PlacementWaits } from './placement-waits.js';
@@ -51,6 +52,7 @@ export interface SequencerDeps {
   readonly transactions: TransactionRunner;
   readonly placements: PlacementWaits;
   readonly trials: ScriptTrials;
+  readonly streams: Pick<ResultStreams, 'join' | 'discard' | 'sliceBytes'>;
   readonly timers: Timers;
   readonly now: () => MonoMs;
   /**
@@ -316,7 +318,7 @@ export class Sequencer {
     const { pieces, join } = division;
     const isTransaction = held.isAtomic && isAcrossShards(division);
     if (pieces.length === 0) {
-      const result = this.finalResultOf(queue, held, join?.([]) as Uint8Array);
+      const result = this.finalResultOf(queue, held, fixedResultOf(division));
       return result === null ? 'shard' : this.reply(held, result);
     }
     const views = held.shards.map((shard) => this.deps.views.of(shard));
@@ -349,7 +351,7 @@ export class Sequencer {
     }
     const client = table.clientOf(pendingIndex);
     const token = table.tokenOf(pendingIndex);
-    const joined = join === null ? null : new JoinedResult(client, token, division);
+    const joined = join === null ? null : new JoinedResult(this.deps, client, token, division);
     const replacements = pieces.map((piece, index) => ({
       ...piece,
       view: views[index] as ShardView,
@@ -364,6 +366,7 @@ export class Sequencer {
   private reply({ handle }: Pick<HeldRequest, 'handle'>, result: Uint8Array): 'done' {
     const pendingIndex = this.deps.table.indexOf(handle);
     if (pendingIndex >= 0) this.deps.replies.reply(pendingIndex, result, 0, result.length);
+    else this.deps.streams.discard(result, 0);
     return 'done';
   }
 

@@ -20,9 +20,18 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import { beginStreamFrame, STREAM_FRAME_HEAD_BYTES } from '../../codec/index.js';
-import { keepResult, readStreamHandle, Tag, type StreamHandle } from '../../kv/index.js';
+import {
+  ARRAY_HEAD_BYTES,
+  keepResult,
+  putStreamHandle,
+  readStreamHandle,
+  skipHead,
+  STREAM_HANDLE_BYTES,
+  Tag,
+  type StreamHandle,
+} from '../../kv/index.js';
 import type { Timers } from '../../ports/index.js';
-import type { ResultSources } from './result-sources.js';
+import { UNUSED_MS_MAX, type ResultSources } from './result-sources.js';
 
 const Message = { read: 1, slice: 2, gone: 3, renew: 4, close: 5 } as const;
 
@@ -30,6 +39,8 @@ const READS_MAX = 4;
 const RESEND_MS = 500;
 const RENEW_MS = 2000;
 const RENEWED_MAX = 4096;
+/** The node in the handle of a stream that this node joins from several results. */
+const JOINED = 0;
 /** Room for a slice's last element, which usually exceeds the slice's size. */
 export const SLICE_MARGIN_BYTES = 4096;
 
@@ -81,6 +92,89 @@ export class ResultStream {
   close(): void {
     this.reader.reset(EMPTY_BYTES);
     this.peer?.close(this);
+  }
+
+  /** Replaces `close` if nothing has been read, and the handle will be opened again or discarded. */
+  detach(): void {
+    this.peer?.streams.delete(this.id);
+  }
+}
+
+/** The results that a `JoinedStream` is made of. See `ResultStreams.join`. */
+interface Pieces {
+  readonly head: Uint8Array;
+  readonly collections: readonly Uint8Array[];
+  readonly order: readonly number[];
+  readonly joinedMs: MonoMs;
+}
+
+/** A collection whose results come from several other collections. It holds at most one slice of each. */
+class JoinedStream extends ResultStream {
+  private readonly slice: ByteWriter;
+  /** The index in `order` of the result that is being copied, and how many results it still lacks. */
+  private at = 0;
+  private missing = 1;
+  private readonly hasBegun: boolean[] = [];
+
+  /** `inputs` read the collections of `pieces`. */
+  constructor(
+    private readonly pieces: Pieces,
+    private readonly inputs: readonly ResultStream[],
+    private readonly sliceBytes: number,
+    onSlice: () => void,
+  ) {
+    super(null, 0, onSlice);
+    this.slice = new ByteWriter(pieces.head.length);
+    this.slice.bytes(pieces.head);
+  }
+
+  override get heldBytes(): number {
+    return this.inputs.reduce((sum, { heldBytes }) => sum + heldBytes, this.slice.buffer.length);
+  }
+
+  override fill(): boolean {
+    const { reader, slice, sliceBytes, inputs, hasBegun } = this;
+    const { order } = this.pieces;
+    if (reader.remaining > 0) return true;
+    reader.reset(EMPTY_BYTES);
+    while (this.at < order.length && slice.length < sliceBytes + ARRAY_HEAD_BYTES) {
+      const index = order[this.at] as number;
+      const input = inputs[index] as ResultStream;
+      if (!input.fill()) {
+        this.hasFailed = input.hasFailed;
+        return false;
+      }
+      const from = input.reader;
+      if (hasBegun[index] !== true) {
+        hasBegun[index] = true;
+        from.skip(ARRAY_HEAD_BYTES);
+        continue;
+      }
+      const start = from.position;
+      const count = skipHead(from);
+      const isLarge = from.position - start > sliceBytes;
+      if (isLarge && slice.length > 0) {
+        from.position = start;
+        break;
+      }
+      // A large element is a slice by itself, and isn't copied.
+      if (isLarge) reader.reset(from.buffer.subarray(start, from.position));
+      else slice.bytes(from.buffer, start, from.position);
+      if (from.remaining === 0) from.reset(EMPTY_BYTES);
+      if ((this.missing += count - 1) === 0) {
+        this.at++;
+        this.missing = 1;
+      }
+      if (isLarge) return true;
+    }
+    reader.reset(slice.view());
+    slice.reset();
+    return true;
+  }
+
+  override close(): void {
+    super.close();
+    for (const input of this.inputs) input.close();
   }
 }
 
@@ -170,6 +264,9 @@ class Peer {
 
 export class ResultStreams {
   private readonly peers = new Map<NodeId, Peer>();
+  /** The joined streams that haven't been opened yet. */
+  private readonly joined = new Map<number, Pieces>();
+  private lastJoinedId = 0;
 
   constructor(private readonly deps: ResultStreamsDeps) {}
 
@@ -185,17 +282,48 @@ export class ResultStreams {
 
   /** Takes over a long result, which is either complete or the handle of a stream. See `ResultStream.fill`. */
   open(bytes: Uint8Array, start: number, end: number, onSlice: () => void): ResultStream {
-    if (bytes[start] === Tag.stream) return this.openHandle(readStreamHandle(bytes, start), onSlice);
-    const stream = new ResultStream(null, 0, onSlice);
-    stream.reader.reset(keepResult(bytes, start, end));
-    return stream;
+    if (bytes[start] !== Tag.stream) return wholeStream(keepResult(bytes, start, end), onSlice);
+    const handle = readStreamHandle(bytes, start);
+    const pieces = this.takeJoined(handle);
+    if (pieces === undefined) return this.openHandle(handle, onSlice);
+    const inputs = pieces.collections.map((each) =>
+      each[0] === Tag.stream
+        ? this.openHandle(readStreamHandle(each, 0), onSlice)
+        : wholeStream(each, onSlice),
+    );
+    return new JoinedStream(pieces, inputs, this.sliceBytes, onSlice);
+  }
+
+  /**
+   * Returns the handle of a stream that only this node can read. It consists of `head`, and then of the next result in
+   * `collections[index]` for each index in `order`. Each collection is a handle, or a result that must not change.
+   */
+  join(head: Uint8Array, collections: readonly Uint8Array[], order: readonly number[]): Uint8Array {
+    const id = ++this.lastJoinedId;
+    this.joined.set(id, { head, collections, order, joinedMs: this.deps.now() });
+    const w = new ByteWriter(STREAM_HANDLE_BYTES);
+    putStreamHandle(w, {
+      node: JOINED,
+      id,
+      wholeBytes: collections.reduce((sum, { length }) => sum + length, 0),
+    });
+    return w.view();
+  }
+
+  private takeJoined({ node, id }: StreamHandle): Pieces | undefined {
+    if (node !== JOINED) return undefined;
+    const pieces = this.joined.get(id);
+    this.joined.delete(id);
+    return pieces;
   }
 
   /** Drops a result that no client will read. */
   discard(bytes: Uint8Array, start: number): void {
     if (bytes[start] !== Tag.stream) return;
-    const { node, id } = readStreamHandle(bytes, start);
-    this.sendNumbers(node, Message.close, [id]);
+    const handle = readStreamHandle(bytes, start);
+    const pieces = this.takeJoined(handle);
+    if (pieces === undefined) this.sendNumbers(handle.node, Message.close, [handle.id]);
+    else for (const each of pieces.collections) this.discard(each, 0);
   }
 
   openHandle({ node, id }: StreamHandle, onSlice: () => void): ResultStream {
@@ -248,11 +376,19 @@ export class ResultStreams {
       peer.poll(nowMs);
       if (peer.streams.size === 0) this.peers.delete(node);
     }
+    for (const [id, { joinedMs }] of this.joined)
+      if (nowMs - joinedMs > UNUSED_MS_MAX) this.joined.delete(id);
   }
 
   stop(): void {
     for (const peer of this.peers.values()) for (const stream of peer.streams.values()) peer.fail(stream);
   }
+}
+
+function wholeStream(result: Uint8Array, onSlice: () => void): ResultStream {
+  const stream = new ResultStream(null, 0, onSlice);
+  stream.reader.reset(result);
+  return stream;
 }
 
 function messageOf(kind: number, numbers: readonly number[], capacityBytes: number): ByteWriter {

@@ -8,12 +8,14 @@ import {
   isWriteOp,
   Op,
   type KeyHasher,
+  type Pausable,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import { Effect, EffectReader } from '../blocking/key-effects.js';
 import type { HeldRequest } from '../client-queue.js';
-import type { Piece } from '../fan-out/division.js';
-import { planOfScripts, resultsOf, type RemoteRequest, type Round } from './plans.js';
+import { resultOfDivision, type Piece } from '../fan-out/division.js';
+import type { Joiner } from '../fan-out/joiner.js';
+import { planOfScripts, type RemoteRequest, type Round } from './plans.js';
 
 /** Only requests of the same kind share a batch. */
 export type BatchKind = 'read' | 'write' | 'script';
@@ -106,11 +108,17 @@ export function combine(plans: readonly Round[], map: ShardMap): Round {
     );
   const pieces: Piece[] = [];
   for (const plan of plans) for (const piece of plan.pieces) pieces.push(piece);
-  const joinEach = (results: readonly Uint8Array[]): Uint8Array[] => {
-    let at = 0;
-    return plans.map(
-      (plan) => resultsOf(plan, results.slice(at, (at += plan.pieces.length)))[0] as Uint8Array,
-    );
-  };
-  return { pieces, join: null, joinEach };
+  return { pieces, join: null, joinEach: (results, joiner) => joinEach(plans, results, joiner) };
+}
+
+function* joinEach(
+  plans: readonly Round[],
+  results: readonly Uint8Array[],
+  joiner: Joiner,
+): Pausable<Uint8Array[]> {
+  const joined: Uint8Array[] = [];
+  let at = 0;
+  for (const plan of plans)
+    joined.push(yield* resultOfDivision(plan, results.slice(at, (at += plan.pieces.length)), joiner));
+  return joined;
 }

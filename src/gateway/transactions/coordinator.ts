@@ -15,21 +15,23 @@ import {
   assert,
   ByteReader,
   ByteWriter,
-  copyBytes,
   ERROR_REASONS,
   type ErrorReason,
   type GroupId,
   type MonoMs,
 } from '../../base/index.js';
 import {
+  ARRAY_HEAD_BYTES,
   beginCommand,
   beginDecide,
   beginPrepare,
+  beginReadPart,
+  COMMAND_HEADER_BYTES,
   encodeFinish,
   encodeForget,
   isLockedResult,
   KvError,
-  markAsBatch,
+  LONG_RESULT_BYTES,
   NESTED_LENGTH_BYTES,
   Op,
   PartFlag,
@@ -38,19 +40,27 @@ import {
   RESULT_BYTES_MAX,
   Tag,
   type PartHead,
+  type Pausable,
   type TransactionId,
 } from '../../kv/index.js';
-import type { Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
 import type { BusyShards } from '../busy-shards.js';
-import { ClientQueue } from '../client-queue.js';
+import type { ClientQueue } from '../client-queue.js';
 import type { Piece } from '../fan-out/division.js';
-import { elementsOf } from '../fan-out/results.js';
+import { Joiner, type JoinerStreams } from '../fan-out/joiner.js';
 import { isDefiniteFailure } from '../pending/command-replies.js';
-import { internalClient, Request, type GatewayClient } from '../request.js';
+import { internalClient, Request } from '../request.js';
 import type { ShardView } from '../shard-view.js';
-import { resultsOf, type Round } from './plans.js';
+import { resultsOf, roundAfter, type Round } from './plans.js';
+import {
+  DROPPED_REPLY,
+  StepRunner,
+  type Step,
+  type StepOptions,
+  type StepRunnerDeps,
+  type Steps,
+} from './step-runner.js';
 import type { Wave } from './wave.js';
 
 /**
@@ -69,48 +79,44 @@ const FORGET_MS = 200;
 const BYTES_HEAD_BYTES = 5;
 /** Enough for the fields before a step's part, unless there are many participants. */
 const STEP_HEAD_BYTES = 128;
-const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
+/** A transaction keeps its locks for this long after the last slice of a long reply. */
+const PROGRESS_MS = 1000;
 
-/** Sends a request to the shard that it names. */
-export type SubmitStep = (client: GatewayClient, request: Request) => void;
-
-export interface TransactionCoordinatorDeps {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly submit: SubmitStep;
+export interface TransactionCoordinatorDeps extends StepRunnerDeps {
+  readonly streams: StepRunnerDeps['streams'] & JoinerStreams;
+  /** The limit on the replies that an attempt with `isSliced` collects before it commits. */
+  readonly slicedReplyBytesMax: number;
   readonly metrics: GatewayMetrics;
   /** See `TransactionId.coordinator`. */
   readonly coordinatorId: number;
 }
 
-export interface Attempt {
+export interface Attempt extends StepOptions {
   readonly plan: Round;
   /** The map that the plan is based on. */
   readonly map: ShardMap;
   /** The routing epoch of each shard of the plan, which lets it detect a request that was routed with an old map. */
   readonly views: ReadonlyMap<GroupId, Pick<ShardView, 'routingEpoch'>>;
   readonly isRead: boolean;
-  /** Whether the plan combines several requests. See `HeaderFlag.batch`. */
-  readonly isBatch: boolean;
+  /** Whether the request is a single read whose result may be a stream. */
+  readonly mayStream: boolean;
+  /** True if an earlier attempt found that the result is long. */
+  readonly isLong: boolean;
   /** The shards whose steps get `PartFlag.sameKeys`. */
   readonly sameKeysIn?: readonly GroupId[];
   /**
    * True if an earlier attempt had a conflict. This attempt then takes its locks in shard order, and waits for them.
    */
   readonly isOrdered: boolean;
-  /** Returns the deadline of the next step in a shard. */
-  readonly deadline: (shard: GroupId) => MonoMs;
-  /** See `GatewayClient.deadlineMaxOf`. */
-  readonly deadlineMax?: MonoMs;
   /** See `Request.flags`. */
   readonly flags: number;
-  /** The parent span of the steps, if the request is traced. */
-  readonly span?: Span | null;
   /** The clients' queues, which count the transaction while it is committed but unfinished. */
   readonly queues?: readonly ClientQueue[];
   readonly wave?: Wave | undefined;
   /** Called when the attempt's locks are released, or this node is no longer responsible for them. */
   readonly onUnlocked?: () => void;
+  /** Called repeatedly while a long reply is arriving or being joined. */
+  readonly onProgress?: (() => void) | undefined;
 }
 
 /**
@@ -118,26 +124,35 @@ export interface Attempt {
  * - `done`: `results` has the result of each request.
  * - `unknown`: it may have committed, and `result` is the failure.
  * - `failed`: `result` is the error, and `shard` is where it came from.
- * - `conflict`: a retry may succeed.
+ * - `conflict`: a retry may succeed. See `Attempt.isLong`.
  * - `stale`: `shard` no longer serves the request's keys.
  */
 export type Outcome =
   | { readonly kind: 'done'; readonly results: readonly Uint8Array[] }
   | { readonly kind: 'unknown'; readonly result: Uint8Array }
   | { readonly kind: 'failed'; readonly result: Uint8Array; readonly shard?: GroupId }
-  | { readonly kind: 'conflict' }
+  | { readonly kind: 'conflict'; readonly isLong: boolean }
   | { readonly kind: 'stale'; readonly shard: GroupId };
 
-const CONFLICT: Outcome = { kind: 'conflict' };
+const CONFLICT: Outcome = { kind: 'conflict', isLong: false };
+const LONG_CONFLICT: Outcome = { kind: 'conflict', isLong: true };
+const TOO_LARGE: Outcome = { kind: 'failed', result: Uint8Array.of(Tag.error, KvError.tooLarge) };
 
-interface Step {
-  readonly shard: GroupId;
-  readonly request: Uint8Array;
-  readonly flags: number;
+/** A running attempt. */
+interface Run {
+  readonly attempt: Attempt;
+  readonly joiner: Joiner;
+  /** The limit on the results of a round, apart from those of `decide`, which only its shard can check in time. */
+  readonly bytesMax: number;
 }
 
-/** Yields requests to send in parallel, and receives their results. */
-type Steps<T> = Generator<readonly Step[], T, readonly Uint8Array[]>;
+/** The results of a read's last round, and the first round's `ReadStamp`s. */
+interface Read {
+  readonly kind: 'read';
+  readonly round: Round;
+  readonly results: Uint8Array[];
+  readonly stamps: { readonly shard: GroupId; readonly stamp: Uint8Array }[];
+}
 
 /** One shard's share of a round of requests (plans.ts). `indexes` refers to `Round.pieces`. */
 interface Part {
@@ -151,6 +166,9 @@ interface Transaction {
   /** The shards that may have locks. */
   readonly locked: Set<GroupId>;
   readonly attempt: Attempt;
+  readonly joiner: Joiner;
+  /** See `Attempt.onProgress`. */
+  progressMs: MonoMs;
   /** Empty after the first round, because the locks then keep the keys from moving. */
   views: Attempt['views'];
   phase: 'locking' | 'inDoubt' | 'rejected' | 'committed' | 'aborted';
@@ -175,8 +193,15 @@ export class TransactionCoordinator {
       attempt.wave?.onOutcome();
       done(outcome);
     };
-    const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt);
-    new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
+    const onProgress = (): void => {
+      const transaction = this.running.get(attempt);
+      if (transaction !== undefined) transaction.progressMs = deps.clock.monoMs();
+      attempt.onProgress?.();
+    };
+    const bytesMax = attempt.isSliced ? deps.slicedReplyBytesMax : RESULT_BYTES_MAX;
+    const run = { attempt, joiner: new Joiner(deps.streams), bytesMax };
+    const steps = attempt.isRead && !attempt.isOrdered ? readAndValidate(run) : this.commit(run);
+    new StepRunner(deps, steps, attempt, bytesMax, onProgress, onOutcome).advance();
   }
 
   /** Whether the attempt is waiting for the reply to its `decide`. */
@@ -184,10 +209,13 @@ export class TransactionCoordinator {
     return this.running.get(attempt)?.phase === 'inDoubt';
   }
 
-  /** Yields the running transactions that use one of these shards. */
+  /** Yields the running transactions that use one of these shards, or need a long reply before they can commit. */
   *waitingFor(busy: BusyShards): Iterable<TransactionId> {
-    for (const [{ views }, { id }] of this.running)
-      if ([...views.keys()].some((shard) => busy.has(shard))) yield id;
+    const sinceMs = this.deps.clock.monoMs() - PROGRESS_MS;
+    for (const [{ views }, { id, phase, progressMs }] of this.running) {
+      const isBusy = busy.hasAny && [...views.keys()].some((shard) => busy.has(shard));
+      if (isBusy || (phase === 'locking' && progressMs > sinceMs)) yield id;
+    }
   }
 
   private nextId(): TransactionId {
@@ -195,22 +223,38 @@ export class TransactionCoordinator {
     return { coordinator: this.deps.coordinatorId, sequence: this.lastSequence };
   }
 
-  private *commit(attempt: Attempt): Steps<Outcome> {
+  /**
+   * A long read first only takes its locks, and then reads outside the log, where it can return streams. If `decide`
+   * succeeds, no shard can have released the locks in between.
+   */
+  private *commit(run: Run): Steps<Outcome> {
+    const { attempt, joiner } = run;
     const { map, isRead, views } = attempt;
+    const locksOnly = attempt.mayStream && attempt.isLong;
     const { clock } = this.deps;
     const id = this.nextId();
     const primary = (partsOf(attempt.plan, map).at(-1) as Part).shard;
-    const transaction: Transaction = { id, locked: new Set(), attempt, views, phase: 'locking' };
+    const transaction: Transaction = {
+      id,
+      locked: new Set(),
+      attempt,
+      joiner,
+      progressMs: -Infinity,
+      views,
+      phase: 'locking',
+    };
     this.running.set(attempt, transaction);
     for (let round = attempt.plan; ; transaction.views = new Map()) {
       const isFirst = round === attempt.plan;
       const flags =
         (isRead ? PartFlag.read : 0) |
         (isFirst ? 0 : PartFlag.holdsLocks) |
-        (round.drains === true ? PartFlag.drains : 0);
+        (round.drains === true ? PartFlag.drains : 0) |
+        (locksOnly ? PartFlag.locksOnly : 0);
       const head = { id, flags, mapVersion: map.version };
       const parts = partsOf(round, map);
-      const last = round.next === undefined && parts.at(-1)?.shard === primary ? parts.pop() : undefined;
+      const last =
+        round.next === undefined && !locksOnly && parts.at(-1)?.shard === primary ? parts.pop() : undefined;
       const results: Uint8Array[] = [];
 
       for (let lockedAtMs = Infinity; parts.length > 0; lockedAtMs = Math.min(lockedAtMs, clock.monoMs())) {
@@ -225,11 +269,24 @@ export class TransactionCoordinator {
         );
         for (const [at, { shard }] of together.entries())
           if (mayHaveRun(replies[at] as Uint8Array)) transaction.locked.add(shard);
-        const failure = collect(together, replies, results, round, waits);
+        const failure = yield* collect(together, replies, results, round, waits, run);
         if (failure !== null) return this.abort(transaction, failure);
       }
+      if (locksOnly) {
+        const read = yield* readParts(run, (transaction.views = new Map()));
+        if (read.kind !== 'read') return this.abort(transaction, read);
+        const lastHead = { ...head, flags: PartFlag.read | PartFlag.holdsLocks };
+        return yield* this.decide(
+          lastHead,
+          { shard: primary, indexes: [] },
+          read.round,
+          read.results,
+          transaction,
+          0,
+        );
+      }
       if (round.next !== undefined) {
-        round = round.next(results);
+        round = yield* roundAfter(round, results, joiner);
         if (round.error !== undefined)
           return this.abort(transaction, { kind: 'failed', result: round.error });
         continue;
@@ -267,19 +324,22 @@ export class TransactionCoordinator {
       transaction.attempt.onUnlocked?.();
       return { kind: 'unknown', result: reply };
     }
-    const failure = collect([part], [reply], results, round, true, Infinity);
-    if (failure !== null) return this.abort(transaction, failure);
+    if (reply[0] !== Tag.array) return this.abort(transaction, failureOf(reply, part.shard, round, true));
     transaction.phase = 'committed';
     this.finish(transaction, others, true, isRead ? null : part.shard);
-    return { kind: 'done', results: resultsOf(round, results) };
+    const { joiner } = transaction;
+    store(part, yield* joiner.elementsOf(reply), results);
+    return { kind: 'done', results: yield* resultsOf(round, results, joiner) };
   }
 
   private abort(transaction: Transaction, outcome: Outcome): Outcome {
-    const { phase } = transaction;
+    const { phase, attempt } = transaction;
     assert(phase === 'locking' || phase === 'rejected', 'a transaction that may have committed was aborted');
     transaction.phase = 'aborted';
     this.finish(transaction, [...transaction.locked], false, null);
-    return outcome;
+    // The result has grown since the attempt without locks.
+    const needsStreams = attempt.mayStream && !attempt.isLong && outcome.kind === 'failed';
+    return needsStreams && isTooLarge(outcome.result) ? LONG_CONFLICT : outcome;
   }
 
   /**
@@ -337,40 +397,52 @@ export class TransactionCoordinator {
 }
 
 /** Reads without locks, and then checks that no key has changed since it was first read. */
-function* read({ plan, map, views, flags }: Attempt): Steps<Outcome> {
-  let validations: Step[] | null = null;
-  for (let round = plan; ;) {
-    const parts = partsOf(round, map);
-    const results: Uint8Array[] = [];
-    const pairs =
-      parts.length === 0
-        ? []
-        : yield parts.map((part) => stepOf(part, round, views, flags, (w) => beginCommand(w, Op.readPart)));
-    const elements = pairs.map((pair) => (pair[0] === Tag.array ? elementsOf(pair) : [pair]));
-    const failure = collect(
-      parts,
-      elements.map(([result]) => result as Uint8Array),
-      results,
-      round,
-      true,
+function* readAndValidate(run: Run): Steps<Outcome> {
+  const { views, flags } = run.attempt;
+  const read = yield* readParts(run, views);
+  if (read.kind !== 'read') return read;
+  const { round, results, stamps } = read;
+  const validations = stamps.map(({ shard, stamp }): Step => {
+    const w = new ByteWriter(COMMAND_HEADER_BYTES + stamp.length);
+    beginCommand(w, Op.validate);
+    putRoutingEpoch(w.buffer, 0, views.get(shard)?.routingEpoch ?? 0);
+    w.bytes(stamp, BYTES_HEAD_BYTES, stamp.length);
+    return { shard, request: w.view(), flags };
+  });
+  for (const [at, reply] of (yield validations).entries()) {
+    if (reply[0] !== Tag.int) return failureOf(reply, (validations[at] as Step).shard, round, true);
+    if (reply.at(-1) === 0) return results.some(isLongResult) ? LONG_CONFLICT : CONFLICT;
+  }
+  return { kind: 'done', results: yield* resultsOf(round, results, run.joiner) };
+}
+
+function isLongResult(result: Uint8Array): boolean {
+  // A request with remote keys has its result in a pair.
+  const at = result[0] === Tag.array ? ARRAY_HEAD_BYTES : 0;
+  return result.length > LONG_RESULT_BYTES || result[at] === Tag.stream;
+}
+
+/** Runs all rounds of a read outside the log. */
+function* readParts(run: Run, views: Attempt['views']): Steps<Outcome | Read> {
+  const { attempt, joiner } = run;
+  const stamps: Read['stamps'] = [];
+  for (let round = attempt.plan; ;) {
+    const parts = partsOf(round, attempt.map);
+    const steps = parts.map((part) =>
+      stepOf(part, round, views, attempt.flags, (w) => beginReadPart(w, attempt.isSliced ? parts.length : 0)),
     );
+    const replies = steps.length === 0 ? [] : [...(yield steps)];
+    for (const [at, reply] of replies.entries()) {
+      if (reply[0] !== Tag.array || reply === DROPPED_REPLY) continue;
+      const [result, stamp] = (yield* joiner.elementsOf(reply)) as [Uint8Array, Uint8Array];
+      replies[at] = result;
+      if (round === attempt.plan) stamps.push({ shard: (parts[at] as Part).shard, stamp });
+    }
+    const results: Uint8Array[] = [];
+    const failure = yield* collect(parts, replies, results, round, true, run);
     if (failure !== null) return failure;
-    validations ??= parts.map(({ shard }, at) => {
-      const w = new ByteWriter(64);
-      beginCommand(w, Op.validate);
-      putRoutingEpoch(w.buffer, 0, views.get(shard)?.routingEpoch ?? 0);
-      w.bytes((elements[at]?.[1] as Uint8Array).subarray(BYTES_HEAD_BYTES));
-      return { shard, request: w.view(), flags };
-    });
-    if (round.next !== undefined) {
-      round = round.next(results);
-      continue;
-    }
-    for (const [at, reply] of (yield validations).entries()) {
-      if (reply[0] !== Tag.int) return failureOf(reply, (validations[at] as Step).shard, round, true);
-      if (reply.at(-1) === 0) return CONFLICT;
-    }
-    return { kind: 'done', results: resultsOf(round, results) };
+    if (round.next === undefined) return { kind: 'read', round, results, stamps };
+    round = yield* roundAfter(round, results, joiner);
   }
 }
 
@@ -410,24 +482,29 @@ function stepOf(
 }
 
 /** Stores the results of the parts' pieces in `results`. Returns the failure if there is one, and otherwise null. */
-function collect(
+function* collect(
   parts: readonly Part[],
   replies: readonly Uint8Array[],
   results: Uint8Array[],
   round: Round,
   hasWaited: boolean,
-  bytesMax = RESULT_BYTES_MAX,
-): Outcome | null {
+  { joiner, bytesMax }: Run,
+): Pausable<Outcome | null> {
   let failure: Outcome | null = null;
-  for (const [at, { shard, indexes }] of parts.entries()) {
+  for (const [at, { shard }] of parts.entries()) {
     const reply = replies[at] as Uint8Array;
-    if (reply[0] === Tag.array)
-      elementsOf(reply).forEach((result, i) => (results[indexes[i] as number] = result));
-    else if (failure === null || failure.kind === 'conflict')
+    if (reply[0] !== Tag.array && (failure === null || failure.kind === 'conflict'))
       failure = failureOf(reply, shard, round, hasWaited);
   }
-  const isTooLarge = results.reduce((sum, { length }) => sum + length, 0) > bytesMax;
-  return failure ?? (isTooLarge ? { kind: 'failed', result: TOO_LARGE } : null);
+  if (failure !== null) return failure;
+  if (replies.includes(DROPPED_REPLY)) return TOO_LARGE;
+  for (const [at, part] of parts.entries())
+    store(part, yield* joiner.elementsOf(replies[at] as Uint8Array), results);
+  return results.reduce((sum, { length }) => sum + length, 0) > bytesMax ? TOO_LARGE : null;
+}
+
+function store({ indexes }: Part, elements: readonly Uint8Array[], results: Uint8Array[]): void {
+  elements.forEach((result, i) => (results[indexes[i] as number] = result));
 }
 
 /**
@@ -442,6 +519,10 @@ function failureOf(reply: Uint8Array, shard: GroupId, round: Round, hasWaited: b
   const w = new ByteWriter(128);
   putFailed(w, 'UNAVAILABLE', `shard ${shard} did not respond, so the transaction was aborted`, 0);
   return { kind: 'failed', result: w.view(), shard };
+}
+
+function isTooLarge([tag, error]: Uint8Array): boolean {
+  return tag === Tag.error && error === KvError.tooLarge;
 }
 
 function hasReason([tag, number]: Uint8Array, reason: ErrorReason): boolean {
@@ -461,42 +542,4 @@ function mayHaveRun(reply: Uint8Array): boolean {
 function labelOf({ kind }: Outcome, isRead: boolean): AttemptOutcome {
   if (kind === 'done') return isRead ? 'read' : 'committed';
   return kind === 'failed' ? 'aborted' : kind === 'stale' ? 'rerouted' : kind;
-}
-
-/** Sends the steps of one attempt. Each step's token is its index. */
-class StepRunner implements GatewayClient {
-  readonly queue = new ClientQueue();
-  private replies: Uint8Array[] = [];
-  private missing = 0;
-
-  constructor(
-    private readonly steps: Steps<Outcome>,
-    private readonly attempt: Attempt,
-    private readonly submit: SubmitStep,
-    private readonly done: (outcome: Outcome) => void,
-  ) {}
-
-  deadlineMaxOf(): MonoMs | undefined {
-    return this.attempt.deadlineMax;
-  }
-
-  advance(replies: readonly Uint8Array[]): void {
-    const next = this.steps.next(replies);
-    if (next.done === true) return this.done(next.value);
-    this.replies = [];
-    this.missing = next.value.length;
-    const { isBatch, span, deadline } = this.attempt;
-    if (isBatch) for (const { request } of next.value) markAsBatch(request);
-    next.value.forEach(({ shard, request, flags }, at) =>
-      this.submit(
-        this,
-        new Request().reset(request, 0, request.length, at, deadline(shard)).toShard(shard).with(flags, span),
-      ),
-    );
-  }
-
-  onResult(at: number, bytes: Uint8Array, start: number, end: number): void {
-    this.replies[at] = copyBytes(bytes, start, end);
-    if (--this.missing === 0) this.advance(this.replies);
-  }
 }

@@ -14,6 +14,7 @@ import {
   type Slot,
 } from '../../base/index.js';
 import {
+  ARRAY_HEAD_BYTES,
   beginCall,
   beginWithRemoteKeys,
   CALL_HEAD_BYTES,
@@ -37,6 +38,7 @@ import {
   readOptionsOf,
   Tag,
   type Command,
+  type Pausable,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import {
@@ -47,6 +49,7 @@ import {
   groupByShard,
   parse,
   piecesOfWatches,
+  resultOfDivision,
   slotsOf,
   transactionOf,
   withText,
@@ -56,16 +59,17 @@ import {
   type Parsed,
   type Piece,
 } from '../fan-out/division.js';
-import { elementsOf, resultOf } from '../fan-out/results.js';
+import type { Joiner } from '../fan-out/joiner.js';
+import { resultOf } from '../fan-out/results.js';
 
 /** A round of a transaction. Each piece is a request that its shard can run alone. */
 export interface Round extends Division {
   /**
    * Returns the next round, given one result per piece, none of which is an error. The last round has `join` instead.
    */
-  readonly next?: (results: readonly Uint8Array[]) => Round;
+  readonly next?: (results: readonly Uint8Array[], joiner: Joiner) => Round | Pausable<Round>;
   /** Replaces `join` in the last round of a batch. Returns one result per request. */
-  readonly joinEach?: (results: readonly Uint8Array[]) => Uint8Array[];
+  readonly joinEach?: (results: readonly Uint8Array[], joiner: Joiner) => Pausable<Uint8Array[]>;
   /** Set instead of any pieces if a batch must be aborted. */
   readonly error?: Uint8Array;
   /** Set in the first round of a request that needs remote keys. */
@@ -102,8 +106,23 @@ const ONE = resultOf((w) => putInt(w, 1));
 const NO_TYPE = resultOf((w) => putText(w, 'none'));
 
 /** Returns one result per request, given the results of the last round's pieces. */
-export function resultsOf({ join, joinEach }: Round, results: readonly Uint8Array[]): Uint8Array[] {
-  return joinEach?.(results) ?? [join?.(results) ?? (results[0] as Uint8Array)];
+export function* resultsOf(
+  round: Round,
+  results: readonly Uint8Array[],
+  joiner: Joiner,
+): Pausable<Uint8Array[]> {
+  if (round.joinEach !== undefined) return yield* round.joinEach(results, joiner);
+  return [yield* resultOfDivision(round, results, joiner)];
+}
+
+/** Returns the round after one that has `next`, given the results of its pieces. */
+export function* roundAfter(
+  { next }: Round,
+  results: readonly Uint8Array[],
+  joiner: Joiner,
+): Pausable<Round> {
+  const round = next?.(results, joiner) as Round | Pausable<Round>;
+  return 'pieces' in round ? round : yield* round;
 }
 
 /** A last round that writes nothing. */
@@ -282,7 +301,7 @@ function planGroupRead(parsed: Parsed, command: Command, call: Call, map: ShardM
     return transactionOf(check.slot, [], [check], null);
   });
   const next = (results: readonly Uint8Array[]): Round => {
-    const failing = reads.pieces[results.findIndex((result) => elementsOf(result)[0]?.[0] === Tag.error)];
+    const failing = reads.pieces[results.findIndex((result) => result[ARRAY_HEAD_BYTES] === Tag.error)];
     return failing === undefined ? reads : { pieces: [failing], join: null };
   };
   return { pieces, join: null, next };
@@ -411,19 +430,27 @@ function runWithRemoteKeys(
     for (const each of requests) appendCommand(w, each.request, 0, each.request.length);
   } else w.bytes(request);
   const pieces = [{ slot: (ownKeys[0] as RemoteKey).slot, request: w.view() }];
-  const firstOf = ([pair]: readonly Uint8Array[]): Uint8Array =>
-    elementsOf(pair as Uint8Array)[0] as Uint8Array;
-  if (isRead) return { pieces, join: firstOf };
-  const next = ([pair]: readonly Uint8Array[]): Round => {
-    const [result, writes] = elementsOf(pair as Uint8Array) as [Uint8Array, Uint8Array];
-    const changed: Piece[] = [];
-    for (const reader = new ByteReader(writes, BYTES_HEAD_BYTES); reader.remaining > 0;) {
-      const call = reader.view(reader.u32());
-      changed.push({ slot: slotsOf(parse(call).keys, map)[0] as Slot, request: call });
-    }
-    return isBatch
-      ? { pieces: changed, join: null, joinEach: () => elementsOf(result) }
-      : { pieces: changed, join: () => result };
+  if (isRead) return { pieces, join: firstOfPair };
+  return {
+    pieces,
+    join: null,
+    next: ([pair], joiner) => writeBack(pair as Uint8Array, isBatch, map, joiner),
   };
-  return { pieces, join: null, next };
+}
+
+function* firstOfPair([pair]: readonly Uint8Array[], joiner: Joiner): Pausable<Uint8Array> {
+  return (yield* joiner.elementsOf(pair as Uint8Array))[0] as Uint8Array;
+}
+
+/** Returns the round that writes the changed remote keys to their shards. */
+function* writeBack(pair: Uint8Array, isBatch: boolean, map: ShardMap, joiner: Joiner): Pausable<Round> {
+  const [result, writes] = (yield* joiner.elementsOf(pair)) as [Uint8Array, Uint8Array];
+  const changed: Piece[] = [];
+  for (const reader = new ByteReader(writes, BYTES_HEAD_BYTES); reader.remaining > 0;) {
+    const call = reader.view(reader.u32());
+    changed.push({ slot: slotsOf(parse(call).keys, map)[0] as Slot, request: call });
+  }
+  return isBatch
+    ? { pieces: changed, join: null, joinEach: () => joiner.elementsOf(result) }
+    : { pieces: changed, join: () => result };
 }

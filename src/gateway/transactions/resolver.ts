@@ -18,7 +18,8 @@ import type { ShardMap } from '../../topology/index.js';
 import type { BusyShards } from '../busy-shards.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { internalClient, Request } from '../request.js';
-import { FINISH_MS, type SubmitStep, type TransactionCoordinator } from './coordinator.js';
+import { FINISH_MS, type TransactionCoordinator } from './coordinator.js';
+import type { SubmitStep } from './step-runner.js';
 
 /** How long a leader waits for a transaction's coordinator before resolving the transaction itself. */
 export const RESOLVE_AFTER_MS = 1500;

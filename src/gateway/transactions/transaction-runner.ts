@@ -10,7 +10,7 @@
  */
 import { Consistency, type GroupId, type MonoMs } from '../../base/index.js';
 import { consistencyOf, readFlags } from '../../group/index.js';
-import { isLockedResult, putFailed, Tag } from '../../kv/index.js';
+import { isLockedResult, isSliced, Op, putFailed, Tag } from '../../kv/index.js';
 import type { Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { ClientQueue, HeldRequest } from '../client-queue.js';
@@ -293,6 +293,8 @@ export class TransactionRunner {
     const views = new Map<GroupId, ShardView>();
     for (const each of members) for (const view of each.views) views.set(view.shard, view);
     const sameKeysIn = isBatch && !isRead ? shardsWithSameKeys(requests) : [];
+    const allowsSlices = !isBatch && isSliced(first.request, 0);
+    let extendedMs = 0;
     const attempt: Attempt = {
       plan: isBatch
         ? combine(
@@ -304,6 +306,9 @@ export class TransactionRunner {
       views,
       isRead,
       isBatch,
+      isSliced: allowsSlices,
+      mayStream: allowsSlices && first.request[0] === Op.callRead,
+      isLong: first.isLong,
       sameKeysIn,
       isOrdered: first.isOrdered,
       span: this.spanOf(requests),
@@ -314,6 +319,7 @@ export class TransactionRunner {
       flags: isBatch && !isRead ? AWAITS_OUTCOME : member.flags,
       wave,
       onUnlocked: () => this.release(batch),
+      onProgress: isBatch ? undefined : () => void (extendedMs += this.onProgress(first)),
     };
     if (isBatch && !isRead) this.running.set(attempt, members);
     coordinator.run(attempt, (outcome) => {
@@ -330,12 +336,30 @@ export class TransactionRunner {
       } else if (outcome.kind === 'unknown' || (outcome.kind === 'failed' && !isBatch)) {
         for (const each of members) this.fail(each, outcome.result);
       } else {
+        // Attempts that take locks can fail any number of times, so their long replies must not keep moving the deadline.
+        if (attempt.isOrdered && extendedMs > 0) this.shortenDeadline(first, extendedMs);
         this.prepareRetry(requests, views, isRead, outcome);
         if (outcome.kind === 'failed' && slowShard !== null && sameKeysIn.includes(slowShard))
           this.failAfterWait(members, outcome.result);
         for (const each of members) this.finish(each, null);
       }
     });
+  }
+
+  /** Returns how far the request's deadline has moved. */
+  private onProgress({ handle }: HeldRequest): number {
+    const { table, now } = this.deps;
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex < 0) return 0;
+    const before = table.deadlineOf(pendingIndex);
+    table.onProgress(pendingIndex, now());
+    return table.deadlineOf(pendingIndex) - before;
+  }
+
+  private shortenDeadline({ handle }: HeldRequest, ms: number): void {
+    const { table } = this.deps;
+    const pendingIndex = table.indexOf(handle);
+    if (pendingIndex >= 0) table.setDeadline(pendingIndex, table.deadlineOf(pendingIndex) - ms);
   }
 
   /** A batch's steps appear in the trace of its first traced request. */
@@ -368,6 +392,7 @@ export class TransactionRunner {
       if (!isBatch) [first.rejectedBy, first.rejectedEpoch] = [view.shard, view.routingEpoch];
       this.deps.views.onRejected(view);
     }
+    if (outcome.kind === 'conflict' && !isBatch) first.isLong ||= outcome.isLong;
     if (slowShard !== null) this.slowShards.add(slowShard);
     for (const held of requests) {
       if (outcome.kind === 'conflict' && !(isRead && isBatch)) held.isOrdered = true;

@@ -24,6 +24,7 @@ import {
   putBytes,
   Rejection,
   RESULT_BYTES_MAX,
+  slicedReplyBytesMaxOf,
   Tag,
   WRONG_TYPE,
   type StreamOpener,
@@ -78,8 +79,6 @@ const BUILT_MEMORY_SHARE = 1 / 4;
 export const REPLY_ELEMENTS_MAX = 2_000_000;
 /** The size of an empty string in a result. */
 const ELEMENT_BYTES_MIN = 5;
-/** A result that is sent in slices may take this fraction of the shard's memory budget. Every replica keeps a write's. */
-const SLICED_REPLY_SHARE = 1 / 4;
 /** The limit on a pop's result, unless it is sent in slices. It then fits into a gRPC message of the default size. */
 const POP_BYTES_MAX = 15 * 1024 * 1024;
 
@@ -207,6 +206,10 @@ export class CommandContext implements CollectionHost {
   isSliced = false;
   /** Set if the request is a single read, whose result may be streamed. */
   streams: StreamOpener | null = null;
+  /** With `streams`, a longer result is streamed if possible. It is lower in a part of a cross-shard read. */
+  wholeBytesMax = Infinity;
+  /** In the context of a scratch state (transactions/remote-keys.ts), the context of the shard's own state. */
+  outer: CommandContext | null = null;
   /** Whether the running command must run even when memory is full (its definition has `growth: null`). */
   needsNoMemory = false;
 
@@ -244,6 +247,7 @@ export class CommandContext implements CollectionHost {
     this.versionBefore = this.state.lastVersion;
     this.script = this.streams = null;
     this.isSliced = false;
+    this.wholeBytesMax = Infinity;
     this.largeScratch = null;
     this.state.isDraining = false;
     // The replica's own ticks may coincide with the shard's, so they need another salt.
@@ -723,10 +727,12 @@ export class CommandContext implements CollectionHost {
 
   /** The size limit of a request's result, or of a result that a script receives. */
   get replyBytesMax(): number {
-    const { limits, budget } = this.state;
+    const { limits } = this.state;
     if (!this.isSliced || this.script !== null) return limits.replyBytesMax;
-    const shareBytes = (budget.bytesMax || Infinity) * SLICED_REPLY_SHARE;
-    return Math.max(limits.replyBytesMax, Math.min(limits.slicedReplyBytesMax, shareBytes));
+    const { state, ignoresLimits } = this.outer ?? this;
+    // The shard's budget may have shrunk since a committed part was prepared.
+    if (ignoresLimits) return Infinity;
+    return slicedReplyBytesMaxOf(state.budget.bytesMax, limits.replyBytesMax, limits.slicedReplyBytesMax);
   }
 
   /** The limit on the elements of the running command's result. Undoing a pop takes one event loop turn. */

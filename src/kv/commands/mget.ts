@@ -29,7 +29,8 @@ function findValue(c: CommandContext, keyAt: number, isSampled: boolean): boolea
 }
 
 function fitsResult(c: CommandContext): boolean {
-  return c.out.length - c.resultAt - ARRAY_HEAD_BYTES + c.foundLength <= c.replyBytesMax;
+  const bytes = c.out.length - c.resultAt - ARRAY_HEAD_BYTES + c.foundLength;
+  return bytes <= c.replyBytesMax && (bytes <= c.wholeBytesMax || c.streams === null);
 }
 
 /** Returns false at a value that is long or doesn't fit. `c.count` counts the keys whose values are in the result. */
@@ -56,7 +57,9 @@ function* putRest(c: CommandContext): Pausable<void> {
     findValue(c, 1 + c.count, false);
     if (!fitsResult(c)) {
       if (c.streams === null) throw REPLY_TOO_LARGE;
-      return yield* tryToStream(c, c.streams);
+      if (yield* tryToStream(c, c.streams)) return;
+      c.streams = null;
+      continue;
     }
     const rest = c.putFoundRange();
     if (rest !== undefined) yield* rest;
@@ -65,21 +68,24 @@ function* putRest(c: CommandContext): Pausable<void> {
   }
 }
 
-/** @throws REPLY_TOO_LARGE if the copy isn't affordable. A Redis connection then reads the keys in pages. */
-function* tryToStream(c: CommandContext, streams: StreamOpener): Pausable<void> {
+/**
+ * Returns false if the node has no memory for the copy.
+ * @throws REPLY_TOO_LARGE if the copy exceeds the work budget. A Redis connection then reads the keys in pages.
+ */
+function* tryToStream(c: CommandContext, streams: StreamOpener): Pausable<boolean> {
   try {
-    yield* streamValues(c, streams);
+    return yield* streamValues(c, streams);
   } catch (error) {
     throw error instanceof BudgetExceededError ? REPLY_TOO_LARGE : error;
   }
 }
 
-function* streamValues(c: CommandContext, streams: StreamOpener): Pausable<void> {
+function* streamValues(c: CommandContext, streams: StreamOpener): Pausable<boolean> {
   const keyCount = c.args.count - 1;
   let totalBytes = 0;
   for (let i = 0; i < keyCount; i++) {
     totalBytes += chargeOfRecord(findValue(c, 1 + i, i > c.count) ? c.foundLength : 0, false);
-    if (!streams.canKeep(totalBytes)) throw REPLY_TOO_LARGE;
+    if (!streams.canKeep(totalBytes)) return false;
     if (c.shouldPause()) yield;
   }
   c.work.ensure(stepsForBytes(totalBytes));
@@ -91,7 +97,7 @@ function* streamValues(c: CommandContext, streams: StreamOpener): Pausable<void>
     values.insert(i, value, 0, value.length);
     c.builtBytes = values.charge;
     // Other reads may have taken the memory during a pause.
-    if (!streams.canKeep(c.builtBytes)) throw REPLY_TOO_LARGE;
+    if (!streams.canKeep(c.builtBytes)) return false;
     if (c.shouldPause()) yield;
   }
   c.out.length = c.resultAt + ARRAY_HEAD_BYTES;
@@ -102,4 +108,5 @@ function* streamValues(c: CommandContext, streams: StreamOpener): Pausable<void>
       else putNil(reply.out);
     }) ?? []
   );
+  return true;
 }

@@ -221,18 +221,23 @@ function keysInOwnDatabase({ keys, definition }: Command, args: Arguments): Comm
   return (definition?.targetDatabaseOf?.(args) ?? -1) < 0 ? keys : keys.slice(0, 1);
 }
 
-function* runWithManyKeys(
-  c: CommandContext,
-  command: Command,
-  run: CommandDefinition['run'],
-): Pausable<void> {
-  const { args, state } = c;
+/** Like `checkKeys`, but may pause. */
+export function* checkManyKeys(c: CommandContext, command: Command, args: Arguments): Pausable<void> {
   for (const spec of keysInOwnDatabase(command, args)) {
     for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
       c.checkKey(args.bytes, args.start(at), args.end(at));
       if (c.shouldPause()) yield;
     }
   }
+}
+
+function* runWithManyKeys(
+  c: CommandContext,
+  command: Command,
+  run: CommandDefinition['run'],
+): Pausable<void> {
+  const { args, state } = c;
+  yield* checkManyKeys(c, command, args);
   // A `PrefixPlan` checks up front that all of the writes fit within the limits of their key prefixes. A command that
   // stores a single value needs none, because the limits are checked when the value is stored, with its exact size.
   const storesMany = command.keys.some(

@@ -52,14 +52,13 @@ function byPosition<C extends Collection>(put: PutElement<C>, first: number, ste
 }
 
 function needsStream(
-  { streams, out, resultAt }: CommandContext,
+  { streams, out, resultAt, wholeBytesMax }: CommandContext,
   collection: Collection,
   count: number,
 ): boolean {
   if (streams === null) return false;
-  return (
-    Math.max((collection.charge / collection.size) * count, out.length - resultAt) > streams.wholeBytesMax
-  );
+  const bytes = Math.max((collection.charge / collection.size) * count, out.length - resultAt);
+  return bytes > Math.min(wholeBytesMax, streams.wholeBytesMax);
 }
 
 function* putRest<C extends Collection>(

@@ -176,7 +176,8 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *   keys that should stay in one shard (base/linked-keys.ts). On the ops of a cross-shard transaction, it means that
  *   several requests share the transaction, which lowers its limits (docs/decisions/0138-transaction-batches.md).
  * - `sliced`: the caller sends long replies to its client in slices. A read may then return the handle of a stream, and
- *   other results may be larger (docs/decisions/0133-streamed-replies.md). It has no effect on a nested command.
+ *   other results may be larger (docs/decisions/0133-streamed-replies.md). It has no effect on a nested command. On
+ *   the ops of a cross-shard transaction, it applies to the whole part.
  */
 export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8, batch: 16, sliced: 32 } as const;
 const HEADER_FLAGS = Object.values(HeaderFlag).reduce((all: number, flag) => all | flag, 0);
@@ -210,6 +211,10 @@ export function allowSlices(bytes: Uint8Array, commandStart: number): void {
   (bytes[commandStart + 1] as number) |= HeaderFlag.sliced;
 }
 
+export function isSliced(bytes: Uint8Array, commandStart: number): boolean {
+  return ((bytes[commandStart + 1] as number) & HeaderFlag.sliced) !== 0;
+}
+
 /** Sets `HeaderFlag.batch`. */
 export function markAsBatch(request: Uint8Array): void {
   (request[1] as number) |= HeaderFlag.batch;
@@ -219,7 +224,7 @@ export function isBatch(bytes: Uint8Array, commandStart: number): boolean {
   return ((bytes[commandStart + 1] as number) & HeaderFlag.batch) !== 0;
 }
 
-/** Begins a call for some of the keys of `call`. Its result will be joined with others, so it must not be streamed. */
+/** Begins a call for some of the keys of `call`. Its result will be joined with others, so it has no `sliced` flag. */
 export function beginPartOfCall(w: ByteWriter, call: Uint8Array): void {
   const start = w.length;
   w.bytes(call, 0, CALL_HEAD_BYTES);
@@ -228,7 +233,7 @@ export function beginPartOfCall(w: ByteWriter, call: Uint8Array): void {
 
 /** Copies `HeaderFlag.sliced` to a request that replaces `original`, and returns that request. */
 export function slicedLike(original: Uint8Array, request: Uint8Array): Uint8Array {
-  if (((original[1] as number) & HeaderFlag.sliced) !== 0) allowSlices(request, 0);
+  if (isSliced(original, 0)) allowSlices(request, 0);
   return request;
 }
 

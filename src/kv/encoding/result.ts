@@ -15,7 +15,8 @@
  *     unacknowledged: the result of a pop, such as LPOP. The pop can be undone until the node that the client is
  *       connected to confirms delivery. The gateway removes this tag.
  *     stream: u32 node | u64 id | u32 size, the handle of a long result that this node has yet to send
- *       (docs/decisions/0133-streamed-replies.md). The size is 0 if the result is produced as it is read.
+ *       (docs/decisions/0133-streamed-replies.md). The size is 0 if the result is produced as it is read. The node is 0
+ *       if the client's node joins the result from several others.
  *
  * `error` comes from the state machine, which processed the command and returned an error. `failed` comes from the
  * cluster: the command was not applied, or its outcome is unknown.
@@ -159,6 +160,8 @@ export function outcomeOf(reason: ErrorReason): Outcome {
 export const RESULT_BYTES_MAX = 64 * 1024 * 1024;
 /** The limit for a request with `HeaderFlag.sliced`, if the shard has enough memory (`CommandContext.replyBytesMax`). */
 export const SLICED_RESULT_BYTES_MAX = 256 * 1024 * 1024;
+/** A result that is sent in slices may take this fraction of the memory. Every replica keeps a write's. */
+const SLICED_REPLY_SHARE = 1 / 4;
 /** The buffer of a longer result is never overwritten, so that its receivers don't have to copy it. */
 export const LONG_RESULT_BYTES = 1024 * 1024;
 const ERROR_TEXT_BYTES_MAX = 1024;
@@ -336,46 +339,61 @@ export function isLockedResult(bytes: Uint8Array, start: number): boolean {
 
 /** Moves the reader past one result. */
 export function skipResult(reader: ByteReader): void {
+  for (let missing = 1; missing > 0; missing--) missing += skipHead(reader);
+}
+
+/** Moves the reader past one element, or past the head of a collection. Returns how many results that contains. */
+export function skipHead(reader: ByteReader): number {
   const tag = reader.u8();
   switch (tag) {
     case Tag.ok:
     case Tag.nil:
     case Tag.nullArray:
-      return;
+      break;
     case Tag.int:
       reader.skip(8);
-      return;
+      break;
     case Tag.bytes:
     case Tag.reply:
       reader.skip(reader.u32());
-      return;
+      break;
     case Tag.array:
     case Tag.set:
     case Tag.map:
     case Tag.pairs:
-    case Tag.table: {
-      const count = reader.u32() * resultsIn(tag);
-      for (let i = 0; i < count; i++) skipResult(reader);
-      return;
-    }
+    case Tag.table:
+      return reader.u32() * resultsIn(tag);
     case Tag.text:
     case Tag.double:
       reader.skip(reader.u8());
-      return;
+      break;
     case Tag.error:
       if (reader.u8() === KvError.other) reader.skip(reader.u16());
-      return;
+      break;
     case Tag.failed:
       reader.skip(1);
       reader.skip(reader.u16());
       reader.skip(4);
-      return;
+      break;
+    case Tag.stream:
+      reader.skip(STREAM_HANDLE_BYTES - 1);
+      break;
     default:
       throw new RangeError(`unknown result tag ${tag}`);
   }
+  return 0;
 }
 
 // Long results.
+
+/** The limit on a result that is sent in slices, in a shard or node with this much memory. 0 means unlimited memory. */
+export function slicedReplyBytesMaxOf(
+  memoryBytes: number,
+  leastBytes = RESULT_BYTES_MAX,
+  mostBytes = SLICED_RESULT_BYTES_MAX,
+): number {
+  return Math.max(leastBytes, Math.min(mostBytes, (memoryBytes || Infinity) * SLICED_REPLY_SHARE));
+}
 
 /** Returns the result `bytes[start, end)` in a form that stays valid. */
 export function keepResult(bytes: Uint8Array, start: number, end: number): Uint8Array {
@@ -416,6 +434,8 @@ export interface StreamHandle {
   readonly wholeBytes: number;
 }
 
+export const STREAM_HANDLE_BYTES = 17;
+
 export function putStreamHandle(w: ByteWriter, { node, id, wholeBytes }: StreamHandle): void {
   w.u8(Tag.stream);
   w.u32(node);
@@ -426,6 +446,11 @@ export function putStreamHandle(w: ByteWriter, { node, id, wholeBytes }: StreamH
 export function readStreamHandle(bytes: Uint8Array, start: number): StreamHandle {
   const reader = new ByteReader(bytes, start + 1);
   return { node: reader.u32(), id: reader.u64(), wholeBytes: reader.u32() };
+}
+
+/** The memory that the receiver of a result has to hold. A joined stream includes the pieces that weren't streamed. */
+export function heldBytesOf(bytes: Uint8Array, start: number, end: number): number {
+  return end - start + (bytes[start] === Tag.stream ? readStreamHandle(bytes, start).wholeBytes : 0);
 }
 
 /** How many results each item of a collection with this tag has. 0 if the tag isn't a collection's. */

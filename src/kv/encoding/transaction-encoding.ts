@@ -5,7 +5,7 @@
  *   decide:              id | u8 flags | u64 map version | u16 count | u32 participant… | part
  *   finish:              id | u8 isCommitted
  *   resolveTransaction:  id                         forget: id…
- *   readPart:            part                       validate: stamp
+ *   readPart:            [u16 shard count] | part   validate: stamp
  *   withRemoteKeys, readWithRemoteKeys, only inside a part:
  *                        u32 length | remoteKeys | u32 count | own key… | request
  *                        With `HeaderFlag.batch`, the request is a part of `eval`s, and its result is an array.
@@ -30,6 +30,8 @@ import {
 } from '../../base/index.js';
 import {
   beginCommand,
+  HeaderFlag,
+  isSliced,
   malformed,
   NESTED_LENGTH_BYTES,
   Op,
@@ -37,6 +39,7 @@ import {
   putKey,
   putValue,
 } from './command-encoding.js';
+import { readStreamHandle, STREAM_HANDLE_BYTES, type StreamHandle } from './result.js';
 
 export interface TransactionId {
   /**
@@ -65,6 +68,8 @@ export const PartFlag = {
   drains: 8,
   /** All requests of the batch have the same keys in this shard, so it waits for locks as long as one request would. */
   sameKeys: 16,
+  /** The part's calls only lock their keys, and return OK. The transaction then reads the keys with `readPart`. */
+  locksOnly: 32,
 } as const;
 
 export interface PartHead {
@@ -101,7 +106,7 @@ function putPartHead(w: ByteWriter, { id, flags, mapVersion }: PartHead): void {
 
 export function readPartHead(reader: ByteReader): PartHead {
   const head = { id: readTransactionId(reader), flags: reader.u8(), mapVersion: reader.u64() };
-  if (head.flags >= 2 * PartFlag.sameKeys) throw malformed('flags of a part');
+  if (head.flags >= 2 * PartFlag.locksOnly) throw malformed('flags of a part');
   return head;
 }
 
@@ -129,6 +134,27 @@ export function beginDecide(w: ByteWriter, head: PartHead, participants: readonl
   beginCommand(w, Op.decide);
   putPartHead(w, head);
   putShards(w, participants);
+}
+
+/**
+ * Starts a `readPart`. Call `appendCommand` next for each request. The result is the part's failure, or
+ * `array [the part's result, the encoded ReadStamp, handle…]`.
+ *
+ * Unless `shardCount` is 0, the request has `HeaderFlag.sliced`, and that many shards share the limit on a whole result.
+ * Beyond its share, the part's calls return streams. Their handles are repeated at the end, where `handlesOfPart` finds
+ * them without parsing the rest.
+ */
+export function beginReadPart(w: ByteWriter, shardCount = 0): void {
+  beginCommand(w, Op.readPart, shardCount === 0 ? 0 : HeaderFlag.sliced);
+  if (shardCount !== 0) w.u16(shardCount);
+}
+
+/** The handles in the result `bytes[start, end)` of a `readPart` that succeeded. */
+export function handlesOfPart(bytes: Uint8Array, start: number, end: number): StreamHandle[] {
+  const handles: StreamHandle[] = [];
+  for (let left = readU32(bytes, start + 1) - 2; left > 0; left--)
+    handles.push(readStreamHandle(bytes, end - left * STREAM_HANDLE_BYTES));
+  return handles;
 }
 
 export function putShards(w: ByteWriter, shards: readonly GroupId[]): void {
@@ -203,7 +229,7 @@ export function isStepOfRead(bytes: Uint8Array, start: number, end: number): boo
 /** Where the part of a `prepare`, `decide` or `readPart` begins. It may be past `end` if the request is malformed. */
 export function partAt(bytes: Uint8Array, start: number, end: number): number {
   const at = operandsAt(bytes, start);
-  if (bytes[start] === Op.readPart) return at;
+  if (bytes[start] === Op.readPart) return isSliced(bytes, start) ? at + 2 : at;
   const countAt = at + HEAD_BYTES;
   if (bytes[start] === Op.prepare || countAt + 2 > end) return countAt + 4;
   return countAt + 2 + 4 * (((bytes[countAt] as number) << 8) | (bytes[countAt + 1] as number));

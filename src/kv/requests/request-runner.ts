@@ -20,6 +20,7 @@ import {
   isBatch,
   isCall,
   isClientWrite,
+  isSliced,
   isSubjectToWorkSettings,
   isWriteOp,
   malformed,
@@ -245,7 +246,7 @@ export class RequestRunner {
     if (routingEpoch !== state.slotMigration.routingEpoch && routingEpoch !== 0) return this.rejectStale();
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
-    context.isSliced = ((bytes[start + 1] as number) & HeaderFlag.sliced) !== 0;
+    context.isSliced = isSliced(bytes, start);
     if (isCall(op)) return this.call(op, wantsVersion);
     if (wantsVersion) throw malformed(`op ${op} with a version`);
     switch (op) {

@@ -18,7 +18,7 @@ import { Digest } from '../table/hashing.js';
  * When the unacknowledged pops take up at least this many bytes, the shard rejects new pops in a node's session. Pops
  * in an SDK client's own session aren't recorded here, so the limit doesn't apply to them.
  */
-const UNACKNOWLEDGED_BYTES_MAX = 64 * 1024 * 1024;
+export const UNACKNOWLEDGED_BYTES_MAX = 64 * 1024 * 1024;
 /** The size charged for a pop in addition to its elements. */
 const POP_OVERHEAD_BYTES = 256;
 

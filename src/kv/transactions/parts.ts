@@ -16,7 +16,7 @@ import {
   type WorkLimits,
 } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
-import { beginNested, readCall, runCommand } from '../commands/registry.js';
+import { beginNested, checkManyKeys, readCall, runCommand } from '../commands/registry.js';
 import {
   databaseOf,
   expectEnd,
@@ -41,6 +41,7 @@ import {
   putOk,
   Rejection,
   REPLY_TOO_LARGE,
+  STREAM_HANDLE_BYTES,
   Tag,
 } from '../encoding/result.js';
 import { PartFlag, readPartHead, readShards, readTransactionId } from '../encoding/transaction-encoding.js';
@@ -56,9 +57,9 @@ import { LOCK_CONFLICT, type LockSet } from '../lock-table.js';
 
 // These limits affect command results, so changing them requires a new cluster version.
 const PART_BYTES_MAX = 64 * 1024 * 1024;
-const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
-const PREPARED_MAX = 16_384;
-const COMMITS_MAX = 65_536;
+export const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
+export const PREPARED_MAX = 16_384;
+export const COMMITS_MAX = 65_536;
 const BATCH_STEPS_MAX = 10_000_000;
 const BATCH_REPLY_BYTES_MAX = 1024 * 1024;
 /**
@@ -80,6 +81,10 @@ export class PartRunner {
   private flags = 0;
   /** A further limit on the running part's result. */
   private replyBytesMax = Infinity;
+  /** If the running part's calls may return streams, the output position beyond which they do. Otherwise -1. */
+  private streamsFrom = -1;
+  /** Where the output has the handles of those streams. */
+  private handlePositions: number[] = [];
 
   constructor(
     private readonly c: CommandContext,
@@ -181,16 +186,15 @@ export class PartRunner {
     putOk(out);
   }
 
-  /**
-   * Runs a part of a read-only transaction without taking locks. The result is the part's failure, or `array(2) [the
-   * part's result, the encoded ReadStamp]`.
-   */
+  /** Runs a part of a read-only transaction without taking locks. See `beginReadPart`. */
   *read(isInBatch: boolean): Pausable<void> {
     this.setLimits(isInBatch);
     const { c, state } = this;
     const { out } = c;
     const mark = out.length;
     const keys = new ReadCollector(state);
+    if (c.isSliced)
+      this.streamsFrom = mark + Math.floor(state.limits.replyBytesMax / Math.max(1, c.reader.u16()));
     this.flags = PartFlag.read;
     c.guard = keys;
     try {
@@ -208,6 +212,8 @@ export class PartRunner {
     stamp.u8(keys.isWholeShard ? 1 : 0);
     for (const lock of keys.locks) stamp.u32(lock);
     putBytes(out, stamp.view());
+    for (const at of this.handlePositions) out.bytes(out.buffer, at, at + STREAM_HANDLE_BYTES);
+    out.putU32(mark + 1, 2 + this.handlePositions.length);
   }
 
   /**
@@ -231,6 +237,8 @@ export class PartRunner {
    */
   private setLimits(isInBatch: boolean): void {
     this.replyBytesMax = isInBatch ? BATCH_REPLY_BYTES_MAX : Infinity;
+    this.streamsFrom = -1;
+    if (this.handlePositions.length > 0) this.handlePositions = [];
     if (!isInBatch) return;
     const { work } = this.state;
     const { sliceStepsLeft } = work;
@@ -273,6 +281,8 @@ export class PartRunner {
     work.makeRepeatable();
     this.setLimits(false);
     c.reader.reset(prepared.part);
+    // The first run may have had the higher limits on its results.
+    c.isSliced = true;
     c.setIgnoresLimits(true);
     try {
       state.savepoint();
@@ -368,8 +378,19 @@ export class PartRunner {
       if ((this.flags & PartFlag.drains) !== 0) c.beginDraining();
       state.isDraining = (this.flags & PartFlag.drains) !== 0;
       state.work.onArguments(reader.remaining);
-      const rest = runCommand(c, readCall(reader, op, c.decodedArgs), c.decodedArgs);
+      const command = readCall(reader, op, c.decodedArgs);
+      if ((this.flags & PartFlag.locksOnly) !== 0) {
+        if (command !== undefined && command.clusterVersion <= state.clusterVersion)
+          yield* checkManyKeys(c, command, c.decodedArgs);
+        return putOk(c.out);
+      }
+      const resultAt = c.out.length;
+      c.streams = this.streamsFrom < 0 ? null : (this.c.local?.streams ?? null);
+      c.wholeBytesMax = Math.max(0, this.streamsFrom - resultAt);
+      const rest = runCommand(c, command, c.decodedArgs);
       if (rest !== undefined) yield* rest;
+      c.streams = null;
+      if (c.out.buffer[resultAt] === Tag.stream) this.handlePositions.push(resultAt);
     } else if (isTransaction(op)) yield* runTransaction(c, !isWrite, this.scripts);
     else if (isScript(op)) yield* runEval(c, !isWrite, this.scripts, null);
     else if ((op === Op.withRemoteKeys || op === Op.readWithRemoteKeys) && c === this.c)

@@ -139,6 +139,8 @@ export function* runWithRemoteKeys(
   inner.ownClock = c.clock;
   inner.salt = c.salt;
   inner.guard = keys;
+  inner.outer = c;
+  inner.isSliced = c.isSliced;
   c.onAbandoned = () => {
     inner.closeCollections();
     scratch.dropJournal();

@@ -125,6 +125,14 @@ export class TinyWorld extends CacheWorld {
   }
 }
 
+/** The sum of a gauge over all running nodes. */
+export function gauge(world: CacheWorld, name: string): number {
+  const families = world.cluster.machines.flatMap(({ life }) => life?.metrics.list() ?? []);
+  const rows = families.flatMap((family) => (family.name === name ? (family.read?.() ?? []) : []));
+  assert.notEqual(rows.length, 0);
+  return rows.reduce((sum, { value }) => sum + value, 0);
+}
+
 /** Returns all replies and errors as text. Throws an `AssertionError` if an element is lost or duplicated. */
 export async function runDrains(seed: number): Promise<string[]> {
   const world = new TinyWorld(1 + (seed % 3), seed);

@@ -8,7 +8,7 @@ import { encodeRequest } from '../clients/resp-replies.js';
 import { splitting } from '../slot-migrations/requests.js';
 import type { Machine } from '../world/cluster.js';
 import type { CacheWorld } from '../worlds/cache-world.js';
-import { TinyWorld } from './run.js';
+import { gauge, TinyWorld } from './run.js';
 
 /** Each collection is larger than the shard's limit on a result, and than the simulated network's buffers. */
 const SIZE = 300;
@@ -65,14 +65,6 @@ function filledWorld(slicedBytesMax?: number, outputBytesMax = OUTPUT_BYTES_MAX)
 function nodeOf(world: CacheWorld, where: string): Machine {
   const leader = world.leaderOf(1);
   return world.cluster.machines.find((each) => (each === leader) === (where === 'leader')) as Machine;
-}
-
-/** The sum of a gauge over all running nodes. */
-function gauge(world: CacheWorld, name: string): number {
-  const families = world.cluster.machines.flatMap(({ life }) => life?.metrics.list() ?? []);
-  const rows = families.flatMap((family) => (family.name === name ? (family.read?.() ?? []) : []));
-  expect(rows).not.toHaveLength(0);
-  return rows.reduce((sum, { value }) => sum + value, 0);
 }
 
 /** The same data on nodes with default limits, where none of the replies is long. */

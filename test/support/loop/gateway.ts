@@ -215,6 +215,8 @@ export class GatewayNode {
     this.dispatcher = new Dispatcher({
       placer: { isOn: () => false, request: () => undefined },
       streams,
+      memory,
+      slicedReplyBytesMax: Infinity,
       nodeId: id,
       host,
       clock,

@@ -11,8 +11,9 @@ const ID = { coordinator: 3, sequence: 9 };
 test('a shard is busy from its second poll in a long request until a second after its last', () => {
   const replica = { group: 7, isLeadingLongRequest: true };
   const sent: Record<string, string> = {};
-  const other = new BusyShards();
-  const deps = { now: () => 250, replicas: () => [replica], waitingTransactions: () => [ID] };
+  const [own, other] = [new BusyShards(), new BusyShards()];
+  const waitingTransactions = (): (typeof ID)[] => (own.hasAny ? [ID] : []);
+  const deps = { now: () => 250, replicas: () => [replica], waitingTransactions };
   const bus = { listen: () => undefined, linked: () => [2], send: () => undefined };
   const receiver = new BusyAnnouncer({ ...deps, busy: other, bus });
   const send = (_to: number, topic: number, bytes: Uint8Array, start = 0, end = 0): void => {
@@ -21,7 +22,6 @@ test('a shard is busy from its second poll in a long request until a second afte
     );
     receiver.onMessage(1, topic, bytes, start, end);
   };
-  const own = new BusyShards();
   const leader = new BusyAnnouncer({ ...deps, busy: own, bus: { ...bus, send } });
   const known = (): boolean[] => [own.has(7), other.has(7), own.isWaiting(ID), other.isWaiting(ID)];
 

@@ -22,6 +22,7 @@ import {
   type Slot,
 } from '../../../base/index.js';
 import {
+  heldBytesOf,
   KvError,
   Outcome,
   putFailed,
@@ -363,7 +364,7 @@ export class ReplyQueue {
       rejectedBytes = new ByteReader(bytes, start + ERROR_BYTES, end).u64();
       end = start + ERROR_BYTES;
     }
-    const size = end - start;
+    const size = heldBytesOf(bytes, start, end);
     if (this.pagedMget !== null) {
       const isTooLarge = isRejected || (size > budget.replyBytesMax && this.pagedMget.canShrink);
       return this.onPage(this.pagedMget, isTooLarge ? null : bytes.subarray(start, end), nowMs);
@@ -380,8 +381,10 @@ export class ReplyQueue {
     }
     const isRepeatable = pending.canResend(token);
     const bytesMax = spec.isWrite ? Infinity : this.bytesMaxOfRead(token, isRepeatable);
-    if (size > bytesMax && size > SHORT_RESULT_BYTES_MAX)
+    if (size > bytesMax && size > SHORT_RESULT_BYTES_MAX) {
+      deps.gateway.streams.discard(bytes, start);
       return this.replyWithError(token, TOO_MUCH_UNREAD, nowMs);
+    }
     if (deps.gateway.streams.isLong(bytes, start, end) && spec.access !== ShardAccess.none) {
       const stream = deps.gateway.streams.open(bytes, start, end, this.wake);
       return this.addLong(token, new LongCommandReply(stream, pending.versionOf(token), spec.name), nowMs);
@@ -439,7 +442,10 @@ export class ReplyQueue {
       this.budget.onRead(reader.remaining, command.length);
       this.exemptBytesMax += reader.remaining;
     }
-    parts.takeResult(token, reader, this.roomFor(command, command.keptBytes));
+    // Like any other read, a read-only transaction may exceed the buffer if its reply is the next one.
+    const isNextRead =
+      command instanceof TransactionReply && !command.isWrite && pending.isFirst(command.sequence);
+    parts.takeResult(token, reader, isNextRead ? Infinity : this.roomFor(command, command.keptBytes));
     if (!command.isComplete) return;
     const { sequence } = command;
     if (command instanceof TransactionReply && command.isLong)

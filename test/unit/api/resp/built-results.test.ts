@@ -25,7 +25,8 @@ function node(shards: number, replyBytesMax: number, clientBytesMax: number) {
 test.each([
   ['is streamed from one shard', 1, Infinity, true],
   ['is read in pages if the node has no memory for a copy', 1, 300 * KIB, false],
-  ['is read in pages from several shards', 2, Infinity, false],
+  ['is streamed from several shards', 2, Infinity, true],
+  ['is read in pages from several shards if they have no memory for copies', 2, 100 * KIB, false],
 ])('E334 an MGET beyond the limit on a result %s', (_name, shards, clientBytesMax, isStreamed) => {
   const ask = node(shards, 64 * KIB, clientBytesMax);
   ask('MSET', ...keys.flatMap((key, i) => [key, values[i] as string]));
@@ -39,4 +40,21 @@ test.each([
   const ask = node(1, 1024 * KIB, clientBytesMax);
   ask('SADD', 'set', ...values);
   expect(ask('SUNION', 'set')).toEqual({ reply: ask('SMEMBERS', 'set').reply, isStreamed });
+});
+
+test('E309 a transaction applies nothing if its shards together return more than the node allows', () => {
+  const gateway = new KvGateway(4);
+  gateway.slicedReplyBytesMax = 200 * KIB;
+  const harness = new RespHarness({}, gateway);
+  const client = harness.connect();
+  const ask = (...words: string[]): string => harness.ask(client, multibulk(...words));
+  ask('MSET', ...keys.flatMap((key, i) => [key, values[i] as string]));
+  const take = (count: number): string => {
+    ask('MULTI');
+    ask('MGET', ...keys.slice(0, count));
+    ask('DEL', ...keys);
+    return ask('EXEC');
+  };
+  expect(take(COUNT)).toMatch(/^-ERR .*larger than this server/);
+  expect(take(COUNT / 2)).toBe(`*2\r\n${multibulk(...values.slice(0, COUNT / 2))}:${COUNT}\r\n`);
 });

@@ -31,6 +31,7 @@ import {
   finishEntry,
   isWriteOp,
   putFailed,
+  SLICED_RESULT_BYTES_MAX,
   type Kv,
   type KvOptions,
   type MessageListener,
@@ -92,6 +93,9 @@ export class KvGateway implements ShardDispatcher {
   clientBytesMax = Infinity;
   /** The node's long results. `createGateway` sets it. */
   sources!: ResultSources;
+  streams!: ResultStreams;
+  /** See `TransactionCoordinatorDeps`. */
+  slicedReplyBytesMax = SLICED_RESULT_BYTES_MAX;
   memory = new ClientMemory(Infinity, new InputBudget(Infinity, () => undefined), () => undefined);
   private readonly opener = openerOf(() => this.sources);
 
@@ -163,14 +167,14 @@ export class KvGateway implements ShardDispatcher {
       timers: time,
     }));
     const timeoutMs = deps.requestTimeoutMs;
-    const streams = new ResultStreams({
+    const streams = (this.streams = new ResultStreams({
       nodeId,
       sources,
       timers: time,
       now,
       send: () => undefined,
       timeoutMs,
-    });
+    }));
     const shared = { clock: time, timers: time, bus: new WaiterBus(bus, nodeId, time) };
     const waitQueues = new WaitQueues({
       ...shared,
@@ -219,7 +223,12 @@ export class KvGateway implements ShardDispatcher {
     this.count(request);
     this.atomicCount++;
     const bytes = request.view().slice();
-    const transactions = new DirectTransactions(this.ranges, (shard, step) => this.resultOf(shard, step));
+    const { streams, memory, slicedReplyBytesMax } = this;
+    const transactions = new DirectTransactions(this.ranges, (shard, step) => this.resultOf(shard, step), {
+      streams,
+      memory,
+      slicedReplyBytesMax,
+    });
     const result = this.mapKnown
       ? transactions.run(bytes, this.placements, request.slots, (digest) => client.scriptOf?.(digest))
       : this.resultOf(-1, bytes);

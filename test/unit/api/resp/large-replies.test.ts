@@ -155,8 +155,8 @@ describe('E139 an MGET may have a reply of any size', () => {
     expect(client.text === `*16\r\n${some.map((_, i) => bulkOf(valueOf(i))).join('')}`.repeat(50)).toBe(true);
   });
 
-  it('a failure before the reply starts is an error; a lasting failure after that closes the connection', () => {
-    const { harness, client } = withValues(900);
+  it('in pages, a failure before the reply starts is an error, and a lasting one after that closes the connection', () => {
+    const { harness, client } = withValues(900, 16, true);
     const fail = (): void => {
       for (const { shard } of harness.gateway.shards())
         harness.gateway.failing.set(shard, { reason: 'NOT_LEADER', message: '' });
