@@ -141,7 +141,6 @@ export {
   prefixOfKey,
   SLOTS_PER_RANGE,
   sumByPrefix,
-  textOfBytes,
   usesOf,
   type PrefixCounts,
 } from './key-sampler.js';

@@ -10,6 +10,7 @@
  */
 import {
   copyBytes,
+  decodeLatin1,
   EMPTY_BYTES,
   SLOT_COUNT,
   type KeyPlacements,
@@ -304,7 +305,7 @@ class HotKeys {
     const step = this.windows.present;
     const shown = key.subarray(0, KEY_BYTES_SHOWN_MAX);
     // Unlike concatenation, `join` creates a single object.
-    const name = [textOfBytes(shown), database, slot, key.length].join(' ');
+    const name = [decodeLatin1(shown), database, slot, key.length].join(' ');
     let counts = step.keys.get(name);
     if (counts === undefined) {
       if (step.keys.size === HOT_KEYS_MAX) step.keys = moreFrequentHalf(step.keys);
@@ -362,11 +363,6 @@ const HOT_KEY_COUNTS = ['samples', 'reads', 'misses', 'writes'] as const;
 
 export function usesOf({ reads, writes }: Pick<KeyCounts, 'reads' | 'writes'>): number {
   return reads + writes;
-}
-
-/** Converts bytes to a string with one character per byte, for use as a map key. Only for up to a few hundred bytes. */
-export function textOfBytes(bytes: Uint8Array): string {
-  return String.fromCharCode.apply(null, bytes as unknown as number[]);
 }
 
 /** Returns the more frequent half of the keys. Among equally frequent keys, it keeps the newer ones. */
@@ -475,7 +471,7 @@ class PrefixUsage {
   of(key: Uint8Array): PrefixCounts {
     const step = this.windows.present;
     const prefix = prefixOfKey(key);
-    const name = textOfBytes(prefix);
+    const name = decodeLatin1(prefix);
     return step.get(name) ?? countsIn(step, step.size < PREFIXES_MAX ? prefix : EMPTY_BYTES);
   }
 
@@ -501,7 +497,7 @@ export function sumByPrefix(rows: readonly ReadonlyCounts[]): PrefixCounts[] {
 }
 
 function countsIn(rows: Map<string, PrefixCounts>, prefix: Uint8Array): PrefixCounts {
-  const name = textOfBytes(prefix);
+  const name = decodeLatin1(prefix);
   let counts = rows.get(name);
   if (counts === undefined) {
     counts = { ...NO_COUNTS, prefix: copyBytes(prefix), savedMisses: MEMORY_FACTORS.map(() => 0) };

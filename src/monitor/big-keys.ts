@@ -3,10 +3,10 @@
  * on request, and then pauses for a time proportional to the number of keys. A request during the pause gets the keys
  * that the last scan found, with their current sizes.
  */
-import { copyBytes, type GroupId, type MonoMs } from '../base/index.js';
+import { copyBytes, decodeLatin1, type GroupId, type MonoMs } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { databaseOfCursor, Item, KEY_BYTES_SHOWN_MAX, textOfBytes, typeNameOf } from '../kv/index.js';
+import { databaseOfCursor, Item, KEY_BYTES_SHOWN_MAX, typeNameOf } from '../kv/index.js';
 import type { BigKey, Clock, Timers, TopKeysResponse } from '../ports/index.js';
 
 export const TOP_KEYS_MAX = 100;
@@ -136,7 +136,7 @@ export class BigKeys {
         valueBytes,
         expiresMs,
       };
-      if (valueBytes > 0) big.set(`${shard} ${database} ${key.length} ${textOfBytes(shown)}`, row);
+      if (valueBytes > 0) big.set(`${shard} ${database} ${key.length} ${decodeLatin1(shown)}`, row);
     }
     const totalKeys = this.led().reduce((sum, { machine }) => sum + (machine.memory?.itemCount ?? 0), 0);
     const isRecent = clock.monoMs() - this.finishedAtMs < RECENT_MS;

@@ -2,8 +2,8 @@
  * Merges several nodes' responses into one response for the cluster. Pure. The first response is from the node that
  * received the request.
  */
-import type { NodeId } from '../base/index.js';
-import { textOfBytes, usesOf } from '../kv/index.js';
+import { decodeLatin1, type NodeId } from '../base/index.js';
+import { usesOf } from '../kv/index.js';
 import type {
   ClientInfo,
   ClientsResponse,
@@ -26,7 +26,7 @@ export function joinTopKeys(
 ): TopKeysResponse {
   const hot = new Map<string, HotKey>();
   for (const row of replies.flatMap((reply) => reply.hot)) {
-    const name = `${row.shard} ${row.database} ${row.keyBytes} ${textOfBytes(row.key)}`;
+    const name = `${row.shard} ${row.database} ${row.keyBytes} ${decodeLatin1(row.key)}`;
     const { reads = 0, misses = 0, writes = 0 } = hot.get(name) ?? {};
     hot.set(name, {
       ...row,

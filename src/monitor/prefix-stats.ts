@@ -3,9 +3,16 @@
  * key sampler. Memory use is estimated on demand, by sampling keys in the shards that this node leads. Commands do no
  * extra work for either.
  */
-import { copyBytes, EMPTY_BYTES, type Counter, type MetricsRegistry, type MonoMs } from '../base/index.js';
+import {
+  copyBytes,
+  decodeLatin1,
+  EMPTY_BYTES,
+  type Counter,
+  type MetricsRegistry,
+  type MonoMs,
+} from '../base/index.js';
 import type { Host } from '../host/index.js';
-import { PREFIXES_MAX, prefixOfKey, textOfBytes } from '../kv/index.js';
+import { PREFIXES_MAX, prefixOfKey } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { Clock, PrefixesResponse, PrefixStats } from '../ports/index.js';
 import { clusterSettingsOf, isMetricsPrefix, rulesOf } from '../settings/index.js';
@@ -21,7 +28,7 @@ const SAMPLE_KEPT_MS = 5_000;
 
 const FIELDS = ['reads', 'misses', 'evictedKeys', 'keys', 'memoryBytes'] as const;
 type Row = Pick<PrefixStats, 'prefix'> & Partial<PrefixStats>;
-/** The keys of these maps are prefixes, as `textOfBytes` returns them. */
+/** The keys of these maps are prefixes, as `decodeLatin1` returns them. */
 type Sums = Map<string, PrefixStats>;
 
 export interface PrefixMeterDeps {
@@ -45,7 +52,7 @@ export class PrefixMeter {
   ) {
     this.onMap(deps.view.state);
     sampling.sampler.onSampledRead = ({ key, kind, weight }) => {
-      const counters = this.exported.get(textOfBytes(prefixOfKey(key)));
+      const counters = this.exported.get(decodeLatin1(prefixOfKey(key)));
       counters?.reads.inc(weight);
       if (kind === 'hit') counters?.hits.inc(weight);
     };
@@ -154,7 +161,7 @@ function sumRows(rows: readonly Row[]): Sums {
     Pick<PrefixStats, 'prefix' | 'isHidden'> & Record<(typeof FIELDS)[number], number>
   >();
   for (const row of rows) {
-    const name = textOfBytes(row.prefix);
+    const name = decodeLatin1(row.prefix);
     const sum = sums.get(name) ?? {
       prefix: row.prefix,
       isHidden: false,

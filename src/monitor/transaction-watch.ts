@@ -3,7 +3,7 @@
  * transactions, transactions that were resolved without the node that started them, and the keys with the most lock
  * conflicts.
  */
-import { type GroupId, type MetricsRegistry, type MonoMs, type NodeId } from '../base/index.js';
+import { decodeLatin1, type GroupId, type MetricsRegistry, type MonoMs, type NodeId } from '../base/index.js';
 import type { Dispatcher } from '../gateway/index.js';
 import type { Host } from '../host/index.js';
 import type {
@@ -13,7 +13,7 @@ import type {
   EventRecorder,
   TransactionsResponse,
 } from '../ports/index.js';
-import { textOfBytes, type ShardTransactions } from '../kv/index.js';
+import type { ShardTransactions } from '../kv/index.js';
 import type { Replies } from './cluster-stats.js';
 
 const STUCK_MAX = 100;
@@ -135,7 +135,7 @@ export class TransactionWatch {
     for (const key of keys) {
       const row = { key, isHidden: false, shard, conflicts };
       addBounded(period.keys, nameOf(row), row);
-      const [prefix] = PREFIX.exec(textOfBytes(key)) ?? [];
+      const [prefix] = PREFIX.exec(decodeLatin1(key)) ?? [];
       if (prefix !== undefined) addBounded(period.prefixes, prefix, { prefix, conflicts });
     }
   }
@@ -183,7 +183,7 @@ function addBounded<Row extends Counted<object>>(rows: Map<string, Row>, name: s
 }
 
 function nameOf({ shard, key }: ContendedKey): string {
-  return `${shard} ${textOfBytes(key)}`;
+  return `${shard} ${decodeLatin1(key)}`;
 }
 
 function periodFrom(sinceMs: MonoMs): Period {

@@ -24,14 +24,15 @@
 import {
   ByteReader,
   copyBytes,
+  decodeLatin1,
   ERROR_REASONS,
   putLink,
   readLink,
   copyInto,
   writeU32,
-  type LinkedKeys,
   type ByteWriter,
   type ErrorReason,
+  type LinkedKeys,
   type NodeId,
 } from '../../base/index.js';
 import type { Forest } from '../table/tree.js';
@@ -321,7 +322,7 @@ export function readKeysApart(bytes: Uint8Array, start: number, end: number): Ke
 
 /** Reads the text that follows `KvError.other`. */
 export function readErrorText(reader: ByteReader): string {
-  return String.fromCharCode(...reader.view(reader.u16()));
+  return decodeLatin1(reader.view(reader.u16()));
 }
 
 /** `leader` is the node to try instead; 0 when unknown. */

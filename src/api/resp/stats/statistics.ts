@@ -1,7 +1,6 @@
 /** The server's command statistics for INFO, SLOWLOG and LATENCY, and their reset by CONFIG RESETSTAT. */
 import { TokenBucket, type Login } from '../../../access/index.js';
-import { LATENCY_BUCKETS_SECONDS, type MonoMs, type WallMs } from '../../../base/index.js';
-import { textOfBytes } from '../../../kv/index.js';
+import { decodeLatin1, LATENCY_BUCKETS_SECONDS, type MonoMs, type WallMs } from '../../../base/index.js';
 import type { Clock } from '../../../ports/index.js';
 import type { OperationTotals } from '../../front-end-metrics.js';
 import type { RuntimeSettings } from '../node-operations.js';
@@ -322,7 +321,7 @@ class SlowLog {
 
 /** Truncates an argument for the log, with one character per byte. */
 function shortArgument(bytes: Uint8Array): string {
-  return withHiddenBytes(textOfBytes(bytes.subarray(0, ARGUMENT_BYTES_SHOWN_MAX)), bytes.length);
+  return withHiddenBytes(decodeLatin1(bytes.subarray(0, ARGUMENT_BYTES_SHOWN_MAX)), bytes.length);
 }
 
 export function withHiddenBytes(shown: string, length: number): string {

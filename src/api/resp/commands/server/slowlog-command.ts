@@ -1,11 +1,10 @@
 /** The SLOWLOG command, which lists slow commands, timed from their arrival to their reply (api/resp/stats/statistics.ts). */
-import type { ByteWriter } from '../../../../base/index.js';
+import { decodeLatin1, type ByteWriter } from '../../../../base/index.js';
 import {
   isWord,
   Outcome,
   parseInteger,
   textOf,
-  textOfBytes,
   writeArray,
   writeBulkBytes,
   writeBulkText,
@@ -49,7 +48,7 @@ function runGet(c: CommandContext): void {
  * client's name.
  */
 function entryOf({ node, command, args, durationMicros, clientName, ...slow }: SlowCommandInfo): Entry {
-  const texts = [command, ...args.map(textOfBytes)];
+  const texts = [command, ...args.map((arg) => decodeLatin1(arg))];
   return { ...slow, micros: durationMicros, args: texts, clientName: `${clientName}@node${node}` };
 }
 
