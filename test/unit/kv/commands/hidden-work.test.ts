@@ -6,9 +6,10 @@ import { decompressLzf } from '../../../../src/base/rdb/lzf.js';
 import { CompiledScripts, ScriptRunner, type Script } from '../../../../src/kv/index.js';
 import { CompactTable } from '../../../../src/kv/table/compact-table.js';
 import { Item } from '../../../../src/kv/table/item.js';
+import { SLICE_STEPS } from '../../../../src/kv/work-budget.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { CountingStore } from '../cold/counting-store.js';
-import { call, cmd, KvDriver } from '../kv-driver.js';
+import { call, cmd, encodeEntry, KvDriver } from '../kv-driver.js';
 import { RuleDriver } from '../rules/rule-driver.js';
 
 const MIB = 1024 * 1024;
@@ -144,4 +145,19 @@ test('a transaction compiles each script once, whatever the cache drops', () => 
   expect(d.run(cmd.transaction([evalCommand(source), ...times(9, byDigest)]))).toHaveLength(10);
   // The command that carries the text has a copy of its own.
   expect(cache.missCount).toBe(2);
+});
+
+test('a script pauses more often during a node’s first calls, with the same result', () => {
+  const scripts = new ScriptRunner(new CompiledScripts(createSha1));
+  const command = evalCommand("for i = 1, 5000 do redis.call('INCR', 'n') end");
+  const rounds = times(3, command).map((each) => {
+    const { kv, nowMs } = new KvDriver({ scripts, sliceSteps: SLICE_STEPS });
+    let slices = 1;
+    for (kv.apply(1, 1, encodeEntry(nowMs, [each]), null); kv.isApplying; slices++) kv.continueApply();
+    return { slices, hash: kv.stateHash() };
+  });
+  const [first = 0, second, warm = 0] = rounds.map(({ slices }) => slices);
+  expect(second).toBe(first);
+  expect(first).toBeGreaterThan(4 * warm);
+  expect(new Set(rounds.map(({ hash }) => hash)).size).toBe(1);
 });
