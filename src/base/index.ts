@@ -14,6 +14,7 @@ export * from './entry-frame.js';
 export * from './errors/index.js';
 export * from './gather.js';
 export * from './glob.js';
+export * from './large-buffers.js';
 export type * from './limit-hit.js';
 export * from './ids.js';
 export * from './correlation-ids.js';

@@ -13,7 +13,7 @@
  * budget. Beyond that, the oldest is evicted, so that idle clients can't keep others out.
  *
  * Invariant: the total is at most `bytesMax`, plus one transaction and one command of the maximum size, plus one read
- * per connection.
+ * per connection. The buffers that large commands are copied to can add as much again, or twice as much for EXEC.
  */
 
 /**
@@ -41,6 +41,8 @@ export interface PartialInput {
    * count as slow, and gives up its priority.
    */
   readonly isBlockedByNode: boolean;
+  /** True while the node prepares a buffer for the sender's input. The sender keeps its priority, and isn't slow. */
+  readonly waitsForBuffer?: boolean;
   /** Resumes reading. Never called from inside the same sender's `hold` or `release`. */
   resumeInput(): void;
   /** Drops the incomplete command and reports an error to the client. The sender has already been released. */
@@ -188,8 +190,8 @@ export class InputBudget {
     const slow: PartialInput[] = [];
     for (const [sender, holding] of this.holdings) {
       if (holding.isWaiting || sender.isBlockedByNode) continue;
-      const before = holding.receivedBytes;
-      holding.receivedBytes = sender.receivedBytes;
+      const before = sender.waitsForBuffer === true ? -1 : holding.receivedBytes;
+      holding.receivedBytes = sender.waitsForBuffer === true ? -1 : sender.receivedBytes;
       if (before >= 0 && sender.receivedBytes - before < SENDER_BYTES_MIN) slow.push(sender);
     }
     for (const sender of slow) {

@@ -78,7 +78,7 @@ export class Gateway implements CommandGateway {
     const piece = new Request();
     pieces.forEach(({ slot, request: bytes }: Piece, index) => {
       piece.reset(bytes, 0, bytes.length, joined === null ? token : index, deadline);
-      dispatcher.submit(joined ?? client, piece.toSlot(slot).with(flags, span));
+      dispatcher.submit(joined ?? client, piece.toSlot(slot).with(flags, span).given(request.isGiven));
     });
   }
 

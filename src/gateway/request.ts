@@ -1,5 +1,14 @@
 /** What a front end gives the gateway: a `Request`, and the `GatewayClient` that receives its result. */
-import { EMPTY_BYTES, type GroupId, type LinkOwner, type MonoMs, type Slot } from '../base/index.js';
+import {
+  copyBytes,
+  EMPTY_BYTES,
+  isLarge,
+  type ByteWriter,
+  type GroupId,
+  type LinkOwner,
+  type MonoMs,
+  type Slot,
+} from '../base/index.js';
 import { CommandFlag } from '../group/index.js';
 import type { Arguments, Command, Script } from '../kv/index.js';
 import type { Span } from '../ports/index.js';
@@ -29,6 +38,8 @@ export class Request {
   bytes: Uint8Array = EMPTY_BYTES;
   start = 0;
   end = 0;
+  /** Whether the caller won't use the bytes again. The gateway then doesn't have to copy a large request. */
+  isGiven = false;
   /** Identifies the request's result. */
   token = 0;
   deadline: MonoMs = 0;
@@ -79,8 +90,30 @@ export class Request {
     this.target = 'keys';
     this.flags = 0;
     this.slots = this.span = null;
-    this.mayBlock = false;
+    this.mayBlock = this.isGiven = false;
     return this;
+  }
+
+  /** Like `reset`, for the contents of a reused writer. A large request takes the buffer, which leaves `w` empty. */
+  resetFrom(w: ByteWriter, token: number, deadline: MonoMs): this {
+    this.reset(w.buffer, 0, w.length, token, deadline);
+    if (!isLarge(w.length)) return this;
+    w.buffer = new Uint8Array(256);
+    w.reset();
+    return this.given();
+  }
+
+  given(isGiven = true): this {
+    this.isGiven = isGiven;
+    return this;
+  }
+
+  /** Makes sure that a large request's bytes can be kept. */
+  own(): void {
+    if (this.isGiven || !isLarge(this.end - this.start)) return;
+    this.bytes = copyBytes(this.bytes, this.start, this.end);
+    this.start = 0;
+    this.end = this.bytes.length;
   }
 
   /** `slot` may be any result of `CommandGateway.locate`. */

@@ -1,5 +1,5 @@
 /** The services that a replica and its components need from the node that hosts them. */
-import type { Fatal, GroupId, MonoMs, NodeId, ReplicaId, WallMs } from '../base/index.js';
+import type { Fatal, GroupId, LargeBuffers, MonoMs, NodeId, ReplicaId, WallMs } from '../base/index.js';
 import type { Clock, ReplicaObserver } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
@@ -17,6 +17,7 @@ export interface HostServices {
   /** The rate limits shared by all snapshot streams on the node. */
   readonly snapshotTraffic: SnapshotTraffic;
   readonly largeRequestSlot: LargeRequestSlot;
+  readonly largeBuffers: LargeBuffers;
   readonly observer: ReplicaObserver | null;
   /** Records tracing spans for sampled commands. Null if tracing is disabled. */
   readonly stages: CommandStages | null;

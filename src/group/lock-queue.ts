@@ -17,7 +17,7 @@
  *   resent. A dead coordinator won't resend it. Without this rule, that coordinator's queued transactions would each
  *   take the lock and get stuck.
  */
-import { assert, copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
+import { assert, copyBytes, keepCommand, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
   coordinatorOf,
   Footprint,
@@ -230,7 +230,7 @@ export class LockQueue {
 
     const queued = new QueuedCommand(
       this,
-      copyBytes(bytes, start, end),
+      keepCommand(bytes, start, end),
       sink,
       token,
       flags,

@@ -172,6 +172,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
    * next records.
    */
   private unsavedHardState: HardState | null = null;
+  /** The fetches that the log store is working on. */
+  private readonly fetchIds: number[] = [];
   private wasLeader = false;
   private leadsSinceMs: MonoMs = 0;
   private knownLeader: ReplicaId = 0;
@@ -239,9 +241,14 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return machine.isPaused === true ? (machine.hashAt?.(this.appliedIndex) ?? '') : machine.stateHash();
   }
 
-  /** Whether this replica is the leader, and a long entry or read has paused. */
+  /** Whether this replica is the leader, and a long entry or read has paused, or a large entry is taking long. */
   get isLeadingLongRequest(): boolean {
-    return this.raft.role === 'leader' && (this.machine.isPaused === true || this.reads.isPaused);
+    if (this.raft.role !== 'leader') return false;
+    return (
+      this.machine.isPaused === true ||
+      this.reads.isPaused ||
+      this.proposals.isWaitingForLarge(this.host.clock)
+    );
   }
 
   get configuration(): Configuration {
@@ -366,7 +373,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /**
    * Submits a command that goes through the log: a write, or a read that must see its connection's earlier writes. Of
    * the `flags` (commands.ts), only `afterReads` and `alone` are used. `queueId` identifies the connection, or is 0 for
-   * none. Commands with the same queue id stay in order if one of them has to wait for a lock.
+   * none. Commands with the same queue id stay in order if one of them has to wait for a lock. A large command
+   * (`isLarge`) must not be modified afterward.
    */
   submitWrite(
     command: Uint8Array,
@@ -649,7 +657,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /** Reads old entries from the log store for the core, for example for a lagging follower. */
   private fetchEntries(fetchId: number, lo: LogIndex, hi: LogIndex, bytesMax: number): void {
+    // The core repeats a fetch after an election timeout, and reading a large entry may take longer than that.
+    if (this.fetchIds.includes(fetchId)) return;
+    this.fetchIds.push(fetchId);
     this.host.store.fetch(this.group, lo, hi, bytesMax, (error, entries) => {
+      this.fetchIds.splice(this.fetchIds.indexOf(fetchId), 1);
       if (this.stopped) return;
       if (error !== null && 'code' in error && error.code === 'CORRUPT_ENTRY') {
         // Old entries are mostly read to rebuild another replica, when the group can least afford to lose this one.

@@ -3,6 +3,7 @@ import type { MetricsRegistry, MonoMs, NodeId, ReplicaId } from '../base/index.j
 import type { Replica } from '../group/index.js';
 import type { Clock, Logger } from '../ports/index.js';
 import type { RaftStatus } from '../raft/index.js';
+import type { LogStore } from '../storage/index.js';
 import type { LeaderTransfers } from './leader-transfers.js';
 
 /** The number of leadership transfers to attempt before the leader steps down and leaves it to an election. */
@@ -10,6 +11,7 @@ const TRANSFERS_MAX = 3;
 
 export interface DiskStallDeps {
   readonly limitTicks: number;
+  readonly store: Pick<LogStore, 'partialWrites'>;
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
   readonly nowMs: () => MonoMs;
@@ -20,7 +22,7 @@ export interface DiskStallDeps {
  * Detects a stalled log write and moves leadership off this node. A leader with a stalled disk still sends heartbeats,
  * so its followers would keep following it even though its shards can't acknowledge writes.
  *
- * Once a write has been in flight for `limitTicks`:
+ * Once a write has made no progress for `limitTicks`:
  * - Each leader transfers leadership to a replica that has the whole log. If that fails and the other replicas form a
  *   quorum on their own, the leader steps down so that they elect a new leader.
  * - No replica on this node campaigns or accepts a leadership transfer, because it couldn't persist its own vote.
@@ -29,10 +31,11 @@ export interface DiskStallDeps {
  * stalled disk, because the write may already have completed, with its callback still queued.
  */
 export class DiskStall {
-  /** Ticks since the current write began, or null if no write is in flight. */
+  /** Ticks since the current write began or made progress, or null if no write is in flight. */
   private ticks: number | null = null;
   private sinceMs: MonoMs = 0;
   private isLogged = false;
+  private partialWrites = 0;
 
   constructor(private readonly deps: DiskStallDeps) {
     const { metrics } = deps;
@@ -67,8 +70,11 @@ export class DiskStall {
   }
 
   tick(): void {
+    const { partialWrites } = this.deps.store;
+    const hasProgressed = partialWrites !== this.partialWrites;
+    this.partialWrites = partialWrites;
     if (this.ticks === null) return;
-    this.ticks++;
+    this.ticks = hasProgressed ? 0 : this.ticks + 1;
     if (!this.isStalled || this.isLogged) return;
     this.isLogged = true;
     this.deps.logger.error('a log write is stalled; giving up leadership of all groups', {

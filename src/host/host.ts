@@ -5,6 +5,7 @@
  */
 import {
   assert,
+  LargeBuffers,
   type Fatal,
   type GroupId,
   type MetricsRegistry,
@@ -105,6 +106,7 @@ export class Host implements ReplicaHost {
   readonly clockOffsets: ClockOffsets;
   readonly snapshotTraffic: SnapshotTraffic;
   readonly largeRequestSlot = new LargeRequestSlot();
+  readonly largeBuffers = new LargeBuffers((run) => this.options.timers.soon(run));
   readonly leaderTransfers: LeaderTransfers;
   private readonly replicas = new Map<GroupId, Replica>();
   private readonly turns: TurnLoop;
@@ -140,6 +142,7 @@ export class Host implements ReplicaHost {
     this.leaderTransfers = new LeaderTransfers(this, options);
     this.diskStall = new DiskStall({
       limitTicks: Math.ceil(options.diskStallMs / tickMs),
+      store,
       logger,
       metrics,
       nowMs: () => clock.monoMs(),

@@ -1,4 +1,4 @@
-import type { NodeId, VersionRange } from '../base/index.js';
+import { COPIED_BYTES_MAX, type NodeId, type VersionRange } from '../base/index.js';
 
 /**
  * The channels that carry frames between nodes. Each pair of nodes has three, each with its own queue, so that a flood
@@ -18,7 +18,7 @@ export const PEER_CHANNELS: readonly PeerChannel[] = ['raft', 'forward', 'bulk']
  * Frames larger than this aren't copied. The sender must never modify such a frame, and the receiver may keep it
  * (docs/decisions/0098-raft-log.md#large-values).
  */
-export const COPIED_FRAME_BYTES_MAX = 2 * 1024 * 1024;
+export const COPIED_FRAME_BYTES_MAX = COPIED_BYTES_MAX;
 
 /** How a node identifies itself in the handshake. */
 export interface PeerIdentity {

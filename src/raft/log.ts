@@ -40,8 +40,8 @@ export function areLarge(entries: readonly Entry[]): boolean {
 }
 
 /**
- * A large entry normally stays in the tail until it is applied. It may be evicted earlier if the tail's committed
- * entries add up to more than this many bytes.
+ * A large entry normally stays in the tail until it is applied. It may be evicted earlier if the tail's other
+ * committed entries add up to more than this many bytes.
  */
 const UNAPPLIED_BYTES_MAX = 32 * 1024 * 1024;
 /**
@@ -249,9 +249,11 @@ export class RaftLog {
   /** Whether the tail's first entry is large and not yet applied. Evicting it would force an immediate disk read. */
   private isFirstLargeAndUnapplied(): boolean {
     const { tail } = this;
-    if (tail.first <= this.applying || entryBytes(tail.get(tail.first)) <= SMALL_ENTRIES_BYTES_MAX)
-      return false;
-    return tail.bytes - this.uncommittedBytes <= UNAPPLIED_BYTES_MAX;
+    if (tail.first <= this.applying) return false;
+    const bytes = entryBytes(tail.get(tail.first));
+    return (
+      bytes > SMALL_ENTRIES_BYTES_MAX && tail.bytes - this.uncommittedBytes - bytes <= UNAPPLIED_BYTES_MAX
+    );
   }
 }
 

@@ -121,6 +121,8 @@ export interface LogStore {
   /** The size of the records in the open batch. */
   readonly openBytes: number;
   readonly writing: boolean;
+  /** Large entries take several synced writes. This counts all but the last of those, and so shows that the disk works. */
+  readonly partialWrites: number;
   /**
    * Writes and fsyncs the open batch, then advances the watermark (the number of the last durable batch; see
    * log/watermark.ts). With `log.sync` off, a batch that contains only client writes isn't fsynced.

@@ -220,7 +220,7 @@ export class BatchCall implements GatewayClient {
     const { gateway, request, scratch } = this.deps;
     const token = this.commands.size;
     this.commands.set(token, items);
-    request.reset(scratch.buffer, 0, scratch.length, token, this.deadline);
+    request.resetFrom(scratch, token, this.deadline);
     gateway.submit(this, request.toSlot(slot).with(this.readFlags, this.span));
   }
 

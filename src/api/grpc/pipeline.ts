@@ -469,7 +469,7 @@ export class Pipeline
     if (span !== null) this.spans.set(token, span);
     else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
     if (blocks) return this.addBlocking(call, token);
-    const request = deps.request.reset(scratch.buffer, 0, scratch.length, token, this.deadline);
+    const request = deps.request.resetFrom(scratch, token, this.deadline);
     request.with(call === null ? this.readFlags : call.flagsOf(this.readFlags), span ?? this.requestSpan);
     if (isAcrossShards) gateway.submit(this.separateClient(), request);
     else gateway.submit(this, reader.shard === 0 ? request.toSlot(slot) : request.toShard(shard));

@@ -252,7 +252,7 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
       this.blocking = new BlockingCall(deps.blockingCalls, options);
       return this.blocking.start();
     }
-    deps.request.reset(scratch.buffer, 0, scratch.length, 0, deadline).toSlot(slot);
+    deps.request.resetFrom(scratch, 0, deadline).toSlot(slot);
     const flags = readFlagsOf(header);
     deps.gateway.submit(this, deps.request.with(this.call?.flagsOf(flags) ?? flags, this.span));
   }

@@ -91,3 +91,5 @@ export const KEYS_CURSORS_MAX = 8;
 
 /** An empty buffer above this size is released, so that 10,000 idle connections stay cheap. */
 export const IDLE_BUFFER_BYTES_MAX = 16 * 1024;
+/** The room in a large command's buffer for what its encoding may add, such as a script's text. */
+export const ENCODING_SLACK_BYTES = 256 * 1024;

@@ -4,6 +4,7 @@ import {
   assert,
   ByteWriter,
   encodeUtf8,
+  LargeBuffers,
   toHex,
   type InputBudget,
   type MetricsRegistry,
@@ -145,6 +146,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly shardScripts: ShardScripts;
   readonly encoder = new ResultEncoder();
   readonly request = new Request();
+  readonly largeBuffers = new LargeBuffers((run) => this.timers.soon(run));
   transactions = new TransactionBuilder(this);
   readonly messages: ClusterMessages;
   readonly shardMessages: ShardMessages;

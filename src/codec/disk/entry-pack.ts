@@ -7,12 +7,12 @@
  *
  * The CRC-32 is computed over the rest of the value and then over the key. A large entry gets its own pack, and its
  * data is split into pieces that are stored under the pack's key plus a u16 number starting at 1. This lets the entry
- * be checksummed and written over several event loop turns. Concatenating the values gives an ordinary pack.
+ * be checksummed, written and read over several event loop turns. Concatenating the values gives an ordinary pack.
  */
 import {
+  APPENDED_ENTRY_BYTES_MAX,
   ByteReader,
   ByteWriter,
-  concatBytes,
   copyBytes,
   equalBytes,
   readU32,
@@ -124,47 +124,70 @@ function readEntries(value: Uint8Array, firstIndex: LogIndex, term: Term, count:
 export class StoredPack {
   firstIndex: LogIndex = 0;
   endIndex: LogIndex = 0;
-  /** The pack's own value, followed by its pieces. */
-  private readonly values: Uint8Array[];
+  /** The pieces since the last call to `absorb`, and the size of all pieces. */
+  private readonly pieces: Uint8Array[] = [];
+  private piecesBytes = 0;
+  /** The data of a large entry, and how much of it has been absorbed. */
+  private large: Uint8Array | null = null;
+  private absorbedBytes = 0;
+  /** The CRC of the pack's own value and the absorbed pieces. */
+  private crc: number | null = null;
 
   constructor(
     readonly key: Uint8Array,
-    value: Uint8Array,
-  ) {
-    this.values = [value];
-  }
+    private readonly head: Uint8Array,
+  ) {}
 
   /** Adds the store's next record if it is a piece of this pack, and returns whether it was. */
   join({ key, value }: StoreRecord): boolean {
-    const isPiece = key.length === KEY_BYTES + 2 && equalBytes(key, this.key, 0, KEY_BYTES);
-    if (isPiece) this.values.push(value);
-    return isPiece;
+    if (key.length !== KEY_BYTES + 2 || !equalBytes(key, this.key, 0, KEY_BYTES)) return false;
+    this.pieces.push(value);
+    this.piecesBytes += value.length;
+    return true;
   }
 
   /** Whether more pieces should follow. */
   get lacksPieces(): boolean {
-    const [head] = this.values as [Uint8Array];
-    if (head.length !== HEADER_BYTES + PACKED_ENTRY_OVERHEAD_BYTES) return false;
-    const bytes = this.values.reduce((sum, value) => sum + value.length, 0);
-    return bytes - head.length < readU32(head, HEADER_BYTES + 1);
+    return this.piecesBytes < this.largeBytes;
+  }
+
+  /** The announced size of a large entry, or 0 for any other pack. */
+  private get largeBytes(): number {
+    const { head } = this;
+    if (head.length !== HEADER_BYTES + PACKED_ENTRY_OVERHEAD_BYTES) return 0;
+    return Math.min(readU32(head, HEADER_BYTES + 1), APPENDED_ENTRY_BYTES_MAX);
+  }
+
+  /** Checksums and copies the pieces so far, so that `verify` has less to do. Returns the CRC up to here. */
+  absorb(crc32: Crc32): number {
+    let crc = this.crc ?? crc32(this.head.subarray(CRC_BYTES));
+    for (const piece of this.pieces.splice(0)) {
+      crc = crc32(piece, crc);
+      this.large ??= new Uint8Array(this.largeBytes);
+      // Only a corrupt pack has more data than it announces.
+      if (this.absorbedBytes + piece.length <= this.large.length) this.large.set(piece, this.absorbedBytes);
+      this.absorbedBytes += piece.length;
+    }
+    return (this.crc = crc);
   }
 
   /** Whether this is an intact pack for the group and term. If so, `firstIndex` and `endIndex` are set. */
   verify(group: GroupId, term: Term, crc32: Crc32): boolean {
-    const { key } = this;
-    const [head, ...pieces] = this.values as [Uint8Array, ...Uint8Array[]];
+    const { key, head } = this;
     if (key.length !== KEY_BYTES || head.length < HEADER_BYTES) return false;
-    const crc = pieces.reduce((seed, piece) => crc32(piece, seed), crc32(head.subarray(CRC_BYTES)));
+    const crc = this.absorb(crc32);
     if (crc32(key, crc) !== readU32(head, 0)) return false;
     this.endIndex = new ByteReader(key, 8).u64() + 1;
     this.firstIndex = this.endIndex - readU32(head, COUNT_AT);
-    return readU32(key, 4) === group && new ByteReader(head, CRC_BYTES).u64() === term;
+    const hasAllPieces = this.piecesBytes === this.largeBytes;
+    return hasAllPieces && readU32(key, 4) === group && new ByteReader(head, CRC_BYTES).u64() === term;
   }
 
   /** Returns the entries of a verified pack. Their data are views into the bytes that were read. */
   entries(): Entry[] {
-    const { values, firstIndex, endIndex } = this;
-    const value = values.length === 1 ? (values[0] as Uint8Array) : concatBytes(values);
-    return readEntries(value, firstIndex, new ByteReader(value, CRC_BYTES).u64(), endIndex - firstIndex);
+    const { head, large, firstIndex, endIndex } = this;
+    const term = new ByteReader(head, CRC_BYTES).u64();
+    if (large === null) return readEntries(head, firstIndex, term, endIndex - firstIndex);
+    return [{ index: firstIndex, term, kind: head[HEADER_BYTES] as EntryKind, data: large }];
   }
 }

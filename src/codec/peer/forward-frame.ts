@@ -27,6 +27,7 @@ import {
   ByteReader,
   ByteWriter,
   keepShape,
+  readU32,
   type GroupId,
   type MapVersion,
   type NodeAddresses,
@@ -74,6 +75,8 @@ function beginForwardFrame(w: ByteWriter, kind: number): void {
 }
 
 const REQUEST_BYTES_MIN = 19;
+/** The position of the first request's length in a frame. */
+const FIRST_LENGTH_AT = 29;
 const RESPONSE_BYTES_MIN = 8;
 const GOSSIP_BYTES = 24;
 const HAS_CONTEXT = 2 ** 31;
@@ -193,6 +196,18 @@ export class ForwardRequestWriter extends BatchWriter {
       putSafe(this.w, witnessTerm);
     }
     this.w.bytes(command, start, end);
+  }
+
+  /**
+   * Finishes a frame whose only request was added with an empty command, and makes `bytes[start, end)` its command.
+   * Overwrites the bytes before `start` with the headers, and returns the frame as a view into `bytes`.
+   */
+  finishInPlace(bytes: Uint8Array, start: number, end: number): Uint8Array {
+    const head = this.finish();
+    assert(this.count === 1 && head.length <= start, 'no room for the headers of a frame');
+    this.w.putU32(FIRST_LENGTH_AT, readU32(head, FIRST_LENGTH_AT) + end - start);
+    bytes.set(head, start - head.length);
+    return bytes.subarray(start - head.length, end);
   }
 }
 

@@ -13,8 +13,10 @@ import {
   ShortBytesError,
   SLOT_COUNT,
   slotCountOf,
+  writerIn,
   type GroupId,
   type OwnedKeys,
+  type PreparedBuffer,
   type Slot,
 } from '../../base/index.js';
 import {
@@ -37,23 +39,24 @@ import {
   isWriteOp,
   keyCountOfScriptAt,
   lastKeyAt,
-  putWatchedKey,
+  NESTED_LENGTH_BYTES,
   putDatabase,
   putErrorText,
   putValue,
+  putWatchedKey,
   readCall,
   readDigest,
   readKey,
   readOp,
   readOptionsOf,
   readValue,
+  slicedLike,
   Tag,
   WRITER_DATABASE,
   type Command,
   type Join,
   type Pausable,
   type Script,
-  slicedLike,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { Joiner } from './joiner.js';
@@ -65,6 +68,9 @@ import { isProblem, joinResults, problemOf, resultOf, textOfProblem } from './re
  * options. The limit is enough for 4,096 streams, which is the most keys that a blocking command may have.
  */
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
+/** The fixed fields of a transaction, and of each of its watched keys. */
+const TRANSACTION_HEAD_BYTES = 12;
+const WATCHED_HEAD_BYTES = 11;
 
 /**
  * What happens to a request whose keys are in several shards:
@@ -86,6 +92,8 @@ export interface Origin {
   /** See `Request.slots`. The slots are valid only in a map with this `routingVersion`. */
   readonly slots?: readonly Slot[] | undefined;
   readonly routingVersion?: number;
+  /** Mapped memory for the copies of a large request. */
+  readonly memory?: PreparedBuffer | undefined;
 }
 
 export interface Piece {
@@ -257,7 +265,7 @@ function divideByKey(
   const keysOfGroups = groupSlots.map((): number[] => []);
   groupOf.forEach((group, key) => keysOfGroups[group]?.push(key));
   // The pieces share one buffer, because allocating a buffer costs more than filling it.
-  const w = new ByteWriter(request.length + CALL_HEAD_BYTES * (groupSlots.length - 1));
+  const w = writerIn(origin.memory, request.length + CALL_HEAD_BYTES * (groupSlots.length - 1));
   const pieces = keysOfGroups.map((keys, group) => {
     const start = w.length;
     beginPartOfCall(w, request);
@@ -441,7 +449,10 @@ export function transactionOf(
   commands: readonly Pick<Piece, 'request'>[],
   origin: Origin | null,
 ): Piece {
-  const w = new ByteWriter(64);
+  let capacity = TRANSACTION_HEAD_BYTES;
+  for (const { bytes } of watched) capacity += WATCHED_HEAD_BYTES + bytes.length;
+  for (const { request } of commands) capacity += NESTED_LENGTH_BYTES + request.length;
+  const w = writerIn(origin?.memory, capacity);
   beginTransaction(w, watched.length);
   for (const { database, version = 0, bytes } of watched) putWatchedKey(w, database, version, bytes);
   const commandsAt = beginNestedCommands(w);

@@ -69,6 +69,11 @@ class Batch {
 
 keepShape(new Batch(0, 0, 0, -Infinity));
 
+interface Route {
+  readonly target: NodeId;
+  readonly via: NodeId;
+}
+
 /** The frame that is being built for one node. */
 interface Outbox {
   readonly writer: ForwardRequestWriter;
@@ -124,7 +129,7 @@ export class ShardForwarder {
 
   /** Adds a pending command to this turn's frame for the node `target`. `via` is the relay, or 0. */
   send(
-    { target: node, via }: { readonly target: NodeId; readonly via: NodeId },
+    { target: node, via }: Route,
     pendingIndex: number,
     flags: number,
     command: Uint8Array,
@@ -165,6 +170,19 @@ export class ShardForwarder {
     if (deadline > batch.lastDeadlineMs) batch.lastDeadlineMs = deadline;
     if (!this.flushScheduled) this.deps.host.atTurnEnd(this.onTurnEnd);
     this.flushScheduled = true;
+  }
+
+  /**
+   * Like `send`, for the large command from `start` to the end of `buffer`. The buffer becomes a frame of its own, and
+   * must have room for the headers before `start`.
+   */
+  sendInPlace(route: Route, pendingIndex: number, flags: number, buffer: Uint8Array, start: number): void {
+    const outbox = this.outboxOf(route.target);
+    this.flushOutbox(outbox);
+    this.send(route, pendingIndex, flags, buffer, start, start);
+    const frame = outbox.writer.finishInPlace(buffer, start, buffer.length);
+    (outbox.batch as Batch).commands[1] = frame.length;
+    this.flushOutbox(outbox, frame);
   }
 
   private readonly onTurnEnd = (): void => {
@@ -321,11 +339,11 @@ export class ShardForwarder {
     return batch;
   }
 
-  private flushOutbox(outbox: Outbox): void {
+  private flushOutbox(outbox: Outbox, finished?: Uint8Array): void {
     const batch = outbox.batch;
     if (batch === null) return;
     outbox.batch = null;
-    const written = outbox.writer.finish();
+    const written = finished ?? outbox.writer.finish();
     const frame = written.length > COPIED_FRAME_BYTES_MAX ? written : this.slab.copy(written);
     batch.frame = frame;
     batch.sentAtMs = this.deps.now();

@@ -94,7 +94,9 @@ export class CommandReplies {
   failUnsent(pendingIndex: number): void {
     const { table, busy } = this.deps;
     const handle = table.handleOf(pendingIndex);
-    if (table.has(pendingIndex, Mark.waitsForClient)) this.failUnread(handle);
+    if (table.has(pendingIndex, Mark.waitsForCopy) && !table.lacksRoomForReply(pendingIndex))
+      this.fail(handle, 'OVERLOADED', 'timed out while a large command was being prepared');
+    else if (table.has(pendingIndex, Mark.waitsForClient)) this.failUnread(handle);
     else if (table.has(pendingIndex, Mark.waitsForRoom))
       this.fail(handle, 'SESSIONS_FULL', 'the shard has reached its limit of session writes; retry later');
     else if (busy.has(table.shardOf(pendingIndex))) this.fail(handle, 'OVERLOADED', SHARD_IS_BUSY);

@@ -45,6 +45,8 @@ export const Mark = {
   mayBeResent: 64,
   /** The command waits for its client to read earlier replies (`GatewayClient.hasRoomForReply`). Reads get this mark too. */
   waitsForClient: 128,
+  /** The command is delayed like one that waits for its client, but for a large command's copy. */
+  waitsForCopy: 256,
 } as const;
 
 /** The part of a node session (sessions/sessions.ts) that the table needs. */
@@ -80,7 +82,7 @@ export class PendingTable {
   private sessions: (WriteSession | null)[] = [];
   /** Copies of session writes that may have to be resent or undone, as they were before being wrapped in a session. */
   private commands: (Uint8Array | null)[] = [];
-  private marks = new Uint8Array(this.capacity);
+  private marks = new Uint16Array(this.capacity);
   /** The view and slot by which each command was routed. A command without a view is never rerouted. */
   private views: (ShardView | null)[] = [];
   private slots = new Int32Array(this.capacity);
@@ -420,7 +422,9 @@ export class PendingTable {
     this.deadlines = f64(this.deadlines);
     this.sequences = f64(this.sequences);
     this.sessionSequences = f64(this.sessionSequences);
-    this.marks = u8(this.marks);
+    const marks = new Uint16Array(this.capacity);
+    marks.set(this.marks);
+    this.marks = marks;
     this.generations = f64(this.generations);
     this.sizes = f64(this.sizes);
     this.shards = i32(this.shards);

@@ -3,9 +3,18 @@
  * back during a leader change, or while their client has too many unread replies. `ShardRoute` decides when a command
  * may be sent.
  */
-import { Consistency, copyBytes, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
+import {
+  Consistency,
+  isLarge,
+  keepCommand,
+  type GroupId,
+  type LargeBuffers,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
 import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
+import { COMMAND_HEADER_BYTES } from '../../kv/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints } from '../../topology/index.js';
 import type { BusyShards } from '../busy-shards.js';
@@ -18,6 +27,9 @@ import type { ShardForwarder } from '../forwarding/shard-forwarder.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import type { SessionWrites } from '../sessions/session-writes.js';
 import { ShardRoute, type HeldCommand, type RouteStep } from './shard-route.js';
+
+/** The room before a large command's copy, for its session fields and the header of its frame. */
+const HEADROOM_BYTES = 1024;
 
 export interface CommandRouterDeps {
   readonly nodeId: NodeId;
@@ -35,6 +47,7 @@ export interface CommandRouterDeps {
   /** Receives the results from local replicas. */
   readonly sink: CommandSink;
   readonly busy: BusyShards;
+  readonly largeBuffers: LargeBuffers;
   /** Whether the shard has been retired. */
   readonly isGone: (shard: GroupId) => boolean;
 }
@@ -69,11 +82,11 @@ export class CommandRouter {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(handle);
     const route = this.routeOf(table.shardOf(pendingIndex));
-    if (!route.isRerouting && this.mustDelay(route, pendingIndex))
+    if (!route.isRerouting && this.mustDelay(route, pendingIndex, end - start))
       return this.delay(route, {
         handle,
         sequence: table.sequenceOf(pendingIndex),
-        bytes: copyBytes(bytes, start, end),
+        bytes: keepCommand(bytes, start, end),
       });
     if (this.trySend(route, handle, bytes, start, end, flags)) return;
     route.hold(handle, table.sequenceOf(pendingIndex), bytes, start, end);
@@ -103,7 +116,10 @@ export class CommandRouter {
     table.setHeld(pendingIndex);
     table.setLinearizable(pendingIndex);
     const flags = table.queueOf(pendingIndex).withOrder(Consistency.linearizable, route.shard);
-    if (!this.mustDelay(route, pendingIndex) && this.trySend(route, handle, command, start, end, flags))
+    if (
+      !this.mustDelay(route, pendingIndex, end - start) &&
+      this.trySend(route, handle, command, start, end, flags)
+    )
       return;
     route.holdRejected(handle, table.sequenceOf(pendingIndex), command, start, end);
     this.reroute(route);
@@ -153,15 +169,51 @@ export class CommandRouter {
     flags: number,
   ): boolean {
     const { nodeId, table, sessionWrites } = this.deps;
-    const target = this.leaderOf(route);
     const pendingIndex = table.indexOf(handle);
-    if (!route.turnTo(target, this.viaOf(target)) || sessionWrites.mustWait(pendingIndex)) return false;
-    if (hasFlag(flags, CommandFlag.readInLog)) table.setReadInLog(pendingIndex);
-    if (sessionWrites.wrap(pendingIndex, target === nodeId, bytes, start, end)) {
+    if (!this.turnToLeader(route, pendingIndex, flags)) return false;
+    if (sessionWrites.wrap(pendingIndex, route.target === nodeId, bytes, start, end)) {
       const { wrapped } = sessionWrites;
       this.send(route, pendingIndex, wrapped.buffer, 0, wrapped.length, flags);
     } else this.send(route, pendingIndex, bytes, start, end, flags);
     return true;
+  }
+
+  /** Like `trySend`, for the bytes of `HeldCommand.copy`. The headers are added in place. */
+  private trySendCopy(route: ShardRoute, pendingIndex: number, copy: Uint8Array, flags: number): boolean {
+    const { nodeId, sessionWrites, metrics, forwarder } = this.deps;
+    if (!this.turnToLeader(route, pendingIndex, flags)) return false;
+    const isLocal = route.target === nodeId;
+    const operandsAt = HEADROOM_BYTES + COMMAND_HEADER_BYTES;
+    let start = HEADROOM_BYTES;
+    if (sessionWrites.wrap(pendingIndex, isLocal, copy, start, operandsAt)) {
+      start = operandsAt - sessionWrites.wrapped.length;
+      copy.set(sessionWrites.wrapped.view(), start);
+    }
+    if (isLocal) this.send(route, pendingIndex, copy, start, copy.length, flags);
+    else {
+      this.beginSending(route, pendingIndex);
+      metrics.forwards.inc();
+      forwarder.sendInPlace(route, pendingIndex, flags, copy, start);
+    }
+    return true;
+  }
+
+  /** Makes the shard's leader the route's target. Returns false if the command has to wait. */
+  private turnToLeader(route: ShardRoute, pendingIndex: number, flags: number): boolean {
+    const { table, sessionWrites } = this.deps;
+    const target = this.leaderOf(route);
+    if (!route.turnTo(target, this.viaOf(target)) || sessionWrites.mustWait(pendingIndex)) return false;
+    if (hasFlag(flags, CommandFlag.readInLog)) table.setReadInLog(pendingIndex);
+    return true;
+  }
+
+  /** Records that the command is in flight, and returns its queue's id. */
+  private beginSending(route: ShardRoute, pendingIndex: number): number {
+    const { table } = this.deps;
+    const queueId = (table.queueOf(pendingIndex).id ||= this.nextQueueId());
+    table.setSent(pendingIndex, route.target);
+    route.onSent();
+    return queueId;
   }
 
   /** Sends `bytes` to the route's target. */
@@ -176,9 +228,7 @@ export class CommandRouter {
     const { nodeId, table, host, metrics, forwarder, sink } = this.deps;
     const { shard, target } = route;
     const handle = table.handleOf(pendingIndex);
-    const queueId = (table.queueOf(pendingIndex).id ||= this.nextQueueId());
-    table.setSent(pendingIndex, target);
-    route.onSent();
+    const queueId = this.beginSending(route, pendingIndex);
     if (target !== nodeId) {
       metrics.forwards.inc();
       forwarder.send(route, pendingIndex, flags, bytes, start, end);
@@ -208,14 +258,38 @@ export class CommandRouter {
     return target === 0 || target === this.deps.nodeId ? 0 : this.deps.relays.viaOf(target);
   }
 
-  // Flow control for replies.
+  // Delayed commands.
 
-  /** Whether the command must wait for its client to read, or is behind a command that does. */
-  private mustDelay({ delayed }: ShardRoute, pendingIndex: number): boolean {
+  /** Whether the command must wait for its client to read or for its copy, or is behind a command that does. */
+  private mustDelay(route: ShardRoute, pendingIndex: number, commandBytes: number): boolean {
     const { table } = this.deps;
+    const { delayed } = route;
     return (
-      (delayed.size > 0 && delayed.has(table.queueOf(pendingIndex))) || this.waitsForClient(pendingIndex)
+      (delayed.size > 0 && delayed.has(table.queueOf(pendingIndex))) ||
+      this.waitsForClient(pendingIndex) ||
+      (isLarge(commandBytes) && this.getsHeaders(route, pendingIndex))
     );
+  }
+
+  /** Whether the command will be put in a session or a frame. */
+  private getsHeaders(route: ShardRoute, pendingIndex: number): boolean {
+    const { table, nodeId } = this.deps;
+    const leader = this.leaderOf(route);
+    return leader !== 0 && (leader !== nodeId || table.has(pendingIndex, Mark.needsSession));
+  }
+
+  /** Whether a large command's copy isn't ready yet. Starts the copy if necessary. */
+  private waitsForCopy(route: ShardRoute, pendingIndex: number, command: HeldCommand): boolean {
+    const { table, largeBuffers } = this.deps;
+    const { handle, bytes } = command;
+    if (isLarge(bytes.length) && this.getsHeaders(route, pendingIndex)) {
+      const user = {
+        isWanted: () => !this.isStopped && table.indexOf(handle) >= 0,
+        onReady: () => this.poll(),
+      };
+      command.copy ??= largeBuffers.prepare(HEADROOM_BYTES + bytes.length, user, bytes, HEADROOM_BYTES);
+    }
+    return command.copy?.isReady === false;
   }
 
   /**
@@ -233,6 +307,9 @@ export class CommandRouter {
     table.mark(pendingIndex, Mark.waitsForClient);
     route.delay(table.queueOf(pendingIndex), command);
     this.delaying.add(route);
+    const isBehindCopy = route.delayed.get(table.queueOf(pendingIndex))?.[0]?.copy !== undefined;
+    if (this.waitsForCopy(route, pendingIndex, command) || isBehindCopy)
+      table.mark(pendingIndex, Mark.waitsForCopy);
   }
 
   /** Sends each connection's delayed commands in order, up to the first one that still has to wait. */
@@ -253,8 +330,9 @@ export class CommandRouter {
     // An overdue command is left for the gateway to fail.
     if (this.waitsForClient(pendingIndex) || table.extendDeadline(pendingIndex) <= clock.monoMs())
       return false;
+    if (this.waitsForCopy(route, pendingIndex, command)) return false;
     const isSent = this.sendHeld(route, command);
-    if (isSent) table.unmark(pendingIndex, Mark.waitsForClient);
+    if (isSent) table.unmark(pendingIndex, Mark.waitsForClient | Mark.waitsForCopy);
     else this.reroute(route);
     return isSent;
   }
@@ -339,7 +417,8 @@ export class CommandRouter {
     for (let i = 0; i < waiting.length; i++) {
       const command = waiting[i] as HeldCommand;
       const pendingIndex = this.deps.table.indexOf(command.handle);
-      if (pendingIndex >= 0 && this.mustDelay(route, pendingIndex)) this.delay(route, command);
+      if (pendingIndex >= 0 && this.mustDelay(route, pendingIndex, command.bytes.length))
+        this.delay(route, command);
       else if (!this.sendHeld(route, command)) {
         route.requeue(waiting.slice(i));
         return this.reroute(route);
@@ -406,12 +485,13 @@ export class CommandRouter {
     return false;
   }
 
-  private sendHeld(route: ShardRoute, { handle, bytes }: HeldCommand): boolean {
+  private sendHeld(route: ShardRoute, { handle, bytes, copy }: HeldCommand): boolean {
     const { table } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return true;
     const flags = table.queueOf(pendingIndex).withOrder(table.flagsOf(pendingIndex), route.shard);
-    return this.trySend(route, handle, bytes, 0, bytes.length, flags);
+    if (copy?.isReady !== true) return this.trySend(route, handle, bytes, 0, bytes.length, flags);
+    return this.trySendCopy(route, pendingIndex, copy.bytes, flags);
   }
 
   /**

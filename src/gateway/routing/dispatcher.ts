@@ -20,6 +20,9 @@ import {
   ENCODED_COMMAND_BYTES_MAX,
   ERROR_REASONS,
   isForAnyReplica,
+  isLarge,
+  keepCommand,
+  LargeBuffers,
   Slab,
   type ClientMemory,
   type ErrorReason,
@@ -179,6 +182,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   constructor(private readonly deps: DispatcherDeps) {
     const { table, busy } = this;
     const { clock, timers, metrics } = deps;
+    const largeBuffers = new LargeBuffers((run) => timers.soon(run));
     const spans = deps.host.stages === null ? null : new CommandSpans(this, deps.host.stages);
     this.spans = spans;
     this.replies = new CommandReplies({
@@ -243,6 +247,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       sessionWrites: this.sessionWrites,
       sink: this,
       busy,
+      largeBuffers,
       isGone: this.isGone,
     });
     const submitStep: SubmitStep = (client, request) => this.submit(client, request);
@@ -294,6 +299,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       now,
       isStopped,
       rejections,
+      largeBuffers,
       replies: this.replies,
       transactions: this.runner,
       replace: (pendingIndex, replacements) => this.replace(pendingIndex, replacements),
@@ -320,6 +326,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   }
 
   submit(client: GatewayClient, request: Request): void {
+    request.own();
     const { bytes, start, end } = request;
     let { shard } = request;
     let view: ShardView | null = null;
@@ -334,6 +341,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   }
 
   submitTransaction(client: GatewayClient, request: Request): void {
+    request.own();
     const map = this.deps.map();
     // Until it runs, the transaction counts as a request for the first shard.
     const shard = map.shardIdOfSlot(0);
@@ -451,8 +459,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       assert(mayReadLocally || view.routingEpoch !== 0, 'a command was routed without a routing epoch');
       putRoutingEpoch(bytes, start, mayReadLocally ? 0 : view.routingEpoch);
       // A script is sent again if it turns out to need keys of another shard.
-      if (mayNeedKeys) table.setCommand(pendingIndex, this.slab.copy(bytes, start, end));
+      if (mayNeedKeys) table.setCommand(pendingIndex, keepCommand(bytes, start, end, this.slab));
     }
+    if (isLarge(end - start)) table.setCommand(pendingIndex, keepCommand(bytes, start, end));
     if (!mayReadLocally || !router.readHere(handle, bytes, start, end, flags))
       router.submit(handle, bytes, start, end, flags);
   }
@@ -553,6 +562,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const { table, sessionWrites, isStopped } = this;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
+    // A large command isn't copied when it is held. So use the original, which no frame or log entry shares.
+    const original = table.commandOf(pendingIndex);
+    if (original !== null && isLarge(original.length)) [command, start, end] = [original, 0, original.length];
     this.spans?.onAttemptFailed(handle, reason);
     if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
     if (

@@ -9,7 +9,17 @@
  * Invariant: near the end of a slot migration, a shard is *sealed*: it rejects commands on the moving keys. If a sealed
  * shard might reject a command, the client's later commands aren't sent until that command finishes.
  */
-import { ALL_SLOTS, assert, Slab, type Counter, type GroupId, type MonoMs } from '../../base/index.js';
+import {
+  ALL_SLOTS,
+  assert,
+  isLarge,
+  keepCommand,
+  Slab,
+  type Counter,
+  type GroupId,
+  type LargeBuffers,
+  type MonoMs,
+} from '../../base/index.js';
 import { isInLog } from '../../group/index.js';
 import {
   isLockedResult,
@@ -35,6 +45,8 @@ import type { ScriptTrials } from './script-trials.js';
 import type { ShardViews } from './shard-views.js';
 
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
+/** Enough for what a transaction's pieces and steps usually add to its request. */
+const HEADERS_BYTES = 256 * 1024;
 const MOVED_TOGETHER = 'the keys of the script had to be moved into one shard first';
 
 /** A request that replaces a held request. */
@@ -61,6 +73,7 @@ export interface SequencerDeps {
    */
   readonly replace: (pendingIndex: number, replacements: readonly Replacement[]) => void;
   readonly rejections: Counter;
+  readonly largeBuffers: LargeBuffers;
   readonly isStopped: () => boolean;
 }
 
@@ -94,13 +107,21 @@ export class Sequencer {
       slot: table.slotOf(pendingIndex),
       ...optionsOf(table.clientOf(pendingIndex)),
     };
-    return this.add(pendingIndex, this.slab.copy(bytes, start, end), origin, false);
+    return this.add(pendingIndex, keepCommand(bytes, start, end, this.slab), origin, false);
   }
 
   /** Holds a request until it can run as a cross-shard transaction. */
   holdTransaction(pendingIndex: number, { bytes, start, end, slots }: Request): void {
-    const { table, views } = this.deps;
+    const { table, views, largeBuffers } = this.deps;
     const { placements, routingVersion } = views.map;
+    const handle = table.handleOf(pendingIndex);
+    // A request is copied when it is divided, and again into the transaction's steps.
+    const memory = isLarge(end - start)
+      ? largeBuffers.prepare(2 * (end - start) + HEADERS_BYTES, {
+          isWanted: () => table.indexOf(handle) >= 0,
+          onReady: () => this.poll(),
+        })
+      : undefined;
     // Spreading objects here would cost as much as planning the request.
     const origin: Origin = {
       scriptOf: optionsOf(table.clientOf(pendingIndex)).scriptOf,
@@ -110,8 +131,9 @@ export class Sequencer {
       atomicity: 'cluster',
       slots: slots?.slice(),
       routingVersion,
+      memory,
     };
-    this.add(pendingIndex, this.slab.copy(bytes, start, end), origin, true);
+    this.add(pendingIndex, keepCommand(bytes, start, end, this.slab), origin, true);
   }
 
   /** Holds a command whose shard rejected it with STALE_MAP or no longer exists. */
@@ -296,7 +318,7 @@ export class Sequencer {
     const pendingIndex = table.indexOf(held.handle);
     if (pendingIndex < 0) return 'done';
     assert(table.stateOf(pendingIndex) === PendingState.queued, 'a held request is already in flight');
-    if (held.waitsForPlacement) return 'shard';
+    if (held.waitsForPlacement || held.origin.memory?.isReady === false) return 'shard';
     // A later request may have used one of the script's keys, so the script must not run after it.
     if (held.mayBeOvertaken && queue.lastRepliedSequence > held.sequence) {
       this.deps.replies.fail(held.handle, 'NOT_APPLIED', MOVED_TOGETHER);

@@ -13,10 +13,17 @@
  * - A write whose response was lost is "in doubt". Before anything is resent, each such write is resolved by looking up
  *   its outcome (sessions/session-writes.ts). The write then either has its result or counts as rejected.
  * - A write that returns data is *delayed* while its client has no room for the reply. Its connection's later commands
- *   queue behind it, and other connections' commands pass it.
+ *   queue behind it, and other connections' commands pass it. A large command is delayed likewise while it is copied.
  * - A rejected command is superseded, and isn't resent, if a later command from its connection ran or may have run.
  */
-import { assert, copyBytes, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
+import {
+  assert,
+  keepCommand,
+  type GroupId,
+  type MonoMs,
+  type NodeId,
+  type PreparedBuffer,
+} from '../../base/index.js';
 import type { ClientQueue } from '../client-queue.js';
 
 /** How long to wait for responses from a previous target. */
@@ -31,11 +38,13 @@ const BUSY_RETRY_MS = 250;
  */
 const QUICK_REROUTES_MAX = 3;
 
-/** A waiting command, with a copy of its bytes. */
+/** A waiting command. */
 export interface HeldCommand {
   readonly handle: number;
   readonly sequence: number;
   readonly bytes: Uint8Array;
+  /** A large command's copy for the next attempt, which has room for headers before it. */
+  copy?: PreparedBuffer;
 }
 
 /** `give_up` means to stop waiting for an unresponsive target. `resume` means that the waiting commands may be sent. */
@@ -165,12 +174,12 @@ export class ShardRoute {
 
   /** Keeps a command that can't be sent yet. */
   hold(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
-    this.held.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
+    this.held.push({ handle, sequence, bytes: keepCommand(bytes, start, end) });
   }
 
   /** Keeps a command that was sent but didn't run. */
   holdRejected(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
-    this.rejected.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
+    this.rejected.push({ handle, sequence, bytes: keepCommand(bytes, start, end) });
   }
 
   /** Adds a delayed command. One that was sent and rejected is older than the commands that are already delayed. */

@@ -16,9 +16,11 @@ import {
   ByteReader,
   ByteWriter,
   ERROR_REASONS,
+  writerIn,
   type ErrorReason,
   type GroupId,
   type MonoMs,
+  type PreparedBuffer,
 } from '../../base/index.js';
 import {
   ARRAY_HEAD_BYTES,
@@ -113,6 +115,8 @@ export interface Attempt extends StepOptions {
   /** The clients' queues, which count the transaction while it is committed but unfinished. */
   readonly queues?: readonly ClientQueue[];
   readonly wave?: Wave | undefined;
+  /** See `Origin.memory`. */
+  readonly memory?: PreparedBuffer | undefined;
   /** Called when the attempt's locks are released, or this node is no longer responsible for them. */
   readonly onUnlocked?: () => void;
   /** Called repeatedly while a long reply is arriving or being joined. */
@@ -263,7 +267,7 @@ export class TransactionCoordinator {
         const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
         const together = parts.splice(0, waits ? 1 : parts.length);
         const replies = yield together.map((part) =>
-          stepOf(part, round, transaction.views, 0, (w) =>
+          stepOf(part, round, transaction.views, 0, attempt.memory, (w) =>
             beginPrepare(w, headOf(part, prepareHead, attempt), primary),
           ),
         );
@@ -310,7 +314,7 @@ export class TransactionCoordinator {
     const others = [...transaction.locked].filter((shard) => shard !== part.shard);
     // A read needs no commit record, because its locks are released whatever the outcome.
     const [reply] = (yield [
-      stepOf(part, round, transaction.views, flags, (w) =>
+      stepOf(part, round, transaction.views, flags, transaction.attempt.memory, (w) =>
         beginDecide(w, headOf(part, head, transaction.attempt), isRead ? [] : others),
       ),
     ]) as [Uint8Array];
@@ -429,7 +433,9 @@ function* readParts(run: Run, views: Attempt['views']): Steps<Outcome | Read> {
   for (let round = attempt.plan; ;) {
     const parts = partsOf(round, attempt.map);
     const steps = parts.map((part) =>
-      stepOf(part, round, views, attempt.flags, (w) => beginReadPart(w, attempt.isSliced ? parts.length : 0)),
+      stepOf(part, round, views, attempt.flags, attempt.memory, (w) =>
+        beginReadPart(w, attempt.isSliced ? parts.length : 0),
+      ),
     );
     const replies = steps.length === 0 ? [] : [...(yield steps)];
     for (const [at, reply] of replies.entries()) {
@@ -467,11 +473,12 @@ function stepOf(
   { pieces }: Round,
   views: Attempt['views'],
   flags: number,
+  memory: Attempt['memory'],
   begin: (w: ByteWriter) => void,
 ): Step {
   let bytes = STEP_HEAD_BYTES;
   for (const index of indexes) bytes += NESTED_LENGTH_BYTES + (pieces[index] as Piece).request.length;
-  const w = new ByteWriter(bytes);
+  const w = writerIn(memory, bytes);
   begin(w);
   putRoutingEpoch(w.buffer, 0, views.get(shard)?.routingEpoch ?? 0);
   for (const index of indexes) {

@@ -11,6 +11,7 @@ import {
   decodeUtf8,
   encodeUtf8,
   equalBytes,
+  writerIn,
   type Slot,
 } from '../../base/index.js';
 import {
@@ -331,6 +332,7 @@ export interface RemoteRequest {
   readonly keys: ReadonlyMap<string, RemoteKey>;
   /** The size of its remote keys in the last attempt. */
   copiedBytes: number;
+  readonly memory: Origin['memory'];
 }
 
 function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Round {
@@ -345,7 +347,7 @@ function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Roun
     byId.set(keyIdOf(database, bytes, 0, bytes.length), { database, bytes, slot, image: null, sizeBytes: 0 });
     if (byId.size > REMOTE_KEYS_MAX) return reply(TOO_LARGE);
   }
-  const remote = { request, keys: byId, copiedBytes: 0 };
+  const remote = { request, keys: byId, copiedBytes: 0, memory: origin.memory };
   const read = readAndRun([remote], byId, map);
   const watches = nested === undefined ? [] : piecesOfWatches(parsed.keys, map);
   return { ...read, remote, pieces: [...read.pieces, ...watches] };
@@ -420,10 +422,11 @@ function runWithRemoteKeys(
     const call = resultOf((w) => encodeImportKey(w, database, bytes, image as Uint8Array));
     appendCommand(imports, call, 0, call.length);
   }
-  const { request } = requests[0] as RemoteRequest;
+  const { request, memory } = requests[0] as RemoteRequest;
   const isBatch = requests.length > 1;
   const isRead = !isWriteOp(request[0] as number);
-  const w = new ByteWriter(imports.length + request.length + 64);
+  const keyBytes = ownKeys.reduce((sum, { bytes }) => sum + 8 + bytes.length, 0);
+  const w = writerIn(memory, imports.length + keyBytes + request.length + 64);
   beginWithRemoteKeys(w, isRead, imports.view(), ownKeys);
   if (isBatch) {
     markAsBatch(w.buffer);

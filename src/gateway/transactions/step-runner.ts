@@ -105,9 +105,14 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
     const { shard, request, flags } = this.sent[at] as Step;
     if (isBatch) markAsBatch(request);
     if (isSliced) allowSlices(request, 0);
+    // A read may be sent again, so the gateway must leave its bytes alone.
     this.deps.submit(
       this,
-      new Request().reset(request, 0, request.length, at, deadline(shard)).toShard(shard).with(flags, span),
+      new Request()
+        .reset(request, 0, request.length, at, deadline(shard))
+        .toShard(shard)
+        .with(flags, span)
+        .given(request[0] !== Op.readPart),
     );
   }
 

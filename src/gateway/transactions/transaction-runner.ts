@@ -165,6 +165,7 @@ export class TransactionRunner {
       const next = queue.held[member.requestCount] as HeldRequest;
       const pendingIndex = table.indexOf(next.handle);
       if (pendingIndex < 0 || next.batchRequestsMax <= member.requestCount) return;
+      if (next.origin.memory !== undefined) return;
       queue.plan(next, views.map);
       if (this.kindOf(next, pendingIndex, renewDeadline(pendingIndex) - nowMs) !== kind) return;
       if (this.flagsOf(pendingIndex) !== member.flags || member.bytes + bytesOf(next) > BATCH_BYTES_MAX)
@@ -318,6 +319,7 @@ export class TransactionRunner {
       deadlineMax: isBatch ? -Infinity : table.deadlineMaxOf(table.indexOf(first.handle)),
       flags: isBatch && !isRead ? AWAITS_OUTCOME : member.flags,
       wave,
+      memory: first.origin.memory,
       onUnlocked: () => this.release(batch),
       onProgress: isBatch ? undefined : () => void (extendedMs += this.onProgress(first)),
     };

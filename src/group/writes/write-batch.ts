@@ -10,10 +10,14 @@ import {
   ENTRY_HEADER_BYTES,
   entryStampMs,
   finishEntry,
+  isLarge,
   readU32,
   Slab,
   stampEntry,
+  withWallClock,
+  type BufferUser,
   type ErrorReason,
+  type LargeBuffers,
   type NodeId,
 } from '../../base/index.js';
 import { isWriteOp, putError, versionErrorOf } from '../../kv/index.js';
@@ -49,6 +53,9 @@ export const ENTRY_COMMANDS_MAX = 256;
  * loop for too long.
  */
 const NOT_COPIED_BYTES_MIN = 1024 * 1024;
+/** The unused bytes before a large command's entry, for an `evict` command, and after it, for `withWallClock`. */
+const HEADROOM_BYTES = 16 * 1024;
+const TAILROOM_BYTES = 8;
 
 /**
  * A closed batch: the entry's data, and a sink and a token for each command. The sink receives the command's result,
@@ -125,9 +132,9 @@ export class WriteBatchBuilder {
   /** Timestamps the collected commands and returns them as a batch, leaving the builder empty. */
   close(timestampMs: number): WriteBatch {
     finishEntry(this.writer, timestampMs, this.count);
-    const isLarge = this.writer.length >= NOT_COPIED_BYTES_MIN;
-    const data = isLarge ? this.writer.view() : this.slab.copy(this.writer.buffer, 0, this.writer.length);
-    if (isLarge) this.writer = new ByteWriter(4096);
+    const isTaken = this.writer.length >= NOT_COPIED_BYTES_MIN;
+    const data = isTaken ? this.writer.view() : this.slab.copy(this.writer.buffer, 0, this.writer.length);
+    if (isTaken) this.writer = new ByteWriter(4096);
     const batch: WriteBatch = {
       data,
       count: this.count,
@@ -151,6 +158,50 @@ export class WriteBatchBuilder {
 }
 
 /**
+ * Returns a batch for one large command. The command is copied over several turns, and the batch's data must not be
+ * used until `user.onReady` is called.
+ */
+export function largeBatchOf(
+  command: Uint8Array,
+  fields: Pick<WriteBatch, 'sinks' | 'tokens' | 'readBarrier' | 'urgent'>,
+  timestampMs: number,
+  buffers: LargeBuffers,
+  user: BufferUser,
+): WriteBatch {
+  const head = new ByteWriter(ENTRY_HEADER_BYTES + 4);
+  beginEntry(head);
+  head.u32(command.length);
+  finishEntry(head, timestampMs, 1);
+  const commandAt = HEADROOM_BYTES + head.length;
+  const end = commandAt + command.length;
+  const onReady = (): void => {
+    data.set(head.view());
+    user.onReady();
+  };
+  const data = buffers
+    .prepare(end + TAILROOM_BYTES, { isWanted: () => user.isWanted(), onReady }, command, commandAt)
+    .bytes.subarray(HEADROOM_BYTES, end);
+  const { sinks, tokens, readBarrier, urgent } = fields;
+  const reads = isWriteOp(command[0] as number) ? 0 : 1;
+  return { data, count: 1, sinks, tokens, readBarrier, reads, urgent, reservation: null };
+}
+
+/** Returns the data of `largeBatchOf` with more bytes before and after it. Returns null for any other batch. */
+function widened({ data }: WriteBatch, bytesBefore: number, bytesAfter: number): Uint8Array | null {
+  if (!isLarge(data.length) || data.byteOffset < Math.max(1, bytesBefore)) return null;
+  return new Uint8Array(data.buffer, data.byteOffset - bytesBefore, bytesBefore + data.length + bytesAfter);
+}
+
+/** Like `withWallClock`, but doesn't copy a large command. */
+export function dataWithWallClock(batch: WriteBatch, aheadOfWallMs: number): Uint8Array {
+  const data = widened(batch, 0, TAILROOM_BYTES);
+  if (data === null) return withWallClock(batch.data, aheadOfWallMs);
+  const empty = withWallClock(data.subarray(0, ENTRY_HEADER_BYTES), aheadOfWallMs);
+  data.set(empty.subarray(ENTRY_HEADER_BYTES), batch.data.length);
+  return data;
+}
+
+/**
  * Returns a new batch with the commands at positions [first, last), except those in `skipped` (in ascending order).
  * Command `first` starts at offset `at` in `batch.data`. The new batch keeps the timestamp and has no urgent commands.
  */
@@ -161,6 +212,8 @@ export function pickBatch(
   last = batch.count,
   skipped: readonly number[] | null = null,
 ): WriteBatch {
+  const isAll = first === 0 && last === batch.count && (skipped?.length ?? 0) === 0;
+  if (isAll && isLarge(batch.data.length)) return { ...batch, urgent: null, reservation: null };
   const w = new ByteWriter(ENTRY_HEADER_BYTES + batch.data.length - at);
   beginEntry(w);
   const sinks: CommandSink[] = [];
@@ -217,13 +270,15 @@ export function withLeadingCommand(
   stampMs: number,
   reservation: MemoryReservation,
 ): WriteBatch {
-  const w = new ByteWriter(batch.data.length + 4 + command.length);
+  const inPlace = widened(batch, 4 + command.length, 0);
+  const w = new ByteWriter(0);
+  w.buffer = inPlace ?? new Uint8Array(batch.data.length + 4 + command.length);
   beginEntry(w);
   appendCommand(w, command.buffer, 0, command.length);
-  w.bytes(batch.data, ENTRY_HEADER_BYTES, batch.data.length);
+  if (inPlace === null) w.bytes(batch.data, ENTRY_HEADER_BYTES, batch.data.length);
   finishEntry(w, stampMs, batch.count + 1);
   return {
-    data: w.take(),
+    data: w.buffer,
     count: batch.count + 1,
     sinks: [sink, ...batch.sinks],
     tokens: [0, ...batch.tokens],

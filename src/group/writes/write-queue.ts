@@ -6,19 +6,23 @@ import {
   APPENDED_ENTRY_BYTES_MAX,
   assert,
   ByteWriter,
-  withWallClock,
+  isLarge,
+  stampEntry,
   type ErrorReason,
   type LogIndex,
   type MonoMs,
   type Term,
 } from '../../base/index.js';
 import { putFailed } from '../../kv/index.js';
+import type { Clock } from '../../ports/index.js';
 import { replyWithInternalError, isRejectionFor, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
 import type { ReadBatch, ReadQueue } from '../reads.js';
 import type { ReplicaContext } from '../replica-context.js';
 import type { WriteAdmission } from './write-admission.js';
 import {
+  dataWithWallClock,
+  largeBatchOf,
   rejectAt,
   rejectBatch,
   withoutNewerCommands,
@@ -51,6 +55,13 @@ export const HOLD_MS_MAX = 500;
 const PROPOSED_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
+ * A large entry counts as a long request while its age is within these limits. Beyond the upper one, a disk or a link
+ * has probably failed, and clients should time out.
+ */
+const LONG_ENTRY_MS_MIN = 250;
+const LONG_ENTRY_MS_PER_BYTE_MAX = 250 / (1024 * 1024);
+
+/**
  * Commands that were submitted to a replica but aren't in the log yet: batched writes and time reads. Nothing in this
  * queue has been appended, so a rejected command definitely had no effect. An item can be expired according to the
  * clock, but not yet according to the log's timestamps. A read that finds such an item is called a time read. It waits
@@ -66,6 +77,10 @@ export class WriteQueue {
   private readonly open = new WriteBatchBuilder();
   /** Full batches that are waiting for the next turn. */
   private sealed: WriteBatch[] = [];
+  /** The sealed batches whose large commands are still being copied, with those commands. Later batches wait. */
+  private readonly copying = new Map<WriteBatch, Uint8Array>();
+  /** Whether an entry for time reads has overtaken sealed batches, which therefore need new timestamps. */
+  private isOvertaken = false;
   private timeReads: ReadBatch[] = [];
   /** The time of the first tick in the current hold, or null if commands aren't being held. */
   private heldSinceMs: MonoMs | null = null;
@@ -93,6 +108,8 @@ export class WriteQueue {
   /** Whether there are commands to propose or reject in the next turn. */
   get isDue(): boolean {
     if (this.isPaused) return false;
+    const waitsForCopy = this.copying.size > 0 && this.copying.has(this.sealed[0] as WriteBatch);
+    if (waitsForCopy && this.timeReads.length === 0 && !this.admission.isDue) return false;
     return this.hasAny && (!this.isHeld || this.isHoldGivenUp || this.sealed.length > HELD_BATCHES_MAX);
   }
 
@@ -117,7 +134,22 @@ export class WriteQueue {
   ): void {
     if (!this.open.fits(end - start)) this.seal();
     const isUrgent = isAlone && this.admission.needsNoMemory(command, start, end);
-    this.open.add(command, start, end, readBarrier, sink, token, isUrgent);
+    if (!isLarge(end - start)) return this.open.add(command, start, end, readBarrier, sink, token, isUrgent);
+    const fields = { sinks: [sink], tokens: [token], readBarrier, urgent: isUrgent ? [0] : null };
+    this.addLarge(command.subarray(start, end), fields);
+  }
+
+  private addLarge(command: Uint8Array, fields: Parameters<typeof largeBatchOf>[1]): void {
+    const { replica, copying } = this;
+    const batch: WriteBatch = largeBatchOf(command, fields, replica.logTimeMs(), this.host.largeBuffers, {
+      isWanted: () => copying.has(batch),
+      onReady: () => {
+        copying.delete(batch);
+        replica.markDirty();
+      },
+    });
+    copying.set(batch, command);
+    this.sealed.push(batch);
   }
 
   addTimeReads(batch: ReadBatch): void {
@@ -160,8 +192,14 @@ export class WriteQueue {
       this.reject('NOT_LEADER');
       return 0;
     }
-    if (this.open.count > 0 || this.timeReads.length > 0) this.seal();
-    const sealed = this.takeSealed();
+    const isCopying = this.copying.size > 0;
+    const takesAll = this.timeReads.length > 0 && !isCopying;
+    if (this.open.count > 0 || takesAll) this.seal();
+    const sealed = this.takeSealed(takesAll);
+    if (this.isOvertaken) {
+      for (const { data } of sealed) stampEntry(data, this.replica.logTimeMs());
+      this.isOvertaken = this.sealed.length > 0;
+    }
     let bytes = 0;
     let lastIndex: LogIndex = 0;
     const leads = this.replica.raft.role === 'leader';
@@ -169,9 +207,11 @@ export class WriteQueue {
       bytes += batch.data.length;
       lastIndex = this.proposeBatch(batch);
     }
-    // If all writes are waiting for memory, propose an empty entry for the time reads.
-    if (lastIndex === 0 && this.timeReads.length > 0)
-      lastIndex = this.proposeBatch(this.open.close(this.replica.logTimeMs()));
+    // If the writes are waiting for memory or for a copy, propose an empty entry for the time reads.
+    if (this.timeReads.length > 0 && (lastIndex === 0 || isCopying)) {
+      lastIndex = this.proposeBatch(new WriteBatchBuilder().close(this.replica.logTimeMs()));
+      this.isOvertaken = this.sealed.length > 0;
+    }
     this.confirmTimeReads(lastIndex);
     return bytes;
   }
@@ -181,22 +221,32 @@ export class WriteQueue {
     if (this.open.count > 0) this.seal();
     const batches = [...this.admission.takeWaiting(), ...this.sealed];
     this.sealed = [];
-    for (const batch of batches) rejectBatch(batch, reason, this.replica.leaderNode);
+    const { leaderNode } = this.replica;
+    for (const batch of batches) {
+      const command = this.copying.get(batch);
+      this.copying.delete(batch);
+      if (command === undefined) rejectBatch(batch, reason, leaderNode);
+      else
+        batch.sinks[0]?.onRejected(batch.tokens[0] as number, reason, leaderNode, command, 0, command.length);
+    }
     const waiting = this.timeReads;
     this.timeReads = [];
     for (const reads of waiting) reads.reject(reason, this.replica.leaderNode);
   }
 
   /**
-   * Takes the batches to propose in this turn. If time reads are waiting, it takes all batches regardless of their
+   * Takes the batches to propose in this turn. For time reads, it takes all batches regardless of their
    * size. Those reads need an entry with a later timestamp, and only the last batch is sure to have one.
    */
-  private takeSealed(): WriteBatch[] {
-    const { sealed } = this;
+  private takeSealed(takesAll: boolean): WriteBatch[] {
+    const { sealed, copying } = this;
     let count = 0;
-    for (let bytes = 0; count < sealed.length && bytes < PROPOSED_BYTES_MAX; count++)
-      bytes += (sealed[count] as WriteBatch).data.length;
-    this.sealed = count === sealed.length || this.timeReads.length > 0 ? [] : sealed.splice(count);
+    for (let bytes = 0; count < sealed.length && bytes < PROPOSED_BYTES_MAX; count++) {
+      const batch = sealed[count] as WriteBatch;
+      if (copying.size > 0 && copying.has(batch)) break;
+      bytes += batch.data.length;
+    }
+    this.sealed = count === sealed.length || takesAll ? [] : sealed.splice(count);
     return sealed;
   }
 
@@ -228,7 +278,7 @@ export class WriteQueue {
       return 0;
     }
     const { aheadOfWallMs } = replica.machine;
-    const data = aheadOfWallMs && batch.count > 0 ? withWallClock(batch.data, aheadOfWallMs) : batch.data;
+    const data = aheadOfWallMs && batch.count > 0 ? dataWithWallClock(batch, aheadOfWallMs) : batch.data;
     const result = this.isApplyBehind
       ? ({ kind: 'dropped', reason: 'overloaded', leader: replica.id } as const)
       : replica.raft.propose(data);
@@ -308,6 +358,14 @@ export class Proposals {
   /** When the oldest batch was proposed, or Infinity if there are no batches. */
   get oldestProposedAtMs(): number {
     return this.queue[this.head]?.proposedAtMs ?? Infinity;
+  }
+
+  /** Whether the oldest batch is taking long because of its size. */
+  isWaitingForLarge(clock: Clock): boolean {
+    const first = this.queue[this.head];
+    if (first === undefined || !isLarge(first.batch.data.length)) return false;
+    const ageMs = clock.monoMs() - first.proposedAtMs;
+    return ageMs >= LONG_ENTRY_MS_MIN && ageMs < first.batch.data.length * LONG_ENTRY_MS_PER_BYTE_MAX;
   }
 
   /** Delivers the result of the next command in the batch that `peek` returned. */

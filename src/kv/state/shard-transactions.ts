@@ -20,6 +20,8 @@ import {
 } from '../encoding/transaction-encoding.js';
 import { Digest } from '../table/hashing.js';
 import { lockOf, LockTable, type LockSet } from '../lock-table.js';
+import { copyInPieces, forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
+import type { Pausable, WorkBudget } from '../work-budget.js';
 
 /** What a part's results depend on, besides its keys. */
 export interface PartMoment {
@@ -109,9 +111,10 @@ export class ShardTransactions {
   }
 
   /** Stores a copy of the part and locks its keys. It replaces any earlier part of the same transaction. */
-  prepare(prepared: PreparedPart): void {
+  *prepare(prepared: PreparedPart, work: WorkBudget): Pausable<void> {
     const { locks, keyNames, part } = prepared;
-    const w = new ByteWriter(128 + 4 * locks.length + part.length);
+    const nameBytes = keyNames.reduce((sum, { length }) => sum + 2 + length, 0);
+    const w = new ByteWriter(128 + 4 * locks.length + nameBytes + part.length);
     w.u8(Kind.prepared);
     putTransactionId(w, prepared.id);
     w.u64(prepared.mapVersion);
@@ -127,8 +130,13 @@ export class ShardTransactions {
     for (const lock of locks) w.u32(lock);
     w.u8(keyNames.length);
     for (const name of keyNames) putKey(w, name);
-    w.bytes(part);
-    this.load(w.view());
+    if (part.length <= LONG_VALUE_BYTES) {
+      w.bytes(part);
+      return this.load(w.view());
+    }
+    yield* copyInPieces(work, w.buffer, w.length, part);
+    w.length += part.length;
+    this.load(w.view(), yield* digestInPieces(work, w.view()));
   }
 
   /** Unlocks the transaction's keys, and returns its part if there was one. */
@@ -179,10 +187,10 @@ export class ShardTransactions {
   }
 
   /**
-   * Loads one record that `encode` wrote, and keeps a reference to its bytes.
+   * Loads one record that `encode` wrote, and keeps a reference to its bytes. `known` is their digest.
    * @throws ShortBytesError
    */
-  load(bytes: Uint8Array): void {
+  load(bytes: Uint8Array, known?: Digest): void {
     const r = new ByteReader(bytes);
     const kind = r.u8();
     this.isUsed = true;
@@ -192,11 +200,11 @@ export class ShardTransactions {
     }
     const [id, mapVersion] = [readTransactionId(r), r.u64()];
     const key = transactionKeyOf(id);
-    digest.begin();
-    digest.bytes(bytes, 0, bytes.length);
-    digest.end();
-    digest.forget();
-    const { a, b } = digest;
+    if (known === undefined) {
+      digest.ofRecord(bytes, 0, bytes.length);
+      digest.forget();
+    }
+    const { a, b } = known ?? digest;
     if (kind === Kind.commit) {
       const record = { id, mapVersion, participants: readShards(r), bytes, a, b };
       expectEnd(r);
@@ -241,6 +249,18 @@ export class ShardTransactions {
     this.sumA = (this.sumA + Math.imul(sign, a)) | 0;
     this.sumB = (this.sumB + Math.imul(sign, b)) | 0;
   }
+}
+
+/** Like `Digest.ofRecord`. */
+function* digestInPieces(work: WorkBudget, bytes: Uint8Array): Pausable<Digest> {
+  const own = new Digest();
+  const wordsEnd = bytes.length - (bytes.length & 3);
+  own.begin();
+  own.word(bytes.length);
+  yield* forEachPiece(work, 0, wordsEnd, (from, to) => own.wholeWords(bytes, from, to));
+  own.tail(bytes, wordsEnd, bytes.length);
+  own.end();
+  return own;
 }
 
 function readLocks(r: ByteReader): number[] {

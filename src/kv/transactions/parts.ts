@@ -117,7 +117,7 @@ export class PartRunner {
     const reservedBytes = Math.max(0, state.charge - charge);
     yield* state.rollBack(savepoint);
     if (!hasRun) return;
-    transactions.prepare({
+    const prepared = {
       id,
       mapVersion,
       primary,
@@ -128,7 +128,8 @@ export class PartRunner {
       locks: [...keys.locks],
       keyNames: keys.keyNames,
       part: hasChanges ? part : EMPTY_BYTES,
-    });
+    };
+    yield* transactions.prepare(prepared, state.work);
   }
 
   *decide(isInBatch: boolean): Pausable<void> {
@@ -284,11 +285,15 @@ export class PartRunner {
     // The first run may have had the higher limits on its results.
     c.isSliced = true;
     c.setIgnoresLimits(true);
+    // The part never changes, so the table can borrow its large values, as it does from an entry.
+    const { entryData } = state;
+    state.entryData = prepared.part;
     try {
       state.savepoint();
       yield* this.runAt(prepared, new CommittedKeys(c, prepared), 0);
     } finally {
       c.setIgnoresLimits(false);
+      state.entryData = entryData;
     }
     out.length = mark;
   }

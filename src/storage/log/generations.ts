@@ -21,6 +21,7 @@ import type {
   LogSizes,
   OpenOrderedStore,
   OrderedStore,
+  StoreRange,
   StoreRecord,
   Timers,
 } from '../../ports/index.js';
@@ -35,6 +36,13 @@ const DIRECTORY_NAME = /^entries-(\d+)$/;
  * millisecond.
  */
 const WRITTEN_BYTES_PER_TURN = 512 * 1024;
+/**
+ * A LevelDB batch is written once it has this size, which only large entries reach. It is one buffer, and growing a
+ * larger one would block the event loop.
+ */
+const BATCH_BYTES = 6 * 1024 * 1024;
+/** How much of a large entry is read, checksummed and copied at a time. */
+const PIECES_PAGE_BYTES = 2 * 1024 * 1024;
 const VERIFIED_PAGE_BYTES = 4 * 1024 * 1024;
 /** A closed generation's store stays open for this long after a read, unless too many stores are open. */
 const IDLE_MS = 2_000;
@@ -74,6 +82,8 @@ export class Generation {
 }
 
 export class Generations {
+  /** See `LogStore.partialWrites`. */
+  partialWrites = 0;
   private readonly all = new Map<number, Generation>();
   /**
    * The generation that is being written to, or null until the first drain that has entries. A generation from before
@@ -137,7 +147,7 @@ export class Generations {
     }
   }
 
-  /** Writes and syncs runs that were placed together. The batch is filled over several turns. */
+  /** Writes and syncs runs that were placed together. Each LevelDB batch is filled over several turns. */
   write(runs: readonly Run[], done: Done): void {
     const [first] = runs;
     if (first === undefined) return done(null);
@@ -148,17 +158,24 @@ export class Generations {
     const packs = runs.flatMap(({ packs, number, group }) =>
       must(packs, 'packs of a placed run').map((pack) => pack.records(number, group, crc32)),
     );
-    const fillAndWrite = (store: OrderedStore, written: Done): void => {
+    let at = 0;
+    const fillAndWrite = (store: OrderedStore, finished: Done): void => {
       const batch = store.batch();
-      let at = 0;
+      let batchBytes = 0;
+      const written: Done = (error) => {
+        if (error || at === packs.length) return finished(error);
+        this.partialWrites++;
+        fillAndWrite(store, finished);
+      };
       const fill = (): void => {
-        for (let bytes = 0; at < packs.length;) {
-          if (bytes >= WRITTEN_BYTES_PER_TURN) return timers.soon(fill);
+        for (const before = batchBytes; at < packs.length && batchBytes < BATCH_BYTES;) {
+          if (batchBytes - before >= WRITTEN_BYTES_PER_TURN) return timers.soon(fill);
           const next = (packs[at] as Generator<StoreRecord>).next();
           if (next.done) at++;
           else batch.put(next.value.key, next.value.value);
-          bytes += next.done ? 0 : next.value.value.length;
+          batchBytes += next.done ? 0 : next.value.value.length;
         }
+        // Every batch is synced, because LevelDB's sync covers only its current log file.
         store.write(batch, true, written);
       };
       fill();
@@ -246,9 +263,8 @@ export class Generations {
     const scan = (store: OrderedStore, scanned: Done): void =>
       scanPacks(
         store,
-        packKey(number, group, lo),
-        packKey(number, group + 1, 0),
-        pageBytes,
+        { gte: packKey(number, group, lo), lt: packKey(number, group + 1, 0), bytesMax: pageBytes },
+        this.deps.crc32,
         (error, page) => {
           for (const pack of page) {
             if (
@@ -304,8 +320,8 @@ export class Generations {
       const from = unverified.get(first) as LogIndex;
       let endNumber = first.number + 1;
       while (byNumber.has(endNumber)) endNumber++;
-      const end = packKey(endNumber, 0, 0);
-      scanPacks(store, packKey(first.number, first.group, from), end, VERIFIED_PAGE_BYTES, (error, page) => {
+      const [gte, lt] = [packKey(first.number, first.group, from), packKey(endNumber, 0, 0)];
+      scanPacks(store, { gte, lt, bytesMax: VERIFIED_PAGE_BYTES }, this.deps.crc32, (error, page) => {
         if (error) return done(error);
         for (const pack of page) {
           const run = byNumber.get(runOfPackKey(pack.key));
@@ -377,26 +393,24 @@ class FoundEntries {
 /** Reads about `bytesMax` bytes of whole packs. A large pack is stored in pieces, and all of them are read. */
 function scanPacks(
   store: OrderedStore,
-  gte: Uint8Array,
-  lt: Uint8Array,
-  bytesMax: number,
+  range: Required<Pick<StoreRange, 'gte' | 'lt' | 'bytesMax'>>,
+  crc32: Crc32,
   done: (error: Error | null, packs: StoredPack[]) => void,
 ): void {
-  store.scan({ gte, lt, bytesMax }, (error, records) => {
-    const packs: StoredPack[] = [];
+  const packs: StoredPack[] = [];
+  const onRecords = (error: Error | null, records: StoreRecord[]): void => {
     for (const record of records)
       if (!packs.at(-1)?.join(record)) packs.push(new StoredPack(record.key, record.value));
     const last = packs.at(-1);
-    if (error || !last?.lacksPieces) return done(error, packs);
-    const rest = {
-      gte: Uint8Array.of(...(records.at(-1) as StoreRecord).key, 0),
-      lt: Uint8Array.of(...last.key, 0xff, 0xff, 0),
-    };
-    store.scan(rest, (restError, pieces) => {
-      for (const piece of pieces) last.join(piece);
-      done(restError, packs);
-    });
-  });
+    if (error || records.length === 0 || !last?.lacksPieces) return done(error, packs);
+    last.absorb(crc32);
+    const gte = Uint8Array.of(...(records.at(-1) as StoreRecord).key, 0);
+    store.scan(
+      { gte, lt: Uint8Array.of(...last.key, 0xff, 0xff, 0), bytesMax: PIECES_PAGE_BYTES },
+      onRecords,
+    );
+  };
+  store.scan(range, onRecords);
 }
 
 /**

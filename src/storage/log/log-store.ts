@@ -372,6 +372,10 @@ export class NodeLogStore implements LogStore {
     return this.writer.writing;
   }
 
+  get partialWrites(): number {
+    return this.deps.generations.partialWrites;
+  }
+
   flush(done: Done): void {
     this.writer.flush(done);
   }

@@ -2,7 +2,7 @@
  * One real replica (Raft core and state machine) on a manual host. The test runs each turn and decides when writes
  * become durable.
  */
-import { MetricsRegistry } from '../../../src/base/index.js';
+import { LargeBuffers, MetricsRegistry } from '../../../src/base/index.js';
 import { decodeBulkFrame, type BulkFrame } from '../../../src/codec/index.js';
 import {
   createGroupMetrics,
@@ -34,6 +34,7 @@ export class ManualHost implements ReplicaHost {
   readonly metrics: GroupMetrics = createGroupMetrics(new MetricsRegistry());
   readonly snapshotTraffic = new SnapshotTraffic(1 << 30);
   readonly largeRequestSlot = new LargeRequestSlot();
+  readonly largeBuffers = new LargeBuffers((run) => this.world.timers.soon(run));
   readonly observer = null;
   readonly stages = null;
   readonly fatal = throwingFatal;

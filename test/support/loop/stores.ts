@@ -30,6 +30,7 @@ interface GroupLog {
 }
 
 export class MemoryLogStore implements LogStore {
+  partialWrites = 0;
   readonly recovered: RecoveredNode = { groups: [], tombstones: new Map(), values: new Map() };
   readonly logs = new Map<number, GroupLog>();
   readonly values = new Map<string, Uint8Array>();

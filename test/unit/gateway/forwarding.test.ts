@@ -1,7 +1,8 @@
 /** The gateways and forward servers of several nodes, connected through the codec by links that can break. */
 import { expect, test } from 'vitest';
-import { ENCODED_COMMAND_BYTES_MAX, encodeUtf8 } from '../../../src/base/index.js';
+import { COPIED_BYTES_MAX, ENCODED_COMMAND_BYTES_MAX, encodeUtf8 } from '../../../src/base/index.js';
 import { decodeForwardFrame, ForwardRequestWriter, type ForwardVisitor } from '../../../src/codec/index.js';
+import { operandsAt } from '../../../src/kv/index.js';
 import { describeResult, getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 
@@ -425,4 +426,36 @@ test('large commands of one turn are forwarded in separate frames', () => {
   w.run(10);
   expect(w.peers.frames.filter((frame) => frame.from === 1)).toHaveLength(2);
   expect(w.node(2).replica(1).handed).toHaveLength(2);
+});
+
+test.each([1, 2])('E114 a large write that is rejected reaches leader %i intact and in order', (leader) => {
+  const w = new GatewayWorld(3, { inflightBytesMax: 1 << 30 });
+  w.lead(1, 3, 1);
+  const [sink, other] = [new RecordingSink(), new RecordingSink()];
+  const large = set('a', 'x'.repeat(COPIED_BYTES_MAX));
+  w.node(1).submit(sink, 1, large);
+  w.node(1).submit(sink, 2, set('a', 2));
+  w.node(1).submit(other, 3, set('b', 3));
+  w.run(10);
+  const sizesAt = (node: number): boolean[] =>
+    w
+      .node(node)
+      .replica(1)
+      .handed.map(({ bytes }) => bytes.length > COPIED_BYTES_MAX);
+  expect(sizesAt(3)).toEqual([false, true, false]);
+  const sent = w.node(3).replica(1).handed[1]?.bytes as Uint8Array;
+  w.node(3).replica(1).ok();
+  w.lead(1, leader, 2);
+  w.node(3).replica(1).reject('NOT_LEADER', leader);
+  w.node(3).replica(1).reject('NOT_LEADER', leader);
+  w.run(100);
+  expect(sizesAt(leader)).toEqual([true, false]);
+  for (const bytes of [sent, w.node(leader).replica(1).handed[0]?.bytes as Uint8Array])
+    expect(Buffer.compare(bytes.subarray(operandsAt(bytes, 0)), large.subarray(operandsAt(large, 0)))).toBe(
+      0,
+    );
+  w.node(leader).replica(1).ok();
+  w.node(leader).replica(1).ok();
+  w.run(10);
+  expect(sink.lines).toEqual(['1: ok', '2: ok']);
 });

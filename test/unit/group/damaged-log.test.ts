@@ -61,3 +61,11 @@ test('E62 a corrupt record found at runtime stops its replica, but not the node'
   expect(sink.lines).toEqual(['1 rejected UNAVAILABLE 0: set a=b']);
   expect(replica.appliedIndex).toBe(0);
 });
+
+test('E114 a slow read of the log is not started again while it is in flight', () => {
+  const { replica, host } = brokenReplica(new Error('unused'));
+  let fetchCount = 0;
+  host.store.fetch = () => void fetchCount++;
+  run(replica, host);
+  expect(fetchCount).toBe(1);
+});

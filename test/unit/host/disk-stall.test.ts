@@ -69,6 +69,19 @@ describe('a stalled disk', () => {
     expect(leader.count('leaderships_given_up_total')).toBe(0);
   });
 
+  it('E65 does not include a long write that makes progress', () => {
+    const scene = new Scene();
+    const { leader, hosts } = scene;
+    scene.hang(leader);
+    for (let i = 0; i < 4; i++) {
+      hosts.world.run(DISK_STALL_MS / 2);
+      leader.store.partialWrites++;
+    }
+    expect(leader.count('leaderships_given_up_total')).toBe(0);
+    hosts.leader(1, leader.id);
+    expect(leader.count('leaderships_given_up_total')).toBe(1);
+  });
+
   it('E65 on the leader: another replica soon takes over and serves, without a missed heartbeat', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;

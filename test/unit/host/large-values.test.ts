@@ -3,7 +3,7 @@
  * write.
  */
 import { describe, expect, it, vi } from 'vitest';
-import { RecordingSink, setCommand } from '../../support/loop/commands.js';
+import { call, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
 
 const MIB = 1024 * 1024;
@@ -55,6 +55,15 @@ describe('large values', () => {
     const fetches = hosts.nodes.map(({ store }) => vi.spyOn(store, 'fetch'));
     const sink = new RecordingSink();
     write(hosts, 1, sink);
+    hosts.world.until(() => sink.lines.length === 1 && hosts.agree(1), 'it is applied');
+    expect(fetches.map((fetch) => fetch.mock.calls.length)).toEqual([0, 0, 0]);
+  });
+
+  it('E114 are applied from memory, however large they are', () => {
+    const hosts = startHosts([1]);
+    const fetches = hosts.nodes.map(({ store }) => vi.spyOn(store, 'fetch'));
+    const sink = new RecordingSink();
+    write(hosts, 1, sink, call('exists', new Uint8Array(33 * MIB)));
     hosts.world.until(() => sink.lines.length === 1 && hosts.agree(1), 'it is applied');
     expect(fetches.map((fetch) => fetch.mock.calls.length)).toEqual([0, 0, 0]);
   });

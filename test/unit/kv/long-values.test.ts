@@ -19,6 +19,7 @@ import {
   type Shown,
 } from './kv-driver.js';
 import { setRules } from './rules/rule-driver.js';
+import { step } from './transactions/part-requests.js';
 import { isCorrupt } from './types/types-driver.js';
 
 const MIB = 1024 * 1024;
@@ -116,6 +117,15 @@ test.each<[string, Uint8Array[], Shown]>([
   other.apply(...commands);
   expect(pausing.kv.stateHash()).toBe(other.kv.stateHash());
   expect(isCorrupt(pausing.kv)).toBe(false);
+});
+
+test('E326 a part of a cross-shard transaction is stored and applied in pieces', () => {
+  const d = withValue({ sliceSteps: 20_000 });
+  expect(applyInSteps(d, step.prepare(1, [cmd.set('c', OTHER)])).stepBytesMax).toBeLessThan(MIB);
+  expect(loadedFrom(restOf(d.kv.snapshot(), MIB), OPTIONS).stateHash()).toBe(d.kv.stateHash());
+  expect(applyInSteps(d, step.finish(1)).stepBytesMax).toBeLessThan(MIB);
+  expect(applyInSteps(d, GET_COPY).result === `$${OTHER_TEXT}`).toBe(true);
+  expect(isCorrupt(d.kv)).toBe(false);
 });
 
 test('E326 DUMP and RESTORE', () => {

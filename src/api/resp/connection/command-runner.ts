@@ -8,12 +8,16 @@
 import {
   assert,
   Consistency,
+  EMPTY_BYTES,
   gather,
+  isLarge,
   type ByteWriter,
   type ErrorReason,
+  type LargeBuffers,
   type MonoMs,
-  type Slot,
   type NodeId,
+  type PreparedBuffer,
+  type Slot,
 } from '../../../base/index.js';
 import {
   ACROSS_SHARDS,
@@ -49,6 +53,7 @@ import { ANY_SHARD, ClientState } from '../client-state.js';
 import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from '../command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
 import { contextErrorOf, dispatch, monitorErrorOf } from '../dispatch.js';
+import { ENCODING_SLACK_BYTES } from '../limits.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { MonitoringClient } from '../stats/monitor-feed.js';
 import type { RespParser } from './parser.js';
@@ -72,6 +77,7 @@ export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
   readonly tracer: Tracer | null;
   /** Reused for every request to the gateway. */
   readonly request: Request;
+  readonly largeBuffers: LargeBuffers;
 }
 
 /** The connection whose commands are run. */
@@ -96,6 +102,7 @@ export interface CommandSource {
  * - `otherNodes`: the queries that `NodeCommand.prepare` or `keepsMessageOrder` sent for it.
  * - `earlierReads`: the replies that a write must not overtake (`mustWait`).
  * - `memory`: room in the node's memory for clients, for a read that can't be resent.
+ * - `buffer`: the buffer that a large command or transaction is copied to.
  * - `allReplies`: all earlier replies, because the command may block, or its messages must not overtake others.
  * - `blockingCommand`, `nodeOperation`: the previous command, such as BLPOP or CONFIG SET.
  * - `nextTurn`: the rest of an EXEC that takes more than one turn of the event loop.
@@ -106,6 +113,7 @@ type WaitReason =
   | 'otherNodes'
   | 'earlierReads'
   | 'memory'
+  | 'buffer'
   | 'allReplies'
   | 'blockingCommand'
   | 'nodeOperation'
@@ -143,11 +151,15 @@ export class CommandRunner
   wasPassedOn = false;
   /** True once the client has finished sending. It may have disconnected. */
   hasInputEnded = false;
+  /** The size of the buffer that the next command is waiting for, or 0. */
+  awaitedBufferBytes = 0;
   private waitingFor: WaitReason = 'nothing';
   /** True if the next command was requeued in the parser, because it had to wait. */
   private isRetry = false;
   /** True if that command has been prepared (`NodeCommand.prepare`). */
   private isPrepared = false;
+  /** The buffer that the command has waited for. An EXEC uses it while it runs. */
+  private buffer: PreparedBuffer | null = null;
   /** The remaining work of an EXEC, while `waitingFor` is `nextTurn`. */
   private continuation: (() => void) | null = null;
   /** True if a PUBLISH may not have its reply yet. */
@@ -269,7 +281,8 @@ export class CommandRunner
   /** Runs the parser's current command. If the command has to wait, it is requeued and `isWaiting` becomes true. */
   run(): void {
     const { args, server, client, replies } = this;
-    const wasPrepared = this.isPrepared;
+    const { isPrepared: wasPrepared, buffer } = this;
+    this.buffer = null;
     if (client.wantedReplies !== 'on' && !this.isRetry) client.endSkip();
     this.waitingFor = 'nothing';
     this.isRetry = this.isPrepared = this.wasPassedOn = false;
@@ -310,6 +323,8 @@ export class CommandRunner
       if (this.mustWait) return this.retryAfter('earlierReads');
       if (server.gateway.memory.isFull && this.onlyReadsKeys(spec)) return this.waitForMemory();
     }
+    const mayNeedBuffer = isQueued || node !== undefined || isLarge(args.argumentBytes);
+    if (mayNeedBuffer && !this.hasBuffer(spec, isQueued, buffer)) return;
     const excess = isChecked ? this.login.admit(command, args, this.nowMs) : '';
     if (excess !== '') return this.deny(spec, excess);
     if (command.isDeleting) this.login.noteDeletion(command, args, this.nowMs);
@@ -323,6 +338,7 @@ export class CommandRunner
       !server.monitors.isActive;
     if (mayBlock) this.submitBlocking(command);
     else dispatch(this, spec, command);
+    this.buffer = null;
     if (client.tracking !== null) endCaching(client, spec);
     assert(!replies.isWriting, 'a command began a reply but did not end it');
     if (server.monitors.isActive) this.observer.reportToMonitors(command);
@@ -355,6 +371,41 @@ export class CommandRunner
       this.waitingFor = 'nothing';
       this.wake();
     });
+  }
+
+  /**
+   * Provides mapped memory for copying a large command, or a large transaction's commands. Returns whether the command
+   * can run now. If not, it is requeued, and gets a `ready` buffer next time.
+   */
+  private hasBuffer({ node, access }: CommandSpec, isQueued: boolean, ready: PreparedBuffer | null): boolean {
+    const { server, args } = this;
+    const { transaction } = this.client;
+    const isExec = node?.runsCommands === true;
+    let bytes = 0;
+    if (isQueued) bytes = transaction.capacityFor(args, server.limits.commandBytesMax);
+    else if (isExec) bytes = transaction.encodedCapacity + transaction.scratchCapacity;
+    else if (access !== ShardAccess.none && isLarge(args.argumentBytes))
+      bytes = args.argumentBytes + ENCODING_SLACK_BYTES;
+    if (!isLarge(bytes)) return true;
+    if (ready === null) {
+      const onReady = (): void => {
+        this.waitingFor = 'nothing';
+        this.isPrepared = true;
+        this.buffer = buffer;
+        this.awaitedBufferBytes = 0;
+        this.wake();
+      };
+      const buffer = server.largeBuffers.prepare(
+        bytes,
+        { isWanted: () => !this.isClosed, onReady },
+        isQueued ? transaction.commands.view() : EMPTY_BYTES,
+      );
+      this.retryAfter('buffer');
+      this.awaitedBufferBytes = bytes;
+    } else if (isQueued) transaction.commands.useBuffer(ready.bytes);
+    else if (isExec) this.buffer = ready;
+    else server.scratch.buffer = ready.bytes;
+    return ready !== null;
   }
 
   /** Returns whether the command can run now. If not, it is requeued until it can. */
@@ -458,7 +509,7 @@ export class CommandRunner
     // Reserve the reply's position first, so that invalidations of tracked keys are sent after it.
     const sequence = this.addCommand(length, size);
     this.replies.markNotResendable(sequence);
-    builder.begin(this);
+    builder.begin(this, this.buffer);
     if (builder.build()) return this.sendTransaction(builder, sequence);
     server.transactions = new TransactionBuilder(server);
     this.buildNextTurn(builder, sequence);
@@ -621,10 +672,8 @@ export class CommandRunner
   }
 
   /** Returns the server's request object, filled in for the current command. */
-  private requestOf({ buffer, length }: ByteWriter, token: number): Request {
-    return this.server.request
-      .reset(buffer, 0, length, token, this.deadline)
-      .with(this.flags, this.spans?.current);
+  private requestOf(w: ByteWriter, token: number): Request {
+    return this.server.request.resetFrom(w, token, this.deadline).with(this.flags, this.spans?.current);
   }
 
   resend(sequence: number, slot: Slot, bytes: Uint8Array, start: number, end: number): void {

@@ -12,6 +12,7 @@
  * - A closed connection holds no memory.
  */
 import {
+  isLarge,
   READ_GRACE_MS,
   SMALL_INPUT_BYTES,
   WRITE_GRACE_MS,
@@ -299,11 +300,15 @@ export class Connection
       }
       const parsed = this.parser.next();
       if (parsed === Parsed.more) return this.waitForMore();
-      if (this.holdsInput) this.onCommandReceived();
+      // A large command counts as input until it has the buffer that it is copied to.
+      const mayWait = this.holdsInput && parsed === Parsed.command && isLarge(this.parser.argumentBytes);
+      if (this.holdsInput && !mayWait) this.onCommandReceived();
       if (parsed === Parsed.error) return this.reject('protocol', this.parser.error);
       this.deps.turns.addWork(this.parser.argumentBytes);
       if (parsed === Parsed.oversized) this.runner.rejectOversized();
       else this.runner.run();
+      if (this.waitsForBuffer) this.holdWithBuffer();
+      else if (mayWait) this.onCommandReceived();
       // Don't time a command that was only passed on to a shard. Reading the clock would be a large part of the cost of
       // a GET or SET.
       if (!this.runner.wasPassedOn) this.deps.turns.addTime();
@@ -359,6 +364,16 @@ export class Connection
     this.flow.resume();
   }
 
+  get waitsForBuffer(): boolean {
+    return this.runner.awaitedBufferBytes > 0;
+  }
+
+  private holdWithBuffer(): void {
+    const bytes = this.parser.heldBytes + this.client.transaction.heldBytes + this.runner.awaitedBufferBytes;
+    this.holdsInput = true;
+    this.waitsForInput = !this.deps.input.hold(this, bytes);
+  }
+
   /** A transaction keeps its place among the senders until it ends, so that it can complete whatever its size. */
   private onCommandReceived(): void {
     this.holdsCommand = false;
@@ -373,7 +388,7 @@ export class Connection
   get isBlockedByNode(): boolean {
     if (this.client.transaction.isRunning) return true;
     // A connection that may resume reading will do so in the next turn.
-    if (this.flow.isReading || this.waitsForInput || this.mayReadAgain()) return false;
+    if (this.flow.isReading || this.waitsForInput || this.waitsForBuffer || this.mayReadAgain()) return false;
     return !this.flow.hasTooMuchUnsent(this.runner.replies.keptBytes);
   }
 

@@ -8,7 +8,7 @@
  * - The commands depend only on the bytes, never on how they were split into chunks.
  * - The work per byte is constant, however small the chunks are, because an incomplete command is resumed rather than
  *   reparsed.
- * - Memory grows with the bytes received, never with an announced length.
+ * - Resident memory grows with the bytes received, never with an announced length.
  * - After an error, nothing more is parsed, and the connection is closed.
  * - A well-formed command that exceeds a limit doesn't close the connection, because unrelated requests may be
  *   sharing it. The command's bytes are discarded as they arrive.
@@ -40,6 +40,15 @@ const POSITIONS_INITIAL = 32;
 const POSITIONS_KEPT_MAX = 2048;
 /** How much of a skipped command's name is kept. No real command has a name this long. */
 const NAME_BYTES_KEPT = 64;
+/**
+ * A buffer doubles up to this size. It then grows once more, to the largest size that the command can have, because
+ * further copies would block the event loop. The OS maps only the part that is written.
+ */
+const DOUBLED_BYTES_MAX = 4 * 1024 * 1024;
+/** The most bytes around an argument: `$LENGTH` and two CRLFs. */
+const ARGUMENT_OVERHEAD_BYTES = 16;
+/** Room for the input that arrives with the end of a large command, or while that command waits. */
+const NEXT_INPUT_BYTES = 4 * LINE_BYTES_MAX;
 const NO_BYTES = new Uint8Array(0);
 
 export class RespParser implements Arguments, WordSink {
@@ -61,6 +70,8 @@ export class RespParser implements Arguments, WordSink {
   private base = 0;
   private position = 0;
   private filled = 0;
+  /** The highest value of `filled` for this buffer, if it is owned. */
+  private filledMax = 0;
   /** The offset that is added to positions. It is `base`, or 0 for an inline command. */
   private origin = 0;
   private positions = new Int32Array(POSITIONS_INITIAL);
@@ -101,7 +112,9 @@ export class RespParser implements Arguments, WordSink {
 
   /** The memory that the incomplete command uses. */
   get heldBytes(): number {
-    return this.owned ? this.buffer.length : this.buffered;
+    if (!this.owned) return this.buffered;
+    const { length } = this.buffer;
+    return length > DOUBLED_BYTES_MAX ? Math.min(length, roundUp(this.filledMax)) : length;
   }
 
   /** The current command's size, from its first argument to its last. */
@@ -140,9 +153,13 @@ export class RespParser implements Arguments, WordSink {
       this.filled = chunk.length;
       return;
     }
-    if (!this.owned || this.filled + chunk.length > this.buffer.length) this.makeRoom(rest, chunk.length);
+    // A pipeline reuses the start of a large buffer, so that the rest is never mapped.
+    const isFarIn = this.base > Math.max(rest, DOUBLED_BYTES_MAX);
+    if (!this.owned || isFarIn || this.filled + chunk.length > this.buffer.length)
+      this.makeRoom(rest, chunk.length);
     this.buffer.set(chunk, this.filled);
     this.filled += chunk.length;
+    if (this.filled > this.filledMax) this.filledMax = this.filled;
   }
 
   /**
@@ -390,18 +407,40 @@ export class RespParser implements Arguments, WordSink {
   /**
    * Returns the new buffer size for `bytes` bytes. It is normally the next power of two. But if the size that reaches
    * `LINE_BYTES_MAX` past the end of the current argument is smaller, or only slightly larger, that size is used
-   * instead. Without this, an 8 MiB value would be copied once more just because of the few bytes before it.
+   * instead. Without this, a 2 MiB value would be copied once more just because of the few bytes before it.
    */
   private capacityFor(bytes: number): number {
+    if (bytes > DOUBLED_BYTES_MAX && this.missing > 0)
+      return Math.max(bytes, this.commandBytesMax) + NEXT_INPUT_BYTES;
     if (this.bulkLength < 0) return roundUp(bytes);
     const wanted = this.position - this.base + this.bulkLength + LINE_BYTES_MAX;
     const capacity = roundUp(bytes);
     return Math.max(bytes, wanted <= capacity + capacity / 8 ? wanted : capacity);
   }
 
+  /** An upper bound on the size of the incomplete command. */
+  private get commandBytesMax(): number {
+    const missing = Math.min(this.missing, ARGUMENTS_MAX);
+    const unannounced = this.bulkLength < 0 ? missing : missing - 1;
+    const unannouncedBytes = Math.min(
+      unannounced * this.bulkBytesMax,
+      this.limits.commandBytesMax - this.commandBytes,
+    );
+    return (
+      this.position -
+      this.base +
+      Math.max(0, this.bulkLength) +
+      unannouncedBytes +
+      missing * ARGUMENT_OVERHEAD_BYTES
+    );
+  }
+
   private moveTo(target: Uint8Array, rest: number): void {
     if (target === this.buffer) target.copyWithin(0, this.base, this.filled);
-    else target.set(this.buffer.subarray(this.base, this.filled));
+    else {
+      target.set(this.buffer.subarray(this.base, this.filled));
+      this.filledMax = rest;
+    }
     this.buffer = target;
     this.owned = true;
     this.position -= this.base;

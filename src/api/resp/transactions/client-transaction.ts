@@ -7,13 +7,14 @@
 import {
   ByteReader,
   ByteWriter,
+  isLarge,
   readU32,
   SMALL_INPUT_BYTES,
   type InputBudget,
   type KeptInput,
 } from '../../../base/index.js';
 import { putWatchedKey, readKey, type Arguments } from '../../../kv/index.js';
-import { IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
+import { ENCODING_SLACK_BYTES, IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
 
 const TOO_MANY = `ERR a transaction can have at most ${QUEUED_COMMANDS_MAX} commands; split it into several transactions`;
 const TOO_LONG =
@@ -66,6 +67,27 @@ export class ClientTransaction implements KeptInput {
   /** The queued commands, which are kept until `end`. */
   get commands(): QueuedCommands {
     return (this.queue ??= new QueuedCommands());
+  }
+
+  /** The buffer size that the queue must grow to for this command, or 0 if the command fits. */
+  capacityFor({ count, argumentBytes }: { count: number; argumentBytes: number }, bytesMax: number): number {
+    if (this.isFailed) return 0;
+    const { size, capacity } = this.commands;
+    const needed = size + ENDS_AT + 4 * count + argumentBytes;
+    if (needed <= capacity) return 0;
+    return Math.max(needed, Math.min(2 * capacity, bytesMax)) + (isLarge(needed) ? ENCODING_SLACK_BYTES : 0);
+  }
+
+  /** The size of the buffer for the encoded transaction, or 0 if the transaction isn't large. */
+  get encodedCapacity(): number {
+    const { queuedBytes, watched } = this;
+    return isLarge(queuedBytes) ? queuedBytes + (watched?.size ?? 0) + ENCODING_SLACK_BYTES : 0;
+  }
+
+  /** The size of the buffer in which its large commands are encoded, or 0 if it has none. */
+  get scratchCapacity(): number {
+    const bytes = this.queue?.largestBytes ?? 0;
+    return isLarge(bytes) ? bytes + ENCODING_SLACK_BYTES : 0;
   }
 
   /** Marks the transaction as failed because a command was rejected. Does nothing outside a transaction. */
@@ -144,6 +166,8 @@ const ENDS_AT = 6;
 export class QueuedCommands implements Arguments {
   /** Number of commands. */
   length = 0;
+  /** The size of the largest command. */
+  largestBytes = 0;
   private w = new ByteWriter(QUEUE_BYTES_INITIAL);
   /** Position of the current command, for `moveTo`. */
   position = 0;
@@ -179,6 +203,7 @@ export class QueuedCommands implements Arguments {
   add(commandIndex: number, args: Arguments): void {
     const { w } = this;
     const { count } = args;
+    const start = w.length;
     w.u16(commandIndex);
     w.u32(count);
     let end = 0;
@@ -188,6 +213,17 @@ export class QueuedCommands implements Arguments {
     }
     for (let i = 0; i < count; i++) w.bytes(args.bytes, args.start(i), args.end(i));
     this.length++;
+    this.largestBytes = Math.max(this.largestBytes, w.length - start);
+  }
+
+  /** A view of all commands. */
+  view(): Uint8Array {
+    return this.w.view();
+  }
+
+  /** Continues in a larger buffer, which starts with a copy of `view`. */
+  useBuffer(buffer: Uint8Array): void {
+    this.w.buffer = buffer;
   }
 
   /** Makes `moveToNext` start again at the first command. */
@@ -212,7 +248,7 @@ export class QueuedCommands implements Arguments {
 
   /** Removes all commands. A buffer larger than `bytesKeptMax` is released. */
   clear(bytesKeptMax: number): void {
-    this.length = 0;
+    this.length = this.largestBytes = 0;
     if (this.w.buffer.length > bytesKeptMax) this.w = new ByteWriter(QUEUE_BYTES_INITIAL);
     else this.w.reset();
   }

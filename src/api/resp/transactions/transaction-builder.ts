@@ -7,7 +7,14 @@
  * have responded (late-commands.ts), so a message is published only once the transaction has taken effect. SELECT and
  * SCRIPT run immediately, because they determine what later commands mean.
  */
-import { appendCommand, ByteWriter, PlacementHint, type Slot } from '../../../base/index.js';
+import {
+  appendCommand,
+  ByteWriter,
+  isLarge,
+  PlacementHint,
+  type PreparedBuffer,
+  type Slot,
+} from '../../../base/index.js';
 import { ACROSS_SHARDS, addKeys, SCRATCH_BYTES_KEPT_MAX, SEVERAL_SLOTS } from '../../../gateway/port.js';
 import {
   beginNestedCommands,
@@ -72,15 +79,25 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private commandsLeft = 0;
   /** The routing version of the map that the slots are based on. */
   private routingVersion = 0;
+  /** Replaces the server's scratch buffer while a large command is encoded. */
+  private largeScratch: Uint8Array | null = null;
   private late: LateCommands | null = null;
   /** The first key that is written. It is only looked for if the transaction has late commands. */
   private writtenKey: WrittenKey | null = null;
   /** For each script, a slot of each shard that gets its text. */
   private readonly scripts = new Map<Script, Slot[]>();
 
-  /** Starts building the connection's queued transaction. `build` does the work. */
-  begin(caller: TransactionCaller): void {
+  /**
+   * Starts building the connection's queued transaction. `build` does the work. For a large transaction, `memory` has
+   * room for its `encodedCapacity` and `scratchCapacity`.
+   */
+  begin(caller: TransactionCaller, memory: PreparedBuffer | null = null): void {
     const { commands, watched } = caller.client.transaction;
+    if (memory !== null) {
+      const { encodedCapacity, scratchCapacity } = caller.client.transaction;
+      this.encoded.buffer = memory.take(encodedCapacity) ?? this.encoded.buffer;
+      this.largeScratch = memory.take(scratchCapacity);
+    }
     this.caller = caller;
     this.args = commands;
     this.watched = watched;
@@ -199,7 +216,15 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const { tracking } = this.client;
     const command = spec.command.resolve(args);
     if (tracking !== null) server.tracking.onCommand(tracking, command, args);
+    const { scratch } = server;
+    const { buffer } = scratch;
+    const largeScratch =
+      this.largeScratch !== null && isLarge(args.end(args.count - 1) - args.start(0))
+        ? this.largeScratch
+        : null;
+    if (largeScratch !== null) scratch.buffer = largeScratch;
     if (!this.client.isClosed) dispatch(this, spec, command);
+    if (largeScratch !== null) scratch.buffer = buffer;
     if (this.finished !== null) reply.addStep(this.finished);
     this.finished = null;
   }
@@ -217,6 +242,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   private finish(): void {
     finishTransaction(this.encoded, 0, this.commandsAt, this.slots.length, !this.reply.isWrite);
+    this.largeScratch = null;
     if (this.scripts.size > 0) this.scripts.clear();
   }
 

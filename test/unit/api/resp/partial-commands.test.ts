@@ -102,3 +102,15 @@ it('E276 the oldest watched keys give up their memory, and their transaction run
   expect(replies).toEqual([...Array<string>(6).fill('*-1\r\n'), '*1\r\n:1\r\n', '*1\r\n:2\r\n']);
   expect(harness.input.bytes).toBe(0);
 });
+
+it('E151 a large command and its buffer count as input until the command is submitted', () => {
+  const h = new RespHarness();
+  const stream = h.connect();
+  const valueBytes = 3 * 1024 * 1024;
+  const command = multibulk('SET', 'k', 'v'.repeat(valueBytes));
+  h.send(stream, command.slice(0, -10));
+  h.send(stream, command.slice(-10));
+  expect(h.input.bytes).toBeGreaterThan(2 * valueBytes);
+  h.settle();
+  expect([stream.text, h.input.bytes]).toEqual(['+OK\r\n', 0]);
+});

@@ -165,6 +165,7 @@ test('a command too large for a link is rejected before the append, and its neig
   t.replica.submitWrite(large, 0, large.length, ofLarge, 2);
   write(t, sink, 3);
   expect(rejections).toEqual([]);
+  t.world.run(1);
   t.settle();
   expect(rejections).toEqual(['TOO_LARGE']);
   expect(sink.lines).toEqual(['1: ok', '3: ok']);

@@ -47,18 +47,40 @@ it('E114 a turn encodes less than one MiB of an entry, and the entry comes back 
   expect(fetchAll(world, again, 1, 3, 6).map(shown)).toEqual(entries.map(shown));
 });
 
+it('E114 a large entry is written and read a few MiB at a time, and the writes count as progress', () => {
+  const world = new StorageWorld();
+  const log = makeNode(world, 2, 2);
+  const entry = largeEntry(3, 13 * MIB);
+  log.append(1, [entry]);
+  world.flush(log);
+  expect(log.partialWrites).toBe(2);
+  const set = vi.spyOn(Uint8Array.prototype, 'set');
+  let [mostBytes, fetched] = [0, [] as Entry[] | null];
+  log.fetch(1, 3, 4, 1000, (_error, entries) => (fetched = entries));
+  while (fetched?.length === 0 && world.loop.step(Infinity)) {
+    mostBytes = Math.max(
+      mostBytes,
+      set.mock.calls.reduce((sum, [source]) => sum + source.length, 0),
+    );
+    set.mockClear();
+  }
+  set.mockRestore();
+  expect(mostBytes).toBeLessThan(5 * MIB);
+  expect(fetched?.map(shown)).toEqual([shown(entry)]);
+});
+
 it('R25 after a crash at any step of its write, an entry in pieces is there whole or not at all', () => {
   const lastIndexes = new Set<number>();
   for (let steps = 0, isWritten = false; !isWritten; steps++) {
     const world = new StorageWorld(steps);
     const log = makeNode(world, 2, 2);
-    log.append(1, [largeEntry(3, 3 * MIB)]);
+    log.append(1, [largeEntry(3, 6.5 * MIB)]);
     log.flush(() => undefined);
     for (let i = 0; i < steps; i++) world.loop.step(Infinity);
     isWritten = !log.writing;
     const { lastIndex, suspect } = groupOf(world.reopen(), 1);
     world.settle();
-    expect([suspect, pieceCount(world)]).toEqual([null, lastIndex === 3 ? 12 : 0]);
+    expect([suspect, pieceCount(world)]).toEqual([null, lastIndex === 3 ? 26 : 0]);
     if (isWritten) expect(lastIndex).toBe(3);
     lastIndexes.add(lastIndex);
   }

@@ -3,6 +3,7 @@ import { ByteWriter } from '../../../../base/index.js';
 import type { Sha1 } from '../../../../ports/index.js';
 import type { Arguments } from '../../../encoding/arguments.js';
 import { Tag } from '../../../encoding/result.js';
+import { makeRoom, needsRoom } from '../../../long-values.js';
 import type { Pausable, RemainingWork, WorkBudget } from '../../../work-budget.js';
 import type { ScriptHost } from '../host.js';
 import { chargeScan, finishJob, PIECE_BYTES, runJob, type FunctionJob } from '../codecs/job.js';
@@ -142,6 +143,7 @@ class CommandBytes implements Arguments {
       }
       // The buffer grows by doubling.
       if (total > KEPT_BYTES_MAX) budget.allocate(2 * Math.min(text.length, total - KEPT_BYTES_MAX));
+      if (needsRoom(out, text.length)) yield* makeRoom(budget, out, text.length);
       out.reserve(text.length);
       for (let at = 0; at < text.length; at += PIECE_BYTES) {
         const end = Math.min(text.length, at + PIECE_BYTES);

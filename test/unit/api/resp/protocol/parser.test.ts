@@ -2,7 +2,7 @@
  * The parsed commands depend only on the bytes. Every sample is parsed whole, byte by byte, and split at every
  * position.
  */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { DUMP_OVERHEAD_BYTES } from '../../../../../src/api/command-checks.js';
 import { Parsed, RespParser, type ParserLimits } from '../../../../../src/api/resp/connection/parser.js';
 import { seedsToPlay } from '../../../../support/runner/run-length.js';
@@ -177,4 +177,25 @@ it("doesn't keep a large command once it has been answered", () => {
   expect([parser.next(), parser.next(), parser.lastCommand?.count]).toEqual([Parsed.command, Parsed.more, 3]);
   parser.forgetLargeCommand();
   expect([parser.bytes.length, parser.lastCommand]).toEqual([0, null]);
+});
+
+it('E114 a pipeline of large commands moves only a few MiB at a time, and reuses its memory', () => {
+  const MIB = 1024 * 1024;
+  const parser = new RespParser({ valueBytesMax: 12 * MIB, commandBytesMax: 64 * MIB });
+  const value = 'v'.repeat(5 * MIB);
+  const command = Buffer.from(multibulk('MSET', 'a', value, 'b', value, 'c', value), 'latin1');
+  const input = Buffer.concat([command, command, command]);
+  const set = vi.spyOn(Uint8Array.prototype, 'set');
+  const sizes: number[] = [];
+  let heldBytesMax = 0;
+  for (let at = 0; at < input.length; at += 60_000) {
+    parser.push(input.subarray(at, at + 60_000));
+    while (parser.next() === Parsed.command) sizes.push(parser.end(6) - parser.start(6));
+    heldBytesMax = Math.max(heldBytesMax, parser.heldBytes);
+  }
+  const movedBytesMax = Math.max(...set.mock.calls.map(([source]) => source.length));
+  set.mockRestore();
+  expect(sizes).toEqual([5 * MIB, 5 * MIB, 5 * MIB]);
+  expect(movedBytesMax).toBeLessThanOrEqual(4.5 * MIB);
+  expect(heldBytesMax).toBe(16 * MIB);
 });
