@@ -115,14 +115,23 @@ export async function timeFill(context: BenchContext, fill: Fill, directory: str
   return { ...figures, 'restart.redis-cpu': redisSeconds, 'restart.cpu/redis': share };
 }
 
+/** Makes the nodes record their stalls (stall-probe.mjs). */
+export function withStallProbe(context: BenchContext): BenchContext {
+  const probe = new URL('stall-probe.mjs', import.meta.url).href;
+  return { ...context, nodeArgs: [...context.nodeArgs, '--import', probe] };
+}
+
+/** The CPU time of each stall that these nodes have recorded, in milliseconds. */
+export function stallsSince(directory: string, pids: readonly number[], sinceMs: number): number[] {
+  return pids
+    .flatMap((pid) => readFileSync(path.join(directory, `stalls-${pid}`), 'latin1').split('\n'))
+    .map((line) => line.split(' ').map(Number))
+    .flatMap(([atMs = 0, ms = 0]) => (atMs >= sinceMs ? [ms] : []));
+}
+
 /** Measures how long the nodes' event loops are blocked during the fill, in CPU time. This includes serving clients. */
 export async function measureStalls(context: BenchContext, fill: Fill, directory: string): Promise<Figures> {
-  const probe = new URL('stall-probe.mjs', import.meta.url).href;
-  const cluster = await start(
-    { ...context, nodeArgs: [...context.nodeArgs, '--import', probe] },
-    fill,
-    directory,
-  );
+  const cluster = await start(withStallProbe(context), fill, directory);
   const port = cluster.forwardPorts[0] as number;
   try {
     const warmUp = { mode: 'writes', keys: Math.min(fill.keys, SMALL_KEYS), warmSeconds: 0 } as const;
@@ -130,10 +139,7 @@ export async function measureStalls(context: BenchContext, fill: Fill, directory
     const sinceMs = Date.now();
     await writeAllKeys(context, fill, port, cluster.pids);
     const nodeMinutes = (fill.nodes * (Date.now() - sinceMs)) / 60_000;
-    const stallsMs = cluster.pids
-      .flatMap((pid) => readFileSync(path.join(directory, `stalls-${pid}`), 'latin1').split('\n'))
-      .map((line) => line.split(' ').map(Number))
-      .flatMap(([atMs = 0, ms = 0]) => (atMs >= sinceMs ? [ms] : []));
+    const stallsMs = stallsSince(directory, cluster.pids, sinceMs);
     return {
       'fill.longest-stall': stallsMs.reduce((a, b) => Math.max(a, b), 0),
       'fill.long-stalls': stallsMs.filter((ms) => ms > LONG_STALL_MS).length / nodeMinutes,

@@ -1,6 +1,6 @@
 /** The longest-running request of each kind that a client can send. All of their keys are in one shard. */
 
-export type Command = readonly (string | number)[];
+export type Command = readonly (string | number | Buffer)[];
 
 export interface LongRequest {
   readonly name: string;

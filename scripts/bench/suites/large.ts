@@ -4,6 +4,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { loopbackAddresses, numberOption, print, type BenchContext } from '../bench-context.js';
+import { measureLargeRequests } from '../load/large-requests.js';
 import { openSocket } from '../load/open-socket.js';
 import { Random, keyName } from '../load/random.js';
 import { ReplyScanner } from '../load/reply-scanner.js';
@@ -21,6 +22,8 @@ number of elections.
   --mib SIZES      value sizes in MiB, separated by commas (default 1,4,8)
   --clients N      clients with large values, spread over the nodes; every fourth command is a read (default 6)
   --seconds N      how long each size is measured (default 15)
+  --requests TEXT  instead, send single requests of 60 to 63 MiB through each node, and print the longest event loop
+                   turn in CPU time; TEXT is a regular expression for their names, such as MSET, or . for all
   --profiles DIR   write the nodes' CPU profiles to DIR, for Chrome DevTools
   --program FILE   the quorate.js to measure, instead of this checkout's build
   --json           print one line of JSON for each size
@@ -42,6 +45,7 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
       mib: { type: 'string', default: '1,4,8' },
       clients: { type: 'string', default: '6' },
       seconds: { type: 'string', default: '15' },
+      requests: { type: 'string' },
       profiles: { type: 'string' },
       program: { type: 'string', default: defaults.program },
       json: { type: 'boolean', default: false },
@@ -52,6 +56,8 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   const seconds = numberOption('seconds', values.seconds, 1, 600);
   const nodeArgs = values.profiles ? ['--cpu-prof', '--cpu-prof-dir', path.resolve(values.profiles)] : [];
   const context = { ...defaults, nodeArgs, program: path.resolve(values.program) };
+  if (values.requests !== undefined)
+    return (await measureLargeRequests(context, new RegExp(values.requests))) ? 0 : 1;
   let hasPassed = true;
   for (const mib of sizes) {
     const value = randomBytes(Math.round(mib * MIB));
