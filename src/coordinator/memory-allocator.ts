@@ -2,7 +2,7 @@
  * Collects the nodes' memory reports on the meta group's leader, and decides when to divide the memory among the shards
  * again (docs/decisions/0011-budgets.md). memory-shares.ts computes the shares.
  */
-import type { GroupId, MonoMs, NodeId } from '../base/index.js';
+import { hasSlots, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import type { MemoryReport } from '../codec/index.js';
 import { isRetired, type MetaState, type NewShare } from '../meta/index.js';
 import { SlotMigrationMemory, type SlotMigrationMemoryDeps } from './copy-memory.js';
@@ -35,8 +35,10 @@ export interface MemoryAllocatorDeps extends Pick<SlotMigrationMemoryDeps, 'stat
 
 export class MemoryAllocator {
   readonly slotMigration: SlotMigrationMemory;
-  /** The nodes' reports. */
+  /** The nodes' limits. They are collected before this node leads, because a node may be down by then. */
   private readonly limits = new Map<NodeId, NodeLimits>();
+  /** The nodes that have reported to this node as the leader, and their shards' reports. */
+  private readonly reporters = new Set<NodeId>();
   private readonly uses = new Map<GroupId, ShardUse>();
   private leadsMetaSinceMs: MonoMs = -1;
   private divideAtMs: MonoMs = 0;
@@ -69,10 +71,17 @@ export class MemoryAllocator {
     this.urgentUntilMs = Math.max(this.urgentUntilMs, untilMs);
   }
 
-  onReport(from: NodeId, { bytesMax, itemsMax, rows }: MemoryReport, nowMs: MonoMs): void {
+  onLimits(from: NodeId, { bytesMax, itemsMax }: NodeLimits): void {
     const known = this.limits.get(from);
     if (known?.bytesMax !== bytesMax || known.itemsMax !== itemsMax) this.divideSoon();
     this.limits.set(from, { bytesMax, itemsMax });
+  }
+
+  onReport(from: NodeId, report: MemoryReport, nowMs: MonoMs): void {
+    const { rows } = report;
+    this.onLimits(from, report);
+    if (!this.reporters.has(from)) this.divideSoon();
+    this.reporters.add(from);
     for (const row of rows) this.uses.set(row.group, row);
     if (rows.some(({ isUnderPressure }) => isUnderPressure)) this.hurryUntil(nowMs + PRESSURE_MS);
     this.isDivisionUrgent ||= nowMs < this.urgentUntilMs;
@@ -107,9 +116,13 @@ export class MemoryAllocator {
     this.divideAtMs = Math.min(this.divideAtMs, 0);
   }
 
-  /** Returns null until all nodes have reported or the wait has timed out. */
+  /** Returns null until all nodes have reported, nothing is missing without the others, or the wait has timed out. */
   private inputsOf(state: MetaState): ShareInputs | null {
-    const isComplete = this.deps.nodes().every(({ id }) => this.limits.has(id));
+    const nodes = this.deps.nodes();
+    const isComplete =
+      nodes.every(({ id }) => this.reporters.has(id)) ||
+      (nodes.every(({ id }) => this.limits.has(id)) &&
+        state.shards.every((shard) => !hasSlots(shard) || this.uses.has(shard.id)));
     const hasWaited =
       this.leadsMetaSinceMs >= 0 && this.polledAtMs - this.leadsMetaSinceMs >= REPORT_WAIT_MS_MAX;
     if (!isComplete && !hasWaited) return null;
@@ -120,7 +133,7 @@ export class MemoryAllocator {
   private forget(): void {
     this.leadsMetaSinceMs = -1;
     this.slotMigration.forget();
-    this.limits.clear();
+    this.reporters.clear();
     this.uses.clear();
   }
 }

@@ -91,6 +91,7 @@ export class Memory {
   private readonly w = new ByteWriter(256);
   private reportedAtMs: MonoMs = -REPORT_MS;
   private reportedTo: NodeId = 0;
+  private limitsSentAtMs: MonoMs = -REPORT_MS;
   private reported = new Map<GroupId, MemoryRow>();
   /** When each shard led by this node was last seen growing quickly. */
   private readonly grewAtMs = new WeakMap<Replica, MonoMs>();
@@ -216,6 +217,7 @@ export class Memory {
       this.deps.leaderOf(META_GROUP) !== this.reportedTo
     )
       this.report(nowMs);
+    if (this.shares.length > 0 && nowMs - this.limitsSentAtMs >= REPORT_MS) this.sendLimits(nowMs);
     if (nowMs - this.accessStatsAtMs >= ACCESS_STATS_MS) this.sendAccessStats(nowMs);
     this.allocator.poll(nowMs);
   }
@@ -344,13 +346,26 @@ export class Memory {
       });
     }
     this.reported = new Map(rows.map((row) => [row.group, row]));
+    this.send(leader, rows);
+  }
+
+  /** A coordinator that doesn't know a node's limits can't raise the share of any shard with a replica on that node. */
+  private sendLimits(nowMs: MonoMs): void {
+    this.limitsSentAtMs = nowMs;
+    const leader = this.deps.leaderOf(META_GROUP);
+    if (leader === 0) return;
+    for (const { node } of this.deps.view.state.metaGroup.replicas) if (node !== leader) this.send(node, []);
+  }
+
+  private send(to: NodeId, rows: MemoryRow[]): void {
     const report: MemoryReport = { node: this.deps.nodeId, ...this.deps.limits, rows };
-    if (leader === this.deps.nodeId) this.onReport(leader, report);
-    else this.deps.peers.send(leader, 'forward', encodeMemoryReport(this.w, report));
+    if (to === this.deps.nodeId) this.onReport(to, report);
+    else this.deps.peers.send(to, 'forward', encodeMemoryReport(this.w, report));
   }
 
   onReport(from: NodeId, report: MemoryReport): void {
-    this.allocator.onReport(from, report, this.polledAtMs);
+    if (this.deps.host.replica(META_GROUP)?.raft.role !== 'leader') this.allocator.onLimits(from, report);
+    else this.allocator.onReport(from, report, this.polledAtMs);
   }
 
   private effective({ bytesMax, itemsMax }: NodeLimits): NodeLimits {

@@ -416,7 +416,9 @@ function splitFirst(
     const force = settings.placesAutomatically && links.length > 0 && bytes >= tooLargeBytes(settings);
     const request = { action: 'split', group, at: point.slot, parts: 2, nodes: [], force } as const;
     const mayHelp = point.smallerPercent >= SMALLER_PERCENT_MIN;
-    const planned = mayHelp ? planSlotMigrations(state, facts, request, () => 0) : null;
+    const planned = mayHelp
+      ? planSlotMigrations(state, facts, { ...request, isAutomatic: true }, () => 0)
+      : null;
     const slotMigration =
       planned !== null && 'slotMigrations' in planned ? planned.slotMigrations[0] : undefined;
     if (mayHelp && slotMigration === undefined) continue;

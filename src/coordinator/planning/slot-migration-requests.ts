@@ -32,7 +32,7 @@ import {
 import { SPLIT_PARTS_MAX, type AdminRequest } from '../../ports/index.js';
 import { planRelocations, type PlacedShard } from '../../topology/index.js';
 import type { Rejection } from '../ports.js';
-import { placementNodes, shardsWithSlots, type NodeFacts } from './placement-view.js';
+import { placementNodes, shardsWithSlots, votersOf, type NodeFacts } from './placement-view.js';
 
 export type SlotMigrationRequest = Extract<AdminRequest, { action: 'split' | 'merge' | 'moveSlots' }>;
 type RequestOf<Action> = Extract<SlotMigrationRequest, { action: Action }>;
@@ -111,7 +111,11 @@ function planSplit(
     return { kind: 'split', source: group, target: 0, slots, nodes, isForced, note };
   });
   const [wanted, found] = [replicasOfNewShard(state), slotMigrations[0]?.nodes.length ?? 0];
-  if (found >= wanted) return { slotMigrations };
+  // An automatic split may not be able to wait for a node that is down. It is enough that the keys have as many live
+  // replicas as before. The planner adds the missing ones later.
+  const live = votersOf(source.replicas).filter((node) => facts.isAlive(node)).length;
+  const least = request.isAutomatic === true ? Math.max(live, Math.floor(wanted / 2) + 1) : wanted;
+  if (found >= Math.min(wanted, least)) return { slotMigrations };
   const message = `the new shard needs ${count(wanted, 'replica')}, but only ${found} can be placed now; start the nodes that are down, or add a node`;
   return { rejection: { code: 'REJECTED', message } };
 }

@@ -143,6 +143,22 @@ test.each(['the coordinator is down', 'a follower is down', 'a replica is moving
   },
 );
 
+test('E361 three nodes split a shard while one is down, which gets its replica when it returns', () => {
+  const world = new BalancedWorld(1, 7);
+  world.set('memory.max', '16mb');
+  world.run(7000);
+  const victim = world.leaderOf(0);
+  world.cluster.crash(victim, 'kill');
+  world.run(3000);
+  world.set('shards.splitBytes', '1mb');
+  const keys = [...world.fill('a', 100, 12_000), ...world.fill('b', 100, 12_000)];
+  world.until('split', 15_000, () => (world.plans.includes('split done') ? null : world.plans.join()));
+  expect(world.shards.map(({ replicas }) => replicas.length)).toEqual([3, 2]);
+  world.cluster.start(victim);
+  world.settle(() => true);
+  expect(world.number('EXISTS', ...keys)).toBe(200);
+});
+
 test('a hot shard splits at the median of its load, and its halves get different leaders', () => {
   const world = new BalancedWorld(1, 4);
   world.set('shards.splitLoad', '300');

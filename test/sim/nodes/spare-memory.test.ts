@@ -31,3 +31,13 @@ test('E341 a script that stores more than its shard’s share succeeds when it i
   store();
   expect(world.number('DBSIZE')).toBe(18);
 });
+
+test('E361 a share can grow while the node that was the coordinator is down', () => {
+  const world = new ReshardingWorld(4, 1);
+  world.set('memory.max', '16mb');
+  world.run(7000);
+  world.cluster.crash(world.leaderOf(0), 'kill');
+  world.run(3000);
+  for (let i = 0; i < 16; i++)
+    expect(world.ask(['SET', `{a}${i}`, 'v'.repeat(500_000)]).join()).toContain('OK');
+});
