@@ -14,7 +14,7 @@ import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
 import { CopyCounts, type CopySummary, type SourceEntry } from './copies/copy-counts.js';
 import { Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
-import { splitAhead, type ExpectedData } from './split-ahead.js';
+import { dataBySlot, splitAhead, type ExpectedData } from './split-ahead.js';
 
 export type { CopyOptions } from './copies/claim.js';
 export type { Method, RedisServer } from './copies/redis/redis-source.js';
@@ -184,7 +184,7 @@ export async function checkEntries(
       (bytes[placements.slotOf(choice?.to ?? database, key)] as number) += chargeOf(key.length, value.length);
     }
   }
-  return Array.from(bytes, (memoryBytes, slot) => ({ firstSlot: slot, lastSlot: slot, memoryBytes }));
+  return dataBySlot(bytes);
 }
 
 /**

@@ -3,7 +3,8 @@
  * settings and users (docs/decisions/0056-restores.md).
  */
 import { QuorateError, type ErrorReason } from '../base/errors/index.js';
-import { ALL_SLOTS, EMPTY_BYTES } from '../base/index.js';
+import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../base/index.js';
+import { chargeOf } from '../kv/index.js';
 import type { MetaBackup, RestoreState } from '../ports/index.js';
 import { RULE_SETTING } from '../settings/rules/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
@@ -45,7 +46,7 @@ import {
 import { unlessInterrupted, usageError, type AdminClient } from './cluster.js';
 import { continueRestore, describeRestore } from './health.js';
 import { notesTo, Pace, type OnProgress } from './progress.js';
-import { memoryOf, splitAhead, type ExpectedData } from './split-ahead.js';
+import { dataBySlot, memoryOf, splitAhead, type ExpectedData } from './split-ahead.js';
 import { count, shellWord, timeText } from './text.js';
 
 /** Progress is recorded at most this often, because each update is sent to all nodes. */
@@ -122,7 +123,6 @@ interface Job {
   readonly users: Uint8Array;
   /** Each placement keeps a prefix or database in one shard. Placements are restored only if settings are too. */
   readonly placements: MetaBackup['placements'];
-  readonly expected: readonly ExpectedData[];
 }
 
 export async function restoreBackup(
@@ -142,9 +142,9 @@ async function checkAndRestore(job: Job): Promise<RestoreResult> {
   if (options.dryRun === true) return dryRun(job);
   if (options.replace === true)
     await admin.ports.confirm?.(`keys that start with "${options.into}" will be overwritten`);
-  await checkFiles(job);
+  const expected = await ((options.prefix ?? '') === '' ? checkFiles(job) : measurePrefix(job));
   // No shard can be split while the restore holds slot migrations.
-  await splitAhead(admin, job.expected, job.onProgress, job.settings.restored);
+  await splitAhead(admin, expected, job.onProgress, job.settings.restored);
   return unlessInterrupted(admin.ports, restore(job), () => {
     const next = 'run the same command to resume, or `quorate restore --abort` to cancel';
     return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the restore is unfinished', { next });
@@ -189,19 +189,7 @@ async function prepare(
     settings,
     users,
     placements: isWhole && options.settings ? meta.placements : [],
-    expected: expectedData(manifest, meta, options),
   };
-}
-
-/** Empty if only a prefix is restored, because a backup doesn't record the sizes of prefixes. */
-function expectedData(
-  { shards }: Manifest,
-  { placements }: MetaBackup,
-  { prefix = '', into = '', settings }: RestoreOptions,
-): readonly ExpectedData[] {
-  if (prefix !== '') return [];
-  const keepsSlots = into === '' && (settings || placements.length === 0);
-  return keepsSlots ? shards : [{ ...ALL_SLOTS, memoryBytes: memoryOf(shards) }];
 }
 
 export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
@@ -270,7 +258,9 @@ function requireEmpty({ cluster }: ClusterCalls, keys: number): void {
   );
 }
 
-async function checkFiles({ calls, target, manifest, key, former, onProgress }: Job): Promise<void> {
+/** Verifies the files' checksums, and returns the data to plan the shards for. */
+async function checkFiles(job: Job): Promise<ExpectedData[]> {
+  const { calls, target, manifest, key, former, onProgress } = job;
   const pace = new Pace(calls.admin.ports, onProgress);
   const shards = manifest.shards.slice(former?.shardsDone ?? 0);
   const check = (file: BackupFile): Promise<void> => checkFile(target, file, key, (bytes) => pace.add(bytes));
@@ -280,19 +270,44 @@ async function checkFiles({ calls, target, manifest, key, former, onProgress }: 
       await forEachFile([checkpoint, ...log], check);
     }
   });
+  // Keys that are renamed or lose their placement spread over all slots. A backup has no automatic placements, so this
+  // may happen to any part of the data.
+  const bytesPerSlot = memoryOf(manifest.shards) / SLOT_COUNT;
+  return manifest.shards.map((shard) => ({
+    ...shard,
+    memoryBytes: Math.max(shard.memoryBytes, bytesPerSlot * slotCountOf(shard)),
+  }));
+}
+
+/** Like `checkFiles`, but reads the keys, because a backup doesn't record the sizes of prefixes. */
+async function measurePrefix(job: Job): Promise<ExpectedData[]> {
+  const placements = await job.calls.placements();
+  const bytes = new Float64Array(SLOT_COUNT);
+  const selection = new KeySelection(job.options, job.nowMs, (_kind, database, _ms, key, value) => {
+    const slot = placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd);
+    (bytes[slot] as number) += chargeOf(key.keyEnd - key.keyStart, value.valueEnd - value.valueStart);
+  });
+  await readKeys(job, selection);
+  return dataBySlot(bytes);
 }
 
 async function dryRun(job: Job): Promise<RestoreResult> {
-  const { calls, manifest, options, nowMs } = job;
-  const pace = new Pace(calls.admin.ports, job.onProgress);
-  const selection = new KeySelection(options, nowMs, () => undefined);
+  const selection = new KeySelection(job.options, job.nowMs, () => undefined);
+  const pace = await readKeys(job, selection);
+  return resultOf(job, selection, selection.keys, pace);
+}
+
+/** Offers all keys to `selection`, and writes none. */
+async function readKeys(job: Job, selection: KeySelection): Promise<Pace> {
+  const { shards } = job.manifest;
+  const pace = new Pace(job.calls.admin.ports, job.onProgress);
   await pace.during(async () => {
-    for (const [done, shard] of manifest.shards.entries()) {
-      pace.step('reading', 'shard', done, manifest.shards.length);
+    for (const [done, shard] of shards.entries()) {
+      pace.step('reading', 'shard', done, shards.length);
       await select(job, shard, selection, pace, () => Promise.resolve());
     }
   });
-  return resultOf(job, selection, selection.keys, pace);
+  return pace;
 }
 
 async function restore(job: Job): Promise<RestoreResult> {

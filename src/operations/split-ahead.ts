@@ -40,7 +40,7 @@ export async function splitAhead(
     const slots = calls.shards.flatMap((shard) => splitSlotsOf(shard, expected, splitBytes));
     if (slots.length === 0) return;
     if (!splitsAutomatically) throw new QuorateError('REJECTED', 'shards.autoSplit is off');
-    note(`adding ${count(slots.length, 'shard')} for about ${bytesText(bytes)} of data`);
+    note(`adding ${count(slots.length, 'shard')} to make room for about ${bytesText(bytes)} of data`);
     let done = 0;
     const status = (): Status => ({ kind: 'splitting', done, total: slots.length });
     const splitAll = async (signal: AbortSignal): Promise<void> => {
@@ -53,9 +53,7 @@ export async function splitAhead(
     if (await reporting(admin.ports, onProgress, status, splitAll)) return;
   } catch (error) {
     if (!QuorateError.is(error) || error.code === 'WRONG_CLUSTER') throw error;
-    return note(
-      `loading about ${bytesText(bytes)} into the existing shards, which can't be split first: ${error.message}`,
-    );
+    return note(`loading the data into the existing shards, which can't be split first: ${error.message}`);
   }
   throw new QuorateError('REJECTED', 'interrupted while splitting shards', {
     next: 'no keys were written; run the command again to continue',
@@ -89,6 +87,11 @@ export function splitSlotsOf(
     for (let i = 1; i < parts; i++) slots.push(firstSlot + Math.floor((i * slotCountOf(piece)) / parts));
   }
   return slots;
+}
+
+/** `bytes` is indexed by slot. */
+export function dataBySlot(bytes: Float64Array): ExpectedData[] {
+  return Array.from(bytes, (memoryBytes, slot) => ({ firstSlot: slot, lastSlot: slot, memoryBytes }));
 }
 
 export function memoryOf(expected: readonly ExpectedData[]): number {

@@ -115,3 +115,35 @@ test('E339 an import of a file splits for the keys that it will write', () => {
     expect(new BulkClient(target).shards).toHaveLength(4);
   });
 });
+
+test('E360 a restore plans for keys that lose their automatic placement', async () => {
+  const source = new ReshardingWorld(1, 1, undefined, { nodes: 1 });
+  // A script without keys runs in slot 0, so the split places its keys there.
+  source.ask(['EVAL', "redis.call('SET', 'queue:' .. 1, 1) redis.call('SET', 'queue:' .. 2, 1)", '0']);
+  await source.json('shard split 1 --at 2');
+  source.fillMany('queue:', KEYS, VALUE_BYTES);
+  await source.json('backup create backups');
+  expect(source.leaderOf(1).life?.metrics.gaugeValues('cache_items')).toEqual([KEYS + 2, 0]);
+  const world = new ReshardingWorld(1, 2, source.store, { nodes: 1 });
+  world.set('shards.splitBytes', '1mb');
+  await world.json('restore backups');
+  expect(largestShardKeys(world) * VALUE_BYTES).toBeLessThan(2 ** 20);
+});
+
+test('E360 a restore of a prefix splits for the keys with that prefix', async () => {
+  const source = new ReshardingWorld(1, 1, undefined, { nodes: 1 });
+  source.fillMany('large:', KEYS, VALUE_BYTES);
+  source.fill('small:', 10);
+  await source.json('backup create backups');
+  const world = new ReshardingWorld(1, 2, source.store, { nodes: 1 });
+  world.set('shards.splitBytes', '1mb');
+  await world.json('restore backups --prefix small: --into small:');
+  expect(world.state.shards).toHaveLength(1);
+  await world.json('restore backups --prefix large: --into new:');
+  expect([world.state.shards.length, world.number('DBSIZE')]).toEqual([4, KEYS + 10]);
+  expect(largestShardKeys(world) * VALUE_BYTES).toBeLessThan(2 ** 20);
+});
+
+function largestShardKeys(world: ReshardingWorld): number {
+  return Math.max(...(world.leaderOf(1).life?.metrics.gaugeValues('cache_items') ?? [Infinity]));
+}
