@@ -12,12 +12,12 @@ import {
   type NodeId,
   type Slot,
 } from '../base/index.js';
-import { chargeBytesMax, SPREAD_BYTES_RATIO, STEPS_PER_WINDOW } from '../coordinator/index.js';
+import { chargeBytesMax, SPREAD_BYTES_RATIO, STEPS_PER_WINDOW, tooLargeBytes } from '../coordinator/index.js';
 import type { MachineMemory, Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { SHARD_BYTES_MAX } from '../kv/index.js';
 import type { ClusterView } from '../membership/index.js';
-import { SHARDS_MAX } from '../meta/index.js';
+import { openSlotMigration, SHARDS_MAX } from '../meta/index.js';
 import type { LimitUsage } from '../ports/index.js';
 import { partsOfCharge, type Memory } from '../replicas/index.js';
 import { clusterSettingsOf, type NodeSettings } from '../settings/index.js';
@@ -30,6 +30,8 @@ const DISK_WINDOW_MS_MIN = HOUR_MS / 4;
 const DISK_HISTORY_MS = 6 * HOUR_MS;
 /** The sample of keys can't measure a slot with less than this fraction of its shard. */
 const SLOT_RATIO_MIN = 1 / 16;
+/** A peak above this fraction of the limit was an incident and not a normal cycle, so it must not hide the next rise. */
+const INCIDENT_RATIO = 3 / 4;
 
 export interface LimitMeterDeps {
   readonly nodeId: NodeId;
@@ -43,10 +45,19 @@ export interface LimitMeterDeps {
 /** A limit's current usage, and the name of its history. */
 type Reading = Pick<LimitUsage, 'kind' | 'used' | 'max'> & Partial<LimitUsage> & { readonly name: string };
 
+interface History {
+  readonly trend: Trend;
+  readonly atMs: MonoMs;
+  /** After an incident, the history starts over whenever the amount has halved. */
+  readonly restartsBelow: number;
+}
+
 export class LimitMeter {
-  private readonly trends = new Map<string, { readonly trend: Trend; readonly atMs: MonoMs }>();
+  private readonly trends = new Map<string, History>();
   private readonly samples = new WeakMap<Replica, { readonly dueMs: MonoMs; readonly slots: LargeSlot[] }>();
   private measuredAtMs: MonoMs = -Infinity;
+  /** How much more data that can't be evicted this node had room for, at the last measurement. */
+  private freeBytes = Infinity;
 
   constructor(private readonly deps: LimitMeterDeps) {
     deps.metrics.gauge(
@@ -64,10 +75,12 @@ export class LimitMeter {
     const { loadWindowMs } = clusterSettingsOf(this.deps.view.state);
     if (nowMs - this.measuredAtMs < loadWindowMs / STEPS_PER_WINDOW) return;
     this.measuredAtMs = nowMs;
+    this.freeBytes = Infinity;
     for (const { name, kind, used, max } of this.readNode()) {
+      if (kind === 'memory') this.freeBytes = Math.max(0, max - used);
       // Other programs use the disk too, so only its free space shows how fast it fills.
-      if (kind === 'disk') this.record(name, used - max, nowMs, DISK_HISTORY_MS);
-      else this.record(name, used, nowMs);
+      if (kind === 'disk') this.record(name, used - max, Infinity, nowMs, DISK_HISTORY_MS);
+      else this.record(name, used, max, nowMs);
     }
     for (const [name, { atMs }] of this.trends) if (nowMs - atMs > TREND_HISTORY_MS) this.trends.delete(name);
   }
@@ -76,10 +89,12 @@ export class LimitMeter {
     return this.forecast([...this.readNode(), ...this.readSlots()]);
   }
 
-  private record(name: string, amount: number, nowMs: MonoMs, historyMs?: number): void {
-    const trend = this.trends.get(name)?.trend ?? new Trend(historyMs);
+  private record(name: string, amount: number, max: number, nowMs: MonoMs, historyMs?: number): void {
+    let { trend = new Trend(historyMs), restartsBelow = -Infinity } = this.trends.get(name) ?? {};
+    if (amount < restartsBelow) [trend, restartsBelow] = [new Trend(historyMs), amount / 2];
+    if (amount >= max * INCIDENT_RATIO) restartsBelow = amount / 2;
     trend.add(amount, nowMs);
-    this.trends.set(name, { trend, atMs: nowMs });
+    this.trends.set(name, { trend, atMs: nowMs, restartsBelow });
   }
 
   private forecast(readings: readonly Reading[]): LimitUsage[] {
@@ -105,7 +120,7 @@ export class LimitMeter {
 
   private readNode(): Reading[] {
     const { host, view, memory, metrics, settings } = this.deps;
-    const { splitsAutomatically } = clusterSettingsOf(view.state);
+    const cluster = clusterSettingsOf(view.state);
     const shardCount = view.state.shards.filter(hasSlots).length;
     const unsplit: Reading[] = [];
     let [charge, bytes, items] = [0, 0, 0];
@@ -117,7 +132,12 @@ export class LimitMeter {
       charge += own.charge;
       bytes += used;
       items += Math.round((own.itemCount * used) / own.charge);
-      if (!splitsAutomatically || shardCount >= SHARDS_MAX)
+      // Something keeps a shard of this size from splitting. If that is a large slot, the slot is reported instead.
+      const isStuck =
+        used >= tooLargeBytes(cluster) &&
+        shard !== openSlotMigration(view.state)?.slotMigration.source &&
+        !this.samples.get(replica)?.slots.some((slot) => slot.bytes > used / 2);
+      if (isStuck || !cluster.splitsAutomatically || shardCount >= SHARDS_MAX)
         unsplit.push({ name: `shard ${shard}`, kind: 'shard', shard, used, max: SHARD_BYTES_MAX });
     }
     const reading = (kind: string, used: number, max: number): Reading[] =>
@@ -136,25 +156,29 @@ export class LimitMeter {
   }
 
   private readSlots(): Reading[] {
-    const { host, memory } = this.deps;
-    // More nodes don't help a slot either, so it must also fit into this node.
-    const max = Math.min(SHARD_BYTES_MAX, chargeBytesMax(memory.ownLimits) || Infinity);
-    return [...host.all()].flatMap((replica) =>
+    return [...this.deps.host.all()].flatMap((replica) =>
       (this.samples.get(replica)?.slots ?? []).flatMap(({ bytes: used, ...large }) => {
         const own = memoryOf(replica);
         if (own === undefined || !hasSlot(own.ownership, large.slot)) return [];
+        const max = this.slotBytesMax(used);
         return { name: nameOfSlot(large.slot), kind: 'slot', shard: replica.group, ...large, used, max };
       }),
     );
   }
 
-  /** Sampling a shard takes a few milliseconds, so each poll samples at most one. */
+  /** A slot must fit into its shard, and into the memory that this node's other data leaves for it. */
+  private slotBytesMax(used: number): number {
+    return Math.min(SHARD_BYTES_MAX, used + this.freeBytes);
+  }
+
+  /** Sampling a shard takes a few milliseconds, so each poll samples only the one that has waited longest. */
   private sampleNextShard(nowMs: MonoMs): void {
     const { loadWindowMs, splitBytes, evictionPolicy } = clusterSettingsOf(this.deps.view.state);
-    for (const replica of this.deps.host.all()) {
+    const dueMsOf = (replica: Replica): MonoMs => this.samples.get(replica)?.dueMs ?? 0;
+    const due = [...this.deps.host.all()].filter((replica) => dueMsOf(replica) <= nowMs);
+    for (const replica of due.sort((a, b) => dueMsOf(a) - dueMsOf(b))) {
       const own = memoryOf(replica);
-      const last = this.samples.get(replica);
-      if (own === undefined || nowMs < (last?.dueMs ?? 0)) continue;
+      if (own === undefined) continue;
       // The sample would attribute the memory of keys that are moving in or out to the shard's own slots.
       if (partsOfCharge(replica.machine, evictionPolicy).orphanedBytes > 0) continue;
       const bytesMin = Math.max(splitBytes * SPREAD_BYTES_RATIO, own.charge * SLOT_RATIO_MIN);
@@ -162,7 +186,8 @@ export class LimitMeter {
       const isSampled = bytesMax >= bytesMin;
       const found = isSampled ? findLargeSlots(replica.machine, own.ownership.placements, bytesMin) : [];
       const slots = found.map((large) => ({ ...large, bytes: Math.min(large.bytes, bytesMax) }));
-      for (const { slot, bytes } of slots) this.record(nameOfSlot(slot), bytes, nowMs);
+      for (const { slot, bytes } of slots)
+        this.record(nameOfSlot(slot), bytes, this.slotBytesMax(bytes), nowMs);
       const isSpread = isSampled && slots.length === 0;
       this.samples.set(replica, { slots, dueMs: nowMs + loadWindowMs / (isSpread ? 1 : STEPS_PER_WINDOW) });
       if (isSampled) return;

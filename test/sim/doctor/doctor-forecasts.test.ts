@@ -47,6 +47,28 @@ test('finding slot_filling: a growing placement is reported with its time left, 
   }
 });
 
+test('E362 a slot gets only the memory that other data leaves, and is reported again after it has filled that', async () => {
+  const world = await smallWorld('4mb');
+  for (let i = 0; i < 20; i++) world.fill(`k${i}:`, 100, 1000);
+  for (let rise = 0; rise < 2; rise++) {
+    push(world, 'jobs', 20);
+    expect((await world.find('slot_filling')).what).toMatch(/in about \d+s, .* of at most 1[4-6]\d\dk/i);
+    push(world, 'jobs', 8);
+    world.ask(['DEL', 'jobs']);
+    await world.untilGone('slot_filling');
+  }
+});
+
+test('a shard that stays too large is a limit, although automatic splits are on', async () => {
+  const world = await smallWorld('8gb');
+  for (const { disk } of world.three) disk.freeBytes = 2 ** 40;
+  world.set('shards.autoPlace', 'off');
+  world.set('shards.splitBytes', '1mb');
+  world.ask(['EVAL', "redis.call('INCR', KEYS[1]) redis.call('INCR', 'a')", '1', 'foo']);
+  for (let i = 0; i < 25; i++) world.fill(`k${i}:`, 100, 1000);
+  expect(await firstLimit(world)).toMatchObject({ kind: 'shard', shard: 1 });
+});
+
 test('a placement is named only to users who may read it', async () => {
   const world = await smallWorld('8gb');
   for (const { disk } of world.three) disk.freeBytes = 2 ** 40;
