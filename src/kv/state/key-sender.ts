@@ -47,6 +47,8 @@ const CHANGES_WORK_MAX = 16_384;
 const CHANGES_BYTES_MAX = 1024 * 1024;
 /** Reading a cold (on-disk) item costs as much as reading this many in-memory items. */
 const COLD_WORK = 32;
+/** The target can't pause inside a record, so a record has only as many edits as it can apply in a millisecond or two. */
+const RECORD_EDITS_MAX = 2048;
 
 /** The sender gives up when this many bytes are queued, or when no batch has been read for `IDLE_MS_MAX`. */
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
@@ -480,8 +482,8 @@ function putItem(w: ByteWriter, database: number, item: Item): void {
 }
 
 /**
- * Sends one version of a large collection, as edits to the target's version. The edits may span several batches, with
- * one record in each.
+ * Sends one version of a large collection, as edits to the target's version. The edits may span several records and
+ * batches.
  */
 class Transfer implements TreeEdits {
   /** Set if the key has changed again. It then has to be queued once this version has been sent completely. */
@@ -491,6 +493,8 @@ class Transfer implements TreeEdits {
   private tree = 0;
   /** The position in the tree where the next edit applies, or -1 if an `Edit.seek` must be written first. */
   private rank = -1;
+  /** The number of edits in the current record. */
+  private editCount = 0;
 
   constructor(
     private readonly section: Section,
@@ -504,7 +508,7 @@ class Transfer implements TreeEdits {
     return isSameKey(this.collection, name);
   }
 
-  /** Writes edits until the section is full. Returns true after the last one. */
+  /** Writes edits until the section or the record is full. Returns true after the last one. */
   sendPiece(): boolean {
     const { out } = this.section;
     const { database, key } = this.collection;
@@ -513,6 +517,7 @@ class Transfer implements TreeEdits {
     putFields(out, this.collection);
     this.isNew = false;
     this.rank = -1;
+    this.editCount = 0;
     const isDone = this.steps.next().done === true;
     endRecord(out, at);
     return isDone;
@@ -533,6 +538,7 @@ class Transfer implements TreeEdits {
     const out = this.seek(rank);
     out.u8(Edit.remove);
     out.u32(count);
+    this.editCount++;
   }
 
   insert(rank: number, { bytes, start, end }: RecordView): void {
@@ -541,12 +547,13 @@ class Transfer implements TreeEdits {
     if (end - start >= Edit.insert) out.u32(end - start);
     out.bytes(bytes, start, end);
     this.rank++;
+    this.editCount++;
   }
 
   shouldPause(records: number): boolean {
     // Comparing one of a tree's records costs much less than sending an item.
     this.section.workLeft -= records / 4;
-    return this.section.isFull;
+    return this.section.isFull || this.editCount >= RECORD_EDITS_MAX;
   }
 
   private seek(rank: number): ByteWriter {

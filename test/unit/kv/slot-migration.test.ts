@@ -27,6 +27,7 @@ import {
   encodeSetBudget,
   encodeSetOwnership,
   encodeSetRules,
+  forEachRecord,
   Op,
   readBatch,
   readReceipt,
@@ -411,6 +412,16 @@ test('E228 a large collection that keeps changing is sent once, and then only it
   const expected = JSON.stringify(reads.map((read) => source.read(read)));
   pair.finish();
   expect(JSON.stringify(reads.map((read) => target.read(read))) === expected).toBe(true);
+});
+
+test('a long list is sent in small records, so that the target can pause between them', () => {
+  const pair = new Pair();
+  pair.source.run(call('rpush', '{a}list', ...numbers(0, 10_000)));
+  const { records } = pair.begin().read(2 ** 20) as Batch;
+  const lengths: number[] = [];
+  forEachRecord(records, (start, end) => void lengths.push(end - start));
+  expect(Math.max(...lengths)).toBeLessThan(records.length / 4);
+  expect(pair.catchUp().finish().target.run(call('llen', '{a}list'))).toBe(10_000n);
 });
 
 test('a batch may be read and received twice, and no other replica continues the copy', () => {
