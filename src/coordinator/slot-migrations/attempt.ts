@@ -289,13 +289,9 @@ export class Attempt {
       this.writeAll(this.isAllRead ? 1 : pace.batchesInFlight, () => {
         const nowMs = ports.monoMs();
         const least = Math.min(...sources.map(({ last }) => last?.state ?? BatchState.copying));
-        // Changes pile up while the last large batches are in flight, and some replicas still have to apply those. One
-        // more round keeps both out of the time for which clients are paused.
-        const mustSettle = this.copiedAtMs === null && this.progress.bytes > BEHIND.copyBytes;
         this.copiedAtMs = isPaused || least === BatchState.copying ? null : (this.copiedAtMs ?? nowMs);
         if (
           this.copiedAtMs !== null &&
-          !mustSettle &&
           (least > BatchState.behind || nowMs - this.copiedAtMs >= CATCH_UP_MS_MAX)
         )
           return this.sendSettings(() => this.seal());
@@ -305,7 +301,7 @@ export class Attempt {
         const { lastCopy } = this;
         const throttledMs =
           lastCopy.beganAtMs + (1000 * lastCopy.bytes) / ports.settings().copyBytesPerSecondMax - nowMs;
-        const isBehind = this.copiedAtMs !== null && least === BatchState.behind;
+        const isBehind = this.copiedAtMs !== null;
         const restMs = isPaused
           ? PAUSED_ROUND_MS
           : isBehind
