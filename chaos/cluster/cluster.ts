@@ -77,6 +77,8 @@ export class ChaosCluster {
   private readonly corrupted = new Set<number>();
   /** Positions of nodes that are currently stopped. */
   private readonly stopped = new Set<number>();
+  /** The nodes whose replacements aren't ready yet, by position. */
+  private readonly replaced = new Map<number, ChaosNode>();
   /** The data directories of all current and former nodes. */
   private readonly directories: string[] = [];
 
@@ -122,9 +124,12 @@ export class ChaosCluster {
     return this.nodes.length;
   }
 
-  /** The nodes' direct addresses. Redis clients bypass the proxies. */
+  /**
+   * The nodes' direct addresses. Redis clients bypass the proxies. As behind a load balancer, they learn a replacement's
+   * address only when it is ready, because a node rejects every command until it has joined a cluster.
+   */
   get respAddresses(): string[] {
-    return this.nodes.map(({ resp }) => resp);
+    return this.nodes.map((node, i) => (this.replaced.get(i + 1) ?? node).resp);
   }
 
   get grpcAddresses(): string[] {
@@ -482,9 +487,11 @@ export class ChaosCluster {
     for (const port of [ports.peer, ports.grpc]) await this.links.add(port, place);
     const join = this.nodes.filter((other) => other !== old).map((other) => other.ports);
     const node = this.newNode(place, ports, join);
+    if (old !== undefined) this.replaced.set(place, old);
     this.nodes[place - 1] = node;
     node.start();
     await this.untilReady(place);
+    this.replaced.delete(place);
     const address = `${PROXY_HOST}:${ports.grpc}`;
     await until(
       async () => {
