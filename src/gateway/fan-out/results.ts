@@ -34,7 +34,7 @@ export function joinResults(join: Join, results: readonly Uint8Array[]): Uint8Ar
   return resultOf((w) => putInt(w, sum));
 }
 
-/** Of the results of reads of one stream each, returns those that have entries. */
+/** Takes one read result for each stream, and returns those that have entries. */
 export function tablesOf(results: readonly Uint8Array[]): Uint8Array[] {
   return results.filter(([tag]) => tag === Tag.table || tag === Tag.stream);
 }
