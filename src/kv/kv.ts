@@ -39,7 +39,7 @@ import { Item } from './table/item.js';
 import { hashState, hashText, KvRehash, StateHashHistory } from './state/state-hash.js';
 import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-commands.js';
 import type { MessageListener } from './encoding/messages.js';
-import { KvError, releaseResult, Tag, type StreamOpener } from './encoding/result.js';
+import { KvError, releaseResult, Tag } from './encoding/result.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseStats, Databases } from './state/databases.js';
@@ -51,6 +51,7 @@ import type { SessionPops } from './state/unacknowledged-pops.js';
 import type { ItemRef } from './table/table.js';
 import { hasForeignPops, undoAllPops } from './requests/pops.js';
 import { RequestRunner } from './requests/request-runner.js';
+import { ResultStreamer } from './result-streamer.js';
 import { encodeRuleCommand } from './requests/rule-commands.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
@@ -98,7 +99,7 @@ class ShardKv implements Kv, LocalState {
   aheadOfWallMs = 0;
   readonly readClock = new RequestClock();
   readonly readSalt: number;
-  readonly streams: StreamOpener | null;
+  readonly streams: ResultStreamer | null;
   private readonly writes: RequestRunner;
   private readonly reads: RequestRunner;
   private readonly versions: VersionRange;
@@ -133,7 +134,7 @@ class ShardKv implements Kv, LocalState {
     const { initialClusterVersion = versions.max } = options;
     assert(Number.isSafeInteger(hashSeed) && hashSeed >= 0, `hash seed ${hashSeed}`);
     this.readSalt = options.readSalt ?? 0;
-    this.streams = options.streams ?? null;
+    this.streams = options.streams === undefined ? null : new ResultStreamer(options.streams);
     this.feed = new ChangeFeed(options.feed ?? DEFAULT_FEED);
     const limits = { ...SHARD_LIMITS, ...options.limits };
     this.readDebt = new WorkDebt(limits);
@@ -406,6 +407,7 @@ class ShardKv implements Kv, LocalState {
     if (!isDone) return 'paused';
     if (!state.needsTime) return 'done';
     this.readOut.length = this.readMark;
+    this.streams?.discard();
     return 'needs_time';
   }
 

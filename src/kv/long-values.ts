@@ -5,6 +5,7 @@
  * Nothing here charges the work budget or throws, so a command may do this work after it has changed something.
  */
 import type { ByteWriter } from '../base/index.js';
+import { RESULT_BYTES_MAX, SLICED_RESULT_BYTES_MAX } from './encoding/result.js';
 import { PIECE_BYTES } from './table/large-items.js';
 import { stepsForBytes, type Pausable, type WorkBudget } from './work-budget.js';
 
@@ -58,13 +59,18 @@ export function* appendInPieces(work: WorkBudget, w: ByteWriter, source: Uint8Ar
 /** Whether a long result could outgrow its buffer within one slice, once it has `count` more bytes. */
 export function needsRoom(w: ByteWriter, count = 0): boolean {
   const length = w.length + count;
-  return length > SHORT_RESULT_BYTES_MAX && length + HEADROOM_BYTES > w.buffer.length;
+  return length > SHORT_RESULT_BYTES_MAX && length + headroomOf(length) > w.buffer.length;
+}
+
+/** An element is appended in one piece. Not even the largest one may make a very long result's buffer grow. */
+function headroomOf(length: number): number {
+  return HEADROOM_BYTES + (length > SLICED_RESULT_BYTES_MAX ? RESULT_BYTES_MAX : 0);
 }
 
 /** Moves the writer to a larger buffer. Nothing may be written meanwhile. */
 export function* makeRoom(work: WorkBudget, w: ByteWriter, count = 0): Pausable<void> {
   const buffer = new Uint8Array(
-    Math.max(2 * w.buffer.length, w.length + count + HEADROOM_BYTES + PIECE_BYTES),
+    Math.max(2 * w.buffer.length, w.length + count + headroomOf(w.length + count) + PIECE_BYTES),
   );
   yield* copyInPieces(work, buffer, 0, w.view());
   w.buffer = buffer;

@@ -17,12 +17,13 @@ import type { ShardRange } from '../../src/gateway/index.js';
 import { fixedResultOf, type Origin } from '../../src/gateway/fan-out/division.js';
 import { isAcrossShards } from '../../src/gateway/transactions/batches.js';
 import {
+  mayStreamAcrossShards,
   TransactionCoordinator,
   type Outcome,
   type TransactionCoordinatorDeps,
 } from '../../src/gateway/transactions/coordinator.js';
 import { planOf } from '../../src/gateway/transactions/plans.js';
-import { isSliced, isWriteOp, Op } from '../../src/kv/index.js';
+import { isSliced, isWriteOp } from '../../src/kv/index.js';
 import type { Clock, Timers } from '../../src/ports/index.js';
 import { ShardMap, type ShardEntry } from '../../src/topology/index.js';
 
@@ -30,7 +31,13 @@ type LongReplyDeps = Pick<TransactionCoordinatorDeps, 'streams' | 'memory' | 'sl
 
 /** With slices this short, joining pauses at almost every element. */
 const WITHOUT_STREAMS: LongReplyDeps = {
-  streams: { sliceBytes: 3, isLong: () => false, openHandle: () => assert.fail(), join: () => assert.fail() },
+  streams: {
+    sliceBytes: 3,
+    isLong: () => false,
+    openHandle: () => assert.fail(),
+    join: () => assert.fail(),
+    discard: () => assert.fail(),
+  },
   memory: new ClientMemory(Infinity, new InputBudget(Infinity, () => undefined), () => undefined),
   slicedReplyBytesMax: Infinity,
 };
@@ -102,7 +109,7 @@ export class DirectTransactions {
         isRead,
         isBatch: false,
         isSliced: isSliced(request, 0),
-        mayStream: isSliced(request, 0) && request[0] === Op.callRead,
+        mayStream: mayStreamAcrossShards(request),
         isLong: false,
         isOrdered,
         deadline: () => 0,

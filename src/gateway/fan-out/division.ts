@@ -20,6 +20,7 @@ import {
   type Slot,
 } from '../../base/index.js';
 import {
+  allowStreams,
   appendCommand,
   ArgumentError,
   beginNestedCommands,
@@ -35,6 +36,7 @@ import {
   firstKeyAt,
   isCall,
   isScript,
+  isStreamed,
   isTransaction,
   isWriteOp,
   keyCountOfScriptAt,
@@ -356,7 +358,9 @@ export function divideTransaction(
     const slot = groupSlots[0] ?? origin.slot;
     const isAsRouted = map.shardIdOfSlot(slot) === origin.shard && origin.slots === undefined;
     if (isAsRouted) return whole(slot, request);
-    return whole(slot, slicedLike(request, transactionOf(slot, watched, pieces, origin).request));
+    const rebuilt = slicedLike(request, transactionOf(slot, watched, pieces, origin).request);
+    if (isStreamed(request, 0)) allowStreams(rebuilt);
+    return whole(slot, rebuilt);
   }
   // The keys were in one shard when the transaction was sent. Clients retry if it fails as if a watched key had changed.
   if (origin.atomicity === 'shard' && watched.length > 0)

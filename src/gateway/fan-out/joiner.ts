@@ -2,7 +2,7 @@
  * Takes apart and joins results of any size (docs/decisions/0133-streamed-replies.md#across-shards). Its methods pause
  * whenever they have done enough for one event loop turn.
  */
-import { assert, ByteReader, ByteWriter, readU32 } from '../../base/index.js';
+import { assert, ByteReader, ByteWriter, EMPTY_BYTES, readU32 } from '../../base/index.js';
 import { ARRAY_HEAD_BYTES, putArray, skipHead, Tag, type Pausable } from '../../kv/index.js';
 import type { ResultStreams } from '../streams/result-streams.js';
 import { headOfTables, isProblem, resultOf, tablesOf } from './results.js';
@@ -13,7 +13,7 @@ const ELEMENT_BYTES = 8;
 const COMMAND_BYTES = 256;
 const SLICES_PER_TURN = 4;
 
-export type JoinerStreams = Pick<ResultStreams, 'join' | 'sliceBytes'>;
+export type JoinerStreams = Pick<ResultStreams, 'join' | 'discard' | 'sliceBytes'>;
 
 export class Joiner {
   /** The work that is left in this turn, in copied bytes. */
@@ -37,18 +37,26 @@ export class Joiner {
     return elements;
   }
 
-  /** Returns an array of these results. */
-  arrayOf(elements: readonly Uint8Array[]): Pausable<Uint8Array> {
-    return this.concat(arrayHead(elements.length), elements, 0);
+  /** Returns an array of these results. If any of them is a stream, so is the array. */
+  *arrayOf(elements: readonly Uint8Array[]): Pausable<Uint8Array> {
+    const head = arrayHead(elements.length);
+    if (!elements.some(isStream)) return yield* this.concat(head, elements, 0);
+    const others = elements.filter((each) => !isStream(each));
+    const inputs = [yield* this.concat(EMPTY_BYTES, others, 0)];
+    const order = elements.map((each) => (isStream(each) ? inputs.push(each) - 1 : 0));
+    return this.streams.join(head, inputs, order, 0);
   }
 
   /**
    * Element `i` is the next one of `arrays[arrayOfElement[i]]`. A problem stands for each element of its array. If any
-   * array is a stream, so is the result.
+   * array is a stream, so is the result, or else it is the first problem.
    */
   *interleave(arrays: readonly Uint8Array[], arrayOfElement: readonly number[]): Pausable<Uint8Array> {
-    if (arrays.some(isStream))
-      return this.streams.join(arrayHead(arrayOfElement.length), arrays, arrayOfElement);
+    if (arrays.some(isStream)) {
+      const problem = arrays.find(isProblem);
+      if (problem !== undefined) for (const array of arrays) this.streams.discard(array, 0);
+      return problem ?? this.streams.join(arrayHead(arrayOfElement.length), arrays, arrayOfElement);
+    }
     const w = new ByteWriter(arrays.reduce((sum, { length }) => sum + length, ARRAY_HEAD_BYTES));
     putArray(w, arrayOfElement.length);
     const readers = arrays.map((array) =>

@@ -4,13 +4,13 @@
  *
  * Invariant: a source is dropped when its reader closes it or stops renewing it, or when it is evicted.
  */
-import type {
-  ByteWriter,
-  ClientMemory,
-  MemoryAccount,
-  MemoryConsumer,
-  MonoMs,
-  NodeId,
+import {
+  READ_GRACE_MS,
+  type ByteWriter,
+  type ClientMemory,
+  type MemoryAccount,
+  type MonoMs,
+  type NodeId,
 } from '../../base/index.js';
 import {
   bytesOnlyHeldBy,
@@ -46,6 +46,8 @@ export interface ResultSourcesDeps {
 interface OpenSource {
   readonly source: ResultSource;
   readonly account: MemoryAccount;
+  /** Null unless the source has large buffers. */
+  bufferAccount: MemoryAccount | null;
   renewedMs: MonoMs;
   readMs: MonoMs;
 }
@@ -87,26 +89,41 @@ export class ResultSources implements StreamOpener {
     return this.deps.memory.hasRoomFor(bytes);
   }
 
-  canKeep(builtBytes: number): boolean {
+  canKeep(builtBytes: number, bufferBytes: number): boolean {
     const { memory } = this.deps;
-    return memory.bytes + builtBytes <= memory.limitWith(this.unusedBytes, this.oldVersionBytes + builtBytes);
+    return (
+      memory.bytes + builtBytes + bufferBytes <=
+      memory.limitWith(this.unusedBytes, this.oldVersionBytes + builtBytes)
+    );
   }
 
-  open(source: ResultSource, out: ByteWriter, builtBytes = 0): void {
+  open(source: ResultSource, out: ByteWriter, builtBytes = 0): number {
     const { nodeId, memory, now } = this.deps;
     const id = ++this.lastId;
+    const evict = (): void => this.close(id);
     // Backpressure can't keep an old version from growing. A whole result is fetched whether or not its client reads.
-    const consumer: MemoryConsumer = {
+    const account = memory.account({
       readProgress: 0,
-      graceMs: source.forest === null ? Infinity : 0,
-      evict: () => this.close(id),
-    };
-    const account = memory.account(consumer);
-    this.byId.set(id, { source, account, renewedMs: now(), readMs: now() });
+      graceMs: source.forests.length === 0 ? Infinity : 0,
+      evict,
+    });
+    const open: OpenSource = { source, account, bufferAccount: null, renewedMs: now(), readMs: now() };
+    this.byId.set(id, open);
     this.heldBytes += source.heldBytes;
     putStreamHandle(out, { node: nodeId, id, wholeBytes: source.heldBytes });
     if (builtBytes > 0) memory.lend(this.unusedBytes, (this.oldVersionBytes += builtBytes));
     account.set(SOURCE_OVERHEAD_BYTES + source.heldBytes + builtBytes);
+    if (source.bufferBytes > SOURCE_OVERHEAD_BYTES && this.byId.has(id)) {
+      open.bufferAccount = memory.account({
+        get readProgress() {
+          return open.readMs;
+        },
+        graceMs: READ_GRACE_MS,
+        evict,
+      });
+      open.bufferAccount.set(source.bufferBytes);
+    }
+    return id;
   }
 
   /** Like `open`, for a complete result, which must not change. */
@@ -116,7 +133,7 @@ export class ResultSources implements StreamOpener {
       w.bytes(result, Math.min(position, end), end);
       return end;
     };
-    this.open({ forest: null, heldBytes: result.length, read, close: () => undefined }, out);
+    this.open({ forests: [], heldBytes: result.length, bufferBytes: 0, read, close: () => undefined }, out);
   }
 
   /** Appends the slice at this position, and returns the next position. Returns -1 if the source has been dropped. */
@@ -137,9 +154,10 @@ export class ResultSources implements StreamOpener {
     if (open === undefined) return;
     this.byId.delete(id);
     this.heldBytes -= open.source.heldBytes;
-    if (this.closedWhileMeasuring === null || open.source.forest === null) open.source.close();
+    if (this.closedWhileMeasuring === null || open.source.forests.length === 0) open.source.close();
     else this.closedWhileMeasuring.push(open.source);
     open.account.close();
+    open.bufferAccount?.close();
   }
 
   /**
@@ -152,7 +170,7 @@ export class ResultSources implements StreamOpener {
     if (nowMs < this.nextMeasureMs || this.closedWhileMeasuring !== null) return;
     const newestFirst = [...this.byId].reverse();
     const ids = newestFirst.map(([id]) => id);
-    const measurement = bytesOnlyHeldBy(newestFirst.map(([, { source }]) => source.forest));
+    const measurement = bytesOnlyHeldBy(newestFirst.map(([, { source }]) => source.forests));
     this.closedWhileMeasuring = [];
     const bytesBefore = this.oldVersionBytes;
     const step = (): void => {

@@ -16,16 +16,21 @@ import {
   ByteWriter,
   copyBytes,
   EMPTY_BYTES,
+  readU32,
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
 import { beginStreamFrame, STREAM_FRAME_HEAD_BYTES } from '../../codec/index.js';
 import {
   ARRAY_HEAD_BYTES,
+  heldBytesOf,
+  isStringTag,
   keepResult,
+  KvError,
   putStreamHandle,
   readStreamHandle,
   skipHead,
+  SLICED_RESULT_BYTES_MAX,
   STREAM_HANDLE_BYTES,
   Tag,
   type StreamHandle,
@@ -44,6 +49,14 @@ const JOINED = 0;
 /** Room for a slice's last element, which usually exceeds the slice's size. */
 export const SLICE_MARGIN_BYTES = 4096;
 
+const STRING_HEAD_BYTES = 5;
+/** A string that is put together is later copied in one piece, so a longer one is replaced by an error. */
+const ASSEMBLED_BYTES_MAX = SLICED_RESULT_BYTES_MAX + STRING_HEAD_BYTES;
+const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
+
+/** Where a stream's slices may end: between two elements, also inside a `Tag.bytes`, or anywhere. */
+export type SliceEnds = 'elements' | 'strings' | 'anywhere';
+
 export interface ResultStreamsDeps {
   readonly nodeId: NodeId;
   readonly sources: ResultSources;
@@ -55,7 +68,7 @@ export interface ResultStreamsDeps {
   readonly timeoutMs: number;
 }
 
-/** One long result. Its slices end between two elements, unless its handle has `wholeBytes`. */
+/** One long result. */
 export class ResultStream {
   /** The unread part of the current slice. */
   readonly reader = new ByteReader(EMPTY_BYTES);
@@ -64,17 +77,41 @@ export class ResultStream {
   position = 0;
   /** When the next slice was last requested. -Infinity if the request is waiting for its turn, and NaN if there is none. */
   requestedMs: MonoMs = NaN;
+  /** How much of a long string has yet to arrive, and that string if it is being put together. */
+  private missingBytes = 0;
+  private assembled: Uint8Array | null = null;
 
   /** `peer` is null if the reader has the whole result. */
   constructor(
     private readonly peer: Peer | null,
     readonly id: number,
     readonly onSlice: () => void,
+    private readonly ends: SliceEnds = 'elements',
   ) {}
 
   /** The memory that the stream holds on this node. */
   get heldBytes(): number {
-    return this.reader.end;
+    return this.reader.end + (this.assembled?.length ?? 0);
+  }
+
+  /** Takes the slice at `position`. Returns false if `reader` gets nothing until the rest of a string has arrived. */
+  take(slice: Uint8Array, next: number): boolean {
+    const { reader, ends, position } = this;
+    const isString = ends !== 'anywhere' && this.missingBytes === 0 && isStringTag(slice[0] as number);
+    const stringBytes = isString ? STRING_HEAD_BYTES + readU32(slice, 1) : 0;
+    if (stringBytes > slice.length && (ends === 'elements' || slice[0] !== Tag.bytes)) {
+      if (stringBytes > ASSEMBLED_BYTES_MAX) return this.take(TOO_LARGE, position + stringBytes);
+      this.assembled = new Uint8Array(stringBytes);
+    }
+    this.position = next;
+    this.missingBytes ||= Math.max(slice.length, stringBytes);
+    const { assembled } = this;
+    assembled?.set(slice, assembled.length - this.missingBytes);
+    this.missingBytes -= slice.length;
+    if (assembled !== null && this.missingBytes > 0) return false;
+    this.assembled = null;
+    reader.reset(assembled ?? slice);
+    return true;
   }
 
   /**
@@ -91,6 +128,7 @@ export class ResultStream {
   /** Must be called, also after a failure. */
   close(): void {
     this.reader.reset(EMPTY_BYTES);
+    this.assembled = null;
     this.peer?.close(this);
   }
 
@@ -105,6 +143,7 @@ interface Pieces {
   readonly head: Uint8Array;
   readonly collections: readonly Uint8Array[];
   readonly order: readonly number[];
+  readonly skippedBytes: number;
   readonly joinedMs: MonoMs;
 }
 
@@ -134,7 +173,7 @@ class JoinedStream extends ResultStream {
 
   override fill(): boolean {
     const { reader, slice, sliceBytes, inputs, hasBegun } = this;
-    const { order } = this.pieces;
+    const { order, skippedBytes } = this.pieces;
     if (reader.remaining > 0) return true;
     reader.reset(EMPTY_BYTES);
     while (this.at < order.length && slice.length < sliceBytes + ARRAY_HEAD_BYTES) {
@@ -147,7 +186,7 @@ class JoinedStream extends ResultStream {
       const from = input.reader;
       if (hasBegun[index] !== true) {
         hasBegun[index] = true;
-        from.skip(ARRAY_HEAD_BYTES);
+        from.skip(skippedBytes);
         continue;
       }
       const start = from.position;
@@ -220,12 +259,13 @@ class Peer {
 
   onSlice(id: number, position: number, next: number, slice: Uint8Array): void {
     const stream = this.streams.get(id);
-    if (stream?.position !== position || !this.reading.delete(stream)) return;
+    if (stream?.position !== position || !this.reading.has(stream)) return;
     this.heardMs = this.deps.now();
     this.answeredMs = stream.requestedMs;
-    stream.position = next;
+    // The stream keeps its turn, so few strings are put together at a time.
+    if (!stream.take(slice, next)) return this.sendRead(stream);
+    this.reading.delete(stream);
     stream.requestedMs = NaN;
-    stream.reader.reset(slice);
     this.sendQueued();
     stream.onSlice();
   }
@@ -281,15 +321,13 @@ export class ResultStreams {
   }
 
   /** Takes over a long result, which is either complete or the handle of a stream. See `ResultStream.fill`. */
-  open(bytes: Uint8Array, start: number, end: number, onSlice: () => void): ResultStream {
+  open(bytes: Uint8Array, start: number, end: number, onSlice: () => void, ends?: SliceEnds): ResultStream {
     if (bytes[start] !== Tag.stream) return wholeStream(keepResult(bytes, start, end), onSlice);
     const handle = readStreamHandle(bytes, start);
     const pieces = this.takeJoined(handle);
-    if (pieces === undefined) return this.openHandle(handle, onSlice);
+    if (pieces === undefined) return this.openHandle(handle, onSlice, ends);
     const inputs = pieces.collections.map((each) =>
-      each[0] === Tag.stream
-        ? this.openHandle(readStreamHandle(each, 0), onSlice)
-        : wholeStream(each, onSlice),
+      each[0] === Tag.stream ? this.open(each, 0, each.length, onSlice) : wholeStream(each, onSlice),
     );
     return new JoinedStream(pieces, inputs, this.sliceBytes, onSlice);
   }
@@ -297,15 +335,21 @@ export class ResultStreams {
   /**
    * Returns the handle of a stream that only this node can read. It consists of `head`, and then of the next result in
    * `collections[index]` for each index in `order`. Each collection is a handle, or a result that must not change.
+   * Its results begin after `skippedBytes`.
    */
-  join(head: Uint8Array, collections: readonly Uint8Array[], order: readonly number[]): Uint8Array {
+  join(
+    head: Uint8Array,
+    collections: readonly Uint8Array[],
+    order: readonly number[],
+    skippedBytes = ARRAY_HEAD_BYTES,
+  ): Uint8Array {
     const id = ++this.lastJoinedId;
-    this.joined.set(id, { head, collections, order, joinedMs: this.deps.now() });
+    this.joined.set(id, { head, collections, order, skippedBytes, joinedMs: this.deps.now() });
     const w = new ByteWriter(STREAM_HANDLE_BYTES);
     putStreamHandle(w, {
       node: JOINED,
       id,
-      wholeBytes: collections.reduce((sum, { length }) => sum + length, 0),
+      wholeBytes: collections.reduce((sum, each) => sum + heldBytesOf(each, 0, each.length), 0),
     });
     return w.view();
   }
@@ -326,13 +370,13 @@ export class ResultStreams {
     else for (const each of pieces.collections) this.discard(each, 0);
   }
 
-  openHandle({ node, id }: StreamHandle, onSlice: () => void): ResultStream {
+  openHandle({ node, id, wholeBytes }: StreamHandle, onSlice: () => void, ends?: SliceEnds): ResultStream {
     let peer = this.peers.get(node);
     if (peer === undefined) {
       peer = new Peer(this.deps, (kind, ...numbers) => this.sendNumbers(node, kind, numbers));
       this.peers.set(node, peer);
     }
-    const stream = new ResultStream(peer, id, onSlice);
+    const stream = new ResultStream(peer, id, onSlice, wholeBytes > 0 ? 'anywhere' : ends);
     peer.streams.set(id, stream);
     return stream;
   }
@@ -356,7 +400,8 @@ export class ResultStreams {
     const nextAt = w.length - 8;
     const next = this.deps.sources.read(id, position, w);
     if (next <= position) return this.sendNumbers(to, Message.gone, [id]);
-    w.putU32(nextAt + 4, next);
+    w.putU32(nextAt, Math.floor(next / 2 ** 32));
+    w.putU32(nextAt + 4, next % 2 ** 32);
     this.send(to, w.view());
   }
 

@@ -4,6 +4,7 @@ import {
   COMMAND_HEADER_BYTES,
   Footprint,
   hasRequestFields,
+  HeaderFlag,
   isTransaction,
   isWriteOp,
   Op,
@@ -42,7 +43,8 @@ export function isAcrossShards({ join, next }: Round): boolean {
 /** Returns null if the request runs alone, because it needs rounds of its own or has a condition that may well fail. */
 export function batchKindOf(request: Uint8Array, plan: Round): BatchKind | null {
   const op = request[0] as number;
-  if (!isAcrossShards(plan) || plan.pieces.length === 0 || hasRequestFields(request, 0)) return null;
+  if (!isAcrossShards(plan) || plan.pieces.length === 0 || hasRequestFields(request, 0, HeaderFlag.streamed))
+    return null;
   if (op === Op.eval) return plan.pieces.length <= SCRIPT_KEYS_MAX ? 'script' : null;
   const watches = isTransaction(op) && readU32(request, COMMAND_HEADER_BYTES) > 0;
   if (watches || plan.next !== undefined || plan.ifChanged !== undefined) return null;

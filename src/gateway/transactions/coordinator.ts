@@ -23,7 +23,6 @@ import {
   type PreparedBuffer,
 } from '../../base/index.js';
 import {
-  ARRAY_HEAD_BYTES,
   beginCommand,
   beginDecide,
   beginPrepare,
@@ -31,7 +30,11 @@ import {
   COMMAND_HEADER_BYTES,
   encodeFinish,
   encodeForget,
+  firstScriptAt,
+  handlesOfPart,
   isLockedResult,
+  isSliced,
+  isStreamed,
   KvError,
   LONG_RESULT_BYTES,
   NESTED_LENGTH_BYTES,
@@ -100,7 +103,7 @@ export interface Attempt extends StepOptions {
   /** The routing epoch of each shard of the plan, which lets it detect a request that was routed with an old map. */
   readonly views: ReadonlyMap<GroupId, Pick<ShardView, 'routingEpoch'>>;
   readonly isRead: boolean;
-  /** Whether the request is a single read whose result may be a stream. */
+  /** See `mayStreamAcrossShards`. */
   readonly mayStream: boolean;
   /** True if an earlier attempt found that the result is long. */
   readonly isLong: boolean;
@@ -156,6 +159,7 @@ interface Read {
   readonly round: Round;
   readonly results: Uint8Array[];
   readonly stamps: { readonly shard: GroupId; readonly stamp: Uint8Array }[];
+  readonly hasStreams: boolean;
 }
 
 /** One shard's share of a round of requests (plans.ts). `indexes` refers to `Round.pieces`. */
@@ -405,7 +409,8 @@ function* readAndValidate(run: Run): Steps<Outcome> {
   const { views, flags } = run.attempt;
   const read = yield* readParts(run, views);
   if (read.kind !== 'read') return read;
-  const { round, results, stamps } = read;
+  const { round, results, stamps, hasStreams } = read;
+  const isLong = hasStreams || results.some(({ length }) => length > LONG_RESULT_BYTES);
   const validations = stamps.map(({ shard, stamp }): Step => {
     const w = new ByteWriter(COMMAND_HEADER_BYTES + stamp.length);
     beginCommand(w, Op.validate);
@@ -415,26 +420,31 @@ function* readAndValidate(run: Run): Steps<Outcome> {
   });
   for (const [at, reply] of (yield validations).entries()) {
     if (reply[0] !== Tag.int) return failureOf(reply, (validations[at] as Step).shard, round, true);
-    if (reply.at(-1) === 0) return results.some(isLongResult) ? LONG_CONFLICT : CONFLICT;
+    if (reply.at(-1) === 0) return isLong ? LONG_CONFLICT : CONFLICT;
   }
   return { kind: 'done', results: yield* resultsOf(round, results, run.joiner) };
 }
 
-function isLongResult(result: Uint8Array): boolean {
-  // A request with remote keys has its result in a pair.
-  const at = result[0] === Tag.array ? ARRAY_HEAD_BYTES : 0;
-  return result.length > LONG_RESULT_BYTES || result[at] === Tag.stream;
+/** Whether a request's result may be a stream. That rules out scripts, which can't lock their keys without running. */
+export function mayStreamAcrossShards(request: Uint8Array): boolean {
+  if (request[0] === Op.callRead) return isSliced(request, 0);
+  return (
+    request[0] === Op.readTransaction &&
+    isStreamed(request, 0) &&
+    firstScriptAt(request, 0, request.length) < 0
+  );
 }
 
 /** Runs all rounds of a read outside the log. */
 function* readParts(run: Run, views: Attempt['views']): Steps<Outcome | Read> {
   const { attempt, joiner } = run;
   const stamps: Read['stamps'] = [];
+  let hasStreams = false;
   for (let round = attempt.plan; ;) {
     const parts = partsOf(round, attempt.map);
     const steps = parts.map((part) =>
       stepOf(part, round, views, attempt.flags, attempt.memory, (w) =>
-        beginReadPart(w, attempt.isSliced ? parts.length : 0),
+        beginReadPart(w, attempt.mayStream ? parts.length : 0),
       ),
     );
     const replies = steps.length === 0 ? [] : [...(yield steps)];
@@ -442,12 +452,13 @@ function* readParts(run: Run, views: Attempt['views']): Steps<Outcome | Read> {
       if (reply[0] !== Tag.array || reply === DROPPED_REPLY) continue;
       const [result, stamp] = (yield* joiner.elementsOf(reply)) as [Uint8Array, Uint8Array];
       replies[at] = result;
+      hasStreams ||= handlesOfPart(reply, 0, reply.length).length > 0;
       if (round === attempt.plan) stamps.push({ shard: (parts[at] as Part).shard, stamp });
     }
     const results: Uint8Array[] = [];
     const failure = yield* collect(parts, replies, results, round, true, run);
     if (failure !== null) return failure;
-    if (round.next === undefined) return { kind: 'read', round, results, stamps };
+    if (round.next === undefined) return { kind: 'read', round, results, stamps, hasStreams };
     round = yield* roundAfter(round, results, joiner);
   }
 }
@@ -529,7 +540,7 @@ function failureOf(reply: Uint8Array, shard: GroupId, round: Round, hasWaited: b
 }
 
 function isTooLarge([tag, error]: Uint8Array): boolean {
-  return tag === Tag.error && error === KvError.tooLarge;
+  return tag === Tag.error && (error === KvError.tooLarge || error === KvError.transactionTooLarge);
 }
 
 function hasReason([tag, number]: Uint8Array, reason: ErrorReason): boolean {

@@ -10,7 +10,7 @@
  */
 import { Consistency, type GroupId, type MonoMs } from '../../base/index.js';
 import { consistencyOf, readFlags } from '../../group/index.js';
-import { isLockedResult, isSliced, Op, putFailed, Tag } from '../../kv/index.js';
+import { isLockedResult, isSliced, putFailed, Tag } from '../../kv/index.js';
 import type { Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { ClientQueue, HeldRequest } from '../client-queue.js';
@@ -33,7 +33,12 @@ import {
   shardsWithSameKeys,
   type BatchKind,
 } from './batches.js';
-import type { Attempt, Outcome, TransactionCoordinator } from './coordinator.js';
+import {
+  mayStreamAcrossShards,
+  type Attempt,
+  type Outcome,
+  type TransactionCoordinator,
+} from './coordinator.js';
 import type { Round } from './plans.js';
 import { Wave } from './wave.js';
 
@@ -308,7 +313,7 @@ export class TransactionRunner {
       isRead,
       isBatch,
       isSliced: allowsSlices,
-      mayStream: allowsSlices && first.request[0] === Op.callRead,
+      mayStream: allowsSlices && mayStreamAcrossShards(first.request),
       isLong: first.isLong,
       sameKeysIn,
       isOrdered: first.isOrdered,

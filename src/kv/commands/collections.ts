@@ -33,7 +33,7 @@ import type { CommandContext, ReplyContext } from './command-context.js';
 import { key, type CommandDefinition, type Wait } from './command.js';
 import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
 import { RankSet } from './rank-set.js';
-import { putOrStream, type PutElement } from './streamed-result.js';
+import { checkReplyBytes, putOrStream, type PutElement } from './streamed-result.js';
 
 // Parts of definitions.
 
@@ -281,7 +281,7 @@ const FRAMING_BYTES = 8;
 export function putElement(c: ReplyContext, bytes: Uint8Array, start: number, end: number): void {
   const replyBytes = c.out.length - c.resultAt + end - start;
   const count = replyCount(c, ++c.replyElements);
-  if (replyBytes > c.replyBytesMax) throw REPLY_TOO_LARGE;
+  checkReplyBytes(c, end - start);
   if (count > 1 && replyBytes + FRAMING_BYTES * count > c.popBytesMax) throw REPLY_TOO_LARGE;
   putBytes(c.out, bytes, start, end);
   c.work.shortenSlice(stepsForBytes(end - start));
@@ -371,6 +371,8 @@ export function* runRandomMembers<M extends Members>(
   const members = c.open(1, type);
   const { size } = members;
   if (size === 0) return args.count === 2 ? putNil(out) : putArray(out, 0);
+  // A short request can ask for any number of repetitions, so their size stays limited.
+  if (exact < 0) c.streams = null;
   const count = replyCount(c, exact < 0 ? -Number(exact) : Math.min(size, Number(exact)));
   const put = hasValues ? putPair : putMember;
   if (args.count > 2) (hasValues ? putPairs : putArray)(out, count);

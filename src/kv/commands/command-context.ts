@@ -27,10 +27,10 @@ import {
   slicedReplyBytesMaxOf,
   Tag,
   WRONG_TYPE,
-  type StreamOpener,
 } from '../encoding/result.js';
 import { chargeLimit, isLargestBudget, isNearlyFull } from '../eviction/budget.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
+import type { ResultStreamer } from '../result-streamer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import { seedOf, type RequestClock } from '../state/request-clock.js';
@@ -133,13 +133,20 @@ export interface LocalState {
   /** Gives this replica's reads different random numbers than other replicas' reads. It is below 2^32. */
   readonly readSalt: number;
   /** Null if long results can't be streamed. */
-  readonly streams: StreamOpener | null;
+  readonly streams: ResultStreamer | null;
 }
 
 /** What is needed to append a collection's elements to a result. */
 export type ReplyContext = Pick<
   CommandContext,
-  'out' | 'work' | 'resultAt' | 'replyElements' | 'replyElementsMax' | 'replyBytesMax' | 'popBytesMax'
+  | 'out'
+  | 'work'
+  | 'streams'
+  | 'resultAt'
+  | 'replyElements'
+  | 'replyElementsMax'
+  | 'replyBytesMax'
+  | 'popBytesMax'
 >;
 
 /**
@@ -204,10 +211,8 @@ export class CommandContext implements CollectionHost {
   isPop = false;
   /** Whether the request has `HeaderFlag.sliced`. */
   isSliced = false;
-  /** Set if the request is a single read, whose result may be streamed. */
-  streams: StreamOpener | null = null;
-  /** With `streams`, a longer result is streamed if possible. It is lower in a part of a cross-shard read. */
-  wholeBytesMax = Infinity;
+  /** Set if the running command is a read whose result may be streamed. The command may clear it. */
+  streams: ResultStreamer | null = null;
   /** In the context of a scratch state (transactions/remote-keys.ts), the context of the shard's own state. */
   outer: CommandContext | null = null;
   /** Whether the running command must run even when memory is full (its definition has `growth: null`). */
@@ -247,19 +252,22 @@ export class CommandContext implements CollectionHost {
     this.versionBefore = this.state.lastVersion;
     this.script = this.streams = null;
     this.isSliced = false;
-    this.wholeBytesMax = Infinity;
     this.largeScratch = null;
     this.state.isDraining = false;
     // The replica's own ticks may coincide with the shard's, so they need another salt.
     const { local } = this;
     this.salt = local !== null && this.ownClock === null ? local.readSalt : this.state.ownership.firstSlot;
     if (local === null) this.isSeeded = false;
-    else this.aheadOfWallMs = local.aheadOfWallMs;
+    else {
+      this.aheadOfWallMs = local.aheadOfWallMs;
+      local.streams?.beginRequest();
+    }
   }
 
   /** Called when a paused request will never be resumed. */
   abandonPart(): void {
     this.onAbandoned?.();
+    this.local?.streams?.discard();
     this.guard = null;
     this.ignoresLimits = false;
     this.ownClock = null;
@@ -725,7 +733,7 @@ export class CommandContext implements CollectionHost {
       rejectOverLimit(valueTooLongText(this.valueBytesMax));
   }
 
-  /** The size limit of a request's result, or of a result that a script receives. */
+  /** The size limit of a request's result, or of a result that a script receives. With `streams`, it may be exceeded. */
   get replyBytesMax(): number {
     const { limits } = this.state;
     if (!this.isSliced || this.script !== null) return limits.replyBytesMax;
@@ -737,6 +745,7 @@ export class CommandContext implements CollectionHost {
 
   /** The limit on the elements of the running command's result. Undoing a pop takes one event loop turn. */
   get replyElementsMax(): number {
+    if (this.streams !== null) return Infinity;
     const isSliced = this.isSliced && this.script === null && !this.isPop;
     return isSliced ? this.state.limits.slicedReplyBytesMax / ELEMENT_BYTES_MIN : REPLY_ELEMENTS_MAX;
   }

@@ -43,7 +43,7 @@ import {
   type Arguments,
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
-import { KvError, putError, putNil, putOk, REPLY_TOO_LARGE, Tag } from '../encoding/result.js';
+import { KvError, putError, putNil, putOk, Tag } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import type { Collection } from '../types/collection.js';
 import { valueTypeNamed, valueTypeWithCode } from '../types/value-types.js';
@@ -57,6 +57,7 @@ import {
 } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 import { addElement, estimateCharge, publish, stepsForElement } from './copies.js';
+import { checkReplyBytes } from './streamed-result.js';
 import { appendInPieces } from '../long-values.js';
 
 const RDB_VERSION = 10;
@@ -111,7 +112,7 @@ function* runDump(c: CommandContext): Pausable<void> {
     }
   } else {
     for (const _ of putCollection(out, type.name, chargedElements(c, c.openFound(1, type)))) {
-      if (out.length - start > c.replyBytesMax) throw REPLY_TOO_LARGE;
+      checkReplyBytes(c);
       c.state.work.shortenSlice(LAYOUT_STEPS);
       if (c.shouldPause()) yield;
     }

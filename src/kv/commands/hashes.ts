@@ -20,7 +20,7 @@ import {
 } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { ABSENT, HASH, type Hash } from '../types/members.js';
-import type { RemainingWork } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import {
   ADDS,
   addsElements,
@@ -61,11 +61,37 @@ function putValueOrNil(c: CommandContext, hash: Hash, fieldAt: number): void {
 function runHmget(c: CommandContext): RemainingWork {
   const hash = c.open(1, HASH);
   putArray(c.out, c.args.count - 2);
-  return c.repeat(hash, 2, c.args.count, putValueOrNil, doNothing);
+  return c.repeat(hash, 2, c.args.count, putNextValue, finishHmget);
 }
 
-function doNothing(): void {
-  // The result is complete.
+/** Returns false if the result is long, and can be streamed. `c.count` counts the fields that it has so far. */
+function putNextValue(c: CommandContext, hash: Hash, fieldAt: number): boolean {
+  if (c.streams !== null && c.out.length - c.resultAt > c.streams.wholeBytesMax && !hash.isPacked)
+    return false;
+  putValueOrNil(c, hash, fieldAt);
+  c.count++;
+  return true;
+}
+
+function finishHmget(c: CommandContext, hash: Hash): RemainingWork {
+  if (c.count < c.args.count - 2) return streamValues(c, hash, 2 + c.count);
+}
+
+/** A stream has neither the arguments nor the shard's hash function, so it reads the fields by their ranks. */
+function* streamValues(c: CommandContext, hash: Hash, firstAt: number): Pausable<void> {
+  const ranks = new Int32Array(c.args.count - firstAt);
+  c.streams?.countBuffer(ranks.byteLength);
+  for (let i = 0; i < ranks.length; i++) {
+    ranks[i] = findArgument(c, hash, firstAt + i);
+    if (c.shouldPause()) yield;
+  }
+  yield* (
+    putOrStream(c, hash, ranks.length, (reply, fields, i) => {
+      if (ranks[i] === ABSENT) return putNil(reply.out);
+      fields.read(ranks[i] as number);
+      putValue(reply, fields);
+    }) ?? []
+  );
 }
 
 const putValueInOrder = inOrder(putValue);

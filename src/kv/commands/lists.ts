@@ -17,7 +17,6 @@ import {
   putNil,
   putNullArray,
   putOk,
-  REPLY_TOO_LARGE,
 } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { LIST, type List } from '../types/list.js';
@@ -45,7 +44,7 @@ import {
 import type { CommandContext, ReplyContext } from './command-context.js';
 import { countedKeys, key, type CommandDefinition, type Push } from './command.js';
 import { beginCounted, setCount } from './stream-arguments.js';
-import { putOrStream } from './streamed-result.js';
+import { checkReplyBytes, putOrStream } from './streamed-result.js';
 
 const ENDS = ['left', 'right'] as const;
 
@@ -302,7 +301,7 @@ function* runLpos(c: CommandContext): Pausable<void> {
   const begunAt = count === null ? 0 : beginCounted(c);
   const matches = yield* forEachMatch(c, list, 2, search, (index) => {
     replyCount(c, ++c.replyElements);
-    if (out.length - c.resultAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
+    checkReplyBytes(c);
     putInt(out, index);
     c.work.spend(2);
   });

@@ -2,19 +2,20 @@
  * MGET. Strings have no old versions that a slow client could read. So if the result is too large to be built whole, the
  * values are copied to a temporary list, which is then streamed (docs/decisions/0133-streamed-replies.md).
  */
-import { EMPTY_BYTES } from '../../base/index.js';
-import {
-  ARRAY_HEAD_BYTES,
-  putArray,
-  putNil,
-  REPLY_TOO_LARGE,
-  type StreamOpener,
-} from '../encoding/result.js';
+import { ByteReader, EMPTY_BYTES } from '../../base/index.js';
+import { ARRAY_HEAD_BYTES, putArray, putNil, REPLY_TOO_LARGE, Tag } from '../encoding/result.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
+import type { ResultStreamer } from '../result-streamer.js';
 import { STRING_TYPE } from '../table/item.js';
 import { chargeOfRecord } from '../table/tree.js';
 import { LIST } from '../types/list.js';
-import { BudgetExceededError, stepsForBytes, type Pausable, type RemainingWork } from '../work-budget.js';
+import {
+  BudgetExceededError,
+  stepsForBytes,
+  stepsForLookup,
+  type Pausable,
+  type RemainingWork,
+} from '../work-budget.js';
 import { putElement } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { putOrStream } from './streamed-result.js';
@@ -30,7 +31,9 @@ function findValue(c: CommandContext, keyAt: number, isSampled: boolean): boolea
 
 function fitsResult(c: CommandContext): boolean {
   const bytes = c.out.length - c.resultAt - ARRAY_HEAD_BYTES + c.foundLength;
-  return bytes <= c.replyBytesMax && (bytes <= c.wholeBytesMax || c.streams === null);
+  return (
+    bytes <= c.replyBytesMax && (c.streams === null || c.out.length + c.foundLength <= c.streams.wholeEnd)
+  );
 }
 
 /** Returns false at a value that is long or doesn't fit. `c.count` counts the keys whose values are in the result. */
@@ -72,7 +75,7 @@ function* putRest(c: CommandContext): Pausable<void> {
  * Returns false if the node has no memory for the copy.
  * @throws REPLY_TOO_LARGE if the copy exceeds the work budget. A Redis connection then reads the keys in pages.
  */
-function* tryToStream(c: CommandContext, streams: StreamOpener): Pausable<boolean> {
+function* tryToStream(c: CommandContext, streams: ResultStreamer): Pausable<boolean> {
   try {
     return yield* streamValues(c, streams);
   } catch (error) {
@@ -80,20 +83,34 @@ function* tryToStream(c: CommandContext, streams: StreamOpener): Pausable<boolea
   }
 }
 
-function* streamValues(c: CommandContext, streams: StreamOpener): Pausable<boolean> {
+/**
+ * The length of a key's value. The lookup isn't charged, because a key in the cold tier earns the steps for only one,
+ * which copies its value.
+ */
+function peekLength(c: CommandContext, keyAt: number): number {
+  const { args, state } = c;
+  const [start, end] = [args.start(keyAt), args.end(keyAt)];
+  const exists = state.find(args.bytes, start, end, c.nowMs);
+  state.work.shortenSlice(stepsForLookup(end - start, state.lookupWasCold));
+  return exists && state.found.type === STRING_TYPE ? c.foundLength : 0;
+}
+
+function* streamValues(c: CommandContext, streams: ResultStreamer): Pausable<boolean> {
   const keyCount = c.args.count - 1;
-  let totalBytes = 0;
-  for (let i = 0; i < keyCount; i++) {
-    totalBytes += chargeOfRecord(findValue(c, 1 + i, i > c.count) ? c.foundLength : 0, false);
+  const written = new ByteReader(c.out.buffer, c.resultAt + ARRAY_HEAD_BYTES, c.out.length);
+  let totalBytes = written.remaining + c.count * chargeOfRecord(0, false);
+  for (let i = c.count; i < keyCount; i++) {
+    totalBytes += chargeOfRecord(peekLength(c, 1 + i), false);
     if (!streams.canKeep(totalBytes)) return false;
     if (c.shouldPause()) yield;
   }
-  c.work.ensure(stepsForBytes(totalBytes));
   const values = c.create(LIST);
   const isFound = new Uint8Array(keyCount);
   for (let i = 0; i < keyCount; i++) {
-    isFound[i] = findValue(c, 1 + i, false) ? 1 : 0;
-    const value = isFound[i] === 1 ? c.foundValue : EMPTY_BYTES;
+    const isWritten = i < c.count;
+    isFound[i] = (isWritten ? written.u8() === Tag.bytes : findValue(c, 1 + i, i > c.count)) ? 1 : 0;
+    const value = isFound[i] === 0 ? EMPTY_BYTES : isWritten ? written.view(written.u32()) : c.foundValue;
+    c.work.ensure(stepsForBytes(value.length));
     values.insert(i, value, 0, value.length);
     c.builtBytes = values.charge;
     // Other reads may have taken the memory during a pause.

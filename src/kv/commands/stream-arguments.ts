@@ -223,10 +223,7 @@ export function putEntry(c: ReplyContext, stream: Stream, index: number): void {
   setCount(c, begunAt, count);
 }
 
-/**
- * An array of `count` entries from the index `first` on, in the direction of `step`. Unless the array is the end of the
- * result, clear `c.streams` first.
- */
+/** An array of `count` entries from the index `first` on, in the direction of `step`. */
 export function* putEntries(
   c: CommandContext,
   stream: Stream,

@@ -247,7 +247,6 @@ function* describeStream(c: CommandContext, stream: Stream): Pausable<void> {
   putId(c, stream.firstId);
   if (isFull) {
     putString(out, 'entries');
-    c.streams = null;
     yield* putEntries(c, stream, 0, Math.min(size, countMax));
     putString(out, 'groups');
     return yield* putRanks(c, groups.groupRanks(), (rank) =>

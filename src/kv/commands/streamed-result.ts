@@ -1,10 +1,11 @@
 /**
- * A read whose result is produced in slices, as its client asks for them (docs/decisions/0133-streamed-replies.md). It
- * holds one version of its collection, which shares its pages with the stored collection until that changes. It needs
- * nothing else from its shard.
+ * Elements of a result that are produced in slices, as the client asks for them (docs/decisions/0133-streamed-replies.md).
+ * They come from one version of their collection, which shares its pages with the stored collection until that changes.
+ * They need nothing else from their shard.
  */
-import { ByteWriter, copyBytes } from '../../base/index.js';
-import { REPLY_TOO_LARGE, type ResultSource } from '../encoding/result.js';
+import { ByteWriter } from '../../base/index.js';
+import { REPLY_TOO_LARGE } from '../encoding/result.js';
+import type { ElementRun, ResultStreamer } from '../result-streamer.js';
 import { Item } from '../table/item.js';
 import type { Forest } from '../table/tree.js';
 import { takeCollection, type Collection, type ValueType } from '../types/collection.js';
@@ -18,11 +19,12 @@ export type PutElement<C extends Collection> = (c: ReplyContext, collection: C, 
 /** This much of a result is written without pausing, and so without a generator. */
 const SHORT_RESULT_COUNT_MAX = 128;
 const SHORT_RESULT_BYTES_MAX = 16 * 1024;
+/** How long it takes to keep a version of a collection. A transaction may do that for each of its commands. */
+const CLONE_STEPS = 1000;
 
 /**
- * Appends `count` elements, from the index `first` on in the direction of `step`. They must be the end of the command's
- * result. If they are many and the caller accepts slices, it replaces the whole result with the handle of a stream
- * instead. Returns the remaining work, if there is any.
+ * Appends `count` elements, from the index `first` on in the direction of `step`. If they are many and the result may be
+ * streamed, it leaves them to the stream instead. Returns the remaining work, if there is any.
  */
 export function putOrStream<C extends Collection>(
   c: CommandContext,
@@ -34,16 +36,26 @@ export function putOrStream<C extends Collection>(
 ): Pausable<void> | undefined {
   const { out, builtBytes } = c;
   // If the node can't keep a collection that was built for this read, it would drop it in the middle of the reply.
-  if (collection.isPacked || (builtBytes > 0 && c.streams?.canKeep(builtBytes) === false)) c.streams = null;
-  if (c.streams === null && count > c.replyElementsMax) throw REPLY_TOO_LARGE;
+  const canKeep = !collection.isPacked && (builtBytes === 0 || c.streams?.canKeep(builtBytes) === true);
+  const streams = canKeep ? c.streams : null;
+  if (count > c.replyElementsMax) throw REPLY_TOO_LARGE;
   const headEnd = out.length;
   for (let position = 0; position < count; position++) {
     const isLong = count > SHORT_RESULT_COUNT_MAX || out.length - headEnd > SHORT_RESULT_BYTES_MAX;
-    if (isLong || needsStream(c, collection, count))
-      return putRest(c, collection, count, byPosition(put, first, step), headEnd, position);
+    if (isLong || streams?.shouldOmit(headEnd, sizeOf(c, collection, count, headEnd)) === true)
+      return putRest(c, streams, collection, count, byPosition(put, first, step), headEnd, position);
     put(c, collection, (first + step * position) | 0);
   }
   return undefined;
+}
+
+/**
+ * Call it while a command writes a result that may be long, and before it appends `addedBytes` more.
+ * @throws REPLY_TOO_LARGE
+ */
+export function checkReplyBytes(c: ReplyContext, addedBytes = 0): void {
+  const length = c.out.length + addedBytes;
+  if (length - c.resultAt > c.replyBytesMax && c.streams?.growTo(length) !== true) throw REPLY_TOO_LARGE;
 }
 
 /** Returns a function that takes an element's position in the result, instead of its index. */
@@ -51,31 +63,26 @@ function byPosition<C extends Collection>(put: PutElement<C>, first: number, ste
   return (c, collection, position) => put(c, collection, (first + step * position) | 0);
 }
 
-function needsStream(
-  { streams, out, resultAt, wholeBytesMax }: CommandContext,
-  collection: Collection,
-  count: number,
-): boolean {
-  if (streams === null) return false;
-  const bytes = Math.max((collection.charge / collection.size) * count, out.length - resultAt);
-  return bytes > Math.min(wholeBytesMax, streams.wholeBytesMax);
+/** Estimates the size of `count` elements, of which some may have been written from `headEnd` on. */
+function sizeOf({ out }: CommandContext, collection: Collection, count: number, headEnd: number): number {
+  return Math.max((collection.charge / collection.size) * count, out.length - headEnd);
 }
 
 function* putRest<C extends Collection>(
   c: CommandContext,
+  streams: ResultStreamer | null,
   collection: C,
   count: number,
   put: PutElement<C>,
   headEnd: number,
   from: number,
 ): Pausable<void> {
-  const { out, resultAt } = c;
   for (let position = from; position < count; position++) {
     if (c.shouldPause()) yield;
-    if (needsStream(c, collection, count)) {
-      const source = new StreamedResult(copyBytes(out.buffer, resultAt, headEnd), collection, count, put);
-      out.length = resultAt;
-      return c.streams?.open(source, out, c.builtBytes);
+    if (streams?.shouldOmit(headEnd, sizeOf(c, collection, count, headEnd)) === true) {
+      c.out.length = headEnd;
+      c.work.shortenSlice(CLONE_STEPS);
+      return streams.omit(new ClonedElements(collection, count, put), c.builtBytes);
     }
     put(c, collection, position);
   }
@@ -87,11 +94,11 @@ const work = new WorkBudget();
 const HOST = hostForReading(work);
 const NO_WRITER = new ByteWriter(0);
 
-class StreamedResult<C extends Collection> implements ResultSource, ReplyContext {
+class ClonedElements<C extends Collection> implements ElementRun, ReplyContext {
   readonly forest: Forest;
-  readonly heldBytes = 0;
   out = NO_WRITER;
   readonly work = work;
+  readonly streams = null;
   readonly resultAt = 0;
   replyElements = 0;
   readonly replyElementsMax = Infinity;
@@ -100,11 +107,9 @@ class StreamedResult<C extends Collection> implements ResultSource, ReplyContext
   private readonly type: ValueType<C>;
   private readonly item = new Item();
 
-  /** `head` is the part of the result before the elements. */
   constructor(
-    private readonly head: Uint8Array,
     collection: C,
-    private readonly count: number,
+    readonly count: number,
     private readonly put: PutElement<C>,
   ) {
     this.type = collection.type as ValueType<C>;
@@ -113,9 +118,7 @@ class StreamedResult<C extends Collection> implements ResultSource, ReplyContext
     this.item.setForest(this.type.code, this.forest);
   }
 
-  read(first: number, bytesEnough: number, out: ByteWriter): number {
-    const endBytes = out.length + bytesEnough;
-    if (first === 0) out.bytes(this.head);
+  read(first: number, endBytes: number, out: ByteWriter): number {
     work.reset(SLICE_STEPS_MAX);
     this.out = out;
     this.replyElements = 0;
@@ -126,9 +129,5 @@ class StreamedResult<C extends Collection> implements ResultSource, ReplyContext
     collection.close();
     this.out = NO_WRITER;
     return position;
-  }
-
-  close(): void {
-    this.forest.release();
   }
 }

@@ -264,7 +264,6 @@ function* runXread(c: CommandContext): Pausable<void> {
   const { firstAt, keyCount, countMax } = readOptionsOf(args, false);
   const begunAt = beginCounted(c, putTable);
   let served = 0;
-  if (keyCount > 1) c.streams = null;
   for (let at = firstAt; at < firstAt + keyCount; at++) {
     const stream = findStream(c, at);
     if (isWord(args, at + keyCount, '>'))

@@ -178,8 +178,16 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  * - `sliced`: the caller sends long replies to its client in slices. A read may then return the handle of a stream, and
  *   other results may be larger (docs/decisions/0133-streamed-replies.md). It has no effect on a nested command. On
  *   the ops of a cross-shard transaction, it applies to the whole part.
+ * - `streamed`: a `readTransaction` or `readPart` may return handles too. A single read needs only `sliced`.
  */
-export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8, batch: 16, sliced: 32 } as const;
+export const HeaderFlag = {
+  withVersion: 2,
+  session: 4,
+  nodeSession: 8,
+  batch: 16,
+  sliced: 32,
+  streamed: 64,
+} as const;
 const HEADER_FLAGS = Object.values(HeaderFlag).reduce((all: number, flag) => all | flag, 0);
 /** The length of a header without session fields. */
 export const COMMAND_HEADER_BYTES = 4;
@@ -213,6 +221,15 @@ export function allowSlices(bytes: Uint8Array, commandStart: number): void {
 
 export function isSliced(bytes: Uint8Array, commandStart: number): boolean {
   return ((bytes[commandStart + 1] as number) & HeaderFlag.sliced) !== 0;
+}
+
+/** Sets `HeaderFlag.streamed`. */
+export function allowStreams(request: Uint8Array): void {
+  (request[1] as number) |= HeaderFlag.streamed;
+}
+
+export function isStreamed(bytes: Uint8Array, commandStart: number): boolean {
+  return ((bytes[commandStart + 1] as number) & HeaderFlag.streamed) !== 0;
 }
 
 /** Sets `HeaderFlag.batch`. */

@@ -407,12 +407,17 @@ export function releaseResult(w: ByteWriter): void {
   w.reset();
 }
 
-/** A result that can be read in slices. The first slice is at position 0. */
+/**
+ * A result that can be read in slices. The first slice is at position 0. Unless the source has `heldBytes`, a slice ends
+ * between two elements, or is one piece of a long string. Each byte of such a string has one position.
+ */
 export interface ResultSource {
-  /** The version of a collection that the source holds, if any. */
-  readonly forest: Forest | null;
-  /** The result's size if the source holds all of it, and otherwise 0. */
+  /** The versions of collections that the source holds. */
+  readonly forests: readonly Forest[];
+  /** The result's size if its reader fetches all of it at once, and otherwise 0. */
   readonly heldBytes: number;
+  /** Any other memory that the source holds until its client has read it. */
+  readonly bufferBytes: number;
   /** Appends a slice of about `bytesEnough` bytes, and returns the position of the next one. */
   read(position: number, bytesEnough: number, out: ByteWriter): number;
   close(): void;
@@ -422,10 +427,14 @@ export interface ResultSource {
 export interface StreamOpener {
   /** A result up to this size isn't streamed. */
   readonly wholeBytesMax: number;
-  /** Whether the node has memory for a collection of this size that only a source uses. */
-  canKeep(builtBytes: number): boolean;
-  /** Appends the handle with which the source can be read. `builtBytes` is 0 if its collection is a stored one. */
-  open(source: ResultSource, out: ByteWriter, builtBytes: number): void;
+  readonly sliceBytes: number;
+  /** Whether the node has free memory for collections that only a source uses, and for that source's buffers. */
+  canKeep(builtBytes: number, bufferBytes: number): boolean;
+  /** Whether a result of this size may be buffered now. While little else is buffered, any size may. */
+  hasRoomFor(bytes: number): boolean;
+  /** Appends the source's handle, and returns its ID. `builtBytes` is 0 if its collections are stored ones. */
+  open(source: ResultSource, out: ByteWriter, builtBytes: number): number;
+  close(id: number): void;
 }
 
 export interface StreamHandle {
@@ -452,6 +461,11 @@ export function readStreamHandle(bytes: Uint8Array, start: number): StreamHandle
 /** The memory that the receiver of a result has to hold. A joined stream includes the pieces that weren't streamed. */
 export function heldBytesOf(bytes: Uint8Array, start: number, end: number): number {
   return end - start + (bytes[start] === Tag.stream ? readStreamHandle(bytes, start).wholeBytes : 0);
+}
+
+/** Whether a result with this tag consists of a 32-bit length and that many bytes. */
+export function isStringTag(tag: number): boolean {
+  return tag === Tag.bytes || tag === Tag.reply;
 }
 
 /** How many results each item of a collection with this tag has. 0 if the tag isn't a collection's. */

@@ -31,7 +31,7 @@ import {
 import {
   beginCommand,
   HeaderFlag,
-  isSliced,
+  isStreamed,
   malformed,
   NESTED_LENGTH_BYTES,
   Op,
@@ -68,7 +68,7 @@ export const PartFlag = {
   drains: 8,
   /** All requests of the batch have the same keys in this shard, so it waits for locks as long as one request would. */
   sameKeys: 16,
-  /** The part's calls only lock their keys, and return OK. The transaction then reads the keys with `readPart`. */
+  /** The part's calls, also in transactions, only lock their keys. The transaction then reads the keys with `readPart`. */
   locksOnly: 32,
 } as const;
 
@@ -140,12 +140,12 @@ export function beginDecide(w: ByteWriter, head: PartHead, participants: readonl
  * Starts a `readPart`. Call `appendCommand` next for each request. The result is the part's failure, or
  * `array [the part's result, the encoded ReadStamp, handle…]`.
  *
- * Unless `shardCount` is 0, the request has `HeaderFlag.sliced`, and that many shards share the limit on a whole result.
- * Beyond its share, the part's calls return streams. Their handles are repeated at the end, where `handlesOfPart` finds
- * them without parsing the rest.
+ * Unless `shardCount` is 0, the request has `HeaderFlag.streamed`, and that many shards share the limit on a whole result.
+ * Beyond its share, the part's commands return streams, also inside a transaction. Their handles are repeated at the end,
+ * where `handlesOfPart` finds them without parsing the rest.
  */
 export function beginReadPart(w: ByteWriter, shardCount = 0): void {
-  beginCommand(w, Op.readPart, shardCount === 0 ? 0 : HeaderFlag.sliced);
+  beginCommand(w, Op.readPart, shardCount === 0 ? 0 : HeaderFlag.streamed);
   if (shardCount !== 0) w.u16(shardCount);
 }
 
@@ -229,7 +229,7 @@ export function isStepOfRead(bytes: Uint8Array, start: number, end: number): boo
 /** Where the part of a `prepare`, `decide` or `readPart` begins. It may be past `end` if the request is malformed. */
 export function partAt(bytes: Uint8Array, start: number, end: number): number {
   const at = operandsAt(bytes, start);
-  if (bytes[start] === Op.readPart) return isSliced(bytes, start) ? at + 2 : at;
+  if (bytes[start] === Op.readPart) return isStreamed(bytes, start) ? at + 2 : at;
   const countAt = at + HEAD_BYTES;
   if (bytes[start] === Op.prepare || countAt + 2 > end) return countAt + 4;
   return countAt + 2 + 4 * (((bytes[countAt] as number) << 8) | (bytes[countAt + 1] as number));

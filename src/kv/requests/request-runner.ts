@@ -21,6 +21,7 @@ import {
   isCall,
   isClientWrite,
   isSliced,
+  isStreamed,
   isSubjectToWorkSettings,
   isWriteOp,
   malformed,
@@ -40,6 +41,7 @@ import {
   Rejection,
   Tag,
 } from '../encoding/result.js';
+import { ClientMemoryFullError, type ResultStreamer } from '../result-streamer.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
 import type { ShardState } from '../state/shard-state.js';
 import { reclaimPages } from '../table/pages.js';
@@ -145,7 +147,9 @@ export class RequestRunner {
   /** The bytes that a paused request uses, including its result. 0 if no request is paused. */
   get memoryBytes(): number {
     if (this.rest === null) return 0;
-    return this.state.work.usedBytes + this.context.builtBytes + this.out.length - this.mark;
+    const { builtBytes, local } = this.context;
+    const resultBytes = this.out.length - this.mark + (local?.streams?.memoryBytes ?? 0);
+    return this.state.work.usedBytes + builtBytes + resultBytes;
   }
 
   /** Drops a paused request without undoing it. Later requests run on `state`. */
@@ -253,7 +257,7 @@ export class RequestRunner {
       case Op.transaction:
       case Op.readTransaction:
         if (!isBatch(bytes, start)) context.usedKeys.begin(state.placements);
-        return runTransaction(context, op === Op.readTransaction, this.scripts);
+        return this.transaction(op === Op.readTransaction, isStreamed(bytes, start));
       case Op.eval:
       case Op.evalRead:
         return runEval(context, op === Op.evalRead, this.scripts, null);
@@ -314,7 +318,7 @@ export class RequestRunner {
       case Op.forget:
         return this.parts.forget();
       case Op.readPart:
-        return this.parts.read(isBatch(bytes, start));
+        return this.parts.read(isBatch(bytes, start), isStreamed(bytes, start));
       case Op.validate:
         return this.parts.validate();
       case Op.skipVersions:
@@ -351,14 +355,33 @@ export class RequestRunner {
     const { remaining } = context.reader;
     if (remaining > SHORT_COMMAND_BYTES_MAX) context.work.onArguments(remaining);
     const command = readCall(context.reader, op, args);
+    let streams: ResultStreamer | null = null;
     if (wantsVersion && command !== undefined) {
       if (command.onlyKeyAt === 0) throw malformed(`${command.name} with a version`);
       this.versionedKeyAt = command.onlyKeyAt;
       context.storedVersion = -1;
       putArray(this.out, 2);
-    } else if (op === Op.callRead && context.isSliced) context.streams = context.local?.streams ?? null;
+    } else if (op === Op.callRead && context.isSliced) streams = this.beginStreaming();
     if (command?.needsOneShard === true) context.usedKeys.begin(this.state.placements);
-    return runCommand(context, command, args);
+    const rest = runCommand(context, command, args);
+    if (streams === null || (rest === undefined && !streams.isNeeded)) return rest;
+    return this.finishStreaming(streams, rest);
+  }
+
+  private transaction(isRead: boolean, mayStream: boolean): Pausable<void> {
+    const streams = isRead && mayStream ? this.beginStreaming() : null;
+    const rest = runTransaction(this.context, isRead, this.scripts);
+    return streams === null ? rest : this.finishStreaming(streams, rest);
+  }
+
+  private beginStreaming(): ResultStreamer | null {
+    const { context } = this;
+    return (context.streams = context.local?.streams?.begin(this.out) ?? null);
+  }
+
+  private *finishStreaming(streams: ResultStreamer, rest: RemainingWork): Pausable<void> {
+    if (rest !== undefined) yield* rest;
+    if (streams.isNeeded) yield* streams.finish(this.state.work);
   }
 
   /** Returns false, after writing the result, if the write is a duplicate or its session rejects it. */
@@ -419,6 +442,7 @@ export class RequestRunner {
     out.length = this.mark;
     this.versionedKeyAt = 0;
     this.state.draft.release();
+    this.context.local?.streams?.discard();
     if (error instanceof BudgetExceededError && this.context.local === null) {
       // The state must not depend on where the request was stopped, but the next one needs a different first tick.
       this.state.clock.lastUs = this.clockBeforeUs;
@@ -435,6 +459,7 @@ export class RequestRunner {
     this.isInSession = false;
     if (error instanceof LockConflict) putError(out, KvError.locked);
     else if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
+    else if (error instanceof ClientMemoryFullError) putFailed(out, 'OVERLOADED', error.message, 0);
     else if (error instanceof ArgumentError) putErrorText(out, error.text);
     else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
     else throw error;

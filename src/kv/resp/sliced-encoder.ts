@@ -35,11 +35,12 @@ export class SlicedEncoder {
 
   /**
    * Continues until `w` has about `endBytes` bytes, the result is complete, or the reader is empty. The reader may end
-   * between any two elements. Adds to the encoder's counts of values and nulls.
+   * between any two elements, or inside a string. Adds to the encoder's counts of values and nulls.
    */
   encode(w: ByteWriter, endBytes: number, reader: ByteReader, encoder: ResultEncoder): void {
     while (w.length < endBytes && reader.remaining > 0 && !this.isDone) {
-      if (this.rawBytes > 0) this.copy(w, Math.min(this.rawBytes, endBytes - w.length), reader);
+      if (this.rawBytes > 0)
+        this.copy(w, Math.min(this.rawBytes, endBytes - w.length, reader.remaining), reader);
       else if (this.scriptBytes > 0) this.convertScriptReply(w, endBytes - w.length, reader);
       else this.encodeNext(w, reader, encoder);
     }

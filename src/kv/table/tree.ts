@@ -662,11 +662,11 @@ export class Forest {
 const MEASURED_PAGES_PER_STEP = 1024;
 
 /**
- * Returns how many bytes each forest would free, if the forests were released in this order. It visits only the pages
+ * Returns how many bytes each group of forests would free, if they were released in this order. It visits only the pages
  * that would be freed, and yields regularly. The forests must not be changed or released until it has finished. Pages
  * that other forests release in the meantime may be left out.
  */
-export function* bytesOnlyHeldBy(forests: readonly (Forest | null)[]): Generator<undefined, number[]> {
+export function* bytesOnlyHeldBy(groups: readonly (readonly Forest[])[]): Generator<undefined, number[]> {
   /** For each shared block, how many of its references would have been released. */
   const released = new Map<number, number>();
   const pages: number[] = [];
@@ -680,9 +680,12 @@ export function* bytesOnlyHeldBy(forests: readonly (Forest | null)[]): Generator
   };
   const sizes: number[] = [];
   let pageCount = 0;
-  for (const forest of forests) {
+  for (const forests of groups) {
     freedBytes = 0;
-    for (const { root } of forest?.trees ?? []) if (root !== NO_BLOCK) visit(root, PAGE_BYTES, false);
+    for (const { trees } of forests) {
+      for (const { root } of trees) if (root !== NO_BLOCK) visit(root, PAGE_BYTES, false);
+      if (++pageCount % MEASURED_PAGES_PER_STEP === 0) yield;
+    }
     while (pages.length > 0) {
       probed.open(pages.pop() as number).forEachReference(visit);
       if (++pageCount % MEASURED_PAGES_PER_STEP === 0) yield;

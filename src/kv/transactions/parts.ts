@@ -45,7 +45,8 @@ import {
   Tag,
 } from '../encoding/result.js';
 import { PartFlag, readPartHead, readShards, readTransactionId } from '../encoding/transaction-encoding.js';
-import { runTransaction } from './transaction.js';
+import { runTransaction, type TransactionMode } from './transaction.js';
+import type { ResultStreamer } from '../result-streamer.js';
 import { runEval, type ScriptRunner } from '../scripts/script-runner.js';
 import { RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
@@ -81,10 +82,9 @@ export class PartRunner {
   private flags = 0;
   /** A further limit on the running part's result. */
   private replyBytesMax = Infinity;
-  /** If the running part's calls may return streams, the output position beyond which they do. Otherwise -1. */
-  private streamsFrom = -1;
-  /** Where the output has the handles of those streams. */
-  private handlePositions: number[] = [];
+  private isInBatch = false;
+  /** Set if the running part's commands may return streams. */
+  private streams: ResultStreamer | null = null;
 
   constructor(
     private readonly c: CommandContext,
@@ -188,19 +188,20 @@ export class PartRunner {
   }
 
   /** Runs a part of a read-only transaction without taking locks. See `beginReadPart`. */
-  *read(isInBatch: boolean): Pausable<void> {
+  *read(isInBatch: boolean, mayStream: boolean): Pausable<void> {
     this.setLimits(isInBatch);
     const { c, state } = this;
     const { out } = c;
     const mark = out.length;
     const keys = new ReadCollector(state);
-    if (c.isSliced)
-      this.streamsFrom = mark + Math.floor(state.limits.replyBytesMax / Math.max(1, c.reader.u16()));
+    const shardCount = mayStream ? Math.max(1, c.reader.u16()) : 0;
+    const streams = (this.streams = mayStream ? (c.local?.streams ?? null) : null);
+    if (streams !== null) streams.wholeEnd = mark + Math.floor(state.limits.replyBytesMax / shardCount);
     this.flags = PartFlag.read;
     c.guard = keys;
     try {
       putArray(out, 2);
-      if (!(yield* this.runPart(c, mark))) return;
+      if (!(yield* this.runPart(c, mark))) return streams?.discard();
     } finally {
       c.guard = null;
     }
@@ -213,8 +214,9 @@ export class PartRunner {
     stamp.u8(keys.isWholeShard ? 1 : 0);
     for (const lock of keys.locks) stamp.u32(lock);
     putBytes(out, stamp.view());
-    for (const at of this.handlePositions) out.bytes(out.buffer, at, at + STREAM_HANDLE_BYTES);
-    out.putU32(mark + 1, 2 + this.handlePositions.length);
+    const handles = streams?.handles ?? [];
+    for (const { at } of handles) out.bytes(out.buffer, at, at + STREAM_HANDLE_BYTES);
+    out.putU32(mark + 1, 2 + handles.length);
   }
 
   /**
@@ -238,8 +240,8 @@ export class PartRunner {
    */
   private setLimits(isInBatch: boolean): void {
     this.replyBytesMax = isInBatch ? BATCH_REPLY_BYTES_MAX : Infinity;
-    this.streamsFrom = -1;
-    if (this.handlePositions.length > 0) this.handlePositions = [];
+    this.isInBatch = isInBatch;
+    this.streams = null;
     if (!isInBatch) return;
     const { work } = this.state;
     const { sliceStepsLeft } = work;
@@ -379,6 +381,8 @@ export class PartRunner {
     if (state.readOnly.isOn && !c.ignoresLimits && isClientWrite(buffer, start, end)) throw READ_ONLY;
     beginNested(c, databaseOf(buffer, start), isWrite);
     c.resetRandom();
+    const streams = isCall(op) || isTransaction(op) ? (this.streams?.begin(c.out) ?? null) : null;
+    c.streams = streams;
     if (isCall(op)) {
       if ((this.flags & PartFlag.drains) !== 0) c.beginDraining();
       state.isDraining = (this.flags & PartFlag.drains) !== 0;
@@ -389,14 +393,9 @@ export class PartRunner {
           yield* checkManyKeys(c, command, c.decodedArgs);
         return putOk(c.out);
       }
-      const resultAt = c.out.length;
-      c.streams = this.streamsFrom < 0 ? null : (this.c.local?.streams ?? null);
-      c.wholeBytesMax = Math.max(0, this.streamsFrom - resultAt);
       const rest = runCommand(c, command, c.decodedArgs);
       if (rest !== undefined) yield* rest;
-      c.streams = null;
-      if (c.out.buffer[resultAt] === Tag.stream) this.handlePositions.push(resultAt);
-    } else if (isTransaction(op)) yield* runTransaction(c, !isWrite, this.scripts);
+    } else if (isTransaction(op)) yield* runTransaction(c, !isWrite, this.scripts, this.modeIn(c));
     else if (isScript(op)) yield* runEval(c, !isWrite, this.scripts, null);
     else if ((op === Op.withRemoteKeys || op === Op.readWithRemoteKeys) && c === this.c)
       yield* runWithRemoteKeys(c, this.state, isBatch(buffer, start), {
@@ -405,6 +404,14 @@ export class PartRunner {
       });
     else throw malformed(`op ${op} in a part`);
     c.closeCollections();
+    if (streams?.isNeeded === true) yield* streams.finish(state.work);
+  }
+
+  /** A transaction with remote keys isn't divided, so nobody takes its result apart. */
+  private modeIn(c: CommandContext): TransactionMode {
+    if ((this.flags & PartFlag.locksOnly) !== 0) return 'locks';
+    if (this.isInBatch) return 'batch';
+    return c === this.c ? 'piece' : 'alone';
   }
 }
 

@@ -25,7 +25,16 @@ import {
   hasRequestFields,
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
-import { KvError, putArray, putError, putNil, Rejection } from '../encoding/result.js';
+import {
+  KvError,
+  putArray,
+  putError,
+  putNil,
+  putOk,
+  Rejection,
+  REPLY_TOO_LARGE,
+  Tag,
+} from '../encoding/result.js';
 import { forEachNested } from '../encoding/transaction-encoding.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
 import { ARGUMENT_STEPS, type Pausable, type RemainingWork } from '../work-budget.js';
@@ -35,12 +44,21 @@ const TOO_LARGE = new Rejection(KvError.transactionTooLarge);
 /** The cost of reading a nested command's header. */
 const CHECK_STEPS = 10;
 
+/**
+ * How a transaction runs inside a cross-shard transaction, whose coordinator may take its result apart.
+ * - `piece`: with `c.streams`, each command gets its own handle. Otherwise the caller may stream the whole result.
+ * - `batch`: a result that exceeds a batch's limits fails the request, which is then repeated alone.
+ * - `locks`: see `PartFlag.locksOnly`.
+ */
+export type TransactionMode = 'alone' | 'piece' | 'batch' | 'locks';
+
 export function* runTransaction(
   c: CommandContext,
   isRead: boolean,
   runner: ScriptRunner | null,
+  mode: TransactionMode = 'alone',
 ): Pausable<void> {
-  const { reader, state, out } = c;
+  const { reader, state, out, streams } = c;
   const { work } = state;
   const { buffer, end } = reader;
   let watched = reader.u32();
@@ -86,8 +104,12 @@ export function* runTransaction(
     if (hasRequestFields(buffer, start)) throw malformed('flags of a nested command');
     if (isRead && isWriteOp(op)) throw malformed('a write in a transaction of reads');
     beginNested(c, databaseOf(buffer, start), isWriteOp(op));
+    c.streams = isScript(op) ? null : mode === 'piece' ? (streams?.begin(out) ?? null) : streams;
     if (isScript(op)) return runEval(c, op === Op.evalRead, runner, scripts);
-    return runCommand(c, readCall(reader, op, c.decodedArgs), c.decodedArgs);
+    const command = readCall(reader, op, c.decodedArgs);
+    // Checking the keys has locked them. A command without keys locks the shard when it runs.
+    if (mode === 'locks' && command?.keys.length !== 0) return putOk(out);
+    return runCommand(c, command, c.decodedArgs);
   };
   putArray(out, count);
   let isFull = false;
@@ -101,11 +123,24 @@ export function* runTransaction(
       const rest = runNested(c, at - start, out, runNext);
       if (rest !== undefined) yield* rest;
       work.setHeapBytes(0);
+      if (out.buffer[resultAt] === Tag.error) {
+        if (mode === 'batch' && out.buffer[resultAt + 1] === KvError.tooLarge) throw REPLY_TOO_LARGE;
+        streams?.dropFrom(resultAt);
+      } else if (mode === 'piece' && streams !== null) {
+        c.streams?.streamIfBeyondShare();
+        if (streams.isNeeded) {
+          yield* streams.finish(work);
+          continue;
+        }
+      }
     }
-    isFull ||= out.length - mark > c.replyBytesMax;
+    isFull ||=
+      out.length - mark > c.replyBytesMax && (mode === 'piece' || streams?.growTo(out.length) !== true);
     if (isFull) {
       if (state.canRollBack) throw TOO_LARGE;
+      if (mode === 'batch') throw REPLY_TOO_LARGE;
       out.length = resultAt;
+      streams?.dropFrom(resultAt);
       putError(out, KvError.transactionTooLarge);
     }
     if (work.shouldPause) yield;

@@ -154,6 +154,32 @@ test('E334 an MGET is one version while others keep writing its keys, and a shar
   expectNothingLeft(world);
 });
 
+test('E364 a read-only transaction is one version while others keep writing its keys', async () => {
+  const world = filledWorld();
+  const reads = [A, C, A].map(({ list }) => ['LRANGE', list, '0', '-1']);
+  let isDone = false;
+  const write = async (via: Machine): Promise<void> => {
+    for (let i = 0; !isDone; i++) {
+      const changes = [A, C].map(({ list }) => ['LSET', list, '0', `v${i}`]);
+      await world.pipeline(via, [['MULTI'], ...changes, ['EXEC']], 0);
+    }
+  };
+  await world.play(async () => {
+    const writing = write(world.leaderOf(PARTICIPANT));
+    await world.sleep(100);
+    const replies = await world.pipeline(
+      bystanderOf(world),
+      [['MULTI'], ...reads, ['EXISTS', A.list, C.list], ['EXEC']],
+      0,
+    );
+    isDone = true;
+    await writing;
+    const list = `[${[/v\d+/.exec(replies.at(-1) ?? '')?.[0], ...members.slice(1)].join(' ')}]`;
+    expect(replies.at(-1)).toBe(`[${list} ${list} ${list} 2]`);
+  });
+  expectNothingLeft(world);
+});
+
 test('E334 an MGET runs again if recovery has released its locks', async () => {
   const world = filledWorld();
   const via = bystanderOf(world);

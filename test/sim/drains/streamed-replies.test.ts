@@ -40,12 +40,12 @@ const READS: Command[] = [
   ['ZUNION', '1', 'zset', 'WITHSCORES'],
   ['XRANGE', 'stream', '-', '+'],
   ['XREVRANGE', 'stream', '+', '-', 'COUNT', '200'],
-  ['XREAD', 'STREAMS', 'stream', '5'],
+  ['XREAD', 'STREAMS', 'stream', '{stream}none', 'stream', '5', '0', '250'],
+  ['XINFO', 'STREAM', 'stream', 'FULL', 'COUNT', '0'],
+  ['HMGET', 'hash', 'none', ...members.map((_, i) => `f${i}`)],
 ];
 /** These results are built whole, and are then sent in slices. */
 const WHOLE: Command[] = [
-  ['XINFO', 'STREAM', 'stream', 'FULL', 'COUNT', '0'],
-  ['XREAD', 'STREAMS', 'stream', '{stream}none', '5', '0'],
   [
     'EVAL',
     "return {redis.call('LRANGE', KEYS[1], 0, 30), false, {string.rep('x', 9000), 1, {}}}",
@@ -193,6 +193,12 @@ test("E310 if the reply's node dies, a reply that has begun ends the connection,
     expect(await reading).toEqual(members);
     expect(await pending).toEqual([]);
   });
+});
+
+test('E367 the SDK gets a DUMP that exceeds the limit on a whole result', async () => {
+  const dump = (world: TinyWorld): Promise<unknown> =>
+    world.play(async () => (await world.connect({ deadline: '60s' })).call('DUMP', 'list', { as: 'bytes' }));
+  expect(await dump(filledWorld())).toEqual(await dump(referenceWorld()));
 });
 
 test('E310 the stream of a node that has died is dropped', () => {

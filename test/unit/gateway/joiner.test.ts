@@ -3,7 +3,15 @@ import { expect, test } from 'vitest';
 
 import { Joiner } from '../../../src/gateway/fan-out/joiner.js';
 import { resultOf } from '../../../src/gateway/fan-out/results.js';
-import { putArray, putNil, putString, type Pausable } from '../../../src/kv/index.js';
+import {
+  KvError,
+  putArray,
+  putNil,
+  putStreamHandle,
+  putString,
+  Tag,
+  type Pausable,
+} from '../../../src/kv/index.js';
 
 const SLICE_BYTES = 100;
 const COUNT = 10_000;
@@ -26,10 +34,26 @@ test.each<[string, (joiner: Joiner) => Pausable<unknown>, unknown]>([
     arrayOf(nil, long, nil),
   ],
 ])('%s over many turns', (_name, work, expected) => {
-  const running = work(new Joiner({ sliceBytes: SLICE_BYTES, join: () => expect.unreachable() }));
+  const running = work(
+    new Joiner({
+      sliceBytes: SLICE_BYTES,
+      join: () => expect.unreachable(),
+      discard: () => expect.unreachable(),
+    }),
+  );
   let turns = 1;
   let next = running.next();
   for (; next.done !== true; next = running.next()) turns++;
   expect(next.value).toEqual(expected);
   expect(turns).toBeGreaterThanOrEqual((8 * COUNT) / (4 * SLICE_BYTES));
+});
+
+test("E365 if one shard streams its part of an MGET and another fails, the error is the command's result", () => {
+  const handle = resultOf((w) => putStreamHandle(w, { node: 1, id: 1, wholeBytes: 0 }));
+  const error = Uint8Array.of(Tag.error, KvError.tooLarge);
+  const discarded: Uint8Array[] = [];
+  const discard = (bytes: Uint8Array): void => void discarded.push(bytes);
+  const joiner = new Joiner({ sliceBytes: SLICE_BYTES, join: () => expect.unreachable(), discard });
+  expect(joiner.interleave([handle, error], [0, 1]).next().value).toBe(error);
+  expect(discarded).toContain(handle);
 });

@@ -22,7 +22,10 @@ test('E331 an old version is measured over several turns, and stays in memory un
   const [tree, record, handle] = [new Tree(false), new Uint8Array(200), new ByteWriter()];
   for (let i = 0; i < 25_000; i++) tree.insert(i, record, 0, record.length);
   const forest = new Forest([tree]);
-  sources.open({ forest, heldBytes: 0, read: () => 0, close: () => forest.release() }, handle);
+  sources.open(
+    { forests: [forest], heldBytes: 0, bufferBytes: 0, read: () => 0, close: () => forest.release() },
+    handle,
+  );
 
   sources.poll(0, 0);
   expect(sources.oldVersionBytes).toBe(0);
@@ -30,7 +33,11 @@ test('E331 an old version is measured over several turns, and stays in memory un
   expect(liveBlocks()).toBeGreaterThan(blocksBefore);
   // A result that is built meanwhile must keep the memory that it was lent.
   const builtBytes = 1e9;
-  sources.open({ forest: new Forest([]), heldBytes: 0, read: () => 0, close: ignore }, handle, builtBytes);
+  sources.open(
+    { forests: [new Forest([])], heldBytes: 0, bufferBytes: 0, read: () => 0, close: ignore },
+    handle,
+    builtBytes,
+  );
   while (turns.length > 0) turns.shift()?.();
   expect(sources.oldVersionBytes).toBeGreaterThan(builtBytes + 25_000 * record.length);
   expect(liveBlocks()).toBe(blocksBefore);

@@ -526,6 +526,11 @@ export class PendingParts {
     return this.blocking !== null;
   }
 
+  /** The command of each part without a result, among nulls. */
+  get waiting(): readonly (MultiShardCommand | null)[] {
+    return this.commands;
+  }
+
   beginScan(scan: QueryingCommand): void {
     assert(this.scan === null, 'a scan began before the last one was complete');
     this.scan = this.blocking = scan;

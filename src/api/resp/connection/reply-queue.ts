@@ -135,6 +135,7 @@ export class ReplyQueue {
   private long: Map<number, PendingLongReply> | null = null;
   /** The memory that the long replies hold. */
   longBytes = 0;
+  private isClosed = false;
   /** The size of the first command's result, if memory was reserved for it before it was resent. */
   reservedBytes = 0;
 
@@ -386,7 +387,7 @@ export class ReplyQueue {
       return this.replyWithError(token, TOO_MUCH_UNREAD, nowMs);
     }
     if (deps.gateway.streams.isLong(bytes, start, end) && spec.access !== ShardAccess.none) {
-      const stream = deps.gateway.streams.open(bytes, start, end, this.wake);
+      const stream = deps.gateway.streams.open(bytes, start, end, this.wake, 'strings');
       return this.addLong(token, new LongCommandReply(stream, pending.versionOf(token), spec.name), nowMs);
     }
     const w = this.beginReply(token);
@@ -449,7 +450,7 @@ export class ReplyQueue {
     if (!command.isComplete) return;
     const { sequence } = command;
     if (command instanceof TransactionReply && command.isLong)
-      return this.addLong(sequence, command.inSlices(pending.versionOf(sequence)), nowMs);
+      return this.addLong(sequence, command.inSlices(pending.versionOf(sequence), this.wake), nowMs);
     const { name } = this.spec(pending.commandIndexOf(sequence));
     const w = this.beginReply(sequence);
     const { encoder, metrics } = this.deps;
@@ -529,6 +530,8 @@ export class ReplyQueue {
   // Long replies.
 
   private addLong(sequence: number, reply: LongReply, nowMs: MonoMs): void {
+    // A command inside a transaction may have closed the connection.
+    if (this.isClosed) return reply.close();
     if (this.pending.isMuted(sequence)) {
       reply.close();
       this.deps.encoder.values = this.deps.encoder.nulls = 0;
@@ -614,6 +617,8 @@ export class ReplyQueue {
 
   /** Call this when the connection is closed. */
   close(): void {
+    this.isClosed = true;
+    for (const command of this.parts.waiting) if (command instanceof TransactionReply) command.discard();
     for (const [sequence, long] of this.long ?? []) this.removeLong(sequence, long);
     this.pops?.close(this.output.takenBytes);
   }

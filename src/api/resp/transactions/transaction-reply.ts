@@ -2,6 +2,7 @@
 import { assert, ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../../base/index.js';
 import {
   ARRAY_HEAD_BYTES,
+  heldBytesOf,
   keepResult,
   KvError,
   Outcome,
@@ -14,10 +15,10 @@ import {
   type RespVersion,
   type ResultEncoder,
 } from '../../../kv/index.js';
-import type { CommandGateway } from '../../../gateway/port.js';
+import type { CommandGateway, ResultStream } from '../../../gateway/port.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
 import type { CommandSpec } from '../command-context.js';
-import type { LongReply } from '../long-reply.js';
+import type { LongReply, LongReplyState } from '../long-reply.js';
 import type { MultiShardCommand, QueryingCommand } from '../scans/multi-shard-command.js';
 
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.transactionTooLarge);
@@ -58,17 +59,28 @@ export class TransactionReply implements MultiShardCommand {
   private nulls = 0;
   /** Whether the results are long. */
   private hasLongResults = false;
+  /** Whether any step needs several results at once. */
+  private hasScans = false;
+  /** The handle of the results' stream, until it is opened. */
+  private handle: Uint8Array | null = null;
+  /** Whether the stream has yet to deliver the head of the results' array. */
+  private awaitsHead = true;
   /** Encodes the current element of a long reply. */
   private sliced: SlicedEncoder | null = null;
 
   constructor(
     private readonly specs: readonly CommandSpec[],
-    private readonly streams: Pick<CommandGateway['streams'], 'isLong'>,
+    private readonly streams: Pick<CommandGateway['streams'], 'isLong' | 'open' | 'discard'>,
   ) {}
 
   /** Number of queued commands. */
   get length(): number {
     return this.commandIndexes.length;
+  }
+
+  /** Whether the transaction's result may be the handle of a stream. */
+  get mayStream(): boolean {
+    return !this.isWrite && !this.hasScans;
   }
 
   /** Adds a command whose reply is the transaction's next result. */
@@ -78,6 +90,7 @@ export class TransactionReply implements MultiShardCommand {
 
   /** Adds a command with any other kind of reply. Pass null if `setStep` will provide the step later. */
   addStep(step: TransactionStep | null): void {
+    this.hasScans ||= step !== null && !(step instanceof FinishedReply);
     this.setStep(this.length, step);
     this.addResult(SPECIAL);
   }
@@ -108,7 +121,7 @@ export class TransactionReply implements MultiShardCommand {
     const tag = reader.buffer[reader.position];
     if (tag === Tag.failed || tag === Tag.error) this.problem = copyBytes(reader.view(reader.remaining));
     else if (tag === Tag.nil) this.isAborted = true;
-    else if (tag === Tag.array) this.keep(reader, bytesMax);
+    else if (tag === Tag.array || tag === Tag.stream) this.keep(reader, bytesMax);
     if (this.remaining > 0) return false;
     const { onDecided } = this;
     this.onDecided = null;
@@ -124,13 +137,25 @@ export class TransactionReply implements MultiShardCommand {
   /** Keeps the commands' results. They need no copy if the reply is written immediately. */
   private keep({ buffer, position, end }: ByteReader, bytesMax: number): void {
     this.hasLongResults = this.streams.isLong(buffer, position, end);
-    if (end - position > bytesMax) this.problem = TOO_LARGE;
-    else if (this.remaining === 0 && this.onDecided === null && !this.hasLongResults)
+    const size = heldBytesOf(buffer, position, end);
+    if (size > bytesMax) {
+      this.problem = TOO_LARGE;
+      this.streams.discard(buffer, position);
+    } else if (buffer[position] === Tag.stream) {
+      this.handle = copyBytes(buffer, position, end);
+      this.keptBytes = size;
+    } else if (this.remaining === 0 && this.onDecided === null && !this.hasLongResults)
       this.results = new ByteReader(buffer, position + ARRAY_HEAD_BYTES, end);
     else {
       this.results = new ByteReader(keepResult(buffer, position, end), ARRAY_HEAD_BYTES);
-      this.keptBytes = end - position;
+      this.keptBytes = size;
     }
+  }
+
+  /** Call this if the reply will never be written. */
+  discard(): void {
+    if (this.handle !== null) this.streams.discard(this.handle, 0);
+    this.handle = null;
   }
 
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome {
@@ -170,22 +195,45 @@ export class TransactionReply implements MultiShardCommand {
     return this.hasLongResults && this.hasRun;
   }
 
-  inSlices(version: RespVersion): LongReply {
+  /** See `ResultStream.fill` for `onSlice`. */
+  inSlices(version: RespVersion, onSlice: () => void): LongReply {
+    const { handle, results } = this;
+    const stream = handle === null ? null : this.streams.open(handle, 0, handle.length, onSlice, 'strings');
+    this.handle = null;
+    this.results = stream?.reader ?? results;
     const isComplete = (): boolean => this.encodedCount === this.length;
     return {
-      heldBytes: this.results.end,
+      get heldBytes() {
+        return stream?.heldBytes ?? results.end;
+      },
       get isComplete() {
         return isComplete();
       },
       outcome: Outcome.ok,
-      prepare: () => 'ready',
+      prepare: () => (stream === null ? 'ready' : this.prepareSlice(stream)),
       writeSlice: (w, bytesEnough, encoder) => this.writeSlice(w, w.length + bytesEnough, version, encoder),
-      close: () => undefined,
+      close: () => stream?.close(),
     };
   }
 
+  private get hasBegun(): boolean {
+    return this.encodedCount > 0 || this.sliced !== null;
+  }
+
+  private prepareSlice(stream: ResultStream): LongReplyState {
+    // Commands such as PUBLISH have taken effect, so it is too late for an error that says that nothing was applied.
+    if (!this.hasBegun && this.special !== null) return 'ready';
+    if (this.commandIndexes[this.encodedCount] === SPECIAL) return 'ready';
+    while (stream.fill()) {
+      if (!this.awaitsHead) return 'ready';
+      this.awaitsHead = false;
+      stream.reader.skip(ARRAY_HEAD_BYTES);
+    }
+    return stream.hasFailed ? 'failed' : 'waiting';
+  }
+
   private writeSlice(w: ByteWriter, endBytes: number, version: RespVersion, encoder: ResultEncoder): void {
-    if (this.encodedCount === 0 && this.sliced === null) writeArray(w, this.length);
+    if (!this.hasBegun) writeArray(w, this.length);
     do {
       const spec = this.specs[this.commandIndexes[this.encodedCount] as number];
       if (spec === undefined) {

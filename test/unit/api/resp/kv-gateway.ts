@@ -381,7 +381,12 @@ function openerOf(sources: () => ResultSources | undefined): StreamOpener {
     get wholeBytesMax() {
       return sources()?.wholeBytesMax ?? Infinity;
     },
-    canKeep: (builtBytes) => sources()?.canKeep(builtBytes) ?? false,
-    open: (source, out, builtBytes) => sources()?.open(source, out, builtBytes),
+    get sliceBytes() {
+      return sources()?.sliceBytes ?? Infinity;
+    },
+    canKeep: (builtBytes, bufferBytes) => sources()?.canKeep(builtBytes, bufferBytes) ?? false,
+    hasRoomFor: (bytes) => sources()?.hasRoomFor(bytes) ?? false,
+    open: (source, out, builtBytes) => sources()?.open(source, out, builtBytes) ?? 0,
+    close: (id) => sources()?.close(id),
   };
 }

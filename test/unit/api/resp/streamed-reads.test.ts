@@ -1,0 +1,183 @@
+/** Reads whose results exceed the limit on a whole result (docs/decisions/0133-streamed-replies.md). */
+import { describe, expect, test } from 'vitest';
+
+import { liveBlocks } from '../../kv/types/types-driver.js';
+import { KvGateway } from './kv-gateway.js';
+import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
+
+const KIB = 1024;
+/** Each collection exceeds this. A slice has 4 KiB. */
+const REPLY_BYTES_MAX = 32 * KIB;
+const OUTPUT_BYTES_MAX = 256 * KIB;
+const members = Array.from({ length: 150 }, (_, i) => `m${i}`.padEnd(i % 50 === 0 ? 9000 : 300, '.'));
+const fields = members.map((_, i) => `f${i}`);
+/** In a node with two shards, `{a}` and `{b}` are in different ones. */
+const strings = members.map((_, i) => `{${'ab'[i % 2]}}s${i}`);
+
+type Command = readonly string[];
+
+const FILL: Command[] = [
+  ['RPUSH', '{b}list', ...members],
+  ['HSET', '{a}hash', ...members.flatMap((each, i) => [`f${i}`, each])],
+  ['SADD', '{a}set', ...members],
+  ['SADD', '{b}small', 'x'],
+  ['MSET', ...members.flatMap((each, i) => [strings[i] as string, each])],
+  ...['{a}x', '{a}y'].flatMap((key) => members.map((each, i) => ['XADD', key, `${i + 1}`, 'f', each])),
+  ['XGROUP', 'CREATE', '{a}x', 'group', '0'],
+  ...[1, 2, 3].map(() => [
+    'XREADGROUP',
+    'GROUP',
+    'group',
+    'c'.repeat(300),
+    'COUNT',
+    '50',
+    'STREAMS',
+    '{a}x',
+    '>',
+  ]),
+];
+const HGETALL = ['HGETALL', '{a}hash'];
+const LRANGE = ['LRANGE', '{b}list', '0', '-1'];
+const GETS = strings.map((key) => ['GET', key]);
+const multi = (...commands: Command[]): Command[] => [['MULTI'], ...commands, ['EXEC']];
+
+class Node {
+  readonly gateway: KvGateway;
+  readonly harness: RespHarness;
+  readonly client: FakeStream;
+
+  constructor(shards: number, isTiny = true, clientBytesMax = Infinity, isFast = false) {
+    const limits = { replyBytesMax: REPLY_BYTES_MAX, slicedReplyBytesMax: REPLY_BYTES_MAX };
+    this.gateway = new KvGateway(shards, undefined, isTiny ? limits : {});
+    this.gateway.clientBytesMax = clientBytesMax;
+    this.harness = new RespHarness(isTiny ? { outputBytesMax: OUTPUT_BYTES_MAX } : {}, this.gateway);
+    this.client = this.harness.connect(true, 'forward', isFast);
+    this.ask(FILL);
+  }
+
+  ask(commands: readonly Command[], client = this.client): string {
+    client.writes = [];
+    return this.harness.ask(client, commands.map((each) => multibulk(...each)).join(''));
+  }
+
+  /** Also checks that the commands leave nothing behind. */
+  read(commands: readonly Command[]): string {
+    const blocks = liveBlocks();
+    const reply = this.ask(commands);
+    expect([this.gateway.sources.count, this.gateway.memory.bytes, liveBlocks()]).toEqual([0, 0, blocks]);
+    return reply;
+  }
+}
+
+describe.each([1, 2])('with %d shards', (shards) => {
+  const [node, reference] = [new Node(shards), new Node(shards, false)];
+
+  test.each<[string, Command[]]>([
+    ['XREAD', [['XREAD', 'STREAMS', '{a}x', '{a}none', '{a}y', '0', '0', '7']]],
+    ['a blocking XREAD', [['XREAD', 'BLOCK', '0', 'STREAMS', '{a}x', '{a}y', '0', '149']]],
+    ['HMGET', [['HMGET', '{a}hash', 'none', ...fields, 'none', 'f0']]],
+    ['XPENDING', [['XPENDING', '{a}x', 'group', '-', '+', '1000']]],
+    ['XINFO STREAM', [['XINFO', 'STREAM', '{a}x', 'FULL', 'COUNT', '0']]],
+    ['HRANDFIELD', [['HRANDFIELD', '{a}hash', '149', 'WITHVALUES']]],
+    ['DUMP', [['DUMP', '{b}list']]],
+    ['a transaction of collections', multi(HGETALL, ['SCARD', '{a}set'], LRANGE, ['SUNION', '{a}set'])],
+    ['a transaction of strings', multi(...GETS, ['DUMP', '{b}list'])],
+    ['a transaction of divided commands', multi(['MGET', ...strings], ['EXISTS', ...strings], LRANGE)],
+    [
+      'a transaction that copies keys',
+      multi(['SDIFF', '{a}set', '{b}small', ...fields.slice(0, 9)], HGETALL),
+    ],
+    [
+      'a transaction with commands for the node',
+      [['WATCH', '{a}set'], ...multi(['PING'], HGETALL, ['ECHO', 'x'], ['GET', '{b}list'], LRANGE, ['PING'])],
+    ],
+  ])('E363 %s gets the same reply as without limits', (_name, commands) => {
+    const reply = node.read(commands);
+    expect(reply.length, reply.slice(0, 200)).toBeGreaterThan(REPLY_BYTES_MAX);
+    expect(reply === reference.ask(commands)).toBe(true);
+  });
+
+  test('E364 a slow client gets one version of all keys of a transaction', () => {
+    const changed = new Node(shards);
+    const commands = multi(HGETALL, LRANGE, HGETALL, LRANGE);
+    const slow = changed.harness.connect(false);
+    changed.ask(commands, slow);
+    expect(changed.gateway.sources.count).toBeGreaterThan(0);
+    changed.ask([['HSET', '{a}hash', 'f1', 'new'], ['FLUSHALL']]);
+    while (slow.bufferedBytes() > 0) {
+      slow.drain();
+      changed.harness.settle();
+    }
+    expect(slow.text === reference.ask(commands)).toBe(true);
+  });
+
+  test('E365 a command that fails after it has left out elements releases them', () => {
+    const failing = ['XREAD', 'STREAMS', '{a}x', '{a}hash', '0', '0'];
+    expect(node.read([failing])).toMatch(/^-WRONGTYPE/);
+    const commands = multi(LRANGE, failing, HGETALL, failing);
+    expect(node.read(commands) === reference.ask(commands)).toBe(true);
+  });
+
+  test('E365 a transaction that another shard aborts leaves no stream', () => {
+    for (const key of ['{a}set', '{b}small']) {
+      node.ask([['WATCH', key]]);
+      for (const name of ['SADD', 'SREM']) node.ask([[name, key, 'new']], node.harness.connect());
+      expect(node.read(multi(HGETALL, LRANGE))).toMatch(/\*-1\r\n$/);
+    }
+  });
+
+  test('E365 a transaction that closes its own connection leaves no stream', () => {
+    const client = node.harness.connect();
+    node.ask(
+      multi(HGETALL, LRANGE, ['CLIENT', 'KILL', 'ID', `${node.harness.clientId(client)}`, 'SKIPME', 'no']),
+      client,
+    );
+    expect([client.ended || client.destroyed, node.gateway.sources.count]).toEqual([true, 0]);
+  });
+
+  test('a negative count stays limited', () => {
+    expect(node.read([['SRANDMEMBER', '{a}set', '-1000']])).toMatch(/^-ERR .*larger than this server/);
+  });
+});
+
+test("E366 a result that is written in full is limited by the node's free memory for clients", () => {
+  const node = new Node(1, true, 100 * KIB);
+  expect(node.read([['DUMP', '{b}list']])).toMatch(/^-ERR .*larger than this server/);
+  expect(node.read(multi(LRANGE, ...GETS))).toMatch(
+    /\r\nm149\.+\r\n\$9000.*replies of the transaction are larger/s,
+  );
+  expect(node.read([['HMGET', '{a}hash', ...fields]])).toBe(multibulk(...members));
+});
+
+test('E366 the written part of a streamed result counts toward the memory for clients', () => {
+  const node = new Node(1);
+  const slow = node.harness.connect(false);
+  node.ask(multi(...GETS, ...GETS, ...GETS), slow);
+  expect(node.gateway.memory.bytes).toBeGreaterThan(3 * members.join('').length);
+  slow.destroy();
+  node.harness.settle();
+  expect([node.gateway.sources.count, node.gateway.memory.bytes]).toEqual([0, 0]);
+});
+
+test("a script's reply is converted to RESP2 inside a streamed transaction", () => {
+  const script = "return {redis.call('LRANGE', KEYS[1], 0, 20), false}";
+  const commands = multi(HGETALL, ['EVAL_RO', script, '1', '{b}list'], LRANGE);
+  expect(new Node(1).read(commands) === new Node(1, false).ask(commands)).toBe(true);
+});
+
+test.each<[string, number, boolean, Command[]]>([
+  ['with a scan', 1, false, [['SCAN', '0', 'MATCH', 'none']]],
+  ['with a write', 1, false, [['DEL', 'none']]],
+  ['across shards on a fast listener', 2, true, []],
+])('a transaction %s is returned whole', (_name, shards, isFast, others) => {
+  const commands = multi(
+    ['LRANGE', '{b}list', '0', '40'],
+    ['HMGET', '{a}hash', ...fields.slice(1, 30)],
+    ...others,
+  );
+  const [node, reference] = [true, false].map((isTiny) => new Node(shards, isTiny, Infinity, isFast)) as [
+    Node,
+    Node,
+  ];
+  expect(node.read(commands) === reference.ask(commands)).toBe(true);
+});
