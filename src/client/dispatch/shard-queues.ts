@@ -40,6 +40,7 @@
 import {
   equalBytes,
   hashBytes,
+  isLackOfMemory,
   NO_PLACEMENTS,
   SLOT_COUNT,
   type ErrorReason,
@@ -532,8 +533,9 @@ export class ShardQueues<Stream> {
       this.leaveSession(pendingIndex, queue);
     } else if (!mayRepeat(table.operation(pendingIndex), reason, session !== null)) {
       return doubt === null ? error : errorInDoubt(error, doubt);
-    } else if (reason === 'OVERLOADED' && doubt === null) {
+    } else if ((reason === 'OVERLOADED' || isLackOfMemory(reason)) && doubt === null) {
       // The shard keeps the replies to later writes while this number is pending, and may have no room because of them.
+      // If the write ran out of memory while it was applied, the shard would also repeat that error for this number.
       this.leaveSession(pendingIndex, queue);
     }
     table.setRejection(pendingIndex, error);
