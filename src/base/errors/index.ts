@@ -104,7 +104,7 @@ export const ERROR_REASONS = {
   PREFIX_FULL: { number: 40, retry: 'backoff', definite: true, grpc: 'RESOURCE_EXHAUSTED', resp: 'OOM' },
   /** The shard has reached the size limit for a shard. More memory wouldn't help, but a split would. */
   SHARD_FULL: { number: 41, retry: 'backoff', definite: true, grpc: 'RESOURCE_EXHAUSTED', resp: 'OOM' },
-  /** One request needs more than is left of its shard's share of the memory. The share may grow. */
+  /** A request needs more than is left of its shard's share of the memory. The share may grow. */
   MEMORY_SHARE_EXCEEDED: {
     number: 42,
     retry: 'backoff',

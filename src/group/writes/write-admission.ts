@@ -7,8 +7,9 @@
  *   it may fit soon          the write waits for up to `ADMISSION_WAIT_MS`
  *   the cold tier has space  the write is proposed, and its keys go straight to disk
  *   it needs no extra space  the write is proposed, because it replaces a value that is at least as large
- *   otherwise                the write is rejected with the cause: `OUT_OF_MEMORY` if a node's memory is full,
- *                            `SHARD_FULL` at `SHARD_BYTES_MAX`, or `TOO_LARGE` if it can never fit
+ *   otherwise                the write is rejected with the cause: `OUT_OF_MEMORY` if this node's memory is full,
+ *                            `MEMORY_SHARE_EXCEEDED` if only the budget is, `SHARD_FULL` at `SHARD_BYTES_MAX`, or
+ *                            `TOO_LARGE` if it can never fit
  *
  * A write waits in these cases:
  * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items.
@@ -406,9 +407,9 @@ export class WriteAdmission implements CommandSink {
       if (nowMs - sinceMs < BUDGET_WAIT_MS) return isQueueFull ? 'OVERLOADED' : 'waits';
       this.finalBudgetVersion = budget.version;
     }
-    return isLargestBudget(budget) && reservations.excessBytes(growth.bytes) > 0
-      ? 'SHARD_FULL'
-      : 'OUT_OF_MEMORY';
+    if (isLargestBudget(budget) && reservations.excessBytes(growth.bytes) > 0) return 'SHARD_FULL';
+    // A budget also fails to grow without a coordinator, or while another shard has no leader.
+    return this.hasNodeSpareMemory ? 'MEMORY_SHARE_EXCEEDED' : 'OUT_OF_MEMORY';
   }
 
   /**

@@ -28,7 +28,7 @@ import {
   Tag,
   WRONG_TYPE,
 } from '../encoding/result.js';
-import { chargeLimit, isLargestBudget, isNearlyFull } from '../eviction/budget.js';
+import { chargeLimit, isLargestBudget } from '../eviction/budget.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import type { ResultStreamer } from '../result-streamer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
@@ -770,14 +770,14 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Counts a command that doesn't fit, and returns the rejection that names the cause. A request reaches a full shard
-   * only after the leader has waited for any memory that the nodes can spare, so in that case their memory is full.
+   * Counts a command that doesn't fit, and returns the rejection that names the cause. The replicated state shows that
+   * a node's memory is full only if this shard has all of it: it is the only shard, and isn't being split.
    */
-  lackOfMemory(chargeBefore = this.state.charge): Rejection {
-    const { budget, ownsAllSlots } = this.state;
+  lackOfMemory(): Rejection {
+    const { budget, ownsAllSlots, ownership } = this.state;
     this.lackOfMemoryCount++;
     if (isLargestBudget(budget)) return new Rejection(KvError.shardFull);
-    const isNodeFull = ownsAllSlots || isNearlyFull(budget, chargeBefore);
+    const isNodeFull = ownsAllSlots && ownership.next === null;
     return new Rejection(isNodeFull ? KvError.outOfMemory : KvError.shareExceeded);
   }
 

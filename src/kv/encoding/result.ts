@@ -114,7 +114,7 @@ export const KvError = {
   luaValueTooLarge: 31,
   /** Like `outOfMemory`, but the budget is the largest that a shard can have. Not applied. */
   shardFull: 32,
-  /** Like `outOfMemory`, but the shard wasn't full before the request, and its budget may grow. Not applied. */
+  /** Like `outOfMemory`, but the nodes may have memory for a larger budget. Not applied. */
   shareExceeded: 33,
   /** The shard is read-only. Not applied. */
   readOnly: 57,

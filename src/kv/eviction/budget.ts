@@ -47,10 +47,6 @@ export function isLargestBudget({ bytesMax }: Budget): boolean {
   return bytesMax === 0 || bytesMax >= SHARD_BYTES_MAX * (63 / 64);
 }
 
-export function isNearlyFull({ bytesMax }: Budget, charge: number): boolean {
-  return charge >= bytesMax * (1 - EXCESS_SHARE);
-}
-
 /**
  * The total charge at which the state machine itself rejects commands that copy values. This check is needed because
  * the leader can only estimate how much memory they need. The leader evicts items before this point, so the budget

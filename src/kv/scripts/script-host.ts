@@ -111,7 +111,6 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   hasCalledUnsupported = false;
   /** The number of write commands that the script has called, including the one that is running. */
   private writeCount = 0;
-  private chargeBeforeWrites = 0;
   /**
    * Whether the script has popped or removed an element, which is the first thing a queue worker's script does. If so,
    * its later writes may exceed the memory limit by an extra `DRAIN_OVERDRAFT_BYTES`, so that workers can still empty a
@@ -303,10 +302,9 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     const command = this.command as Command;
     const args = this.args as Arguments;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
-    if (command.isWrite && this.writeCount++ === 0) this.chargeBeforeWrites = c.state.charge;
+    if (command.isWrite) this.writeCount++;
     this.isDraining ||= c.state.isDraining;
-    if (this.exceedsMemory(command, args))
-      return putError(c.out, c.lackOfMemory(this.chargeBeforeWrites).error);
+    if (this.exceedsMemory(command, args)) return putError(c.out, c.lackOfMemory().error);
     beginNested(c, this.database, command.isWrite);
     c.state.isDraining = this.isDraining;
     return runCommand(c, command, args);

@@ -1,5 +1,7 @@
 /** A shard that has used up its share gets the memory that the node's other shards don't use. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { MemoryAllocator } from '../../../src/coordinator/index.js';
+import { playing } from '../worlds/cache-world.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 
 const USABLE_BYTES = 56 * 1024 * 1024;
@@ -41,3 +43,31 @@ test('E361 a share can grow while the node that was the coordinator is down', ()
   for (let i = 0; i < 16; i++)
     expect(world.ask(['SET', `{a}${i}`, 'v'.repeat(500_000)]).join()).toContain('OK');
 });
+
+test('E377 while no coordinator raises shares, a write beyond its shard’s share isn’t told that memory is full', () => {
+  const world = new ReshardingWorld(4, 1, undefined, { nodes: 1, requestTimeoutMs: 5000 });
+  world.set('memory.max', '8mb');
+  world.run(7000);
+  const poll = vi.spyOn(MemoryAllocator.prototype, 'poll').mockReturnValue();
+  onTestFinished(() => poll.mockRestore());
+  let [written, reply] = [0, ''];
+  do reply = world.ask(['SET', `{a}${++written}`, 'v'.repeat(200_000)]).join();
+  while (reply.includes('OK'));
+  expect([written, reply]).toEqual([10, expect.stringContaining('share of the memory')]);
+  const store = ['EVAL', "redis.call('SET', KEYS[1], string.rep('v', 2e6))", '1', '{a}'];
+  expect(world.ask(store).join()).toContain('share of the memory');
+});
+
+test(
+  'E378 the SDK retries a write that exceeded its shard’s share while it was applied',
+  playing(
+    async (cache, world) => {
+      world.set('memory.max', '16mb');
+      await world.sleep(7000);
+      const script = "local v = string.rep('v', 5e5) for i = 1, 11 do redis.call('SET', KEYS[1] .. i, v) end";
+      await cache.eval(script, { keys: ['{a}'], deadline: '20s' });
+      expect(await cache.call('EXISTS', '{a}11')).toBe(1);
+    },
+    { shards: 4, nodes: 1 },
+  ),
+);

@@ -289,11 +289,15 @@ describe('a write that does not fit', () => {
     shard.set(2, 'zz');
     shard.tickFor(2 * ADMISSION_WAIT_MS);
     expect(shard.told()).toEqual(['1: ok']);
-    // Another node of the shard has nothing to spare, so the budget stays. Only the first write waits for it.
+    // There is no coordinator, so the budget stays. Only the first write waits for it.
     shard.tickFor(ADMISSION_WAIT_MS);
     shard.set(3, 'zz');
     shard.settle();
-    expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY', '3: rejected OUT_OF_MEMORY']);
+    expect(shard.told()).toEqual(['2: rejected MEMORY_SHARE_EXCEEDED', '3: rejected MEMORY_SHARE_EXCEEDED']);
+    shard.t.replica.setSpareMemory(false, false);
+    shard.set(4, 'zz');
+    shard.settle();
+    expect(shard.told()).toEqual(['4: rejected OUT_OF_MEMORY']);
   });
 
   it('E342 evicts during a restore or an import only once the budget has failed to grow', () => {
@@ -305,7 +309,7 @@ describe('a write that does not fit', () => {
     expect(shard.ops().flat()).not.toContain(Op.evict);
     shard.set(2, 'zz');
     shard.settle();
-    expect(shard.told()).toEqual(['1: rejected OUT_OF_MEMORY', '2: ok']);
+    expect(shard.told()).toEqual(['1: rejected MEMORY_SHARE_EXCEEDED', '2: ok']);
   });
 
   it('is reported for a minute while the replica is the leader', () => {

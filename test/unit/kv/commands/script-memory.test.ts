@@ -43,7 +43,8 @@ describe('E341 a script that runs out of memory names the cause', () => {
   test.each([
     ['shardFull', 'size limit', () => withCharge(shardWith(cmd.set('a', '')), SHARD_BYTES_MAX - 1000)],
     ['shareExceeded', "shard's share", () => shardWith(BUDGET, 16_382)],
-    ['outOfMemory', 'maxmemory', () => withCharge(shardWith(BUDGET, 16_382), 10_000)],
+    ['shareExceeded', "shard's share", () => withCharge(shardWith(BUDGET, 16_382), 10_000)],
+    ['outOfMemory', 'maxmemory', () => withCharge(shardWith(BUDGET), 10_000)],
   ])('%s', (error, text, create) => {
     const d = create();
     expect(d.run(evalCommand(`redis.call('GETDEL', 'job') ${STORE}`))).toBe(`-${error}`);
