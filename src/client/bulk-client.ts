@@ -27,6 +27,7 @@ import {
 } from '../base/index.js';
 import {
   CacheExpiryKind,
+  CALL_OPERATION,
   OperationKind,
   PipelineRequestWriter,
   PipelineResponseReader,
@@ -40,6 +41,7 @@ import { ConnectedClient, type CacheClient } from './cache-client.js';
 import { Call, type ReplyReader } from './calls/call.js';
 import type { ClientDeps } from './client-deps.js';
 import { inAllShards } from './keys/all-shards.js';
+import { commandCall } from './keys/command-calls.js';
 import { scanPages } from './keys/scan-pages.js';
 import { hashTagOf } from './keys-and-values.js';
 import { scanCall } from './keys/operations.js';
@@ -62,6 +64,9 @@ const WRITE_PIECE_BYTES_MIN = 1024;
  */
 const READ_PIECE_BYTES = 512 * 1024;
 const PIECEWISE_READS_MAX = 8;
+/** A scan's cursor is a hash below this. */
+const END_OF_HASHES = 2 ** 32;
+const USAGE = encodeUtf8('usage');
 
 /** An index that is past the end of every collection. */
 const BEYOND_ELEMENTS = 2 ** 32 - 1;
@@ -106,6 +111,12 @@ export interface KeyState {
 export interface RejectedKey {
   readonly state: KeyState;
   readonly error: QuorateError;
+}
+
+export interface SampledKey {
+  readonly key: Uint8Array;
+  /** The memory of all the keys that this one stands for. */
+  readonly memoryBytes: number;
 }
 
 export interface ShardSlots {
@@ -187,6 +198,27 @@ export class BulkClient {
   ): AsyncGenerator<readonly Uint8Array[]> {
     const query = { name: 'bulk', slots, database, prefix, count: PAGE_KEYS, pagesAtOnce: 1 };
     return scanPages(this.deps, query, undefined);
+  }
+
+  /**
+   * Samples about `count` keys of one shard's database. A shard orders its keys by hash, so the first page of a scan is a
+   * random sample, and its cursor tells which fraction of the keys it has.
+   */
+  async sampleSizes(shard: SlotRange, database: number, count: number): Promise<SampledKey[]> {
+    const { keys, cursor, isLast } = await this.run(scanCall({ ...shard, hash: 0 }, { count, database }));
+    const weight = isLast ? 1 : END_OF_HASHES / cursor;
+    const sample = async (key: Uint8Array): Promise<SampledKey> => {
+      const call = commandCall(
+        key,
+        CALL_OPERATION.encode({ command: 'memory', args: [USAGE, key], database }),
+      );
+      call.database = database;
+      call.isReadCommand = true;
+      const reply = await this.run(call);
+      const bytes = typeof reply !== 'number' && reply.type === 'integer' ? Number(reply.number) : 0;
+      return { key, memoryBytes: weight * bytes };
+    };
+    return Promise.all(keys.map(sample));
   }
 
   /**

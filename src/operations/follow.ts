@@ -89,7 +89,10 @@ export async function followRedis(
   const counts = new CopyCounts(options.onSkipped, note);
   const expected = await source.verify(claimOptions.choice);
   return withBulk(admin, (bulk) =>
-    follow({ admin, bulk, source, counts, onProgress, expected }, { ...options, ...claimOptions }),
+    follow(
+      { admin, bulk, source, counts, onProgress, measure: () => Promise.resolve(expected) },
+      { ...options, ...claimOptions },
+    ),
   );
 }
 
@@ -112,7 +115,13 @@ export function followCluster(
       const source = new ClusterSource({ bulk: from, sleep: admin.ports.sleep, note });
       const advice =
         'check that you selected the destination cluster and not the source; --replace deletes the keys in the destination';
-      const deps = { admin, bulk, source, counts: new CopyCounts(undefined, note), onProgress };
+      const measure = (): Promise<ExpectedData[]> =>
+        source.measure(bulk.placements).catch((error: unknown) => {
+          if (!QuorateError.is(error)) throw error;
+          note(`adding no shards first, because the source's size is unknown: ${error.message}`);
+          return [];
+        });
+      const deps = { admin, bulk, source, counts: new CopyCounts(undefined, note), onProgress, measure };
       return await follow(deps, { ...options, ...claimOptionsOf(options), advice });
     } finally {
       await client.close();
@@ -123,8 +132,8 @@ export function followCluster(
 async function follow(
   deps: Pick<FollowingDeps, 'admin' | 'source' | 'counts'> & {
     readonly bulk: BulkClient;
-    /** Absent if the source's size isn't known. */
-    readonly expected?: readonly ExpectedData[];
+    /** Returns the source's size. */
+    measure(): Promise<readonly ExpectedData[]>;
     readonly onProgress: OnProgress;
   },
   { choice, mode, advice, stateFileOf }: FollowOptions & Omit<ClaimOptions, 'reason'>,
@@ -135,7 +144,7 @@ async function follow(
   const reason = `${FOLLOWING}${source.name} until it is promoted`;
   const claim = new Claim(admin, bulk, { choice, mode, advice, reason, follows: source.name });
   await claim.check();
-  if (!claim.isResumed) await splitAhead(admin, deps.expected ?? [], onProgress);
+  if (!claim.isResumed) await splitAhead(admin, await deps.measure(), onProgress);
 
   const following = new Following({ ...deps, claim, stateFile, note, wallMs: () => bulk.wallMs });
   let promoted: boolean;

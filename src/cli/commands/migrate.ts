@@ -3,8 +3,10 @@ import {
   closeSync,
   createReadStream,
   existsSync,
+  fstatSync,
   openSync,
   readFileSync,
+  ReadStream,
   statSync,
   writeSync,
 } from 'node:fs';
@@ -167,7 +169,20 @@ function fileOf(run: CommandRun, file: string): ImportFile {
   }
   const piped = run.deps.input();
   if (piped === null) throw usageError('standard input is a terminal', 'pipe a file into the command');
-  return { name: 'standard input', read: () => piped, isRereadable: false };
+  const readAgain = piped instanceof ReadStream ? rereaderOf(piped) : null;
+  return { name: 'standard input', read: readAgain ?? (() => piped), isRereadable: readAgain !== null };
+}
+
+/** Returns null unless the stream reads a regular file. It may not begin at the file's start, but the first pass shows where. */
+function rereaderOf(stream: ReadStream): ImportFile['read'] | null {
+  if (!('fd' in stream) || typeof stream.fd !== 'number') return null;
+  const { fd } = stream;
+  const stats = fstatSync(fd);
+  if (!stats.isFile()) return null;
+  return () =>
+    stream.readableEnded
+      ? createReadStream('', { fd, start: Math.max(0, stats.size - stream.bytesRead), autoClose: false })
+      : stream;
 }
 
 /** Whether the file can be read only once, like a named pipe or /dev/stdin. */

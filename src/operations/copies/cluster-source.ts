@@ -6,15 +6,18 @@
  * copy, a probe therefore asks every shard to confirm that its change feed is up to date. If the feed showed no slot
  * migration, the copy is complete. Otherwise another copy is made, this time of all slots.
  */
-import { ALL_SLOTS, type KeyPlacements, type SlotRange } from '../../base/index.js';
+import { ALL_SLOTS, SLOT_COUNT, type KeyPlacements, type SlotRange } from '../../base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';
 import { lineOf } from '../bytes-text.js';
+import { dataBySlot, type ExpectedData } from '../split-ahead.js';
 import type { SourceEntry } from './copy-counts.js';
 import { DATABASES, onTargetClock, type KeyPage } from './target.js';
 import type { Mirror, SourceProgress, Source } from './mirror.js';
 import { unacknowledgedAmong, untilPopsAreAcknowledged } from './unacknowledged-pops.js';
 
 const PROBE_MS = 250;
+/** How many keys of each shard's database are sampled to estimate its size. */
+const SAMPLED_KEYS = 500;
 /** `EVENT_TYPE_CLEARED` of proto/quorate/v1/cache.proto. */
 const CLEARED = 6;
 
@@ -49,6 +52,20 @@ export class ClusterSource implements Source {
 
   constructor(private readonly deps: ClusterSourceDeps) {
     this.name = `cluster ${deps.bulk.clusterId}`;
+  }
+
+  /** Estimates how much data each slot will get in a cluster with these placements. */
+  async measure(placements: KeyPlacements): Promise<ExpectedData[]> {
+    const { bulk } = this.deps;
+    const bytes = new Float64Array(SLOT_COUNT);
+    for (const shard of bulk.shards) {
+      const addDatabase = async (database: number): Promise<void> => {
+        for (const { key, memoryBytes } of await bulk.sampleSizes(shard, database, SAMPLED_KEYS))
+          (bytes[placements.slotOf(database, key)] as number) += memoryBytes;
+      };
+      await Promise.all(DATABASES.map(addDatabase));
+    }
+    return dataBySlot(bytes);
   }
 
   async feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never> {

@@ -1,5 +1,5 @@
 /** Restores and imports add the shards that their data needs before they write it. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { closeSync, createReadStream, mkdtempSync, openSync, readSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
@@ -113,6 +113,40 @@ test('E339 an import of a file splits for the keys that it will write', () => {
     expect([code, err]).toEqual([0, expect.stringContaining('adding 2 shards')]);
     expect(Object.keys(await world.keysOf(target))).toHaveLength(KEYS);
     expect(new BulkClient(target).shards).toHaveLength(4);
+  });
+});
+
+test('E379 so does an import of a file that is redirected to standard input, from its current position', () => {
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-split-'));
+  const [file, writer, skipped] = [path.join(directory, 'keys'), new ExportWriter(), Buffer.from('#\n')];
+  const states = Array.from({ length: KEYS }, (_, i) => stateOf(`key:${i}`, 'v'.repeat(VALUE_BYTES)));
+  writeFileSync(file, Buffer.concat([skipped, writer.head('source', 0), writer.lines(states), writer.end()]));
+  const fd = openSync(file, 'r');
+  onTestFinished(() => {
+    closeSync(fd);
+    rmSync(directory, { recursive: true });
+  });
+  readSync(fd, Buffer.alloc(skipped.length));
+  const world = new FollowingWorld(1);
+  return world.play(async (_source, target) => {
+    await world.run('config set shards.splitBytes 1mb --yes');
+    const input = () => createReadStream('', { fd, autoClose: false });
+    const { code, err } = await world.start('import -', { input }).ended;
+    expect([code, err]).toEqual([0, expect.stringContaining('adding 2 shards')]);
+    expect(Object.keys(await world.keysOf(target))).toHaveLength(KEYS);
+  });
+});
+
+test('E379 following a cluster splits for the size that a sample of its keys suggests', () => {
+  const world = new FollowingWorld(1);
+  return world.play(async (source) => {
+    const states = Array.from({ length: 3000 }, (_, i) => stateOf(`key:${i}`, 'v'.repeat(900), 3));
+    await world.write(source, states);
+    await world.run('config set shards.splitBytes 1mb --yes');
+    const { notes, kill } = world.start('follow source:1');
+    await world.until(() => notes.length > 0);
+    kill();
+    expect(notes[0]).toMatch(/adding 2 shards .* about 2\.[4-8] MiB/);
   });
 });
 
