@@ -7,7 +7,6 @@
  */
 import {
   ALL_KEYS,
-  areSameKeys,
   areTogether,
   AUTOMATIC_PLACEMENTS_MAX,
   coversKeys,
@@ -41,6 +40,8 @@ const NUMBER_WEIGHT = 8;
 const SINGLE_KEYS_MAX = 4;
 /** A last segment that looks like a random ID. The next request would have another one, and it may be a secret. */
 const RANDOM_ID = /(?<=:)(?=[^:]*\d)[^:]{20,}[:}]$/;
+/** What names such as `job17` or `queue_mail:` may share although they have no common segment. */
+const STEM = /^(?![\da-f-]{8})[^\d:]+?([_./-]|(?=\d))/i;
 /** A group with less data goes to the shard with the fewest placements, wherever its keys are now. */
 const SIGNIFICANT_BYTES_MIN = 1024 ** 2;
 /** No placement fills a shard beyond this size, at which it slows down writes. */
@@ -70,13 +71,20 @@ export function withLink(table: KeyPlacements, link: LinkedKeys, nowMs: number):
     const most = link.owner === 0 ? AUTOMATIC_PLACEMENTS_MAX - others.length : quota;
     return typeof all !== 'string' && all.list.filter(isOwn).length <= most ? all : TOO_MANY;
   };
-  let next = withKeysOf(generalized(link, table.list.filter(isOwn)));
+  const mayPlace = (prefix: string): boolean =>
+    ownsKeys(link, { prefix }) &&
+    !overlapsSdkKeys({ prefix }) &&
+    table.list.every((each) => isOwn(each) || !coversKeys({ prefix }, each));
+  let next = withKeysOf(generalized(link, table.list.filter(isOwn), mayPlace));
   while (typeof next !== 'string') {
     const own = next.list.filter(isOwn);
     const isOverQuota = own.length > quota;
     const smaller: KeyPlacements | undefined =
       (isOverQuota ? withoutOldest(next, own, link, nowMs) : undefined) ??
-      withWiderPrefix(next, widerPrefixes(own, isOverQuota), link, nowMs);
+      withWiderPrefix(next, widerPrefixes(own, isOverQuota), link, nowMs) ??
+      (isOverQuota && !link.isForSize
+        ? withWiderPrefix(next, commonStems(own).filter(mayPlace), link, nowMs)
+        : undefined);
     if (smaller === undefined) return isOverQuota ? withAllKeys() : next;
     next = smaller;
   }
@@ -84,21 +92,40 @@ export function withLink(table: KeyPlacements, link: LinkedKeys, nowMs: number):
 }
 
 /** Widens a script's link if later runs are unlikely to stay inside it. */
-function generalized(link: LinkedKeys, own: readonly KeyPlacement[]): LinkedKeys {
+function generalized(
+  link: LinkedKeys,
+  own: readonly KeyPlacement[],
+  mayPlace: (stem: string) => boolean,
+): LinkedKeys {
   if (link.isForSize) return link;
-  const singles = link.parts.filter((part) => isSingle(part) && !own.some((each) => areSameKeys(each, part)));
+  const singles = link.parts.filter((part) => isSingle(part) && !own.some((each) => coversKeys(each, part)));
   const placed = own.filter((each) => isSingle(each) && each.automatic?.isForSize === false);
   if (
     singles.length > 0 &&
     singles.length + placed.length > SINGLE_KEYS_MAX &&
     singles.every((part) => ownsKeys(link, part))
-  )
-    return { ...link, parts: [ALL_KEYS, ...link.parts] };
+  ) {
+    const all = [...singles, ...placed];
+    const stems = commonStems(all).filter(mayPlace);
+    const stemOf = ({ prefix }: PlacedKeys): string | undefined =>
+      stems.find((stem) => prefix.startsWith(stem));
+    const isScattered = new Set(all.map((each) => stemOf(each) ?? each)).size > SINGLE_KEYS_MAX;
+    const wider = isScattered ? [''] : singles.flatMap((each) => stemOf(each) ?? []);
+    link = { ...link, parts: [...wider.map((prefix) => ({ prefix, isExact: false })), ...link.parts] };
+  }
   const parts = link.parts.map((part) => {
     const wider = { ...part, prefix: part.prefix.replace(RANDOM_ID, '') };
     return ownsKeys(link, wider) ? wider : part;
   });
   return { ...link, parts };
+}
+
+/** The stems that several of the keys have, the most frequent first. */
+function commonStems(all: readonly PlacedKeys[]): string[] {
+  const counts = new Map<string, number>();
+  for (const stem of all.flatMap(({ prefix }) => STEM.exec(prefix)?.[0] ?? []))
+    counts.set(stem, (counts.get(stem) ?? 0) + 1);
+  return [...counts].sort((a, b) => b[1] - a[1]).flatMap(([stem, count]) => (count > 1 ? stem : []));
 }
 
 /** Whether the keys are one key, or have a prefix that is only an ID, such as `17:` or the start of a UUID. */

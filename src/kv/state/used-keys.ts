@@ -12,6 +12,7 @@ import {
   LINK_KEPT_MS,
   LINK_PARTS_MAX,
   LINK_PREFIX_BYTES_MAX,
+  overlapsSdkKeys,
   slotOfKey,
   type KeyPlacement,
   type KeyPlacements,
@@ -112,7 +113,10 @@ class KeySummary {
       if (!areSiblings || this.count > SIBLING_PARTS_MAX) return void (part.length = same);
     }
     const named = namedLength(bytes, start, end);
-    const length = segmentsLength(bytes, start, named) || firstWordLength(bytes, start, named);
+    let length = segmentsLength(bytes, start, named) || firstWordLength(bytes, start, named);
+    // A pattern such as `job*` states its prefix, even without a separator.
+    if (length === 0 && isPrefix && !overlapsSdkKeys({ prefix: textOf(bytes.subarray(start), named) }))
+      length = named;
     const hasName = length > 0 || (!isPrefix && named > 0 && named === end - start);
     this.isAll = !hasName || this.count === LINK_PARTS_MAX;
     if (this.isAll) return;

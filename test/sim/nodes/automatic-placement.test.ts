@@ -62,6 +62,16 @@ test('E336 a script that a later command has overtaken is not run after it', () 
   expect(numbersOf(world.ask(increment('{b}'), increment('{c}')))).toEqual([11, 1]);
 });
 
+test("E336 that also holds if the later command's key isn't in the script's link", () => {
+  const world = new BackupWorld(4, 2);
+  const script = "redis.call('INCR', ARGV[1]) return redis.call('INCR', ARGV[2])";
+  const increment = (...keys: string[]): string[] => ['EVAL', script, '1', '{a}', ...keys];
+  world.ask(...range(TRIALS, () => increment('{a}', '{a}')));
+  const [reply] = world.ask(increment('{b}', '{c}'), ['SET', '{c}', '10']);
+  expect([reply, placed(world)]).toEqual([expect.stringContaining('TRYAGAIN'), ['prefix {a}', 'prefix {b}']]);
+  expect(world.number('INCR', '{c}')).toBe(11);
+});
+
 test('E336 queues that start together on 16 shards are placed within a second, while their clients compete for locks', () => {
   const world = new BackupWorld(16, 11, undefined, { requestTimeoutMs: 1000 });
   const clients = range(8, (queue) => {
@@ -94,6 +104,11 @@ test('E336 every way to use an undeclared key works', () => {
   expect(world.ask(...multi).join()).not.toContain('error');
   expect(placed(world).join()).not.toContain('database');
   expect(numbersOf(world.ask(['SELECT', '1'], ...range(20, () => addJob('job')))).slice(1)).toEqual(
+    range(20, (i) => i + 1),
+  );
+  expect(placed(world)).toContain('prefix job');
+  expect(placed(world).join()).not.toContain('database');
+  expect(numbersOf(world.ask(['SELECT', '1'], ...range(20, () => addJob('')))).slice(1)).toEqual(
     range(20, (i) => i + 1),
   );
   expect(placed(world)).toContain('database 1');

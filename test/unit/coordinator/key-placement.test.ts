@@ -62,7 +62,7 @@ test('placements that keep coming are widened', () => {
   expect(groupsAfter(...range(33, (i) => `bull:q${i}:*`))).toEqual(['prefix bull:']);
   expect(groupsAfter(...range(5, (i) => `app:user:${i}:*`))).toEqual(['prefix app:user:']);
   expect(groupsAfter('session:6f1ed002ab5595859014ebf0:*')).toEqual(['prefix session:']);
-  expect(groupsAfter(...range(4, (i) => `id job${i}`))).toContain('database 0');
+  expect(groupsAfter(...range(4, (i) => `id ${i}job`))).toContain('database 0');
   expect(groupsAfter(...range(5, (i) => `${i}:*`))).toContain('database 0');
 });
 
@@ -96,11 +96,24 @@ test('E338 users who take all that they can leave room for the next one', () => 
 });
 
 test('scripts whose keys start with an ID get their database, or all keys of their user', () => {
-  const links = (user = {}) => range(70, (i) => linkOf(`u${i}:*`, user));
+  const name = (i: number): string => String.fromCharCode(103 + (i % 10), 103 + Math.floor(i / 10));
+  const links = (user = {}) => range(70, (i) => linkOf(`u${name(i)}:*`, user));
   expect(groupsOf(placed(links()))).toContain('database 0');
   expect(groupsOf(placed(links(TENANT)))).toEqual(['prefix u, prefix t:a:']);
   // Placements that were made for size make room first.
   expect(groupsOf(placed([...links({ isForSize: true }), linkOf('q:*')]))).toContain('prefix q:');
+});
+
+test('E380 keys that share a word get that word instead of their database', () => {
+  expect(groupsAfter(...range(9, (i) => `id job${i}`))).toEqual(['key id, prefix job']);
+  expect(groupsAfter(...range(70, (i) => `tenant${i}:*`))).toEqual(['prefix tenant']);
+  expect(groupsAfter(...range(64, (i) => `queue-n${i}:*`), 'new:*')).toEqual([
+    'prefix new:',
+    'prefix queue-',
+  ]);
+  // These are random IDs, and a word that would include the SDK's keys.
+  expect(groupsAfter(...range(5, (i) => `id a${i}b2c3d4e5`))).toContain('database 0');
+  expect(groupsAfter(...range(5, (i) => `id q${i}`))).toContain('database 0');
 });
 
 test('a job that renames a new large key every hour never runs out of placements', () => {

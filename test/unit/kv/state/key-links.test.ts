@@ -63,6 +63,8 @@ test('a script with undeclared keys links the narrowest prefixes that cover its 
 test('so does a script that needs the whole shard: one that declares no key, or lists keys', () => {
   expect(after(evalCommand("return redis.call('GET', 'a:1')"))).toEqual(['1 a:*']);
   expect(after(evalCommand("return redis.call('KEYS', 'bull:*')", ['bull:q']))).toEqual(['1 bull:*']);
+  expect(after(evalCommand("return redis.call('KEYS', 'job*')", ['job:1']))).toEqual(['1 job:* job*']);
+  expect(after(evalCommand("return redis.call('KEYS', 'q*')", ['q1']))).toEqual(['1 *']);
   expect(after(evalCommand("return redis.call('DBSIZE')", ['bull:q']))).toEqual(['1 *']);
   expect(
     after(evalCommand("return redis.call('KEYS', '{q}:*')", ['{q}:a']), evalCommand('return 1')),
