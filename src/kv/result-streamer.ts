@@ -16,7 +16,9 @@ const BUFFERED_RESULT_BYTES_MAX = 1024 * 1024 * 1024;
 /** The bytes are copied when their buffer grows, and again at the end. */
 const BUFFER_COPIES = 2;
 /** The memory that a run needs. A shorter run is written instead. */
-const RUN_BYTES = 512;
+const RUN_BYTES = 1024;
+/** A request's runs are released in one event loop turn. Its further elements are written instead. */
+export const RUNS_MAX = 32_768;
 /** Each handle costs its reader round trips, so a result below this fraction of a slice is written instead. */
 const HANDLE_SLICE_SHARE = 1 / 8;
 /** The streams of one request are opened and closed in one event loop turn. */
@@ -53,6 +55,8 @@ export class ResultStreamer {
   /** Where the current result begins in `out`. */
   private start = 0;
   private readonly runs: OmittedRun[] = [];
+  /** The runs of the whole request, including those in its streams. */
+  private runCount = 0;
   /** The size of the collections that only `runs` use. */
   private builtBytes = 0;
   /** The memory of `runs`, apart from their collections. During `finish`, it includes the written bytes. */
@@ -79,6 +83,7 @@ export class ResultStreamer {
   beginRequest(): void {
     if (this.handles.length > 0) this.handles.length = 0;
     this.wholeEnd = Infinity;
+    this.runCount = 0;
   }
 
   /** Begins a result at the end of `out`. Returns null if it can't be streamed. */
@@ -98,6 +103,7 @@ export class ResultStreamer {
   /** Whether elements of this size should be left out, instead of being written at the position `at`. */
   shouldOmit(at: number, bytes: number): boolean {
     const { wholeBytesMax } = this.opener;
+    if (this.runCount === RUNS_MAX) return false;
     if (bytes > wholeBytesMax) return true;
     return bytes > RUN_BYTES && at + bytes > Math.min(this.wholeEnd, this.start + wholeBytesMax);
   }
@@ -105,6 +111,7 @@ export class ResultStreamer {
   /** Takes over a run that belongs at the end of the output. `builtBytes` is 0 if its collection is a stored one. */
   omit(run: ElementRun, builtBytes: number): void {
     this.runs.push({ at: this.out.length, run, builtBytes });
+    this.runCount++;
     this.builtBytes += builtBytes;
     this.bufferBytes += RUN_BYTES;
   }

@@ -5,7 +5,7 @@
  * Invariant: a source is dropped when its reader closes it or stops renewing it, or when it is evicted.
  */
 import {
-  READ_GRACE_MS,
+  WRITE_GRACE_MS,
   type ByteWriter,
   type ClientMemory,
   type MemoryAccount,
@@ -84,9 +84,12 @@ export class ResultSources implements StreamOpener {
     return false;
   }
 
-  /** Whether the node's memory for clients has room for a read's whole result. */
+  /** Whether the node's memory for clients has room for a read's result. If not, it makes room for the read's retry. */
   hasRoomFor(bytes: number): boolean {
-    return this.deps.memory.hasRoomFor(bytes);
+    const { memory } = this.deps;
+    if (memory.hasRoomFor(bytes)) return true;
+    memory.waitForRoom(bytes, () => undefined);
+    return false;
   }
 
   canKeep(builtBytes: number, bufferBytes: number): boolean {
@@ -118,7 +121,8 @@ export class ResultSources implements StreamOpener {
         get readProgress() {
           return open.readMs;
         },
-        graceMs: READ_GRACE_MS,
+        // A client that reads at full speed may still be busy with the streams before this one.
+        graceMs: WRITE_GRACE_MS,
         evict,
       });
       open.bufferAccount.set(source.bufferBytes);

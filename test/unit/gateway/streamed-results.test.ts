@@ -1,7 +1,13 @@
 /** A shard's streamed results, as the node that reads them sees them (docs/decisions/0133-streamed-replies.md). */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
-import { ByteReader, ByteWriter, ClientMemory, InputBudget } from '../../../src/base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  ClientMemory,
+  InputBudget,
+  WRITE_GRACE_MS,
+} from '../../../src/base/index.js';
 import { ResultSources } from '../../../src/gateway/streams/result-sources.js';
 import { ResultStreams } from '../../../src/gateway/streams/result-streams.js';
 import { batchKindOf } from '../../../src/gateway/transactions/batches.js';
@@ -19,6 +25,7 @@ import {
   Tag,
   type KvOptions,
 } from '../../../src/kv/index.js';
+import { RUNS_MAX } from '../../../src/kv/result-streamer.js';
 import type { Timers } from '../../../src/ports/index.js';
 import { CountingStore } from '../kv/cold/counting-store.js';
 import { call, cmd, showResult, type Shown } from '../kv/kv-driver.js';
@@ -32,7 +39,10 @@ const members = Array.from({ length: 200 }, (_, i) => `m${i}`.padEnd(100, '.'));
 function node(options: Partial<KvOptions> = {}, clientBytesMax = Infinity) {
   const turns: (() => void)[] = [];
   const timers = { soon: (run: () => void) => void turns.push(run) } as Timers;
-  const memory = new ClientMemory(clientBytesMax, new InputBudget(Infinity, never), never);
+  const checks: (() => void)[] = [];
+  const memory = new ClientMemory(clientBytesMax, new InputBudget(Infinity, never), (_, run) =>
+    checks.push(run),
+  );
   const shared = { nodeId: 1, now: () => 0, timers };
   const sources = new ResultSources({ ...shared, bootNumber: 1, memory, outputBytesMax: 64 * SLICE_BYTES });
   const streams = new ResultStreams({ ...shared, sources, timeoutMs: 5000, send: never });
@@ -64,7 +74,7 @@ function node(options: Partial<KvOptions> = {}, clientBytesMax = Infinity) {
     return w.view();
   };
   const show = (): Shown => showResult(new ByteReader(fetch()));
-  return { shard, memory, sources, out, start, fetch, show };
+  return { shard, memory, checks, sources, out, start, fetch, show };
 }
 
 const transaction = (...commands: Uint8Array[]): Uint8Array => cmd.transaction(commands, [], true);
@@ -122,6 +132,34 @@ test('E366 a streamed result whose written part has no room fails with a retryab
   memory.account({ readProgress: 0, graceMs: Infinity, evict: never }).set(45_000);
   start(transaction(cmd.get('long'), LRANGE));
   expect([show(), sources.count]).toEqual(['!OVERLOADED 0', 0]);
+});
+
+test('E366 a stream that nobody reads keeps its written part for ten seconds, and then makes room for a retry', () => {
+  const { shard, sources, checks, start, show } = node({}, 50_000);
+  const long = members.join('');
+  shard.run(cmd.set('long', long));
+  const read = (): string => start(transaction(cmd.get('long'), LRANGE));
+  read();
+  read();
+  let waitedMs = 0;
+  for (; sources.count === 2; waitedMs += 50) {
+    read();
+    expect(show()).toBe('!OVERLOADED 0');
+    (checks.shift() ?? expect.unreachable())();
+  }
+  expect(waitedMs).toBeGreaterThanOrEqual(WRITE_GRACE_MS);
+  read();
+  expect(show()).toEqual([`$${long}`, members.map((each) => `$${each}`)]);
+});
+
+test('a request that names a collection very often keeps a limited number of its versions', () => {
+  const { shard, sources, start } = node();
+  const open = vi.spyOn(sources, 'open');
+  const range = call('lrange', 'list', 0, 19);
+  let status = start(cmd.transaction(new Array<Uint8Array>(RUNS_MAX + 100).fill(range), [], true));
+  while (status === 'paused') status = shard.kv.continueRead();
+  expect(open.mock.calls.map(([{ forests }]) => forests.length)).toEqual([RUNS_MAX]);
+  sources.stop();
 });
 
 test('a transaction that may be streamed can share a batch', () => {
