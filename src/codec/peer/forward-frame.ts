@@ -325,6 +325,7 @@ export function decodeForwardFrame(frame: Uint8Array, visitor: ForwardVisitor): 
         break;
       case ForwardKind.stream:
         visitor.onStream(frame, reader.position, frame.length);
+        reader.skip(reader.remaining);
         break;
       case ForwardKind.bus:
         readBusFrame(reader, visitor);

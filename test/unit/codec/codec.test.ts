@@ -5,6 +5,7 @@
 import { describe, expect, it } from 'vitest';
 import { ByteWriter, InvariantError } from '../../../src/base/index.js';
 import {
+  beginStreamFrame,
   BusFrameWriter,
   decodeBulkFrame,
   decodeForwardFrame,
@@ -365,4 +366,11 @@ describe('announced counts', () => {
     requests.fill(0xff, 10, 14);
     expect(() => readForward(requests)).toThrow(/4294967295 records cannot fit/);
   });
+});
+
+it("a stream's frame is passed on whole, and is not reported as malformed", () => {
+  const w = new ByteWriter();
+  beginStreamFrame(w);
+  w.bytes(Uint8Array.of(1, 2, 3));
+  expect(readForward(w.view())).toEqual([['stream', [1, 2, 3]]]);
 });
