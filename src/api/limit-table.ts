@@ -186,8 +186,8 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'keys_reply',
-    what: `The reply to \`KEYS\`, which may use half of the setting, up to ${kv.KEYS_BYTES_MAX} bytes and ${kv.KEYS_COUNT_MAX} keys`,
-    value: { setting: 'limits.outputBytesMax' },
+    what: "The reply to `KEYS`, which may use all of the node's [memory for clients](../decisions/0132-client-memory.md), a part of the setting",
+    value: { setting: 'memory.max' },
     errors: ['KEYS matched too many keys'],
   },
   {

@@ -28,11 +28,8 @@ export {
   encodeScan,
   readPageHead,
   type PageHead,
-  KEYS_BYTES_MAX,
-  KEYS_COUNT_MAX,
   SCAN_COUNT_MAX,
   scanOptionsOf,
-  TOO_MANY_KEYS,
   type ScanOptions,
 } from './commands/keyspace.js';
 export * from './commands/scan-cursor.js';

@@ -34,6 +34,7 @@ import { ClusterMessages } from './pubsub/cluster-messages.js';
 import { KeyspaceNotifications } from './pubsub/keyspace-notifications.js';
 import { Redirects } from './pubsub/redirects.js';
 import { type Subscriptions } from './pubsub/subscriptions.js';
+import { KeysMemory } from './scans/all-keys-scan.js';
 import { Tracking } from './pubsub/tracking.js';
 
 export interface RespLimits {
@@ -128,6 +129,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly requestClock = new RequestClock();
   readonly entropy: Entropy;
   readonly input: InputBudget;
+  readonly keysMemory: KeysMemory;
   readonly limits: RespLimits;
   readonly limitHits: LimitHits;
   readonly scripts: ScriptStore;
@@ -175,6 +177,7 @@ class Server implements RespServer, ConnectionDeps {
     this.timers = timers;
     this.entropy = deps.entropy;
     this.input = deps.input;
+    this.keysMemory = new KeysMemory(gateway.memory);
     this.limits = deps.limits;
     this.limitHits = deps.limitHits;
     this.scripts = deps.scripts;

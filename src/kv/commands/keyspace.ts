@@ -24,7 +24,6 @@ import {
   integerAt,
   isWord,
   lengthOf,
-  LimitError,
   parseDigits,
   patternAt,
   reject,
@@ -68,10 +67,6 @@ const PAGE_STEPS_MAX = 1_000_000;
  * matters for keys on disk, which are slow to read.
  */
 const PART_STEPS = 200_000;
-/** KEYS fails if the number or the total size of the matching keys exceeds these limits. */
-export const KEYS_COUNT_MAX = 1_000_000;
-export const KEYS_BYTES_MAX = 64 * 1024 * 1024;
-export const TOO_MANY_KEYS = 'ERR KEYS matched too many keys for one reply; use SCAN';
 /** The search for a random key skips at most this many expired items. */
 const EXPIRED_PASSED_MAX = 10_000;
 /** The search for a random key takes at most this many work steps. This matters for items on disk. */
@@ -339,7 +334,7 @@ function* runKeys(c: CommandContext): Pausable<void> {
   c.count = 0;
   for (let hash = 0; hash !== END_OF_HASHES;) {
     hash = yield* scanPage(c, hash, SCAN_COUNT_MAX, pattern, keys);
-    if (c.count > KEYS_COUNT_MAX || keys.length > KEYS_BYTES_MAX) throw new LimitError(TOO_MANY_KEYS);
+    if (c.count > c.replyElementsMax || keys.length > c.replyBytesMax) throw REPLY_TOO_LARGE;
     if (c.shouldPause()) yield;
   }
   putKeys(c, keys);
@@ -452,7 +447,7 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     categories: ['keyspace', 'dangerous'],
     tips: ['request_policy:all_shards', 'nondeterministic_output_order'],
     complexity: 'O(N) for all N keys',
-    summary: 'Get all keys that match a pattern, up to a limit',
+    summary: 'Get all keys that match a pattern',
     checkAccess: (grant, args, budget) =>
       allowsNamesLike(grant, args, 1, budget) ? Verdict.allowed : Verdict.otherKeysDenied,
     patternAt: () => 1,

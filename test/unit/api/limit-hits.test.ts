@@ -100,10 +100,10 @@ const REDIS_CASES: readonly Case[] = [
     () =>
       redis(
         [
-          ['mset', ...names(1000).flatMap((name) => [name + text(600), 'v'])],
+          ['mset', ...names(200).flatMap((name) => [name + text(600), 'v'])],
           ['keys', '*'],
         ],
-        new RespHarness({ outputBytesMax: MIB }),
+        new RespHarness({}, Object.assign(new KvGateway(), { clientBytesMax: 32 * KIB })),
       ),
   ],
   [

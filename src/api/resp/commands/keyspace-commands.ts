@@ -17,13 +17,10 @@ import {
   cursorOfNumber,
   cursorToNumber,
   encodeRandomKey,
-  KEYS_BYTES_MAX,
-  KEYS_COUNT_MAX,
   Outcome,
   patternAt,
   scanOptionsOf,
   Tag,
-  TOO_MANY_KEYS,
   writeArray,
   writeBulk,
   writeBulkText,
@@ -34,8 +31,9 @@ import {
   type ScanOptions,
 } from '../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
-import { KEYS_CURSORS_MAX, PAGE_KEYS_MAX, SCAN_BYTES_ENOUGH } from '../limits.js';
-import { HASH_END, KeyScan, MultiShardScan, SlotsScan } from '../scans/multi-shard-scan.js';
+import { PAGE_KEYS_MAX, SCAN_BYTES_ENOUGH } from '../limits.js';
+import { AllKeysScan } from '../scans/all-keys-scan.js';
+import { KeyScan, MultiShardScan } from '../scans/multi-shard-scan.js';
 
 // Each SCAN call returns some keys and a cursor for the next call, until the cursor is 0.
 //
@@ -183,54 +181,10 @@ export const SCAN_COMMAND: NodeCommand = { name: 'scan', run: runScan };
 function runKeys(c: CommandContext): void {
   const pattern = patternAt(c.args, 1);
   const shards = c.routing.keyspaceShards();
-  if (shards.length > 0) return c.startScan(new AllKeysScan(shards, pattern));
+  if (shards.length > 0) return c.startScan(new AllKeysScan(shards, pattern, c.server.keysMemory));
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   writeArray(c.beginReply(), 0);
   c.endReply(Outcome.ok);
-}
-
-/**
- * KEYS reads a few shards at a time. Unlike in Redis, it doesn't block other clients' commands. Its reply has to fit in
- * memory, so its size is limited.
- */
-class AllKeysScan extends SlotsScan {
-  /** The keys found, encoded for the reply. */
-  private found = new ByteWriter(1024);
-  private foundCount = 0;
-
-  constructor(
-    slots: readonly SlotRange[],
-    private readonly keyPattern: Uint8Array | null,
-    /** In a transaction, each shard returns all of its keys in one page, and enforces the size limit itself. */
-    private readonly isOneStep = false,
-  ) {
-    super(slots, isOneStep ? slots.length : KEYS_CURSORS_MAX, keyPattern, isOneStep ? HASH_END : 1);
-  }
-
-  get keptBytes(): number {
-    return this.found.length;
-  }
-
-  override inOneStep(): AllKeysScan {
-    return new AllKeysScan(this.slots, this.keyPattern, true);
-  }
-
-  protected takeKey(bytes: Uint8Array, start: number, end: number, bytesMax: number): boolean {
-    writeBulk(this.found, bytes, start, end);
-    this.foundCount++;
-    const fits = this.foundCount <= KEYS_COUNT_MAX && this.found.length <= Math.min(KEYS_BYTES_MAX, bytesMax);
-    return fits || this.isOneStep || this.reject(TOO_MANY_KEYS);
-  }
-
-  protected writeReply(w: ByteWriter): void {
-    writeArray(w, this.foundCount);
-    w.bytes(this.found.buffer, 0, this.found.length);
-  }
-
-  protected drop(): void {
-    this.found = new ByteWriter(16);
-    this.foundCount = 0;
-  }
 }
 
 function runRandomKey(c: CommandContext): void {

@@ -537,9 +537,15 @@ export class PendingParts {
     for (let cursor = 0; cursor < scan.cursorCount; cursor++) this.cursorsToQuery.push(cursor);
   }
 
-  sendScanQueries(sender: ScanQuerySender): void {
+  /** The part of `keptBytes` that belongs to a scan. */
+  get scanBytes(): number {
+    return this.scan?.keptBytes ?? 0;
+  }
+
+  /** If the scan has to wait for memory, `wake` is called later. */
+  sendScanQueries(sender: ScanQuerySender, wake: () => void): void {
     const { scan, cursorsToQuery } = this;
-    if (scan === null || cursorsToQuery.length === 0) return;
+    if (scan === null || cursorsToQuery.length === 0 || scan.mayQuery?.(wake) === false) return;
     this.cursorsToQuery = [];
     for (const cursor of cursorsToQuery) sender.sendScanQuery(scan, cursor, this.add(scan, cursor));
   }
@@ -582,6 +588,12 @@ export class PendingParts {
     this.keptBytes -= command.keptBytes;
     if (command.takeResult(part, reader, bytesMax)) this.cursorsToQuery.push(part);
     if (!command.isComplete) this.keptBytes += command.keptBytes;
-    else if (command === this.blocking) this.blocking = this.scan = null;
+    else if (command === this.blocking) this.unblock();
+  }
+
+  /** Also call this when the connection is closed. */
+  unblock(): void {
+    this.scan?.close?.();
+    this.blocking = this.scan = null;
   }
 }

@@ -175,7 +175,8 @@ export class ReplyQueue {
    * fetched again. This is an upper bound, which returns to 0 when the client has read everything.
    */
   get exemptBytes(): number {
-    return this.exemptBytesMax + this.sliceBytesMax + this.queue.bufferedBytes + this.longBytes;
+    const { queue, parts } = this;
+    return this.exemptBytesMax + this.sliceBytesMax + queue.bufferedBytes + this.longBytes + parts.scanBytes;
   }
 
   /** Whether a write may be waiting for its result, or for its reply to be sent. */
@@ -349,7 +350,7 @@ export class ReplyQueue {
   }
 
   sendScanQueries(sender: ScanQuerySender): void {
-    this.parts.sendScanQueries(sender);
+    this.parts.sendScanQueries(sender, this.wake);
   }
 
   // Results.
@@ -451,6 +452,8 @@ export class ReplyQueue {
     const { sequence } = command;
     if (command instanceof TransactionReply && command.isLong)
       return this.addLong(sequence, command.inSlices(pending.versionOf(sequence), this.wake), nowMs);
+    const longReply = command instanceof TransactionReply ? null : (command.longReply?.() ?? null);
+    if (longReply !== null) return this.addLong(sequence, longReply, nowMs);
     const { name } = this.spec(pending.commandIndexOf(sequence));
     const w = this.beginReply(sequence);
     const { encoder, metrics } = this.deps;
@@ -620,6 +623,7 @@ export class ReplyQueue {
     this.isClosed = true;
     for (const command of this.parts.waiting) if (command instanceof TransactionReply) command.discard();
     for (const [sequence, long] of this.long ?? []) this.removeLong(sequence, long);
+    this.parts.unblock();
     this.pops?.close(this.output.takenBytes);
   }
 

@@ -1,6 +1,7 @@
 import type { ByteReader, ByteWriter, Slot } from '../../../base/index.js';
 import type { Outcome } from '../../../kv/index.js';
 import { type RespVersion, type ResultEncoder } from '../../../kv/index.js';
+import type { LongReply } from '../long-reply.js';
 
 /**
  * A command whose reply combines multiple results: a scan (multi-shard-scan.ts), or a transaction. The command has
@@ -20,6 +21,8 @@ export interface MultiShardCommand {
   takeResult(part: number, reader: ByteReader, bytesMax: number): boolean;
   /** Appends the reply of a complete command. If the command failed, the reason is stored in `encoder`. */
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome;
+  /** Replaces `encode` unless it returns null. */
+  longReply?(): LongReply | null;
 }
 
 /**
@@ -35,6 +38,10 @@ export interface QueryingCommand extends MultiShardCommand {
   inOneStep(): QueryingCommand;
   /** Encodes a cursor's next query, and returns a slot of the target shard. */
   encodeQuery(cursor: number, w: ByteWriter): Slot;
+  /** Whether the next queries may be sent now. If not, `retry` is called when it is worth asking again. */
+  mayQuery?(retry: () => void): boolean;
+  /** Called when the command is complete, or its connection is closed. */
+  close?(): void;
 }
 
 /** A command whose parts are all sent at once. */

@@ -55,6 +55,10 @@ export abstract class MultiShardScan implements MultiShardCommand {
 
   abstract get keptBytes(): number;
 
+  protected get hasFailed(): boolean {
+    return this.failure !== null || this.rejection !== '';
+  }
+
   /**
    * Returns the version of this scan to run in a transaction. There, each cursor can send only one query, so a scan of
    * all shards must override this method to use one cursor per shard.
@@ -116,7 +120,7 @@ export abstract class MultiShardScan implements MultiShardCommand {
   private takeAny(cursor: number, reader: ByteReader, bytesMax: number): boolean {
     const tag = reader.u8();
     if (tag === Tag.failed) return this.fail(reader);
-    if (this.failure !== null || this.rejection !== '') return false;
+    if (this.hasFailed) return false;
     if (tag === Tag.error) return this.takeRejection(cursor, reader.u8());
     reader.position--;
     return this.takeReply(cursor, reader, bytesMax);

@@ -70,15 +70,70 @@ describe('KEYS', () => {
     );
   });
 
-  it('is rejected when its result is too large for one reply, and frees that result', () => {
-    const harness = new RespHarness({ outputBytesMax: 64 * 1024 }, new KvGateway(4));
+  /** Stores 3,000 keys, whose reply has 600 KB. A page has a third of them. */
+  function withLongKeys(clientBytesMax: number): RespHarness {
+    const gateway = new KvGateway(1);
+    gateway.clientBytesMax = clientBytesMax;
+    const harness = new RespHarness({ outputBytesMax: 512 * 1024 }, gateway);
+    put(harness, harness.connect(), names('k'.repeat(190), 3_000));
+    return harness;
+  }
+
+  function pass(harness: RespHarness, ms: number): void {
+    for (let left = ms; left > 0; left -= 50) {
+      harness.time.advance(50);
+      harness.settle();
+    }
+  }
+
+  it("E371 may exceed its connection's output limit, and is sent as the client reads", () => {
+    const harness = withLongKeys(Infinity);
+    const client = harness.connect(false);
+    harness.ask(client, 'KEYS *\r\nPING\r\n');
+    expect(client.text.length).toBeLessThan(100_000);
+    expect(harness.gateway.memory.bytes).toBeGreaterThan(550_000);
+    harness.takeAll(client);
+    expect(new Set(bulks(client.text)).size).toBe(3_000);
+    expect([client.text.slice(-7), harness.gateway.memory.bytes]).toEqual(['+PONG\r\n', 0]);
+  });
+
+  it("E371 is rejected if it exceeds the node's memory for clients, and frees its keys", () => {
+    const harness = withLongKeys(400_000);
     const client = harness.connect();
-    put(harness, client, names('key:', 5_000));
-    const error = '-ERR KEYS matched too many keys for one reply; use SCAN\r\n';
-    expect(harness.ask(client, multibulk('KEYS', '*'))).toBe(error);
-    expect(harness.ask(client, multibulk('KEYS', '*'), LAST)).toBe(error);
-    expect(bulks(harness.ask(client, multibulk('KEYS', 'key:1*')))).toHaveLength(1_111);
+    expect(harness.ask(client, 'KEYS *\r\n')).toMatch(/^-ERR KEYS matched too many keys/);
+    expect(bulks(harness.ask(client, 'KEYS *k1*\r\n'))).toHaveLength(1_111);
     expect(harness.ask(client, 'CLIENT LIST\r\n')).toContain('oll=0 omem=0');
+  });
+
+  it('E372 several that together exceed the memory take turns, even if the oldest one disconnects', () => {
+    const harness = withLongKeys(1_000_000);
+    const [oldest, ...others] = Array.from({ length: 5 }, () => harness.connect()) as [
+      FakeStream,
+      ...FakeStream[],
+    ];
+    for (const client of [oldest, ...others]) harness.send(client, 'KEYS *\r\n');
+    harness.gateway.deliverAll();
+    harness.time.runTurn();
+    expect(harness.gateway.waiting).toHaveLength(1);
+    oldest.destroy();
+    pass(harness, 500);
+    expect(others.map(({ text }) => bulks(text).length)).toEqual([3_000, 3_000, 3_000, 3_000]);
+    expect(harness.gateway.memory.bytes).toBe(0);
+  });
+
+  it('E372 waits while unread replies fill the memory, until their client is evicted', () => {
+    const harness = withLongKeys(700_000);
+    const [stalled, client] = [harness.connect(false), harness.connect()];
+    harness.ask(stalled, 'KEYS *\r\n');
+    expect(harness.ask(client, 'KEYS *\r\n')).toBe('');
+    pass(harness, 11_000);
+    expect([stalled.destroyed, bulks(client.text).length]).toEqual([true, 3_000]);
+  });
+
+  it('returns several chunks of keys in a transaction', () => {
+    const harness = withLongKeys(Infinity);
+    const reply = harness.ask(harness.connect(), 'MULTI\r\nKEYS *\r\nEXEC\r\n');
+    expect(bulks(reply.slice(reply.indexOf('*3000')))).toHaveLength(3_000);
   });
 
   it('fails when a shard fails, after the results of all the others', () => {
