@@ -64,7 +64,7 @@ const GET_IN_WRITE: Rejection = {
 };
 const RESPONSE_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
-  message: 'the results do not fit in one message: request fewer keys at a time',
+  message: 'the results do not fit in one message: request fewer keys at a time, or use Pipeline',
 };
 /** A result's size in the response apart from its value: ID, version, TTL and length prefixes. */
 const RESULT_BYTES = 64;

@@ -98,7 +98,7 @@ export class CommandCall implements CallCounts, CommandCaller {
   blocks = false;
   /** True if a long reply may be sent in parts (reply-parts.ts). */
   acceptsParts = false;
-  /** The reply to a blocking pop isn't sent in parts, because its delivery is tracked as one message. */
+  /** Its reply is sent in parts only if the client confirms it. Otherwise its delivery is tracked as one message. */
   private isBlockingPop = false;
   /**
    * True if the client routed the call by a key other than the command's first key. Such a call must not be submitted.
@@ -137,7 +137,8 @@ export class CommandCall implements CallCounts, CommandCaller {
       const call = CALL_OPERATION.decode(op.bytes.subarray(op.valueStart, op.valueEnd));
       const routedBy = isRouted ? op.bytes.subarray(op.keyStart, op.keyEnd) : null;
       const rejection = this.encodeCommand(w, call, headerFlags, nowMs, routedBy);
-      this.acceptsParts = call.acceptsParts && rejection === null && !this.isMisrouted && !this.isBlockingPop;
+      const needsOneMessage = this.isBlockingPop && !op.header.confirmsPops;
+      this.acceptsParts = call.acceptsParts && rejection === null && !this.isMisrouted && !needsOneMessage;
       if (this.acceptsParts) allowSlices(w.buffer, 0);
       return rejection;
     } catch (error) {

@@ -102,7 +102,12 @@ export class PipelineBlocking {
     const confirms = this.calls.get(id)?.confirms;
     this.calls.delete(id);
     if (pop === undefined) return;
-    if (confirms !== true) return void this.unsent.push(pop);
+    if (confirms === true) this.awaitConfirmation(id, pop, bytes);
+    else this.unsent.push(pop);
+  }
+
+  /** For a reply that is sent in parts, call this before the first one, and don't pass the pop to `onResult`. */
+  awaitConfirmation(id: number, pop: Pop, bytes: number): void {
     this.unconfirmed.set(id, { pop, bytes });
     this.unconfirmedBytes += bytes;
   }

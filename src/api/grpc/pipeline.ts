@@ -66,7 +66,7 @@ import { askedMsOf, deadlineOf, RESPONSE_BYTES_FLUSH, type CallDeps } from './ca
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
-import { NO_SHARD } from './operation-outcome.js';
+import { NO_SHARD, SEQUENCE_REUSED } from './operation-outcome.js';
 import {
   encodeWithSession,
   invalid,
@@ -79,7 +79,7 @@ import {
   type Rejection,
 } from './operation.js';
 import { PipelineBlocking } from './pipeline-blocking.js';
-import { ReplyInParts } from './reply-parts.js';
+import { CallInParts, TransactionInParts, type ReplyInParts } from './reply-parts.js';
 import {
   admitLongResult,
   admitResult,
@@ -439,10 +439,11 @@ export class Pipeline
     if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     this.lastShard = shard;
     const waits = reader.header.waitsForLongRequests;
+    const mayBeLarge = reader.kind === OperationKind.get && reader.header.acceptsLargeValues;
     const flags =
       resultFlags(reader) |
       (waits ? REPORTS_WAITING : 0) |
-      (resultOfCommand(scratch.buffer) << RESULT_OF_SHIFT);
+      ((mayBeLarge ? ResultOf.largeRead : resultOfCommand(scratch.buffer)) << RESULT_OF_SHIFT);
     const blocks = call?.blocks === true;
     const token = this.operations.add(
       reader.id,
@@ -615,11 +616,11 @@ export class Pipeline
       if (operation instanceof CommandCall) call = operation;
       this.shardOperations.delete(token);
       if (
-        call?.acceptsParts === true &&
+        operation?.acceptsParts === true &&
         deps.gateway.streams.isLong(bytes, start, end) &&
-        call.mayHaveResult(bytes[start] as number)
+        operation.mayHaveResult(bytes[start] as number)
       )
-        return this.beginParts(token, call, bytes, start, end);
+        return this.beginParts(token, operation, bytes, start, end, pop);
       operation?.readResult(bytes, start, end);
     } else deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
     this.finish(token, call, end - start, pop);
@@ -714,8 +715,16 @@ export class Pipeline
 
   // Long replies.
 
-  private beginParts(token: number, call: CommandCall, bytes: Uint8Array, start: number, end: number): void {
-    const { deps } = this;
+  private beginParts(
+    token: number,
+    operation: ShardOperation | CommandCall,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    pop: Pop | undefined,
+  ): void {
+    const { deps, operations } = this;
+    const isCall = operation instanceof CommandCall;
     const rejection = admitLongResult(
       deps,
       this.resultOf(token),
@@ -725,18 +734,15 @@ export class Pipeline
     if (rejection !== null) {
       deps.gateway.streams.discard(bytes, start);
       deps.outcome.reject(rejection);
-      return this.finish(token, call, 0);
+      return this.finish(token, isCall ? operation : null, 0);
     }
     const stream = deps.gateway.streams.open(bytes, start, end, this.wake);
-    this.longReplies.push(new ReplyInParts(token, call, stream));
-    this.responses.resultOfShard(
-      this.operations.idOf(token),
-      OperationKind.call,
-      false,
-      EMPTY_BYTES,
-      0,
-      true,
+    const id = operations.idOf(token);
+    this.longReplies.push(
+      isCall ? new CallInParts(token, stream, operation) : new TransactionInParts(token, stream, operation),
     );
+    if (pop !== undefined) this.blocking.awaitConfirmation(id, pop, end - start);
+    this.responses.resultOfShard(id, operations.kindOf(token), false, EMPTY_BYTES, 0, true);
     this.wake();
     this.account.set(this.account.bytes + stream.heldBytes);
   }
@@ -750,23 +756,28 @@ export class Pipeline
     if (stream.fill()) {
       if (!deps.turns.takeSlice(this)) return;
       const part = reply.nextPart(Math.min(RESPONSE_BYTES_FLUSH, deps.gateway.streams.sliceBytes));
-      this.readProgress++;
-      this.flush();
-      // A part with one large element may exceed the limits on messages.
-      if (call.isWrite || part.length > deps.gateway.streams.sliceBytes) this.guard.output?.keep(part.length);
-      if (!reply.isComplete) {
-        stream.fill();
-        const id = this.operations.idOf(token);
-        return this.responses.resultOfShard(
-          id,
-          OperationKind.call,
-          call.isWrite,
-          part,
-          reply.partCount,
-          true,
-        );
+      if (part === null) deps.outcome.reject(SEQUENCE_REUSED);
+      else {
+        this.readProgress++;
+        this.flush();
+        // A part with one large element may exceed the limits on messages.
+        if (reply.isWrite || part.length > deps.gateway.streams.sliceBytes)
+          this.guard.output?.keep(part.length);
+        if (!reply.isComplete) {
+          stream.fill();
+          const { operations, responses } = this;
+          const kind = operations.kindOf(token);
+          return responses.resultOfShard(
+            operations.idOf(token),
+            kind,
+            reply.isWrite,
+            part,
+            reply.partCount,
+            true,
+          );
+        }
+        deps.outcome.succeed(reply.isApplied, part);
       }
-      deps.outcome.succeed(call.isWrite && call.error === null, part);
     } else if (stream.hasFailed) deps.outcome.reject(PARTS_LOST);
     else return;
     stream.close();

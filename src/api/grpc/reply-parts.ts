@@ -1,6 +1,6 @@
 /**
  * Sends a Pipeline stream's long replies in parts, as its client reads them (docs/decisions/0133-streamed-replies.md). Each
- * part is a `Reply` of the kind `flat`.
+ * part of a call's reply is a `Reply` of the kind `flat`, and each part of a transaction's is a `TransactionResult`.
  *
  * Invariant: the replies are sent one after the other, so the parts of two replies never alternate.
  */
@@ -10,34 +10,97 @@ import { ReplyListTag, ReplyTag } from '../../codec/cache/index.js';
 import type { ResultStream } from '../../gateway/port.js';
 import { ResultWalk, resultsIn, Tag } from '../../kv/index.js';
 import type { CommandCall } from './command-call.js';
+import { UnexpectedResult } from './operation-outcome.js';
 import { open, putFlatScriptReply, putSize } from './script-reply.js';
+import type { ShardOperation } from './shard-operations.js';
 
 /** Room for a part's last element, which usually exceeds the part's size. */
 const PART_MARGIN_BYTES = 4096;
 
-export class ReplyInParts {
+export abstract class ReplyInParts {
   /** The number of parts so far, and the size of the result that they contain. */
   partCount = 0;
   resultBytes = 0;
+  /** Null for a transaction. */
+  abstract readonly call: CommandCall | null;
+
+  constructor(
+    readonly token: number,
+    readonly stream: ResultStream,
+    readonly isWrite: boolean,
+  ) {}
+
+  abstract get isComplete(): boolean;
+
+  /** The value of `OperationResult.applied`. */
+  abstract get isApplied(): boolean;
+
+  /**
+   * Encodes the next part. The stream must have unread bytes. Returns null if the result belongs to another write with
+   * the same sequence number.
+   */
+  nextPart(bytesEnough: number): Uint8Array | null {
+    const { reader } = this.stream;
+    const start = reader.position;
+    const part = this.encode(reader, bytesEnough);
+    this.partCount++;
+    this.resultBytes += reader.position - start;
+    return part;
+  }
+
+  protected abstract encode(reader: ByteReader, bytesEnough: number): Uint8Array | null;
+}
+
+export class TransactionInParts extends ReplyInParts {
+  readonly call = null;
+  readonly isApplied = true;
+
+  constructor(
+    token: number,
+    stream: ResultStream,
+    private readonly transaction: ShardOperation,
+  ) {
+    super(token, stream, transaction.isWrite);
+  }
+
+  get isComplete(): boolean {
+    return !this.transaction.hasMoreResults;
+  }
+
+  protected encode(reader: ByteReader, bytesEnough: number): Uint8Array | null {
+    if (this.partCount === 0) reader.skip(1); // the array's tag
+    try {
+      return this.transaction.nextResults(reader, bytesEnough);
+    } catch (error) {
+      if (error instanceof UnexpectedResult) return null;
+      throw error;
+    }
+  }
+}
+
+export class CallInParts extends ReplyInParts {
   private readonly walk = new ResultWalk();
   private isScriptReply = false;
 
   constructor(
-    readonly token: number,
+    token: number,
+    stream: ResultStream,
     readonly call: CommandCall,
-    readonly stream: ResultStream,
-  ) {}
+  ) {
+    super(token, stream, call.isWrite);
+  }
 
   get isComplete(): boolean {
     return this.isScriptReply ? this.stream.reader.remaining === 0 : this.walk.isDone;
   }
 
-  /** Encodes the next part. The stream must have unread bytes. */
-  nextPart(bytesEnough: number): Uint8Array {
-    const { reader } = this.stream;
-    const start = reader.position;
+  get isApplied(): boolean {
+    return this.isWrite && this.call.error === null;
+  }
+
+  protected encode(reader: ByteReader, bytesEnough: number): Uint8Array {
     const w = new WireWriter(bytesEnough + PART_MARGIN_BYTES);
-    if (this.partCount++ === 0 && reader.buffer[start] === Tag.reply) {
+    if (this.partCount === 0 && reader.buffer[reader.position] === Tag.reply) {
       this.isScriptReply = true;
       reader.skip(5);
       this.call.onScriptReply(reader);
@@ -51,7 +114,6 @@ export class ReplyInParts {
       w.closeNested(itemAt);
     } while (w.length < bytesEnough && reader.remaining > 0);
     w.closeNested(listAt);
-    this.resultBytes += reader.position - start;
     return w.view();
   }
 

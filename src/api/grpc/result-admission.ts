@@ -12,8 +12,11 @@ import type { CallerOutput } from '../../ports/index.js';
 import { MESSAGE_MARGIN_BYTES, type GrpcLimits } from './call-deps.js';
 import type { Rejection } from './operation.js';
 
-/** What a result belongs to. A `sessionWrite` is in the client's own session, so the shard keeps its result. */
-export const ResultOf = { read: 0, write: 1, sessionWrite: 2 } as const;
+/**
+ * What a result belongs to. A `sessionWrite` is in the client's own session, so the shard keeps its result. A `largeRead`
+ * may exceed the limit on a message, because its client has set `accepts_large_values`.
+ */
+export const ResultOf = { read: 0, write: 1, sessionWrite: 2, largeRead: 3 } as const;
 export type ResultOf = (typeof ResultOf)[keyof typeof ResultOf];
 
 /** The output counts as full above this fraction of its limit. */
@@ -44,7 +47,9 @@ const NODE_IS_FULL: Rejection = {
 };
 const RESULT_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
-  message: 'the value does not fit in a message (limits.grpcMessageBytesMax and limits.outputBytesMax)',
+  message:
+    'the value does not fit in a message (limits.grpcMessageBytesMax and limits.outputBytesMax): ' +
+    'use a Pipeline call with accepts_parts, which streams the reply, or POST /v1/call in HTTP',
 };
 const RESULT_KEPT: Rejection = {
   reason: 'OUTCOME_UNKNOWN',
@@ -68,7 +73,7 @@ export function hasRoomForWrite(
 
 /**
  * Returns the error that replaces a result with a value of `valueBytes`, or null if the result may be sent. It tells
- * `output` about a write's result, so that the result doesn't make the connection exceed its limit.
+ * `output` about a write's result or a large value, so that they don't make the connection exceed its limit.
  */
 export function admitResult(
   { limits, gateway }: AdmissionDeps,
@@ -79,14 +84,14 @@ export function admitResult(
 ): Rejection | null {
   // An error would take about as much space as a short value.
   const isShort = valueBytes <= MESSAGE_MARGIN_BYTES;
-  if (of === ResultOf.read) {
+  if (of === ResultOf.read || of === ResultOf.largeRead) {
     const valueRatio = valueBytes / limits.outputBytesMax;
-    if (valueBytes + MESSAGE_MARGIN_BYTES > limits.grpcMessageBytesMax || valueRatio > 1 - 2 * EMPTY_RATIO)
-      return RESULT_TOO_LARGE;
+    const isLarge =
+      valueBytes + MESSAGE_MARGIN_BYTES > limits.grpcMessageBytesMax || valueRatio > 1 - 2 * EMPTY_RATIO;
+    if (isLarge && of === ResultOf.read) return RESULT_TOO_LARGE;
     if (valueBytes >= CHECKED_BYTES_MIN && !gateway.memory.hasRoomFor(valueBytes)) return NODE_IS_FULL;
-    return isShort || fillRatio <= EMPTY_RATIO || fillRatio + valueRatio <= FULL_RATIO
-      ? null
-      : TOO_MUCH_UNREAD;
+    if (!isShort && fillRatio > EMPTY_RATIO && fillRatio + valueRatio > FULL_RATIO) return TOO_MUCH_UNREAD;
+    if (!isLarge) return null;
   }
   if (of === ResultOf.sessionWrite && !isShort && fillRatio > SESSION_WRITES_RATIO) return RESULT_KEPT;
   output?.keep(valueBytes);

@@ -27,6 +27,7 @@ import {
   type TransactionComparisons,
 } from '../../codec/cache/index.js';
 import {
+  allowSlices,
   appendCommand,
   beginCall,
   beginNestedCommands,
@@ -125,12 +126,19 @@ export class ShardOperation {
    * `quorate import`. The empty transaction only checks that the shard accepts its token (see cache.proto).
    */
   isOnAllKeys = false;
+  /** True for a transaction whose results may be sent in parts (reply-parts.ts). */
+  acceptsParts = false;
+  /** True for a transaction without `is_read`. */
+  isWrite = false;
   private database = 0;
   /** The transaction's routing key, followed by all keys that it uses. */
   private readonly keys: Uint8Array[] = [];
   /** True if this is a write whose results include versions. */
   private hasVersions = false;
   private readonly steps: Step[] = [];
+  /** The number of steps whose results have been converted. */
+  private convertedCount = 0;
+  private hidesVersions = false;
   /** True if each step is followed by a command that reads its key's expiration time. */
   private withExpiryTimes = false;
   /** True if each step reads a byte range from a value of any type. */
@@ -181,7 +189,7 @@ export class ShardOperation {
         outcome.succeed(false, pageOf(reader, this.deps.clock.wallMs()));
       else if (!isTransaction && tag === Tag.ok) outcome.succeed(true, null);
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
-      else if (isTransaction && tag === Tag.array) outcome.succeed(true, this.resultsOf(reader));
+      else if (isTransaction && tag === Tag.array) outcome.succeed(true, this.nextResults(reader, Infinity));
       else outcome.reject(SEQUENCE_REUSED);
     } catch (error) {
       if (!(error instanceof UnexpectedResult)) throw error;
@@ -353,6 +361,10 @@ export class ShardOperation {
       this.slot = ACROSS_SHARDS;
     }
     finishTransaction(w, start, commandsAt, this.commandCount, isRead);
+    this.isWrite = !isRead;
+    this.acceptsParts = fields.acceptsParts;
+    // `nextResults` needs the whole result, so a read must not return the handle of a stream.
+    if (this.acceptsParts && !isRead) allowSlices(w.buffer, start);
     return w.length > deps.limits.commandBytesMax ? TRANSACTION_TOO_LARGE : null;
   }
 
@@ -372,18 +384,34 @@ export class ShardOperation {
     return rejection;
   }
 
-  /** Converts the transaction's result array, starting after its tag, to a `TransactionResult`. */
-  private resultsOf(reader: ByteReader): Uint8Array {
-    if (reader.u32() !== this.commandCount) throw new UnexpectedResult('unexpected number of results');
+  /** Whether a long result can be this operation's. See `CommandCall.mayHaveResult`. */
+  mayHaveResult(tag: number): boolean {
+    return tag === Tag.array;
+  }
+
+  get hasMoreResults(): boolean {
+    return this.convertedCount < this.steps.length;
+  }
+
+  /**
+   * Converts about `bytesEnough` bytes of the transaction's result array to a `TransactionResult`. The first call starts
+   * after the array's tag.
+   * @throws UnexpectedResult
+   */
+  nextResults(reader: ByteReader, bytesEnough: number): Uint8Array {
+    if (this.convertedCount === 0) {
+      if (reader.u32() !== this.commandCount) throw new UnexpectedResult('unexpected number of results');
+      // Hide the versions if the transaction ran across shards. It then ran on a scratch copy of the keys, so the
+      // versions in its results aren't the keys' real versions. Check the keys' shards again, because a slot migration
+      // may have separated the keys since the transaction was submitted.
+      this.hidesVersions =
+        this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
+    }
     const outcome = new OperationOutcome();
     const results = new PipelineResponseWriter();
     results.begin();
-    // Hide the versions if the transaction ran across shards. It then ran on a scratch copy of the keys, so the
-    // versions in its results aren't the keys' real versions. Check the keys' shards again, because a slot migration
-    // may have separated the keys since the transaction was submitted.
-    const hidesVersions =
-      this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
-    for (const { id, kind, flags } of this.steps) {
+    for (const end = reader.position + bytesEnough; this.hasMoreResults && reader.position < end;) {
+      const { id, kind, flags } = this.steps[this.convertedCount++] as Step;
       const start = reader.position;
       skipResult(reader);
       if (this.isRangeRead && reader.buffer[start] === Tag.array)
@@ -396,7 +424,7 @@ export class ShardOperation {
           outcome.ttlMs = Math.min(Math.max(0, Number(result.i64())), Number.MAX_SAFE_INTEGER);
         else if (outcome.failure === null) outcome.reject(KV_REJECTIONS[KvError.tooLarge]);
       }
-      if (hidesVersions) outcome.version = 0;
+      if (this.hidesVersions) outcome.version = 0;
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
     }
     return results.finish(0);

@@ -84,6 +84,7 @@ export class NodeLink {
   private readonly header = {
     deadlineMs: 0,
     waitsForLongRequests: false,
+    acceptsLargeValues: true,
     session: 0,
     consistency: 0,
     mapVersion: 0,

@@ -120,6 +120,7 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     releaseBelow: uint64,
     confirmsPops: fc.boolean(),
     waitsForLongRequests: fc.boolean(),
+    acceptsLargeValues: fc.boolean(),
     confirmId: uint32,
     cancelId: uint32,
     wantSession: fc.boolean(),

@@ -42,7 +42,7 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     rule: "a write's result is sent to a gRPC client even if it has too many unread results",
     arena,
     file: 'src/api/grpc/result-admission.ts',
-    find: 'if (of === ResultOf.read) {',
-    replace: 'if (of === ResultOf.read || fillRatio > FULL_RATIO) {',
+    find: 'if (of === ResultOf.read || of === ResultOf.largeRead) {',
+    replace: 'if (of === ResultOf.read || of === ResultOf.largeRead || fillRatio > FULL_RATIO) {',
   },
 ];

@@ -65,11 +65,11 @@ test(
 );
 
 test(
-  'a clear deletes a value that is too large to be read',
+  'a value that is larger than a gRPC message can be read, and is deleted by a clear',
   playing(
     async (cache, world) => {
       for (let i = 0; i < 17; i++) world.ask(['APPEND', 'large', 'x'.repeat(1024 * 1024)]);
-      await expect(cache.get('large')).rejects.toMatchObject({ code: 'TOO_LARGE' });
+      expect((await cache.get('large', { as: 'bytes' }))?.length).toBe(17 * 1024 * 1024);
       await cache.set('small', '1');
       await cache.lock('lock');
       await cache.clear();

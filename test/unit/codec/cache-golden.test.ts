@@ -45,6 +45,7 @@ const HEADER: RequestHeader = {
   releaseBelow: 0,
   confirmsPops: false,
   waitsForLongRequests: false,
+  acceptsLargeValues: false,
   confirmId: 0,
   cancelId: 0,
   wantSession: false,

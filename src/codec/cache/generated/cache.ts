@@ -42,9 +42,11 @@ export interface RequestHeader {
   readonly cancelId: number;
   /** Pipeline only. The node reports when an operation waits for a long request (`OperationResult.waiting`). That time doesn't count toward `deadline_ms`, except for a get or a blocking call. */
   readonly waitsForLongRequests: boolean;
+  /** Pipeline only. The client accepts responses of any size, so a get's value may exceed `limits.grpcMessageBytesMax`. */
+  readonly acceptsLargeValues: boolean;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestPending: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0, releaseShard: 0, releaseBelow: 0, confirmsPops: false, confirmId: 0, cancelId: 0, waitsForLongRequests: false, acceptsLargeValues: false }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -66,6 +68,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 17: m.confirmId = r.expect(tag, 0).uint32(); return;
       case 18: m.cancelId = r.expect(tag, 0).uint32(); return;
       case 19: m.waitsForLongRequests = r.expect(tag, 0).bool(); return;
+      case 20: m.acceptsLargeValues = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -89,6 +92,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeUint32(w, 17, m.confirmId);
     pb.writeUint32(w, 18, m.cancelId);
     pb.writeBool(w, 19, m.waitsForLongRequests);
+    pb.writeBool(w, 20, m.acceptsLargeValues);
   },
 });
 
@@ -222,9 +226,11 @@ export interface TransactionComparisons {
   readonly stagingVersion: number;
   /** Declares that the operations are grouped only to save round trips. The keys must be in one shard. Normally, using keys together in a transaction can prevent their shard from being split. With this flag, it doesn't. */
   readonly isBatch: boolean;
+  /** Lets the node send long results in parts (see `OperationResult.part`), so that they needn't fit in one message. */
+  readonly acceptsParts: boolean;
 }
 export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /* @__PURE__ */ pb.messageType({
-  create: (): TransactionComparisons => ({ comparisons: [], database: 0, writer: 0, isRead: false, withExpiryTimes: false, clusterId: '', rangeOffset: 0, rangeLength: 0, isAppend: false, renameFrom: pb.EMPTY_BYTES, elementIndex: 0, keepsVersion: false, keptVersion: 0, pieceKinds: pb.EMPTY_BYTES, stagingKey: pb.EMPTY_BYTES, stagingVersion: 0, isBatch: false }),
+  create: (): TransactionComparisons => ({ comparisons: [], database: 0, writer: 0, isRead: false, withExpiryTimes: false, clusterId: '', rangeOffset: 0, rangeLength: 0, isAppend: false, renameFrom: pb.EMPTY_BYTES, elementIndex: 0, keepsVersion: false, keptVersion: 0, pieceKinds: pb.EMPTY_BYTES, stagingKey: pb.EMPTY_BYTES, stagingVersion: 0, isBatch: false, acceptsParts: false }),
   readField(m: pb.Draft<TransactionComparisons>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 3: m.comparisons = pb.append(m.comparisons, pb.readMessage(r, tag, COMPARISON)); return;
@@ -244,6 +250,7 @@ export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /
       case 17: m.stagingKey = r.expect(tag, 2).view(); return;
       case 18: m.stagingVersion = r.expect(tag, 0).uint64(); return;
       case 19: m.isBatch = r.expect(tag, 0).bool(); return;
+      case 20: m.acceptsParts = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -265,6 +272,7 @@ export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /
     pb.writeBytes(w, 17, m.stagingKey);
     pb.writeUint64(w, 18, m.stagingVersion);
     pb.writeBool(w, 19, m.isBatch);
+    pb.writeBool(w, 20, m.acceptsParts);
   },
 });
 
@@ -432,7 +440,7 @@ export interface CallOperation {
   readonly command: string;
   readonly args: readonly Uint8Array[];
   readonly database: number;
-  /** Lets the node send a long reply in parts (see `OperationResult.part`), so that it needn't fit in one message. It has no effect on a blocking call. */
+  /** Lets the node send a long reply in parts (see `OperationResult.part`), so that it needn't fit in one message. A blocking pop or move also needs `confirms_pops`. */
   readonly acceptsParts: boolean;
 }
 export const CALL_OPERATION: pb.MessageType<CallOperation> = /* @__PURE__ */ pb.messageType({
