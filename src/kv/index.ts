@@ -111,7 +111,8 @@ export {
   hasElements,
   Taking,
   takingOf,
-  undoOf,
+  UNDO_PIECE_BYTES,
+  UndoPieces,
 } from './requests/pops.js';
 export {
   NODE_SESSION_WINDOW,

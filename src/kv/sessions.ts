@@ -97,7 +97,7 @@ export class Sessions {
   private timestampMs = 0;
   /** The session last found in `byNumber`. The next write usually belongs to the same session. */
   private lastFound: Session | undefined = undefined;
-  /** The reply whose pieces are being read from a snapshot. */
+  /** The reply or the elements whose pieces are being read from a snapshot. */
   private restoring: ByteWriter | null = null;
 
   constructor(private readonly longBytesMax = LONG_REPLY_BYTES_MAX) {}
@@ -197,8 +197,8 @@ export class Sessions {
   /**
    * Records that the most recently admitted write is an unacknowledged pop: its reply may not have reached the client.
    */
-  addUnacknowledged(undo: Uint8Array, index: LogIndex): void {
-    this.pops.add(this.fields.session, this.fields.sequence, undo, index);
+  addUnacknowledged(undo: Uint8Array, longElements: Uint8Array | undefined, index: LogIndex): void {
+    this.pops.add(this.fields.session, this.fields.sequence, undo, index, longElements);
   }
 
   /** Drops the session's replies below this sequence, as its next write would. */
@@ -262,21 +262,15 @@ export class Sessions {
     return true;
   }
 
-  /** Like `restoreReply`, for the next piece of a reply of `length` bytes. */
-  restorePiece(
-    number: number,
-    sequence: number,
-    length: number,
-    piece: Uint8Array,
-    keptAtMs: number,
-  ): boolean {
+  /** Adds the next piece of `length` bytes from a snapshot, and passes them to `restore` once they are complete. */
+  restorePiece(length: number, piece: Uint8Array, restore: (whole: Uint8Array) => boolean): boolean {
     if (length > 2 * SLICED_RESULT_BYTES_MAX) return false;
     const w = (this.restoring ??= new ByteWriter(length));
     if (w.buffer.length !== length || w.length + piece.length > length) return false;
     w.bytes(piece);
     if (w.length < length) return true;
     this.restoring = null;
-    return this.restoreReply(number, sequence, w.buffer, keptAtMs);
+    return restore(w.buffer);
   }
 
   private limitOf(limitForClients: number): number {
@@ -668,14 +662,15 @@ class Session implements SessionGrant {
 //
 //   u8 21 (kept) | (u8 0 (long reply) | u64 session | u64 sequence | u64 keptAtMs | value reply
 //                  or u8 1 (unacknowledged pop) | u64 session | u64 sequence | u64 heardAt | value undo
-//                  or u8 2 (next piece of a reply) | u64 session | u64 sequence | u64 keptAtMs | u32 length | value piece)…
+//                  or u8 2 (next piece of a reply) | u64 session | u64 sequence | u64 keptAtMs | u32 length | value piece
+//                  or u8 3 (next piece of a long pop's elements) | the same fields, with heardAt)…
 //
-// All sessions are copied when the snapshot starts, because they keep changing. The exception is a reply above
-// `LONG_RESULT_BYTES`, which never changes. Its pieces are encoded when they are needed.
+// All sessions are copied when the snapshot starts, because they keep changing. The exceptions are a reply above
+// `LONG_RESULT_BYTES` and a long pop's elements, which never change. Their pieces are encoded when they are needed.
 
 export const CHUNK_SESSIONS = 3;
 export const CHUNK_KEPT = 21;
-const Kept = { longReply: 0, unacknowledgedPop: 1, replyPiece: 2 } as const;
+const Kept = { longReply: 0, unacknowledgedPop: 1, replyPiece: 2, popPiece: 3 } as const;
 /** A chunk ends after the session or record that makes it this long. */
 const CHUNK_BYTES = 64 * 1024;
 
@@ -698,6 +693,10 @@ export function encodeSessions(sessions: Sessions): (Uint8Array | (() => Uint8Ar
     putValue(w, bytes);
     endChunk(CHUNK_BYTES);
   };
+  const addPieces = (kind: number, head: readonly number[], bytes: Uint8Array): void => {
+    for (let at = 0; at < bytes.length; at += LONG_RESULT_BYTES)
+      pieces.push(() => encodePiece(kind, head, bytes, at));
+  };
   for (const session of sessions.values()) {
     if (w.length === 0) w.u8(CHUNK_SESSIONS);
     putSession(w, session);
@@ -710,24 +709,25 @@ export function encodeSessions(sessions: Sessions): (Uint8Array | (() => Uint8Ar
       const reply = session.bytesOf(place).subarray(session.replyStart(place), session.replyEnd(place));
       const head = [session.session, session.sequenceAt(place), session.keptAtMs(place)] as const;
       if (!session.isSeparate(place)) putKept(Kept.longReply, ...head, reply);
-      else
-        for (let at = 0; at < reply.length; at += LONG_RESULT_BYTES)
-          pieces.push(() => encodePiece(head, reply, at));
+      else addPieces(Kept.replyPiece, head, reply);
     }
   }
-  for (const [session, { heardAt, undos }] of sessions.pops.bySession)
+  for (const [session, { heardAt, undos, longElements }] of sessions.pops.bySession) {
     for (const [sequence, undo] of undos) putKept(Kept.unacknowledgedPop, session, sequence, heardAt, undo);
+    for (const [sequence, elements] of longElements)
+      addPieces(Kept.popPiece, [session, sequence, heardAt], elements);
+  }
   endChunk(1);
   return [...chunks, ...pieces];
 }
 
-function encodePiece(head: readonly number[], reply: Uint8Array, at: number): Uint8Array {
+function encodePiece(kind: number, head: readonly number[], whole: Uint8Array, at: number): Uint8Array {
   const w = new ByteWriter(LONG_RESULT_BYTES + 64);
   w.u8(CHUNK_KEPT);
-  w.u8(Kept.replyPiece);
+  w.u8(kind);
   for (const number of head) w.u64(number);
-  w.u32(reply.length);
-  putValue(w, reply, at, Math.min(reply.length, at + LONG_RESULT_BYTES));
+  w.u32(whole.length);
+  putValue(w, whole, at, Math.min(whole.length, at + LONG_RESULT_BYTES));
   return w.view();
 }
 
@@ -769,8 +769,12 @@ export function readKept(reader: ByteReader, into: Sessions): boolean {
   const session = reader.u64();
   const sequence = reader.u64();
   const at = reader.u64();
-  if (kind === Kept.replyPiece)
-    return into.restorePiece(session, sequence, reader.u32(), reader.view(reader.u32()), at);
+  if (kind === Kept.replyPiece || kind === Kept.popPiece)
+    return into.restorePiece(reader.u32(), reader.view(reader.u32()), (whole) =>
+      kind === Kept.popPiece
+        ? into.pops.addElements(session, sequence, whole)
+        : into.restoreReply(session, sequence, whole, at),
+    );
   const bytes = reader.view(reader.u32());
   if (kind === Kept.unacknowledgedPop) return into.pops.add(session, sequence, copyBytes(bytes), at);
   return kind === Kept.longReply && into.restoreReply(session, sequence, copyBytes(bytes), at);

@@ -41,7 +41,8 @@ const LATER_STEPS_MS = 5000;
 
 /**
  * After a pop such as LPOP, this node tells the shard whether the reply was sent to the client. If it wasn't, the
- * elements are requeued. This is how long shutdown waits for the shards to record those outcomes.
+ * elements are requeued. This is how long shutdown waits for the shards to record those outcomes, or the next piece
+ * of a long pop.
  */
 const POPS_MS_MAX = 2000;
 
@@ -53,7 +54,7 @@ export interface GracefulShutdownDeps {
   readonly resp: RespServer;
   readonly cache: CacheServer;
   readonly forwardServer: ForwardServer;
-  readonly dispatcher: Pick<Dispatcher, 'hasUnacknowledgedPops'>;
+  readonly dispatcher: Pick<Dispatcher, 'hasUnacknowledgedPops' | 'requeueAdvancedMs'>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly peers: PeerNetwork;
@@ -183,7 +184,7 @@ export class GracefulShutdown {
   }
 
   private advance(leadsNothing: boolean, nowMs: MonoMs): void {
-    const { listeners, resp, cache, forwardServer } = this.deps;
+    const { listeners, resp, cache, forwardServer, dispatcher } = this.deps;
     const sinceMs = nowMs - this.stepBegunMs;
     if (this.step === 'leaderships') {
       if (!leadsNothing && sinceMs < TRANSFERS_MS_MAX) return;
@@ -199,8 +200,8 @@ export class GracefulShutdown {
       if (resp.connectionCount + cache.streamCount === 0) this.enter('peers', nowMs);
       else if (sinceMs >= BUSY_MS_MAX && this.closing === null) this.closeClients(() => undefined);
     } else if (this.step === 'peers') {
-      if (forwardServer.hasPending || (this.deps.dispatcher.hasUnacknowledgedPops && sinceMs < POPS_MS_MAX))
-        return;
+      const waitedMs = Math.min(sinceMs, nowMs - dispatcher.requeueAdvancedMs);
+      if (forwardServer.hasPending || (dispatcher.hasUnacknowledgedPops && waitedMs < POPS_MS_MAX)) return;
       this.enter('checkpoints', nowMs);
       this.writeCheckpoints();
     } else if (this.checkpointsLeft === 0 || sinceMs >= CHECKPOINTS_MS_MAX) this.enter('nothing', nowMs);

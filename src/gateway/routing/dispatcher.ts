@@ -226,7 +226,13 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       map: deps.map,
       requeue: metrics.popsRequeued,
     });
-    this.strandedPops = new StrandedPops({ replicas: () => deps.host.all(), map: deps.map, submit });
+    this.strandedPops = new StrandedPops({
+      replicas: () => deps.host.all(),
+      map: deps.map,
+      submit,
+      timers,
+      isStopped,
+    });
     this.sessionWrites = new SessionWrites({
       table,
       spans,
@@ -313,6 +319,11 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
    */
   get hasUnacknowledgedPops(): boolean {
     return this.pops.isBusy || this.sessions.hasPopsToAcknowledge;
+  }
+
+  /** When the requeueing of a long pop last advanced. */
+  get requeueAdvancedMs(): MonoMs {
+    return this.pops.advancedMs;
   }
 
   // ShardDispatcher.

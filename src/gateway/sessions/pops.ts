@@ -9,11 +9,13 @@ import {
   beginCommand,
   hasElements,
   isLockedResult,
+  keepResult,
   keyOfUndo,
   Op,
   readRequeueResult,
   Tag,
-  undoOf,
+  UNDO_PIECE_BYTES,
+  UndoPieces,
 } from '../../kv/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
@@ -29,8 +31,8 @@ import type { GatewayClient, Pop } from '../request.js';
  */
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
-/** The approximate size limit of a `requeue` command that contains several pops. */
-export const REQUEUE_BYTES = 1024 * 1024;
+/** The approximate size limit of a `requeue` command that contains several pops. A longer pop goes in pieces. */
+export const REQUEUE_BYTES = UNDO_PIECE_BYTES;
 
 export interface PopsDeps {
   readonly table: PendingTable;
@@ -55,6 +57,8 @@ class TakenPop implements Pop {
   readonly order: number;
   readonly queue: ClientQueue;
   readonly command: Uint8Array;
+  /** What remains to be requeued, once that has begun. Always null if `result` is. */
+  pieces: UndoPieces | null = null;
   private isOver = false;
 
   constructor(
@@ -92,6 +96,8 @@ export class Pops {
     acknowledgesPops: true,
     onResult: (_token, _bytes, _start, _end, pop) => pop?.requeue(),
   };
+  /** When the requeueing of a long pop last advanced. */
+  advancedMs: MonoMs = -Infinity;
   private readonly queues = new Map<GroupId, RequeueBacklog>();
   private readonly slab = new Slab();
 
@@ -115,7 +121,7 @@ export class Pops {
       this,
       table,
       pendingIndex,
-      isUnacknowledged ? null : this.slab.copy(bytes, start, end),
+      isUnacknowledged ? null : this.keep(bytes, start, end),
     );
     if (isUnacknowledged) pop.session.onPopBegun();
     if (client.acknowledgesPops) return pop;
@@ -123,11 +129,14 @@ export class Pops {
     return undefined;
   }
 
+  private keep(bytes: Uint8Array, start: number, end: number): Uint8Array {
+    return end - start > REQUEUE_BYTES ? keepResult(bytes, start, end) : this.slab.copy(bytes, start, end);
+  }
+
   requeue(pop: TakenPop): void {
     const { shard } = pop.session;
     let queue = this.queues.get(shard);
-    if (queue === undefined)
-      this.queues.set(shard, (queue = new RequeueBacklog(shard, this.abandoned, this.deps)));
+    if (queue === undefined) this.queues.set(shard, (queue = new RequeueBacklog(shard, this, this.deps)));
     queue.add(pop);
   }
 }
@@ -147,7 +156,7 @@ class RequeueBacklog implements GatewayClient {
 
   constructor(
     private readonly shard: GroupId,
-    private readonly abandoned: GatewayClient,
+    private readonly pops: Pops,
     private readonly deps: PopsDeps,
   ) {}
 
@@ -176,7 +185,7 @@ class RequeueBacklog implements GatewayClient {
   private send(): void {
     const { waiting, shard, deps } = this;
     const mayGetMore = ({ queue }: { queue: ClientQueue }): boolean => queue.orderedOf(shard) > 0;
-    const mustWait = mayGetMore(this.abandoned) || waiting.some(mayGetMore);
+    const mustWait = mayGetMore(this.pops.abandoned) || waiting.some(mayGetMore);
     if (mustWait && deps.now() - this.waitingSinceMs < ORDER_WAIT_MS_MAX) return this.schedule(RETRY_MS);
     // The last pop is undone first, which restores a list's order.
     waiting.sort((a, b) => a.order - b.order);
@@ -184,13 +193,20 @@ class RequeueBacklog implements GatewayClient {
     beginCommand(w, Op.requeue);
     for (let pop = waiting.at(-1); pop !== undefined; pop = waiting.at(-1)) {
       if (this.sent.length > 0 && w.length + (pop.result?.length ?? 0) > REQUEUE_BYTES) break;
-      const undo = pop.result === null ? EMPTY_BYTES : undoOf(pop.command, pop.result);
+      const pieces = pop.result === null ? null : (pop.pieces ??= UndoPieces.of(pop.command, pop.result));
+      // Only a long pop takes several steps to divide, and it is always the first in its command.
+      if (pieces?.divide() === false) {
+        this.pops.advancedMs = deps.now();
+        return this.schedule(0);
+      }
+      const undo = pieces?.current() ?? EMPTY_BYTES;
       const to = pop.result === null ? shard : ownerOfUndo(deps.map(), undo);
       if (this.sent.length > 0 && to !== this.sentTo) break;
       this.sentTo = to;
       appendRequeue(w, pop.session.number, pop.sequence, undo);
       this.sent.push(pop);
       waiting.pop();
+      if (pieces?.isLast === false) break;
     }
     deps.submit(this.sentTo, w, this);
   }
@@ -199,7 +215,7 @@ class RequeueBacklog implements GatewayClient {
     const { sent, deps } = this;
     this.sent = [];
     const counts = readRequeueResult(bytes, start, end, sent.length);
-    if (counts !== null) deps.requeue.inc(counts.undoneCount);
+    if (counts !== null && sent[0]?.pieces?.isLast !== false) deps.requeue.inc(counts.undoneCount);
     // A `requeue` command with an unknown outcome isn't retried. Its outcome is unknown only if the session has
     // expired. In that case, the shard itself undoes the pops that it has recorded.
     const doneCount =
@@ -211,6 +227,10 @@ class RequeueBacklog implements GatewayClient {
       const isRecorded = pop.result === null;
       if (i >= doneCount && !(isRecorded && isRetired)) this.waiting.push(pop);
       else if (isRecorded) pop.session.onPopEnded(0);
+      else if (pop.pieces?.advance() === true) {
+        this.pops.advancedMs = deps.now();
+        this.waiting.push(pop);
+      }
     }
     this.schedule(doneCount < sent.length ? RETRY_MS : 0);
   }

@@ -16,8 +16,11 @@ import {
   Op,
   readRequeueResult,
   Tag,
+  UndoPieces,
   withStranded,
+  type SessionPops,
 } from '../../kv/index.js';
+import type { Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { SubmitOwnWrite } from './sessions.js';
 import { ClientQueue } from '../client-queue.js';
@@ -30,6 +33,8 @@ export interface StrandedPopsDeps {
   readonly replicas: () => Iterable<Leader>;
   readonly map: () => ShardMap;
   readonly submit: SubmitOwnWrite;
+  readonly timers: Timers;
+  readonly isStopped: () => boolean;
 }
 
 /** One session's pops whose elements have reached their new owner. */
@@ -39,10 +44,12 @@ interface Arrived {
 }
 
 export class StrandedPops {
-  /** The shards for which a command is in flight. */
+  /** The shards for which a command is in flight or being prepared. */
   private readonly busy = new Set<GroupId>();
   /** The pops that still have to be acknowledged, by shard. */
   private readonly arrived = new Map<GroupId, Arrived>();
+  /** What remains to be sent of each long pop, by its elements. */
+  private readonly pieces = new WeakMap<Uint8Array, UndoPieces>();
 
   constructor(private readonly deps: StrandedPopsDeps) {}
 
@@ -55,29 +62,51 @@ export class StrandedPops {
   private sendNext(replica: Leader): void {
     const { group: shard, machine } = replica;
     if (!replica.serves || this.busy.has(shard) || this.arrived.has(shard)) return;
-    for (const [session, { undos, strandedCount }] of machine.unacknowledgedPops ?? []) {
-      if (strandedCount > 0) return this.send(replica, session, undos);
+    for (const [session, pops] of machine.unacknowledgedPops ?? []) {
+      if (pops.strandedCount > 0) return this.send(replica, session, pops);
     }
   }
 
-  private send(replica: Leader, session: number, undos: ReadonlyMap<number, Uint8Array>): void {
+  private send(replica: Leader, session: number, { undos, longElements }: SessionPops): void {
     const map = this.deps.map();
     const sequences: number[] = [];
     let owner: GroupId = 0;
+    let pieces: UndoPieces | null = null;
     const w = new ByteWriter(256);
     beginCommand(w, Op.requeue);
     for (const [sequence, undo] of undos) {
       if (!isStranded(undo)) continue;
+      const elements = longElements.get(sequence);
       if (sequences.length === 0) owner = ownerOfUndo(map, undo);
-      else if (w.length + undo.length > REQUEUE_BYTES || ownerOfUndo(map, undo) !== owner) break;
-      appendRequeue(w, session, sequence, withStranded(undo, false));
+      else if (
+        elements !== undefined ||
+        w.length + undo.length > REQUEUE_BYTES ||
+        ownerOfUndo(map, undo) !== owner
+      )
+        break;
+      if (elements !== undefined) {
+        pieces = this.pieces.get(elements) ?? new UndoPieces(withStranded(undo, false), elements);
+        this.pieces.set(elements, pieces);
+        if (!pieces.divide()) return this.sendSoon(replica);
+      }
+      appendRequeue(w, session, sequence, pieces?.current() ?? withStranded(undo, false));
       sequences.push(sequence);
+      if (pieces !== null) break;
     }
     this.submit(replica.group, owner, w, (bytes, start, end) => {
       const doneCount = readRequeueResult(bytes, start, end, sequences.length)?.doneCount ?? 0;
       if (doneCount === 0) return;
+      if (pieces?.advance() === true) return this.sendSoon(replica);
       this.arrived.set(replica.group, { session, sequences: sequences.slice(0, doneCount) });
       this.acknowledge(replica.group, replica);
+    });
+  }
+
+  private sendSoon(replica: Leader): void {
+    this.busy.add(replica.group);
+    this.deps.timers.soon(() => {
+      this.busy.delete(replica.group);
+      if (!this.deps.isStopped()) this.sendNext(replica);
     });
   }
 

@@ -271,18 +271,10 @@ function popIfFound(c: CommandContext, pop: PopFound): RemainingWork {
 
 // Replies. A command writes its reply before it removes anything, so no data is lost if the reply is too large.
 
-/**
- * The overhead of each element of a pop, in a gRPC message or in the command that undoes the pop. A pop of only one
- * element is exempt from `popBytesMax`. Otherwise, an oversized element could never be popped and would block its queue.
- */
-const FRAMING_BYTES = 8;
-
 /** @throws REPLY_TOO_LARGE */
 export function putElement(c: ReplyContext, bytes: Uint8Array, start: number, end: number): void {
-  const replyBytes = c.out.length - c.resultAt + end - start;
-  const count = replyCount(c, ++c.replyElements);
+  replyCount(c, ++c.replyElements);
   checkReplyBytes(c, end - start);
-  if (count > 1 && replyBytes + FRAMING_BYTES * count > c.popBytesMax) throw REPLY_TOO_LARGE;
   putBytes(c.out, bytes, start, end);
   c.work.shortenSlice(stepsForBytes(end - start));
 }

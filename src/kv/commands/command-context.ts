@@ -23,7 +23,6 @@ import {
   PREFIX_FULL,
   putBytes,
   Rejection,
-  RESULT_BYTES_MAX,
   slicedReplyBytesMaxOf,
   Tag,
   WRONG_TYPE,
@@ -79,8 +78,6 @@ const BUILT_MEMORY_SHARE = 1 / 4;
 export const REPLY_ELEMENTS_MAX = 2_000_000;
 /** The size of an empty string in a result. */
 const ELEMENT_BYTES_MIN = 5;
-/** The limit on a pop's result, unless it is sent in slices. It then fits into a gRPC message of the default size. */
-const POP_BYTES_MAX = 15 * 1024 * 1024;
 
 export const KEY_TOO_LONG = `ERR key is longer than ${KEY_BYTES_MAX} bytes`;
 
@@ -139,14 +136,7 @@ export interface LocalState {
 /** What is needed to append a collection's elements to a result. */
 export type ReplyContext = Pick<
   CommandContext,
-  | 'out'
-  | 'work'
-  | 'streams'
-  | 'resultAt'
-  | 'replyElements'
-  | 'replyElementsMax'
-  | 'replyBytesMax'
-  | 'popBytesMax'
+  'out' | 'work' | 'streams' | 'resultAt' | 'replyElements' | 'replyElementsMax' | 'replyBytesMax'
 >;
 
 /**
@@ -207,8 +197,6 @@ export class CommandContext implements CollectionHost {
   replyElements = 0;
   /** The size of the collection in which the running command builds its result, if any. */
   builtBytes = 0;
-  /** Whether the running command is a pop that can be undone (its definition has `requeue`). */
-  isPop = false;
   /** Whether the request has `HeaderFlag.sliced`. */
   isSliced = false;
   /** Set if the running command is a read whose result may be streamed. The command may clear it. */
@@ -743,17 +731,11 @@ export class CommandContext implements CollectionHost {
     return slicedReplyBytesMaxOf(state.budget.bytesMax, limits.replyBytesMax, limits.slicedReplyBytesMax);
   }
 
-  /** The limit on the elements of the running command's result. Undoing a pop takes one event loop turn. */
+  /** The limit on the elements of the running command's result. */
   get replyElementsMax(): number {
     if (this.streams !== null) return Infinity;
-    const isSliced = this.isSliced && this.script === null && !this.isPop;
+    const isSliced = this.isSliced && this.script === null;
     return isSliced ? this.state.limits.slicedReplyBytesMax / ELEMENT_BYTES_MIN : REPLY_ELEMENTS_MAX;
-  }
-
-  /** A further size limit if the running command is a pop. The command that undoes a pop must fit into a log entry. */
-  get popBytesMax(): number {
-    if (!this.isPop) return Infinity;
-    return this.isSliced ? RESULT_BYTES_MAX : POP_BYTES_MAX;
   }
 
   /** The longest value that a command may build. A few bytes of arguments can request a very long value. */

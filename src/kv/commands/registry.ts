@@ -188,12 +188,11 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
     return putError(c.out, KvError.notServedYet);
   if (!command.fitsArity(args.count) || !command.hasWholeKeys(args.count))
     reject(wrongArityText(command.name));
-  const { run, growth, requeue } = command.definition as CommandDefinition;
+  const { run, growth } = command.definition as CommandDefinition;
   c.closeCollections();
   c.name = command.name;
   c.args = args;
   c.count = c.replyElements = 0;
-  c.isPop = requeue !== undefined;
   c.needsNoMemory = growth === null;
   c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);

@@ -103,7 +103,6 @@ class ClonedElements<C extends Collection> implements ElementRun, ReplyContext {
   replyElements = 0;
   readonly replyElementsMax = Infinity;
   readonly replyBytesMax = Infinity;
-  readonly popBytesMax = Infinity;
   private readonly type: ValueType<C>;
   private readonly item = new Item();
 

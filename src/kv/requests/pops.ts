@@ -5,7 +5,8 @@
  *
  *   undo:  u8 database | u8 push (index in `PUSHES`) | key | value argument…
  *
- * This undo record describes the push command that restores a pop's elements. The values are that command's arguments.
+ * This undo record describes the push command that restores a pop's elements. The values are that command's arguments. A
+ * long pop is undone with several records (`UndoPieces`).
  */
 import {
   ByteReader,
@@ -37,7 +38,8 @@ import {
   readOp,
   readValue,
 } from '../encoding/command-encoding.js';
-import { putArray, putInt, Tag } from '../encoding/result.js';
+import { LONG_RESULT_BYTES, putArray, putInt, Tag } from '../encoding/result.js';
+import { forEachPiece } from '../long-values.js';
 import type { ShardState } from '../state/shard-state.js';
 import { isStranded, keyOfUndo, UNDO_KEY_AT, withStranded } from '../state/unacknowledged-pops.js';
 import { WORK_LIMITS, type Pausable } from '../work-budget.js';
@@ -110,60 +112,129 @@ const popArgs = new EncodedArguments();
 /** This writer is reused for every pop that is small enough. */
 const undoWriter = new ByteWriter(UNDO_WRITER_BYTES);
 
-/** Returns the undo record for the pop `call`, whose `result` has elements. */
-export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
-  const command = readCall(popReader, readOp(popReader.reset(call)), popArgs) as Command;
-  const requeue = command.definition?.requeue;
-  const push = (typeof requeue === 'function' ? requeue(popArgs) : requeue) as Push;
-  const strings = stringsIn(result);
-  const w = call.length + result.length < UNDO_WRITER_BYTES / 2 ? undoWriter : new ByteWriter(result.length);
-  w.reset();
-  w.u8(databaseOf(call, 0));
-  w.u8(PUSHES.indexOf(push));
-  // If the command can take several keys, its result starts with the key that it popped from.
-  const { onlyKeyAt } = command;
-  if (onlyKeyAt === 0) putKey(w, result, strings[0], strings[1]);
-  else putKey(w, call, popArgs.start(onlyKeyAt), popArgs.end(onlyKeyAt));
-  // Reversing the strings restores a list's element order, and puts each score before its member.
-  for (let at = strings.length - 2; at >= (onlyKeyAt === 0 ? 2 : 0); at -= 2)
-    putValue(w, result, strings[at], strings[at + 1]);
-  // Reset the shared reader and arguments, so that they don't keep a log entry in memory.
-  popReader.reset(EMPTY_BYTES);
-  popArgs.read(EMPTY_BYTES, 0, 0);
-  return w.take();
+/** An undo record ends after the element that brings it to this many bytes of the pop's result. */
+export const UNDO_PIECE_BYTES = 1024 * 1024;
+
+/**
+ * Builds a pop's undo records one at a time, because a pop may be too long for one log entry or one turn of the event
+ * loop. The last elements come first, which restores a list's order.
+ */
+export class UndoPieces {
+  /** Where the remaining pieces begin and end in `elements`. */
+  private readonly bounds = [0];
+  private isDivided = false;
+
+  /** `head` is an undo record without values. `elements` is the pop's result, without the key if it has one. */
+  constructor(
+    readonly head: Uint8Array,
+    readonly elements: Uint8Array,
+  ) {}
+
+  /** `result` is that of the pop `call`. It has elements, and must not change. */
+  static of(call: Uint8Array, result: Uint8Array): UndoPieces {
+    const command = readCall(popReader, readOp(popReader.reset(call)), popArgs) as Command;
+    const requeue = command.definition?.requeue;
+    const push = (typeof requeue === 'function' ? requeue(popArgs) : requeue) as Push;
+    const w = undoWriter;
+    const reader = new ByteReader(result);
+    w.reset();
+    w.u8(databaseOf(call, 0));
+    w.u8(PUSHES.indexOf(push));
+    // If the command can take several keys, its result starts with the key that it popped from.
+    const { onlyKeyAt } = command;
+    if (onlyKeyAt === 0) putKey(w, result, nextString(reader), reader.position);
+    else putKey(w, call, popArgs.start(onlyKeyAt), popArgs.end(onlyKeyAt));
+    // Reset the shared reader and arguments, so that they don't keep a log entry in memory.
+    popReader.reset(EMPTY_BYTES);
+    popArgs.read(EMPTY_BYTES, 0, 0);
+    return new UndoPieces(w.take(), result.subarray(reader.position));
+  }
+
+  /** Finds the end of one more piece. Call it until it returns true, before using the other methods. */
+  divide(): boolean {
+    if (this.isDivided) return true;
+    const { bounds, elements } = this;
+    const start = bounds.at(-1) as number;
+    const reader = new ByteReader(elements, start, elements.length);
+    const hasScores = PUSHES[this.head[1] as number] === 'zadd';
+    if (reader.remaining <= UNDO_PIECE_BYTES) reader.skip(reader.remaining);
+    while (reader.remaining > 0 && reader.position - start < UNDO_PIECE_BYTES) {
+      nextString(reader);
+      if (hasScores) nextString(reader);
+    }
+    bounds.push(reader.position);
+    return (this.isDivided = reader.remaining === 0);
+  }
+
+  get isLast(): boolean {
+    return this.bounds.length === 2;
+  }
+
+  /** Returns the current piece's undo record. */
+  current(): Uint8Array {
+    return undoWith(this.head, this.elements.subarray(this.bounds.at(-2), this.bounds.at(-1)));
+  }
+
+  /** Moves to the next piece, or returns false if there is none. */
+  advance(): boolean {
+    return !this.isLast && this.bounds.pop() !== undefined;
+  }
 }
 
-/** The start and end of each string and number in a result, however they are nested. */
-function stringsIn(result: Uint8Array): number[] {
-  const reader = new ByteReader(result);
+function undoWith(head: Uint8Array, elements: Uint8Array): Uint8Array {
   const strings: number[] = [];
-  while (reader.remaining > 0) {
+  for (const reader = new ByteReader(elements); reader.remaining > 0;)
+    strings.push(nextString(reader), reader.position);
+  // A score takes two more bytes as an argument than in a result.
+  const bytesMax = head.length + elements.length + strings.length;
+  const w = bytesMax <= UNDO_WRITER_BYTES ? undoWriter : new ByteWriter(bytesMax);
+  w.reset();
+  w.bytes(head);
+  // Reversing the strings restores a list's element order, and puts each score before its member.
+  for (let at = strings.length - 2; at >= 0; at -= 2) putValue(w, elements, strings[at], strings[at + 1]);
+  return w === undoWriter ? w.take() : w.view();
+}
+
+/** Skips the next string or number of a result, however it is nested, and returns where it begins. */
+function nextString(reader: ByteReader): number {
+  for (;;) {
     const tag = reader.u8();
     const length = tag === Tag.double ? reader.u8() : reader.u32();
     if (isList(tag)) continue;
     reader.skip(length);
-    strings.push(reader.position - length, reader.position);
+    return reader.position - length;
   }
-  return strings;
 }
 
 /**
- * Call this after running a pop that a node sent for a client. The result must be in `c.out`, starting at `mark`. The
+ * Call this after running a pop that a node sent for a client. The result must be in `out`, starting at `mark`. The
  * pop is recorded only if the key's prefix has a `redeliver` rule or the key's database is marked as a queue. Its
  * result is then tagged as unacknowledged. The pop stays unacknowledged until the node confirms that it has delivered
  * the reply.
  */
-export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array, mark: number): void {
+export function* recordPop(
+  c: CommandContext,
+  state: ShardState,
+  call: Uint8Array,
+  mark: number,
+): Pausable<void> {
   const { out } = c;
   if (!hasElements(out.buffer, mark)) return;
-  const undo = undoOf(call, out.buffer.subarray(mark, out.length));
-  const keyEnd = UNDO_KEY_AT + (((undo[2] as number) << 8) | (undo[3] as number));
+  const resultBytes = out.length - mark;
+  const { head, elements } = UndoPieces.of(call, out.buffer.subarray(mark, out.length));
   const isQueue = state.placements.isQueue(databaseOf(call, 0));
-  if (!isQueue && state.rules.match(undo, UNDO_KEY_AT, keyEnd)?.redelivers !== true) return;
-  state.sessions.addUnacknowledged(undo, c.index);
+  if (!isQueue && state.rules.match(head, UNDO_KEY_AT, head.length)?.redelivers !== true) return;
+  const undo = resultBytes > LONG_RESULT_BYTES ? null : undoWith(head, elements);
+  const end = out.length;
   out.u8(0);
-  out.buffer.copyWithin(mark + 1, mark, out.length - 1);
+  yield* forEachPiece(state.work, 0, resultBytes, (from, to) => {
+    out.buffer.copyWithin(end - to + 1, end - to, end - from);
+  });
   out.buffer[mark] = Tag.unacknowledged;
+  // A long result's buffer is never overwritten, so the record needs no copy of its elements.
+  const longElements =
+    undo === null ? out.buffer.subarray(out.length - elements.length, out.length) : undefined;
+  state.sessions.addUnacknowledged(undo ?? head, longElements, c.index);
 }
 
 /** @throws ShortBytesError */
@@ -213,6 +284,22 @@ function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausa
   }
 }
 
+/** Like `undoPop`, for a pop that the shard has recorded. See `SessionPops.longElements`. */
+function* undoRecorded(
+  c: CommandContext,
+  state: ShardState,
+  undo: Uint8Array,
+  longElements: Uint8Array | undefined,
+): Pausable<void> {
+  if (longElements === undefined) return yield* undoPop(c, state, undo);
+  const pieces = new UndoPieces(undo, longElements);
+  while (!pieces.divide()) yield;
+  do {
+    yield;
+    yield* undoPop(c, state, pieces.current());
+  } while (pieces.advance());
+}
+
 /** @throws LockConflict */
 function checkLockOf(c: CommandContext, undo: Uint8Array | undefined): void {
   if (undo === undefined || !c.state.transactions.hasLocks) return;
@@ -238,12 +325,13 @@ function* undoUnacknowledged(
   sequence: number,
 ): Pausable<boolean> {
   const { pops } = state.sessions;
-  const { heardAt = 0, undos } = pops.bySession.get(session) ?? {};
+  const { heardAt = 0, undos, longElements } = pops.bySession.get(session) ?? {};
   const undo = undos?.get(sequence);
+  const elements = longElements?.get(sequence);
   if (undo === undefined || isStranded(undo)) return false;
   pops.remove(session, sequence);
-  if (servesKeyOf(state, undo)) yield* undoPop(c, state, undo);
-  else pops.add(session, sequence, withStranded(undo, true), heardAt);
+  if (servesKeyOf(state, undo)) yield* undoRecorded(c, state, undo, elements);
+  else pops.add(session, sequence, withStranded(undo, true), heardAt, elements);
   return true;
 }
 
@@ -265,13 +353,14 @@ export function hasForeignPops({ sessions, ownership }: ShardState): boolean {
 /** Undoes every unacknowledged pop, even if its key is sealed. See `Kv.undoUnacknowledgedPops`. */
 export function* undoAllPops(c: CommandContext, state: ShardState): Pausable<void> {
   const { pops } = state.sessions;
-  for (const [session, { undos }] of [...pops.bySession]) {
+  for (const [session, { undos, longElements }] of [...pops.bySession]) {
     // Stranded pops are already in the order in which to undo them.
     const stranded = [...undos].filter(([, undo]) => isStranded(undo));
     const others = [...undos].filter(([, undo]) => !isStranded(undo)).reverse();
     for (const [sequence, undo] of [...stranded, ...others]) {
+      const elements = longElements.get(sequence);
       pops.remove(session, sequence);
-      yield* undoPop(c, state, withStranded(undo, false));
+      yield* undoRecorded(c, state, withStranded(undo, false), elements);
     }
   }
 }

@@ -416,6 +416,12 @@ export class RequestRunner {
       if (state.canRollBack) yield* state.rollBack(start);
     }
     while (!state.commit()) yield;
+    if (this.pop !== null) yield* this.recordPop(this.pop);
+  }
+
+  private recordPop(call: Uint8Array): Pausable<void> {
+    this.pop = null;
+    return recordPop(this.context, this.state, call, this.mark);
   }
 
   private proceed(rest: Pausable<void>): boolean {
@@ -498,8 +504,8 @@ export class RequestRunner {
     const { state, out, mark } = this;
     const { work } = state;
     if (this.versionedKeyAt !== 0) this.addVersion();
-    if (this.pop !== null) recordPop(this.context, state, this.pop, mark);
-    this.pop = null;
+    // A pop that gets here unrecorded has at most one element, and couldn't pause while copying it either.
+    if (this.pop !== null) for (const rest = this.recordPop(this.pop); rest.next().done !== true;);
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
     // A request that fails changes nothing, so don't record that it used its keys together.
     if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLinks();

@@ -21,6 +21,8 @@ import { Digest } from '../table/hashing.js';
 export const UNACKNOWLEDGED_BYTES_MAX = 64 * 1024 * 1024;
 /** The size charged for a pop in addition to its elements. */
 const POP_OVERHEAD_BYTES = 256;
+/** Hashing can't pause, so it covers only this much of a long pop's elements, and their size. */
+const HASHED_ELEMENT_BYTES_MAX = 1024 * 1024;
 
 /** The flag for a stranded pop. It is in the second byte of the pop's undo record (requests/pops.ts). */
 const STRANDED = 0x80;
@@ -53,6 +55,8 @@ export interface SessionPops {
    * the order in which the pops ran or were stranded.
    */
   readonly undos: ReadonlyMap<number, Uint8Array>;
+  /** The elements of the long pops, as in their results, by sequence. The undo records of these pops have no values. */
+  readonly longElements: ReadonlyMap<number, Uint8Array>;
   readonly strandedCount: number;
 }
 
@@ -63,7 +67,12 @@ export class UnacknowledgedPops {
   bytes = 0;
   private readonly sessions = new Map<
     number,
-    { heardAt: LogIndex; undos: Map<number, Uint8Array>; strandedCount: number }
+    {
+      heardAt: LogIndex;
+      undos: Map<number, Uint8Array>;
+      longElements: Map<number, Uint8Array>;
+      strandedCount: number;
+    }
   >();
   private readonly digest = new Digest();
 
@@ -76,10 +85,19 @@ export class UnacknowledgedPops {
   }
 
   /** Takes ownership of `undo`. Returns false, and changes nothing, if a pop with this sequence already exists. */
-  add(session: number, sequence: number, undo: Uint8Array, index: LogIndex): boolean {
+  add(
+    session: number,
+    sequence: number,
+    undo: Uint8Array,
+    index: LogIndex,
+    longElements?: Uint8Array,
+  ): boolean {
     let pops = this.sessions.get(session);
     if (pops === undefined) {
-      this.sessions.set(session, (pops = { heardAt: index, undos: new Map(), strandedCount: 0 }));
+      this.sessions.set(
+        session,
+        (pops = { heardAt: index, undos: new Map(), longElements: new Map(), strandedCount: 0 }),
+      );
       this.addDigest(1, session, index, null);
     } else if (pops.undos.has(sequence)) return false;
     this.onHeard(session, index);
@@ -87,7 +105,21 @@ export class UnacknowledgedPops {
     if (isStranded(undo)) pops.strandedCount++;
     this.bytes += POP_OVERHEAD_BYTES + undo.length;
     this.addDigest(1, session, sequence, undo);
+    return longElements === undefined || this.addElements(session, sequence, longElements);
+  }
+
+  /** Adds a long pop's elements, which must not change. Returns false if the pop doesn't exist or already has them. */
+  addElements(session: number, sequence: number, elements: Uint8Array): boolean {
+    const pops = this.sessions.get(session);
+    if (pops?.undos.has(sequence) !== true || pops.longElements.has(sequence)) return false;
+    pops.longElements.set(sequence, elements);
+    this.countElements(1, sequence, elements);
     return true;
+  }
+
+  private countElements(sign: 1 | -1, sequence: number, elements: Uint8Array): void {
+    this.bytes += sign * elements.length;
+    this.addDigest(sign, elements.length, sequence, elements.subarray(0, HASHED_ELEMENT_BYTES_MAX));
   }
 
   /** Removes a pop and returns its undo record, or undefined if there is no such pop. */
@@ -99,6 +131,9 @@ export class UnacknowledgedPops {
     if (isStranded(undo)) pops.strandedCount--;
     this.bytes -= POP_OVERHEAD_BYTES + undo.length;
     this.addDigest(-1, session, sequence, undo);
+    const elements = pops.longElements.get(sequence);
+    if (elements !== undefined) this.countElements(-1, sequence, elements);
+    pops.longElements.delete(sequence);
     if (pops.undos.size > 0) return undo;
     this.sessions.delete(session);
     this.addDigest(-1, session, pops.heardAt, null);
@@ -113,12 +148,12 @@ export class UnacknowledgedPops {
     this.addDigest(1, session, index, null);
   }
 
-  private addDigest(sign: 1 | -1, session: number, number: number, undo: Uint8Array | null): void {
+  private addDigest(sign: 1 | -1, first: number, second: number, bytes: Uint8Array | null): void {
     const { digest } = this;
     digest.begin();
-    digest.integer(session);
-    digest.integer(number);
-    if (undo !== null) digest.bytes(undo, 0, undo.length);
+    digest.integer(first);
+    digest.integer(second);
+    if (bytes !== null) digest.bytes(bytes, 0, bytes.length);
     digest.end();
     digest.forget();
     this.sumA = (this.sumA + sign * digest.a) | 0;

@@ -15,7 +15,8 @@ const TARGET = 1;
 /** Too large for the socket buffer of a client that doesn't read, so the pop's reply is never fully written. */
 const LARGE = 'x'.repeat(400_000);
 
-function setUp(seed: number, redelivers: boolean) {
+/** A long pop has `largeCount` large elements. */
+function setUp(seed: number, redelivers: boolean, largeCount = 1) {
   const world = new PlainWorld(2, seed, { nodes: 5, replicas: 5, network: { idleMs: 1000 } });
   world.run(2000);
   world.set('shards.retireAfterMs', '0');
@@ -26,14 +27,21 @@ function setUp(seed: number, redelivers: boolean) {
     Machine,
     Machine,
   ];
-  askRedis(world, via, ['RPUSH', 'q', LARGE, 'b', 'c']);
+  askRedis(world, via, [
+    'RPUSH',
+    'q',
+    ...Array.from({ length: largeCount }, (_, i) => LARGE + (i || '')),
+    'b',
+    'c',
+  ]);
   const client = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
     onData: () => undefined,
     onDrain: () => undefined,
     onClose: () => undefined,
   });
   client.pause();
-  for (let i = 0; i < 2; i++) client.write(encodeRequest(['LPOP', 'q']));
+  client.write(encodeRequest(largeCount === 1 ? ['LPOP', 'q'] : ['LPOP', 'q', `${largeCount}`]));
+  client.write(encodeRequest(['LPOP', 'q']));
   world.run(500);
   const list = (): string => askRedis(world, observer, ['LRANGE', 'q', '0', '-1']).replaceAll(LARGE, 'a');
   expect(list()).toBe('[c]');
@@ -59,6 +67,33 @@ test.each([
     expect(list()).toBe('[a b c]');
   },
 );
+
+test.each([false, true])(
+  'E370 a long pop is requeued once and in order, after its key has moved (redeliver: %s)',
+  (redelivers) => {
+    const { world, client, list, untilRetired } = setUp(1, redelivers, 7);
+    world.beginSlotMigration(merging(TARGET, SOURCE));
+    world.stepTo('committed');
+    client.destroy();
+    untilRetired();
+    world.run(2000);
+    expect(list()).toBe('[a a1 a2 a3 a4 a5 a6 b c]');
+  },
+);
+
+test('E375 a node that shuts down requeues all pieces of a long pop, although that takes several seconds', () => {
+  const { world, via, client, list } = setUp(1, false, 16);
+  world.network.setQuality({ delayMs: [100, 100] });
+  client.destroy();
+  let isStopped = false;
+  world.cluster.stop(via, () => (isStopped = true));
+  world.run(2500);
+  expect(isStopped).toBe(false);
+  world.stepUntil('stopped', 20_000, () => isStopped);
+  world.network.setQuality(null);
+  world.run(1000);
+  expect(list()).toBe(`[${Array.from({ length: 16 }, (_, i) => `a${i || ''}`).join(' ')} b c]`);
+});
 
 test('elements are requeued once after their shard was retired, although the new leader dies', () => {
   const { world, client, list, untilRetired } = setUp(2, false);

@@ -1,4 +1,5 @@
 /** How a shard undoes pops: for a node that requeues them, and for one that has gone silent. */
+import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { EMPTY_BYTES, encodeUtf8, must, NO_PLACEMENTS, slotOfKey } from '../../../../src/base/index.js';
 import {
@@ -11,7 +12,9 @@ import {
   Op,
   Tag,
   readRequeueResult,
-  undoOf,
+  UNACKNOWLEDGED_BYTES_MAX,
+  UNDO_PIECE_BYTES,
+  UndoPieces,
   type Kv,
 } from '../../../../src/kv/index.js';
 import { evalCommand } from '../../../support/script-engine.js';
@@ -35,6 +38,16 @@ function requeue(sequence: number, undo: Uint8Array = EMPTY_BYTES): Uint8Array {
     appendRequeue(w, 77, sequence, undo);
   });
 }
+
+function undosOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
+  const pieces = UndoPieces.of(pop, result);
+  while (!pieces.divide());
+  const undos = [pieces.current()];
+  while (pieces.advance()) undos.push(pieces.current());
+  return undos;
+}
+
+const undoOf = (pop: Uint8Array, result: Uint8Array): Uint8Array => must(undosOf(pop, result)[0], 'undo');
 
 function redeliver(d: RuleDriver, heardAt = d.kv.unacknowledgedPops.get(77)?.heardAt ?? 0): unknown {
   return d.run(encoded((w) => encodeRedeliver(w, 77, heardAt)));
@@ -78,6 +91,44 @@ test.each(POPS)('E204 E205 %s is undone exactly, in its database', (pop, fill, s
   expect(resultOf(d, ofNode(inDatabase(pop), 2))[0]).toBe(Tag.unacknowledged);
   expect(redeliver(d)).toBe(1n);
   expect(contents()).toEqual(before);
+});
+
+test.each([
+  ['lpop q 22', 'rpush', LIST[1]],
+  ['lmpop 2 none q right count 22', 'rpush', LIST[1]],
+  ['zmpop 1 q max count 22', 'zadd', SORTED_SET[1]],
+])('E370 %s is undone in pieces if it is long, also after a checkpoint', (pop, push, show) => {
+  const d = new RuleDriver();
+  const ELEMENT_BYTES = 100_000;
+  for (let i = 0; i < 24; i++)
+    d.run(call(push, 'q', ...(push === 'zadd' ? [`${i / 8}`] : []), `${i}:`.padEnd(ELEMENT_BYTES, `${i}`)));
+  const contents = (): string =>
+    createHash('sha1')
+      .update(resultOf(d, request(show)))
+      .digest('hex');
+  const before = contents();
+  const result = resultOf(d, ofNode(request(pop), 1));
+  const undos = undosOf(request(pop), result);
+  expect(undos.map(({ length }) => length < UNDO_PIECE_BYTES + ELEMENT_BYTES)).toEqual([true, true]);
+  for (const undo of undos) d.run(requeue(1, undo));
+  expect(contents()).toBe(before);
+
+  d.setRules(REDELIVERS);
+  const recorded = resultOf(d, ofNode(request(pop), 2));
+  expect([recorded[0], Buffer.compare(recorded.subarray(1), result)]).toEqual([Tag.unacknowledged, 0]);
+  const hash = d.kv.stateHash();
+  d.kv = loadedFrom(chunksOf(d.kv));
+  expect(d.kv.stateHash()).toBe(hash);
+  expect([redeliver(d), contents()]).toEqual([1n, before]);
+  const { pops } = (d.kv as Kv & LocalState).state.sessions;
+  expect([pops.bytes, pops.sumA, pops.sumB]).toEqual([0, 0, 0]);
+});
+
+test('a pop is rejected with an error of its own while the unacknowledged pops are full', () => {
+  const d = new RuleDriver(REDELIVERS);
+  d.run(request(LIST[0]));
+  (d.kv as Kv & LocalState).state.sessions.pops.bytes = UNACKNOWLEDGED_BYTES_MAX;
+  expect([d.run(ofNode(request('lpop q'), 1)), d.read(request('llen q'))]).toEqual(['-popsFull', 4n]);
 });
 
 test('E204 elements are requeued despite a full prefix, a full shard or the work budget', () => {

@@ -323,11 +323,10 @@ test('E192 a pop whose reply is too large removes nothing', () => {
   d.kv.close();
 });
 
-test('E192 a pop takes no more than every API can deliver, but always one element', () => {
+test('E192 a pop has the same limit as other writes', () => {
   const d = new TypesDriver({}, { valueBytesMax: 32 * 1024 * 1024 });
   d.do('rpush k', [new Uint8Array(16 * 1024 * 1024), 'small']);
-  expect([d.do('lpop k 2'), d.do('llen k')]).toEqual(['-tooLarge', 2n]);
-  expect(d.script(`return #redis.call('LPOP', 'k', 1)`)).toContain(':1');
+  expect(d.script(`return #redis.call('LPOP', 'k', 2)`)).toContain(':2');
   d.kv.close();
 });
 
