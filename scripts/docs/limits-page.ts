@@ -29,7 +29,7 @@ export function limitsPage(): string {
   const capacities = CAPACITY_LIMITS.map((limit) => [
     ...cellsOf(limit),
     limit.effect,
-    `\`quorate_${limit.metric}\``,
+    `\`quorate_${limit.metric ?? `limit_hits_total{limit="${limit.name}"}`}\``,
   ]);
   return [
     HEAD,

@@ -19,13 +19,18 @@ export class LimitHits {
     private readonly clock: Clock,
   ) {}
 
+  /** Counts a hit of a limit on connections or nodes, which is no single command's fault. */
+  count(limit: string): void {
+    countLimitHit(this.metrics, limit);
+  }
+
   /** Call this once for each error that a client gets. `script` is the SHA1 of the script that `command` ran. */
   onError(text: string, command: string, script?: string): void {
     const head = text.slice(0, ERROR_HEAD_LENGTH);
     const limit = REQUEST_LIMITS.find(({ errors }) => errors.some((error) => head.includes(error)));
     if (limit === undefined) return;
     const { name, value } = limit;
-    countLimitHit(this.metrics, name);
+    this.count(name);
 
     const { records } = this;
     const source = script === undefined ? `command ${command}` : `script ${script}`;

@@ -40,11 +40,12 @@ export interface RequestLimit extends LimitDescription {
   readonly errors: readonly string[];
 }
 
-/** A limit of a listener, shard or node. No single command is known to be at fault, so it names its metric. */
+/** A limit of a listener, shard or node. No single command is known to be at fault, so doctor names none. */
 export interface CapacityLimit extends LimitDescription {
   /** What happens at the limit. */
   readonly effect: string;
-  readonly metric: string;
+  /** The metric that shows hits, unless they are counted in `limit_hits_total`. */
+  readonly metric?: string;
 }
 
 const ONE_TURN = "The work can't pause";
@@ -174,7 +175,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     name: 'reply_bytes',
     what: 'A reply that is built whole, such as that of a pop, a script, or a transaction that writes. Reads of collections are [streamed](../decisions/0133-streamed-replies.md) and have no limit, also in [most read-only transactions](../decisions/0133-streamed-replies.md#read-only-transactions). A larger `MGET` is [streamed or read in pages](../decisions/0133-streamed-replies.md#mget). Other reads, such as `DUMP`, may exceed the limit with half of the free memory for clients, up to 1 GiB',
     value: {
-      fixed: `A quarter of the shard's memory, but at least ${kv.RESULT_BYTES_MAX} bytes and at most ${kv.SLICED_RESULT_BYTES_MAX} bytes. [Across shards](../decisions/0133-streamed-replies.md#across-shards), \`memory.max\` limits the total in the same way. ${kv.RESULT_BYTES_MAX} bytes for a pop with a count, and for each call of a script, which are also limited to ${kv.REPLY_ELEMENTS_MAX} elements`,
+      fixed: `A quarter of the shard's memory, but at least ${kv.RESULT_BYTES_MAX} bytes and at most ${kv.SLICED_RESULT_BYTES_MAX} bytes. [Across shards](../decisions/0133-streamed-replies.md#across-shards), \`memory.max\` limits the total in the same way. ${kv.RESULT_BYTES_MAX} bytes and ${kv.REPLY_ELEMENTS_MAX} elements for each call of a script, and in gRPC [without parts](grpc.md#long-replies)`,
       why: MEMORY,
     },
     errors: [
@@ -295,7 +296,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'grpc_result_bytes',
-    what: "A read's result that must fit in one gRPC message",
+    what: "A read's result that must fit in one gRPC message, because the client accepts [no long replies](grpc.md#long-replies). The SDK does",
     value: { setting: 'limits.grpcMessageBytesMax' },
     errors: ['does not fit in a message', 'do not fit in one message'],
   },
@@ -353,7 +354,6 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     what: 'A [gRPC request](grpc.md#limits)',
     value: { setting: 'limits.grpcMessageBytesMax' },
     effect: 'The call fails with `RESOURCE_EXHAUSTED`',
-    metric: 'limit_hits_total{limit="grpc_request_bytes"}',
   },
   {
     name: 'grpc_metadata_bytes',
@@ -367,21 +367,18 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     what: "A node's HTTP connections",
     value: { fixed: `${HTTP_CONNECTIONS_MAX}`, why: 'Leaves file descriptors for other clients' },
     effect: '[Another connection](http.md#connection-limits) is closed',
-    metric: 'limit_hits_total{limit="http_connections"}',
   },
   {
     name: 'http_pipeline',
     what: "An HTTP connection's pending requests",
     value: { fixed: `${HTTP_PIPELINED_MAX}`, why: MEMORY },
     effect: 'The connection is closed',
-    metric: 'limit_hits_total{limit="http_pipeline"}',
   },
   {
     name: 'http_body_bytes',
     what: `The body of an HTTP batch or call. A single value is limited by \`limits.valueBytesMax\`, and other bodies to ${HTTP_SMALL_BODY_BYTES_MAX} bytes`,
     value: { setting: 'limits.grpcMessageBytesMax' },
     effect: 'The request fails with `TOO_LARGE`',
-    metric: 'limit_hits_total{limit="http_body_bytes"}',
   },
   {
     name: 'protocol',
@@ -430,14 +427,13 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     what: "A node's watches in gRPC, HTTP and the SDK",
     value: { fixed: `${WATCHES_MAX}`, why: MEMORY },
     effect: 'New watches fail with `OVERLOADED`',
-    metric: 'watches',
   },
   {
     name: 'queued_messages',
     what: 'The [Pub/Sub messages](redis-compatibility.md#pubsub) that a node has yet to deliver',
     value: { fixed: `${QUEUED_MESSAGES_BYTES_MAX} bytes`, why: MEMORY },
-    effect: "`PUBLISH` fails with `TRYAGAIN`, and other nodes' messages are dropped",
-    metric: 'published_lost_total',
+    effect:
+      "`PUBLISH` fails with `TRYAGAIN`, and other nodes' messages are dropped (`quorate_published_lost_total`)",
   },
   {
     name: 'tracked_keys',
@@ -445,35 +441,30 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     value: { fixed: `${resp.TRACKED_KEYS_BYTES_MAX} bytes, or about 200000 keys`, why: MEMORY },
     redis: '1,000,000 keys (`tracking-table-max-keys`)',
     effect: 'Keys are invalidated early',
-    metric: 'tracked_keys',
   },
   {
     name: 'sessions',
     what: "A shard's [sessions](grpc.md#session-limits-and-expiration)",
     value: { fixed: `${kv.SESSIONS_MAX}`, why: MEMORY },
     effect: 'Writes in new sessions fail with `SESSIONS_FULL`',
-    metric: 'sessions',
   },
   {
     name: 'kept_replies',
     what: 'The replies to writes that a shard [keeps](../decisions/0012-sessions.md#the-reply-buffer) until they have been received',
     value: { fixed: `${kv.LONG_REPLY_BYTES_MAX} bytes, and one more reply`, why: MEMORY },
     effect: 'Writes that return data wait',
-    metric: 'requests_pending',
   },
   {
     name: 'unacknowledged_pops',
     what: 'The popped elements that a shard keeps for [redelivery](../internals/spec.md#popped-elements) until their replies have been written',
     value: { fixed: `${kv.UNACKNOWLEDGED_BYTES_MAX} bytes`, why: MEMORY },
     effect: 'Pops wait',
-    metric: 'requests_pending',
   },
   {
     name: 'waiters',
     what: 'The [blocked commands](../decisions/0107-blocking-commands.md) that wait on the shards that a node leads',
     value: { fixed: `${WAITERS_BYTES_MAX} bytes`, why: MEMORY },
     effect: 'Further commands poll their keys, and may be served out of order',
-    metric: 'blocked_clients',
   },
   {
     name: 'cross_shard_transactions',
@@ -483,7 +474,6 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
       why: MEMORY,
     },
     effect: 'Further ones fail with `TRYAGAIN`',
-    metric: 'cross_shard_prepared',
   },
   {
     name: 'user_quotas',
@@ -504,15 +494,13 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     what: "The data of a shard that can't be split",
     value: { fixed: `${kv.SHARD_BYTES_MAX} bytes`, why: "A shard's table can't address more" },
     effect: 'Keys are evicted, or writes fail with `SHARD_FULL` (`OOM the shard has reached its size limit`)',
-    metric: 'shards_too_large',
   },
   {
     name: 'stored_result_bytes',
-    what: "What a command such as `SUNIONSTORE` adds to a shard. It may use the shard's free memory and 1/16 of its budget",
+    what: "What a command such as `SUNIONSTORE` or a script adds to a shard. It may use the shard's free memory and 1/16 of its budget",
     value: { setting: 'memory.max' },
     effect:
       'The command fails with `OOM`, and no keys are evicted for it. The budget then grows if the nodes have free memory',
-    metric: 'requests_total{outcome="error"}',
   },
   {
     name: 'data_memory',
@@ -520,6 +508,5 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
     value: { setting: 'memory.max' },
     redis: 'None (`maxmemory`)',
     effect: 'Keys are evicted, or writes fail with `OOM`',
-    metric: 'shards_out_of_memory',
   },
 ];

@@ -9,6 +9,10 @@ export const HTTP_PIPELINED_MAX = 32;
 export const HTTP_SMALL_BODY_BYTES_MAX = 64 * 1024;
 
 /** `limit` is the limit's name in the table. */
-export function countLimitHit(metrics: MetricsRegistry, limit: string): void {
-  metrics.counter('limit_hits_total', 'Requests that failed because of a limit', { limit }).inc();
+export function countLimitHit(metrics: MetricsRegistry, limit: string, count = 1): void {
+  metrics
+    .counter('limit_hits_total', 'Requests that failed, waited or had another effect because of a limit', {
+      limit,
+    })
+    .inc(count);
 }

@@ -91,7 +91,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     ...deps,
     dispatcher,
     streams,
-    waiters: new Waiters({ bus, directory, bootNumber }),
+    waiters: new Waiters({ bus, directory, bootNumber, metrics }),
     requestTimeoutMs: settings.limits.requestTimeoutMs,
     onMapChange: (listener) => directory.onChange(listener),
   });

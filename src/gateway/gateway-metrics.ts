@@ -1,5 +1,11 @@
 /** Metrics of the gateway and the forwarder. */
-import { OVERLOADED_HELP, type Counter, type Histogram, type MetricsRegistry } from '../base/index.js';
+import {
+  countLimitHit,
+  OVERLOADED_HELP,
+  type Counter,
+  type Histogram,
+  type MetricsRegistry,
+} from '../base/index.js';
 
 /** The outcomes of a cross-shard transaction attempt. After `conflict` or `rerouted`, the node tries again. */
 const ATTEMPT_OUTCOMES = ['committed', 'read', 'aborted', 'conflict', 'rerouted', 'unknown'] as const;
@@ -19,6 +25,8 @@ export interface GatewayMetrics {
   readonly forwardsPassedOn: Counter;
   readonly forwardLatency: Histogram;
   readonly overloaded: (reason: string) => Counter;
+  /** `limit` is a name from api/limit-table.ts. */
+  readonly onLimitHit: (limit: string) => void;
   readonly registerForwardPending: (read: () => number) => void;
 }
 
@@ -69,6 +77,7 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
       'Time from forwarding a command to receiving its response',
     ),
     overloaded: (reason) => registry.counter('overloaded_total', OVERLOADED_HELP, { reason }),
+    onLimitHit: (limit) => countLimitHit(registry, limit),
     registerForwardPending: (read) =>
       registry.gaugeValue('forward_pending', 'Forwarded commands waiting for a response', read),
   };

@@ -9,6 +9,7 @@
  */
 import {
   ByteWriter,
+  countLimitHit,
   META_GROUP,
   type GroupId,
   type MetricsRegistry,
@@ -98,6 +99,8 @@ export class Memory {
   /** When each shard last postponed evictions for a restore or a copy. */
   private readonly postponedAtMs = new WeakMap<Replica, MonoMs>();
   private readonly lackOfMemoryCounts = new WeakMap<Replica, number>();
+  /** The replicas that were serving leaders at the last poll. */
+  private readonly leaders = new WeakSet<Replica>();
   private accessStatsAtMs: MonoMs = 0;
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
@@ -245,10 +248,18 @@ export class Memory {
       const mayGrow = hasSpareMemory(ownLimits, budget.bytesMax, budget.itemsMax);
       replica.setSpareMemory(hasSpare, isLoading && mayGrow);
       if (replica.postponesEviction) this.postponedAtMs.set(replica, nowMs);
-      // The leader can't foresee how much a script will store, so the budget grows for the retry.
-      if (lackOfMemoryCount === (this.lackOfMemoryCounts.get(replica) ?? 0)) continue;
+      const wasLeader = this.leaders.has(replica);
+      if (replica.serves) this.leaders.add(replica);
+      else this.leaders.delete(replica);
+      const rejectedCount = lackOfMemoryCount - (this.lackOfMemoryCounts.get(replica) ?? 0);
+      if (rejectedCount === 0) continue;
       this.lackOfMemoryCounts.set(replica, lackOfMemoryCount);
-      if (hasSpare && replica.serves) replica.lackedMemoryAtMs = nowMs;
+      if (!replica.serves) continue;
+      // A new leader's rejections may come from the replay of its log.
+      if (wasLeader && rejectedCount > 0)
+        countLimitHit(this.deps.metrics, 'stored_result_bytes', rejectedCount);
+      // The leader can't foresee how much a script will store, so the budget grows for the retry.
+      if (hasSpare) replica.lackedMemoryAtMs = nowMs;
     }
   }
 

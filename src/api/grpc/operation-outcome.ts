@@ -113,6 +113,10 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     message:
       "the shard's memory for the results of retryable writes is full; nothing was applied, so retry later",
   },
+  [KvError.popsFull]: {
+    reason: 'OVERLOADED',
+    message: "the shard's memory for unacknowledged pops is full; nothing was applied, so retry later",
+  },
   [KvError.notApplied]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
   [KvError.severalShards]: {
     reason: 'INVALID_ARGUMENT',
@@ -126,6 +130,10 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     reason: 'TOO_LARGE',
     message:
       'CROSSSLOT the keys are too many or too large for a cross-shard transaction; nothing was applied',
+  },
+  [KvError.transactionsFull]: {
+    reason: 'OVERLOADED',
+    message: 'the shard has too many unfinished cross-shard transactions; nothing was applied',
   },
   [KvError.sequenceAcknowledged]: {
     reason: 'OUTCOME_UNKNOWN',

@@ -98,8 +98,11 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   open(stream: MessageStream, guard: OperationGuard): WatchCall {
     const call = new WatchCall(stream, this.callDeps, this.deps.timers, guard, this);
     if (this.isStopped) call.end(STOPPING);
-    else if (this.calls.size >= WATCHES_MAX) call.end(TOO_MANY);
-    else this.calls.add(call);
+    else if (this.calls.size < WATCHES_MAX) this.calls.add(call);
+    else {
+      this.callDeps.limitHits.count('watches');
+      call.end(TOO_MANY);
+    }
     return call;
   }
 

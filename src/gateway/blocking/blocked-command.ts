@@ -727,7 +727,7 @@ function isTransient(result: Uint8Array, start: number): boolean {
   const code = result[start + 1] as number;
   return result[start] === Tag.failed
     ? ERROR_REASONS[reasonFromNumber(code)].retry !== 'never'
-    : code === KvError.shardBusy || code === KvError.locked;
+    : code === KvError.shardBusy || code === KvError.transactionsFull || code === KvError.locked;
 }
 
 function errorOf(text: string): Uint8Array {

@@ -235,7 +235,8 @@ export class WaitQueues implements BusListener {
     const rank =
       givenRank || Math.max(this.lastRank + 1, Math.min(Math.floor(clock.wallMs()) * 1000, RANK_MAX));
     this.lastRank = Math.min(Math.max(this.lastRank, rank), RANK_MAX);
-    const shard = keyCount > 0 && this.bytes + bytes <= WAITERS_BYTES_MAX ? this.open(group) : null;
+    if (this.bytes + bytes > WAITERS_BYTES_MAX) return this.notify({ node, id, rank }, WaiterUpdate.full);
+    const shard = keyCount > 0 ? this.open(group) : null;
     if (shard === null) return this.notify({ node, id, rank }, WaiterUpdate.rejected);
 
     const waiter: ParkedWaiter = {

@@ -24,8 +24,10 @@ export const WaiterUpdate = {
   ready: 1,
   /** The key's stream or group is gone. */
   failed: 2,
-  /** The node doesn't lead the shard, or can't hold more waiters. */
+  /** The node doesn't lead the shard. */
   rejected: 3,
+  /** The node can't hold more waiters. */
+  full: 4,
 } as const;
 export type WaiterUpdate = (typeof WaiterUpdate)[keyof typeof WaiterUpdate];
 

@@ -16,6 +16,7 @@ import {
 } from '../../base/index.js';
 import { BusTopic, type BusListener } from '../../bus/index.js';
 import type { ClusterDirectory } from '../../topology/index.js';
+import type { GatewayMetrics } from '../gateway-metrics.js';
 import { WAITER_BYTES_MAX, WaiterUpdate, type WaiterBus } from './waiter-messages.js';
 
 /** Keeps waiter IDs far apart after a restart, so that a leader doesn't confuse old waiters with new ones. */
@@ -39,6 +40,8 @@ export class Waiter {
   id = 0;
   /** The leader with which the waiter was last parked, or 0 if no leader was reachable. */
   node: NodeId = 0;
+  /** Whether a leader has had no room for the waiter. */
+  hasHitLimit = false;
 
   constructor(
     readonly holder: WaiterHolder,
@@ -57,6 +60,7 @@ export interface WaitersDeps {
   readonly bus: WaiterBus;
   readonly directory: Pick<ClusterDirectory, 'leaderOf' | 'onChange'>;
   readonly bootNumber: number;
+  readonly metrics: Pick<GatewayMetrics, 'onLimitHit'>;
 }
 
 export class Waiters implements BusListener {
@@ -128,7 +132,11 @@ export class Waiters implements BusListener {
     const rank = r.u64();
     waiter.rank ||= rank;
     waiter.state = update === WaiterUpdate.parked ? 'parked' : 'idle';
-    if (update === WaiterUpdate.rejected) waiter.holder.onWaiterLost(false);
+    if (update === WaiterUpdate.full && !waiter.hasHitLimit) {
+      waiter.hasHitLimit = true;
+      this.deps.metrics.onLimitHit('waiters');
+    }
+    if (update === WaiterUpdate.rejected || update === WaiterUpdate.full) waiter.holder.onWaiterLost(false);
     else if (update !== WaiterUpdate.parked)
       waiter.holder.onWoken(waiter, r.u32(), update === WaiterUpdate.failed);
   }

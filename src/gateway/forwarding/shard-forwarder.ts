@@ -383,6 +383,7 @@ export function isSessionRejection(bytes: Uint8Array, start: number): boolean {
     error === KvError.sessionExpired ||
     error === KvError.sessionsFull ||
     error === KvError.repliesFull ||
+    error === KvError.popsFull ||
     error === KvError.notApplied
   );
 }

@@ -47,6 +47,8 @@ export const Mark = {
   waitsForClient: 128,
   /** The command is delayed like one that waits for its client, but for a large command's copy. */
   waitsForCopy: 256,
+  /** The command has been counted as a hit of one of its shard's limits. */
+  hasHitLimit: 512,
 } as const;
 
 /** The part of a node session (sessions/sessions.ts) that the table needs. */

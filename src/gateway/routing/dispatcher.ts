@@ -50,6 +50,7 @@ import {
   isTransaction,
   isStepOfRead,
   isWriteOp,
+  KvError,
   putRoutingEpoch,
   readKeysApart,
   Tag,
@@ -103,6 +104,18 @@ const BUSY_REPORT_MS = 500;
  */
 const OWN_WRITE_MS = 2000;
 const TOO_LARGE = `the encoded command is larger than ${ENCODED_COMMAND_BYTES_MAX} bytes`;
+
+/** The limit behind each error of a shard, and behind each rejection by its leader (api/limit-table.ts). */
+const SHARD_LIMITS = new Map<number | ErrorReason, string>([
+  [KvError.sessionsFull, 'sessions'],
+  [KvError.repliesFull, 'kept_replies'],
+  [KvError.popsFull, 'unacknowledged_pops'],
+  [KvError.transactionsFull, 'cross_shard_transactions'],
+  [KvError.shardFull, 'shard_bytes'],
+  ['SHARD_FULL', 'shard_bytes'],
+  [KvError.outOfMemory, 'data_memory'],
+  ['OUT_OF_MEMORY', 'data_memory'],
+]);
 
 export interface DispatcherDeps {
   readonly nodeId: NodeId;
@@ -527,6 +540,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const { table } = this;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return this.deps.streams.discard(bytes, start);
+    if (bytes[start] === Tag.error) this.countLimitHit(pendingIndex, bytes[start + 1] as number);
     if (table.stateOf(pendingIndex) !== PendingState.local) {
       if (
         table.sessionOf(pendingIndex) !== null &&
@@ -546,6 +560,14 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       end,
       pop,
     );
+  }
+
+  /** If the error is due to one of a shard's limits, counts the command, but only once however often it is resent. */
+  private countLimitHit(pendingIndex: number, error: number | ErrorReason): void {
+    const limit = SHARD_LIMITS.get(error);
+    if (limit === undefined || this.table.has(pendingIndex, Mark.hasHitLimit)) return;
+    this.table.mark(pendingIndex, Mark.hasHitLimit);
+    this.deps.metrics.onLimitHit(limit);
   }
 
   /** Returns true if the result says that a client's script needs keys of another shard, and takes care of the request. */
@@ -573,6 +595,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const { table, sessionWrites, isStopped } = this;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
+    this.countLimitHit(pendingIndex, reason);
     // A large command isn't copied when it is held. So use the original, which no frame or log entry shares.
     const original = table.commandOf(pendingIndex);
     if (original !== null && isLarge(original.length)) [command, start, end] = [original, 0, original.length];

@@ -124,12 +124,16 @@ export const KvError = {
   repliesFull: 65,
   /** No write with this sequence number has taken effect, and none ever will. */
   notApplied: 66,
+  /** Like `repliesFull`, but for the shard's unacknowledged pops. Only a node's session gets it. Not applied. */
+  popsFull: 67,
   /** From the gateway: the request needs a single shard, but some of its keys have moved to another. Not applied. */
   severalShards: 80,
   /** A cross-shard transaction has locked one of the request's keys. Not applied. */
   locked: 90,
   /** The request has keys in several shards, and exceeds a limit for cross-shard requests. Not applied. */
   tooLargeAcrossShards: 91,
+  /** The shard has too many unfinished cross-shard transactions. Not applied. */
+  transactionsFull: 92,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 

@@ -397,7 +397,7 @@ export class RequestRunner {
     reader.position = operandsAt;
     if (taking === Taking.pop && isNodeSession && (state.rules.redelivers || state.placements.hasQueues)) {
       if (state.sessions.pops.isFull) {
-        putError(out, KvError.repliesFull);
+        putError(out, KvError.popsFull);
         return false;
       }
       this.pop = bytes.subarray(start, end);

@@ -95,6 +95,7 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.sequenceAcknowledged]: FAILURE_TEXTS.OUTCOME_UNKNOWN,
   [KvError.replyNotKept]: 'OUTCOMEUNKNOWN the command was applied, but its reply was lost',
   [KvError.repliesFull]: FAILURE_TEXTS.SESSIONS_FULL,
+  [KvError.popsFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.notApplied]: FAILURE_TEXTS.UNAVAILABLE,
   [KvError.severalShards]:
     'CROSSSLOT the keys have just moved to different shards; nothing was applied. Give them a common hash tag, or see: quorate place --help',
@@ -103,6 +104,8 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.tooLargeAcrossShards]:
     'CROSSSLOT the keys are in several shards, and are too many or too large: at most 16 MiB of values can be transferred between shards. ' +
     'Nothing was applied. Give the keys a common hash tag, or see: quorate place --help',
+  [KvError.transactionsFull]:
+    'TRYAGAIN the shard has too many unfinished transactions across shards; nothing was applied',
   [KvError.notServedYet]:
     'TRYAGAIN the cluster is being upgraded, and does not serve this command yet; nothing was applied',
   [KvError.noSuchKey]: 'ERR no such key',

@@ -73,7 +73,7 @@ const SECOND_RUN: WorkLimits = {
   requestMemoryBytesMax: 2 * HIGHEST_WORK_LIMITS.requestMemoryBytesMax - 1,
 };
 
-const BUSY = new Rejection(KvError.shardBusy);
+const FULL = new Rejection(KvError.transactionsFull);
 const READ_ONLY = new Rejection(KvError.readOnly);
 
 /** Runs the ops of one `RequestRunner`. */
@@ -103,8 +103,8 @@ export class PartRunner {
     const earlier = this.earlierPart(transactionKeyOf(id), flags);
     const isRead = (flags & PartFlag.read) !== 0;
     if (part.length > PART_BYTES_MAX) throw TOO_LARGE_ACROSS_SHARDS;
-    if (transactions.preparedBytes + part.length > PREPARED_BYTES_MAX) throw BUSY;
-    if (earlier === null && transactions.prepared.size >= PREPARED_MAX) throw BUSY;
+    if (transactions.preparedBytes + part.length > PREPARED_BYTES_MAX) throw FULL;
+    if (earlier === null && transactions.prepared.size >= PREPARED_MAX) throw FULL;
     state.work.charge(2 * stepsForBytes(part.length));
     state.work.makeRepeatable();
 
@@ -145,7 +145,7 @@ export class PartRunner {
     // If the transaction held locks here and no longer does, a `finish` has released them and aborted the transaction.
     const hasLostLocks = earlier === null && (flags & PartFlag.holdsLocks) !== 0;
     if (id.sequence <= transactions.floor || hasLostLocks) return putInt(out, transactions.floor);
-    if (transactions.commits.size >= COMMITS_MAX) throw BUSY;
+    if (transactions.commits.size >= COMMITS_MAX) throw FULL;
 
     if (reader.remaining > 0) {
       const keys = new LockCollector(state, (flags & PartFlag.read) !== 0, earlier);

@@ -30,6 +30,10 @@ test('E341 a script that stores more than its shard’s share succeeds when it i
   expect(store()).toContain('share of the memory');
   expect(world.number('DBSIZE')).toBe(0);
   world.run(3000);
+  const page = world.pageAt(world.cluster.machines[0]?.settings.http ?? '');
+  expect(page?.match(/^quorate_limit_hits_total.*/gm)).toEqual([
+    'quorate_limit_hits_total{limit="stored_result_bytes"} 1',
+  ]);
   store();
   expect(world.number('DBSIZE')).toBe(18);
 });

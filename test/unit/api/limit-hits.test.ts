@@ -1,10 +1,11 @@
 /** Every limit on a request is really exceeded, and is then counted once, with the command or script that hit it. */
 import { createHash } from 'node:crypto';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
-import { STREAM_BLOCKING_CALLS_MAX } from '../../../src/api/grpc/limits.js';
+import { STREAM_BLOCKING_CALLS_MAX, WATCHES_MAX } from '../../../src/api/grpc/limits.js';
 import { HIT_RECORDS_MAX, HITS_KEPT_MS } from '../../../src/api/limit-hits.js';
 import { REQUEST_LIMITS } from '../../../src/api/limit-table.js';
+import { Subscriptions } from '../../../src/api/resp/pubsub/subscriptions.js';
 import {
   CALL_OPERATION,
   OperationKind,
@@ -251,6 +252,29 @@ describe.each([
 it('every limit on a request has a case', () => {
   const tested = new Set([...REDIS_CASES, ...GRPC_CASES].map(([limit]) => limit));
   expect([...tested].sort()).toEqual(REQUEST_LIMITS.map(({ name }) => name).sort());
+});
+
+describe('a limit of the node is counted, but not blamed on a command', () => {
+  const expectHits = (harness: Harness, limit: string, count: number): void =>
+    expect([harness.counter('limit_hits_total', { limit }), hitsOf(harness)]).toEqual([count, []]);
+
+  it('watches', () => {
+    const harness = new GrpcHarness();
+    for (let i = 0; i <= WATCHES_MAX; i++) harness.handler.watch(new FakeMessageStream());
+    expectHits(harness, 'watches', 1);
+  });
+
+  it('queued_messages', () => {
+    const isOverloaded = vi.spyOn(Subscriptions.prototype, 'isOverloaded', 'get').mockReturnValue(true);
+    onTestFinished(() => isOverloaded.mockRestore());
+    expectHits(redis([['publish', 'c', 'm']]), 'queued_messages', 1);
+  });
+
+  it('tracked_keys', () => {
+    const setUp = ['hello 3', 'config set tracking-table-max-keys 2', 'client tracking on'];
+    const commands = [...setUp, 'get a', 'get b', 'get b', 'get c'].map((line) => line.split(' '));
+    expectHits(redis(commands), 'tracked_keys', 1);
+  });
 });
 
 it('other errors, and values that look like an error, are not counted', () => {

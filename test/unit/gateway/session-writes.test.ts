@@ -1,5 +1,6 @@
 /** Writes that need the node's session: which ones get it, how long they wait for it, and how long their outcome is awaited. */
 import { expect, test } from 'vitest';
+import type { Counter } from '../../../src/base/index.js';
 import { AWAITS_OUTCOME } from '../../../src/gateway/request.js';
 import { KvError, NODE_SESSION_WINDOW, Op, Tag } from '../../../src/kv/index.js';
 import { call, RecordingSink, sessionOf, setCommand } from '../../support/loop/commands.js';
@@ -14,6 +15,14 @@ function setUp(leaderNode: number) {
   const w = new GatewayWorld(3, { inflightBytesMax: 1 << 30 });
   w.lead(1, leaderNode, 1);
   return { w, node: w.node(1), leader: w.node(leaderNode).replica(1), sink: new RecordingSink() };
+}
+
+function limitHitsOf(w: GatewayWorld, node: number): unknown[] {
+  const family = w
+    .node(node)
+    .metrics.list()
+    .find(({ name }) => name === 'limit_hits_total');
+  return family?.cells.map(({ labels, cell }) => [labels['limit'], (cell as Counter).value]) ?? [];
 }
 
 function loseLeader(w: GatewayWorld, forMs: number): void {
@@ -71,9 +80,13 @@ test('a write that awaits its outcome is resolved if its answer never comes, and
   expect(sink.lines).toEqual(['2: SHARD_LEADER_UNKNOWN']);
 });
 
-test.each([KvError.repliesFull, KvError.sessionsFull])(
-  'E206 a pop that finds no capacity (%i) is never sent without a session',
-  (error) => {
+test.each([
+  ['kept_replies', KvError.repliesFull],
+  ['sessions', KvError.sessionsFull],
+  ['unacknowledged_pops', KvError.popsFull],
+])(
+  'E206 a pop that finds no capacity (%s) is never sent without a session, and counts as one hit',
+  (limit, error) => {
     const { w, node, leader, sink } = setUp(2);
     node.submit(sink, 1, POP, 1000);
     let attempts = 0;
@@ -88,8 +101,25 @@ test.each([KvError.repliesFull, KvError.sessionsFull])(
     expect(sink.lines).toEqual(['1: SESSIONS_FULL']);
     expect(attempts).toBeGreaterThan(10);
     expect(attempts).toBeLessThan(50);
+    expect([limitHitsOf(w, 1), limitHitsOf(w, 2)]).toEqual([[[limit, 1]], []]);
   },
 );
+
+test.each([
+  ['cross_shard_transactions', KvError.transactionsFull],
+  ['shard_bytes', KvError.shardFull],
+  ['shard_bytes', 'SHARD_FULL'],
+  ['data_memory', KvError.outOfMemory],
+  ['data_memory', 'OUT_OF_MEMORY'],
+] as const)("a hit of %s (%s) is counted on the client's node", (limit, error) => {
+  const { w, node, leader, sink } = setUp(2);
+  node.submit(sink, 1, setCommand('k', 'v'));
+  w.run(10);
+  if (typeof error === 'string') leader.reject(error);
+  else leader.reply(Tag.error, error);
+  w.run(10);
+  expect([limitHitsOf(w, 1), limitHitsOf(w, 2)]).toEqual([[[limit, 1]], []]);
+});
 
 test('E206 a pop waits while the session has too many pending writes', () => {
   const { w, node, leader, sink } = setUp(1);

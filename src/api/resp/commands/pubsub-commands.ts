@@ -132,7 +132,10 @@ function runPublish(c: CommandContext, kind: 'channel' | 'shardChannel'): void {
   const { messages } = server;
   if (args.end(1) - args.start(1) > KEY_BYTES_MAX)
     return c.replyError(`ERR channel is longer than ${KEY_BYTES_MAX} bytes`);
-  if (messages.subscriptions.isOverloaded) return c.replyError(`${OVERLOADED}; nothing was published`);
+  if (messages.subscriptions.isOverloaded) {
+    c.server.limitHits.count('queued_messages');
+    return c.replyError(`${OVERLOADED}; nothing was published`);
+  }
   if (c.hasPendingWrites()) {
     const [channel, message] = [copyOf(args, 1), copyOf(args, 2)];
     return c.replyLater((respond) => {

@@ -7,7 +7,7 @@
  * may have been missed, clients get an invalidation of all keys. The same happens if sending individual invalidations
  * would take too much work in one event loop turn.
  */
-import { ByteWriter, type MetricsRegistry } from '../../../base/index.js';
+import { ByteWriter, countLimitHit, type MetricsRegistry } from '../../../base/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../bus/index.js';
 import { EventKind, firstKeyAt, lastKeyAt, type Arguments, type Command } from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
@@ -45,7 +45,7 @@ export class Tracking implements KeyChangeListener {
   constructor(
     private readonly changes: KeyChanges,
     private readonly timers: Timers,
-    metrics: MetricsRegistry,
+    private readonly metrics: MetricsRegistry,
   ) {
     this.budget = new TurnBudget(timers);
     changes.listen(this);
@@ -115,6 +115,7 @@ export class Tracking implements KeyChangeListener {
 
   private trim(): void {
     if (!this.mustTrim) return;
+    countLimitHit(this.metrics, 'tracked_keys');
     for (const key of this.keys.oldestFirst()) {
       this.invalidate(key);
       this.budget.charge(KEY_UNITS);

@@ -182,7 +182,12 @@ export class KvGateway implements ShardDispatcher {
       replica: (shard) => this.replica(shard, nodeId, time),
     });
     const directory = { leaderOf: () => nodeId, onChange: () => undefined };
-    const waiters = new Waiters({ ...shared, directory, bootNumber: 1 });
+    const waiters = new Waiters({
+      ...shared,
+      directory,
+      bootNumber: 1,
+      metrics: { onLimitHit: () => undefined },
+    });
     const map = (): ShardMap => this.map;
     const gateway = new Gateway({
       ...deps,

@@ -21,7 +21,9 @@ function setUp() {
   const bus = buses.bus(2);
   const leader = new RespHarness({}, new KvGateway(1), buses.bus(3));
   const directory = { leaderOf: () => 3, onChange: () => undefined };
-  const waiters = new Waiters({ bus: new WaiterBus(bus, 2, leader.time), directory, bootNumber: 1 });
+  const hits: string[] = [];
+  const metrics = { onLimitHit: (limit: string) => void hits.push(limit) };
+  const waiters = new Waiters({ bus: new WaiterBus(bus, 2, leader.time), directory, bootNumber: 1, metrics });
   const update: string[] = [];
   const settle = (): void => {
     do leader.settle();
@@ -43,7 +45,7 @@ function setUp() {
     leader.ask(leader.connect(), `${command}\r\n`);
     settle();
   };
-  return { buses, leader, waiters, update, settle, park, call };
+  return { buses, leader, waiters, update, hits, settle, park, call };
 }
 
 test('the messages are those of the golden file', () => {
@@ -102,10 +104,13 @@ test('a flood of waiters is processed over several turns, and malformed messages
 });
 
 test('a leader with too many waiters rejects new ones until others have left', () => {
-  const { leader, waiters, update, park } = setUp();
+  const { leader, waiters, update, hits, park } = setUp();
   const key = 'k'.repeat(65_000);
   const first = park('first', key);
-  while (update.length === 0) park('next', key);
+  let rejected = first;
+  while (update.length === 0) rejected = park('next', key);
+  park('next', key, rejected);
+  expect([update, hits]).toEqual([['next lost', 'next lost'], ['waiters']]);
   expect(leader.waitQueues.waiterCount).toBeLessThan(WAITERS_BYTES_MAX / key.length);
   waiters.leave(first);
   expect(park('last', key).isParked).toBe(true);

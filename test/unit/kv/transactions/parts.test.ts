@@ -9,6 +9,7 @@ import {
   Footprint,
   growthOf,
   PartFlag,
+  PREPARED_BYTES_MAX,
 } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { encoded, setRules } from '../rules/rule-driver.js';
@@ -44,6 +45,12 @@ test('a prepared part changes nothing, and locks the keys that it touched', () =
     '$2',
     '$1',
   ]);
+});
+
+test('a part is rejected with an error of its own while the prepared ones are at their limit', () => {
+  const shard = newShard();
+  Object.assign(shard.kv.transactions, { preparedBytes: PREPARED_BYTES_MAX });
+  expect(shard.run(step.prepare(1, [cmd.set('a', '1')]))).toBe('-transactionsFull');
 });
 
 test('reads share their locks', () => {
