@@ -296,7 +296,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'grpc_result_bytes',
-    what: "A read's result that must fit in one gRPC message, because the client accepts [no long replies](grpc.md#long-replies). The SDK does",
+    what: "A read's result that must fit in one gRPC message, as in a unary call. It doesn't apply to the SDK, or to other clients that accept [long replies](grpc.md#long-replies)",
     value: { setting: 'limits.grpcMessageBytesMax' },
     errors: ['does not fit in a message', 'do not fit in one message'],
   },
