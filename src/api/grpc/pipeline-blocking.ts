@@ -121,9 +121,12 @@ export class PipelineBlocking {
     this.takeUnconfirmed(id)?.acknowledge();
   }
 
-  cancel(id: number): void {
+  /** Returns whether a pop was requeued. */
+  cancel(id: number): boolean {
     this.calls.get(id)?.call.cancel();
-    this.takeUnconfirmed(id)?.requeue();
+    const pop = this.takeUnconfirmed(id);
+    pop?.requeue();
+    return pop !== undefined;
   }
 
   private takeUnconfirmed(id: number): Pop | undefined {

@@ -106,6 +106,10 @@ const PARTS_LOST: Rejection = {
   reason: 'UNAVAILABLE',
   message: 'the node that has the reply has dropped it, or is unreachable',
 };
+const POP_CANCELED: Rejection = {
+  reason: 'OUTCOME_UNKNOWN',
+  message: 'the call was canceled while its reply was being sent, and its elements are requeued',
+};
 const NOTHING_TO_RESOLVE = invalid('resolve requires a shard and a write with a sequence');
 
 /** What a stream needs from its server in addition to `CallDeps`. */
@@ -377,7 +381,7 @@ export class Pipeline
   }
 
   private endDelivery({ confirmId, cancelId }: RequestHeader): void {
-    if (cancelId !== 0) this.blocking.cancel(cancelId);
+    if (cancelId !== 0 && this.blocking.cancel(cancelId)) this.cancelParts(cancelId);
     if (confirmId !== 0) {
       this.blocking.confirm(confirmId);
       this.responses.result(confirmId, false, false, null, 0, 0, 0, 0, 0);
@@ -751,7 +755,7 @@ export class Pipeline
   private sendPart(): void {
     const { deps } = this;
     const reply = this.longReplies[0] as ReplyInParts;
-    const { token, call, stream } = reply;
+    const { token, stream } = reply;
     if (this.flow.isFull) return;
     if (stream.fill()) {
       if (!deps.turns.takeSlice(this)) return;
@@ -780,10 +784,24 @@ export class Pipeline
       }
     } else if (stream.hasFailed) deps.outcome.reject(PARTS_LOST);
     else return;
-    stream.close();
-    this.longReplies.shift();
+    this.endParts(reply);
+  }
+
+  private cancelParts(id: number): void {
+    const reply = this.longReplies.find(
+      ({ token, call }) => call?.blocks === true && this.operations.idOf(token) === id,
+    );
+    if (reply === undefined) return;
+    this.deps.outcome.reject(POP_CANCELED);
+    this.endParts(reply);
+  }
+
+  /** Ends a long reply with the current outcome. */
+  private endParts(reply: ReplyInParts): void {
+    reply.stream.close();
+    this.longReplies.splice(this.longReplies.indexOf(reply), 1);
     this.account.set(this.longReplies.reduce((sum, each) => sum + each.stream.heldBytes, 0));
-    this.finish(token, call, reply.resultBytes, undefined, reply.partCount);
+    this.finish(reply.token, reply.call, reply.resultBytes, undefined, reply.partCount);
   }
 
   get graceMs(): number {

@@ -55,6 +55,7 @@ export const Mark = {
 interface WriteSession {
   /** Marks the write as no longer awaiting a response. */
   end(sequence: number): void;
+  keepAlive(): void;
 }
 
 /**
@@ -162,6 +163,7 @@ export class PendingTable {
     this.setDeadline(pendingIndex, Math.max(this.deadlineOf(pendingIndex), nowMs + FETCH_GRACE_MS));
     client.onHeldUp?.();
     client.onProgress?.();
+    if (this.has(pendingIndex, Mark.pop)) this.sessionOf(pendingIndex)?.keepAlive();
   }
 
   /** See `GatewayClient.deadlineMaxOf`. */

@@ -111,9 +111,8 @@ const SHARD_LIMITS = new Map<number | ErrorReason, string>([
   [KvError.repliesFull, 'kept_replies'],
   [KvError.popsFull, 'unacknowledged_pops'],
   [KvError.transactionsFull, 'cross_shard_transactions'],
-  [KvError.shardFull, 'shard_bytes'],
   ['SHARD_FULL', 'shard_bytes'],
-  [KvError.outOfMemory, 'data_memory'],
+  ['MEMORY_SHARE_EXCEEDED', 'data_memory'],
   ['OUT_OF_MEMORY', 'data_memory'],
 ]);
 

@@ -271,6 +271,11 @@ export class NodeSession implements GatewayClient {
     if (sequence !== 0) this.written.push(sequence);
   }
 
+  /** Call this repeatedly while a pop's result is being fetched. The shard may have recorded the pop. */
+  keepAlive(): void {
+    if (this.acknowledging === null && this.nowMs - this.acknowledgedAtMs >= ALIVE_MS) this.acknowledge();
+  }
+
   acknowledgePops(): void {
     if (this.written.length > 0 && this.acknowledging === null) this.acknowledge();
   }

@@ -95,6 +95,27 @@ test('E375 a node that shuts down requeues all pieces of a long pop, although th
   expect(list()).toBe(`[${Array.from({ length: 16 }, (_, i) => `a${i || ''}`).join(' ')} b c]`);
 });
 
+test('E376 a node tells the shard that it is alive while it fetches a long pop', () => {
+  const { world, via, client } = setUp(1, true);
+  client.destroy();
+  askRedis(world, via, ['RPUSH', 'q', ...Array.from({ length: 6 }, () => LARGE)]);
+  world.run(3000);
+  const { kvs } = must(world.leaderOf(SOURCE).life, 'life');
+  const heardAt = (): number =>
+    kvs.flatMap(({ unacknowledgedPops }) => [...unacknowledgedPops.values()])[0]?.heardAt ?? 0;
+  world.network.setQuality({ delayMs: [100, 100] });
+  const ignore = (): void => undefined;
+  const handler = { onData: ignore, onDrain: ignore, onClose: ignore };
+  world.network
+    .connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', handler)
+    .write(encodeRequest(['LPOP', 'q', '9']));
+  world.stepUntil('the pop', 2000, () => heardAt() > 0);
+  const poppedAt = heardAt();
+  // The fetch takes six round trips.
+  world.run(800);
+  expect(heardAt()).toBeGreaterThan(poppedAt);
+});
+
 test('elements are requeued once after their shard was retired, although the new leader dies', () => {
   const { world, client, list, untilRetired } = setUp(2, false);
   world.merge(TARGET, SOURCE);

@@ -107,9 +107,8 @@ test.each([
 
 test.each([
   ['cross_shard_transactions', KvError.transactionsFull],
-  ['shard_bytes', KvError.shardFull],
   ['shard_bytes', 'SHARD_FULL'],
-  ['data_memory', KvError.outOfMemory],
+  ['data_memory', 'MEMORY_SHARE_EXCEEDED'],
   ['data_memory', 'OUT_OF_MEMORY'],
 ] as const)("a hit of %s (%s) is counted on the client's node", (limit, error) => {
   const { w, node, leader, sink } = setUp(2);

@@ -541,7 +541,7 @@ export class Connection
 
   get graceMs(): number {
     const { replies } = this.runner;
-    if (this.getsMessages && replies.longBytes === 0 && replies.reservedBytes === 0) return 0;
+    if (this.getsMessages && !replies.hasLargeReply) return 0;
     if (!this.flow.isFull) return Infinity;
     return replies.mayOweWriteReplies ? WRITE_GRACE_MS : READ_GRACE_MS;
   }

@@ -179,6 +179,11 @@ export class ReplyQueue {
     return this.exemptBytesMax + this.sliceBytesMax + queue.bufferedBytes + this.longBytes + parts.scanBytes;
   }
 
+  /** Whether the connection holds or has reserved memory for a large reply. */
+  get hasLargeReply(): boolean {
+    return this.longBytes + this.reservedBytes + this.parts.scanBytes > 0;
+  }
+
   /** Whether a write may be waiting for its result, or for its reply to be sent. */
   get mayOweWriteReplies(): boolean {
     return this.exemptBytesMax > 0 || this.hasPendingWrite();

@@ -111,6 +111,8 @@ it.each([
     );
   stream.drain();
   h.settle();
+  if (action === 'cancels it halfway')
+    expect(readResponses(stream.writes).results.at(-1)).toMatchObject({ error: 'OUTCOME_UNKNOWN' });
   if (action === 'confirms it') {
     expect(decodeReply(wholeResultOf(stream))).toMatchObject({ items: [{}, { items: { length: 8 } }] });
     expect(fates).toEqual([]);
