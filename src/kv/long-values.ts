@@ -5,7 +5,7 @@
  * Nothing here charges the work budget or throws, so a command may do this work after it has changed something.
  */
 import type { ByteWriter } from '../base/index.js';
-import { RESULT_BYTES_MAX, SLICED_RESULT_BYTES_MAX } from './encoding/result.js';
+import { RESULT_BYTES_MAX } from './encoding/result.js';
 import { PIECE_BYTES } from './table/large-items.js';
 import { stepsForBytes, type Pausable, type WorkBudget } from './work-budget.js';
 
@@ -62,9 +62,12 @@ export function needsRoom(w: ByteWriter, count = 0): boolean {
   return length > SHORT_RESULT_BYTES_MAX && length + headroomOf(length) > w.buffer.length;
 }
 
-/** An element is appended in one piece. Not even the largest one may make a very long result's buffer grow. */
+/**
+ * An element is appended in one piece. It may make the buffer grow only if the result so far is shorter than the element.
+ * The unused part of a buffer takes no memory.
+ */
 function headroomOf(length: number): number {
-  return HEADROOM_BYTES + (length > SLICED_RESULT_BYTES_MAX ? RESULT_BYTES_MAX : 0);
+  return HEADROOM_BYTES + Math.min(length, RESULT_BYTES_MAX);
 }
 
 /** Moves the writer to a larger buffer. Nothing may be written meanwhile. */

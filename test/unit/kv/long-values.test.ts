@@ -187,6 +187,15 @@ test('E328 a long result is never copied at once', () => {
   expect(stepBytesMax).toBeLessThan(5 * MIB);
 });
 
+test('E328 a large element does not make a long result move at once', () => {
+  const d = withValue({ sliceSteps: 20_000 });
+  const elements = [4, 4, 4, 6].map((count) => TEXT.repeat(count));
+  applyInSteps(d, call('rpush', 'list', ...elements));
+  const { result, stepBytesMax } = applyInSteps(d, call('lpop', 'list', 4));
+  expect((result as Shown[]).map((each, i) => each === `$${elements[i]}`)).toEqual([true, true, true, true]);
+  expect(stepBytesMax).toBeLessThan(12 * MIB);
+});
+
 test('E329 a snapshot has a long string in small chunks, as it was at the start', () => {
   const d = withValue();
   const hash = d.kv.stateHash();
