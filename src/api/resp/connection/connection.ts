@@ -466,6 +466,7 @@ export class Connection
       if (this.deps.turns.isEarlyTurn) return this.deps.turns.schedule(this);
     }
     while (output.length > 0 && !this.flow.isFull) if (!this.write(output.take())) return;
+    output.moveToBacklog();
     this.runner.replies.onSent(this.flow.unsentBytes(0));
     this.acknowledgePops();
     this.checkOutput();

@@ -15,6 +15,7 @@ import {
   assert,
   ByteReader,
   ByteWriter,
+  copyBytes,
   EMPTY_BYTES,
   reasonFromNumber,
   type ErrorReason,
@@ -813,11 +814,31 @@ class ReplyOutput {
   /** The replies that are being taken, and how many of their bytes have been taken so far. */
   private sending: Uint8Array = EMPTY_BYTES;
   private sentBytes = 0;
+  /** The replies between `sending` and `writer`, and their total size. */
+  private readonly backlog: Uint8Array[] = [];
+  private backlogBytes = 0;
   /** The total number of bytes ever taken. */
   takenBytes = 0;
 
   get length(): number {
-    return this.writer.length + this.sending.length - this.sentBytes;
+    return this.writer.length + this.backlogBytes + this.sending.length - this.sentBytes;
+  }
+
+  /**
+   * Call this between replies while the client doesn't read. It keeps `writer` small, because a buffer that doubles again
+   * and again leaves as much garbage as it holds.
+   */
+  moveToBacklog(): void {
+    const { writer } = this;
+    if (writer.length < OUTPUT_PIECE_BYTES) return;
+    this.backlogBytes += writer.length;
+    if (writer.buffer.length > 2 * OUTPUT_PIECE_BYTES) {
+      this.backlog.push(writer.view());
+      this.writer = new ByteWriter(BYTES_INITIAL);
+    } else {
+      this.backlog.push(copyBytes(writer.view()));
+      writer.reset();
+    }
   }
 
   /**
@@ -825,7 +846,11 @@ class ReplyOutput {
    * overwrites it. That is safe after the write, because the stream copies short pieces.
    */
   take(bytesMax = OUTPUT_PIECE_BYTES): Uint8Array {
-    if (this.sending.length === 0) {
+    if (this.sending.length === 0 && this.backlogBytes > 0) {
+      this.sending = this.backlog.shift() as Uint8Array;
+      this.backlogBytes -= this.sending.length;
+      if (this.backlogBytes + this.writer.length === 0) this.writer = new ByteWriter(BYTES_INITIAL);
+    } else if (this.sending.length === 0) {
       if (this.writer.length < COPIED_WRITE_BYTES && this.writer.length <= bytesMax) {
         const piece = this.writer.view();
         if (this.writer.buffer.length > WRITER_BYTES_KEPT_MAX) this.writer = new ByteWriter(BYTES_INITIAL);

@@ -1,7 +1,7 @@
 /** One budget bounds the memory of all clients: first by backpressure, then by disconnecting (docs/internals/spec.md, B16). */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
-import { READ_GRACE_MS, WRITE_GRACE_MS } from '../../../../src/base/index.js';
+import { ByteWriter, READ_GRACE_MS, WRITE_GRACE_MS } from '../../../../src/base/index.js';
 import { KvGateway } from './kv-gateway.js';
 import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 
@@ -118,6 +118,19 @@ test("E312 subscribers that don't read are disconnected, largest first, and one 
   expect(node.harness.counter('connections_cut_off_total', { reason: 'client_memory' })).toBe(
     stalled.filter(isDestroyed).length,
   );
+});
+
+test("E312 the messages of a subscriber that doesn't read stay in order, and don't fill ever larger buffers", () => {
+  const node = new Node();
+  const [late] = node.clients(1, () => multibulk('SUBSCRIBE', 'news')) as [FakeStream];
+  const messages = Array.from({ length: 150 }, (_, i) => String(i).padEnd(i === 100 ? 600_000 : 10_000, '.'));
+  const reserve = vi.spyOn(ByteWriter.prototype, 'reserve');
+  for (const message of messages) node.harness.ask(node.writer, multibulk('PUBLISH', 'news', message));
+  const writers = new Set(reserve.mock.contexts as ByteWriter[]);
+  reserve.mockRestore();
+  expect(Math.max(...[...writers].map(({ buffer }) => buffer.length))).toBeLessThan(1.5 * MIB);
+  node.run(500, [late]);
+  expect(late.text.endsWith(messages.map((each) => multibulk('message', 'news', each)).join(''))).toBe(true);
 });
 
 test('E312 subscriptions count toward the budget', () => {
