@@ -56,7 +56,7 @@ export class Gateway implements CommandGateway {
   private fanOut(client: GatewayClient, request: Request): void {
     const { dispatcher } = this.deps;
     const map = this.deps.map();
-    const { placements, routingVersion } = map;
+    const { placements } = map;
     const division = divide(
       request.view(),
       {
@@ -66,7 +66,7 @@ export class Gateway implements CommandGateway {
         atomicity: client.atomicity,
         scriptOf: (digest) => client.scriptOf?.(digest),
         slots: request.slots ?? undefined,
-        routingVersion,
+        map,
       },
       map,
     );

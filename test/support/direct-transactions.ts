@@ -91,7 +91,7 @@ export class DirectTransactions {
         atomicity: 'cluster',
         scriptOf,
         slots: slots ?? undefined,
-        routingVersion: 0,
+        map,
       },
       map,
     );

@@ -91,9 +91,9 @@ export interface Origin {
   /** See `GatewayClient`. */
   readonly atomicity: Atomicity | undefined;
   readonly scriptOf: (digest: string) => Script | undefined;
-  /** See `Request.slots`. The slots are valid only in a map with this `routingVersion`. */
+  /** See `Request.slots`. The slots were chosen with `map`. */
   readonly slots?: readonly Slot[] | undefined;
-  readonly routingVersion?: number;
+  readonly map?: ShardMap;
   /** Mapped memory for the copies of a large request. */
   readonly memory?: PreparedBuffer | undefined;
 }
@@ -427,11 +427,23 @@ function divideNested(
 ): Division | Indivisible {
   const { request, command, keys } = parsed;
   if (givenSlot !== undefined && keys.length === 0 && command?.keys.length === 0)
-    return origin.routingVersion === map.routingVersion ? whole(givenSlot, request) : 'otherKeys';
+    return areSlotsValid(command, origin, map) ? whole(givenSlot, request) : 'otherKeys';
   if (isOnAllKeys(parsed)) return cover(parsed, origin, map);
   // A command without keys belongs to the original shard as a whole. Route it by that shard's first slot, not by the
   // transaction's slot.
   return divideCommand(parsed, keys.length === 0 ? { ...origin, slot: origin.keys.firstSlot } : origin, map);
+}
+
+/**
+ * Whether `Origin.slots` still holds for a command without keys. A command such as DBSIZE is repeated for every shard, so
+ * a placement doesn't affect it. The transaction may itself have waited for that placement.
+ */
+function areSlotsValid({ definition }: Command, { map: former }: Origin, map: ShardMap): boolean {
+  if (former?.routingVersion === map.routingVersion) return true;
+  return (
+    definition?.acrossShards !== undefined &&
+    former?.shards.every((shard) => map.shards.some((each) => areSameSlots(each, shard))) === true
+  );
 }
 
 /** Returns one transaction per shard. Each only compares the versions of that shard's watched keys. */

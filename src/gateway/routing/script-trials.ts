@@ -48,6 +48,7 @@ export class ScriptTrials {
 
   onKeysApart(request: Uint8Array): void {
     const at = scriptAt(request, 0, request.length);
+    if (at < 0) return;
     if (this.left.size >= 2 * SCRIPTS_MAX) this.left.clear();
     this.left.set(idOf(request, at, false), TRIALS_AFTER_PLACEMENT).set(idOf(request, at, true), TRIALS);
   }

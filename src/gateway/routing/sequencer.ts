@@ -47,7 +47,7 @@ import type { ShardViews } from './shard-views.js';
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
 /** Enough for what a transaction's pieces and steps usually add to its request. */
 const HEADERS_BYTES = 256 * 1024;
-const MOVED_TOGETHER = 'the keys of the script had to be moved into one shard first';
+const MOVED_TOGETHER = 'the keys of the request had to be moved into one shard first';
 
 /** A request that replaces a held request. */
 export interface Replacement extends Piece {
@@ -113,7 +113,8 @@ export class Sequencer {
   /** Holds a request until it can run as a cross-shard transaction. */
   holdTransaction(pendingIndex: number, { bytes, start, end, slots }: Request): void {
     const { table, views, largeBuffers } = this.deps;
-    const { placements, routingVersion } = views.map;
+    const { map } = views;
+    const { placements } = map;
     const handle = table.handleOf(pendingIndex);
     // A request is copied when it is divided, and again into the transaction's steps.
     const memory = isLarge(end - start)
@@ -130,7 +131,7 @@ export class Sequencer {
       slot: 0,
       atomicity: 'cluster',
       slots: slots?.slice(),
-      routingVersion,
+      map,
       memory,
     };
     this.add(pendingIndex, keepCommand(bytes, start, end, this.slab), origin, true);
@@ -150,7 +151,7 @@ export class Sequencer {
     held.rejectedEpoch = routingEpoch;
   }
 
-  /** Holds a request whose script needs keys of another shard, until they have been moved. */
+  /** Holds a request that needs keys of another shard, until they have been moved. */
   onKeysApart(pendingIndex: number, apart: KeysApart): void {
     const { table, replies, placements, trials } = this.deps;
     const handle = table.handleOf(pendingIndex);
@@ -160,7 +161,7 @@ export class Sequencer {
       return void this.reply({ handle }, placements.errorOf(apart));
     }
     if (view === null || command === null) {
-      // The client chose the shard, so it sends the request again itself.
+      // The client chose the shard, or sent the command to every shard, so it sends the request again itself.
       table.setQueued(pendingIndex);
       return placements.wait(handle, apart, () => replies.fail(handle, 'NOT_APPLIED', MOVED_TOGETHER));
     }

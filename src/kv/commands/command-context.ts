@@ -111,7 +111,10 @@ export class WrongShardError extends Error {
   }
 }
 
-/** A script has used a key that it didn't declare and can't reach. The script can't catch this, and its request fails. */
+/**
+ * A script has used a key that it didn't declare and can't reach, or SWAPDB needs its databases in one slot. A script can't
+ * catch this, and the whole request fails.
+ */
 export class KeysApartError {
   constructor(
     /** The client's error, in case the keys can't be moved together. */

@@ -29,7 +29,7 @@ import { EventKind, EventName } from '../feed/feed-events.js';
 import { Item } from '../table/item.js';
 import { typeNameOf, valueTypeWithCode } from '../types/value-types.js';
 import { stepsForWrite, type RemainingWork } from '../work-budget.js';
-import { EXPIRY_MS_MAX, invalidExpireText, type CommandContext } from './command-context.js';
+import { EXPIRY_MS_MAX, invalidExpireText, KeysApartError, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
 
@@ -175,10 +175,13 @@ function copyFound(
 ): boolean | null {
   const { args, state } = c;
   const targetSlot = state.placements.slotOf(database, args.bytes, args.start(targetAt), args.end(targetAt));
-  if (!state.ownsSlot(targetSlot))
-    reject(
-      `${OTHER_DATABASE_ELSEWHERE}. ${new PlacementHint().addDatabase(state.database).addDatabase(database).text()}`,
-    );
+  if (!state.ownsSlot(targetSlot)) {
+    const hint = new PlacementHint().addDatabase(state.database).addDatabase(database);
+    const text = `${OTHER_DATABASE_ELSEWHERE}. ${hint.text()}`;
+    if (c.script === null) reject(text);
+    c.usedKeys.add(state.placements, database, args.bytes, args.start(targetAt), args.end(targetAt));
+    throw new KeysApartError(text, c.usedKeys.scriptLink());
+  }
   const { found, draft } = state;
   const { isCold } = found;
   const length = c.foundLength;

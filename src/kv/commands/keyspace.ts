@@ -44,9 +44,10 @@ import {
   Tag,
 } from '../encoding/result.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
+import { linkOfDatabases } from '../state/used-keys.js';
 import { typeCodeOf } from '../types/value-types.js';
 import type { Pausable } from '../work-budget.js';
-import { WrongShardError, type CommandContext } from './command-context.js';
+import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
 import { CURSOR_HASH_STEP, cursorOfNumber } from './scan-cursor.js';
@@ -401,8 +402,10 @@ function runSwapdb(c: CommandContext): void {
   const slotOf = (database: number): number | undefined =>
     placements.ofDatabase(checkDatabase(database))?.slot;
   const haveSameSlot = slotOf(first) === slotOf(second);
-  if (!state.ownsAllSlots && !haveSameSlot)
-    reject(`${SWAP_STRANDS_KEYS}. ${new PlacementHint().addDatabase(first).addDatabase(second).text()}`);
+  if (!state.ownsAllSlots && !haveSameSlot) {
+    const hint = new PlacementHint().addDatabase(first).addDatabase(second);
+    throw new KeysApartError(`${SWAP_STRANDS_KEYS}. ${hint.text()}`, linkOfDatabases(first, second));
+  }
   c.checkWholeShard();
   state.swap(first, second);
   putOk(out);

@@ -182,6 +182,11 @@ export function linkOfDeclaredKeys(
   return { ...linkOf(summary.databases, parts, user), isForSize: true };
 }
 
+/** Returns the link for SWAPDB, which only a user who may write all keys can run. */
+export function linkOfDatabases(first: number, second: number): LinkedKeys {
+  return linkOf((1 << first) | (1 << second), [ALL_KEYS], ANY_USER);
+}
+
 /** The keys that the running request has used so far. It is reused for all requests. */
 export class UsedKeys {
   /** Whether `add` must be called for each key. */

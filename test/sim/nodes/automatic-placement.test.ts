@@ -114,6 +114,30 @@ test('E336 every way to use an undeclared key works', () => {
   expect(placed(world)).toContain('database 1');
 });
 
+test.each([
+  ['SWAPDB', [['SWAPDB', '0', '2']], 20],
+  ['SWAPDB in a transaction', [['MULTI'], ['DBSIZE'], ['SWAPDB', '2', '0'], ['EXEC']], 20],
+  ["a script's MOVE", range(20, (i) => ['EVAL', "return redis.call('MOVE', KEYS[1], 2)", '1', `a:${i}`]), 50],
+  [
+    "a script's COPY",
+    range(20, (i) => ['EVAL', "return redis.pcall('COPY', KEYS[1], KEYS[1], 'DB', 2)", '1', `a:${i}`]),
+    50,
+  ],
+])('E381 %s still works after one of its databases was placed automatically', (_, commands, keyCount) => {
+  const world = new BackupWorld(4, 3);
+  const keys = range(20, (i) => `a:${i}`);
+  world.ask(
+    ...keys.map((key) => ['SET', key, '0']),
+    ['SELECT', '2'],
+    ...range(30, (i) => ['SET', `b:${i}`, '2']),
+  );
+  expect(world.number('EVAL', "return redis.call('DBSIZE')", '0')).toBe(20);
+  expect(placed(world)).toEqual(['database 0']);
+  const replies = world.ask(...commands, ['SELECT', '2'], ['DBSIZE'], ['EXISTS', ...keys]);
+  expect(replies.join()).not.toContain('error');
+  expect(numbersOf(replies.slice(-2))).toEqual([keyCount, 20]);
+});
+
 test('E337 keys that are too large to copy for each request are moved together', async () => {
   const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
   for (const key of ['a', 'b']) world.ask(...range(17, () => ['RPUSH', key, 'x'.repeat(2 ** 20)]));

@@ -99,8 +99,11 @@ export class AllShardsCommand implements QueryingCommand {
   /** The last cursor to get its response runs all further rounds, one shard at a time. */
   takeResult(cursor: number, { buffer, position, end }: ByteReader): boolean {
     const range = this.asked[cursor] ?? null;
+    const reason = buffer[position] === Tag.failed ? buffer[position + 1] : undefined;
+    // SWAPDB gets NOT_APPLIED after it has waited for its databases to be placed together.
     const isStale =
-      buffer[position] === Tag.failed && buffer[position + 1] === ERROR_REASONS.STALE_MAP.number;
+      reason === ERROR_REASONS.STALE_MAP.number ||
+      (reason === ERROR_REASONS.NOT_APPLIED.number && !this.hasSamePlacements);
     if (range !== null && isStale) this.left.push(range);
     else if (range !== null) this.results.push(copyBytes(buffer, position, end));
     const hasFailed =
