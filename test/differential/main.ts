@@ -15,6 +15,7 @@ const { values } = parseArgs({
     minutes: { type: 'string', default: '1' },
     seed: { type: 'string', default: String(Date.now() % 1_000_000) },
     shards: { type: 'string', default: '1' },
+    'auto-place': { type: 'boolean', default: false },
     only: { type: 'string', default: '' },
     without: { type: 'string', default: '' },
   },
@@ -28,11 +29,10 @@ const left = new Set(values.without.split(','));
 let differences = 0;
 let streams = 0;
 try {
-  const { comparison, ports, streamsWithout } = await startServers(
-    sandbox,
-    Number(values.shards),
-    values.only,
-  );
+  const { comparison, ports, streamsWithout } = await startServers(sandbox, Number(values.shards), {
+    only: values.only,
+    autoPlace: values['auto-place'],
+  });
   const tinyPort = await startTinyNode(tinySandbox, Number(values.shards));
   for (let seed = Number(values.seed); performance.now() < endMs; seed++) {
     for (const [server, port] of Object.entries({ redis: ports.redis, quorate: tinyPort })) {

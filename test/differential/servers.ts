@@ -51,9 +51,13 @@ export interface Servers {
 
 /**
  * `only` is a comma-separated list of command names. If it is empty, all commands that both servers support are
- * compared.
+ * compared. With `autoPlace`, one DBSIZE in a script moves all keys into one shard, so later commands don't cross shards.
  */
-export async function startServers(sandbox: Sandbox, shards: number, only = ''): Promise<Servers> {
+export async function startServers(
+  sandbox: Sandbox,
+  shards: number,
+  { only = '', autoPlace = false } = {},
+): Promise<Servers> {
   const port = await startRedis(sandbox);
   const [node] = await createNodes(sandbox, 1, [
     '--single',
@@ -65,6 +69,17 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
   if (node === undefined) throw new Error('no node was created');
   node.start();
   await untilReady(node, 'the node serves');
+  if (shards > 1 && !autoPlace) {
+    const { code, err } = await sandbox.run(
+      'config',
+      'set',
+      'shards.autoPlace',
+      'off',
+      '--endpoint',
+      node.grpc,
+    );
+    if (code !== 0) throw new Error(err);
+  }
 
   const syntax = await ask(`127.0.0.1:${port}`, readSyntax);
   const served = await ask(
