@@ -71,6 +71,7 @@ export class Gateway implements CommandGateway {
       map,
     );
     if (typeof division === 'string') return dispatcher.reply(client, request, SEVERAL_SHARDS);
+    if (division.needsAllPieces === true) return dispatcher.submitTransaction(client, request);
     const { pieces, join } = division;
     if (pieces.length === 0) return dispatcher.reply(client, request, fixedResultOf(division));
     const joined = join === null ? null : new JoinedResult(this.deps, client, request.token, division);

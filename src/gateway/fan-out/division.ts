@@ -112,6 +112,8 @@ export interface Division {
   readonly join:
     | ((results: readonly Uint8Array[], joiner: Joiner) => Uint8Array | Pausable<Uint8Array>)
     | null;
+  /** Set for a transaction with SWAPDB. If only some pieces ran, two databases would be mixed, and no retry could fix that. */
+  readonly needsAllPieces?: boolean;
 }
 
 /** Returns a request's result, given those of its pieces. */
@@ -377,6 +379,7 @@ export function divideTransaction(
       return piece;
     }),
     join: (results, joiner) => joinTransaction(results, groupOf, divisions, nested, joiner),
+    needsAllPieces: nested.some(({ command }) => command?.name === 'swapdb'),
   };
 }
 

@@ -2,7 +2,14 @@
  * The requests that wait for their keys to be moved into one shard (docs/decisions/0136-automatic-placement.md). The
  * coordinator is asked repeatedly until the shard map has the keys together, so it needn't remember anything.
  */
-import { areTogether, linkIdOf, type LinkedKeys, type LinkOwner, type MonoMs } from '../../base/index.js';
+import {
+  areTogether,
+  LINK_PARTS_MAX,
+  linkIdOf,
+  type LinkedKeys,
+  type LinkOwner,
+  type MonoMs,
+} from '../../base/index.js';
 import {
   KvError,
   linkOfDeclaredKeys,
@@ -27,6 +34,8 @@ const COPY_WINDOW_MS = 60_000;
 /** Smaller copies don't count, because they cost less than the rest of their transaction. */
 const COPY_BYTES_MIN = 16 * 1024;
 const COPYING_LINKS_MAX = 1024;
+/** At most this many unrelated keys are placed for one request, which takes four moves. */
+const LARGEST_KEYS_MAX = 1 + 4 * (LINK_PARTS_MAX - 1);
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLargeAcrossShards);
 
 export interface Placer {
@@ -163,10 +172,23 @@ export function needOfTransaction(
   const { request, origin } = held;
   const map = held.map as ShardMap;
   if (divide(request, origin, map) === 'severalShards') {
-    const link = linkOfRequest(request, user);
+    const link = linkOfRequest(request, user) ?? (apart === null ? linkOfLargestKeys(held, user) : null);
     if (link !== null && !areTogether(link, map.placements)) return { link, text: apart?.text };
   }
   return apart === null ? error : resultOf((w) => putErrorText(w, apart.text));
+}
+
+/**
+ * For a request with more unrelated keys than a link can name. Each attempt brings the next largest keys to the largest one,
+ * until the others can be copied. Returns null if that would take too many placements.
+ */
+function linkOfLargestKeys({ division }: HeldRequest, user: LinkOwner | undefined): LinkedKeys | null {
+  if (typeof division === 'string' || division.remote === undefined || user === undefined) return null;
+  const keys = [...division.remote.keys.values()].sort((a, b) => b.sizeBytes - a.sizeBytes);
+  const otherBytes = keys.splice(LARGEST_KEYS_MAX).reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  if (otherBytes > REMOTE_KEY_BYTES_MAX || division.remote.copiedBytes <= REMOTE_KEY_BYTES_MAX) return null;
+  const apart = keys.filter(({ slot }, at) => at === 0 || slot !== keys[0]?.slot);
+  return linkOfDeclaredKeys(apart.slice(0, LINK_PARTS_MAX), user);
 }
 
 function linkOfRequest(request: Uint8Array, user: LinkOwner | undefined): LinkedKeys | null {

@@ -180,6 +180,7 @@ export class Sequencer {
     held.batchRequestsMax = 1;
     this.deps.placements.wait(held.handle, need, () => {
       held.waitsForPlacement = false;
+      held.wasPlaced = true;
       this.stepSoon(queue);
     });
   }
@@ -321,10 +322,7 @@ export class Sequencer {
     assert(table.stateOf(pendingIndex) === PendingState.queued, 'a held request is already in flight');
     if (held.waitsForPlacement || held.origin.memory?.isReady === false) return 'shard';
     // A later request may have used one of the script's keys, so the script must not run after it.
-    if (held.mayBeOvertaken && queue.lastRepliedSequence > held.sequence) {
-      this.deps.replies.fail(held.handle, 'NOT_APPLIED', MOVED_TOGETHER);
-      return 'done';
-    }
+    if (held.mayBeOvertaken && queue.lastRepliedSequence > held.sequence) return this.failPlaced(held);
     if (held.sealedBy?.isCurrent === true) {
       this.deps.views.ask(held.sealedBy);
       return 'shard';
@@ -336,7 +334,8 @@ export class Sequencer {
     if (held.shards.some((shard) => waitingShards.has(shard)))
       return held.isAtomic || isTrial ? 'shard' : 'skipped';
     if (division === 'severalShards') return this.reply(held, SEVERAL_SHARDS);
-    if (division === 'otherKeys') return this.failStale(held);
+    if (division === 'otherKeys')
+      return held.isAtomic && held.wasPlaced ? this.failPlaced(held) : this.failStale(held);
 
     const { pieces, join } = division;
     const isTransaction = held.isAtomic && isAcrossShards(division);
@@ -390,6 +389,11 @@ export class Sequencer {
     const pendingIndex = this.deps.table.indexOf(handle);
     if (pendingIndex >= 0) this.deps.replies.reply(pendingIndex, result, 0, result.length);
     else this.deps.streams.discard(result, 0);
+    return 'done';
+  }
+
+  private failPlaced({ handle }: HeldRequest): 'done' {
+    this.deps.replies.fail(handle, 'NOT_APPLIED', MOVED_TOGETHER);
     return 'done';
   }
 

@@ -2,6 +2,7 @@
 import { closeSync, createReadStream, mkdtempSync, openSync, readSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { Readable } from 'node:stream';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { ALL_SLOTS, QuorateError } from '../../../src/base/index.js';
@@ -134,6 +135,33 @@ test('E379 so does an import of a file that is redirected to standard input, fro
     const { code, err } = await world.start('import -', { input }).ended;
     expect([code, err]).toEqual([0, expect.stringContaining('adding 2 shards')]);
     expect(Object.keys(await world.keysOf(target))).toHaveLength(KEYS);
+  });
+});
+
+test('E385 shards split during an import from a pipe, and no key is lost', () => {
+  const world = new FollowingWorld(1);
+  return world.play(async (_source, target) => {
+    await world.run('config set shards.splitBytes 1mb --yes');
+    await world.run('config set balance.windowMs 3000 --yes');
+    const shardCount = async (): Promise<number> => (await world.run('shard list')).out.split('\n').length;
+    const before = await shardCount();
+    let added = 0;
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      const writer = new ExportWriter();
+      yield writer.head('source', 0);
+      for (let batch = 0; batch < 80; batch++) {
+        yield writer.lines(
+          Array.from({ length: 10 }, (_, i) => stateOf(`key:${batch}:${i}`, 'v'.repeat(VALUE_BYTES))),
+        );
+        await world.target.sleep(250);
+      }
+      added = (await shardCount()) - before;
+      yield writer.end();
+    }
+    const { code, err } = await world.start('import -', { input: () => Readable.from(chunks()) }).ended;
+    expect(code, err).toBe(0);
+    expect(added).toBeGreaterThan(1);
+    expect(Object.keys(await world.keysOf(target))).toHaveLength(800);
   });
 });
 

@@ -138,6 +138,43 @@ test.each([
   expect(numbersOf(replies.slice(-2))).toEqual([keyCount, 20]);
 });
 
+test('E382 a transaction with SWAPDB swaps in all shards or in none, even with transactions=fast', () => {
+  const world = new BackupWorld(4, 3);
+  const [machine] = world.three;
+  world.restart(machine, { resp: machine.settings.resp.map((each) => ({ ...each, transactions: 'fast' })) });
+  const keys = world.fill('k', 20);
+  const script = ['EVAL', INCREMENT, '1', '{a}', '{b}'];
+  const replies = sendRedis(world, machine, [
+    ['MULTI'],
+    ['SWAPDB', '0', '2'],
+    script,
+    ['EXEC'],
+    ['SELECT', '2'],
+    ['EXISTS', ...keys],
+  ]);
+  expect(replies().slice(3)).toEqual(['[OK 1]', 'OK', '20']);
+});
+
+test.each(['RANDOMKEY', 'KEYS *', 'SCAN 0'])(
+  "E383 a transaction with %s that has waited for a placement doesn't get CLUSTERDOWN",
+  (command) => {
+    const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
+    const multi = [['MULTI'], command.split(' '), ['EVAL', INCREMENT, '1', '{a}', '{b}'], ['EXEC']];
+    expect(world.ask(...multi).at(-1)).toContain('TRYAGAIN');
+    expect(world.ask(...multi).join()).not.toContain('error');
+    expect(world.number('INCR', '{b}')).toBe(2);
+  },
+);
+
+test('E384 the largest of many unrelated keys are moved together, until the others can be copied', () => {
+  const world = new BackupWorld(8, 4, undefined, { nodes: 1 });
+  const large = range(24, (i) => `large${i}`);
+  for (const key of large) world.ask(['SETRANGE', key, '1500000', 'x']);
+  const keys = [...world.fill('small', 20), ...large];
+  expect(world.number('EVAL', "return redis.call('DEL', unpack(KEYS))", '44', ...keys)).toBe(44);
+  expect(placed(world)).toEqual(range(15, (): unknown => expect.stringMatching(/^key large/)));
+});
+
 test('E337 keys that are too large to copy for each request are moved together', async () => {
   const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
   for (const key of ['a', 'b']) world.ask(...range(17, () => ['RPUSH', key, 'x'.repeat(2 ** 20)]));
