@@ -251,8 +251,6 @@ export class HeldRequest {
   sealedBy: ShardView | undefined = undefined;
   /** True while the request waits for its keys to be moved together (routing/placement-waits.ts). */
   waitsForPlacement = false;
-  /** Whether such a wait has ended. */
-  wasPlaced = false;
   /** True if the request was in flight together with later ones when it turned out to need keys of another shard. */
   mayBeOvertaken = false;
 

@@ -176,7 +176,7 @@ export {
 } from './state/shard-transactions.js';
 export { Footprint, type KeyHasher } from './transactions/footprint.js';
 export { LOCKED_KEY_NAME_BYTES_MAX, LockTable, type LockSet } from './lock-table.js';
-export { readOptionsOf } from './commands/stream-arguments.js';
+export { readOptionsOf, xreadIdAt } from './commands/stream-arguments.js';
 export { RequestClock } from './state/request-clock.js';
 
 // For the table of limits (api/limit-table.ts).

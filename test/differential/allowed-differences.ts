@@ -98,6 +98,8 @@ const LOADS_SCRIPTS = /^(script|eval|eval_ro)$/i;
 /** The error for a script that used an undeclared key in another shard. */
 const KEY_OF_OTHER_SHARD =
   /^-ERR (Script attempted to access a non local key|a script whose keys are in several shards)/;
+/** What such a script gets instead, once, if its keys are placed after later commands of its pipeline have run. */
+const OVERTAKEN = /^-TRYAGAIN .*nothing was applied .*had to be moved into one shard/;
 
 export class AllowedDifferences {
   private readonly comparisons = new Map<string, Comparison>();
@@ -145,6 +147,8 @@ export class AllowedDifferences {
     }
     if (KEY_OF_OTHER_SHARD.test(quorate) && this.shards > 1 && mayUseUndeclaredKeys(command))
       return Verdict.ends;
+    const scripts = name === 'exec' ? queued : [command];
+    if (OVERTAKEN.test(quorate) && this.shards > 1 && scripts.some(mayNeedPlacement)) return Verdict.ends;
     if (this.mayReject(name, subcommand, quorate, isInScript)) return Verdict.ends;
     if (
       name === 'exec' &&
@@ -191,6 +195,11 @@ export class AllowedDifferences {
 /** A script that runs the command in its arguments declares all its keys or none. An empty key doesn't count as declared. */
 function mayUseUndeclaredKeys([name = '', script = '', count, ...rest]: Command): boolean {
   return /^eval/i.test(name) && (!CALL.test(script) || count === '0' || rest.includes(''));
+}
+
+function mayNeedPlacement(command: Command): boolean {
+  const called = CALL.test(command[1] ?? '') ? command[3 + Number(command[2])] : '';
+  return mayUseUndeclaredKeys(command) || /^(keys|scan|randomkey|dbsize|move|copy)$/i.test(called ?? '');
 }
 
 function isKeyOf<T extends object>(table: T, text: string): text is string & keyof T {

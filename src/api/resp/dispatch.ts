@@ -97,6 +97,7 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
   const { gateway, scratch } = c.server;
   const shards = c.routing.keyspaceShards();
   if (shards.length === 0) return replyForNoShard(c, join);
+  if (command.name === 'swapdb') return c.submit(ACROSS_SHARDS, 0);
   c.startScan(new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards));
 }
 

@@ -48,7 +48,7 @@ const SEALED_MS = 2000;
 const ATTEMPT_BACKOFF = new Backoff(100, 5000);
 /**
  * After a failed attempt, the shards stay unsealed for at least this long, so that the commands that the attempt
- * blocked can run. A SWAPDB needs this time to finish on all shards (docs/decisions/0111-rerouting.md).
+ * blocked can run.
  */
 const UNSEALED_MS_MIN = 500;
 /** How often to check whether a shard has a leader yet, or has finished cleaning up. */

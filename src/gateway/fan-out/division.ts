@@ -9,6 +9,7 @@ import {
   ByteWriter,
   containsSlots,
   EMPTY_BYTES,
+  encodeUtf8,
   hasKey,
   ShortBytesError,
   SLOT_COUNT,
@@ -57,6 +58,7 @@ import {
   WRITER_DATABASE,
   type Command,
   type Join,
+  xreadIdAt,
   type Pausable,
   type Script,
 } from '../../kv/index.js';
@@ -73,6 +75,7 @@ const STREAM_ARGUMENTS_MAX = 4 * 4096;
 /** The fixed fields of a transaction, and of each of its watched keys. */
 const TRANSACTION_HEAD_BYTES = 12;
 const WATCHED_HEAD_BYTES = 11;
+const LAST_ID = encodeUtf8('$');
 
 /**
  * What happens to a request whose keys are in several shards:
@@ -84,6 +87,7 @@ export type Atomicity = 'cluster' | 'shard';
 
 /** How a request was originally routed. */
 export interface Origin {
+  /** 0 if the request has the target `keys`. */
   readonly shard: GroupId;
   /** The keys that the shard owned at the time. */
   readonly keys: OwnedKeys;
@@ -112,7 +116,7 @@ export interface Division {
   readonly join:
     | ((results: readonly Uint8Array[], joiner: Joiner) => Uint8Array | Pausable<Uint8Array>)
     | null;
-  /** Set for a transaction with SWAPDB. If only some pieces ran, two databases would be mixed, and no retry could fix that. */
+  /** Set for a request with SWAPDB. If only some pieces ran, two databases would be mixed, and no retry could fix that. */
   readonly needsAllPieces?: boolean;
 }
 
@@ -164,6 +168,7 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
   if (byKey !== null) return byKey;
   const parsed = parse(request);
   if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
+  if (isSwap(parsed, origin)) return divideCommand(parsed, origin, map);
   // A command that applies to all keys, such as DBSIZE, isn't divided. The front end also sent it to other shards, so
   // only the front end can work out what remains to be done.
   if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
@@ -199,6 +204,14 @@ export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 
 
 function whole(slot: Slot, request: Uint8Array): Division {
   return { pieces: [{ slot, request }], join: null };
+}
+
+/**
+ * Whether this is a SWAPDB for all shards. It always runs as one transaction, because concurrent swaps would otherwise run
+ * in different orders.
+ */
+function isSwap({ command }: Parsed, { shard }: Origin): boolean {
+  return command?.name === 'swapdb' && shard === 0;
 }
 
 function isOnAllKeys({ command }: Parsed): boolean {
@@ -241,6 +254,10 @@ export function groupByShard(
 }
 
 export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division | Indivisible {
+  if (isSwap(parsed, origin)) {
+    const pieces = map.shards.map(({ firstSlot }) => ({ slot: firstSlot, request: parsed.request }));
+    return { pieces, join: (results) => joinResults('ok', results), needsAllPieces: true };
+  }
   const slots = slotsOf(parsed.keys, map);
   if (areInOneShard(slots, map))
     return whole(slots[0] ?? slotWithoutKeys(parsed, origin, map), parsed.request);
@@ -302,13 +319,31 @@ export function divideStreamRead(
   }
   if (keys.length * firstAt > STREAM_ARGUMENTS_MAX) return 'severalShards';
   const range = { firstAt, endAt: firstAt + keys.length };
-  const pieces = slotsOf(keys, map).map((slot, index) => {
+  // Redis checks each key's type before its ID, so only the types up to the first invalid ID decide the error.
+  const invalid = command.isWrite ? null : firstInvalidId(encoded, range.endAt);
+  const pieces = slotsOf(keys.slice(0, invalid?.keyCount), map).map((slot, index) => {
     const w = new ByteWriter(64);
-    encodeForKey(w, command, encoded, range, firstAt + index, args.at(index - keys.length) as Uint8Array);
+    const id = invalid === null ? (args.at(index - keys.length) as Uint8Array) : LAST_ID;
+    encodeForKey(w, command, encoded, range, firstAt + index, id);
     putDatabase(w.buffer, 0, databaseOf(request, 0));
     return { slot, request: w.view() };
   });
-  return { pieces, join: (results, joiner) => joiner.tables(results) };
+  return { pieces, join: (results, joiner) => invalid?.error ?? joiner.tables(results) };
+}
+
+function firstInvalidId(
+  args: EncodedArguments,
+  idsAt: number,
+): { keyCount: number; error: Uint8Array } | null {
+  for (let at = idsAt; at < args.count; at++) {
+    try {
+      xreadIdAt(args, at);
+    } catch (error) {
+      if (!(error instanceof ArgumentError)) throw error;
+      return { keyCount: at - idsAt + 1, error: resultOf((w) => putErrorText(w, error.text)) };
+    }
+  }
+  return null;
 }
 
 /**
@@ -379,7 +414,7 @@ export function divideTransaction(
       return piece;
     }),
     join: (results, joiner) => joinTransaction(results, groupOf, divisions, nested, joiner),
-    needsAllPieces: nested.some(({ command }) => command?.name === 'swapdb'),
+    needsAllPieces: nested.some((each) => isSwap(each, origin)),
   };
 }
 
@@ -429,6 +464,7 @@ function divideNested(
   map: ShardMap,
 ): Division | Indivisible {
   const { request, command, keys } = parsed;
+  if (isSwap(parsed, origin)) return divideCommand(parsed, origin, map);
   if (givenSlot !== undefined && keys.length === 0 && command?.keys.length === 0)
     return areSlotsValid(command, origin, map) ? whole(givenSlot, request) : 'otherKeys';
   if (isOnAllKeys(parsed)) return cover(parsed, origin, map);

@@ -47,6 +47,7 @@ import type { ShardViews } from './shard-views.js';
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
 /** Enough for what a transaction's pieces and steps usually add to its request. */
 const HEADERS_BYTES = 256 * 1024;
+const KEYS_MOVED = 'keys moved to another shard after the command was routed';
 const MOVED_TOGETHER = 'the keys of the request had to be moved into one shard first';
 
 /** A request that replaces a held request. */
@@ -161,7 +162,7 @@ export class Sequencer {
       return void this.reply({ handle }, placements.errorOf(apart));
     }
     if (view === null || command === null) {
-      // The client chose the shard, or sent the command to every shard, so it sends the request again itself.
+      // The client chose the shard, so it sends the request again itself.
       table.setQueued(pendingIndex);
       return placements.wait(handle, apart, () => replies.fail(handle, 'NOT_APPLIED', MOVED_TOGETHER));
     }
@@ -180,7 +181,6 @@ export class Sequencer {
     held.batchRequestsMax = 1;
     this.deps.placements.wait(held.handle, need, () => {
       held.waitsForPlacement = false;
-      held.wasPlaced = true;
       this.stepSoon(queue);
     });
   }
@@ -322,7 +322,8 @@ export class Sequencer {
     assert(table.stateOf(pendingIndex) === PendingState.queued, 'a held request is already in flight');
     if (held.waitsForPlacement || held.origin.memory?.isReady === false) return 'shard';
     // A later request may have used one of the script's keys, so the script must not run after it.
-    if (held.mayBeOvertaken && queue.lastRepliedSequence > held.sequence) return this.failPlaced(held);
+    if (held.mayBeOvertaken && queue.lastRepliedSequence > held.sequence)
+      return this.failToRetry(held, MOVED_TOGETHER);
     if (held.sealedBy?.isCurrent === true) {
       this.deps.views.ask(held.sealedBy);
       return 'shard';
@@ -335,7 +336,7 @@ export class Sequencer {
       return held.isAtomic || isTrial ? 'shard' : 'skipped';
     if (division === 'severalShards') return this.reply(held, SEVERAL_SHARDS);
     if (division === 'otherKeys')
-      return held.isAtomic && held.wasPlaced ? this.failPlaced(held) : this.failStale(held);
+      return held.isAtomic ? this.failToRetry(held, KEYS_MOVED) : this.failStale(held);
 
     const { pieces, join } = division;
     const isTransaction = held.isAtomic && isAcrossShards(division);
@@ -392,13 +393,13 @@ export class Sequencer {
     return 'done';
   }
 
-  private failPlaced({ handle }: HeldRequest): 'done' {
-    this.deps.replies.fail(handle, 'NOT_APPLIED', MOVED_TOGETHER);
+  private failToRetry({ handle }: HeldRequest, why: string): 'done' {
+    this.deps.replies.fail(handle, 'NOT_APPLIED', why);
     return 'done';
   }
 
   private failStale({ handle }: HeldRequest): 'done' {
-    this.deps.replies.fail(handle, 'STALE_MAP', 'keys moved to another shard after the command was routed');
+    this.deps.replies.fail(handle, 'STALE_MAP', KEYS_MOVED);
     return 'done';
   }
 

@@ -504,7 +504,7 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     arity: 3,
     flags: ['write', 'fast'],
     since: '4.0.0',
-    summary: 'Swap two databases, shard by shard',
+    summary: 'Swap two databases',
     clusterModeError: () => 'ERR SWAPDB is not allowed in cluster mode',
     movesValues: true,
     run: runSwapdb,

@@ -235,3 +235,15 @@ export function* putEntries(
   yield* putOrStream(c, stream, count, putEntry, first, step) ?? [];
   if (c.shouldPause()) yield;
 }
+
+/**
+ * Parses the ID after which XREAD starts. Returns null for `$`.
+ * @throws ArgumentError
+ */
+export function xreadIdAt(args: Arguments, at: number): StreamId | null {
+  if (isWord(args, at, '>'))
+    reject(
+      'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
+    );
+  return isWord(args, at, '$') ? null : idAt(args, at);
+}

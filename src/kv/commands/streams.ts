@@ -47,6 +47,7 @@ import {
   streamKeys,
   streamTimeMs,
   waitOfXread,
+  xreadIdAt,
 } from './stream-arguments.js';
 
 /** Trimming with `~` removes multiples of this many entries: Redis' default for `stream-node-max-entries`. */
@@ -266,11 +267,7 @@ function* runXread(c: CommandContext): Pausable<void> {
   let served = 0;
   for (let at = firstAt; at < firstAt + keyCount; at++) {
     const stream = findStream(c, at);
-    if (isWord(args, at + keyCount, '>'))
-      reject(
-        'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
-      );
-    const after = isWord(args, at + keyCount, '$') ? null : idAt(args, at + keyCount);
+    const after = xreadIdAt(args, at + keyCount);
     if (after !== null && stream?.hasEntriesAfter(after) === true) {
       const from = stream.indexOf(after, true);
       setCount(c, begunAt, ++served);

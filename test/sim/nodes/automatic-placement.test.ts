@@ -138,6 +138,22 @@ test.each([
   expect(numbersOf(replies.slice(-2))).toEqual([keyCount, 20]);
 });
 
+test.each([1, 2])('E386 concurrent swaps that share a database run in one order (seed %i)', (seed) => {
+  const world = new BackupWorld(8, seed);
+  const keys = range(40, (i) => `k${i}`);
+  const databases = range(4, String);
+  for (const database of databases)
+    world.ask(['SELECT', database], ...keys.map((key) => ['SET', key, database]));
+  const swaps = world.cluster.machines.map((machine, i) =>
+    sendRedis(world, machine, [['SWAPDB', '0', `${i + 1}`]]),
+  );
+  expect(swaps.flatMap((replies) => replies())).toEqual(['OK', 'OK', 'OK']);
+  for (const database of databases)
+    expect(new Set(world.ask(['SELECT', database], ...keys.map((key) => ['GET', key])).slice(1)).size).toBe(
+      1,
+    );
+});
+
 test('E382 a transaction with SWAPDB swaps in all shards or in none, even with transactions=fast', () => {
   const world = new BackupWorld(4, 3);
   const [machine] = world.three;

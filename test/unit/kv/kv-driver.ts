@@ -43,7 +43,7 @@ export type Bytes = string | Uint8Array;
 export type Shown = string | null | bigint | Shown[];
 
 /** The errors that are followed by a link. They are never nested in another result. */
-const KEYS_APART = /non local key|would miss the keys|keys that it declares/;
+const KEYS_APART = /non local key|would miss the keys|keys that it declares|different placements/;
 const ERROR_NAMES = Object.fromEntries(Object.entries(KvError).map(([name, number]) => [number, name]));
 
 export function showResult(reader: ByteReader): Shown {

@@ -1,12 +1,12 @@
 /**
- * Runs DBSIZE, FLUSHALL, FLUSHDB and SWAPDB, by having each shard run the command on all of its keys.
+ * Runs DBSIZE, FLUSHALL and FLUSHDB, by having each shard run the command on all of its keys.
  *
  * Each shard's query goes through the gateway, which routes commands to shard leaders. A query runs only if the shard
  * has exactly the keys that this node's shard map assigns to it. If keys have moved, the gateway gets a newer map and
  * returns STALE_MAP (docs/decisions/0111-rerouting.md). The remaining slots are then sent to their new shards in
  * another round. One of those shards may also have keys that an earlier round covered, and the command would run on
  * those keys twice. What happens then depends on the command. DBSIZE starts over. FLUSHALL and FLUSHDB run again in
- * that shard. SWAPDB can't be repeated, so it is reported as partially applied.
+ * that shard.
  */
 import {
   areSameSlots,
@@ -99,11 +99,8 @@ export class AllShardsCommand implements QueryingCommand {
   /** The last cursor to get its response runs all further rounds, one shard at a time. */
   takeResult(cursor: number, { buffer, position, end }: ByteReader): boolean {
     const range = this.asked[cursor] ?? null;
-    const reason = buffer[position] === Tag.failed ? buffer[position + 1] : undefined;
-    // SWAPDB gets NOT_APPLIED after it has waited for its databases to be placed together.
     const isStale =
-      reason === ERROR_REASONS.STALE_MAP.number ||
-      (reason === ERROR_REASONS.NOT_APPLIED.number && !this.hasSamePlacements);
+      buffer[position] === Tag.failed && buffer[position + 1] === ERROR_REASONS.STALE_MAP.number;
     if (range !== null && isStale) this.left.push(range);
     else if (range !== null) this.results.push(copyBytes(buffer, position, end));
     const hasFailed =
@@ -127,8 +124,7 @@ export class AllShardsCommand implements QueryingCommand {
     let shards = gateway.shards().filter((shard) => leftIn(shard) > 0);
     const isExact = hasSamePlacements && shards.every((shard) => leftIn(shard) === slotCountOf(shard));
     if (!isExact && !command.isWrite) this.results = [];
-    const wouldRepeat = !isExact && this.results.length > 0;
-    if ((wouldRepeat && !command.isDeleting) || ++this.rounds > ROUNDS_MAX) {
+    if (++this.rounds > ROUNDS_MAX) {
       const w = new ByteWriter(64);
       putFailed(w, 'STALE_MAP', 'keys moved between shards while the command was running', 0);
       return void this.results.push(w.view());

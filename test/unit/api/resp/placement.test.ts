@@ -173,6 +173,15 @@ test('E219 SWAPDB, MOVE and COPY strand no key between databases with different 
   expect(placed([database(1, 0)], 'forward', 1).ask('SWAPDB 0 1')).toBe('+OK|');
 });
 
+test('an XREAD across shards reports the error of its first invalid stream, as Redis does', () => {
+  const { ask } = placed([], 'forward', 16, false);
+  for (const [list, other] of ['ab', 'ba']) {
+    ask(`DEL a b; RPUSH ${list} x`);
+    expect(ask(`XREAD STREAMS ${list} ${other} 0 x`)).toMatch(/^-WRONGTYPE/);
+    expect(ask(`XREAD STREAMS ${other} ${list} x 0`)).toMatch(/^-ERR Invalid stream ID/);
+  }
+});
+
 test('E219 on an ordinary listener, MOVE and COPY take a key to the shard that it has in the other database', () => {
   const { ask } = placed([database(1, 0), database(3, 9000)], 'forward', 16, false);
   ask('MSET a 0 b 0 c 0');
