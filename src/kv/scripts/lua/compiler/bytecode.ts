@@ -77,10 +77,17 @@ export const Op = {
   return: 34,
   /** Stores C values of `...` starting at R[A]. */
   vararg: 35,
-  /** R[A] = a closure of prototype B */
+  /** R[A] = a closure of prototype B. Its code follows this instruction, which jumps over it to C. */
   closure: 36,
   /** Detaches the upvalues of register A and above, whose scope has ended. */
   close: 37,
+  /**
+   * R[A] = register B of the script's main function. Its outermost locals stay in their registers until the script ends, so
+   * other functions need no upvalues for them. Job queues define dozens of functions on each run, and call few of them.
+   */
+  getMainLocal: 38,
+  /** Register A of the script's main function = V(B) */
+  setMainLocal: 39,
 } as const;
 export type Ops = typeof Op;
 export type Op = Ops[keyof Ops];

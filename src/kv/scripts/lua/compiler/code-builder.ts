@@ -70,6 +70,8 @@ interface Local {
   readonly shadowed: number;
   readonly owner: FunctionScope;
   readonly register: number;
+  /** Whether other functions use it through `Op.getMainLocal`. */
+  readonly isMainLocal: boolean;
   isUsed: boolean;
   isCaptured: boolean;
 }
@@ -89,6 +91,8 @@ class FunctionScope {
   captureCount = 0;
   /** The `break` jumps of the innermost loop; null outside of loops. */
   breaks: number | null = null;
+  /** The locals of enclosing functions that it uses, and those of them that it captures. */
+  readonly outerLocals: Local[] = [];
   readonly upvalues: Local[] = [];
   readonly captures: number[] = [];
 
@@ -115,7 +119,7 @@ export class CodeBuilder {
   ) {}
 
   finish(name: string): Chunk {
-    this.endFunction();
+    this.addPrototype();
     return { name, code: this.code, constants: this.constants, prototypes: this.prototypes };
   }
 
@@ -184,6 +188,8 @@ export class CodeBuilder {
     if (op === Op.call || op === Op.move) {
       if (op === Op.call) this.emit(op, 1, b, c, line);
       if (b < 0 || (b & REGISTER_MASK) !== register) this.emit(Op.move, register, b);
+    } else if (op === Op.closure) {
+      this.code[c + 1] = register;
     } else {
       this.emit(op, register, b, op === Op.vararg ? 1 : c, line);
     }
@@ -213,6 +219,7 @@ export class CodeBuilder {
     if (target.op === Op.move) return this.store(value, target.b & REGISTER_MASK);
     const operand = this.operand(value);
     if (target.op === Op.getIndex) this.emit(Op.setIndex, target.b, target.c, operand, line);
+    else if (target.op === Op.getMainLocal) this.emit(Op.setMainLocal, target.b, operand, 0, line);
     else this.emit(target.op === Op.getUpvalue ? Op.setUpvalue : Op.setGlobal, target.b, operand, 0, line);
   }
 
@@ -241,7 +248,10 @@ export class CodeBuilder {
       variable = this.expression(Op.move, local.register | origin);
       variable.origin = origin;
     } else {
-      variable = this.expression(Op.getUpvalue, this.capture(this.scope, local));
+      this.countOuterLocal(local);
+      variable = local.isMainLocal
+        ? this.expression(Op.getMainLocal, local.register)
+        : this.expression(Op.getUpvalue, this.capture(this.scope, local));
       variable.origin = originBits(Origin.upvalue, constant);
     }
     if (local !== undefined) local.isUsed = true;
@@ -265,12 +275,20 @@ export class CodeBuilder {
   }
 
   /** Brings a local into scope, in the register after the last local. The caller reserves that register. */
-  declare(name: Name): Local {
+  declare(name: Name, isMainLocal = false): Local {
     this.budget.charge(LOCAL_STEPS);
     this.checkLocals(1);
     const owner = this.scope;
     const register = owner.localCount++;
-    const local = { name, shadowed: name.local, owner, register, isUsed: false, isCaptured: false };
+    const local = {
+      name,
+      shadowed: name.local,
+      owner,
+      register,
+      isMainLocal,
+      isUsed: false,
+      isCaptured: false,
+    };
     name.local = this.locals.push(local) - 1;
     return local;
   }
@@ -295,6 +313,16 @@ export class CodeBuilder {
     return isCaptured;
   }
 
+  /** Applies Lua's limit on upvalues to each function between this one and the local's owner. */
+  private countOuterLocal(local: Local): void {
+    for (let { scope } = this; scope !== local.owner; scope = scope.parent as FunctionScope) {
+      const { outerLocals } = scope;
+      this.budget.charge(1 + (outerLocals.length >> 4));
+      if (outerLocals.includes(local)) return;
+      if (outerLocals.push(local) > UPVALUES_MAX) throw this.limitError(scope, UPVALUES_MAX, 'upvalues');
+    }
+  }
+
   /**
    * Returns the index of the function's upvalue for a local of an enclosing function. The recursion is bounded by the
    * parser's nesting depth.
@@ -303,7 +331,6 @@ export class CodeBuilder {
     this.budget.charge(1 + (scope.upvalues.length >> 4));
     const index = scope.upvalues.indexOf(local);
     if (index >= 0) return index;
-    if (scope.upvalues.length === UPVALUES_MAX) throw this.limitError(scope, UPVALUES_MAX, 'upvalues');
     this.budget.allocate(CAPTURE_BYTES);
     this.budget.charge(LOCAL_STEPS);
     const parent = scope.parent as FunctionScope;
@@ -322,22 +349,27 @@ export class CodeBuilder {
 
   /** Begins a nested function. Its code is embedded in the parent function's code, which jumps over it. */
   beginFunction(line: number): FunctionScope {
-    this.emit(Op.jump, NO_JUMP);
+    this.emit(Op.closure, 0);
     return (this.scope = new FunctionScope(this.scope, this.position, line));
   }
 
+  /** Ends a nested function. Its instruction is already at position `c`, and `store` only fills in the register. */
+  endFunction(): Expression {
+    const at = this.scope.start - INSTRUCTION_WORDS;
+    const prototype = this.addPrototype();
+    this.code[at + 2] = prototype;
+    this.code[at + 3] = this.position;
+    this.scope = this.scope.parent as FunctionScope;
+    return this.expression(Op.closure, prototype, at);
+  }
+
   /** Returns the index of the prototype. */
-  endFunction(): number {
+  private addPrototype(): number {
     this.budget.charge(FUNCTION_STEPS);
     this.budget.allocate(PROTOTYPE_BYTES);
-    const { parent, start, parameterCount, isVararg, usesVararg, argLocal, registerCount, captures } =
-      this.scope;
+    const { start, parameterCount, isVararg, usesVararg, argLocal, registerCount, captures } = this.scope;
     this.emit(Op.return, 0);
     this.dropLocals(0);
-    if (parent !== null) {
-      this.scope = parent;
-      this.patch(start - INSTRUCTION_WORDS);
-    }
     const usesArgTable = argLocal !== null && argLocal.isUsed && !usesVararg;
     return (
       this.prototypes.push({ start, parameterCount, isVararg, usesArgTable, registerCount, captures }) - 1

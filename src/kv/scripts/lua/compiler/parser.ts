@@ -41,7 +41,7 @@ export interface Compilation {
 /**
  * Compiles Lua source text. Compiling can't pause to let other work run, so it has a small work budget of its own.
  *
- * @param depth The script's current recursion depth (see `DEPTH_MAX`).
+ * @param depth The script's current recursion depth (see `DEPTH_MAX`). It is 0 only for the script's own text.
  */
 export function compile(source: string, chunkName: string, depth: number): Compilation {
   if (source.length > SCRIPT_BYTES_MAX)
@@ -313,17 +313,22 @@ class Parser {
     return names;
   }
 
+  /** Whether the current statement belongs to the script itself, outside any block or function. */
+  private get isOutermost(): boolean {
+    return this.depth === DepthCost.native;
+  }
+
   private localVariables(): void {
     const { code } = this;
     const names = this.nameList();
     if (this.accept('=')) this.pushValues(names.length);
     else this.pushNils(names.length);
-    for (const name of names) code.declare(name);
+    for (const name of names) code.declare(name, this.isOutermost);
   }
 
   private localFunction(): void {
     const { code } = this;
-    code.declare(this.name());
+    code.declare(this.name(), this.isOutermost);
     const register = code.reserve(1);
     code.store(this.functionBody(this.lexer.line, false), register);
   }
@@ -629,6 +634,6 @@ class Parser {
     this.expect(')');
     this.statements();
     this.expectClosing('end', 'function', line);
-    return code.expression(Op.closure, code.endFunction());
+    return code.endFunction();
   }
 }

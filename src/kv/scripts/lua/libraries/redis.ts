@@ -1,7 +1,7 @@
 /** The `redis` library of Redis 7.0, and the conversion of a script's arguments and result. */
 import { ByteWriter } from '../../../../base/index.js';
 import type { Sha1 } from '../../../../ports/index.js';
-import type { Arguments } from '../../../encoding/arguments.js';
+import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from '../../../encoding/arguments.js';
 import { Tag } from '../../../encoding/result.js';
 import { makeRoom, needsRoom } from '../../../long-values.js';
 import type { Pausable, RemainingWork, WorkBudget } from '../../../work-budget.js';
@@ -74,6 +74,8 @@ export function writeReply(runtime: Runtime, value: LuaValue, out: ByteWriter): 
   );
 }
 
+const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
+
 /** A command's arguments as bytes. */
 class CommandBytes implements Arguments {
   /**
@@ -83,6 +85,7 @@ class CommandBytes implements Arguments {
   private static spare: CommandBytes | null = null;
   count = 0;
   private readonly out = new ByteWriter(SHORT_COMMAND_BYTES_MAX);
+  bytes = this.out.buffer;
   private readonly ends: number[] = [];
 
   static take(): CommandBytes {
@@ -93,10 +96,6 @@ class CommandBytes implements Arguments {
 
   release(): void {
     if (this.out.buffer.length <= KEPT_BYTES_MAX) CommandBytes.spare = this;
-  }
-
-  get bytes(): Uint8Array {
-    return this.out.buffer;
   }
 
   start(index: number): number {
@@ -116,10 +115,16 @@ class CommandBytes implements Arguments {
     let count = 0;
     for (; start + count < end; count++) {
       const value = values[start + count];
+      if (Number.isSafeInteger(value) && value !== 0 && length + digits.length <= SHORT_COMMAND_BYTES_MAX) {
+        for (let i = printInteger(value as number, digits); i < digits.length; i++)
+          bytes[length++] = digits[i] as number;
+        ends[count] = length;
+        continue;
+      }
       const text = typeof value === 'number' ? doubleToString(value, budget) : value;
       if (typeof text !== 'string' || length + text.length > SHORT_COMMAND_BYTES_MAX) break;
-      for (let i = 0; i < text.length; i++) bytes[length++] = text.charCodeAt(i);
-      ends[count] = length;
+      for (let i = 0, n = text.length; i < n; i++) bytes[(length + i) | 0] = text.charCodeAt(i);
+      ends[count] = length += text.length;
     }
     this.count = count;
     budget.charge(ARGUMENT_STEPS * count);
@@ -145,6 +150,7 @@ class CommandBytes implements Arguments {
       if (total > KEPT_BYTES_MAX) budget.allocate(2 * Math.min(text.length, total - KEPT_BYTES_MAX));
       if (needsRoom(out, text.length)) yield* makeRoom(budget, out, text.length);
       out.reserve(text.length);
+      this.bytes = out.buffer;
       for (let at = 0; at < text.length; at += PIECE_BYTES) {
         const end = Math.min(text.length, at + PIECE_BYTES);
         chargeScan(budget, end - at);
@@ -172,8 +178,8 @@ function commandCaller(name: string, raisesErrors: boolean): NativeFunction {
     if (rest !== undefined) return finishCall(runtime, command, rest);
     command.release();
     const { reader } = session;
+    if (!isUsed && (session.host as ScriptHost).result.buffer[0] !== Tag.error) return undefined;
     beginResult(session);
-    if (!isUsed) return undefined;
     return reader.advance() ? reader.results() : (runJob(reader, budget) as LuaValue | Task);
   };
 

@@ -8,6 +8,7 @@ import { LuaTable, newTable } from '../table.js';
 import { Call, LuaError, type LuaValue, type Results, type Task } from '../values.js';
 import { collectGarbage } from './collector.js';
 import {
+  MAIN_BASE,
   Resume,
   Suspend,
   type Closure,
@@ -362,9 +363,16 @@ function runInstructions(machine: Machine, frame: Frame, closure: Closure): void
         continue;
       case 36 satisfies Ops['closure']:
         stack[base + a] = machine.newClosure(frame, b);
+        frame.pc = pc = c;
         continue;
       case 37 satisfies Ops['close']:
         machine.closeUpvalues(frame, base + a);
+        continue;
+      case 38 satisfies Ops['getMainLocal']:
+        stack[base + a] = machine.mainStack[MAIN_BASE + b];
+        continue;
+      case 39 satisfies Ops['setMainLocal']:
+        machine.mainStack[MAIN_BASE + a] = read(b, stack, base, constants);
         continue;
     }
 

@@ -74,6 +74,11 @@ export class Closure extends LuaFunction {
   }
 }
 
+/** Faster than `instanceof`, which follows the whole prototype chain of a library function. */
+function isClosure(value: LuaValue): value is Closure {
+  return typeof value === 'object' && value.constructor === Closure;
+}
+
 /** A call in progress. "Slots" are positions in the thread's stack. */
 export class Frame {
   /** Exactly one of `closure` and `native` is set. */
@@ -195,6 +200,8 @@ const THREAD_STEPS = 100;
 /** Looks up a global variable. @throws LuaError if it doesn't exist. */
 export type GlobalLookup = (runtime: Runtime, name: string) => LuaValue;
 
+/** The slot of the main function's register 0. It follows the function itself. */
+export const MAIN_BASE = 1;
 const NO_UPVALUES: readonly Upvalue[] = [];
 /** The main thread starts with a copy of this stack, which most scripts never outgrow. */
 const MAIN_STACK: LuaValue[] = [];
@@ -203,6 +210,9 @@ while (MAIN_STACK.length < 112) MAIN_STACK.push(undefined);
 export class Machine implements OperatorRuntime {
   /** The running thread. */
   thread: Thread;
+  /** The main thread's stack, which has the main function's registers from `MAIN_BASE` on. */
+  readonly mainStack = MAIN_STACK.slice();
+  private readonly main: Closure;
   /** The values of `INPUT_NAMES`. */
   inputs: LuaValue[] = [];
   /** The number of waiting tasks that don't say which values they refer to (`Call.kept`). */
@@ -220,7 +230,8 @@ export class Machine implements OperatorRuntime {
     readonly host: Runtime['host'],
   ) {
     budget.spendHeap(SLOT_BYTES * MAIN_STACK.length);
-    this.thread = this.newThread(this.load(main), MAIN_STACK.slice());
+    this.main = this.load(main);
+    this.thread = this.newThread(this.main, this.mainStack);
     this.thread.status = 'running';
   }
 
@@ -326,6 +337,7 @@ export class Machine implements OperatorRuntime {
     const { captures } = prototype;
     this.budget.allocate(CLOSURE_BYTES + POINTER_BYTES * captures.length);
     this.budget.charge(CLOSURE_STEPS);
+    if (captures.length === 0) return new Closure(this.newId(), chunk, prototype, NO_UPVALUES);
     const upvalues = new Array<Upvalue>(captures.length);
     for (let i = 0; i < captures.length; i++) {
       const source = captures[i] as number;
@@ -336,19 +348,12 @@ export class Machine implements OperatorRuntime {
 
   private openUpvalue(frame: Frame, slot: number): Upvalue {
     let visited = 0;
-    let previous: Upvalue | null = null;
     let upvalue = frame.openUpvalues;
-    for (; upvalue !== null && upvalue.slot !== slot; previous = upvalue, upvalue = upvalue.next) visited++;
+    for (; upvalue !== null && upvalue.slot !== slot; upvalue = upvalue.next) visited++;
     this.budget.charge(1 + (visited >> 2));
-    if (upvalue === null) {
-      this.budget.allocate(UPVALUE_BYTES);
-      return (frame.openUpvalues = new Upvalue(this.thread, slot, frame.openUpvalues));
-    }
-    if (previous === null) return upvalue;
-    // Move it to the front, because most functions of a long script capture the same few locals, such as `redis.call`.
-    previous.next = upvalue.next;
-    upvalue.next = frame.openUpvalues;
-    return (frame.openUpvalues = upvalue);
+    if (upvalue !== null) return upvalue;
+    this.budget.allocate(UPVALUE_BYTES);
+    return (frame.openUpvalues = new Upvalue(this.thread, slot, frame.openUpvalues));
   }
 
   /** Moves the captured locals at `firstSlot` and above out of their registers. */
@@ -427,7 +432,7 @@ export class Machine implements OperatorRuntime {
   ): void {
     const { thread } = this;
     const callee = thread.stack[slot];
-    if (callee instanceof Closure) {
+    if (isClosure(callee)) {
       const base = this.placeArguments(callee.prototype, slot + 1, count);
       this.start(this.pushFrame(base, resultSlot, resultCount, isNested), callee, count);
     } else if (callee instanceof NativeFunction) {
@@ -470,7 +475,9 @@ export class Machine implements OperatorRuntime {
     if (!(callee instanceof Closure)) return this.call(slot, count, slot, ALL, false, operand);
     if (frame.openUpvalues !== null) this.closeUpvalues(frame, 0);
     const { isVararg, parameterCount } = (frame.closure as Closure).prototype;
-    const first = isVararg ? frame.base - frame.varargCount - parameterCount : frame.base;
+    let first = isVararg ? frame.base - frame.varargCount - parameterCount : frame.base;
+    // The callee may use the main function's locals (`Op.getMainLocal`).
+    if (frame.closure === this.main) first = slot;
     this.copyValues(stack, slot + 1, count, first, count);
     frame.base = this.placeArguments(callee.prototype, first, count);
     frame.tailCalls++;
