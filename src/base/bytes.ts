@@ -138,9 +138,8 @@ export class ByteWriter {
   /** A safe, non-negative integer (up to 2^53 - 1) in eight bytes. */
   u64(value: number): void {
     this.reserve(8);
-    const high = Math.floor(value / 4294967296);
-    this.putU32(this.length, high);
-    this.putU32(this.length + 4, value - high * 4294967296);
+    this.putU32(this.length, Math.floor(value / 4294967296) | 0);
+    this.putU32(this.length + 4, value | 0);
     this.length += 8;
   }
 
@@ -321,8 +320,10 @@ export class ByteReader {
 
 export function readU32(b: Uint8Array, at: number): number {
   return (
-    ((b[at] as number) * 16777216 +
-      (((b[at + 1] as number) << 16) | ((b[at + 2] as number) << 8) | (b[at + 3] as number))) >>>
+    (((b[at] as number) << 24) |
+      ((b[at + 1] as number) << 16) |
+      ((b[at + 2] as number) << 8) |
+      (b[at + 3] as number)) >>>
     0
   );
 }

@@ -65,6 +65,9 @@ export function coversKeys(outer: PlacedKeys, inner: PlacedKeys): boolean {
 /** A node of a trie with one level for each byte. */
 class PrefixNode {
   readonly children = new Map<number, PrefixNode>();
+  /** The child that was added last. Most nodes have no other, which saves a lookup for each byte of each key. */
+  lastByte = -1;
+  lastChild: PrefixNode | undefined = undefined;
   ofPrefix: KeyPlacement | undefined = undefined;
   ofKey: KeyPlacement | undefined = undefined;
 }
@@ -140,7 +143,7 @@ export class KeyPlacements {
   private nodeOf(bytes: Uint8Array, start: number, end: number): PrefixNode | undefined {
     let node: PrefixNode | undefined = (this.trie ??= trieOf(this.ofPrefixes));
     for (let at = start; at < end && node !== undefined && node.ofPrefix === undefined; at++)
-      node = node.children.get(bytes[at] as number);
+      node = node.lastByte === bytes[at] ? node.lastChild : node.children.get(bytes[at] as number);
     return node;
   }
 
@@ -198,7 +201,8 @@ function trieOf(placements: readonly KeyPlacement[]): PrefixNode {
     for (const byte of encodeUtf8(placement.prefix)) {
       const child = node.children.get(byte) ?? new PrefixNode();
       node.children.set(byte, child);
-      node = child;
+      node.lastByte = byte;
+      node = node.lastChild = child;
     }
     node[placement.isExact === true ? 'ofKey' : 'ofPrefix'] = placement;
   }

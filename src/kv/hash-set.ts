@@ -14,6 +14,7 @@ export class HashSet {
   private readonly initialSlots = new Int32Array(INITIAL_SLOTS);
   /** An open-addressing table that is at most half full. 0 marks an empty slot. */
   private slots = this.initialSlots;
+  private lastSlot = 0;
 
   /**
    * Returns false if the set already has the hash, or if the hash collides too often to be added. The hashes 0 and 1
@@ -24,7 +25,7 @@ export class HashSet {
     this.collisions = 0;
     const slot = this.slotOf(value);
     if (this.slots[slot] === value || this.collisions > COLLISIONS_MAX) return false;
-    this.slots[slot] = value;
+    this.slots[(this.lastSlot = slot)] = value;
     if (2 * ++this.count <= this.slots.length) return true;
     const old = this.slots;
     this.slots = new Int32Array(2 * old.length);
@@ -33,9 +34,10 @@ export class HashSet {
   }
 
   clear(): void {
-    if (this.count === 0) return;
+    // Most requests have one key, and `fill` calls into V8's runtime.
+    if (this.count === 1) this.slots[this.lastSlot] = 0;
+    else if (this.count > 1) this.slots = this.initialSlots.fill(0);
     this.count = 0;
-    this.slots = this.initialSlots.fill(0);
   }
 
   /** The slot that holds the hash, or else the empty slot where it belongs. */

@@ -39,6 +39,11 @@ export class BudgetExceededError extends Error {
   }
 }
 
+/** A function of its own, because V8 limits the total size of the code that it inlines. */
+function throwOutOfSteps(): never {
+  throw new BudgetExceededError('steps');
+}
+
 /** This many bytes of stored data earn as much as one element. */
 const STORED_BYTES_PER_ELEMENT = 256;
 /** This many bytes of a command's arguments earn as much as one element. */
@@ -155,7 +160,7 @@ export class WorkBudget {
    * @throws BudgetExceededError
    */
   charge(steps: number): void {
-    if ((this.stepsLeft -= steps) < 0) throw new BudgetExceededError('steps');
+    if ((this.stepsLeft -= steps) < 0) throwOutOfSteps();
   }
 
   /**
@@ -275,8 +280,8 @@ export class WorkBudget {
    * @throws BudgetExceededError
    */
   allocate(bytes: number): void {
-    if ((this.memoryBytesLeft -= bytes) < 0) throw new BudgetExceededError('memory');
-    if ((this.bytesUntilCollection -= bytes) < 0 && !this.isCollectionDue) this.requestCollection();
+    this.bytesUntilCollection -= bytes;
+    if ((this.memoryBytesLeft -= bytes) < 0 || this.bytesUntilCollection < 0) this.onLowMemory();
     this.chargeBytes(bytes);
   }
 
@@ -311,7 +316,9 @@ export class WorkBudget {
     this.isCollectionDue = false;
   }
 
-  private requestCollection(): void {
+  private onLowMemory(): void {
+    if (this.memoryBytesLeft < 0) throw new BudgetExceededError('memory');
+    if (this.isCollectionDue) return;
     this.isCollectionDue = true;
     // Ending the slice stops the interpreter after this instruction, so every replica collects at the same point.
     this.beginSlice(Math.min(-1, this.sliceStepsLeft));

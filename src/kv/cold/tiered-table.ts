@@ -92,6 +92,10 @@ export class TieredTable implements Table {
     return true;
   }
 
+  findAtLookup({ hash, keyBytes, keyStart, keyEnd }: Item, into: Item): boolean {
+    return this.find(hash | 0, keyBytes, keyStart, keyEnd, into);
+  }
+
   findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean {
     if (this.hot.findVersion(hash, version, into, isWanted)) return true;
     if (hash >= END_OF_HASHES) return false;

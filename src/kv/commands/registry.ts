@@ -5,6 +5,7 @@
  */
 import {
   assert,
+  encodeUtf8,
   must,
   ShortBytesError,
   type ByteReader,
@@ -140,8 +141,8 @@ export function isRedisName(name: string): boolean {
 /** A power of two, several times the number of commands. */
 const SLOTS = 1024;
 const indexesByHash = new Int16Array(SLOTS).fill(-1);
-COMMANDS.forEach(({ name }, commandIndex) => {
-  const bytes = Uint8Array.from(name, (character) => character.charCodeAt(0));
+const NAMES = COMMANDS.map(({ name }) => encodeUtf8(name));
+NAMES.forEach((bytes, commandIndex) => {
   let slot = hashName(bytes, 0, bytes.length);
   while (indexesByHash[slot] !== -1) slot = (slot + 1) % SLOTS;
   indexesByHash[slot] = commandIndex;
@@ -154,15 +155,14 @@ export function findCommandIndex(args: Arguments, at = 0): number {
   const end = args.end(at);
   for (let slot = hashName(bytes, start, end); ; slot = (slot + 1) % SLOTS) {
     const commandIndex = indexesByHash[slot] as number;
-    if (commandIndex === -1 || isNamed((COMMANDS[commandIndex] as Command).name, bytes, start, end))
+    if (commandIndex === -1 || isNamed(NAMES[commandIndex] as Uint8Array, bytes, start, end))
       return commandIndex;
   }
 }
 
-function isNamed(name: string, bytes: Uint8Array, start: number, end: number): boolean {
+function isNamed(name: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
   if (end - start !== name.length) return false;
-  for (let i = 0; i < name.length; i++)
-    if (lower(bytes[start + i] as number) !== name.charCodeAt(i)) return false;
+  for (let i = 0; i < name.length; i++) if (lower(bytes[start + i] as number) !== name[i]) return false;
   return true;
 }
 

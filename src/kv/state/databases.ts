@@ -95,7 +95,9 @@ export class Databases {
 
   get coldItemCount(): number {
     let sum = 0;
-    if (this.tier !== null) for (const table of this.existing) sum += (table as TieredTable).cold.itemCount;
+    if (this.tier !== null)
+      for (let i = 0; i < this.existing.length; i++)
+        sum += (this.existing[i] as Table as TieredTable).cold.itemCount;
     return sum;
   }
 
@@ -103,7 +105,8 @@ export class Databases {
   get coldBytes(): number {
     let sum = 0;
     if (this.tier !== null)
-      for (const table of this.existing) sum += (table as TieredTable).cold.contentBytes;
+      for (let i = 0; i < this.existing.length; i++)
+        sum += (this.existing[i] as Table as TieredTable).cold.contentBytes;
     return sum;
   }
 
@@ -175,13 +178,13 @@ export class Databases {
 
   get itemCount(): number {
     let sum = 0;
-    for (const table of this.existing) sum += table.itemCount;
+    for (let i = 0; i < this.existing.length; i++) sum += (this.existing[i] as Table).itemCount;
     return sum;
   }
 
   get contentBytes(): number {
     let sum = 0;
-    for (const table of this.existing) sum += table.contentBytes;
+    for (let i = 0; i < this.existing.length; i++) sum += (this.existing[i] as Table).contentBytes;
     return sum;
   }
 

@@ -5,7 +5,7 @@
  * commit, since readers must not see changes that are later undone. Undo and commit process one change at a time, so
  * the caller can pause.
  *
- *   u8 event kind | u8 event name | u8 database | u64 version | u32 hash | key | u8 `Undo` | data for that undo
+ *   u8 event kind | u8 event name | u16 database | u64 version | u32 hash | key | u8 `Undo` | data for that undo
  *
  * The journal isn't replicated state. However, its memory is charged to the request's budget, which can make the
  * request fail, so the charge must be the same on every replica. An item that is older than the request and is removed
@@ -164,7 +164,9 @@ export class UndoJournal {
       return this.charge(recordBytes + this.bytesOfNewestForest(isRemoval), isMoved);
     }
     const page = this.beginRecord(kind, state.database, changed, name);
-    const exists = state.table.find(hash | 0, keyBytes, keyStart, keyEnd, item);
+    const exists = isRemoval
+      ? state.table.find(hash | 0, keyBytes, keyStart, keyEnd, item)
+      : state.table.findAtLookup(changed, item);
     const length = exists ? item.valueEnd - item.valueStart : 0;
     if (!isRemoval)
       this.onGrowth(changed.valueEnd - changed.valueStart - length + (exists ? 0 : recordBytes));
@@ -401,9 +403,7 @@ export class UndoJournal {
     const { page } = this;
     const keyLength = changed.keyEnd - changed.keyStart;
     starts[this.length++] = (pages.length - 1) * PAGE_BYTES + page.length;
-    page.u8(kind);
-    page.u8(name);
-    page.u8(database);
+    page.u32((kind << 24) | (name << 16) | database);
     page.u64(version);
     page.u32(changed.hash | 0);
     page.u32(keyLength);
@@ -429,7 +429,7 @@ export class UndoJournal {
     const reader = this.reader.reset(page.buffer, start % PAGE_BYTES, page.length);
     const kind = reader.u8() as EventKind;
     this.name = reader.u8() as EventName;
-    this.database = reader.u8();
+    this.database = reader.u16();
     item.version = reader.u64();
     item.hash = reader.u32();
     const length = reader.u32();

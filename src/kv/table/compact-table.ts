@@ -128,6 +128,14 @@ export class CompactTable implements Table {
     return true;
   }
 
+  findAtLookup(item: Item, into: Item): boolean {
+    assert(this.lookupSlot !== NO_LOOKUP, 'the table has changed since the lookup');
+    if (this.lookupSlot < 0) return false;
+    this.store.view(this.index.positionAt(this.lookupSlot) | 0, into);
+    into.hash = item.hash;
+    return true;
+  }
+
   prefetch(hashes: readonly number[], count: number): void {
     const { index } = this;
     this.lookupSlot = NO_LOOKUP;

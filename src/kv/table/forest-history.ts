@@ -127,6 +127,7 @@ export class ForestHistory implements TreeObserver {
 
   private setRecording(isRecording: boolean): void {
     this.isRecording = isRecording;
-    for (const tree of this.forest.trees) tree.observer = isRecording ? this : null;
+    for (let i = 0; i < this.forest.trees.length; i++)
+      (this.forest.trees[i] as Tree).observer = isRecording ? this : null;
   }
 }

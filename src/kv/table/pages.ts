@@ -57,7 +57,20 @@ let allocatedBeforeReclaim = 0;
 const scratchBytes = new Uint8Array(PAGE_BYTES);
 const scratch = { bytes: scratchBytes, view: new DataView(scratchBytes.buffer) };
 
+const CACHE_LINE_BYTES = 64;
+
 export class Page extends Block {
+  /** Keeps the compiler from removing the reads of `prefetch`. */
+  prefetchedSum = 0;
+
+  /** Reads the whole page into the CPU cache. These misses overlap, unlike those of a binary search. */
+  prefetch(): void {
+    const { bytes, at } = this;
+    let sum = 0;
+    for (let i = 0; i < PAGE_BYTES; i += CACHE_LINE_BYTES) sum ^= bytes[(at + i) | 0] as number;
+    this.prefetchedSum = sum;
+  }
+
   create(kind: number): this {
     const { view, at } = this.allocate(PAGE_BYTES);
     view.setUint16(at + KIND_AT, kind, true);

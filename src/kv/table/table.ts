@@ -88,6 +88,8 @@ export interface Table {
    * changed since.
    */
   putAtLookup(item: Item): void;
+  /** Finds the item that `putAtLookup` would replace, under the same conditions. */
+  findAtLookup(item: Item, into: Item): boolean;
   /** Copies and hashes the next piece of a borrowed value, or else hashes a piece of an edited one. Changes no item. */
   finishPiece(): void;
   /** Whether `edit` can be used on the item that `find` has just found. True only for large strings. */

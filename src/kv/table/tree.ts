@@ -34,6 +34,10 @@ import { copyWords } from './word-copy.js';
 const MERGED_PERCENT_MAX = 90;
 /** A range of up to this many records is removed one by one, which avoids rehashing the rest of their page. */
 const FEW_RECORDS = 8;
+/** In a larger tree, a leaf in the middle is rarely in the CPU cache. */
+const CACHED_RECORDS_MAX = 8192;
+/** A subtree with fewer records is almost always a leaf. Reading the page's kind would already miss the cache. */
+const LEAF_RECORDS_MAX = 256;
 
 /**
  * A record's charge against the memory limit. It covers the record's cell (its bytes in a leaf page). In a sorted tree,
@@ -558,6 +562,8 @@ export class TreeReader {
       }
       count = view.getInt32(countsAt + 4 * low, true);
       probed.open(view.getInt32(at + Column.child + 4 * low, true));
+      if (treeCount > CACHED_RECORDS_MAX && count < LEAF_RECORDS_MAX && from > 0 && from + count < treeCount)
+        probed.prefetch();
     }
     this.setLeaf(from);
     const guess = from + count === treeCount ? count - 1 : from === 0 ? 0 : count >>> 1;
@@ -627,14 +633,14 @@ export class Forest {
   /** The collection's charge against the memory limit. Each tree takes at least one page. */
   get charge(): number {
     let charge = 0;
-    for (const tree of this.trees) charge += PAGE_BYTES + tree.charge;
+    for (let i = 0; i < this.trees.length; i++) charge += PAGE_BYTES + (this.trees[i] as Tree).charge;
     return charge;
   }
 
   /** The number of records in the largest tree. */
   get recordCount(): number {
     let count = 0;
-    for (const tree of this.trees) count = Math.max(count, tree.count);
+    for (let i = 0; i < this.trees.length; i++) count = Math.max(count, (this.trees[i] as Tree).count);
     return count;
   }
 

@@ -150,13 +150,18 @@ export abstract class Collection implements RecordsOwner {
   }
 
   close(): void {
-    if (this.ownsForest) this.forest?.release();
-    this.forest = null;
-    this.unfinished?.release();
-    this.host = this.unfinished = null;
-    for (const part of this.parts) part.close();
+    if (this.forest !== null) this.closeTrees();
+    this.host = null;
+    this.records.close();
     const list = (spare[this.type.code] ??= []);
     if (list.length < SPARE_COLLECTIONS_MAX) list.push(this);
+  }
+
+  private closeTrees(): void {
+    if (this.ownsForest) this.forest?.release();
+    this.unfinished?.release();
+    this.forest = this.unfinished = null;
+    for (let i = 1; i < this.parts.length; i++) (this.parts[i] as Records).close();
   }
 
   /** Sets the value of `item` to this collection. */
