@@ -41,7 +41,7 @@ import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-comma
 import type { MessageListener } from './encoding/messages.js';
 import { KvError, releaseResult, Tag } from './encoding/result.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
-import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
+import { KvSnapshotLoader, keepSnapshotShapes, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseStats, Databases } from './state/databases.js';
 import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher.js';
 import type { ReadOnlyMode } from './state/read-only.js';
@@ -737,6 +737,7 @@ class ShardKv implements Kv, LocalState {
 
   snapshot(): SnapshotSource {
     this.assertBetweenEntries();
+    keepSnapshotShapes();
     return new KvSnapshotSource(this.state);
   }
 

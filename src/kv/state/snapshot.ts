@@ -37,6 +37,8 @@
  * checks missed it.
  */
 import {
+  ALL_SLOTS,
+  keepShape,
   assert,
   ByteReader,
   ByteWriter,
@@ -190,6 +192,16 @@ export class KvSnapshotSource implements SnapshotSource {
     this.valueRest = EMPTY_BYTES;
     this.items.release();
   }
+}
+
+let areShapesKept = false;
+
+/** Without these samples, V8 would compile the code for snapshots, and some of the table's, again for each checkpoint. */
+export function keepSnapshotShapes(): void {
+  if (areShapesKept) return;
+  areShapesKept = true;
+  const state = new ShardState({ hashSeed: 0, ...ALL_SLOTS });
+  keepShape([new KvSnapshotSource(state), new ForestWalk(new Forest([]))]);
 }
 
 interface ExpectedEnd {
