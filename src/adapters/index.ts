@@ -19,6 +19,7 @@ export {
   scavengeOnMainThread,
   limitDeadBuffers,
 } from './process/garbage-collection.js';
+export { inlineSmallFunctions } from './process/compiler.js';
 export { levelColdDisks } from './disk/level-cold-disk.js';
 export { levelLog } from './disk/level-store.js';
 export { loadFastCompressor, lz4Compressor } from './disk/lz4.js';

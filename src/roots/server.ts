@@ -30,6 +30,7 @@ import {
   registerCpuMetrics,
   registerProcessMetrics,
   RequestLog,
+  inlineSmallFunctions,
   scavengeOnMainThread,
   type ServerLogger,
   storeSettings,
@@ -132,6 +133,7 @@ function runNode(
   if (plan.collectsOldGenerationRarely) collectOldGenerationRarely();
   if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);
   scavengeOnMainThread();
+  inlineSmallFunctions();
   collectWhenIdle(!plan.keepsYoungGenerationSmall);
   const logger = createPinoLogger({
     level: settings.logLevel,
