@@ -15,7 +15,6 @@ import {
   parseInteger,
   putValue,
   SCRIPT_BYTES_MAX,
-  textOf,
   type Arguments,
   type Command,
 } from '../kv/index.js';
@@ -44,9 +43,7 @@ export function scriptOfCall(
   if (keyCount > args.count - FIRST_KEY)
     return new ScriptError("ERR Number of keys can't be greater than number of args");
   const hasDigest = command.name.startsWith('evalsha');
-  const script = hasDigest
-    ? scripts.find(textOf(args, 1))
-    : scripts.learn(args.bytes, args.start(1), args.end(1));
+  const script = hasDigest ? scripts.findAt(args, 1) : scripts.learn(args.bytes, args.start(1), args.end(1));
   if (script === undefined) {
     if (hasDigest) return new ScriptError(NO_SCRIPT);
     return new ScriptError(

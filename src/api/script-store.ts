@@ -15,6 +15,7 @@ import {
   decodeUtf8,
   fromHex,
   hashBytes,
+  RecentTexts,
   type GroupId,
   type MonoMs,
   type NodeId,
@@ -31,6 +32,7 @@ import {
   Tag,
   type CompiledScripts,
   type Script,
+  type Arguments,
 } from '../kv/index.js';
 import type { Clock, CreateSha1 } from '../ports/index.js';
 
@@ -63,6 +65,7 @@ export interface ScriptStoreDeps {
 export class ScriptStore implements BusListener {
   /** Keyed by digest, with the least recently used script first. */
   private readonly scripts = new Map<string, StoredScript>();
+  private readonly recentDigests = new RecentTexts(DIGEST_LENGTH);
   /** The same scripts keyed by a cheap hash of their text, to recognize a script without computing its digest. */
   private readonly byHash = new Map<number, StoredScript>();
   /** The last entry in `scripts`, which doesn't need to be moved when it is used again. */
@@ -90,8 +93,15 @@ export class ScriptStore implements BusListener {
 
   /** Finds the script with this digest (case-insensitive), and marks it as used. */
   find(digest: string): StoredScript | undefined {
-    const script = this.scripts.get(digest.toLowerCase());
+    const script = this.scripts.get(digest) ?? this.scripts.get(digest.toLowerCase());
     return script && this.markUsed(script);
+  }
+
+  /** Like `find`, for the digest in argument `at`. */
+  findAt(args: Arguments, at: number): StoredScript | undefined {
+    const start = args.start(at);
+    if (args.end(at) - start !== DIGEST_LENGTH) return undefined;
+    return this.find(this.recentDigests.decode(args.bytes, start));
   }
 
   /** Like `find`, but takes a `Script.digest`. */

@@ -7,6 +7,7 @@ export * from './assert.js';
 export * from './backoff.js';
 export * from './bounded-queue.js';
 export * from './bytes.js';
+export * from './recent-texts.js';
 export * from './cluster-version.js';
 export * from './consistency.js';
 export * from './elements.js';

@@ -33,7 +33,7 @@ export function locate(map: ShardMap, database: number, command: Command, args: 
       if (isScript && lengthOf(args, at) === 0) continue;
       const next = slotAt(map, database, args, at);
       slot = slot === NO_SLOT ? next : commonSlot(map, slot, next);
-      if (slot === ACROSS_SHARDS) return slot;
+      if (slot === ACROSS_SHARDS || map.shards.length === 1) return slot;
     }
   }
   if (slot === NO_SLOT) return isScript ? slotOfScript(map, database, command, args) : 0;

@@ -38,7 +38,7 @@
 import {
   EMPTY_BYTES,
   readU32,
-  decodeLatin1,
+  RecentTexts,
   ShortBytesError,
   type ByteReader,
   type ByteWriter,
@@ -612,8 +612,13 @@ export function putDigest(w: ByteWriter, digest: string): void {
 /** Reads a digest, as in `Script`. Throws `ShortBytesError`. */
 export function readDigest(reader: ByteReader): string {
   reader.skip(DIGEST_BYTES);
-  return decodeLatin1(reader.buffer, reader.position - DIGEST_BYTES, reader.position);
+  return (recentDigests ??= new RecentTexts(DIGEST_BYTES)).decode(
+    reader.buffer,
+    reader.position - DIGEST_BYTES,
+  );
 }
+
+let recentDigests: RecentTexts | undefined;
 
 /** The position of `keyCount` in a script whose operands are `bytes[at, end)`. It may be past `end` if they are malformed. */
 export function keyCountOfScriptAt(bytes: Uint8Array, at: number, end: number): number {

@@ -71,8 +71,7 @@ function runExists(c: CommandContext): void {
   const { args, server } = c;
   const w = c.beginReply();
   writeArray(w, args.count - 2);
-  for (let i = 2; i < args.count; i++)
-    writeInt(w, server.scripts.find(textOf(args, i)) === undefined ? 0 : 1);
+  for (let i = 2; i < args.count; i++) writeInt(w, server.scripts.findAt(args, i) === undefined ? 0 : 1);
   c.endReply(Outcome.ok);
 }
 
@@ -89,8 +88,8 @@ function findScripts(
 ): boolean {
   const unknown: string[] = [];
   for (let i = first; i <= last && unknown.length < SEARCHES_MAX; i++) {
-    const digest = textOf(args, i);
-    if (digest.length === DIGEST_LENGTH && scripts.find(digest) === undefined) unknown.push(digest);
+    if (args.end(i) - args.start(i) === DIGEST_LENGTH && scripts.findAt(args, i) === undefined)
+      unknown.push(textOf(args, i));
   }
   if (unknown.length === 0 || !scripts.canSearch) return true;
   gather(unknown, (digest, searched) => scripts.search(digest, searched), done);

@@ -136,3 +136,27 @@ describe('syntax errors', () => {
     );
   });
 });
+
+// `evalLua` wraps its source in a function, so these cases run the script as it is.
+describe("a script's outermost locals", () => {
+  it.each([
+    'local n = 1 local function add(x) n = n + x end add(2) n = n * 2 add(1) return n',
+    'local a, b = 3, 4 local function sum(x, y) local z = 0 return a + b + z end return sum(0, 0)',
+    'local a, b = 3, 4 local function g(...) return a + b end local function f(x) return g(0, 0, 0) end return f(0)',
+    'local n = 0 local function count(i) if i == 0 then return n end n = n + 1 return count(i - 1) end return count(7)',
+    'local n = 1 local co = coroutine.wrap(function() n = 2 coroutine.yield() n = n + 1 end) co() n = n * 3 co() return n',
+    'local a = 3 local function f() return a end local a = 4 return f() + a',
+    'local f do local a = 3 f = function() return a end end local b = 4 return f() + b',
+    'local fs = {} repeat local i = #fs + 3 fs[#fs + 1] = function() return i end until i == 4 return fs[1]() + fs[2]()',
+    'local a = 3 local f = loadstring("local b = 4 return function() return b end")() return a + f()',
+    'local a, b = 1, 8 pcall(function() a, b = b, a error("x") end) return a - b',
+  ])('%s', (source) => expect(runLua(source).reply).toBe(':7\r\n'));
+
+  it('count as upvalues in errors and for their limit', () => {
+    expect(runLua('local a; (function() return a + 1 end)()').reply).toContain("upvalue 'a'");
+    const names = Array.from({ length: 61 }, (_, i) => `v${i}`).join();
+    expect(runLua(`local ${names} return function() return ${names} end`).reply).toContain(
+      'more than 60 upvalues',
+    );
+  });
+});
