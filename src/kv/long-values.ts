@@ -18,6 +18,11 @@ export const LONG_VALUE_BYTES = 1024 * 1024;
 const SHORT_RESULT_BYTES_MAX = 4 * 1024 * 1024;
 /** More than a request adds to its result in one slice, apart from long values. */
 const HEADROOM_BYTES = 3 * 1024 * 1024;
+/**
+ * The C library maps a buffer of this size separately. It may take a smaller one from its heap and zero all of it, and the
+ * unused part would then take memory too, without counting toward the node's memory for clients.
+ */
+const MAPPED_BYTES_MIN = 32 * 1024 * 1024;
 
 /** Counts uncharged work on this many bytes toward the current slice, and returns whether to pause. */
 export function shouldPauseAfter(work: WorkBudget, bytes: number): boolean {
@@ -73,7 +78,11 @@ function headroomOf(length: number): number {
 /** Moves the writer to a larger buffer. Nothing may be written meanwhile. */
 export function* makeRoom(work: WorkBudget, w: ByteWriter, count = 0): Pausable<void> {
   const buffer = new Uint8Array(
-    Math.max(2 * w.buffer.length, w.length + count + headroomOf(w.length + count) + PIECE_BYTES),
+    Math.max(
+      MAPPED_BYTES_MIN,
+      2 * w.buffer.length,
+      w.length + count + headroomOf(w.length + count) + PIECE_BYTES,
+    ),
   );
   yield* copyInPieces(work, buffer, 0, w.view());
   w.buffer = buffer;
