@@ -25,6 +25,8 @@ export class Call<T> implements ClientOperation {
   watcher: CallWatcher | null = null;
   private resolve: ((result: never) => void) | null = null;
   private stopListening: (() => void) | null = null;
+  isReadCommand = false;
+  isScriptTrial = false;
   private reject: ((error: unknown) => void) | null = null;
   database = 0;
   otherKeys = NO_KEYS;
@@ -38,8 +40,6 @@ export class Call<T> implements ClientOperation {
   withMeta = false;
   ttlOnly = false;
   envelopeOnly = false;
-  isReadCommand = false;
-  isScriptTrial = false;
   consistency: Consistency = Consistency.linearizable;
   maxStalenessMs = 0;
   traceParent = '';

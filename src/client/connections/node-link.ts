@@ -114,13 +114,13 @@ export class NodeLink {
     return !this.isFull && !this.window.isFull;
   }
 
-  /** Records that a sent operation is no longer waiting for a response. */
-  settle(operation: ClientOperation): void {
+  /** Records that a sent operation of this size is no longer waiting for a response. */
+  settle(operation: ClientOperation, bytes: number): void {
     if (operation === this.timed) {
       this.timed = null;
       this.window.noteRoundTrip(this.ports.clock.monoMs() - this.timedSince);
     }
-    if (this.window.remove(operationBytes(operation), isRead(operation))) this.owner.onRoom(this);
+    if (this.window.remove(bytes, isRead(operation))) this.owner.onRoom(this);
   }
 
   /** Records the size of a read's response, to estimate the size of later responses. */
@@ -231,7 +231,8 @@ export class NodeLink {
       this.header.traceParent = operation.traceParent ?? '';
       this.header.mapVersion = mapVersion;
       this.header.clusterId = this.owner.clusterId();
-      this.setSession(session);
+      // Otherwise the header keeps the last session, so that writes can join a message that starts with a read.
+      if (session !== null) this.setSession(session);
       this.writer.begin(this.header);
     }
     if (session !== null) this.writer.inSession(sequence, lowestPending);
@@ -256,11 +257,11 @@ export class NodeLink {
     if (this.stream !== null && !this.stream.write(message)) this.isFull = true;
   }
 
-  private setSession(session: SessionMessage | null): void {
+  private setSession(session: SessionMessage): void {
     const { header } = this;
-    header.session = session?.session ?? 0;
-    header.sessionGrantedMs = session?.grantedMs ?? 0;
-    header.sessionLifetimeMs = session?.lifetimeMs ?? 0;
+    header.session = session.session;
+    header.sessionGrantedMs = session.grantedMs;
+    header.sessionLifetimeMs = session.lifetimeMs;
   }
 
   /**

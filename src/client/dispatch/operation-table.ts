@@ -56,6 +56,7 @@ export class OperationTable {
   /** The session that a write was sent in, and its sequence number. Null and 0 without a session. */
   private sessions = new Array<ClientSession | null>(CAPACITY_MIN).fill(null);
   private sequences = new Float64Array(CAPACITY_MIN);
+  private sizes = new Int32Array(CAPACITY_MIN);
   private places = new Uint8Array(CAPACITY_MIN);
   private queues = new Int32Array(CAPACITY_MIN);
   private next = new Int32Array(CAPACITY_MIN);
@@ -95,6 +96,7 @@ export class OperationTable {
     this.queues[pendingIndex] = queue;
     this.numbers[pendingIndex] = operation.barrier || ++this.lastNumber;
     this.deadlines[pendingIndex] = deadline;
+    this.sizes[pendingIndex] = bytes;
     this.batches[pendingIndex] = batch;
     this.giveId(pendingIndex);
     this.keys.add(pendingIndex);
@@ -108,7 +110,8 @@ export class OperationTable {
   }
 
   /** Frees an index that isn't in any list, and returns its operation. */
-  release(pendingIndex: number, bytes: number): ClientOperation {
+  release(pendingIndex: number): ClientOperation {
+    const bytes = this.bytesOf(pendingIndex);
     const operation = this.operation(pendingIndex);
     if (this.places[pendingIndex] !== Place.free)
       assert(false, `operation ${pendingIndex} is still in a list`);
@@ -126,6 +129,10 @@ export class OperationTable {
     this.bytes -= bytes;
     if (this.count === 0 && this.capacity > CAPACITY_KEPT_MAX) this.startSmall();
     return operation;
+  }
+
+  bytesOf(pendingIndex: number): number {
+    return this.sizes[pendingIndex] as number;
   }
 
   idOf(pendingIndex: number): number {
@@ -316,6 +323,7 @@ export class OperationTable {
   private grow(): void {
     const from = this.capacity;
     const to = from * 2;
+    this.sizes = grown(this.sizes, new Int32Array(to));
     this.places = grown(this.places, new Uint8Array(to));
     this.queues = grown(this.queues, new Int32Array(to));
     this.next = grown(this.next, new Int32Array(to));
@@ -347,6 +355,7 @@ export class OperationTable {
     for (const list of [this.operations, this.rejections, this.sessions, this.batches])
       list.length = CAPACITY_MIN;
     this.sequences = new Float64Array(CAPACITY_MIN);
+    this.sizes = new Int32Array(CAPACITY_MIN);
     this.places = new Uint8Array(CAPACITY_MIN);
     this.queues = new Int32Array(CAPACITY_MIN);
     this.next = new Int32Array(CAPACITY_MIN);

@@ -268,7 +268,9 @@ export class RequestDispatcher {
   private abandon(pendingIndex: number): ClientOperation {
     const { queues } = this;
     if (queues.table.placeOf(pendingIndex) === Place.sent) {
-      queues.queueOf(pendingIndex).stream?.settle(queues.table.operation(pendingIndex));
+      queues
+        .queueOf(pendingIndex)
+        .stream?.settle(queues.table.operation(pendingIndex), queues.table.bytesOf(pendingIndex));
     }
     return queues.release(pendingIndex);
   }
@@ -413,7 +415,7 @@ export class RequestDispatcher {
 
   private onResult(pendingIndex: number, link: NodeLink): void {
     const { reader, queues } = this;
-    link.settle(queues.table.operation(pendingIndex));
+    link.settle(queues.table.operation(pendingIndex), queues.table.bytesOf(pendingIndex));
     if (reader.errorReason !== 0) {
       const failure = this.onRejection(pendingIndex, link);
       if (failure !== null) this.releaseCompleted(pendingIndex, link).onFailure(failure);
@@ -490,7 +492,7 @@ export class RequestDispatcher {
   private loseSent(queue: ShardQueue<NodeLink>, link: NodeLink, why: string): void {
     const { queues } = this;
     for (let pendingIndex = queue.sent.first; pendingIndex !== NO_INDEX; pendingIndex = queue.sent.first) {
-      link.settle(queues.table.operation(pendingIndex));
+      link.settle(queues.table.operation(pendingIndex), queues.table.bytesOf(pendingIndex));
       if (queues.onLost(pendingIndex, link.address, why)) continue;
       queues.release(pendingIndex).onFailure(lostWithStream(link.address, why));
     }

@@ -496,7 +496,7 @@ export class ShardQueues<Stream> {
     if (queue.isLosingKeys) this.markReady(queue);
     if (this.barriers.length > 0 && !this.isBeforeBarrier(queue)) this.wakeAll();
     this.leaveSession(pendingIndex, queue);
-    return table.release(pendingIndex, operationBytes(operation));
+    return table.release(pendingIndex);
   }
 
   /**

@@ -322,7 +322,7 @@ export class PipelineResponseReader {
    */
   nextHint(): boolean {
     const r = this.hints;
-    if (!find(r, PipelineResponseTag.hints)) return false;
+    if (this.hintCount === 0 || !find(r, PipelineResponseTag.hints)) return false;
     this.hintShard = 0;
     this.hintNode = 0;
     this.hintTerm = 0;

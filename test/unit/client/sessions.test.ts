@@ -93,6 +93,18 @@ describe('a write in a session', () => {
     },
   );
 
+  it('joins a message that starts with a read', async () => {
+    const { world, client } = await oneShard();
+    outcomeOf(client.set('warm', 'up'));
+    await world.run(50);
+    outcomeOf(client.get('a'));
+    outcomeOf(client.set('b', 'v'));
+    await world.run(50);
+    const [, read, write] = world.cluster.node(1).seen;
+    expect(sessionsSeen(world)).toEqual(['1/1', '', '1/2']);
+    expect(write?.message).toBe(read?.message);
+  });
+
   it('reports what it is still waiting for', async () => {
     const { world, client } = await oneShard();
     for (const keys of [['a', 'b'], ['c']]) {

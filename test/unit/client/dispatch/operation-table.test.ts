@@ -26,11 +26,11 @@ describe('ids', () => {
     const table = new OperationTable();
     const first = table.add(operation, 0, 1, 0);
     const firstId = table.idOf(first);
-    table.release(first, 0);
+    table.release(first);
     for (let i = 0; i < 1_000_000; i++) {
       const slot = table.add(operation, 0, 1, 0);
       if (table.idOf(slot) === firstId) throw new Error(`again after ${i}`);
-      table.release(slot, 0);
+      table.release(slot);
     }
     expect(table.indexOf(firstId)).toBe(-1);
   });
