@@ -48,8 +48,9 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
   if (typeof options !== 'object' || options === null) {
     throw invalidArgument('options', options, `an object with any of ${known.join(', ')}`);
   }
-  for (const name of Object.keys(options)) {
-    if (!known.includes(name)) throw invalidArgument('options', name, `one of ${known.join(', ')}`);
+  for (const name in options) {
+    if (!known.includes(name) && Object.hasOwn(options, name))
+      throw invalidArgument('options', name, `one of ${known.join(', ')}`);
   }
 }
 
@@ -63,7 +64,7 @@ export function readChoice<const Choice extends string>(
   given: unknown,
   choices: readonly Choice[],
 ): Choice {
-  const choice = given === undefined ? choices[0] : choices.find((one) => one === given);
+  const choice = choices[given === undefined ? 0 : choices.indexOf(given as Choice)];
   if (choice === undefined) throw invalidArgument(name, given, `one of '${choices.join("', '")}'`);
   return choice;
 }

@@ -17,6 +17,7 @@ import {
 } from '../base/index.js';
 import type { Entropy } from '../ports/index.js';
 import { invalidArgument } from './arguments.js';
+import { allocateForCall } from './call-bytes.js';
 
 /** A string is encoded as UTF-8, and is rejected if it has an unpaired surrogate. A key has at most 65,535 bytes. */
 export type Key = string | Uint8Array;
@@ -50,6 +51,12 @@ export function encodeKey(key: unknown, name = 'key'): Uint8Array {
   return bytes;
 }
 
+/** Like `encodeKey`, for bytes that only a pending call holds (call-bytes.ts). */
+export function encodeCallKey(key: unknown): Uint8Array {
+  const isShort = typeof key === 'string' && key.length <= SHORT_TEXT_MAX;
+  return isShort ? encodeShortText(key, allocateForCall(key.length), 'key') : encodeKey(key);
+}
+
 /** Throws the same errors as `encodeKey`, but encodes the key only if it might be invalid. */
 export function checkKey(key: unknown, name: string): Key {
   const isValid = typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX && !LONE_SURROGATE.test(key);
@@ -78,10 +85,13 @@ export function encodeJson(value: unknown, name = 'value'): Uint8Array {
   }
 }
 
-/** Most keys are short ASCII strings, for which a loop is several times faster than `TextEncoder`. */
 function encodeText(text: string, name: string): Uint8Array {
   if (text.length > SHORT_TEXT_MAX) return encodeAnyText(text, name);
-  const bytes = new Uint8Array(text.length);
+  return encodeShortText(text, new Uint8Array(text.length), name);
+}
+
+/** Most keys are short ASCII strings. For those, this fills `bytes`, which is several times faster than `TextEncoder`. */
+function encodeShortText(text: string, bytes: Uint8Array, name: string): Uint8Array {
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);
     if (code > 0x7f) return encodeAnyText(text, name);

@@ -13,6 +13,7 @@ import {
 } from '../codec/cache/index.js';
 import type { ValueFormats } from '../ports/index.js';
 import { invalidArgument, readChoice } from './arguments.js';
+import { copyForCall } from './call-bytes.js';
 import { messageOf } from './client-events.js';
 import { decodeValue, encodeJson, encodeValue } from './keys-and-values.js';
 
@@ -42,8 +43,8 @@ export function readForm(given: unknown): ValueForm | undefined {
 }
 
 /**
- * Returns the stored form of a value. If the result is a string, its UTF-8 bytes are what is stored. Throws
- * INVALID_ARGUMENT.
+ * Returns the stored form of a value, for a call to send (call-bytes.ts). If the result is a string, its UTF-8 bytes are
+ * what is stored. Throws INVALID_ARGUMENT.
  */
 export function toStored(
   formats: ValueFormats,
@@ -52,6 +53,7 @@ export function toStored(
   name = 'value',
 ): string | Uint8Array {
   if (form === undefined && typeof value === 'string' && isBareString(value)) return value;
+  if (form === 'bytes' && isBytes(value) && !hasEnvelope(value)) return copyForCall(value);
   const { codec, isCompressed, payload, mayOmitEnvelope = false } = encodeInForm(formats, value, form, name);
   if (form === 'raw') return payload;
   // Adding fields to a spread object would take longer than the rest of the call.

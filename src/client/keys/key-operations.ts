@@ -15,7 +15,15 @@ import {
 } from '../client-options.js';
 import { isWrongType } from '../connections/operation.js';
 import { checkKey, type Key, type Value } from '../keys-and-values.js';
-import { Deferred, deferredCall, liveCall, ttlOf, type LiveReader } from './live-values.js';
+import {
+  Deferred,
+  deferredCall,
+  liveCall,
+  liveCallWith,
+  sharedReplyReader,
+  ttlOf,
+  type LiveReader,
+} from './live-values.js';
 import { decodeBare, decodeInForm, readForm, toStored, type ValueForm } from '../value-forms.js';
 import type { Applied, Entry, FormOptions, IncrementOptions, KeyClient, Written } from './key-client.js';
 import {
@@ -50,6 +58,7 @@ const TTL_READER: LiveReader<number | undefined> = {
 export class KeyOperations implements KeyClient {
   private readonly runner: CallRunner;
   private readonly valueReaders = new Map<ValueForm | undefined, LiveReader<unknown>>();
+  private readonly replyReaders = new Map<ValueForm | undefined, ReplyReader<unknown>>();
 
   constructor(protected readonly deps: ClientDeps) {
     this.runner = deps.runner;
@@ -58,7 +67,10 @@ export class KeyOperations implements KeyClient {
   get<T>(key: Key, options?: GetOptions): Promise<T | undefined> {
     try {
       checkOptions(options, READ_OPTIONS);
-      return this.runner.start('get', options, liveCall(this.deps, key, options, this.readerOf<T>(options)));
+      const call = affectsTagChecks(options)
+        ? liveCall(this.deps, key, options, this.readerOf<T>(options))
+        : liveCallWith(key, options, this.sharedReaderOf<T>(options));
+      return this.runner.start('get', options, call);
     } catch (error) {
       return this.runner.reject('get', error);
     }
@@ -224,6 +236,16 @@ export class KeyOperations implements KeyClient {
     return reader as LiveReader<T | undefined>;
   }
 
+  private sharedReaderOf<T>(options: FormOptions | undefined): ReplyReader<T | undefined> {
+    const form = options?.as;
+    let read = this.replyReaders.get(form);
+    if (read === undefined) {
+      read = sharedReplyReader(this.deps, form, this.readerOf(options));
+      this.replyReaders.set(form, read);
+    }
+    return read as ReplyReader<T | undefined>;
+  }
+
   private createReader(form: ValueForm | undefined): LiveReader<unknown> {
     const reader: LiveReader<unknown> = {
       missing: () => undefined,
@@ -265,6 +287,11 @@ export class KeyOperations implements KeyClient {
       return make();
     });
   }
+}
+
+/** Whether a read has options that also apply to the reads of its value's tags. `maxStaleness` needs `consistency`. */
+function affectsTagChecks(options: ReadOptions | undefined): boolean {
+  return (options?.deadline ?? options?.signal ?? options?.consistency) !== undefined;
 }
 
 function keysOf(keys: Iterable<Key>): Key[] {

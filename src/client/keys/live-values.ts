@@ -5,7 +5,7 @@
  */
 import { copyBytes } from '../../base/index.js';
 import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../codec/cache/index.js';
-import type { Call } from '../calls/call.js';
+import type { Call, ReplyReader } from '../calls/call.js';
 import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ReadOptions } from '../client-options.js';
@@ -80,8 +80,32 @@ export function deferredCall<T, Later>(
   reader: LiveReader<T>,
   defer: (finish: () => Promise<T>) => Later,
 ): Call<T | Later> {
+  return liveCallWith(key, options, replyReaderOf(deps, options, reader, defer));
+}
+
+/** Returns a reader for `liveCallWith`. Calls whose only option is `as` can share it. */
+export function sharedReplyReader<T>(
+  deps: ClientDeps,
+  as: ValueForm | undefined,
+  reader: LiveReader<T>,
+): ReplyReader<T> {
+  return replyReaderOf(deps, { as }, reader, startSoon) as ReplyReader<T>;
+}
+
+export function liveCallWith<T>(key: Key, options: ReadOptions | undefined, read: ReplyReader<T>): Call<T> {
+  const call = readCall(key, options, read);
+  call.withMeta = true;
+  return call;
+}
+
+function replyReaderOf<T, Later>(
+  deps: ClientDeps,
+  options: LiveOptions | undefined,
+  reader: LiveReader<T>,
+  defer: (finish: () => Promise<T>) => Later,
+): ReplyReader<T | Later> {
   const remaining = options?.deadline === undefined ? null : sharedDeadlineIfGiven(deps, options);
-  const call = readCall<T | Later>(key, options, ({ found, bytes, valueStart, valueEnd, version, ttlMs }) => {
+  return ({ found, bytes, valueStart, valueEnd, version, ttlMs }) => {
     if (!found) return reader.missing(0);
     const stored = bytes.subarray(valueStart, valueEnd);
     if (!hasEnvelope(stored) || options?.as === 'raw') return reader.bare(stored, version, ttlMs || Infinity);
@@ -98,9 +122,7 @@ export function deferredCall<T, Later>(
         await Promise.all(entry.tags.map((tag) => checkTag(deps, markerKey(tag.name), tag, rest))),
       );
     });
-  });
-  call.withMeta = true;
-  return call;
+  };
 }
 
 /** Throws WRONG_TYPE for a corrupt envelope. */

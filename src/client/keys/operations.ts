@@ -32,7 +32,7 @@ import {
   type ReadOptions,
 } from '../client-options.js';
 import { errorOf, writeOperation } from '../connections/operation.js';
-import { lossyTextOf, encodeKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
+import { lossyTextOf, encodeCallKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
 import type { Applied, Entry, Written } from './key-client.js';
 
 export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;
@@ -41,7 +41,7 @@ const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
 export function readCall<T>(key: Key, options: ReadOptions | undefined, read: ReplyReader<T>): Call<T> {
-  const call = new Call(OperationKind.get, encodeKey(key), read);
+  const call = new Call(OperationKind.get, encodeCallKey(key), read);
   call.consistency = readConsistency(options?.consistency);
   call.maxStalenessMs = readMaxStaleness(options?.maxStaleness, call.consistency);
   return call;
@@ -85,7 +85,7 @@ export function setCall<T>(
   read: ReplyReader<T>,
   condition: CacheSetCondition = CacheSetCondition.none,
 ): Call<T> {
-  const call = new Call(OperationKind.set, encodeKey(key), read);
+  const call = new Call(OperationKind.set, encodeCallKey(key), read);
   call.value = encodeValue(value);
   call.condition = condition;
   setExpiry(call, expiry);
@@ -98,7 +98,7 @@ export function compareAndSetCall(
   value: string | Uint8Array,
   expiry?: ExpiryOptions,
 ): Call<Applied> {
-  const call = new Call(OperationKind.compareAndSet, encodeKey(key), readApplied);
+  const call = new Call(OperationKind.compareAndSet, encodeCallKey(key), readApplied);
   call.expectedVersion = readVersion(version);
   call.value = encodeValue(value);
   setExpiry(call, expiry);
@@ -106,13 +106,13 @@ export function compareAndSetCall(
 }
 
 export function compareAndDeleteCall(key: Key, version: number): Call<Applied> {
-  const call = new Call(OperationKind.compareAndDelete, encodeKey(key), readApplied);
+  const call = new Call(OperationKind.compareAndDelete, encodeCallKey(key), readApplied);
   call.expectedVersion = readVersion(version);
   return call;
 }
 
 export function deleteCall(key: Key): Call<boolean> {
-  return new Call(OperationKind.delete, encodeKey(key), readFound);
+  return new Call(OperationKind.delete, encodeCallKey(key), readFound);
 }
 
 export function readDelta(delta: unknown): number | bigint {
@@ -123,25 +123,26 @@ export function readDelta(delta: unknown): number | bigint {
 
 export function incrementCall(key: Key, given: unknown): Call<number | bigint> {
   const delta = readDelta(given);
-  const call = new Call(OperationKind.increment, encodeKey(key), (reply) => reply.number);
+  const call = new Call(OperationKind.increment, encodeCallKey(key), (reply) => reply.number);
   call.delta = delta;
   return call;
 }
 
 export function touchCall(key: Key, ttl: unknown): Call<boolean> {
-  const call = new Call(OperationKind.touch, encodeKey(key), readFound);
+  const call = new Call(OperationKind.touch, encodeCallKey(key), readFound);
   call.expiryKind = CacheExpiryKind.ttl;
   call.expiryMs = parseDuration('ttl', ttl);
   return call;
 }
 
 export function persistCall(key: Key): Call<boolean> {
-  return new Call(OperationKind.persist, encodeKey(key), (reply) => reply.applied);
+  return new Call(OperationKind.persist, encodeCallKey(key), (reply) => reply.applied);
 }
 
 function setExpiry(call: Call<unknown>, options: ExpiryOptions | undefined): void {
   if (options === undefined) return;
   const { ttl, expireAt, keepTtl } = options;
+  if (ttl === undefined && expireAt === undefined && keepTtl === undefined) return;
   const given: string[] = [];
   if (ttl !== undefined) given.push('ttl');
   if (expireAt !== undefined) given.push('expireAt');

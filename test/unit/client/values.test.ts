@@ -37,6 +37,19 @@ describe('values', () => {
     expect(await after(world, client.get('k', { as: 'bytes' }))).toEqual(new TextEncoder().encode(stored));
   });
 
+  it('are copied when the call is made, and come back in buffers of their own', async () => {
+    const { world, client } = await oneShard();
+    const source = new Uint8Array(1200);
+    const values = Array.from({ length: 120 }, (_, i) => new Uint8Array(10 * i).fill(i));
+    const writes = values.map(({ length }, i) =>
+      client.set(`k${i}`, source.fill(i).subarray(0, length), { as: 'bytes' }),
+    );
+    await after(world, Promise.all(writes));
+    const read = await after(world, Promise.all(values.map((_, i) => client.get(`k${i}`, { as: 'bytes' }))));
+    expect(read).toEqual(values);
+    expect(read?.map((value) => value?.buffer.byteLength)).toEqual(values.map(({ length }) => length));
+  });
+
   it('come back as JSON when asked, or with WRONG_TYPE', async () => {
     const { world, client } = await oneShard();
     await after(world, client.set('k', { deep: [1] }, { as: 'json' }));
