@@ -90,6 +90,8 @@ export interface PeerNetwork {
   sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean;
   /** Returns how many `sendLarge` frames are still queued, and would be overtaken by a frame from `send`. */
   largeFramesQueued(to: NodeId): number;
+  /** Writes the queued frames now. Otherwise, they are written when the current event has been handled. */
+  flush?(): void;
   stop(done: () => void): void;
 }
 

@@ -1,8 +1,7 @@
 /**
- * One TCP connection between two nodes, from the first byte of the handshake until it closes. Frames flow in one
- * direction, from the node that opened the connection. The node that accepted it sends only keep-alives and its
- * handshake reply (the welcome). Malformed data closes only this connection. The connection reports events to its
- * owner, which manages the links (network.ts).
+ * One TCP connection between two nodes, from the first byte of the handshake until it closes. Malformed data closes
+ * only this connection. The connection reports events to its owner, which manages the links and decides which
+ * connection carries a node's frames (network.ts).
  */
 import type { Socket } from 'node:net';
 import { assert, ByteWriter, copyBytes, EMPTY_BYTES, type Counter, type MonoMs } from '../../base/index.js';
@@ -30,6 +29,8 @@ export interface ConnectionOwner {
   /** Called whenever data arrives on an open connection. */
   onPiece(connection: PeerConnection): void;
   onFrame(connection: PeerConnection, frame: Uint8Array, isForward: boolean): void;
+  /** Called for a `PieceKind.move`. */
+  onMove(connection: PeerConnection): void;
   onProgress(connection: PeerConnection): void;
   /** If malformed data closed the connection, `malformed` describes the problem. */
   onClosed(connection: PeerConnection, malformed: string | null): void;
@@ -58,8 +59,8 @@ export class PeerConnection {
   wasRefused = false;
   /** Why either side's certificate was rejected, or '' if neither was. */
   tlsProblem = '';
-  /** The other side hasn't been authenticated yet, so nothing is sent or read. */
-  private isHeld = true;
+  /** Nothing is sent until the other side is authenticated, or while a move to this connection is unconfirmed. */
+  isHeld = true;
 
   constructor(
     private readonly socket: Socket,
@@ -127,6 +128,11 @@ export class PeerConnection {
     this.flush();
   }
 
+  sendMove(): void {
+    this.outbox.addPiece(PieceKind.move, EMPTY_BYTES);
+    this.flush();
+  }
+
   /** Closes once everything queued has been sent, so that the other side can read why it was rejected. */
   endAfterFlush(): void {
     this.socket.end();
@@ -163,6 +169,7 @@ export class PeerConnection {
     if (this.closed) return false;
     if (kind === PieceKind.whole || kind === PieceKind.wholeForward)
       this.owner.onFrame(this, payload, kind === PieceKind.wholeForward);
+    else if (kind === PieceKind.move) this.owner.onMove(this);
     else if ((kind === PieceKind.welcome) === this.outgoing) this.owner.onHandshake(this, payload);
     else throw new MalformedFrame('a handshake from the wrong side');
     return !this.closed;

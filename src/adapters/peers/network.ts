@@ -114,7 +114,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   private cancelHousekeeping: CancelTimer | null = null;
   private lastHousekeepingMs: MonoMs = 0;
   private readonly warnedAtMs = new Map<string, MonoMs>();
-  private readonly counts: PeerCounters;
+  readonly counts: PeerCounters;
 
   constructor(options: TcpPeersOptions) {
     this.clock = options.clock;
@@ -277,22 +277,16 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     }
     // Set by the hello. The peer is unknown until then.
     let link: PeerLink | null = null;
-    const accepted = new PeerConnection(socket, false, false, this.connectionDeps, {
+    const accepted = new PeerConnection(socket, false, true, this.connectionDeps, {
       onHandshake: (connection, payload) => {
         link = this.onHello(connection, payload);
       },
       onPiece: () => {
         if (link) this.handlers.onHeard(link.node);
       },
-      onFrame: (_, frame, isForward) => {
-        if (!link) return;
-        if (isForward && link.channel === 'bulk')
-          throw new MalformedFrame('a forward frame on the bulk link');
-        const channel = isForward ? 'forward' : link.channel;
-        this.counts.received[channel].inc();
-        this.handlers.onFrame(link.node, channel, frame);
-      },
-      onProgress: () => undefined,
+      onFrame: (connection, frame, isForward) => link?.onFrame(connection, frame, isForward),
+      onMove: (connection) => link?.onMove(connection),
+      onProgress: (connection) => link?.onProgress(connection),
       onClosed: (connection, malformed) => {
         this.unidentified.delete(connection);
         if (link) link.onClosed(connection, malformed);
@@ -359,10 +353,12 @@ class TcpPeers implements PeerNetwork, LinkDeps {
         }
       } else if (!stalled && now - connection.sinceMs >= HANDSHAKE_MS) connection.fail(null);
     }
+    for (const [shared] of this.links.values()) shared.moveIfDue(now);
   }
 
-  private flush(): void {
+  flush(): void {
     const { dirty } = this;
+    if (dirty.length === 0) return;
     this.dirty = [];
     for (const connection of dirty) connection.flush();
   }
@@ -468,7 +464,7 @@ const BACKOFF_MS_MAX = 1000;
  */
 const ABSENT_BACKOFF_RATIO = 1 / 10;
 const ABSENT_BACKOFF_MS_MAX = 10_000;
-/** The backoff resets after a link has been up for this long. */
+/** After a link has been up for this long, its backoff resets, and its frames move to one connection. */
 const STABLE_MS = 1000;
 
 /**
@@ -490,6 +486,7 @@ export interface LinkDeps {
   readonly entropy: Entropy;
   readonly guard: HandshakeGuard;
   readonly handlers: PeerHandlers;
+  readonly counts: Pick<PeerCounters, 'received'>;
   /** Null for plaintext. */
   readonly tls: PeerTls | null;
   readonly authenticator: SocketAuthenticator | null;
@@ -528,6 +525,9 @@ export interface LinkDeps {
  * If the outgoing connection can't be opened, the incoming one stays. While there is an incoming connection, frames are
  * queued even before the outgoing one is open. Otherwise, the response to the other node's first request would be
  * dropped.
+ *
+ * On a stable `raft` link, the node with the higher id moves its frames to its incoming connection, so that TCP's
+ * acknowledgments travel with the responses (docs/decisions/0141-fewer-packets.md).
  */
 class PeerLink {
   private out: PeerConnection | null = null;
@@ -535,6 +535,8 @@ class PeerLink {
   /** `out` was accepted, and `onLinkUp` was called. */
   private up = false;
   private upSinceMs = 0;
+  /** Whose frames have moved to the connection that the other one opened. Only set while the link is up. */
+  private moved: 'none' | 'own' | 'peer' = 'none';
   /** Whether to reopen a broken connection. Set once there is something to send or the other side connects. */
   private isKeptOpen = false;
   /** Frames were queued before the outgoing connection was accepted. */
@@ -564,13 +566,18 @@ class PeerLink {
     this.dialer = new PeerDialer(deps.tls);
   }
 
+  /** The connection that carries this node's frames. */
+  private get sender(): PeerConnection | null {
+    return this.moved === 'own' ? this.incoming : this.out;
+  }
+
   /** Bytes waiting to be sent. */
   get queuedBytes(): number {
-    return this.out?.outbox.bytes ?? 0;
+    return this.sender?.outbox.bytes ?? 0;
   }
 
   get largeFramesQueued(): number {
-    return this.out?.outbox.bodyFrames ?? 0;
+    return this.sender?.outbox.bodyFrames ?? 0;
   }
 
   /** When data was last received, or 0 if there is no connection. */
@@ -593,12 +600,12 @@ class PeerLink {
 
   /** With `body`, this behaves like `PeerNetwork.sendLarge`. */
   send(channel: PeerChannel, frame: Uint8Array, body: Uint8Array | null = null): boolean {
-    const { out } = this;
-    if (out === null || !(this.up || this.incoming !== null)) {
+    const { sender } = this;
+    if (sender === null || !(this.up || this.incoming !== null)) {
       this.keepOpen();
       return false;
     }
-    const { outbox } = out;
+    const { outbox } = sender;
     const frameBytes = frame.length + (body?.length ?? 0);
     if (frameBytes > this.deps.connectionDeps.frameBytesMax) {
       this.deps.tooLarge(this, frameBytes);
@@ -613,9 +620,49 @@ class PeerLink {
     if (body !== null) outbox.addWithBody(frame, body);
     else if (channel === 'forward') outbox.addForward(frame);
     else outbox.add(frame);
-    if (this.up) this.deps.markDirty(out);
+    if (this.up) this.deps.markDirty(sender);
     else this.hasEarlyFrames = true;
     return true;
+  }
+
+  onFrame(connection: PeerConnection, frame: Uint8Array, isForward: boolean): void {
+    if (connection.outgoing !== (this.moved === 'peer'))
+      throw new MalformedFrame('a frame on the wrong connection');
+    if (isForward && this.channel === 'bulk') throw new MalformedFrame('a forward frame on the bulk link');
+    const channel = isForward ? 'forward' : this.channel;
+    this.deps.counts.received[channel].inc();
+    this.deps.handlers.onFrame(this.node, channel, frame);
+  }
+
+  /**
+   * Moves this node's frames to the incoming connection. They wait there until the peer confirms the move, which shows
+   * that it has received all earlier frames.
+   */
+  moveIfDue(nowMs: MonoMs): void {
+    const { out, incoming } = this;
+    if (this.moved !== 'none' || !this.up || out === null || incoming === null) return;
+    if (this.deps.guard.self.nodeId < this.node) return;
+    if (nowMs - Math.max(this.upSinceMs, incoming.sinceMs) < STABLE_MS) return;
+    // The move must not overtake a large frame, and a write that completes would send the waiting frames.
+    if (out.outbox.bytes > 0 || incoming.outbox.bytes > 0) return;
+    this.moved = 'own';
+    incoming.isHeld = true;
+    out.sendMove();
+  }
+
+  /** Handles the peer's move, or its confirmation of this node's move. */
+  onMove(connection: PeerConnection): void {
+    const { incoming } = this;
+    const mayPeerMove = this.channel === 'raft' && this.node > this.deps.guard.self.nodeId;
+    if (connection === this.out && this.moved === 'own' && incoming !== null) {
+      incoming.isHeld = false;
+      incoming.flush();
+    } else if (connection !== incoming || this.moved !== 'none' || !mayPeerMove) {
+      throw new MalformedFrame('an unexpected move');
+    } else if (this.up) {
+      this.moved = 'peer';
+      connection.sendMove();
+    } else connection.fail(null); // the connection that the peer has chosen may be lost
   }
 
   /** Takes ownership of an accepted incoming connection. */
@@ -672,7 +719,7 @@ class PeerLink {
   }
 
   onProgress(connection: PeerConnection): void {
-    if (this.fullChannels.size === 0 || connection !== this.out) return;
+    if (this.fullChannels.size === 0 || connection !== this.sender) return;
     for (const channel of [...this.fullChannels]) {
       const { outbox } = connection;
       const bytes = queuedBytesOf(outbox, channel) + (channel === 'raft' ? outbox.bodyBytes : 0);
@@ -716,9 +763,8 @@ class PeerLink {
     const connection = new PeerConnection(socket, true, this.channel === 'raft', deps.connectionDeps, {
       onHandshake: (c, payload) => this.onWelcome(c, payload),
       onPiece: () => deps.handlers.onHeard(this.node),
-      onFrame: () => {
-        throw new MalformedFrame('a frame from the node that accepted the connection');
-      },
+      onFrame: (c, frame, isForward) => this.onFrame(c, frame, isForward),
+      onMove: (c) => this.onMove(c),
       onProgress: (c) => this.onProgress(c),
       onClosed: (c, malformed) => this.onClosed(c, malformed),
     });
@@ -756,6 +802,7 @@ class PeerLink {
   private breakLink(): void {
     const wasUp = this.up;
     this.up = false;
+    this.moved = 'none';
     this.dropIncoming();
     if (!wasUp) return;
     if (this.deps.clock.monoMs() - this.upSinceMs >= STABLE_MS) this.attempts = 0;

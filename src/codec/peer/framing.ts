@@ -29,6 +29,8 @@ export const PieceKind = {
   more: 6,
   wholeForward: 7,
   firstForward: 8,
+  /** Moves the sender's frames to the link's other connection, or confirms that move. */
+  move: 9,
 } as const;
 export type PieceKind = (typeof PieceKind)[keyof typeof PieceKind];
 
@@ -105,8 +107,8 @@ export interface FrameSink {
   /** A piece of any kind arrived, which shows that the sender is alive. Called before `onFrame`. */
   onPiece(): void;
   /**
-   * Receives a complete frame, hello or welcome. The bytes are valid only during the call. Return false to stop the
-   * parser permanently.
+   * Receives a complete frame, hello, welcome or move. The bytes are valid only during the call. Return false to stop
+   * the parser permanently.
    */
   onFrame(kind: PieceKind, frame: Uint8Array): boolean;
 }
@@ -184,6 +186,7 @@ export class FrameParser {
       case PieceKind.welcome:
         return !this.open;
       case PieceKind.keepAlive:
+      case PieceKind.move:
       case PieceKind.whole:
       case PieceKind.wholeForward:
         return this.open;

@@ -303,3 +303,48 @@ it('E157 looks the name of a peer up with each dial', async (context) => {
   expect(lookup).toHaveBeenCalledTimes(2);
   lookup.mockRestore();
 });
+
+describe('moving frames to one connection', () => {
+  it('keeps their order although the old connection is slower, and starts over after a break', async () => {
+    const [low, high] = [await peer(1, { speed: 2 }), await peer(2, { speed: 2 })];
+    const relay = await SlowRelay.start(low.address);
+    relays.push(relay);
+    relay.rate = 100;
+    low.network.setAddress(2, high.address);
+    high.network.setAddress(1, relay.address);
+    for (const times of [1, 2]) {
+      await up(high, 1, 'forward', times);
+      relay.passedBytes = low.frames.length = 0;
+      const sent: number[] = [];
+      const received = (): number[] => low.frames.filter((length) => length > 0);
+      await realWorld.until('frames bypass the relay', () => {
+        const length = 200 + sent.length;
+        expect(high.network.send(1, 'forward', new Uint8Array(length))).toBe(true);
+        sent.push(length);
+        return received().reduce((sum, each) => sum + each, 0) > relay.passedBytes;
+      });
+      high.network.send(1, 'forward', new Uint8Array(MIB));
+      await realWorld.until('the last frame', () => low.frames.includes(MIB));
+      expect(received()).toEqual([...sent, MIB]);
+      low.network.send(2, 'raft', new Uint8Array(times));
+      await realWorld.until('the response', () => high.frames.includes(times));
+
+      relay.cut();
+      const isDown = ({ events }: TestPeer): boolean =>
+        events.filter((each) => /^down . forward/.test(each)).length >= times;
+      await realWorld.until('both report the break', () => isDown(low) && isDown(high));
+    }
+    expect([...low.warnings, ...high.warnings]).toEqual([]);
+  });
+
+  it.each([
+    ['from the node with the lower id', 1, 1],
+    ['on a link that is not up', 3, 0],
+  ])('a move %s closes the connection', async (_what, id, warningCount) => {
+    const node = await peer(2);
+    const pieces = [piece(PieceKind.move, new Uint8Array(0)), piece(PieceKind.whole, Uint8Array.of(1))];
+    await connectRaw(node.address, concat(hello(id, 'raft', 2), ...pieces));
+    expect(node.frames).toEqual([]);
+    expect(node.warnings).toHaveLength(warningCount);
+  });
+});
