@@ -3,13 +3,21 @@ import { createHash, scrypt } from 'node:crypto';
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import type { Crc32, CreateSha1, PasswordHasher } from '../ports/index.js';
 
+/** Up to this length, a loop costs less than the call into zlib. Most Raft frames without entries are this short. */
+const LOOP_CRC_BYTES_MAX = 128;
+const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => ~zlibCrc32(Uint8Array.of(byte), 0xffffffff));
+
 /**
- * zlib's native CRC-32, which runs at several GB/s.
- *
- * For an empty array, this returns the seed without calling zlib. zlib may treat an empty array as the start of a new
- * checksum, and return 0 regardless of the seed.
+ * zlib's CRC-32. An empty array must not reach zlib, which may treat it as the start of a new checksum, and return 0
+ * regardless of the seed.
  */
-export const crc32: Crc32 = (bytes, seed = 0) => (bytes.length === 0 ? seed >>> 0 : zlibCrc32(bytes, seed));
+export const crc32: Crc32 = (bytes, seed = 0) => {
+  if (bytes.length > LOOP_CRC_BYTES_MAX) return zlibCrc32(bytes, seed);
+  let crc = ~seed;
+  for (let i = 0; i < bytes.length; i++)
+    crc = (crc >>> 8) ^ (CRC_TABLE[(crc ^ (bytes[i] as number)) & 0xff] as number);
+  return ~crc >>> 0;
+};
 
 /** SHA-1 from `node:crypto`. */
 export const createSha1: CreateSha1 = () => createHash('sha1');

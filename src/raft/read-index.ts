@@ -143,7 +143,7 @@ function confirmRounds(state: RaftState): void {
   const { configuration, reads, lease } = state;
   reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox.reads);
   for (const { read, index } of reads.replies) replyToRemote(state, read, index, true);
-  reads.replies.length = 0;
+  if (reads.replies.length > 0) reads.replies.length = 0;
   lease?.confirm(quorumNumber(configuration, state.promisedOf));
 }
 

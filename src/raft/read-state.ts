@@ -141,7 +141,7 @@ export class ReadRounds {
       for (const read of round.remotes) this.replies.push({ read, index: round.index });
       this.waiting -= round.contexts.length + round.remotes.length;
     }
-    if (count > 0) this.rounds.splice(0, count);
+    while (count-- > 0) this.rounds.shift();
     if (this.rounds.length === 0) this.retryDue = false;
   }
 

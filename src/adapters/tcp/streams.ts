@@ -91,7 +91,7 @@ class TcpStream implements ByteStream {
 
   attach(handler: StreamHandler): void {
     const { socket } = this;
-    readDirectly(socket, (bytes) => handler.onData(isBorrowed(bytes) ? slab.copy(bytes) : bytes));
+    readDirectly(socket, (bytes, isBorrowed) => handler.onData(isBorrowed ? slab.copy(bytes) : bytes));
     socket.on('drain', () => handler.onDrain());
     // A client that has half-closed its connection (`printf … | nc`) still gets its pending replies.
     socket.on('end', () => {
@@ -154,6 +154,8 @@ const { writeSync } = fs;
 
 /** All sockets read into this buffer, one at a time. */
 const received = new Uint8Array(64 * 1024);
+/** A view for each short length, so that most reads allocate none. */
+const shortViews = Array.from({ length: 512 }, (_, length) => received.subarray(0, length));
 
 interface TcpHandle {
   /** Negative on Windows. */
@@ -177,22 +179,20 @@ function handleOf(socket: Socket): TcpHandle | null {
   return isKnown && !('encrypted' in socket) ? (handle as TcpHandle) : null;
 }
 
-/** Whether the bytes are in the shared buffer, which the next read from any socket overwrites. */
-export function isBorrowed(bytes: Uint8Array): boolean {
-  return bytes.buffer === received.buffer;
-}
+/** `isBorrowed` means that the bytes are in the shared buffer, which the next read from any socket overwrites. */
+type OnData = (bytes: Uint8Array, isBorrowed: boolean) => void;
 
 /**
  * Calls `onData` with the data that the socket receives, in order, unless the socket is paused. The bytes may be valid
  * only during the call (see `isBorrowed`).
  */
-export function readDirectly(socket: Socket, onData: (bytes: Uint8Array) => void): void {
-  socket.on('data', (bytes) => onData(plainBytes(bytes)));
+export function readDirectly(socket: Socket, onData: OnData): void {
+  socket.on('data', (bytes) => onData(plainBytes(bytes), false));
   if (socket.connecting) socket.once('connect', () => takeOverReads(socket, onData));
   else takeOverReads(socket, onData);
 }
 
-function takeOverReads(socket: Socket, onData: (bytes: Uint8Array) => void): void {
+function takeOverReads(socket: Socket, onData: OnData): void {
   const handle = handleOf(socket);
   if (handle === null) return;
   const onEndOrError = handle.onread;
@@ -203,8 +203,9 @@ function takeOverReads(socket: Socket, onData: (bytes: Uint8Array) => void): voi
     if (length === 0) return onEndOrError.call(handle);
     totalBytes += length;
     if (socket.destroyed) return;
-    const bytes = received.subarray(0, length);
-    if (socket.readableFlowing === true && socket.readableLength === 0) onData(bytes);
+    const bytes =
+      length < shortViews.length ? (shortViews[length] as Uint8Array) : received.subarray(0, length);
+    if (socket.readableFlowing === true && socket.readableLength === 0) onData(bytes, true);
     else if (!socket.push(Buffer.from(bytes))) {
       // The stream's buffer is full. It resumes reading on its own.
       handle.reading = false;

@@ -1,4 +1,5 @@
 /** The clock, timers, entropy and process exit reasons. */
+import { crc32 as zlibCrc32 } from 'node:zlib';
 import { describe, expect, it, vi } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/hashes.js';
@@ -39,6 +40,13 @@ describe('crc32', () => {
     for (const empty of empties) {
       expect(crc32(empty)).toBe(0);
       for (const seed of [1, 6, 0xffff_ffff]) expect(crc32(empty, seed)).toBe(seed);
+    }
+  });
+
+  it('agrees with zlib for short and long inputs', () => {
+    for (let length = 1; length < 300; length++) {
+      const bytes = Uint8Array.from({ length }, (_, i) => i * 37 + length);
+      for (const seed of [0, 7, 0xffff_ffff]) expect(crc32(bytes, seed)).toBe(zlibCrc32(bytes, seed));
     }
   });
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { DirectWriter, isBorrowed, readDirectly } from '../../../../src/adapters/tcp/streams.js';
+import { DirectWriter, readDirectly } from '../../../../src/adapters/tcp/streams.js';
 import { skipWithout, systemHas } from '../../../support/platforms/features.js';
 import { seededBytes } from '../../../support/runner/test-seed.js';
 
@@ -26,7 +26,7 @@ it('this version of Node has the handle that direct reads and writes need', asyn
   skipWithout('file descriptors for sockets', context);
   const { accepted, opened } = await socketPair();
   const read = new Promise((resolve) =>
-    readDirectly(accepted, (bytes) => resolve([[...bytes], isBorrowed(bytes)])),
+    readDirectly(accepted, (bytes, isBorrowed) => resolve([[...bytes], isBorrowed])),
   );
   expect(new DirectWriter(opened).write(Uint8Array.of(1, 2, 3), 2)).toBe(2);
   expect(await read).toEqual([[1, 2], true]);
