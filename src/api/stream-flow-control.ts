@@ -181,6 +181,8 @@ export class StreamFlowControl {
  */
 const TURN_WORK_BYTES = 1024 * 1024;
 const COMMAND_WORK_BYTES = 1024;
+/** This much work may count against later turns, so that a lone command needs no turn just to reset the count. */
+const CARRIED_WORK_BYTES_MAX = 32 * 1024;
 /**
  * The fixed cost of work that is cheaper than a whole command, such as one step of EXEC or one operation in a gRPC
  * message.
@@ -282,8 +284,9 @@ export class StreamTurns {
 
   /** Counts a command of this size that is about to run. */
   addWork(bytes: number): void {
-    if (this.workBytes === 0) this.scheduleTurn();
     this.workBytes += COMMAND_WORK_BYTES + bytes;
+    if (this.workBytes > CARRIED_WORK_BYTES_MAX || this.deps.timers.afterEvent === undefined)
+      this.scheduleTurn();
   }
 
   /** Starts timing a run of commands or steps. */
@@ -296,6 +299,7 @@ export class StreamTurns {
     const nowMs = this.deps.clock.monoMs();
     this.workMs += nowMs - this.timedUpToMs;
     this.timedUpToMs = nowMs;
+    this.scheduleTurn();
   }
 
   /** Counts a finished step of this size, and its time. */
@@ -306,7 +310,7 @@ export class StreamTurns {
 
   /** Like `addStep`, but doesn't read the clock. The next `addTime` counts the step's time. */
   addQuickStep(bytes: number): void {
-    if (this.workBytes === 0) this.scheduleTurn();
+    this.scheduleTurn();
     this.workBytes += STEP_WORK_BYTES + bytes;
   }
 

@@ -266,7 +266,7 @@ export class Host implements ReplicaHost {
     if (this.turns.isStopped) return;
     this.inbox.onFrame(from, frame);
     // A plain heartbeat from a node that is already known to be up doesn't need a turn.
-    if (this.inbox.needsTurn || this.quiescence.liveness.hasEvents) this.turns.scheduleAfterFrame();
+    if (this.inbox.needsTurn || this.quiescence.liveness.hasEvents) this.turns.scheduleEarly();
   }
 
   private onHeader(from: NodeId, header: RaftFrameHeader): void {
@@ -384,7 +384,7 @@ export class Host implements ReplicaHost {
 
   /**
    * Calls `run` at the end of the current or next turn. Frames that `run` sends share socket writes with the turn's
-   * Raft frames.
+   * Raft frames. Passing the same function again doesn't add a call, but shows that several requests share the turn.
    */
   atTurnEnd(run: () => void): void {
     this.turns.atTurnEnd(run);

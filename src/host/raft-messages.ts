@@ -208,7 +208,7 @@ interface PeerFrame {
 
 export interface OutboxDeps {
   readonly header: () => RaftFrameHeader;
-  readonly peers: Pick<PeerNetwork, 'send' | 'sendLarge' | 'largeFramesQueued'>;
+  readonly peers: Pick<PeerNetwork, 'send' | 'sendLarge' | 'largeFramesQueued' | 'flush'>;
   readonly onDropped: () => void;
 }
 
@@ -243,13 +243,15 @@ export class Outbox {
     this.begin(to, this.frameOf(to));
   }
 
-  flush(): void {
+  /** Queues the open frames. With `writesNow`, they don't wait for other frames to share their socket writes. */
+  flush(writesNow = false): void {
     if (this.pending.length === 0) return;
     for (const to of this.pending) {
       const frame = this.frames.get(to);
       if (frame !== undefined) this.finish(to, frame);
     }
     this.pending = [];
+    if (writesNow) this.deps.peers.flush?.();
   }
 
   private frameOf(to: NodeId): PeerFrame {

@@ -5,7 +5,7 @@
  *   1. Raft messages from peers are delivered to their replicas, and then ticks are processed.
  *   2. Submitted commands are proposed as log entries, and reads request a read index.
  *   3. Each replica's `Ready` is taken from its Raft core and processed.
- *   4. One frame is queued for each peer. The socket write happens after the turn.
+ *   4. One frame is sent to each peer. While commands are being forwarded, the socket write happens after the turn.
  *   5. One log write for all groups is started, unless one is already in flight.
  *   6. Committed entries are applied, and replies are sent.
  *   7. Forwarded commands and their replies join the frames from step 4, so that each peer needs one socket write.
@@ -34,6 +34,10 @@ import type { SnapshotTransfers } from './snapshot-transfers.js';
 const PROPOSED_BYTES_MAX = 1024 * 1024;
 const APPLY_MS_MAX = 8;
 const SHORT_TURN_MS = 0.5;
+/** Once this many turns in a row had a single request, requests stop waiting for others to share their turn. */
+const LONE_TURNS_MIN = 8;
+/** One in this many of those turns still waits, to find out whether requests have begun to arrive together. */
+const LONE_TURNS_PER_WAIT = 16;
 /** Snapshot transfers check their timeouts at this interval, in ticks. */
 const TICKS_PER_TRANSFER_TICK = 16;
 
@@ -66,6 +70,12 @@ export class TurnLoop {
   private isRunning = false;
   /** The last turn took less than `SHORT_TURN_MS`. */
   private wasShort = false;
+  /** How often the next turn has been asked for, which is about once per command. */
+  private requestCount = 0;
+  /** The number of turns with a single request since the last turn with several. */
+  private loneTurns = 0;
+  /** Until this tick, frames wait for the end of their turn, because `atTurnEnd` is likely to add more. */
+  private sharesWritesUntilTick = 0;
   private isTickDue = false;
   private tickCount = 0;
   private cancelTick: CancelTimer = () => undefined;
@@ -87,10 +97,11 @@ export class TurnLoop {
     for (const run of this.turnEndCallbacks.splice(0)) this.deps.timers.soon(run);
   }
 
-  /** Calls `run` at the end of the current turn, or of the next turn if none is running. */
+  /** Calls `run` at the end of the current turn, or of the next turn if none is running. See `Host.atTurnEnd`. */
   atTurnEnd(run: () => void): void {
     if (this.stopped) return this.deps.timers.soon(run);
-    this.turnEndCallbacks.push(run);
+    if (!this.turnEndCallbacks.includes(run)) this.turnEndCallbacks.push(run);
+    this.sharesWritesUntilTick = this.tickCount + 2;
     this.scheduleIfIdle();
   }
 
@@ -106,7 +117,8 @@ export class TurnLoop {
    */
   onWriteSubmitted(replica: Replica): void {
     this.addDirty(replica);
-    if (!this.deps.store.writing) this.scheduleIfIdle();
+    if (this.deps.store.writing) this.requestCount++;
+    else this.scheduleIfIdle();
   }
 
   private addDirty(replica: Replica): void {
@@ -117,7 +129,10 @@ export class TurnLoop {
 
   /** Schedules a turn, unless one is running. */
   scheduleIfIdle(): void {
-    if (!this.isRunning) this.schedule();
+    if (this.isRunning) return;
+    this.requestCount++;
+    if (this.loneTurns >= LONE_TURNS_MIN && this.loneTurns % LONE_TURNS_PER_WAIT !== 0) this.scheduleEarly();
+    else this.schedule();
   }
 
   /** Schedules the next turn. It runs after any input that is already waiting in the sockets has been read. */
@@ -128,11 +143,11 @@ export class TurnLoop {
   }
 
   /**
-   * Like `schedule`, but for a frame from a peer. While turns are short, the turn runs right after the frame is read,
-   * which saves one event loop iteration. After a longer turn, all sockets are read first, which produces larger
-   * batches and keeps any socket from starving.
+   * Like `schedule`, but for a frame from a peer or a lone request. While turns are short, the turn runs right after
+   * the current event, which saves one event loop iteration. After a longer turn, all sockets are read first, which
+   * produces larger batches and keeps any socket from starving.
    */
-  scheduleAfterFrame(): void {
+  scheduleEarly(): void {
     const { timers } = this.deps;
     if (this.isScheduled || this.stopped) return;
     this.isScheduled = true;
@@ -149,12 +164,14 @@ export class TurnLoop {
     if (this.stopped) return;
     assert(!this.isRunning, 'turns must not nest');
     this.isRunning = true;
+    this.loneTurns = this.requestCount > 1 ? 0 : this.loneTurns + this.requestCount;
+    this.requestCount = 0;
     const startMs = this.deps.clock.monoMs();
     this.stepMessages();
     this.countTick();
     this.proposeCommands();
     const visited = this.processReady();
-    this.deps.outbox.flush();
+    this.deps.outbox.flush(this.tickCount >= this.sharesWritesUntilTick);
     this.writeLog();
     this.applyCommitted(visited);
     this.wasShort = this.deps.clock.monoMs() - startMs < SHORT_TURN_MS;
@@ -371,7 +388,8 @@ export class PersistQueue {
 
   /** No write is in flight, and there is nothing to write. */
   onNothingToWrite(): void {
-    for (const run of this.open.callbacks.splice(0)) run();
+    const { callbacks } = this.open;
+    if (callbacks.length > 0) for (const run of callbacks.splice(0)) run();
   }
 
   onWriteStarted(): void {

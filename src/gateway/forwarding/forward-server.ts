@@ -192,7 +192,6 @@ const VIA_FACTOR = 2 ** 32;
 export class ForwardServer {
   /** Keyed by the node's ID plus `VIA_FACTOR` times the relay's ID. */
   private readonly replies = new Map<number, PeerReplies>();
-  private flushScheduled = false;
   private stopped = false;
 
   constructor(private readonly deps: ForwardServerDeps) {}
@@ -250,15 +249,10 @@ export class ForwardServer {
   }
 
   scheduleFlush(): void {
-    if (this.flushScheduled) return;
-    this.flushScheduled = true;
     this.deps.host.atTurnEnd(this.onTurnEnd);
   }
 
-  private readonly onTurnEnd = (): void => {
-    this.flushScheduled = false;
-    this.flush();
-  };
+  private readonly onTurnEnd = (): void => this.flush();
 
   flush(): void {
     for (const replies of this.replies.values()) replies.flush();

@@ -110,7 +110,6 @@ export class ShardForwarder {
   private readonly batches = new InFlightMap<number, Batch>();
   private readonly slab = new Slab();
   private nextNumber: number;
-  private flushScheduled = false;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly wholeResults: WholeResults;
   stopped = false;
@@ -168,8 +167,7 @@ export class ShardForwarder {
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);
     batch.pending++;
     if (deadline > batch.lastDeadlineMs) batch.lastDeadlineMs = deadline;
-    if (!this.flushScheduled) this.deps.host.atTurnEnd(this.onTurnEnd);
-    this.flushScheduled = true;
+    this.deps.host.atTurnEnd(this.onTurnEnd);
   }
 
   /**
@@ -185,10 +183,7 @@ export class ShardForwarder {
     this.flushOutbox(outbox, frame);
   }
 
-  private readonly onTurnEnd = (): void => {
-    this.flushScheduled = false;
-    this.flush();
-  };
+  private readonly onTurnEnd = (): void => this.flush();
 
   flush(): void {
     if (this.stopped) return;

@@ -52,7 +52,7 @@ interface Follower {
   sign: () => void;
 }
 
-function follower(): Follower {
+function follower(flush = (): void => undefined): Follower {
   const timers = new ManualTimers();
   const world = new LoopWorld();
   const host = new Host({
@@ -78,6 +78,7 @@ function follower(): Follower {
       send: () => true,
       sendLarge: () => true,
       largeFramesQueued: () => 0,
+      flush,
       stop: () => undefined,
     },
     observer: null,
@@ -251,4 +252,47 @@ test('E113 a frame starts no early turn while a tick is due, since other sockets
   expect(tick).toHaveBeenCalledTimes(0);
   timers.turn();
   expect(tick).toHaveBeenCalledTimes(1);
+});
+
+test.each(['local', 'forwarded'])(
+  'lone %s requests get early turns, until requests arrive together',
+  (kind) => {
+    const { timers, host, replica, endEvent } = followerWithEarlyTurns();
+    const send = vi.fn();
+    const countEarlyTurns = (iterations: number, requestsEach: number): number => {
+      let count = 0;
+      for (let i = 0; i < iterations; i++) {
+        for (let k = 0; k < requestsEach; k++) {
+          if (kind === 'local') host.markDirty(replica);
+          else host.atTurnEnd(send);
+          count += endEvent();
+        }
+        timers.turn();
+      }
+      return count;
+    };
+    expect(countEarlyTurns(20, 2)).toBe(0);
+    expect(send).toHaveBeenCalledTimes(kind === 'local' ? 0 : 20);
+    expect(countEarlyTurns(8, 1)).toBe(0);
+    expect(countEarlyTurns(32, 1)).toBe(30);
+    expect(countEarlyTurns(10, 64)).toBeLessThan(16);
+  },
+);
+
+test('frames are written during their turn, unless commands were recently forwarded', () => {
+  const flush = vi.fn();
+  const node = follower(flush);
+  const countEarlyWrites = (): number => {
+    flush.mockClear();
+    node.heartbeat();
+    node.timers.turn();
+    return flush.mock.calls.length;
+  };
+  expect(countEarlyWrites()).toBe(1);
+  node.host.atTurnEnd(() => undefined);
+  expect(countEarlyWrites()).toBe(0);
+  passTick(node);
+  expect(countEarlyWrites()).toBe(0);
+  passTick(node);
+  expect(countEarlyWrites()).toBe(1);
 });
