@@ -14,6 +14,7 @@ import {
   SLOT_MIGRATION_FAULTS,
   type SlotMigrationFault,
 } from './cluster/slot-migrations.js';
+import { callerAddress } from './cluster/links.js';
 import { losePackets } from './cluster/packet-loss.js';
 
 export const FAULTS = [
@@ -259,7 +260,10 @@ export class Nemesis {
         return end();
       }
       case 'loss': {
-        const end = await losePackets(cluster.peerPort(place), prng.pick(LOST_SHARES));
+        const end = await losePackets(cluster.peerPort(place), prng.pick(LOST_SHARES), {
+          fromAddress: callerAddress(place),
+          toPorts: this.places().map((each) => cluster.peerPort(each)),
+        });
         await sleep(prng.between(...CUT_MS));
         return end();
       }

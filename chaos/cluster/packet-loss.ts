@@ -1,6 +1,6 @@
 /**
- * Drops packets between nodes, which a proxy can't do. It adds an nftables rule for one port on the loopback device,
- * which requires root and the `nft` tool. A shell process owns the rule, and removes it on request or when the harness
+ * Drops packets between nodes, which a proxy can't do. It adds nftables rules for one node on the loopback device,
+ * which requires root and the `nft` tool. A shell process owns the rules, and removes them on request or when the harness
  * exits for any reason.
  */
 import { spawn, spawnSync } from 'node:child_process';
@@ -18,12 +18,31 @@ export function whyNoPacketLoss(): string | null {
   return status === 0 ? null : 'requires root';
 }
 
-/** Drops the given fraction of the packets to and from a port, until the returned function is called. */
-export async function losePackets(port: number, share: number): Promise<() => Promise<void>> {
+/** The connections that a node opens. Other clusters on this machine use the same address, but other ports. */
+interface Outgoing {
+  readonly fromAddress: string;
+  readonly toPorts: readonly number[];
+}
+
+/**
+ * Drops the given fraction of the packets to and from a node's port, until the returned function is called. `outgoing`
+ * loses packets too, because a link's frames may all travel on the connection that the node opened.
+ */
+export async function losePackets(
+  port: number,
+  share: number,
+  outgoing?: Outgoing,
+): Promise<() => Promise<void>> {
   const table = `quorate_chaos_${port}`;
-  const rule = (end: string): string =>
-    `iif lo tcp ${end} ${port} numgen random mod 1000 <= ${Math.round(share * 1000) - 1} drop`;
-  const rules = `table inet ${table} { chain in { type filter hook input priority 0; ${rule('sport')}; ${rule('dport')}; }; }`;
+  const matches = [`tcp sport ${port}`, `tcp dport ${port}`];
+  if (outgoing !== undefined) {
+    const { fromAddress, toPorts } = outgoing;
+    const ports = `{ ${toPorts.join(', ')} }`;
+    matches.push(`ip saddr ${fromAddress} tcp dport ${ports}`, `ip daddr ${fromAddress} tcp sport ${ports}`);
+  }
+  const rule = (match: string): string =>
+    `iif lo ${match} numgen random mod 1000 <= ${Math.round(share * 1000) - 1} drop`;
+  const rules = `table inet ${table} { chain in { type filter hook input priority 0; ${matches.map(rule).join('; ')}; }; }`;
   const shell = spawn('sh', ['-c', HOLD, 'sh', rules, table], { stdio: ['pipe', 'pipe', 'pipe'] });
   let errorOutput = '';
   shell.stderr.on('data', (bytes: Buffer) => (errorOutput += bytes.toString()));

@@ -23,3 +23,23 @@ it('packets are dropped only while the fault is active', async (context) => {
   await end();
   expect(String((await replied)[0])).toBe('here');
 });
+
+it("the connections that the node opens lose packets too, but other nodes' connections don't", async (context) => {
+  skipWithout('a Unix shell', context);
+  const reason = whyNoPacketLoss();
+  if (reason !== null) context.skip(`packets can't be lost here: ${reason}`);
+  const listen = async (): Promise<number> => {
+    const server = net.createServer((socket) => socket.end('here')).listen(0, '127.0.0.1');
+    onTestFinished(() => void server.close());
+    await once(server, 'listening');
+    return (server.address() as net.AddressInfo).port;
+  };
+  const [ownPort, port] = [await listen(), await listen()];
+  const end = await losePackets(ownPort, 1, { fromAddress: '127.0.1.1', toPorts: [ownPort, port] });
+  const client = net.connect({ host: '127.0.0.1', port, localAddress: '127.0.1.1' });
+  const replied = once(client, 'data');
+  await once(net.connect({ host: '127.0.0.1', port, localAddress: '127.0.1.2' }), 'data');
+  expect(client.connecting).toBe(true);
+  await end();
+  expect(String((await replied)[0])).toBe('here');
+});
