@@ -4,6 +4,7 @@
  * connection carries a node's frames (network.ts).
  */
 import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import { assert, ByteWriter, copyBytes, EMPTY_BYTES, type Counter, type MonoMs } from '../../base/index.js';
 import {
   encodeHello,
@@ -59,6 +60,8 @@ export class PeerConnection {
   wasRefused = false;
   /** Why either side's certificate was rejected, or '' if neither was. */
   tlsProblem = '';
+  /** The fingerprint of the other side's certificate, or '' without one. It is set when that side is authenticated. */
+  certificate = '';
   /** Nothing is sent until the other side is authenticated, or while a move to this connection is unconfirmed. */
   isHeld = true;
 
@@ -95,6 +98,7 @@ export class PeerConnection {
 
   /** Starts reading and sending. Until then, the socket belongs to TLS and the authenticator. */
   release(): void {
+    this.certificate = (this.socket as Partial<TLSSocket>).getPeerCertificate?.()?.fingerprint256 ?? '';
     this.isHeld = false;
     readDirectly(this.socket, (bytes) => this.onData(bytes));
     this.flush();

@@ -4,8 +4,8 @@
  * connections that go silent or don't complete their handshake.
  *
  * The raft and forward channels share a link, and the bulk channel has its own (docs/decisions/0100-shared-link.md).
- * Frames that are sent during one event loop callback (a turn) are collected. When the callback returns, they go out in
- * one write per connection.
+ * Frames that are sent during one event loop callback (a turn) are collected. They go out in one write per connection, when
+ * the callback returns or calls `flush`.
  */
 import type { Socket } from 'node:net';
 import {
@@ -642,6 +642,8 @@ class PeerLink {
     const { out, incoming } = this;
     if (this.moved !== 'none' || !this.up || out === null || incoming === null) return;
     if (this.deps.guard.self.nodeId < this.node) return;
+    // Only the outgoing connection's certificate was checked against the peer's host, and only one side may use TLS.
+    if (out.certificate !== incoming.certificate) return;
     if (nowMs - Math.max(this.upSinceMs, incoming.sinceMs) < STABLE_MS) return;
     // The move must not overtake a large frame, and a write that completes would send the waiting frames.
     if (out.outbox.bytes > 0 || incoming.outbox.bytes > 0) return;

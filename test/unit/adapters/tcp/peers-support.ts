@@ -23,6 +23,7 @@ export interface TestPeerOptions {
   /** How many times faster than real time the peer's clock and timers run. */
   readonly speed?: number;
   readonly port?: NodePort;
+  readonly tls?: NonNullable<Parameters<typeof createTcpPeers>[0]['tls']>;
 }
 
 function fastClock(speed: number): Clock {
@@ -48,6 +49,7 @@ export async function startPeer(id: NodeId, options: TestPeerOptions = {}): Prom
     timers: fastTimers(options.speed ?? 1),
     clock: fastClock(options.speed ?? 1),
     entropy: createSystemEntropy(),
+    ...(options.tls === undefined ? {} : { tls: options.tls }),
     ...(options.port === undefined ? {} : { port: options.port }),
     ...(options.frameBytesMax === undefined ? {} : { frameBytesMax: options.frameBytesMax }),
   });

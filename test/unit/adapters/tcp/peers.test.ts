@@ -14,8 +14,12 @@ import {
   PIECE_HEADER_BYTES,
   putPiece,
 } from '../../../../src/codec/index.js';
-import { ByteWriter, Prng } from '../../../../src/base/index.js';
+import { ByteWriter, Prng, MetricsRegistry } from '../../../../src/base/index.js';
 import { realWorld } from '../../../conformance/world.js';
+import { NodePort } from '../../../../src/adapters/peers/node-port.js';
+import { TlsAcceptor } from '../../../../src/adapters/tls/tls-acceptor.js';
+import { certificatesOf, TestAuthority } from '../../../support/certificates.js';
+import { silentLogger } from '../../../support/silent-logger.js';
 import { SlowRelay, startPeer, stopPeer, type TestPeer, type TestPeerOptions } from './peers-support.js';
 import { skipWithout } from '../../../support/platforms/features.js';
 
@@ -335,6 +339,40 @@ describe('moving frames to one connection', () => {
       await realWorld.until('both report the break', () => isDown(low) && isDown(high));
     }
     expect([...low.warnings, ...high.warnings]).toEqual([]);
+  });
+
+  it.each([true, false])('needs the same certificate on both connections (same: %s)', async (isSame) => {
+    const authority = await TestAuthority.create();
+    const certificates = certificatesOf(await authority.issue(['127.0.0.1']));
+    const other = certificatesOf(await authority.issue(['other.example']));
+    const acceptor = new TlsAcceptor({
+      listener: 'peer',
+      certificates,
+      isOptional: false,
+      clientAuth: 'require',
+      isForNodes: true,
+      metrics: new MetricsRegistry(),
+      logger: silentLogger,
+    });
+    const securePeer = (id: number, dialsWith: typeof certificates): Promise<TestPeer> => {
+      const port = new NodePort((serve) => acceptor.protect(serve));
+
+      return peer(id, { speed: 2, port, tls: { certificates: dialsWith, isOptional: false } });
+    };
+    const [low, high] = [
+      await securePeer(1, isSame ? certificates : other),
+      await securePeer(2, certificates),
+    ];
+    const relay = await SlowRelay.start(low.address);
+    relays.push(relay);
+    low.network.setAddress(2, high.address);
+    high.network.setAddress(1, relay.address);
+    await up(high, 1, 'forward');
+    const heard = high.heard();
+    await realWorld.until('several rounds of keep-alives', () => high.heard() >= heard + 8);
+    high.network.send(1, 'forward', new Uint8Array(MIB));
+    await realWorld.until('the frame', () => low.frames.includes(MIB));
+    expect(relay.passedBytes < MIB).toBe(isSame);
   });
 
   it.each([
