@@ -204,7 +204,8 @@ export class ClientQueue {
     if (!held.isAtomic) {
       const divided = (held.division = divide(request, origin, map));
       const isApart = typeof divided === 'string' ? divided === 'severalShards' : divided.pieces.length > 1;
-      held.isAtomic = isApart && origin.atomicity === 'cluster';
+      const needsAllPieces = typeof divided !== 'string' && divided.needsAllPieces === true;
+      held.isAtomic = isApart && (origin.atomicity === 'cluster' || needsAllPieces);
     }
     if (held.isAtomic) {
       this.heldFrom = HOLDS_ALL;

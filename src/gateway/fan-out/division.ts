@@ -414,7 +414,7 @@ export function divideTransaction(
       return piece;
     }),
     join: (results, joiner) => joinTransaction(results, groupOf, divisions, nested, joiner),
-    needsAllPieces: nested.some((each) => isSwap(each, origin)),
+    needsAllPieces: nested.some(({ command }) => command?.name === 'swapdb'),
   };
 }
 

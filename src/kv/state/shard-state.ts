@@ -715,9 +715,9 @@ export class ShardState {
   /** Exchanges the items of two databases. They keep their versions. */
   swap(a: number, b: number): void {
     if (a === b) return;
-    // A swap breaks any running slot migration attempt. Each shard applies SWAPDB separately, so keys could move
-    // between a shard that has swapped and one that hasn't yet. That couldn't be repaired, because a shard can't swap
-    // only the keys that it has taken over.
+    // A swap breaks any running slot migration attempt. The shards commit it at different moments, so keys could be
+    // copied between a shard that has swapped and one that hasn't yet. That couldn't be repaired, because a shard can't
+    // swap only the keys that it has taken over.
     this.slotMigration.isBroken ||= this.ownership.next !== null;
     const exchange = (): void => {
       this.databases.swap(a, b);

@@ -165,6 +165,7 @@ function isSealed(kv: Kv): boolean {
 class SlotMigrationWorld extends BackupWorld {
   constructor(
     seed: number,
+    shardCount = 2,
     private readonly kvs: Kv[] = [],
   ) {
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
@@ -172,7 +173,7 @@ class SlotMigrationWorld extends BackupWorld {
         kvs.push(args[0]);
         onKv?.(...args);
       });
-    super(2, seed, undefined, { createNode });
+    super(shardCount, seed, undefined, { createNode });
   }
 
   /** Returns right after the first replica has applied the seal, or has begun to copy. */
@@ -227,6 +228,39 @@ test.each(MOMENTS)(
     }
   },
 );
+
+function fastClientOf(world: BackupWorld): Client {
+  const [machine] = world.three;
+  world.restart(machine, { resp: machine.settings.resp.map((each) => ({ ...each, transactions: 'fast' })) });
+  const client = new Client(world, machine).send(['MSET', ...KEYS.flatMap((key) => [key, '1'])]);
+  world.stepUntil('the keys', 10_000, () => client.replies.length === 1);
+  return client;
+}
+
+test('with transactions=fast and one shard, a transaction with SWAPDB can watch keys', () => {
+  const world = new BackupWorld(1, 1);
+  const client = fastClientOf(world).send(
+    ['WATCH', '{a}1'],
+    ['MULTI'],
+    ['SWAPDB', '0', '1'],
+    ['EXEC'],
+    ['DBSIZE'],
+  );
+  world.stepUntil('the replies', 1000, () => client.replies.length === 6);
+  expect(client.replies.slice(-2)).toEqual(['[OK]', '0']);
+});
+
+test('with transactions=fast, a transaction with SWAPDB stays atomic if the only shard splits', () => {
+  const world = new SlotMigrationWorld(1, 1);
+  const client = fastClientOf(world);
+  world.begin({ ...REQUESTS.split, group: 1 });
+  // The script exceeds its budget, which rolls back the transaction.
+  const script = ['EVAL', "return string.rep('x', 2^30)", '1', '{a}1'];
+  client.send(['MULTI'], ['SWAPDB', '0', '1'], script, ['EXEC'], ['DBSIZE']);
+  world.finishSlotMigration();
+  world.stepUntil('the replies', 5000, () => client.replies.length === 6);
+  expect(client.replies.at(-1), client.replies.join()).toBe(String(KEYS.length));
+});
 
 test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a %s', (kind) => {
   const world = new SlotMigrationWorld(7);

@@ -336,7 +336,9 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** Makes the transaction run in this slot too. Watched keys need all of it to be atomic. */
   private include(slot: Slot): void {
     this.slot = this.slot === NO_SLOT ? slot : this.server.gateway.commonSlot(this.slot, slot);
-    if (this.slot === ACROSS_SHARDS && this.watched !== null && !this.routing.isAtomic)
-      this.rejection = SEVERAL_SHARDS;
+    if (this.slot !== ACROSS_SHARDS || this.watched === null || this.routing.isAtomic) return;
+    // SWAPDB asks for all shards, even if there is only one.
+    if (this.server.directory.map().shards.length === 1) this.slot = 0;
+    else this.rejection = SEVERAL_SHARDS;
   }
 }
