@@ -154,6 +154,19 @@ test.each([1, 2])('E386 concurrent swaps that share a database run in one order 
     );
 });
 
+test('a blocked client gets the element that SWAPDB brings, before a command that is pipelined behind the swap', () => {
+  const world = new BackupWorld(4, 3);
+  for (const machine of world.three) {
+    for (const removal of ['SWAPDB 0 1', 'LPOP l', 'DEL l a b']) {
+      world.ask(['SELECT', '1'], ['RPUSH', 'l', 'job']);
+      const blocked = sendRedis(world, machine, [['BLPOP', 'l', '2']]);
+      world.run(200);
+      sendRedis(world, machine, [['SWAPDB', '0', '1'], removal.split(' ')])();
+      expect(blocked().join()).toContain('job');
+    }
+  }
+});
+
 test('E382 a transaction with SWAPDB swaps in all shards or in none, even with transactions=fast', () => {
   const world = new BackupWorld(4, 3);
   const [machine] = world.three;

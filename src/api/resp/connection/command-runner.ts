@@ -100,7 +100,7 @@ export interface CommandSource {
 /**
  * What the connection's next command waits for:
  * - `pause`: the end of a CLIENT PAUSE.
- * - `otherNodes`: the queries that `NodeCommand.prepare` or `keepsMessageOrder` sent for it.
+ * - `otherNodes`: the queries that `NodeCommand.prepare` or `keepsMessageOrder` sent for it, or the commit of a SWAPDB.
  * - `earlierReads`: the replies that a write must not overtake (`mustWait`).
  * - `memory`: room in the node's memory for clients, for a read that can't be resent.
  * - `buffer`: the buffer that a large command or transaction is copied to.
@@ -155,6 +155,8 @@ export class CommandRunner
   /** The size of the buffer that the next command is waiting for, or 0. */
   awaitedBufferBytes = 0;
   private waitingFor: WaitReason = 'nothing';
+  /** Whether the previous command was SWAPDB. */
+  private followsSwap = false;
   /** True if the next command was requeued in the parser, because it had to wait. */
   private isRetry = false;
   /** True if that command has been prepared (`NodeCommand.prepare`). */
@@ -287,6 +289,7 @@ export class CommandRunner
     if (client.wantedReplies !== 'on' && !this.isRetry) client.endSkip();
     this.waitingFor = 'nothing';
     this.isRetry = this.isPrepared = this.wasPassedOn = false;
+    if (this.followsSwap && !this.hasSwapFinished()) return;
     this.commandIndex = findCommandIndex(args);
     const spec = server.commands[this.commandIndex];
     const node = spec?.node;
@@ -444,14 +447,29 @@ export class CommandRunner
     if (!server.shardMessages.hasBacklog && !queue.isFinishing) leaders.delete(server.directory.nodeId);
     if (leaders.size === 0 && !queue.isFinishing) return true;
     const sync = (leader: NodeId, done: () => void): void => server.shardMessages.sync(leader, 0, done);
-    const resume = (): void => {
-      this.waitingFor = 'nothing';
-      if (!this.isClosed) this.source.onReply();
-    };
     // A shard sends the messages of a cross-shard request when it applies the request, which may be after the reply.
-    queue.afterFinishing(() => gather([...leaders], sync, resume));
+    queue.afterFinishing(() => gather([...leaders], sync, () => this.endWait()));
     this.retryAfter('otherNodes');
     return false;
+  }
+
+  /**
+   * Requeues the command until every shard has applied the swap before it. The command could otherwise remove the elements
+   * that the swap brings to a blocked client.
+   */
+  private hasSwapFinished(): boolean {
+    this.followsSwap = this.replies.count > 0 || this.queue.isFinishing;
+    if (this.replies.count > 0) this.retryAfter('allReplies');
+    else if (this.followsSwap) {
+      this.retryAfter('otherNodes');
+      this.queue.afterFinishing(() => this.endWait());
+    }
+    return !this.followsSwap;
+  }
+
+  private endWait(): void {
+    this.waitingFor = 'nothing';
+    if (!this.isClosed) this.source.onReply();
   }
 
   /** Rejects the command. If it is part of a transaction, the whole transaction will fail. */
@@ -648,6 +666,7 @@ export class CommandRunner
     putDatabase(scratch.buffer, 0, this.client.database);
     allowSlices(scratch.buffer, 0);
     const sequence = this.addCommand(keys, scratch.length);
+    this.followsSwap = slot === ACROSS_SHARDS && keys === 0;
     if (script !== undefined) this.observer.onScriptSent(sequence, script);
     this.replies.keepCommand(sequence, slot, scratch);
     const { tracking } = this.client;
