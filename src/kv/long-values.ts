@@ -18,11 +18,6 @@ export const LONG_VALUE_BYTES = 1024 * 1024;
 const SHORT_RESULT_BYTES_MAX = 4 * 1024 * 1024;
 /** More than a request adds to its result in one slice, apart from long values. */
 const HEADROOM_BYTES = 3 * 1024 * 1024;
-/**
- * The C library maps a buffer of this size separately. It may take a smaller one from its heap and zero all of it, and the
- * unused part would then take memory too, without counting toward the node's memory for clients.
- */
-const MAPPED_BYTES_MIN = 32 * 1024 * 1024;
 
 /** Counts uncharged work on this many bytes toward the current slice, and returns whether to pause. */
 export function shouldPauseAfter(work: WorkBudget, bytes: number): boolean {
@@ -61,6 +56,17 @@ export function* appendInPieces(work: WorkBudget, w: ByteWriter, source: Uint8Ar
   yield* forEachPiece(work, 0, source.length, (from, to) => w.bytes(source, from, to));
 }
 
+/**
+ * Like `appendInPieces`, if `source` is nearly all of a request's result. Its buffer gets no headroom. The C library may zero
+ * the unused part of a buffer, which would then take memory without counting toward the node's memory for clients.
+ */
+export function* appendOnlyValue(work: WorkBudget, w: ByteWriter, source: Uint8Array): Pausable<void> {
+  w.reserve(source.length);
+  // The length grows only at the end, so that `needsRoom` stays false during the pauses.
+  yield* copyInPieces(work, w.buffer, w.length, source);
+  w.length += source.length;
+}
+
 /** Whether a long result could outgrow its buffer within one slice, once it has `count` more bytes. */
 export function needsRoom(w: ByteWriter, count = 0): boolean {
   const length = w.length + count;
@@ -69,7 +75,7 @@ export function needsRoom(w: ByteWriter, count = 0): boolean {
 
 /**
  * An element is appended in one piece. It may make the buffer grow only if the result so far is shorter than the element.
- * The unused part of a buffer takes no memory.
+ * The unused part of a buffer usually takes no memory.
  */
 function headroomOf(length: number): number {
   return HEADROOM_BYTES + Math.min(length, RESULT_BYTES_MAX);
@@ -78,11 +84,7 @@ function headroomOf(length: number): number {
 /** Moves the writer to a larger buffer. Nothing may be written meanwhile. */
 export function* makeRoom(work: WorkBudget, w: ByteWriter, count = 0): Pausable<void> {
   const buffer = new Uint8Array(
-    Math.max(
-      MAPPED_BYTES_MIN,
-      2 * w.buffer.length,
-      w.length + count + headroomOf(w.length + count) + PIECE_BYTES,
-    ),
+    Math.max(2 * w.buffer.length, w.length + count + headroomOf(w.length + count) + PIECE_BYTES),
   );
   yield* copyInPieces(work, buffer, 0, w.view());
   w.buffer = buffer;

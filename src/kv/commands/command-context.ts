@@ -50,7 +50,7 @@ import {
 import { PACKED_COUNT_MAX } from '../types/records.js';
 import { UsedKeys } from '../state/used-keys.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
-import { appendInPieces, copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
+import { appendInPieces, appendOnlyValue, copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 
 /** The largest scratch buffer that is kept between commands. It is small, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
@@ -202,6 +202,8 @@ export class CommandContext implements CollectionHost {
   builtBytes = 0;
   /** Whether the request has `HeaderFlag.sliced`. */
   isSliced = false;
+  /** Whether the whole request is one command on one key. */
+  hasOneKey = false;
   /** Set if the running command is a read whose result may be streamed. The command may clear it. */
   streams: ResultStreamer | null = null;
   /** In the context of a scratch state (transactions/remote-keys.ts), the context of the shard's own state. */
@@ -242,7 +244,7 @@ export class CommandContext implements CollectionHost {
     this.out = out;
     this.versionBefore = this.state.lastVersion;
     this.script = this.streams = null;
-    this.isSliced = false;
+    this.isSliced = this.hasOneKey = false;
     this.largeScratch = null;
     this.state.isDraining = false;
     // The replica's own ticks may coincide with the shard's, so they need another salt.
@@ -430,7 +432,8 @@ export class CommandContext implements CollectionHost {
     if (to - from <= LONG_VALUE_BYTES) return putBytes(out, valueBytes, valueStart + from, valueStart + to);
     out.u8(Tag.bytes);
     out.u32(to - from);
-    return appendInPieces(work, out, valueBytes.subarray(valueStart + from, valueStart + to));
+    const append = this.hasOneKey && out.length < LONG_VALUE_BYTES ? appendOnlyValue : appendInPieces;
+    return append(work, out, valueBytes.subarray(valueStart + from, valueStart + to));
   }
 
   deleteFound(): void {

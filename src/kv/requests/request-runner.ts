@@ -363,6 +363,7 @@ export class RequestRunner {
       putArray(this.out, 2);
     } else if (op === Op.callRead && context.isSliced) streams = this.beginStreaming();
     if (command?.needsOneShard === true) context.usedKeys.begin(this.state.placements);
+    context.hasOneKey = command?.onlyKeyAt !== 0;
     const rest = runCommand(context, command, args);
     if (streams === null || (rest === undefined && !streams.isNeeded)) return rest;
     return this.finishStreaming(streams, rest);

@@ -211,3 +211,16 @@ test('E329 a snapshot has a long string in small chunks, as it was at the start'
   d.run(cmd.setRange('k', MIB, 'changed'));
   expect(d.kv.stateHash()).toBe(edited);
 });
+
+test("the buffer of one long string's result is hardly larger than what its client is charged for", () => {
+  const d = new KvDriver(OPTIONS);
+  applyInSteps(d, cmd.set('k', Buffer.alloc(8 * MIB)));
+  const entry = encodeEntry(d.nowMs, [GET]);
+  let spareBytes = Infinity;
+  d.kv.apply(d.log.push(entry), 1, entry, {
+    onResult: (_, bytes) => void (spareBytes = bytes.length - 8 * MIB),
+  });
+  while (d.kv.isApplying) d.kv.continueApply();
+  expect(spareBytes).toBeGreaterThan(0);
+  expect(spareBytes).toBeLessThan(MIB);
+});
