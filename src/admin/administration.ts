@@ -63,6 +63,8 @@ import {
 /** Time limit for committing or rejecting a plan. Executing the plan happens afterward. */
 const CALL_MS = 10_000;
 
+const PLAN_ATTEMPTS_MAX = 8;
+
 type ManageReply = Replied<'manage'>;
 
 export interface AdministrationDeps extends SlotMigrationCallsDeps {
@@ -108,10 +110,17 @@ export class Administration {
     });
   }
 
-  private manageHere(state: MetaState, request: ManageRequest, reply: ManageReply): void {
+  private manageHere(state: MetaState, request: ManageRequest, reply: ManageReply, attempt = 1): void {
     const { ports, coordination } = this.deps;
     const facts = coordination.coordinator.factsAt(ports.clock.monoMs());
     const { dryRun } = request;
+    // A plan that was proposed but not yet applied may take one of the same shards. The next attempt plans around it.
+    const replyOrPlanAgain: ManageReply = (rejection, response) => {
+      const stateNow =
+        rejection?.code === 'REJECTED' && attempt < PLAN_ATTEMPTS_MAX ? coordination.state() : null;
+      if (stateNow === null || stateNow.plans === state.plans) reply(rejection, response);
+      else this.manageHere(stateNow, request, reply, attempt + 1);
+    };
     switch (request.action) {
       case 'admit':
       case 'undrain':
@@ -132,7 +141,7 @@ export class Administration {
         const isGranted = 'plan' in decision && !dryRun;
         if (isGranted && request.action === 'remove' && hasRunningDrain(state, request.node))
           this.removeAfterDrain(request.node, request, reply);
-        else this.begin(decision, request, reply);
+        else this.begin(decision, request, replyOrPlanAgain);
         return;
       }
       case 'migrate':
@@ -150,7 +159,7 @@ export class Administration {
         this.skip(state, request, reply);
         return;
       case 'rebalance':
-        this.begin(planToRebalance(state, facts), request, reply);
+        this.begin(planToRebalance(state, facts), request, replyOrPlanAgain);
     }
   }
 
