@@ -21,6 +21,7 @@ const RUNS: readonly (readonly [string, number, readonly FaultKind[], Partial<Sw
   ['nodes crash, and get snapshots', 1402, LIVES, { nodes: 3, ...SMALL_LOGS }],
   ['members come and go, and get snapshots', 1403, MEMBERS, { nodes: 5, replicas: 3, ...SMALL_LOGS }],
   ['items are evicted', 1404, LIVES, { nodes: 3, memory: { bytesMax: 0, itemsMax: 4 } }],
+  ['readers fall behind', 1405, LIVES, { nodes: 3, feed: { bytesMax: 4096, eventsMax: 20 } }],
 ];
 
 test('feed readers reconstruct the state across leader, node and membership changes and evictions', () => {
@@ -38,6 +39,6 @@ test('feed readers reconstruct the state across leader, node and membership chan
     expect(report.feedMoves).toBeGreaterThan(20);
     resyncs += report.marks.get('feed_resync') ?? 0;
   }
-  // Readers fall too far behind with some seeds, and never with others.
+  // The last run's feeds are too short for its readers. In the other runs, that depends on the seed.
   expect(resyncs).toBeGreaterThan(0);
 });

@@ -58,6 +58,8 @@ export interface Swarm {
   readonly sync: boolean;
   /** The weak machine isn't repaired at the end, so the cluster must recover without it. */
   readonly isWeakLeftOut: boolean;
+  /** By default, each node gets random limits. */
+  readonly feed?: { readonly bytesMax: number; readonly eventsMax: number };
 }
 
 /** A value of 0 means no limit. */
