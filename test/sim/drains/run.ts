@@ -1,12 +1,18 @@
 /**
  * One run of the drain workload (test/support/drain-workload.ts) on complete nodes with tiny limits. Redis clients,
- * SDK clients and HTTP clients take elements through all nodes, and many of them stop reading for a while. There are no
- * faults, but a shard may split or change its leader.
+ * SDK clients, plain gRPC clients and HTTP clients take elements through all nodes, and many of them stop reading for a
+ * while. There are no faults, but a shard may split or change its leader.
  */
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
 
-import { QuorateError } from '../../../src/base/index.js';
+import { EMPTY_BYTES, encodeUtf8, QuorateError, reasonFromNumber } from '../../../src/base/index.js';
+import {
+  CALL_OPERATION,
+  OperationKind,
+  PipelineRequestWriter,
+  PipelineResponseReader,
+} from '../../../src/codec/cache/index.js';
 import { LONG_REPLY_KEPT_MS } from '../../../src/kv/sessions.js';
 import type { HttpListeners } from '../../../src/ports/index.js';
 import { DrainWorkload, OUTPUT_BYTES_MAX, type Command } from '../../support/drain-workload.js';
@@ -96,6 +102,43 @@ export class TinyWorld extends CacheWorld {
     });
   }
 
+  /**
+   * Like `pipeline`, on a gRPC stream. Unlike the SDK, this client has no session and doesn't accept parts, so each
+   * result is one message that it can't ask for again. Replies are returned as their encoded bytes.
+   */
+  grpcPipeline(via: Machine, commands: readonly Command[], pauseMs: number): Promise<string[]> {
+    const w = new PipelineRequestWriter();
+    w.begin({});
+    commands.forEach(([command = '', ...args], id) => {
+      const body = CALL_OPERATION.encode({ command, args: args.map((arg) => encodeUtf8(arg)) });
+      w.ofShard(id, EMPTY_BYTES, OperationKind.call, body);
+    });
+    const owner = this.loop.owner();
+    const replies: string[] = [];
+    return new Promise((resolve, reject) => {
+      const stream = this.network.cacheTransport(owner).openPipeline(via.settings.grpc, {
+        onOpen: () => {
+          stream.write(w.finish());
+          this.loop.pause(owner);
+          void this.sleep(pauseMs).then(() => this.loop.resume(owner));
+        },
+        onMessage: (message) => {
+          for (const r = new PipelineResponseReader().reset(message); r.nextResult();)
+            replies.push(
+              r.errorReason === 0
+                ? Buffer.from(r.bytes.subarray(r.valueStart, r.valueEnd)).toString('latin1')
+                : `${reasonFromNumber(r.errorReason)} ${r.error.message}`,
+            );
+          if (replies.length < commands.length) return;
+          stream.close();
+          resolve(replies);
+        },
+        onDrain: () => undefined,
+        onEnd: ({ message }) => reject(new Error(`the node ended a gRPC stream: ${message}`)),
+      });
+    });
+  }
+
   /** Runs a command with `POST /v1/call`, and returns the response's body. Pauses after each piece of a streamed body. */
   post(via: Machine, [command, ...args]: Command, pauseMs = 0): Promise<string> {
     const handle = this.httpHandlers.get(via.settings.http) ?? assert.fail('no HTTP listener');
@@ -175,6 +218,11 @@ export async function runDrains(seed: number): Promise<string[]> {
       redisClient(prng.pick(cluster.machines), oversized),
       ...cluster.machines.map((via) => redisClient(via, takes(() => workload.take()).flat())),
       sdkClient(),
+      world.grpcPipeline(
+        prng.pick(cluster.machines),
+        takes(() => workload.singleTake()),
+        pauseMs(),
+      ),
       httpClient(prng.pick(cluster.machines)),
     ];
     const taken = (await Promise.all(clients)).flat();

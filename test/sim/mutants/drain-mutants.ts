@@ -45,4 +45,12 @@ export const DRAIN_MUTANTS: readonly Mutant[] = [
     find: 'if (of === ResultOf.read || of === ResultOf.largeRead) {',
     replace: 'if (of === ResultOf.read || of === ResultOf.largeRead || fillRatio > FULL_RATIO) {',
   },
+  {
+    name: 'grpc-long-write-result-dropped',
+    rule: "a write's result is sent in parts even if the client has too many other long results to read",
+    arena,
+    file: 'src/api/grpc/result-admission.ts',
+    find: 'if (of === ResultOf.sessionWrite)\n',
+    replace: 'if (false)\n',
+  },
 ];
