@@ -102,7 +102,8 @@ export interface HttpRequest {
 export interface HttpStream {
   /** Returns false if the queue is full, in which case the caller must wait for `onDrain`. */
   write(data: string): boolean;
-  end(): void;
+  /** `onWritten` is told whether the whole response was written, unless `onClose` comes first. */
+  end(onWritten?: WriteListener): void;
   /** Closes the connection, so that the client can tell that the response is incomplete. */
   abort(): void;
 }

@@ -172,7 +172,10 @@ export class HttpExchange implements HttpRequest {
         this.deps.unsent.add(socket, data.length);
         return response.write(data, () => this.deps.unsent.add(socket, -data.length));
       },
-      end: () => void response.end(),
+      end: (onWritten) => {
+        if (onWritten !== undefined) this.reportWrite(onWritten);
+        response.end();
+      },
       abort: () => void socket.destroy(),
     };
   }

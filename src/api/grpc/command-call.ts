@@ -98,8 +98,6 @@ export class CommandCall implements CallCounts, CommandCaller {
   blocks = false;
   /** True if a long reply may be sent in parts (reply-parts.ts). */
   acceptsParts = false;
-  /** Its reply is sent in parts only if the client confirms it. Otherwise its delivery is tracked as one message. */
-  private isBlockingPop = false;
   /**
    * True if the client routed the call by a key other than the command's first key. Such a call must not be submitted.
    */
@@ -137,8 +135,7 @@ export class CommandCall implements CallCounts, CommandCaller {
       const call = CALL_OPERATION.decode(op.bytes.subarray(op.valueStart, op.valueEnd));
       const routedBy = isRouted ? op.bytes.subarray(op.keyStart, op.keyEnd) : null;
       const rejection = this.encodeCommand(w, call, headerFlags, nowMs, routedBy);
-      const needsOneMessage = this.isBlockingPop && !op.header.confirmsPops;
-      this.acceptsParts = call.acceptsParts && rejection === null && !this.isMisrouted && !needsOneMessage;
+      this.acceptsParts = call.acceptsParts && rejection === null && !this.isMisrouted;
       if (this.acceptsParts) allowSlices(w.buffer, 0);
       return rejection;
     } catch (error) {
@@ -192,7 +189,6 @@ export class CommandCall implements CallCounts, CommandCaller {
     const isWrite = this.script === null ? command.isWrite : !runsAsRead(command, this.script);
     const flags = isWrite ? headerFlags : 0;
     this.blocks = command.blocks(args);
-    this.isBlockingPop = this.blocks && command.definition?.group !== 'stream';
     if (this.blocks && flags !== 0) return BLOCKS_IN_SESSION;
     if (this.blocks && deps.blockingCalls.rejection !== null) return deps.blockingCalls.rejection;
     if (this.slot === ACROSS_SHARDS && flags !== 0) return SESSION_ACROSS_SHARDS;

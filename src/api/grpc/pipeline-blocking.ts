@@ -101,12 +101,16 @@ export class PipelineBlocking {
   onResult(id: number, pop: Pop | undefined, bytes: number): void {
     const confirms = this.calls.get(id)?.confirms;
     this.calls.delete(id);
+    if (confirms === false) pop ??= this.takeUnconfirmed(id);
     if (pop === undefined) return;
     if (confirms === true) this.awaitConfirmation(id, pop, bytes);
     else this.unsent.push(pop);
   }
 
-  /** For a reply that is sent in parts, call this before the first one, and don't pass the pop to `onResult`. */
+  /**
+   * For a reply that is sent in parts, call this before the first one, and don't pass the pop to `onResult`. If the
+   * client doesn't confirm its pops, writing the last part delivers the pop.
+   */
   awaitConfirmation(id: number, pop: Pop, bytes: number): void {
     this.unconfirmed.set(id, { pop, bytes });
     this.unconfirmedBytes += bytes;

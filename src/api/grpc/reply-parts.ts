@@ -68,8 +68,11 @@ export class TransactionInParts extends ReplyInParts {
   }
 
   protected encode(reader: ByteReader, bytesEnough: number): Uint8Array | null {
-    if (this.partCount === 0) reader.skip(1); // the array's tag
     try {
+      if (this.partCount === 0) {
+        reader.skip(1); // the array's tag
+        this.transaction.beginResults(reader);
+      }
       return this.transaction.nextResults(reader, bytesEnough);
     } catch (error) {
       if (error instanceof UnexpectedResult) return null;

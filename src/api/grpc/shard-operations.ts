@@ -28,6 +28,7 @@ import {
 } from '../../codec/cache/index.js';
 import {
   allowSlices,
+  allowStreams,
   appendCommand,
   beginCall,
   beginNestedCommands,
@@ -51,6 +52,7 @@ import {
   readPageHead,
   readPopRanges,
   SCAN_COUNT_MAX,
+  skipHead,
   skipResult,
   Tag,
   TRANSACTION_COMMANDS_MAX,
@@ -85,6 +87,8 @@ const END_OF_HASHES = 2 ** 32;
 const GLOB_CHARACTERS = [...'*?[]\\'].map((character) => character.charCodeAt(0));
 const BACKSLASH = 0x5c;
 const STAR = 0x2a;
+/** Room for the numbers that follow a value in a step's results, so that the value isn't copied again for them. */
+const STEP_MARGIN_BYTES = 256;
 
 /** Rejects a transaction without keys, which would bypass permissions and quotas because they are checked per key. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
@@ -138,6 +142,9 @@ export class ShardOperation {
   private readonly steps: Step[] = [];
   /** The number of steps whose results have been converted. */
   private convertedCount = 0;
+  /** The start of the next step's results if a slice has ended inside them, and how many results are still missing. */
+  private partialStep: ByteWriter | null = null;
+  private missingCount = 0;
   private hidesVersions = false;
   /** True if each step is followed by a command that reads its key's expiration time. */
   private withExpiryTimes = false;
@@ -189,8 +196,10 @@ export class ShardOperation {
         outcome.succeed(false, pageOf(reader, this.deps.clock.wallMs()));
       else if (!isTransaction && tag === Tag.ok) outcome.succeed(true, null);
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
-      else if (isTransaction && tag === Tag.array) outcome.succeed(true, this.nextResults(reader, Infinity));
-      else outcome.reject(SEQUENCE_REUSED);
+      else if (isTransaction && tag === Tag.array) {
+        this.beginResults(reader);
+        outcome.succeed(true, this.nextResults(reader, Infinity));
+      } else outcome.reject(SEQUENCE_REUSED);
     } catch (error) {
       if (!(error instanceof UnexpectedResult)) throw error;
       outcome.reject(SEQUENCE_REUSED);
@@ -363,13 +372,17 @@ export class ShardOperation {
     finishTransaction(w, start, commandsAt, this.commandCount, isRead);
     this.isWrite = !isRead;
     this.acceptsParts = fields.acceptsParts;
-    // `nextResults` needs the whole result, so a read must not return the handle of a stream.
-    if (this.acceptsParts && !isRead) allowSlices(w.buffer, start);
+    if (this.acceptsParts) allowSlices(w.buffer, start);
+    if (this.acceptsParts && isRead) allowStreams(w.buffer.subarray(start));
     return w.length > deps.limits.commandBytesMax ? TRANSACTION_TOO_LARGE : null;
   }
 
   private get commandCount(): number {
-    return this.steps.length * (this.withExpiryTimes ? 2 : 1);
+    return this.steps.length * this.commandsPerStep;
+  }
+
+  private get commandsPerStep(): number {
+    return this.withExpiryTimes ? 2 : 1;
   }
 
   /** Renaming a key reads it and deletes it. */
@@ -386,7 +399,7 @@ export class ShardOperation {
 
   /** Whether a long result can be this operation's. See `CommandCall.mayHaveResult`. */
   mayHaveResult(tag: number): boolean {
-    return tag === Tag.array;
+    return tag === Tag.array || tag === Tag.stream;
   }
 
   get hasMoreResults(): boolean {
@@ -394,23 +407,29 @@ export class ShardOperation {
   }
 
   /**
-   * Converts about `bytesEnough` bytes of the transaction's result array to a `TransactionResult`. The first call starts
-   * after the array's tag.
+   * Reads the head of the transaction's result array, starting after its tag.
    * @throws UnexpectedResult
    */
-  nextResults(reader: ByteReader, bytesEnough: number): Uint8Array {
-    if (this.convertedCount === 0) {
-      if (reader.u32() !== this.commandCount) throw new UnexpectedResult('unexpected number of results');
-      // Hide the versions if the transaction ran across shards. It then ran on a scratch copy of the keys, so the
-      // versions in its results aren't the keys' real versions. Check the keys' shards again, because a slot migration
-      // may have separated the keys since the transaction was submitted.
-      this.hidesVersions =
-        this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
-    }
+  beginResults(reader: ByteReader): void {
+    if (reader.u32() !== this.commandCount) throw new UnexpectedResult('unexpected number of results');
+    // Hide the versions if the transaction ran across shards. It then ran on a scratch copy of the keys, so the
+    // versions in its results aren't the keys' real versions. Check the keys' shards again, because a slot migration
+    // may have separated the keys since the transaction was submitted.
+    this.hidesVersions =
+      this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
+  }
+
+  /**
+   * Converts about `bytesEnough` bytes of a slice of the result array to a `TransactionResult`, which may be empty.
+   * @throws UnexpectedResult
+   */
+  nextResults(slice: ByteReader, bytesEnough: number): Uint8Array {
     const outcome = new OperationOutcome();
     const results = new PipelineResponseWriter();
     results.begin();
-    for (const end = reader.position + bytesEnough; this.hasMoreResults && reader.position < end;) {
+    for (const end = slice.position + bytesEnough; this.hasMoreResults && slice.position < end;) {
+      const reader = this.readerOfStep(slice);
+      if (reader === null) break;
       const { id, kind, flags } = this.steps[this.convertedCount++] as Step;
       const start = reader.position;
       skipResult(reader);
@@ -428,6 +447,25 @@ export class ShardOperation {
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
     }
     return results.finish(0);
+  }
+
+  /** Returns a reader that is at the next step's results. If they are incomplete, uses up the slice and returns null. */
+  private readerOfStep(slice: ByteReader): ByteReader | null {
+    if (slice.remaining === 0) return null;
+    const start = slice.position;
+    this.missingCount ||= this.commandsPerStep;
+    while (this.missingCount > 0 && slice.remaining > 0) this.missingCount += skipHead(slice) - 1;
+    if (this.missingCount === 0 && this.partialStep === null) {
+      slice.position = start;
+      return slice;
+    }
+    const w = (this.partialStep ??= new ByteWriter(0));
+    const bytes = slice.position - start;
+    if (w.length + bytes > w.buffer.length) w.reserve(bytes + STEP_MARGIN_BYTES);
+    w.bytes(slice.buffer, start, slice.position);
+    if (this.missingCount > 0) return null;
+    this.partialStep = null;
+    return new ByteReader(w.view());
   }
 
   private findKeyOfOtherShard(): Uint8Array | undefined {

@@ -142,7 +142,7 @@ const CALL_ID = 1;
 export interface CallPart {
   readonly value: Uint8Array;
   readonly isWhole: boolean;
-  /** Set if a blocking call has popped elements. It must be told whether the HTTP response was written. */
+  /** Set in the last part of a blocking pop's reply. It must be told whether the HTTP response was written. */
   readonly onWritten: WriteListener | undefined;
 }
 
@@ -192,6 +192,7 @@ export async function* runCall(caller: Caller, operation: Uint8Array): AsyncGene
     }
   } finally {
     stream.close();
+    for (const unread of arrived) if (!(unread instanceof QuorateError)) unread.onWritten?.(false);
   }
 }
 

@@ -31,6 +31,7 @@ import {
 } from '../../base/index.js';
 import {
   ArgumentError,
+  beginCall,
   beginReadiness,
   CALL_HEAD_BYTES,
   commandOfCall,
@@ -44,7 +45,6 @@ import {
   putErrorText,
   putValue,
   putWord,
-  RESULT_BYTES_MAX,
   skipResult,
   Tag,
   type Arguments,
@@ -77,6 +77,8 @@ const SLOW_SHARD_MS = 500;
 const KEY_OVERHEAD_BYTES = 64;
 /** The size of an array's or table's tag and length. */
 const HEAD_BYTES = 5;
+/** If the results of streams that are read separately exceed this many slices, the streams are read together instead. */
+const SEPARATE_SLICES_MAX = 32;
 const TOKENS_MAX = 2 ** 29;
 const DOLLAR = 0x24;
 
@@ -123,6 +125,8 @@ interface Round {
   readonly isWhole: boolean;
   readonly startMs: MonoMs;
   readonly results: Uint8Array[];
+  /** The argument indexes of the streams, if the round reads several of them separately. */
+  separateKeys: readonly number[] | null;
   missing: number;
   bytes: number;
 }
@@ -242,6 +246,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
    * parks instead, so that the shards' leaders wake the waiting clients in order.
    */
   private isFollowingKeys = false;
+  /** True once separate reads have exceeded `SEPARATE_SLICES_MAX`. */
+  private hasLongResult = false;
   private round: Round | null = null;
   private nextToken = 0;
 
@@ -573,10 +579,13 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     else this.send(keys);
   }
 
-  /** Sends a single-key copy of the command for each of `keys`. If `keys` is null, sends the original command. */
+  /** Sends the command for `keys`, usually as one copy for each key. If `keys` is null, sends the original command. */
   private send(keys: readonly number[] | null): void {
     const { args, command, database, deps, wait } = this;
+    const readsSeveral = keys !== null && keys.length > 1;
+    if (readsSeveral && (this.parts.length === 1 || this.hasLongResult)) return this.readTogether(keys);
     const round = this.beginRound('try', keys?.length ?? 1, keys === null);
+    if (readsSeveral) round.separateKeys = keys;
     const usesSeveralKeys = keys === null || command.keys.length > 1;
     if (usesSeveralKeys && this.isAtomic && this.isTransaction) {
       this.submit(round, ACROSS_SHARDS, this.call, 0);
@@ -592,12 +601,36 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.setTimer();
   }
 
+  /** Sends one XREAD for these streams, so that its result is streamed even if each of them is short. */
+  private readTogether(keys: readonly number[]): void {
+    const { command, database } = this;
+    const w = new ByteWriter(this.call.length);
+    beginCall(w, command);
+    putDatabase(w.buffer, 0, database);
+    for (let at = 1; at < this.wait.firstAt; at++) putValue(w, this.argument(at));
+    for (const at of keys) putValue(w, this.argument(at));
+    for (const at of keys) putValue(w, this.idOf(at) as Uint8Array);
+    const args = new EncodedArguments().read(w.buffer, CALL_HEAD_BYTES, w.length);
+    const slot = locate(this.deps.map(), database, command, args);
+    this.submit(this.beginRound('try', 1, false), slot, slicedLike(this.call, w.view()), 0);
+    this.setTimer();
+  }
+
   private beginRound(kind: Round['kind'], missing: number, isWhole: boolean): Round {
     assert(!this.isOver && !this.isTaking, 'a round began while a try could still take elements');
     const firstToken = this.nextToken < TOKENS_MAX ? this.nextToken : 0;
     this.nextToken = firstToken + missing;
     const startMs = this.deps.clock.monoMs();
-    return (this.round = { firstToken, kind, isWhole, startMs, results: [], missing, bytes: 0 });
+    return (this.round = {
+      firstToken,
+      kind,
+      isWhole,
+      startMs,
+      results: [],
+      separateKeys: null,
+      missing,
+      bytes: 0,
+    });
   }
 
   private submit({ startMs, firstToken }: Round, slot: Slot, bytes: Uint8Array, index: number): void {
@@ -617,8 +650,11 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       this.deps.streams.discard(bytes, start);
       return pop?.requeue();
     }
-    if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards)
+    if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards) {
+      // If no key has moved, the XREAD has too many options to be divided, and would fail again.
+      if (this.hasLongResult && this.isPlanCurrent) return this.finish(TOO_LARGE);
       return this.ending === undefined ? this.followKeys() : this.finish(this.ending);
+    }
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
     const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
     const mayContinue = isError && round.kind === 'check' && this.mayBlock && isTransient(bytes, start);
@@ -634,8 +670,14 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       return this.finish(bytes.subarray(start, end), pop);
     }
     round.bytes += end - start;
-    if (round.bytes > RESULT_BYTES_MAX) return this.finish(TOO_LARGE);
     round.results[token - round.firstToken] = keepResult(bytes, start, end);
+    const { streams, dispatcher } = this.deps;
+    if (round.separateKeys !== null && round.bytes > SEPARATE_SLICES_MAX * streams.sliceBytes) {
+      round.results.forEach((result) => streams.discard(result, 0));
+      dispatcher.forget(this);
+      this.hasLongResult = true;
+      return this.try(round.separateKeys);
+    }
     if (--round.missing > 0) return;
     this.round = null;
     if (round.kind === 'check') this.onChecked(round);

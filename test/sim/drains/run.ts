@@ -139,8 +139,11 @@ export class TinyWorld extends CacheWorld {
     });
   }
 
-  /** Runs a command with `POST /v1/call`, and returns the response's body. Pauses after each piece of a streamed body. */
-  post(via: Machine, [command, ...args]: Command, pauseMs = 0): Promise<string> {
+  /**
+   * Runs a command with `POST /v1/call`, and returns the response's body. Pauses after each piece of a streamed body,
+   * and disconnects once it has `lengthMax` characters.
+   */
+  post(via: Machine, [command, ...args]: Command, pauseMs = 0, lengthMax = Infinity): Promise<string> {
     const handle = this.httpHandlers.get(via.settings.http) ?? assert.fail('no HTTP listener');
     const body = Buffer.from(JSON.stringify({ command, args }));
     return new Promise((resolve) => {
@@ -151,15 +154,27 @@ export class TinyWorld extends CacheWorld {
           path: '/v1/call',
           caller: new FakeCaller('127.0.0.1:1'),
           readBody: (_max, done) => done(body),
-          openStream: (_type, handler) => ({
-            write: (text) => {
-              streamed += text;
-              void this.sleep(pauseMs).then(() => handler.onDrain());
-              return false;
-            },
-            end: () => resolve(streamed),
-            abort: () => resolve('aborted'),
-          }),
+          openStream: (_type, handler) => {
+            const abort = (): void => {
+              handler.onClose();
+              resolve('aborted');
+            };
+            return {
+              write: (text) => {
+                streamed += text;
+                void this.sleep(pauseMs).then(() =>
+                  streamed.length < lengthMax ? handler.onDrain() : abort(),
+                );
+                return false;
+              },
+              end: (onWritten) => {
+                if (streamed.length >= lengthMax) return;
+                onWritten?.(true);
+                resolve(streamed);
+              },
+              abort,
+            };
+          },
         },
         { host: 'localhost', 'content-type': 'application/json' },
       );

@@ -49,6 +49,10 @@ function listen(
             onDrain: () => undefined,
             onClose: () => undefined,
           });
+        if (path === '/ended')
+          return request
+            .openStream('text/plain', { onDrain: () => undefined, onClose: () => steps.push('closed') })
+            .end((isWritten) => steps.push(`written ${isWritten}`));
         if (path === '/body')
           return request.readBody(8192, (body) => {
             steps.push(typeof body === 'string' ? body : 'body');
@@ -104,6 +108,11 @@ describe('the HTTP listener', () => {
       type: 'text/plain',
     });
     expect((await ask(bound, 'GET', '/missing')).status).toBe(404);
+  });
+
+  it('reports that a streamed response was written before it reports the closed connection', async () => {
+    await ask((await listen()).bound, 'GET', '/ended');
+    expect(steps[1]).toBe('written true');
   });
 
   it('answers HEAD without a body', async () => {

@@ -1,10 +1,11 @@
 /** `POST /v1/call` runs any Redis data command, and returns the reply as a tree of typed JSON objects. */
 import * as z from 'zod';
 
+import { WRITE_GRACE_MS } from '../../../base/index.js';
 import { LIST_ITEMS_MAX } from '../../../base/protobuf/index.js';
 import { CALL_OPERATION, errorOfReply, ReplyEvents, type ReplyEvent } from '../../../codec/cache/index.js';
-import { DATABASE_COUNT } from '../../../kv/index.js';
-import type { HttpResponse, HttpStream } from '../../../ports/index.js';
+import { COMMANDS, DATABASE_COUNT } from '../../../kv/index.js';
+import type { HttpResponse, HttpStream, WriteListener } from '../../../ports/index.js';
 import { runCall, type CallPart } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import { jsonWithValue, SLICE_LENGTH, SlicedBody } from '../responses.js';
@@ -70,8 +71,9 @@ export const callRoute = (): Route =>
         CALL_OPERATION.encode({ command, args: bytes, database, acceptsParts: true }),
       );
       const first = (await parts.next()).value as CallPart;
+      if (!first.isWhole) return respondInParts(call, first, parts, isBlockingPop(command));
       try {
-        return await (first.isWhole ? respondWhole(call, first) : respondInParts(call, first, parts));
+        return await respondWhole(call, first);
       } catch (error) {
         first.onWritten?.(false);
         throw error;
@@ -92,36 +94,63 @@ async function respondWhole({ nextTurn }: RouteCall, { value, onWritten }: CallP
   return { status: 200, contentType: JSON_TYPE, body: await body.finish(), onWritten };
 }
 
-/** Streams the response, at the pace of the client. */
+function isBlockingPop(name: string): boolean {
+  const lowercase = name.toLowerCase();
+  const command = COMMANDS.find((each) => each.name === lowercase);
+  return command?.flags.includes('blocking') === true && command.definition?.group !== 'stream';
+}
+
+/**
+ * Streams the response, at the pace of the client. If the client of a blocking pop stops reading, it is disconnected, so
+ * that other clients can get the elements.
+ */
 async function respondInParts(
-  { request, nextTurn }: RouteCall,
+  { deps, request, nextTurn }: RouteCall,
   first: CallPart,
-  rest: AsyncIterator<CallPart, void>,
+  rest: AsyncGenerator<CallPart, void>,
+  isPop: boolean,
 ): Promise<null> {
   const json = new ReplyJson();
   let stream: HttpStream | null = null;
   let isClosed = false;
+  let isWritten = false;
+  let onWritten: WriteListener | undefined;
   let wake = (): void => undefined;
   const onClose = (): void => {
     isClosed = true;
     wake();
   };
+  const waitForClient = async (): Promise<void> => {
+    const cancel = isPop ? deps.timers.after(WRITE_GRACE_MS, () => stream?.abort()) : null;
+    await new Promise<void>((resolve) => (wake = resolve));
+    cancel?.();
+  };
   try {
     for (let part: CallPart | void = first; part !== undefined; part = (await rest.next()).value) {
+      ({ onWritten } = part);
       for (const slice of json.slicesOf(part.value)) {
         if (isClosed) return null;
         stream ??= request.openStream(JSON_TYPE, { onDrain: () => wake(), onClose });
-        if (!stream.write(slice)) await new Promise<void>((resolve) => (wake = resolve));
+        if (!stream.write(slice)) await waitForClient();
         await nextTurn();
       }
+    }
+    stream?.write('\n');
+    stream?.end((isComplete) => {
+      isWritten = isComplete;
+      onClose();
+    });
+    for (;;) {
+      if (isClosed || onWritten === undefined) return null;
+      await waitForClient();
     }
   } catch (error) {
     stream?.abort();
     throw error;
+  } finally {
+    onWritten?.(isWritten);
+    void rest.return();
   }
-  stream?.write('\n');
-  stream?.end();
-  return null;
 }
 
 /** Converts one reply to JSON, in slices that each take a short time. */

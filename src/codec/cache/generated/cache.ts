@@ -440,7 +440,7 @@ export interface CallOperation {
   readonly command: string;
   readonly args: readonly Uint8Array[];
   readonly database: number;
-  /** Lets the node send a long reply in parts (see `OperationResult.part`), so that it needn't fit in one message. A blocking pop or move also needs `confirms_pops`. */
+  /** Lets the node send a long reply in parts (see `OperationResult.part`), so that it needn't fit in one message. */
   readonly acceptsParts: boolean;
 }
 export const CALL_OPERATION: pb.MessageType<CallOperation> = /* @__PURE__ */ pb.messageType({

@@ -75,6 +75,23 @@ it('a transaction that only reads may exceed a message if it accepts parts', () 
   expect(readResponses([wholeResultOf(stream)]).results.map(({ value }) => value)).toEqual([VALUE, VALUE]);
 });
 
+it.each([
+  ['one shard', ['k'], false],
+  ['one shard, with expiration times', ['k'], true],
+  ['several shards', ['k', 'a', 'b', 'c'], true],
+])('E387 a transaction that only reads is streamed from %s', (_name, keys, withExpiryTimes) => {
+  const h = setUp(...keys.map((key) => ['set', key, key + VALUE]), ['set', '{k}s', 'short']);
+  const read = Array.from({ length: 30 }, () => [...keys, '{k}s']).flat();
+  const steps = batch((w) => read.forEach((key, id) => w.get(id, utf8(key), id % 3 === 0)));
+  const fields = TRANSACTION_COMPARISONS.encode({ acceptsParts: true, isRead: true, withExpiryTimes });
+  const request = batch((w) => w.ofShard(1, KEY, OperationKind.transaction, concatBytes([steps, fields])));
+  const { results } = readResponses([wholeResultOf(send(h, request))]);
+  expect(results.map(({ id, value }) => [id, value?.replace(VALUE, '+')])).toEqual(
+    read.map((key, id) => [id, key === '{k}s' ? 'short' : `${key}+`]),
+  );
+  expect(h.gateway.memory.bytes).toBe(0);
+});
+
 const POP = CALL_OPERATION.encode({
   command: 'blmpop',
   args: '0 1 q left count 8'.split(' ').map(utf8),
@@ -127,8 +144,10 @@ it.each([
   expect(fates).toEqual([fate]);
 });
 
-it('a blocking pop that is not confirmed must fit in one message', () => {
-  expect(decodeReply(wholeResultOf(send(setUp(PUSH), pop({}))))).toMatchObject({ type: 'error' });
+it('a blocking pop that is not confirmed is sent in parts too', () => {
+  expect(decodeReply(wholeResultOf(send(setUp(PUSH), pop({}))))).toMatchObject({
+    items: [{}, { items: { length: 8 } }],
+  });
 });
 
 it("a get's value may exceed a message only with accepts_large_values, and the error names an alternative", () => {

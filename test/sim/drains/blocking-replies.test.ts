@@ -1,0 +1,50 @@
+/** A blocking command's reply may be as large as that of any other command (docs/internals/spec.md, C8). */
+import { expect, test } from 'vitest';
+
+import { WRITE_GRACE_MS } from '../../../src/base/index.js';
+import { OUTPUT_BYTES_MAX } from '../../support/drain-workload.js';
+import { sendRedis } from '../clients/resp-call.js';
+import { gauge, TinyWorld } from './run.js';
+
+test('E388 a long blocking pop over HTTP is requeued unless its whole response is written', async () => {
+  const world = new TinyWorld(1, 1, OUTPUT_BYTES_MAX, 100_000);
+  const via = world.leaderOf(1);
+  const elements = Array.from({ length: 150 }, (_, i) => `${i}`.padEnd(400, '.'));
+  sendRedis(world, via, [['RPUSH', 'q', ...elements]])();
+  const items = [
+    { type: 'string', value: 'q' },
+    { type: 'array', items: elements.map((value) => ({ type: 'string', value })) },
+  ];
+  const body = `${JSON.stringify({ type: 'array', items })}\n`;
+  const pop = async (pauseMs: number, lengthMax?: number): Promise<unknown[]> => {
+    const reply = await world.play(() =>
+      world.post(via, 'BLMPOP 0 1 q LEFT COUNT 150'.split(' '), pauseMs, lengthMax),
+    );
+    await world.play(() => world.sleep(1000));
+    return [reply, world.number('LLEN', 'q'), gauge(world, 'client_memory_bytes')];
+  };
+  // The client leaves at the start, before the last part, during it, and after it.
+  for (const length of [1, body.length - 500, body.length - 1, body.length])
+    expect(await pop(1, length)).toEqual(['aborted', 150, 0]);
+  expect(await pop(2 * WRITE_GRACE_MS)).toEqual(['aborted', 150, 0]);
+  expect(await pop(1)).toEqual([body, 0, 0]);
+});
+
+test.each([1, 3])('E389 a blocking XREAD of many short streams in %i shards is streamed', async (shards) => {
+  // Each stream is below the 32 KiB of a long result, and together they exceed the limit on a whole result.
+  const world = new TinyWorld(shards, 1, 1024 * 1024);
+  const via = world.leaderOf(1);
+  const keys = Array.from({ length: 200 }, (_, i) => `s${i}`);
+  sendRedis(
+    world,
+    via,
+    keys.map((key) => ['XADD', key, '1', 'f', key.padEnd(17_000, '.')]),
+  )();
+  const streams = ['STREAMS', ...keys, '$', ...keys.slice(1).map(() => '0')];
+  const pending = world.pipeline(via, [['XREAD', 'BLOCK', '0', ...streams]], 50);
+  world.stepUntil('a shard streams its result', 1000, () => gauge(world, 'streamed_results') > 0);
+  const [reply] = await world.play(() => pending);
+  expect(reply?.match(/s\d+(?=\.)/g)).toEqual(keys.slice(1));
+  world.run(1000);
+  expect([gauge(world, 'streamed_results'), gauge(world, 'client_memory_bytes')]).toEqual([0, 0]);
+});
