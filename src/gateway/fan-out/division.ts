@@ -63,7 +63,8 @@ import {
   type Script,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
-import type { Joiner } from './joiner.js';
+import type { JoinOrder } from '../streams/result-streams.js';
+import { arrayHead, isStream, type Joiner } from './joiner.js';
 import { slotAt } from './locate.js';
 import { isProblem, joinResults, problemOf, resultOf, textOfProblem } from './results.js';
 
@@ -116,6 +117,8 @@ export interface Division {
   readonly join:
     | ((results: readonly Uint8Array[], joiner: Joiner) => Uint8Array | Pausable<Uint8Array>)
     | null;
+  /** Set for a command such as MGET: the piece that returns each element of the result. */
+  readonly pieceOfElement?: readonly number[];
   /** Set for a request with SWAPDB. If only some pieces ran, two databases would be mixed, and no retry could fix that. */
   readonly needsAllPieces?: boolean;
 }
@@ -295,7 +298,7 @@ function divideByKey(
     return { slot: groupSlots[group] as Slot, request: w.buffer.subarray(start, w.length) };
   });
   if (join !== 'array') return { pieces, join: (results) => joinResults(join, results) };
-  return { pieces, join: (results, joiner) => joiner.interleave(results, groupOf) };
+  return { pieces, join: (results, joiner) => joiner.interleave(results, groupOf), pieceOfElement: groupOf };
 }
 
 /**
@@ -411,6 +414,8 @@ export function divideTransaction(
     pieces: groups.map((group, at) => {
       const piece = transactionOf(groupSlots[at] as Slot, group.watched, group.pieces, origin);
       slicedLike(request, piece.request);
+      // In a cross-shard transaction, the step that contains the piece has this flag instead.
+      if (origin.atomicity === 'shard' && isStreamed(request, 0)) allowStreams(piece.request);
       return piece;
     }),
     join: (results, joiner) => joinTransaction(results, groupOf, divisions, nested, joiner),
@@ -426,6 +431,8 @@ function* joinTransaction(
   nested: readonly Parsed[],
   joiner: Joiner,
 ): Pausable<Uint8Array> {
+  if (results.some(isStream))
+    return joiner.streamArray(nested.length, results, orderOfStreams(resultOfPiece, divisions, nested));
   const unused: Uint8Array[][] = [];
   for (const result of results)
     unused.push(isProblem(result) ? [] : (yield* joiner.elementsOf(result)).reverse());
@@ -442,6 +449,34 @@ function* joinTransaction(
     if (joiner.shouldPauseAfterCommand()) yield* joiner.pause();
   }
   return yield* joiner.arrayOf(elements);
+}
+
+/** Does the work of `joinTransaction` as the client reads. The pieces of a command are in different results. */
+function* orderOfStreams(
+  resultOfPiece: readonly number[],
+  divisions: readonly Division[],
+  nested: readonly Parsed[],
+): JoinOrder {
+  let at = 0;
+  for (const [index, { pieces, join, pieceOfElement }] of divisions.entries()) {
+    const own = resultOfPiece.slice(at, (at += pieces.length));
+    if (join === null) {
+      yield own[0] as number;
+      continue;
+    }
+    const heads: Uint8Array[] = [];
+    for (const headOf of own) heads.push(yield { headOf });
+    if (pieceOfElement === undefined) {
+      const parsed = nested[index] as Parsed;
+      yield errorOf(heads, parsed) ?? joinResults(parsed.command?.definition?.acrossShards as Join, heads);
+      continue;
+    }
+    yield arrayHead(pieceOfElement.length);
+    for (const piece of pieceOfElement) {
+      const head = heads[piece] as Uint8Array;
+      yield isProblem(head) ? head : (own[piece] as number);
+    }
+  }
 }
 
 /**

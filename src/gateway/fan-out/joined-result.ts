@@ -7,6 +7,7 @@
 import { assert, type MonoMs } from '../../base/index.js';
 import {
   failureText,
+  heldBytesOf,
   isTransaction,
   isWriteOp,
   keepResult,
@@ -17,9 +18,10 @@ import {
   type Pausable,
   type Script,
 } from '../../kv/index.js';
-import type { Timers } from '../../ports/index.js';
+import type { CancelTimer, Timers } from '../../ports/index.js';
 import type { ClientQueue } from '../client-queue.js';
 import type { GatewayClient } from '../request.js';
+import { RENEW_MS, type ResultStreams } from '../streams/result-streams.js';
 import { resultOfDivision, type Atomicity, type Division } from './division.js';
 import { Joiner, type JoinerStreams } from './joiner.js';
 import { isProblem, problemOf, reasonOf, resultOf } from './results.js';
@@ -39,9 +41,13 @@ export class JoinedResult implements GatewayClient {
   private bufferedBytes = 0;
   /** The size of the results that there was no room for. */
   private droppedBytes = 0;
+  private cancelRenewal: CancelTimer | null = null;
 
   constructor(
-    private readonly deps: { readonly timers: Timers; readonly streams: JoinerStreams },
+    private readonly deps: {
+      readonly timers: Timers;
+      readonly streams: JoinerStreams & Pick<ResultStreams, 'renew'>;
+    },
     private readonly client: GatewayClient,
     private readonly token: number,
     private readonly division: Division,
@@ -85,10 +91,10 @@ export class JoinedResult implements GatewayClient {
 
   onResult(index: number, bytes: Uint8Array, start: number, end: number): void {
     assert(this.results[index] === undefined, 'a piece got two results');
-    const size = end - start;
+    const size = heldBytesOf(bytes, start, end);
     const tag = bytes[start];
-    // A count takes no more room than the error that would replace it.
-    const mustKeep = tag === Tag.error || tag === Tag.failed || tag === Tag.int;
+    // A count or a handle takes about as much room as the error that would replace it.
+    const mustKeep = tag === Tag.error || tag === Tag.failed || tag === Tag.int || tag === Tag.stream;
     if (mustKeep || size <= this.dividedBytesMax(index, 0)) {
       this.results[index] = keepResult(bytes, start, end);
       this.bufferedBytes += size;
@@ -97,7 +103,23 @@ export class JoinedResult implements GatewayClient {
       this.results[index] = TOO_LARGE;
       this.droppedBytes += size;
     }
-    if (--this.missing === 0) this.advance(this.join());
+    if (--this.missing === 0) {
+      this.cancelRenewal?.();
+      this.advance(this.join());
+    } else if (tag === Tag.stream && this.cancelRenewal === null) this.renewLater();
+  }
+
+  /** Keeps the streams that have arrived while other shards are slow, unless the client has been forgotten. */
+  private renewLater(): void {
+    this.cancelRenewal = this.deps.timers.after(RENEW_MS, () => {
+      if (this.queue.newestIndex < 0) return this.discardStreams();
+      this.results.forEach((result) => this.deps.streams.renew(result));
+      this.renewLater();
+    });
+  }
+
+  private discardStreams(): void {
+    this.results.forEach((result) => this.deps.streams.discard(result, 0));
   }
 
   private advance(joining: Pausable<Uint8Array>): void {
@@ -121,6 +143,7 @@ export class JoinedResult implements GatewayClient {
     const problem = problemOf(results, (index) => this.isWriteAt(index));
     if (problem === null || this.acceptsPartialResults)
       return yield* resultOfDivision(division, results, joiner);
+    this.discardStreams();
     const isOfTransaction = isTransaction(pieces[0]?.request[0] as number);
     if (problem === TOO_LARGE) return isOfTransaction ? TRANSACTION_TOO_LARGE : this.tooLargeWithSize();
     const hasWritten = results.some((result, index) => !isProblem(result) && this.isWriteAt(index));

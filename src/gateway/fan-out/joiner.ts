@@ -4,7 +4,7 @@
  */
 import { assert, ByteReader, ByteWriter, EMPTY_BYTES, readU32 } from '../../base/index.js';
 import { ARRAY_HEAD_BYTES, putArray, skipHead, Tag, type Pausable } from '../../kv/index.js';
-import type { ResultStreams } from '../streams/result-streams.js';
+import type { JoinOrder, ResultStreams } from '../streams/result-streams.js';
 import { headOfTables, isProblem, resultOf, tablesOf } from './results.js';
 
 /** Parsing an element takes about as long as copying this many bytes to new memory. */
@@ -55,7 +55,7 @@ export class Joiner {
     if (arrays.some(isStream)) {
       const problem = arrays.find(isProblem);
       if (problem !== undefined) for (const array of arrays) this.streams.discard(array, 0);
-      return problem ?? this.streams.join(arrayHead(arrayOfElement.length), arrays, arrayOfElement);
+      return problem ?? this.streamArray(arrayOfElement.length, arrays, arrayOfElement);
     }
     const w = new ByteWriter(arrays.reduce((sum, { length }) => sum + length, ARRAY_HEAD_BYTES));
     putArray(w, arrayOfElement.length);
@@ -72,6 +72,11 @@ export class Joiner {
         yield* this.pause();
     }
     return w.view();
+  }
+
+  /** Returns an array of `count` elements, which is joined from other arrays as the client reads it. */
+  streamArray(count: number, arrays: readonly Uint8Array[], order: JoinOrder): Uint8Array {
+    return this.streams.join(arrayHead(count), arrays, order);
   }
 
   /** Joins the results of reads of one stream each. Returns the first result if no stream had entries. */
@@ -133,10 +138,10 @@ export function streamTables(streams: JoinerStreams, tables: readonly Uint8Array
   );
 }
 
-function isStream(result: Uint8Array): boolean {
+export function isStream(result: Uint8Array): boolean {
   return result[0] === Tag.stream;
 }
 
-function arrayHead(count: number): Uint8Array {
+export function arrayHead(count: number): Uint8Array {
   return resultOf((w) => putArray(w, count));
 }

@@ -65,7 +65,7 @@ export interface SequencerDeps {
   readonly transactions: TransactionRunner;
   readonly placements: PlacementWaits;
   readonly trials: ScriptTrials;
-  readonly streams: Pick<ResultStreams, 'join' | 'discard' | 'sliceBytes'>;
+  readonly streams: Pick<ResultStreams, 'join' | 'discard' | 'renew' | 'sliceBytes'>;
   readonly timers: Timers;
   readonly now: () => MonoMs;
   /**

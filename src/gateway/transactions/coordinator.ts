@@ -30,7 +30,6 @@ import {
   COMMAND_HEADER_BYTES,
   encodeFinish,
   encodeForget,
-  firstScriptAt,
   handlesOfPart,
   isLockedResult,
   isSliced,
@@ -425,14 +424,10 @@ function* readAndValidate(run: Run): Steps<Outcome> {
   return { kind: 'done', results: yield* resultsOf(round, results, run.joiner) };
 }
 
-/** Whether a request's result may be a stream. That rules out scripts, which can't lock their keys without running. */
+/** Whether a request's result may be a stream. */
 export function mayStreamAcrossShards(request: Uint8Array): boolean {
   if (request[0] === Op.callRead) return isSliced(request, 0);
-  return (
-    request[0] === Op.readTransaction &&
-    isStreamed(request, 0) &&
-    firstScriptAt(request, 0, request.length) < 0
-  );
+  return request[0] === Op.readTransaction && isStreamed(request, 0);
 }
 
 /** Runs all rounds of a read outside the log. */

@@ -183,6 +183,8 @@ function* scanPage(
     !hasOtherSlots ||
     hasSlot(bounds, state.placements.slotOf(database, found.keyBytes, found.keyStart, found.keyEnd));
   const glob = pattern === null ? null : new Glob(pattern);
+  // Any other page can be read again with fewer keys.
+  const streams = hashStep === END_OF_HASHES ? c.streams : null;
   const mark = out.length;
   let nextHash = END_OF_HASHES;
   let lastHash = fromHash;
@@ -213,7 +215,7 @@ function* scanPage(
   for (;;) {
     partEnd = work.stepsLeft - PART_STEPS;
     state.scan(database, lastHash, visit);
-    if (out.length - mark > c.replyBytesMax) throw REPLY_TOO_LARGE;
+    if (out.length - mark > c.replyBytesMax && streams?.growTo(out.length) !== true) throw REPLY_TOO_LARGE;
     if (isPageOver || nextHash === END_OF_HASHES) break;
     lastHash = nextHash;
     nextHash = END_OF_HASHES;
@@ -245,16 +247,30 @@ function* runScanPage(c: CommandContext): Pausable<void> {
   const pattern = args.count >= 4 ? patternAt(args, 3) : null;
   const type = args.count >= 5 ? integerAt(args, 4) : ANY_TYPE;
   const bounds = args.count === 9 ? ownBoundsOf(c, fromHash) : null;
-  const keys = new ByteWriter();
+  const countMax = countAt(args, 2);
+  const headAt = out.length;
   c.count = 0;
-  const nextHash = yield* scanPage(c, fromHash, countAt(args, 2), pattern, keys, type, bounds ?? WHOLE_SHARD);
+  // A page may have all keys of the shard, which are too many to copy. So its head is filled in afterward.
+  putPageHead(c, 0, bounds);
+  const nextHash = yield* scanPage(c, fromHash, countMax, pattern, out, type, bounds ?? WHOLE_SHARD);
+  const end = out.length;
+  out.length = headAt;
+  putPageHead(c, nextHash, bounds);
+  out.length = end;
+}
+
+function putPageHead(
+  { out, state, count }: CommandContext,
+  nextHash: number,
+  bounds: PageBounds | null,
+): void {
   putArray(out, bounds === null ? 2 : 4);
   putInt(out, nextHash);
   if (bounds !== null) {
     putInt(out, bounds.lastSlot);
-    putInt(out, c.state.placements.digest);
+    putInt(out, state.placements.digest);
   }
-  putKeys(c, keys);
+  putArray(out, count);
 }
 
 function ownBoundsOf({ args, state }: CommandContext, fromHash: number): PageBounds {

@@ -68,7 +68,7 @@ export const PartFlag = {
   drains: 8,
   /** All requests of the batch have the same keys in this shard, so it waits for locks as long as one request would. */
   sameKeys: 16,
-  /** The part's calls, also in transactions, only lock their keys. The transaction then reads the keys with `readPart`. */
+  /** The part's calls and transactions only lock the keys that they may use. Those are then read with `readPart`. */
   locksOnly: 32,
 } as const;
 

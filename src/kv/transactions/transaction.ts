@@ -98,18 +98,18 @@ export function* runTransaction(
   // A transaction that fails takes its whole request with it, so it needs no savepoint inside another one.
   if (!isRead && !state.canRollBack) state.savepoint();
   const mark = out.length;
+  let commandStreams = streams;
   const runNext = (): RemainingWork => {
     const start = reader.position;
     const op = readOp(reader);
     if (hasRequestFields(buffer, start)) throw malformed('flags of a nested command');
     if (isRead && isWriteOp(op)) throw malformed('a write in a transaction of reads');
     beginNested(c, databaseOf(buffer, start), isWriteOp(op));
-    c.streams = isScript(op) ? null : mode === 'piece' ? (streams?.begin(out) ?? null) : streams;
+    if (mode === 'locks') return lockOtherKeys(c, op);
+    if (mode === 'piece') commandStreams = streams?.begin(out) ?? null;
+    c.streams = isScript(op) ? null : commandStreams;
     if (isScript(op)) return runEval(c, op === Op.evalRead, runner, scripts);
-    const command = readCall(reader, op, c.decodedArgs);
-    // Checking the keys has locked them. A command without keys locks the shard when it runs.
-    if (mode === 'locks' && command?.keys.length !== 0) return putOk(out);
-    return runCommand(c, command, c.decodedArgs);
+    return runCommand(c, readCall(reader, op, c.decodedArgs), c.decodedArgs);
   };
   putArray(out, count);
   let isFull = false;
@@ -127,7 +127,7 @@ export function* runTransaction(
         if (mode === 'batch' && out.buffer[resultAt + 1] === KvError.tooLarge) throw REPLY_TOO_LARGE;
         streams?.dropFrom(resultAt);
       } else if (mode === 'piece' && streams !== null) {
-        c.streams?.streamIfBeyondShare();
+        commandStreams?.streamIfBeyondShare();
         if (streams.isNeeded) {
           yield* streams.finish(work);
           continue;
@@ -145,6 +145,16 @@ export function* runTransaction(
     }
     if (work.shouldPause) yield;
   }
+}
+
+/**
+ * Checking a call's keys has locked them. This locks the shard for a command that may use other keys. Running a script
+ * wouldn't reveal its keys, because they may depend on the time or on random numbers.
+ */
+function lockOtherKeys(c: CommandContext, op: number): undefined {
+  const command = isScript(op) ? undefined : readCall(c.reader, op, c.decodedArgs);
+  if (command === undefined || command.keys.length === 0) c.checkWholeShard();
+  putOk(c.out);
 }
 
 /** Returns the number of scripts in the transaction `bytes[start, end)`, or 0 if its head is malformed. */

@@ -154,28 +154,33 @@ test('E334 an MGET is one version while others keep writing its keys, and a shar
   expectNothingLeft(world);
 });
 
-test('E364 a read-only transaction is one version while others keep writing its keys', async () => {
+test.each<[string, Command, string]>([
+  ['E364 a read-only transaction', ['EXISTS', A.list, C.list], '2'],
+  ['E390 a transaction with KEYS', ['KEYS', A.list], `[${A.list}]`],
+  [
+    'E391 a transaction whose script reads an undeclared key',
+    ['EVAL_RO', "return redis.call('GET', ARGV[1])", '1', B.set, B.string],
+    'VERSION',
+  ],
+])('%s is one version while others keep writing its keys', async (_name, last, lastReply) => {
   const world = filledWorld();
   const reads = [A, C, A].map(({ list }) => ['LRANGE', list, '0', '-1']);
   let isDone = false;
   const write = async (via: Machine): Promise<void> => {
     for (let i = 0; !isDone; i++) {
       const changes = [A, C].map(({ list }) => ['LSET', list, '0', `v${i}`]);
-      await world.pipeline(via, [['MULTI'], ...changes, ['EXEC']], 0);
+      await world.pipeline(via, [['MULTI'], ...changes, ['SET', B.string, `v${i}`], ['EXEC']], 0);
     }
   };
   await world.play(async () => {
     const writing = write(world.leaderOf(PARTICIPANT));
     await world.sleep(100);
-    const replies = await world.pipeline(
-      bystanderOf(world),
-      [['MULTI'], ...reads, ['EXISTS', A.list, C.list], ['EXEC']],
-      0,
-    );
+    const replies = await world.pipeline(bystanderOf(world), [['MULTI'], ...reads, last, ['EXEC']], 0);
     isDone = true;
     await writing;
-    const list = `[${[/v\d+/.exec(replies.at(-1) ?? '')?.[0], ...members.slice(1)].join(' ')}]`;
-    expect(replies.at(-1)).toBe(`[${list} ${list} ${list} 2]`);
+    const version = /v\d+/.exec(replies.at(-1) ?? '')?.[0] ?? '';
+    const list = `[${[version, ...members.slice(1)].join(' ')}]`;
+    expect(replies.at(-1)).toBe(`[${list} ${list} ${list} ${lastReply.replace('VERSION', version)}]`);
   });
   expectNothingLeft(world);
 });

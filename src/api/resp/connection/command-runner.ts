@@ -557,7 +557,7 @@ export class CommandRunner
     if (slot === ACROSS_SHARDS && !this.routing.isAtomic) server.metrics.crossShardTransactions.inc();
     if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
     allowSlices(encoded.buffer, 0);
-    if (reply.mayStream) allowStreams(encoded.buffer);
+    if (!reply.isWrite) allowStreams(encoded.buffer);
     const request = this.requestOf(encoded, token).toSlot(slot);
     request.slots = slots;
     server.gateway.submit(this, request);

@@ -450,10 +450,11 @@ export class ReplyQueue {
       this.budget.onRead(reader.remaining, command.length);
       this.exemptBytesMax += reader.remaining;
     }
-    // Like any other read, a read-only transaction may exceed the buffer if its reply is the next one.
-    const isNextRead =
-      command instanceof TransactionReply && !command.isWrite && pending.isFirst(command.sequence);
-    parts.takeResult(token, reader, isNextRead ? Infinity : this.roomFor(command, command.keptBytes));
+    parts.takeResult(
+      token,
+      reader,
+      this.isNextRead(command) ? Infinity : this.roomFor(command, command.keptBytes),
+    );
     if (!command.isComplete) return;
     const { sequence } = command;
     if (command instanceof TransactionReply && command.isLong)
@@ -469,9 +470,22 @@ export class ReplyQueue {
     this.endReply(sequence, outcome, nowMs);
   }
 
+  /** Like any other read, a read-only transaction may exceed the buffer if its reply is the next one. */
+  private isNextRead(command: MultiShardCommand): boolean {
+    return command instanceof TransactionReply && !command.isWrite && this.pending.isFirst(command.sequence);
+  }
+
   /** See `GatewayClient.dividedBytesMax`. */
   dividedBytesMax(token: number, bufferedBytes: number): number {
-    if (token >= FIRST_PART_TOKEN) return this.roomFor(this.parts.commandOf(token), bufferedBytes);
+    if (token >= FIRST_PART_TOKEN) {
+      const command = this.parts.commandOf(token);
+      const { limitBytes, bytes } = this.deps.gateway.memory;
+      // Joining the results copies them.
+      return Math.max(
+        this.roomFor(command, bufferedBytes),
+        this.isNextRead(command) ? (limitBytes - bytes) / 2 : 0,
+      );
+    }
     const otherBytes = this.keptBytes - bufferedBytes;
     const isAlone = otherBytes <= this.budget.readyBytesEnough;
     if (isAlone || !this.pending.canResend(token)) return this.budget.replyBytesMax;

@@ -50,6 +50,7 @@ export class AllKeysScan extends SlotsScan {
     slots: readonly SlotRange[],
     private readonly keyPattern: Uint8Array | null,
     private memory: KeysMemory | null,
+    private readonly clients = memory?.clients,
   ) {
     super(
       slots,
@@ -64,7 +65,7 @@ export class AllKeysScan extends SlotsScan {
   }
 
   override inOneStep(): AllKeysScan {
-    return new AllKeysScan(this.slots, this.keyPattern, null);
+    return new AllKeysScan(this.slots, this.keyPattern, null, this.clients);
   }
 
   mayQuery(retry: () => void): boolean {
@@ -78,6 +79,12 @@ export class AllKeysScan extends SlotsScan {
   close(): void {
     if (this.memory?.scans.delete(this) === true) this.memory.bytes -= this.foundBytes;
     this.memory = null;
+  }
+
+  takeKeyAhead(bytes: Uint8Array, start: number, end: number, isLimited: boolean): void {
+    if (this.hasFailed) return;
+    this.takeKey(bytes, start, end);
+    if (isLimited && this.foundBytes > (this.clients?.limitBytes ?? Infinity)) this.reject(TOO_MANY_KEYS);
   }
 
   protected takeKey(bytes: Uint8Array, start: number, end: number): boolean {

@@ -38,6 +38,11 @@ export interface QueryingCommand extends MultiShardCommand {
   inOneStep(): QueryingCommand;
   /** Encodes a cursor's next query, and returns a slot of the target shard. */
   encodeQuery(cursor: number, w: ByteWriter): Slot;
+  /**
+   * For a command whose pages may be too long to take at once. Takes one key of a page, which `takeResult` later gets
+   * without its keys. If `isLimited`, the command fails once its keys exceed the node's memory for clients.
+   */
+  takeKeyAhead?(bytes: Uint8Array, start: number, end: number, isLimited: boolean): void;
   /** Whether the next queries may be sent now. If not, `retry` is called when it is worth asking again. */
   mayQuery?(retry: () => void): boolean;
   /** Called when the command is complete, or its connection is closed. */

@@ -36,7 +36,8 @@ import type { WatchedKeys } from './client-transaction.js';
 import { LateCommands } from './late-commands.js';
 import { orderMessages, writtenKeyOf, type WrittenKey } from './ordered-messages.js';
 import { QueuedContext, type TransactionCaller } from './queued-context.js';
-import { ScanReply, TransactionReply } from './transaction-reply.js';
+import { ScanReply } from './scan-reply.js';
+import { TransactionReply } from './transaction-reply.js';
 
 const SEVERAL_SHARDS =
   'CROSSSLOT the keys of this transaction are in several shards, and nothing was applied';
@@ -295,7 +296,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       scratch.reset();
       this.add(scan.encodeQuery(cursor, scratch), 0);
     }
-    this.reply.addStep(new ScanReply(scan, this.spec));
+    this.reply.addStep(new ScanReply(scan, this.spec.name));
   }
 
   override replyLimitError(text: string): void {

@@ -6,11 +6,9 @@ import {
   keepResult,
   KvError,
   Outcome,
-  skipResult,
   SlicedEncoder,
   Tag,
   writeArray,
-  writeError,
   writeNullArray,
   type RespVersion,
   type ResultEncoder,
@@ -19,7 +17,8 @@ import type { CommandGateway, ResultStream } from '../../../gateway/port.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
 import type { CommandSpec } from '../command-context.js';
 import type { LongReply, LongReplyState } from '../long-reply.js';
-import type { MultiShardCommand, QueryingCommand } from '../scans/multi-shard-command.js';
+import type { MultiShardCommand } from '../scans/multi-shard-command.js';
+import { ScanReply } from './scan-reply.js';
 
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.transactionTooLarge);
 /** Marks a command whose reply is in `special`. */
@@ -59,8 +58,10 @@ export class TransactionReply implements MultiShardCommand {
   private nulls = 0;
   /** Whether the results are long. */
   private hasLongResults = false;
-  /** Whether any step needs several results at once. */
-  private hasScans = false;
+  /** Whether this node has replied to any of the commands by itself. */
+  private hasFinishedReplies = false;
+  /** Whether the first slice has been written. */
+  private hasBegun = false;
   /** The handle of the results' stream, until it is opened. */
   private handle: Uint8Array | null = null;
   /** Whether the stream has yet to deliver the head of the results' array. */
@@ -78,11 +79,6 @@ export class TransactionReply implements MultiShardCommand {
     return this.commandIndexes.length;
   }
 
-  /** Whether the transaction's result may be the handle of a stream. */
-  get mayStream(): boolean {
-    return !this.isWrite && !this.hasScans;
-  }
-
   /** Adds a command whose reply is the transaction's next result. */
   addResult(commandIndex: number): void {
     this.commandIndexes.push(commandIndex);
@@ -90,12 +86,12 @@ export class TransactionReply implements MultiShardCommand {
 
   /** Adds a command with any other kind of reply. Pass null if `setStep` will provide the step later. */
   addStep(step: TransactionStep | null): void {
-    this.hasScans ||= step !== null && !(step instanceof FinishedReply);
     this.setStep(this.length, step);
     this.addResult(SPECIAL);
   }
 
   setStep(index: number, step: TransactionStep | null): void {
+    this.hasFinishedReplies ||= step instanceof FinishedReply;
     if (step !== null) (this.special ??= new Map<number, TransactionStep>()).set(index, step);
   }
 
@@ -202,9 +198,10 @@ export class TransactionReply implements MultiShardCommand {
     this.handle = null;
     this.results = stream?.reader ?? results;
     const isComplete = (): boolean => this.encodedCount === this.length;
+    const scanBytes = (): number => this.currentScan?.heldBytes ?? 0;
     return {
       get heldBytes() {
-        return stream?.heldBytes ?? results.end;
+        return (stream?.heldBytes ?? results.end) + scanBytes();
       },
       get isComplete() {
         return isComplete();
@@ -216,14 +213,16 @@ export class TransactionReply implements MultiShardCommand {
     };
   }
 
-  private get hasBegun(): boolean {
-    return this.encodedCount > 0 || this.sliced !== null;
+  private get currentScan(): ScanReply | null {
+    const step = this.special?.get(this.encodedCount);
+    return step instanceof ScanReply ? step : null;
   }
 
   private prepareSlice(stream: ResultStream): LongReplyState {
     // Commands such as PUBLISH have taken effect, so it is too late for an error that says that nothing was applied.
-    if (!this.hasBegun && this.special !== null) return 'ready';
-    if (this.commandIndexes[this.encodedCount] === SPECIAL) return 'ready';
+    if (!this.hasBegun && this.hasFinishedReplies) return 'ready';
+    if (this.commandIndexes[this.encodedCount] === SPECIAL && this.currentScan?.needsResults !== true)
+      return 'ready';
     while (stream.fill()) {
       if (!this.awaitsHead) return 'ready';
       this.awaitsHead = false;
@@ -234,7 +233,16 @@ export class TransactionReply implements MultiShardCommand {
 
   private writeSlice(w: ByteWriter, endBytes: number, version: RespVersion, encoder: ResultEncoder): void {
     if (!this.hasBegun) writeArray(w, this.length);
+    this.hasBegun = true;
     do {
+      const scan = this.currentScan;
+      if (scan !== null) {
+        // After a write, it is too late for a limit.
+        scan.read(this.results, Math.max(1, endBytes - w.length), !this.isWrite);
+        if (scan.needsResults || !scan.writeSlice(w, endBytes, this.version ?? version, encoder)) break;
+        this.special?.delete(this.encodedCount++);
+        continue;
+      }
       const spec = this.specs[this.commandIndexes[this.encodedCount] as number];
       if (spec === undefined) {
         this.encodeNext(w, version, encoder);
@@ -295,29 +303,5 @@ export class FinishedReply implements TransactionStep {
 
   write(w: ByteWriter): void {
     w.bytes(this.bytes);
-  }
-}
-
-/** The reply of a scan, which has one result for each of its cursors. */
-export class ScanReply implements TransactionStep {
-  constructor(
-    private readonly command: QueryingCommand,
-    private readonly spec: CommandSpec,
-  ) {}
-
-  write(w: ByteWriter, version: RespVersion, results: ByteReader, encoder: ResultEncoder): void {
-    const { command, spec } = this;
-    let needsMore = false;
-    for (let cursor = 0; cursor < command.cursorCount; cursor++) {
-      const start = results.position;
-      skipResult(results);
-      const result = new ByteReader(results.buffer, start, results.position);
-      needsMore = command.takeResult(cursor, result, Infinity) || needsMore;
-    }
-    if (needsMore) {
-      writeError(w, `ERR '${spec.name}' has too much to read inside a transaction; run it outside of MULTI`);
-    } else {
-      command.encode(w, version, spec.name, encoder);
-    }
   }
 }

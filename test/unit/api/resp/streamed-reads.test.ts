@@ -165,19 +165,46 @@ test("a script's reply is converted to RESP2 inside a streamed transaction", () 
   expect(new Node(1).read(commands) === new Node(1, false).ask(commands)).toBe(true);
 });
 
-test.each<[string, number, boolean, Command[]]>([
-  ['with a scan', 1, false, [['SCAN', '0', 'MATCH', 'none']]],
-  ['with a write', 1, false, [['DEL', 'none']]],
-  ['across shards on a fast listener', 2, true, []],
-])('a transaction %s is returned whole', (_name, shards, isFast, others) => {
-  const commands = multi(
-    ['LRANGE', '{b}list', '0', '40'],
-    ['HMGET', '{a}hash', ...fields.slice(1, 30)],
-    ...others,
-  );
-  const [node, reference] = [true, false].map((isTiny) => new Node(shards, isTiny, Infinity, isFast)) as [
-    Node,
-    Node,
+test('a transaction with a write is returned whole', () => {
+  const commands = multi(['LRANGE', '{b}list', '0', '40'], ['KEYS', '*'], ['DEL', 'none']);
+  expect(new Node(1).read(commands) === new Node(1, false).ask(commands)).toBe(true);
+});
+
+describe.each([
+  ['one shard', 1, false],
+  ['three shards', 3, false],
+  ['three shards and a fast listener', 3, true],
+])('with %s', (_name, shards, isFast) => {
+  const [node, reference] = [new Node(shards, true, Infinity, isFast), new Node(shards, false)];
+  for (const each of [node, reference]) {
+    each.ask([
+      ['SELECT', '1'],
+      ['SET', 'only'.repeat(3000), ''],
+      ['SELECT', '2'],
+    ]);
+    for (const suffix of 'abcdef') each.ask([['MSET', ...members.flatMap((key) => [key + suffix, ''])]]);
+    each.ask([['SELECT', '0']]);
+  }
+  const script = ['EVAL_RO', "return {redis.call('LRANGE', KEYS[1], 0, 20), false}", '1', '{b}list'];
+  const inDatabase = (index: number, command: Command): Command[] => [
+    ['SELECT', `${index}`],
+    command,
+    ['SELECT', '0'],
   ];
-  expect(node.read(commands) === reference.ask(commands)).toBe(true);
+
+  test.each<[string, Command[]]>([
+    ['E390 DBSIZE and SCAN', [['DBSIZE'], HGETALL, ['SCAN', '0'], LRANGE, ['KEYS', 'none'], ['DBSIZE']]],
+    ['E390 RANDOMKEY', [...inDatabase(1, ['RANDOMKEY']), HGETALL, LRANGE]],
+    ['E390 a long KEYS', [LRANGE, ...inDatabase(2, ['KEYS', '*']), HGETALL]],
+    ['E391 scripts', [script, HGETALL, script, script, LRANGE, script]],
+    [
+      'E392 divided commands',
+      [['EXISTS', ...strings], LRANGE, ['MGET', 'none', ...strings], ['GET', '{b}list'], HGETALL],
+    ],
+    ['E392 one long part', [['MGET', '{a}s2', '{b}s1', '{a}s4'], LRANGE, ['EXISTS', '{a}set', '{b}list']]],
+  ])('%s: the transaction gets the same reply as without limits', (_title, commands) => {
+    const reply = node.read(multi(...commands));
+    expect(reply.length, reply.slice(-200)).toBeGreaterThan(REPLY_BYTES_MAX);
+    expect(reply === reference.ask(multi(...commands))).toBe(true);
+  });
 });
