@@ -316,6 +316,13 @@ export class Pipeline
     this.deps.turns.schedule(this);
   }
 
+  /** Requeues the blocking pops that are still being sent in parts. They would be lost when the node exits. */
+  cancelLongPops(): void {
+    const calls = this.longReplies.filter(({ call }) => call?.blocks === true);
+    for (const id of calls.map(({ token }) => this.operations.idOf(token)))
+      if (this.blocking.cancel(id)) this.cancelParts(id);
+  }
+
   // Operations.
 
   private readOperations(): void {

@@ -269,7 +269,10 @@ class Server implements CacheServer, PipelineDeps {
     this.blockingCalls.stop();
     for (const pipeline of this.pipelines) pipeline.quit();
     if (this.pipelines.size === 0) return this.deps.timers.soon(() => this.reportClosed());
-    this.deps.timers.after(CLOSE_WAIT_MS, () => this.reportClosed());
+    this.deps.timers.after(CLOSE_WAIT_MS, () => {
+      for (const pipeline of this.pipelines) pipeline.cancelLongPops();
+      this.reportClosed();
+    });
   }
 
   private reportClosed(): void {

@@ -76,6 +76,8 @@ export class CacheStream {
   private isClosed = false;
   /** The size of the message after which the listener paused the stream, or 0. */
   private unreadBytes = 0;
+  /** The pops that are on their way to the client. The handler stays open for them, so that a shutdown waits. */
+  private deliveryCount = 0;
   private readonly timers: Timers;
 
   constructor(
@@ -92,7 +94,7 @@ export class CacheStream {
         correlationId: session.correlationId,
         write: (bytes, onWritten) => {
           if (this.isClosed) onWritten?.(false);
-          const hasRoom = !this.isClosed && listener.onMessage(bytes, onWritten);
+          const hasRoom = !this.isClosed && listener.onMessage(bytes, onWritten && this.track(onWritten));
           if (!hasRoom && method === 'pipeline') this.unreadBytes = bytes.length;
           return hasRoom;
         },
@@ -122,8 +124,22 @@ export class CacheStream {
   }
 
   close(): void {
-    if (!this.isClosed) this.timers.soon(() => this.handler?.onClose());
+    if (this.isClosed) return;
     this.isClosed = true;
+    this.closeHandlerIfDone();
+  }
+
+  private track(onWritten: WriteListener): WriteListener {
+    this.deliveryCount++;
+    return (isWritten) => {
+      onWritten(isWritten);
+      this.deliveryCount--;
+      this.closeHandlerIfDone();
+    };
+  }
+
+  private closeHandlerIfDone(): void {
+    if (this.isClosed && this.deliveryCount === 0) this.timers.soon(() => this.handler?.onClose());
   }
 }
 

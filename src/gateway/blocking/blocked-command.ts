@@ -83,7 +83,6 @@ const TOKENS_MAX = 2 ** 29;
 const DOLLAR = 0x24;
 
 const TIMED_OUT = Uint8Array.of(Tag.nullArray);
-const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
 const UNBLOCKED = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
 const TOO_MANY_KEYS = `ERR too many keys for a blocking command: the limit is ${BLOCKED_KEYS_MAX}`;
 const EVICTED = 'TRYAGAIN newer blocked commands needed the memory of this command; nothing was applied';
@@ -334,9 +333,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     if (this.isOver) return;
     this.isOver = true;
     this.queue.blocking = null;
-    this.round = null;
     this.leave();
-    this.deps.dispatcher.forget(this);
+    this.abandonRound();
     if (this.isKept) this.deps.input.releaseKept(this);
   }
 
@@ -554,8 +552,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   private followKeys(): void {
-    this.round = null;
-    this.deps.dispatcher.forget(this);
+    this.abandonRound();
     this.check(this.hasSeenNothing);
   }
 
@@ -633,6 +630,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     });
   }
 
+  private abandonRound(): void {
+    this.round?.results.forEach((result) => this.deps.streams.discard(result, 0));
+    this.round = null;
+    this.deps.dispatcher.forget(this);
+  }
+
   private submit({ startMs, firstToken }: Round, slot: Slot, bytes: Uint8Array, index: number): void {
     const { dispatcher, requestTimeoutMs } = this.deps;
     const wantedMs = Math.max(this.endMs, startMs + FIRST_REPLY_MS);
@@ -650,11 +653,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       this.deps.streams.discard(bytes, start);
       return pop?.requeue();
     }
-    if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards) {
-      // If no key has moved, the XREAD has too many options to be divided, and would fail again.
-      if (this.hasLongResult && this.isPlanCurrent) return this.finish(TOO_LARGE);
+    if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards)
       return this.ending === undefined ? this.followKeys() : this.finish(this.ending);
-    }
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
     const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
     const mayContinue = isError && round.kind === 'check' && this.mayBlock && isTransient(bytes, start);
@@ -671,10 +671,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     }
     round.bytes += end - start;
     round.results[token - round.firstToken] = keepResult(bytes, start, end);
-    const { streams, dispatcher } = this.deps;
-    if (round.separateKeys !== null && round.bytes > SEPARATE_SLICES_MAX * streams.sliceBytes) {
-      round.results.forEach((result) => streams.discard(result, 0));
-      dispatcher.forget(this);
+    if (round.separateKeys !== null && round.bytes > SEPARATE_SLICES_MAX * this.deps.streams.sliceBytes) {
+      this.abandonRound();
       this.hasLongResult = true;
       return this.try(round.separateKeys);
     }
@@ -697,8 +695,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   private tryLater(): void {
-    this.round = null;
-    this.deps.dispatcher.forget(this);
+    this.abandonRound();
     this.block(true);
   }
 

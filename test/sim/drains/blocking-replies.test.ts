@@ -30,10 +30,21 @@ test('E388 a long blocking pop over HTTP is requeued unless its whole response i
   expect(await pop(1)).toEqual([body, 0, 0]);
 });
 
-test.each([1, 3])('E389 a blocking XREAD of many short streams in %i shards is streamed', async (shards) => {
+test.each([
+  [1, ''],
+  [3, ''],
+  [3, ' with transactions=fast'],
+])('E389 a blocking XREAD of many short streams in %i shards is streamed%s', async (shards, fast) => {
   // Each stream is below the 32 KiB of a long result, and together they exceed the limit on a whole result.
   const world = new TinyWorld(shards, 1, 1024 * 1024);
   const via = world.leaderOf(1);
+  if (fast !== '') {
+    world.cluster.crash(via, 'kill');
+    const resp = via.settings.resp.map((each) => ({ ...each, transactions: 'fast' as const }));
+    via.settings = { ...via.settings, resp };
+    world.cluster.start(via);
+    world.run(3000);
+  }
   const keys = Array.from({ length: 200 }, (_, i) => `s${i}`);
   sendRedis(
     world,
@@ -47,4 +58,33 @@ test.each([1, 3])('E389 a blocking XREAD of many short streams in %i shards is s
   expect(reply?.match(/s\d+(?=\.)/g)).toEqual(keys.slice(1));
   world.run(1000);
   expect([gauge(world, 'streamed_results'), gauge(world, 'client_memory_bytes')]).toEqual([0, 0]);
+});
+
+test.each([
+  ['finishes', 3],
+  ['requeues', 150],
+])('E388 a node that shuts down %s a pop of %i elements for a slow client', async (fate, count) => {
+  const world = new TinyWorld(1, 1, OUTPUT_BYTES_MAX, 100_000);
+  const via = world.leaderOf(1);
+  sendRedis(world, via, [['RPUSH', 'q', ...Array.from({ length: count }, () => '.'.repeat(400))]])();
+  const isDelivered = await world.play(async () => {
+    let isWritten = false;
+    const command = `BLMPOP 0 1 q LEFT COUNT ${count}`.split(' ');
+    void world.post(via, command, 1000).then((body) => (isWritten = body !== 'aborted'));
+    await world.sleep(500);
+    await new Promise<void>((resolve) => world.cluster.stop(via, () => resolve()));
+    return isWritten;
+  });
+  const left = sendRedis(world, world.leaderOf(1), [['LLEN', 'q']])();
+  expect([isDelivered, Number(left[0])]).toEqual(fate === 'finishes' ? [true, 0] : [false, count]);
+});
+
+test('a blocking XREAD that fails closes the results that it already has', () => {
+  const world = new TinyWorld(3, 1, 1024 * 1024);
+  const via = world.leaderOf(1);
+  const entries = Array.from({ length: 20 }, () => ['XADD', 'a', '*', 'f', '.'.repeat(10_000)]);
+  sendRedis(world, via, [...entries, ['SET', '{a}s', 'v']])();
+  const [reply] = sendRedis(world, via, ['XREAD BLOCK 0 STREAMS a {a}s b c 0 0 0 0'.split(' ')])();
+  world.run(1000);
+  expect([reply, gauge(world, 'streamed_results')]).toEqual([expect.stringContaining('WRONGTYPE'), 0]);
 });
