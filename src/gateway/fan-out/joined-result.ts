@@ -4,14 +4,16 @@
  * and others only reject, for example because of a limit. The rejected commands then get errors, and the others get
  * their results, which may be the only copy of what they removed.
  */
-import { assert, type MonoMs } from '../../base/index.js';
+import { assert, type ClientMemory, type MemoryAccount, type MonoMs } from '../../base/index.js';
 import {
   failureText,
   heldBytesOf,
+  isStreamed,
   isTransaction,
   isWriteOp,
   keepResult,
   KvError,
+  Op,
   PART_REJECTIONS,
   putErrorText,
   Tag,
@@ -22,9 +24,9 @@ import type { CancelTimer, Timers } from '../../ports/index.js';
 import type { ClientQueue } from '../client-queue.js';
 import type { GatewayClient } from '../request.js';
 import { RENEW_MS, type ResultStreams } from '../streams/result-streams.js';
-import { resultOfDivision, type Atomicity, type Division } from './division.js';
+import { resultOfDivision, type Atomicity, type Division, type Piece } from './division.js';
 import { Joiner, type JoinerStreams } from './joiner.js';
-import { isProblem, problemOf, reasonOf, resultOf } from './results.js';
+import { COPIES, isProblem, NEVER_EVICTED, NO_MEMORY, problemOf, reasonOf, resultOf } from './results.js';
 
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
 const TRANSACTION_TOO_LARGE = Uint8Array.of(Tag.error, KvError.transactionTooLarge);
@@ -42,10 +44,14 @@ export class JoinedResult implements GatewayClient {
   /** The size of the results that there was no room for. */
   private droppedBytes = 0;
   private cancelRenewal: CancelTimer | null = null;
+  /** Null unless a read-only transaction has buffered more than a slice. */
+  private account: MemoryAccount | null = null;
+  private isDropped = false;
 
   constructor(
     private readonly deps: {
       readonly timers: Timers;
+      readonly memory: ClientMemory;
       readonly streams: JoinerStreams & Pick<ResultStreams, 'renew'>;
     },
     private readonly client: GatewayClient,
@@ -103,16 +109,48 @@ export class JoinedResult implements GatewayClient {
       this.results[index] = TOO_LARGE;
       this.droppedBytes += size;
     }
+    if (this.isDropped || !this.reserveMemory()) this.dropResults();
     if (--this.missing === 0) {
       this.cancelRenewal?.();
       this.advance(this.join());
-    } else if (tag === Tag.stream && this.cancelRenewal === null) this.renewLater();
+    } else if ((tag === Tag.stream || this.account !== null) && this.cancelRenewal === null)
+      this.renewLater();
   }
 
-  /** Keeps the streams that have arrived while other shards are slow, unless the client has been forgotten. */
+  /** A streamed transaction may exceed its client's buffer, so its results must fit into the node's memory for clients. */
+  private reserveMemory(): boolean {
+    const { memory, streams } = this.deps;
+    if (this.isWrite || this.bufferedBytes <= streams.sliceBytes) return true;
+    const { request } = this.division.pieces[0] as Piece;
+    if (request[0] !== Op.readTransaction || !isStreamed(request, 0)) return true;
+    const bytes = COPIES * this.bufferedBytes;
+    (this.account ??= memory.account(NEVER_EVICTED)).set(0);
+    const fits = memory.admits(bytes);
+    if (fits) this.account.set(bytes);
+    else memory.waitForRoom(bytes, () => undefined);
+    return fits;
+  }
+
+  /** Frees the memory without waiting for the other pieces, so that competing requests don't all fail. */
+  private dropResults(): void {
+    this.isDropped = true;
+    this.discardStreams();
+    this.results.forEach((_, index) => (this.results[index] = NO_MEMORY));
+    this.releaseMemory();
+  }
+
+  private releaseMemory(): void {
+    const { queue } = this;
+    // If the client has been forgotten, its count has been reset.
+    queue.bufferedBytes = Math.max(0, queue.bufferedBytes - this.bufferedBytes);
+    this.bufferedBytes = 0;
+    this.account?.close();
+  }
+
+  /** Keeps the results that have arrived while other shards are slow, unless the client has been forgotten. */
   private renewLater(): void {
     this.cancelRenewal = this.deps.timers.after(RENEW_MS, () => {
-      if (this.queue.newestIndex < 0) return this.discardStreams();
+      if (this.queue.newestIndex < 0) return this.dropResults();
       this.results.forEach((result) => this.deps.streams.renew(result));
       this.renewLater();
     });
@@ -123,11 +161,9 @@ export class JoinedResult implements GatewayClient {
   }
 
   private advance(joining: Pausable<Uint8Array>): void {
-    const { queue } = this;
     const { done, value: result } = joining.next();
     if (done !== true) return this.deps.timers.soon(() => this.advance(joining));
-    // If the client was forgotten during a pause, its count has been reset.
-    queue.bufferedBytes = Math.max(0, queue.bufferedBytes - this.bufferedBytes);
+    this.releaseMemory();
     this.client.onResult(this.token, result, 0, result.length);
   }
 

@@ -311,6 +311,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       placements: this.placements,
       trials: this.trials,
       streams: deps.streams,
+      memory: deps.memory,
       table,
       views,
       timers,

@@ -15,6 +15,7 @@ import {
   isLarge,
   keepCommand,
   Slab,
+  type ClientMemory,
   type Counter,
   type GroupId,
   type LargeBuffers,
@@ -66,6 +67,7 @@ export interface SequencerDeps {
   readonly placements: PlacementWaits;
   readonly trials: ScriptTrials;
   readonly streams: Pick<ResultStreams, 'join' | 'discard' | 'renew' | 'sliceBytes'>;
+  readonly memory: ClientMemory;
   readonly timers: Timers;
   readonly now: () => MonoMs;
   /**

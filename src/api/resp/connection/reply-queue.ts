@@ -479,12 +479,9 @@ export class ReplyQueue {
   dividedBytesMax(token: number, bufferedBytes: number): number {
     if (token >= FIRST_PART_TOKEN) {
       const command = this.parts.commandOf(token);
-      const { limitBytes, bytes } = this.deps.gateway.memory;
+      const { limitBytes } = this.deps.gateway.memory;
       // Joining the results copies them.
-      return Math.max(
-        this.roomFor(command, bufferedBytes),
-        this.isNextRead(command) ? (limitBytes - bytes) / 2 : 0,
-      );
+      return Math.max(this.roomFor(command, bufferedBytes), this.isNextRead(command) ? limitBytes / 2 : 0);
     }
     const otherBytes = this.keptBytes - bufferedBytes;
     const isAlone = otherBytes <= this.budget.readyBytesEnough;

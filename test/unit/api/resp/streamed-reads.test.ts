@@ -196,6 +196,28 @@ describe.each([
     ['E390 DBSIZE and SCAN', [['DBSIZE'], HGETALL, ['SCAN', '0'], LRANGE, ['KEYS', 'none'], ['DBSIZE']]],
     ['E390 RANDOMKEY', [...inDatabase(1, ['RANDOMKEY']), HGETALL, LRANGE]],
     ['E390 a long KEYS', [LRANGE, ...inDatabase(2, ['KEYS', '*']), HGETALL]],
+    [
+      'E390 RESP3',
+      [
+        ['HELLO', '3'],
+        ['KEYS', '{a}h*'],
+        HGETALL,
+        script,
+        ['MGET', 'none', '{a}s2', '{b}s1'],
+        LRANGE,
+        ['HELLO', '2'],
+      ],
+    ],
+    [
+      'E391 a script that fails',
+      [
+        HGETALL,
+        ['EVAL_RO', "return redis.call('GET', KEYS[1])", '1', '{b}list'],
+        ['PING'],
+        ['DBSIZE'],
+        LRANGE,
+      ],
+    ],
     ['E391 scripts', [script, HGETALL, script, script, LRANGE, script]],
     [
       'E392 divided commands',
@@ -208,3 +230,16 @@ describe.each([
     expect(reply === reference.ask(multi(...commands))).toBe(true);
   });
 });
+
+test.each([
+  ['declares', '2'],
+  ['does not declare', '1'],
+])(
+  'E391 a script that %s a key of another shard gets the same reply as without limits',
+  (_name, keyCount) => {
+    const text = "return {redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2] or ARGV[1])}";
+    const commands = multi(HGETALL, ['EVAL_RO', text, keyCount, '{a}s2', '{b}s1'], LRANGE);
+    const reply = new Node(2).read(commands);
+    expect(reply === new Node(2, false).ask(commands), reply.slice(0, 300)).toBe(true);
+  },
+);
