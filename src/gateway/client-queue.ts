@@ -10,7 +10,7 @@
 import { assert, type GroupId, type MonoMs } from '../base/index.js';
 import { CommandFlag, hasFlag, isInLog, withFlag } from '../group/index.js';
 import type { ShardMap } from '../topology/index.js';
-import { divide, type Indivisible, type Origin } from './fan-out/division.js';
+import { divide, needsTransaction, type Indivisible, type Origin } from './fan-out/division.js';
 import { NEVER, type ShardView } from './shard-view.js';
 import { planOf, type Round } from './transactions/plans.js';
 
@@ -202,14 +202,12 @@ export class ClientQueue {
     const { request, origin } = held;
     if (held.map === map) return;
     if (!held.isAtomic) {
-      const divided = (held.division = divide(request, origin, map));
-      const isApart = typeof divided === 'string' ? divided === 'severalShards' : divided.pieces.length > 1;
-      const needsAllPieces = typeof divided !== 'string' && divided.needsAllPieces === true;
-      held.isAtomic = isApart && (origin.atomicity === 'cluster' || needsAllPieces);
+      held.division = divide(request, origin, map);
+      held.isAtomic = needsTransaction(request, held.division, origin.atomicity);
     }
     if (held.isAtomic) {
       this.heldFrom = HOLDS_ALL;
-      held.division = planOf(request, origin, map);
+      held.division = planOf(request, origin, map, held.scriptDatabases);
     }
     const { division } = held;
     held.map = map;
@@ -254,6 +252,8 @@ export class HeldRequest {
   waitsForPlacement = false;
   /** True if the request was in flight together with later ones when it turned out to need keys of another shard. */
   mayBeOvertaken = false;
+  /** See `planOf`. */
+  scriptDatabases: readonly number[] | undefined = undefined;
 
   constructor(
     readonly handle: number,
@@ -262,4 +262,12 @@ export class HeldRequest {
     readonly request: Uint8Array,
     readonly origin: Origin,
   ) {}
+
+  /** Has the request planned again. It runs alone, because a batch gives each script its keys in only one database. */
+  setScriptDatabases(databases: readonly number[] | undefined): void {
+    this.scriptDatabases = databases;
+    this.isAtomic ||= databases !== undefined;
+    this.batchRequestsMax = 1;
+    this.map = null;
+  }
 }

@@ -16,7 +16,7 @@ import {
 } from '../base/index.js';
 import { KvError, Tag, type Arguments, type Command } from '../kv/index.js';
 import { BlockedCommand, BlockedCommands, mayBlock, type BlockingDeps } from './blocking/blocked-command.js';
-import { divide, fixedResultOf, type Piece } from './fan-out/division.js';
+import { divide, fixedResultOf, needsTransaction, type Piece } from './fan-out/division.js';
 import { JoinedResult } from './fan-out/joined-result.js';
 import { commonSlot, locate } from './fan-out/locate.js';
 import type { CommandGateway, ShardRange } from './port.js';
@@ -57,8 +57,9 @@ export class Gateway implements CommandGateway {
     const { dispatcher } = this.deps;
     const map = this.deps.map();
     const { placements } = map;
+    const encoded = request.view();
     const division = divide(
-      request.view(),
+      encoded,
       {
         shard: 0,
         keys: { ...ALL_SLOTS, placements },
@@ -70,8 +71,9 @@ export class Gateway implements CommandGateway {
       },
       map,
     );
+    if (needsTransaction(encoded, division, client.atomicity))
+      return dispatcher.submitTransaction(client, request);
     if (typeof division === 'string') return dispatcher.reply(client, request, SEVERAL_SHARDS);
-    if (division.needsAllPieces === true) return dispatcher.submitTransaction(client, request);
     const { pieces, join } = division;
     if (pieces.length === 0) return dispatcher.reply(client, request, fixedResultOf(division));
     const joined = join === null ? null : new JoinedResult(this.deps, client, request.token, division);

@@ -83,6 +83,7 @@ const LAST_ID = encodeUtf8('$');
  * - `cluster`: it runs as one cross-shard transaction.
  * - `shard`: each shard runs its own part, which is atomic only by itself. This works for transactions and for commands
  *   such as MSET. A transaction with watched keys is aborted, and other requests fail with `KvError.severalShards`.
+ *   For the exceptions, see `isAlwaysAtomic`.
  */
 export type Atomicity = 'cluster' | 'shard';
 
@@ -119,7 +120,7 @@ export interface Division {
     | null;
   /** Set for a command such as MGET: the piece that returns each element of the result. */
   readonly pieceOfElement?: readonly number[];
-  /** Set for a request with SWAPDB. If only some pieces ran, two databases would be mixed, and no retry could fix that. */
+  /** See `isAlwaysAtomic`. */
   readonly needsAllPieces?: boolean;
 }
 
@@ -215,6 +216,38 @@ function whole(slot: Slot, request: Uint8Array): Division {
  */
 function isSwap({ command }: Parsed, { shard }: Origin): boolean {
   return command?.name === 'swapdb' && shard === 0;
+}
+
+/** Whether this is a command such as DBSIZE, or a query of a scan. */
+export function usesWholeShard({ command }: Parsed): boolean {
+  return command?.keys.length === 0;
+}
+
+/** Whether this is a MOVE, or a COPY to another database. */
+export function crossesDatabases({ command, keys }: Parsed): boolean {
+  return command !== undefined && keys.length === 2 && keys[0]?.database !== keys[1]?.database;
+}
+
+/**
+ * Whether a request with this command is a cross-shard transaction even with the atomicity `shard`. If keys moved between
+ * the pieces of a command on all keys, it would miss some. And no hash tag keeps a key in one shard in all databases.
+ */
+function isAlwaysAtomic(parsed: Parsed): boolean {
+  return usesWholeShard(parsed) || crossesDatabases(parsed);
+}
+
+/** Whether a request has to run as a cross-shard transaction, given the result of `divide`. */
+export function needsTransaction(
+  request: Uint8Array,
+  division: Division | Indivisible,
+  atomicity: Atomicity | undefined,
+): boolean {
+  if (typeof division !== 'string')
+    return division.needsAllPieces === true || (atomicity === 'cluster' && division.pieces.length > 1);
+  if (division === 'otherKeys' || atomicity === undefined) return false;
+  if (atomicity === 'cluster') return true;
+  const parsed = parse(request);
+  return (parsed.nested ?? [parsed]).some(crossesDatabases);
 }
 
 function isOnAllKeys({ command }: Parsed): boolean {
@@ -367,7 +400,7 @@ function slotWithoutKeys({ request, args }: Parsed, { slot }: Origin, { placemen
  * Divides a command that applies to all of a shard's keys, such as DBSIZE, among the shards that now own those keys.
  * Returns `otherKeys` if those shards also own other keys.
  */
-function cover({ request, command }: Parsed, { keys }: Origin, map: ShardMap): Division | Indivisible {
+function cover({ request, command }: Parsed, keys: OwnedKeys, map: ShardMap): Division | Indivisible {
   const shards = map.shards.filter(
     (each) => each.firstSlot <= keys.lastSlot && each.lastSlot >= keys.firstSlot,
   );
@@ -402,9 +435,10 @@ export function divideTransaction(
     if (isStreamed(request, 0)) allowStreams(rebuilt);
     return whole(slot, rebuilt);
   }
+  const needsAllPieces = nested.some(isAlwaysAtomic);
+  const isByShard = origin.atomicity === 'shard' && !needsAllPieces;
   // The keys were in one shard when the transaction was sent. Clients retry if it fails as if a watched key had changed.
-  if (origin.atomicity === 'shard' && watched.length > 0)
-    return { pieces: [], join: () => Uint8Array.of(Tag.nil) };
+  if (isByShard && watched.length > 0) return { pieces: [], join: () => Uint8Array.of(Tag.nil) };
   if (origin.atomicity === undefined) return 'severalShards';
   const writer = watched.filter(({ database }) => database === WRITER_DATABASE);
   const groups = groupSlots.map(() => ({ watched: [...writer], pieces: [] as Piece[] }));
@@ -415,11 +449,11 @@ export function divideTransaction(
       const piece = transactionOf(groupSlots[at] as Slot, group.watched, group.pieces, origin);
       slicedLike(request, piece.request);
       // In a cross-shard transaction, the step that contains the piece has this flag instead.
-      if (origin.atomicity === 'shard' && isStreamed(request, 0)) allowStreams(piece.request);
+      if (isByShard && isStreamed(request, 0)) allowStreams(piece.request);
       return piece;
     }),
     join: (results, joiner) => joinTransaction(results, groupOf, divisions, nested, joiner),
-    needsAllPieces: nested.some(({ command }) => command?.name === 'swapdb'),
+    needsAllPieces,
   };
 }
 
@@ -498,26 +532,31 @@ function divideNested(
   origin: Origin,
   map: ShardMap,
 ): Division | Indivisible {
-  const { request, command, keys } = parsed;
+  const { keys } = parsed;
   if (isSwap(parsed, origin)) return divideCommand(parsed, origin, map);
-  if (givenSlot !== undefined && keys.length === 0 && command?.keys.length === 0)
-    return areSlotsValid(command, origin, map) ? whole(givenSlot, request) : 'otherKeys';
-  if (isOnAllKeys(parsed)) return cover(parsed, origin, map);
+  if (givenSlot !== undefined && usesWholeShard(parsed))
+    return divideForShard(parsed, givenSlot, origin, map);
+  if (isOnAllKeys(parsed)) return cover(parsed, origin.keys, map);
   // A command without keys belongs to the original shard as a whole. Route it by that shard's first slot, not by the
   // transaction's slot.
   return divideCommand(parsed, keys.length === 0 ? { ...origin, slot: origin.keys.firstSlot } : origin, map);
 }
 
 /**
- * Whether `Origin.slots` still holds for a command without keys. A command such as DBSIZE is repeated for every shard, so
- * a placement doesn't affect it. The transaction may itself have waited for that placement.
+ * Divides a command that is meant for the shard that had `slot` in `Origin.map`. Placements don't matter, and the transaction
+ * may itself have waited for one: SCAN notices them and restarts, and the other commands are repeated for every shard.
  */
-function areSlotsValid({ definition }: Command, { map: former }: Origin, map: ShardMap): boolean {
-  if (former?.routingVersion === map.routingVersion) return true;
-  return (
-    definition?.acrossShards !== undefined &&
-    former?.shards.every((shard) => map.shards.some((each) => areSameSlots(each, shard))) === true
-  );
+function divideForShard(
+  parsed: Parsed,
+  slot: Slot,
+  { map: former }: Origin,
+  map: ShardMap,
+): Division | Indivisible {
+  const before = former?.shard(former.shardIdOfSlot(slot)) ?? null;
+  const now = map.shard(map.shardIdOfSlot(slot));
+  if (before === null || now === null) return 'otherKeys';
+  if (areSameSlots(before, now)) return whole(slot, parsed.request);
+  return isOnAllKeys(parsed) ? cover(parsed, { ...before, placements: map.placements }, map) : 'otherKeys';
 }
 
 /** Returns one transaction per shard. Each only compares the versions of that shard's watched keys. */

@@ -43,6 +43,7 @@ import {
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import {
+  crossesDatabases,
   divideCallByKey,
   divideCommand,
   divideStreamRead,
@@ -53,6 +54,7 @@ import {
   resultOfDivision,
   slotsOf,
   transactionOf,
+  usesWholeShard,
   withText,
   type Division,
   type Key,
@@ -71,7 +73,7 @@ export interface Round extends Division {
   readonly next?: (results: readonly Uint8Array[], joiner: Joiner) => Round | Pausable<Round>;
   /** Replaces `join` in the last round of a batch. Returns one result per request. */
   readonly joinEach?: (results: readonly Uint8Array[], joiner: Joiner) => Pausable<Uint8Array[]>;
-  /** Set instead of any pieces if a batch must be aborted. */
+  /** Set instead of any pieces if the transaction must be aborted. */
   readonly error?: Uint8Array;
   /** Set in the first round of a request that needs remote keys. */
   readonly remote?: RemoteRequest;
@@ -94,11 +96,17 @@ const FIRST_READ_KEY_BYTES_MIN = 64;
 const REMOTE_KEYS_MAX = 32 * 1024;
 /** The scripts of a batch may write back this much in total. With larger values, sharing the rounds saves little. */
 const BATCH_COPIED_BYTES_MAX = 512 * 1024;
+/** Each copied section takes two rounds, during which all shards are locked. See `planInSections`. */
+const COPIED_SECTIONS_MAX = 16;
 const BYTES_HEAD_BYTES = 5;
 
-const WHOLE_SHARDS_TOO =
-  'CROSSSLOT a transaction cannot both use all keys (as FLUSHDB and KEYS do) and move values between shards. ' +
-  'Nothing was applied. Run that command outside the transaction';
+const WHOLE_SHARDS_TOO = resultOf((w) =>
+  putErrorText(
+    w,
+    'CROSSSLOT a transaction cannot both use all keys (as FLUSHDB and KEYS do) and move values between shards. ' +
+      'Nothing was applied. Run that command outside the transaction',
+  ),
+);
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLargeAcrossShards);
 const WRONG_TYPE = Uint8Array.of(Tag.error, KvError.wrongType);
 const NIL = Uint8Array.of(Tag.nil);
@@ -133,9 +141,15 @@ function reply(result: Uint8Array): Round {
 
 /**
  * Returns the request's first round. If all keys are in one shard, the request needs no transaction. The round then has
- * one piece and no `join` function to combine results. For `otherKeys`, see `Indivisible`.
+ * one piece and no `join` function to combine results. For `otherKeys`, see `Indivisible`. With `scriptDatabases`, scripts
+ * can use their declared keys in those databases too.
  */
-export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Round | 'otherKeys' {
+export function planOf(
+  request: Uint8Array,
+  origin: Origin,
+  map: ShardMap,
+  scriptDatabases?: readonly number[],
+): Round | 'otherKeys' {
   // A short request can't have a key that is too long.
   const byKey = request.length <= KEY_BYTES_MAX ? divideCallByKey(request, origin, map) : null;
   if (byKey !== null) return byKey;
@@ -144,6 +158,7 @@ export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Roun
   const isTooLong = ({ keys }: Parsed): boolean => keys.some(({ bytes }) => bytes.length > KEY_BYTES_MAX);
   if (isTooLong(parsed) || nested?.some(isTooLong) === true)
     return reply(resultOf((w) => putErrorText(w, KEY_TOO_LONG)));
+  if (scriptDatabases !== undefined) return planWithRemoteKeys(parsed, origin, map, scriptDatabases);
   let division =
     nested === undefined
       ? divideCommand(parsed, origin, map)
@@ -335,18 +350,39 @@ export interface RemoteRequest {
   readonly memory: Origin['memory'];
 }
 
-function planWithRemoteKeys(parsed: Parsed, origin: Origin, map: ShardMap): Round {
-  const { nested } = parsed;
-  if (nested?.some(({ command }) => command?.keys.length === 0) === true)
-    return reply(resultOf((w) => putErrorText(w, WHOLE_SHARDS_TOO)));
-  const request =
-    nested === undefined ? withText(parsed.request, origin) : transactionOf(0, [], nested, origin).request;
+/** Returns the commands' keys by `keyIdOf`, or null if there are too many. */
+function remoteKeysOf(
+  commands: readonly Parsed[],
+  map: ShardMap,
+  scriptDatabases: readonly number[] = [],
+): Map<string, RemoteKey> | null {
   const byId = new Map<string, RemoteKey>();
-  for (const { database, bytes } of nested?.flatMap(({ keys }) => keys) ?? parsed.keys) {
+  const add = (database: number, bytes: Uint8Array): void => {
     const slot = map.placements.slotOf(database, bytes);
     byId.set(keyIdOf(database, bytes, 0, bytes.length), { database, bytes, slot, image: null, sizeBytes: 0 });
-    if (byId.size > REMOTE_KEYS_MAX) return reply(TOO_LARGE);
+  };
+  for (const { request, keys } of commands) {
+    for (const { database, bytes } of keys) {
+      add(database, bytes);
+      if (isScript(request[0] as number)) for (const other of scriptDatabases) add(other, bytes);
+      if (byId.size > REMOTE_KEYS_MAX) return null;
+    }
   }
+  return byId;
+}
+
+function planWithRemoteKeys(
+  parsed: Parsed,
+  origin: Origin,
+  map: ShardMap,
+  scriptDatabases?: readonly number[],
+): Round | 'otherKeys' {
+  const { nested } = parsed;
+  if (nested?.some(usesWholeShard) === true) return planInSections(parsed.keys, nested, origin, map);
+  const request =
+    nested === undefined ? withText(parsed.request, origin) : transactionOf(0, [], nested, origin).request;
+  const byId = remoteKeysOf(nested ?? [parsed], map, scriptDatabases);
+  if (byId === null) return reply(TOO_LARGE);
   const remote = { request, keys: byId, copiedBytes: 0, memory: origin.memory };
   const read = readAndRun([remote], byId, map);
   const watches = nested === undefined ? [] : piecesOfWatches(parsed.keys, map);
@@ -412,7 +448,7 @@ function shardWithMostBytes(keys: readonly RemoteKey[], map: ShardMap): number {
 }
 
 function runWithRemoteKeys(
-  requests: readonly RemoteRequest[],
+  requests: readonly Pick<RemoteRequest, 'request' | 'memory'>[],
   remoteKeys: readonly RemoteKey[],
   ownKeys: readonly RemoteKey[],
   map: ShardMap,
@@ -432,7 +468,7 @@ function runWithRemoteKeys(
     markAsBatch(w.buffer);
     for (const each of requests) appendCommand(w, each.request, 0, each.request.length);
   } else w.bytes(request);
-  const pieces = [{ slot: (ownKeys[0] as RemoteKey).slot, request: w.view() }];
+  const pieces = [{ slot: (ownKeys[0] ?? remoteKeys[0])?.slot ?? 0, request: w.view() }];
   if (isRead) return { pieces, join: firstOfPair };
   return {
     pieces,
@@ -456,4 +492,106 @@ function* writeBack(pair: Uint8Array, isBatch: boolean, map: ShardMap, joiner: J
   return isBatch
     ? { pieces: changed, join: null, joinEach: () => joiner.elementsOf(result) }
     : { pieces: changed, join: () => result };
+}
+
+// A command on all keys can't run on remote keys, so such commands divide their transaction into sections.
+
+/** Commands that run on copies of all their keys. Only the resulting writes are committed. */
+interface CopiedSection extends Pick<RemoteRequest, 'request' | 'memory'> {
+  readonly keys: readonly RemoteKey[];
+}
+
+/**
+ * Plans a transaction that has both a command on all keys, and a MOVE or COPY between shards. The first round locks all shards.
+ * Up to the last command that can't be divided, commands with keys are copied sections. The others run in their shards.
+ */
+function planInSections(
+  watched: readonly Key[],
+  nested: readonly Parsed[],
+  origin: Origin,
+  map: ShardMap,
+): Round | 'otherKeys' {
+  const copiedEnd = 1 + nested.findLastIndex((each) => divideCommand(each, origin, map) === 'severalShards');
+  const head = nested.slice(0, copiedEnd);
+  // A script may publish messages, which aren't among its writes.
+  if (!head.some(crossesDatabases) || head.some(({ request }) => isScript(request[0] as number)))
+    return reply(WHOLE_SHARDS_TOO);
+  const isCopied = nested.map((each, at) => at < copiedEnd && !usesWholeShard(each));
+  const sections: (Division | CopiedSection)[] = [];
+  for (let start = 0, end = 1, copiedCount = 0; end <= nested.length; end++) {
+    if (isCopied[end] === isCopied[start]) continue;
+    const commands = nested.slice(start, end);
+    const { request } = transactionOf(0, [], commands, origin);
+    if (isCopied[start] === true) {
+      if (++copiedCount > COPIED_SECTIONS_MAX) return reply(WHOLE_SHARDS_TOO);
+      const keys = remoteKeysOf(commands, map);
+      if (keys === null) return reply(TOO_LARGE);
+      sections.push({ request, memory: origin.memory, keys: [...keys.values()] });
+    } else {
+      const slots = origin.slots?.slice(start, end);
+      const division = divideTransaction(
+        { request, keys: [], args: [] },
+        commands,
+        { ...origin, atomicity: 'cluster', slots },
+        map,
+      );
+      if (typeof division === 'string') return 'otherKeys';
+      sections.push(division);
+    }
+    start = end;
+  }
+  const request = resultOf((w) => beginCall(w, commandNamed('dbsize')));
+  const locks = map.shards.map(({ firstSlot }) => ({ slot: firstSlot, request }));
+  return {
+    pieces: [...locks, ...piecesOfWatches(watched, map)],
+    join: null,
+    next: () => runSections(sections, map),
+  };
+}
+
+/**
+ * Replaces the copied sections by their writes, one by one, and then runs all sections. A `prepare` is rolled back, so the
+ * round that reads a section's keys first repeats the earlier writes. They have the same effect each time.
+ */
+function runSections(sections: readonly (Division | CopiedSection)[], map: ShardMap): Round {
+  const at = sections.findIndex((each) => 'keys' in each);
+  const divided = (at < 0 ? sections : sections.slice(0, at)) as readonly Division[];
+  const pieces = divided.flatMap((each) => each.pieces);
+  if (at < 0) return { pieces, join: (results, joiner) => joinSections(divided, results, joiner) };
+  const section = sections[at] as CopiedSection;
+  const { keys } = section;
+  const read = readImages(keys, REMOTE_KEY_BYTES_MAX, () => {
+    // A plain reply would commit the earlier writes.
+    if (keys.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > REMOTE_KEY_BYTES_MAX)
+      return { pieces: [], join: null, error: TOO_LARGE };
+    return {
+      pieces: runWithRemoteKeys([section], keys, [], map).pieces,
+      join: null,
+      *next([pair], joiner) {
+        const [result] = (yield* joiner.elementsOf(pair as Uint8Array)) as [Uint8Array];
+        if (result[0] !== Tag.array) return { pieces: [], join: null, error: result };
+        return runSections(sections.with(at, yield* writeBack(pair as Uint8Array, false, map, joiner)), map);
+      },
+    };
+  });
+  const writes = pieces.filter(({ request }) => isWriteOp(request[0] as number));
+  return {
+    pieces: [...writes, ...read.pieces],
+    join: null,
+    next: (results, joiner) => roundAfter(read, results.slice(writes.length), joiner),
+  };
+}
+
+function* joinSections(
+  sections: readonly Division[],
+  results: readonly Uint8Array[],
+  joiner: Joiner,
+): Pausable<Uint8Array> {
+  const elements: Uint8Array[][] = [];
+  let at = 0;
+  for (const section of sections) {
+    const own = results.slice(at, (at += section.pieces.length));
+    elements.push(yield* joiner.elementsOf(yield* resultOfDivision(section, own, joiner)));
+  }
+  return yield* joiner.arrayOf(elements.flat());
 }

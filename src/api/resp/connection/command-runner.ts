@@ -554,7 +554,7 @@ export class CommandRunner
     replies.beginTransaction(sequence, reply, builder.isBlocking);
     const token = replies.addPart();
     if (slot === NO_SLOT) return this.onResult(token, builder.isAborted ? NIL_RESULT : OK_RESULT, 0, 1);
-    if (slot === ACROSS_SHARDS && !this.routing.isAtomic) server.metrics.crossShardTransactions.inc();
+    if (builder.isDivided) server.metrics.crossShardTransactions.inc();
     if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
     allowSlices(encoded.buffer, 0);
     if (!reply.isWrite) allowStreams(encoded.buffer);

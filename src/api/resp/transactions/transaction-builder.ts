@@ -30,7 +30,7 @@ import {
   type Script,
 } from '../../../kv/index.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from '../command-context.js';
-import { dispatch } from '../dispatch.js';
+import { dispatch, targetsOtherDatabase } from '../dispatch.js';
 import type { QueryingCommand } from '../scans/multi-shard-command.js';
 import type { WatchedKeys } from './client-transaction.js';
 import { LateCommands } from './late-commands.js';
@@ -68,6 +68,9 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** The index in `server.commands` of the command that is being added. */
   private commandIndex = 0;
   private watched: WatchedKeys | null = null;
+  /** Whether the transaction is known to be atomic even if it uses several shards. */
+  private isAtomic = false;
+  private hasScan = false;
   /** On a listener for Redis Cluster clients (`moved` mode), all keys must have the first key's slot. */
   private firstKeySlot = NO_SLOT;
   /** The client's database before EXEC. */
@@ -102,10 +105,11 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.caller = caller;
     this.args = commands;
     this.watched = watched;
+    this.isAtomic = caller.routing.isAtomic;
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands, this.server.gateway.streams);
     this.rejection = '';
-    this.needsLog = this.isAborted = false;
+    this.needsLog = this.isAborted = this.hasScan = false;
     this.slot = this.firstKeySlot = NO_SLOT;
     this.slots.length = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
@@ -254,6 +258,11 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.slots = [];
   }
 
+  /** Whether several shards run their parts independently. */
+  get isDivided(): boolean {
+    return this.slot === ACROSS_SHARDS && !this.isAtomic && !this.hasScan;
+  }
+
   private get spec(): CommandSpec {
     return this.server.commands[this.commandIndex] as CommandSpec;
   }
@@ -262,6 +271,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   submit(slot: Slot, keys: number): void {
     const { args, client } = this;
+    this.isAtomic ||= targetsOtherDatabase(this, this.spec.command);
     this.add(slot, keys);
     this.reply.addResult(this.commandIndex);
     if (client.transaction.hasLateCommands && isWriteOp(this.server.scratch.buffer[0] as number))
@@ -292,6 +302,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   startScan(command: QueryingCommand): void {
     const { scratch } = this.server;
     const scan = command.inOneStep();
+    this.hasScan = true;
     for (let cursor = 0; cursor < scan.cursorCount; cursor++) {
       scratch.reset();
       this.add(scan.encodeQuery(cursor, scratch), 0);
@@ -337,7 +348,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** Makes the transaction run in this slot too. Watched keys need all of it to be atomic. */
   private include(slot: Slot): void {
     this.slot = this.slot === NO_SLOT ? slot : this.server.gateway.commonSlot(this.slot, slot);
-    if (this.slot !== ACROSS_SHARDS || this.watched === null || this.routing.isAtomic) return;
+    if (this.slot !== ACROSS_SHARDS || this.watched === null || this.isAtomic) return;
     // SWAPDB asks for all shards, even if there is only one.
     if (this.server.directory.map().shards.length === 1) this.slot = 0;
     else this.rejection = SEVERAL_SHARDS;

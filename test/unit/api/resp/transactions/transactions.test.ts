@@ -270,7 +270,7 @@ describe('with keys in several shards, on a fast listener', () => {
   it('each shard runs its part by itself, and the replies are one array in the order of the commands', () => {
     const harness = new RespHarness();
     const client = harness.connect(true, 'forward', true);
-    const queued = ['SET a 1', 'SET b 2', 'MGET b c a', 'INCR a', 'DEL a b c', 'DBSIZE', 'EXISTS a'];
+    const queued = ['SET a 1', 'SET b 2', 'MGET b c a', 'INCR a', 'DEL a b c', 'EXISTS a b c d', 'EXISTS a'];
     const replies = `+OK|${'+QUEUED|'.repeat(7)}*7|+OK|+OK|*3|$1|2|$-1|$1|1|:2|:2|:0|:0|`;
     expect(ask(harness, client, 'MULTI', ...queued, 'EXEC')).toBe(replies);
     expect(harness.gateway.submitted).toBe(4);
@@ -335,7 +335,9 @@ describe('with keys in several shards, on a fast listener', () => {
     const client = harness.connect(true, 'forward', true);
     ask(harness, client, 'SET a job');
     harness.gateway.failing.set(1, { reason: 'STALE_MAP', message: '' });
-    expect(ask(harness, client, 'MULTI', 'GETDEL a', 'DBSIZE', 'EXEC')).toMatch(/\|\*2\|\$3\|job\|-[^|]*\|$/);
+    expect(ask(harness, client, 'MULTI', 'GETDEL a', 'EXISTS a b', 'EXEC')).toMatch(
+      /\|\*2\|\$3\|job\|-[^|]*\|$/,
+    );
   });
 
   it('E182 is rejected before anything is applied when keys are watched', () => {
