@@ -11,7 +11,8 @@
  *
  * Invariants:
  * - At most one round of checks or tries is in flight, and the client has no other pending request.
- * - A try that may take elements is always awaited, even past the timeout.
+ * - A try that may take elements is always awaited, even past the timeout. So is a read of several ready streams,
+ *   which could otherwise time out on every attempt.
  * - An outage never causes an error. The client keeps waiting, and gets nil at its timeout.
  */
 import {
@@ -126,6 +127,8 @@ interface Round {
   readonly results: Uint8Array[];
   /** The argument indexes of the streams, if the round reads several of them separately. */
   separateKeys: readonly number[] | null;
+  /** Whether the round reads several ready streams, separately or together. */
+  readsSeveral: boolean;
   missing: number;
   bytes: number;
 }
@@ -499,6 +502,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
   }
 
   private get timeoutAtMs(): MonoMs {
+    if (this.round?.readsSeveral === true) return Infinity;
     return this.hasSeenNothing ? this.endMs : Math.max(this.endMs, this.startMs + FIRST_REPLY_MS);
   }
 
@@ -582,6 +586,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const readsSeveral = keys !== null && keys.length > 1;
     if (readsSeveral && (this.parts.length === 1 || this.hasLongResult)) return this.readTogether(keys);
     const round = this.beginRound('try', keys?.length ?? 1, keys === null);
+    round.readsSeveral = readsSeveral;
     if (readsSeveral) round.separateKeys = keys;
     const usesSeveralKeys = keys === null || command.keys.length > 1;
     if (usesSeveralKeys && this.isAtomic && this.isTransaction) {
@@ -609,7 +614,9 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     for (const at of keys) putValue(w, this.idOf(at) as Uint8Array);
     const args = new EncodedArguments().read(w.buffer, CALL_HEAD_BYTES, w.length);
     const slot = locate(this.deps.map(), database, command, args);
-    this.submit(this.beginRound('try', 1, false), slot, slicedLike(this.call, w.view()), 0);
+    const round = this.beginRound('try', 1, false);
+    round.readsSeveral = true;
+    this.submit(round, slot, slicedLike(this.call, w.view()), 0);
     this.setTimer();
   }
 
@@ -625,6 +632,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       startMs,
       results: [],
       separateKeys: null,
+      readsSeveral: false,
       missing,
       bytes: 0,
     });
@@ -636,9 +644,14 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.deps.dispatcher.forget(this);
   }
 
-  private submit({ startMs, firstToken }: Round, slot: Slot, bytes: Uint8Array, index: number): void {
+  private submit(
+    { startMs, firstToken, readsSeveral }: Round,
+    slot: Slot,
+    bytes: Uint8Array,
+    index: number,
+  ): void {
     const { dispatcher, requestTimeoutMs } = this.deps;
-    const wantedMs = Math.max(this.endMs, startMs + FIRST_REPLY_MS);
+    const wantedMs = readsSeveral ? Infinity : Math.max(this.endMs, startMs + FIRST_REPLY_MS);
     const deadline = Math.min(wantedMs, startMs + requestTimeoutMs);
     const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME : 0;
     const request = new Request().reset(bytes, 0, bytes.length, firstToken + index, deadline);

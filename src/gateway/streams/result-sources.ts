@@ -48,6 +48,7 @@ interface OpenSource {
   readonly account: MemoryAccount;
   /** Null unless the source has large buffers. */
   bufferAccount: MemoryAccount | null;
+  readonly openedMs: MonoMs;
   renewedMs: MonoMs;
   readMs: MonoMs;
 }
@@ -110,7 +111,15 @@ export class ResultSources implements StreamOpener {
       graceMs: source.forests.length === 0 ? Infinity : 0,
       evict,
     });
-    const open: OpenSource = { source, account, bufferAccount: null, renewedMs: now(), readMs: now() };
+    const openedMs = now();
+    const open: OpenSource = {
+      source,
+      account,
+      bufferAccount: null,
+      openedMs,
+      renewedMs: openedMs,
+      readMs: openedMs,
+    };
     this.byId.set(id, open);
     this.heldBytes += source.heldBytes;
     putStreamHandle(out, { node: nodeId, id, wholeBytes: source.heldBytes });
@@ -165,12 +174,25 @@ export class ResultSources implements StreamOpener {
   }
 
   /**
+   * A whole result may contain the handles of streams that were opened shortly before it. Its reader can't renew those
+   * until it has fetched all of it, so they are renewed here.
+   */
+  private dropUnused(nowMs: MonoMs): void {
+    let wholeOpenedMs = Infinity;
+    for (const [id, open] of [...this.byId].reverse()) {
+      if (nowMs - open.renewedMs > UNUSED_MS_MAX) this.close(id);
+      else if (open.source.heldBytes > 0) wholeOpenedMs = open.openedMs;
+      else if (wholeOpenedMs - open.openedMs <= UNUSED_MS_MAX) open.renewedMs = nowMs;
+    }
+  }
+
+  /**
    * Drops unused sources, and measures the old versions. Pages that several sources share count toward the oldest one.
    * `unusedBytes` is the part of `memory.max` that the node's data doesn't use.
    */
   poll(nowMs: MonoMs, unusedBytes: number): void {
     this.unusedBytes = unusedBytes;
-    for (const [id, { renewedMs }] of this.byId) if (nowMs - renewedMs > UNUSED_MS_MAX) this.close(id);
+    this.dropUnused(nowMs);
     if (nowMs < this.nextMeasureMs || this.closedWhileMeasuring !== null) return;
     const newestFirst = [...this.byId].reverse();
     const ids = newestFirst.map(([id]) => id);

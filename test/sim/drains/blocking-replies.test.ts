@@ -88,3 +88,18 @@ test('a blocking XREAD that fails closes the results that it already has', () =>
   world.run(1000);
   expect([reply, gauge(world, 'streamed_results')]).toEqual([expect.stringContaining('WRONGTYPE'), 0]);
 });
+
+test('E389 a blocking XREAD returns the entries that it has found, even if reading them outlasts its timeout', async () => {
+  const world = new TinyWorld(3, 1, 1024 * 1024);
+  const via = world.leaderOf(1);
+  const keys = Array.from({ length: 200 }, (_, i) => `s${i}`);
+  sendRedis(
+    world,
+    via,
+    keys.map((key) => ['XADD', key, '1', 'f', key.padEnd(17_000, '.')]),
+  )();
+  world.network.setQuality({ delayMs: [90, 95] });
+  const command = ['XREAD', 'BLOCK', '1', 'STREAMS', ...keys, ...keys.map(() => '0')];
+  const [reply] = await world.play(() => world.pipeline(via, [command], 0));
+  expect(reply?.match(/s\d+(?=\.)/g)).toEqual(keys);
+});
