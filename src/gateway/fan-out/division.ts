@@ -236,6 +236,15 @@ function isAlwaysAtomic(parsed: Parsed): boolean {
   return usesWholeShard(parsed) || crossesDatabases(parsed);
 }
 
+/** Such a transaction is always atomic too, because the script may move a key that another shard's piece uses. */
+function hasScriptAndSeveralDatabases(nested: readonly Parsed[]): boolean {
+  const script = nested.find(({ request }) => isScript(request[0] as number));
+  return (
+    script !== undefined &&
+    nested.some(({ request }) => databaseOf(request, 0) !== databaseOf(script.request, 0))
+  );
+}
+
 /** Whether a request has to run as a cross-shard transaction, given the result of `divide`. */
 export function needsTransaction(
   request: Uint8Array,
@@ -435,7 +444,7 @@ export function divideTransaction(
     if (isStreamed(request, 0)) allowStreams(rebuilt);
     return whole(slot, rebuilt);
   }
-  const needsAllPieces = nested.some(isAlwaysAtomic);
+  const needsAllPieces = nested.some(isAlwaysAtomic) || hasScriptAndSeveralDatabases(nested);
   const isByShard = origin.atomicity === 'shard' && !needsAllPieces;
   // The keys were in one shard when the transaction was sent. Clients retry if it fails as if a watched key had changed.
   if (isByShard && watched.length > 0) return { pieces: [], join: () => Uint8Array.of(Tag.nil) };

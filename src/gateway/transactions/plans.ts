@@ -518,14 +518,14 @@ function planInSections(
     return reply(WHOLE_SHARDS_TOO);
   const isCopied = nested.map((each, at) => at < copiedEnd && !usesWholeShard(each));
   const sections: (Division | CopiedSection)[] = [];
-  for (let start = 0, end = 1, copiedCount = 0; end <= nested.length; end++) {
+  for (let start = 0, end = 1, copiedCount = 0, keyCount = 0; end <= nested.length; end++) {
     if (isCopied[end] === isCopied[start]) continue;
     const commands = nested.slice(start, end);
     const { request } = transactionOf(0, [], commands, origin);
     if (isCopied[start] === true) {
       if (++copiedCount > COPIED_SECTIONS_MAX) return reply(WHOLE_SHARDS_TOO);
       const keys = remoteKeysOf(commands, map);
-      if (keys === null) return reply(TOO_LARGE);
+      if (keys === null || (keyCount += keys.size) > REMOTE_KEYS_MAX) return reply(TOO_LARGE);
       sections.push({ request, memory: origin.memory, keys: [...keys.values()] });
     } else {
       const slots = origin.slots?.slice(start, end);
@@ -545,32 +545,41 @@ function planInSections(
   return {
     pieces: [...locks, ...piecesOfWatches(watched, map)],
     join: null,
-    next: () => runSections(sections, map),
+    next: () => runSections(sections, map, REMOTE_KEY_BYTES_MAX),
   };
 }
 
 /**
  * Replaces the copied sections by their writes, one by one, and then runs all sections. A `prepare` is rolled back, so the
- * round that reads a section's keys first repeats the earlier writes. They have the same effect each time.
+ * round that reads a section's keys first repeats the earlier writes. They have the same effect each time. All shards are
+ * locked meanwhile, so the sections share `bytesLeft`. Each one uses the larger of what it reads and what it writes.
  */
-function runSections(sections: readonly (Division | CopiedSection)[], map: ShardMap): Round {
+function runSections(
+  sections: readonly (Division | CopiedSection)[],
+  map: ShardMap,
+  bytesLeft: number,
+): Round {
   const at = sections.findIndex((each) => 'keys' in each);
   const divided = (at < 0 ? sections : sections.slice(0, at)) as readonly Division[];
   const pieces = divided.flatMap((each) => each.pieces);
   if (at < 0) return { pieces, join: (results, joiner) => joinSections(divided, results, joiner) };
   const section = sections[at] as CopiedSection;
   const { keys } = section;
-  const read = readImages(keys, REMOTE_KEY_BYTES_MAX, () => {
-    // A plain reply would commit the earlier writes.
-    if (keys.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > REMOTE_KEY_BYTES_MAX)
-      return { pieces: [], join: null, error: TOO_LARGE };
+  // A plain reply would commit the earlier writes.
+  const tooLarge = { pieces: [], join: null, error: TOO_LARGE };
+  const read = readImages(keys, bytesLeft, () => {
+    const readBytes = keys.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    if (readBytes > bytesLeft) return tooLarge;
     return {
       pieces: runWithRemoteKeys([section], keys, [], map).pieces,
       join: null,
       *next([pair], joiner) {
         const [result] = (yield* joiner.elementsOf(pair as Uint8Array)) as [Uint8Array];
         if (result[0] !== Tag.array) return { pieces: [], join: null, error: result };
-        return runSections(sections.with(at, yield* writeBack(pair as Uint8Array, false, map, joiner)), map);
+        const written = yield* writeBack(pair as Uint8Array, false, map, joiner);
+        const writtenBytes = written.pieces.reduce((sum, { request }) => sum + request.length, 0);
+        if (writtenBytes > bytesLeft) return tooLarge;
+        return runSections(sections.with(at, written), map, bytesLeft - Math.max(readBytes, writtenBytes));
       },
     };
   });

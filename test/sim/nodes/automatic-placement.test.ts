@@ -304,6 +304,36 @@ test.each(['atomic', 'fast'])(
   },
 );
 
+test('E397 with transactions=fast, a MOVE anywhere in a transaction lets it use WATCH', () => {
+  const { ask } = withPlacedDatabase('fast');
+  for (const k of SPREAD_KEYS) {
+    const replace = `MULTI; SELECT 2; DEL ${k}; SELECT 0; MOVE ${k} 2; EXEC`;
+    expect(ask(`WATCH ${k}; SET ${k} v; ${replace}; WATCH ${k}; ${replace}`)).toEqual(['[]', '[OK 0 OK 1]']);
+  }
+});
+
+test.each([
+  ['reads', 'STRLEN a:big; DBSIZE; STRLEN a:big'],
+  ['writes', 'SETRANGE a:1 9000000 x; DBSIZE; SETRANGE a:2 9000000 x'],
+])('E398 the %s of all sections share one limit', (_, sections) => {
+  const { ask } = withPlacedDatabase('atomic');
+  ask('SETRANGE a:big 9000000 x');
+  expect(ask(`MULTI; INCR a:n; ${sections}; MOVE a:{a} 2; MOVE a:{d} 2; EXEC; DBSIZE`)).toEqual([
+    expect.stringContaining('CROSSSLOT'),
+    '1',
+  ]);
+});
+
+test("E399 with transactions=fast, a transaction's later commands see the key that its script has moved", () => {
+  const { ask } = withPlacedDatabase('fast');
+  for (const k of SPREAD_KEYS) {
+    const move = `EVAL return(redis.call('MOVE',KEYS[1],2)) 1 ${k}`;
+    expect(ask(`SET ${k} v; MULTI; SELECT 2; GET ${k}; SELECT 0; ${move}; SELECT 2; GET ${k}; EXEC`)).toEqual(
+      ['[OK (nil) OK 1 OK v]'],
+    );
+  }
+});
+
 test('E396 SWAPDB swaps in all shards or in none if its node crashes', () => {
   const world = new BackupWorld(4, 3);
   const machine = world.machineOf(2);

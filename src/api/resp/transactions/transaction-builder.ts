@@ -70,7 +70,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private watched: WatchedKeys | null = null;
   /** Whether the transaction is known to be atomic even if it uses several shards. */
   private isAtomic = false;
-  private hasScan = false;
+  private usesAllKeys = false;
   /** On a listener for Redis Cluster clients (`moved` mode), all keys must have the first key's slot. */
   private firstKeySlot = NO_SLOT;
   /** The client's database before EXEC. */
@@ -109,7 +109,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands, this.server.gateway.streams);
     this.rejection = '';
-    this.needsLog = this.isAborted = this.hasScan = false;
+    this.needsLog = this.isAborted = this.usesAllKeys = false;
     this.slot = this.firstKeySlot = NO_SLOT;
     this.slots.length = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
@@ -146,6 +146,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       // limit. The connection is then closed, and its queued commands are gone.
       if (this.client.isClosed) return false;
     }
+    if (this.rejection !== PERMISSIONS_CHANGED) this.checkWatchedKeys();
     if (this.rejection === SEVERAL_SHARDS || this.rejection === SEVERAL_SLOTS) this.rejectSeparateKeys();
     if (this.late !== null && this.rejection === '' && this.slot !== NO_SLOT) this.addMessages(this.late);
     this.finish();
@@ -260,7 +261,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   /** Whether several shards run their parts independently. */
   get isDivided(): boolean {
-    return this.slot === ACROSS_SHARDS && !this.isAtomic && !this.hasScan;
+    return this.slot === ACROSS_SHARDS && !this.isAtomic && !this.usesAllKeys;
   }
 
   private get spec(): CommandSpec {
@@ -272,6 +273,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   submit(slot: Slot, keys: number): void {
     const { args, client } = this;
     this.isAtomic ||= targetsOtherDatabase(this, this.spec.command);
+    this.usesAllKeys ||= this.spec.name === 'swapdb';
     this.add(slot, keys);
     this.reply.addResult(this.commandIndex);
     if (client.transaction.hasLateCommands && isWriteOp(this.server.scratch.buffer[0] as number))
@@ -302,7 +304,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   startScan(command: QueryingCommand): void {
     const { scratch } = this.server;
     const scan = command.inOneStep();
-    this.hasScan = true;
+    this.usesAllKeys = true;
     for (let cursor = 0; cursor < scan.cursorCount; cursor++) {
       scratch.reset();
       this.add(scan.encodeQuery(cursor, scratch), 0);
@@ -345,9 +347,13 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.reply.isWrite ||= isWriteOp(scratch.buffer[0] as number);
   }
 
-  /** Makes the transaction run in this slot too. Watched keys need all of it to be atomic. */
+  /** Makes the transaction run in this slot too. */
   private include(slot: Slot): void {
     this.slot = this.slot === NO_SLOT ? slot : this.server.gateway.commonSlot(this.slot, slot);
+  }
+
+  /** Watched keys need all of the transaction to be atomic, which may depend on its last command. */
+  private checkWatchedKeys(): void {
     if (this.slot !== ACROSS_SHARDS || this.watched === null || this.isAtomic) return;
     // SWAPDB asks for all shards, even if there is only one.
     if (this.server.directory.map().shards.length === 1) this.slot = 0;
