@@ -2,7 +2,7 @@
  * Which keys a shard owns, and which it will own if the running slot migration commits
  * (docs/decisions/0110-slot-migration.md).
  *
- *   ownership:  u64 epoch | keys | u8 hasNext | [keys]
+ *   ownership:  u64 epoch | keys | u8 next (0 none, 1 present, 2 resuming) | [keys]
  *   keys:       slots | placements (key-placements.ts)
  *   slots:      u16 first | u16 last
  */
@@ -86,6 +86,8 @@ export interface Ownership extends OwnedKeys {
    * Null if the shard isn't taking part in a slot migration.
    */
   readonly next: OwnedKeys | null;
+  /** The attempt builds on the keys that earlier attempts have copied (docs/decisions/0135-migration-slices.md). */
+  readonly isResuming?: true;
 }
 
 export function initialOwnership({ firstSlot, lastSlot }: SlotRange): Ownership {
@@ -119,6 +121,12 @@ export function areSameOwnedKeys(a: OwnedKeys, b: OwnedKeys): boolean {
   return areSameSlots(a, b) && a.placements.hasSlotsOf(b.placements);
 }
 
+/** Whether `later` resumes the attempt of `former`. A shard can skip epochs, so this checks that both move the same keys. */
+export function resumes(later: Ownership, former: Ownership): boolean {
+  if (later.isResuming !== true || later.next === null || former.next === null) return false;
+  return areSameOwnedKeys(later, former) && areSameOwnedKeys(later.next, former.next);
+}
+
 export function putOwnership(w: ByteWriter, ownership: Ownership): void {
   const putKeys = (keys: OwnedKeys): void => {
     putSlots(w, keys);
@@ -126,12 +134,13 @@ export function putOwnership(w: ByteWriter, ownership: Ownership): void {
   };
   w.u64(ownership.epoch);
   putKeys(ownership);
-  w.u8(ownership.next === null ? 0 : 1);
+  w.u8(ownership.next === null ? 0 : ownership.isResuming ? 2 : 1);
   if (ownership.next !== null) putKeys(ownership.next);
 }
 
 /** @throws ShortBytesError */
 export function readOwnership(r: ByteReader): Ownership {
   const readKeys = (): OwnedKeys => ({ ...readSlots(r), placements: readPlacements(r) });
-  return { epoch: r.u64(), ...readKeys(), next: r.u8() === 0 ? null : readKeys() };
+  const [epoch, keys, next] = [r.u64(), readKeys(), r.u8()];
+  return { epoch, ...keys, next: next === 0 ? null : readKeys(), ...(next === 2 && { isResuming: true }) };
 }

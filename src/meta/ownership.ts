@@ -65,7 +65,15 @@ export function ownershipOf(state: MetaState, shard: MetaShard): Ownership {
   const slotMigration = openSlotMigration(state)?.slotMigration;
   const isInAttempt = slotMigration?.phase === 'copying' && takesPart(slotMigration, shard);
   const next = isInAttempt ? keysAfter(state, slotMigration, shard) : null;
-  return { epoch, firstSlot, lastSlot, placements: placementsOf(state), next };
+  const isResuming = isInAttempt && slotMigration.placements !== null && slotMigration.attempts > 1;
+  return {
+    epoch,
+    firstSlot,
+    lastSlot,
+    placements: placementsOf(state),
+    next,
+    ...(isResuming && { isResuming }),
+  };
 }
 
 /** What the shard will own after the current slice of a slot migration commits. */

@@ -9,12 +9,14 @@
  *   4. Prepare all shards, and check that the counts of keys sent and received match.
  *
  * A round reads a batch from some of the sources, and writes its records to their targets. A target may have several
- * batches in flight (copy-pace.ts). Each command is retried until it has a result. An attempt is never resumed: after any
- * failure, the next attempt copies its slice from the beginning.
+ * batches in flight (copy-pace.ts). Each command is retried until it has a result. After any failure, the next attempt
+ * scans its sources from the beginning. For a placement change it *resumes* the copy: the targets keep their keys, and get
+ * only those that differ (docs/decisions/0135-migration-slices.md).
  */
 import {
   assert,
   Backoff,
+  ByteReader,
   ByteWriter,
   containsKeys,
   gather,
@@ -30,16 +32,21 @@ import {
 } from '../../base/index.js';
 import {
   BatchState,
+  beginCompareCopy,
   beginReceive,
+  encodeListCopy,
   encodeReadBatch,
   encodeSeal,
   encodeSetOwnership,
   forEachRecord,
+  LIST_COPY_END,
   NO_LINKS,
   readBatch,
   readOwnershipStatus,
   readReceipt,
   Receipt,
+  RECORD_LENGTH_BYTES,
+  RecordKind,
   Tag,
   KeyCounts,
   type Batch,
@@ -105,6 +112,10 @@ interface Participant {
   /** For a target: this round's records, and the number of commands that were sent to it. */
   records: Uint8Array[];
   receivedCount: number;
+  /** For a source: the unmatched offers and listed keys that go with its next read. */
+  readonly fromTargets: ByteWriter;
+  /** For a target: how far its kept keys have been listed. */
+  listCursor: number;
   /** The numbers of the batches that the shard hasn't confirmed, and what to do after the next confirmation. */
   readonly inFlight: Set<number>;
   onWritten?: (() => void) | null;
@@ -175,6 +186,8 @@ export class Attempt {
           last: null,
           records: [],
           receivedCount: 0,
+          fromTargets: new ByteWriter(64),
+          listCursor: ownership.isResuming ? 0 : LIST_COPY_END,
           inFlight: new Set<number>(),
         };
       });
@@ -194,7 +207,9 @@ export class Attempt {
         (shard, done) => this.sendOwnership(shard, done),
         () =>
           this.sendSettings(() =>
-            restMs === 0 ? this.copyRound() : this.after(restMs, () => this.copyRound()),
+            this.openKeptCopies(() =>
+              restMs === 0 ? this.copyRound() : this.after(restMs, () => this.copyRound()),
+            ),
           ),
       ),
     );
@@ -271,7 +286,9 @@ export class Attempt {
     // A lack of memory pauses only the copying of new keys. Changes to keys that were already copied are never held
     // back.
     const lacksMemory =
-      this.copiedAtMs === null && !ports.copyMemory.hasRoom(this.progress.keys, this.progress.bytes);
+      this.copiedAtMs === null &&
+      !this.isListing &&
+      !ports.copyMemory.hasRoom(this.progress.keys, this.progress.bytes);
     if (this.hadRoomAtMs === null || !(isRunning && lacksMemory)) this.hadRoomAtMs = beganAtMs;
     if (beganAtMs - this.hadRoomAtMs >= FULL_MS_MAX)
       return this.end(
@@ -289,7 +306,8 @@ export class Attempt {
       this.writeAll(this.isAllRead ? 1 : pace.batchesInFlight, () => {
         const nowMs = ports.monoMs();
         const least = Math.min(...sources.map(({ last }) => last?.state ?? BatchState.copying));
-        this.copiedAtMs = isPaused || least === BatchState.copying ? null : (this.copiedAtMs ?? nowMs);
+        this.copiedAtMs =
+          isPaused || least === BatchState.copying || !this.isAllListed ? null : (this.copiedAtMs ?? nowMs);
         if (
           this.copiedAtMs !== null &&
           (least > BatchState.behind || nowMs - this.copiedAtMs >= CATCH_UP_MS_MAX)
@@ -309,7 +327,7 @@ export class Attempt {
             : Math.min(PAUSED_ROUND_MS, pace.restRatio * tookMs);
         // Keep reading changes during a long throttle, because a source abandons the copy if it isn't read regularly.
         if (throttledMs > 2 * PAUSED_ROUND_MS) this.after(PAUSED_ROUND_MS, () => this.copyRound(true));
-        else this.after(Math.max(restMs, throttledMs), () => this.copyRound());
+        else this.after(Math.max(restMs, throttledMs), () => this.listKeptKeys(() => this.copyRound()));
       }),
     );
   }
@@ -322,6 +340,7 @@ export class Attempt {
   private seal(): void {
     assert(this.sealedAtMs === null, 'an attempt sealed its sources twice');
     assert(this.isAllRead, 'the sources were sealed before all of their keys were read');
+    assert(this.isAllListed, 'the sources were sealed before they had checked all kept keys');
     assert(
       this.targets.every(({ records, inFlight }) => records.length + inFlight.size === 0),
       'the sources were sealed before the copied keys were written',
@@ -396,6 +415,72 @@ export class Attempt {
     });
   }
 
+  // ---- resuming a copy
+
+  /** An empty batch waits until a target has dropped the keys that it couldn't keep. */
+  private openKeptCopies(done: () => void): void {
+    const resuming = this.targets.filter(({ ownership }) => ownership.isResuming);
+    gather(resuming, (target, next) => this.receive(target, [], null, () => next()), done);
+  }
+
+  private compareOffers(
+    source: Participant,
+    commands: ReadonlyMap<Participant, ByteWriter>,
+    done: () => void,
+  ): void {
+    const compare = ([target, command]: [Participant, ByteWriter], next: () => void): void =>
+      this.readCopy(target, command, (r) => {
+        source.fromTargets.bytes(r.view(r.remaining));
+        next();
+      });
+    gather([...commands], compare, done);
+  }
+
+  private get haveSourcesHeardAll(): boolean {
+    return this.sources.every(({ fromTargets }) => fromTargets.length === 0);
+  }
+
+  private get isAllListed(): boolean {
+    return this.haveSourcesHeardAll && this.targets.every(({ listCursor }) => listCursor >= LIST_COPY_END);
+  }
+
+  private get isListing(): boolean {
+    return this.isAllRead && !this.isAllListed;
+  }
+
+  /**
+   * Passes the next kept keys to their sources, which remove those that were deleted. This waits for the end of the scan,
+   * because only then does a source notice every further deletion.
+   */
+  private listKeptKeys(done: () => void): void {
+    const target = this.targets.find(({ listCursor }) => listCursor < LIST_COPY_END);
+    if (target === undefined || !this.isAllRead || !this.haveSourcesHeardAll) return done();
+    const w = new ByteWriter(32);
+    encodeListCopy(w, this.epoch, target.listCursor);
+    this.readCopy(target, w, (r) => {
+      target.listCursor = r.u64();
+      const records = r.view(r.remaining);
+      forEachRecord(records, (start, end, database, keyStart, keyEnd) => {
+        const slot = target.ownership.placements.slotOf(database, records, keyStart, keyEnd);
+        this.sources
+          .find(({ ownership }) => hasSlot(ownership, slot))
+          ?.fromTargets.bytes(records, start, end);
+      });
+      done();
+    });
+  }
+
+  private readCopy({ id }: Participant, command: ByteWriter, done: (result: ByteReader) => void): void {
+    this.send(id, command, (result) => {
+      const r = new ByteReader(result);
+      const tag = r.u8();
+      if (tag === Tag.bytes) done(new ByteReader(r.view(r.u32())));
+      else if (tag === Tag.nil) this.end('attempt', brokenNote(id));
+      else return false;
+      return true;
+    });
+  }
+
   // ---- batches
 
   private readAll(sources: readonly Participant[], copyBytesMax: number, done: () => void): void {
@@ -406,6 +491,8 @@ export class Attempt {
     const { progress, sources } = this;
     const w = new ByteWriter(32);
     encodeReadBatch(w, this.epoch, source.last?.token ?? 0, copyBytesMax);
+    w.bytes(source.fromTargets.view());
+    source.fromTargets.reset();
     this.send(source.id, w, (result) => {
       const batch = readBatch(result);
       if (batch === null) {
@@ -422,20 +509,32 @@ export class Attempt {
       progress.keys += batch.copiedKeys;
       progress.bytes += records.length;
       progress.ratio = sources.reduce((sum, each) => sum + (each.last?.ratio ?? 0), 0) / sources.length;
-      this.distribute(records);
-      done();
+      this.compareOffers(source, this.distribute(source, records), done);
       return true;
     });
   }
 
-  private distribute(records: Uint8Array): void {
+  /** Queues the records for their targets. Returns any offers as a `compareCopy` command for each target. */
+  private distribute({ ownership }: Participant, records: Uint8Array): Map<Participant, ByteWriter> {
     const { targets, placements } = this;
-    if (records.length === 0) return;
-    if (targets.length === 1) return void targets[0]?.records.push(records);
+    const commands = new Map<Participant, ByteWriter>();
+    if (records.length > 0 && targets.length === 1 && !ownership.isResuming) {
+      targets[0]?.records.push(records);
+      return commands;
+    }
     forEachRecord(records, (start, end, database, keyStart, keyEnd) => {
       const slot = placements.slotOf(database, records, keyStart, keyEnd);
-      targets.find(({ next }) => hasSlot(next, slot))?.records.push(records.subarray(start, end));
+      const target = targets.find(({ next }) => hasSlot(next, slot));
+      if (target === undefined || records[start + RECORD_LENGTH_BYTES] !== RecordKind.offer)
+        return void target?.records.push(records.subarray(start, end));
+      let w = commands.get(target);
+      if (w === undefined) {
+        commands.set(target, (w = new ByteWriter(1024)));
+        beginCompareCopy(w, this.epoch);
+      }
+      w.bytes(records, start, end);
     });
+    return commands;
   }
 
   /** Sends all records. Calls `done` once each target has fewer than `inFlightMax` batches in flight. */
@@ -493,8 +592,7 @@ export class Attempt {
       }
       if (receipt === Receipt.done || receipt instanceof KeyCounts)
         done(receipt === Receipt.done ? new KeyCounts() : receipt);
-      else if (receipt === Receipt.broken)
-        this.end('attempt', `a database of shard ${id} was flushed or swapped, or the shard was recovered`);
+      else if (receipt === Receipt.broken) this.end('attempt', brokenNote(id));
       else if (receipt === Receipt.linked) this.end('abort', linkedNote(id));
       else if (receipt !== Receipt.full) return false;
       else if (this.ports.monoMs() - (fullSinceMs ??= this.ports.monoMs()) < FULL_MS_MAX) return false;
@@ -539,6 +637,10 @@ function linkedNote(shard: GroupId): string {
     `scripts have started using undeclared keys of shard ${shard}; ` +
     `quorate shard split ${shard} --dry-run shows how to place them, and --force separates them`
   );
+}
+
+function brokenNote(shard: GroupId): string {
+  return `a database of shard ${shard} was flushed or swapped, or the shard was recovered`;
 }
 
 function bytesOf(records: readonly Uint8Array[]): number {

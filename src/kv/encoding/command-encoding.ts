@@ -21,7 +21,7 @@
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
  *   setWorkLimits: state/work-limits.ts
- *   setOwnership, seal, receive, dropOrphans, and the read readBatch: slot-migration-encoding.ts
+ *   setOwnership, seal, receive, dropOrphans, and the reads readBatch, compareCopy, listCopy: slot-migration-encoding.ts
  *   addLinks: base/linked-keys.ts                skipVersions: u64 version
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
@@ -66,6 +66,9 @@ export const Op = {
   readPart: 30,
   validate: 31,
   readWithRemoteKeys: 32,
+  /** For the next two ops, see slot-migration-encoding.ts. Never written to the log. */
+  compareCopy: 33,
+  listCopy: 34,
   /** A command from the registry that may write. */
   call: 64,
   /** Returns nil if a watched key has changed, and otherwise an array with the result of each command. */
@@ -651,6 +654,8 @@ export function isSubjectToWorkSettings(op: number): boolean {
 const COORDINATOR_OPS: readonly number[] = [
   Op.setOwnership,
   Op.readBatch,
+  Op.compareCopy,
+  Op.listCopy,
   Op.seal,
   Op.receive,
   Op.setRules,

@@ -5,8 +5,12 @@
  *
  *   setOwnership:  ownership (base/ownership.ts)
  *                  result: array [int epoch, int isDropping, int unacknowledgedCount, int hasSameKeys] (`OwnershipStatus`)
- *   readBatch:     u64 epoch | u64 token | u32 copyBytesMax
+ *   readBatch:     u64 epoch | u64 token | u32 copyBytesMax | record… (from the results of the next two commands)
  *                  result: a batch as bytes, or nil if this replica can't continue the copy
+ *   compareCopy:   u64 epoch | offer…
+ *                  result: the offers that the target can't match as bytes, or nil if the attempt can't succeed
+ *   listCopy:      u64 epoch | u64 cursor
+ *                  result: u64 next cursor and a `listed` record for each orphaned key as bytes, or nil likewise
  *   seal:          u64 epoch | u8 maySeparate
  *                  result: int `Receipt`
  *   receive:       u64 epoch | u64 number | u8 isLast | [summary] | record…
@@ -18,6 +22,7 @@
  *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | counts | links (base/linked-keys.ts)
  *   counts:   u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
+ *   offer:    a record whose key is followed by u64 version | u32 digest | u32 digest
  *   edit:     u8 `Edit` | its operands
  *             or, as a short form of `insert`: u8 length (below `Edit.insert`) | the bytes to insert into the tree
  */
@@ -31,7 +36,7 @@ import {
   type MapVersion,
   type Ownership,
 } from '../../base/index.js';
-import { beginCommand, DATABASE_COUNT, malformed, Op, readKey } from './command-encoding.js';
+import { beginCommand, DATABASE_COUNT, malformed, Op, putKey, readKey } from './command-encoding.js';
 import { Tag } from './result.js';
 
 /** Counts the keys that move to another shard. */
@@ -116,9 +121,9 @@ export function readSummary(r: ByteReader): Summary {
 
 /**
  * A large collection is stored as trees, and is sent in several records. `newTrees` starts the target shard's copy of
- * the collection, and `editTrees` modifies that copy.
+ * the collection, and `editTrees` modifies that copy. The last two kinds never reach a log (state/kept-copy.ts).
  */
-export const RecordKind = { remove: 0, put: 1, newTrees: 2, editTrees: 3 } as const;
+export const RecordKind = { remove: 0, put: 1, newTrees: 2, editTrees: 3, offer: 4, listed: 5 } as const;
 export const RECORD_LENGTH_BYTES = 4;
 
 /**
@@ -129,6 +134,27 @@ export const RECORD_LENGTH_BYTES = 4;
  *   check: u32 count | u32 sumA | u32 sumB
  */
 export const Edit = { insert: 252, seek: 253, remove: 254, check: 255 } as const;
+
+/** Returns the position to pass to `endRecord`. */
+export function beginRecord(
+  w: ByteWriter,
+  kind: number,
+  database: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): number {
+  w.u32(0);
+  const at = w.length;
+  w.u8(kind);
+  w.u8(database);
+  putKey(w, bytes, start, end);
+  return at;
+}
+
+export function endRecord(w: ByteWriter, at: number): void {
+  w.putU32(at - RECORD_LENGTH_BYTES, w.length - at);
+}
 
 /** Calls `visit` for each record, with its database and its key, which is `records[keyStart, keyEnd)`. */
 export function forEachRecord(
@@ -187,6 +213,21 @@ export function encodeReadBatch(w: ByteWriter, epoch: MapVersion, token: number,
   w.u64(epoch);
   w.u64(token);
   w.u32(copyBytesMax);
+}
+
+/** Starts a `compareCopy` command. The caller appends the offers. */
+export function beginCompareCopy(w: ByteWriter, epoch: MapVersion): void {
+  beginCommand(w, Op.compareCopy);
+  w.u64(epoch);
+}
+
+/** A cursor of `listCopy` is a database times 2^32 plus a hash. It runs from 0 to this value. */
+export const LIST_COPY_END = DATABASE_COUNT * 2 ** 32;
+
+export function encodeListCopy(w: ByteWriter, epoch: MapVersion, cursor: number): void {
+  beginCommand(w, Op.listCopy);
+  w.u64(epoch);
+  w.u64(cursor);
 }
 
 /**

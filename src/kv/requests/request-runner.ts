@@ -56,6 +56,7 @@ import { runChanges } from './changes-command.js';
 import {
   runDropOrphans,
   runReadBatch,
+  runReadCopy,
   runReceive,
   runSeal,
   runSetOwnership,
@@ -297,6 +298,10 @@ export class RequestRunner {
       case Op.readBatch:
         if (context.local === null || this.debt !== null) throw malformed('readBatch in the log');
         return runReadBatch(context, context.local);
+      case Op.compareCopy:
+      case Op.listCopy:
+        if (context.local === null || this.debt !== null) throw malformed('a read of a copy in the log');
+        return runReadCopy(context, context.local, op === Op.listCopy);
       case Op.seal:
         return runSeal(context, state);
       case Op.receive:

@@ -29,6 +29,7 @@ import {
 import { Edit, readSummary, Receipt, RecordKind, type Summary } from '../encoding/slot-migration-encoding.js';
 import { putArray, putBytes, putInt, putNil } from '../encoding/result.js';
 import { chargeLimit, itemsLimit } from '../eviction/budget.js';
+import { listOrphans, putUnmatchedOffers } from '../state/kept-copy.js';
 import { KeySender } from '../state/key-sender.js';
 import type { ShardState } from '../state/shard-state.js';
 import { HashWalk } from '../table/hash-walk.js';
@@ -68,14 +69,28 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
  */
 export function runReadBatch({ reader, out }: CommandContext, { state }: LocalState): void {
   const [epoch, token, copyBytesMax] = [reader.u64(), reader.u64(), reader.u32()];
-  expectEnd(reader);
+  const fromTargets = reader.view(reader.remaining);
   const { ownership } = state;
   if (epoch !== ownership.epoch || ownership.next === null) return putNil(out);
   state.sender ??= token === 0 ? new KeySender(state, ownership, ownership.next) : null;
-  const batch = state.sender?.batchAfter(token, copyBytesMax) ?? null;
+  const batch = state.sender?.batchAfter(token, copyBytesMax, fromTargets) ?? null;
   if (batch === null) return putNil(out);
   putBytes(out, batch);
   state.work.shortenSlice(stepsForBytes(batch.length));
+}
+
+/** Runs `listCopy` or `compareCopy`. Once a target has accepted a batch, it has dropped all keys that it didn't keep. */
+export function runReadCopy({ reader, out }: CommandContext, { state }: LocalState, isList: boolean): void {
+  if (!isInAttempt(state, reader.u64()) || state.slotMigration.receivedCount === 0) return putNil(out);
+  const w = new ByteWriter(1024);
+  if (isList) {
+    const records = new ByteWriter(1024);
+    w.u64(listOrphans(records, state, reader.u64()));
+    w.bytes(records.view());
+  } else putUnmatchedOffers(w, state, reader.view(reader.remaining));
+  expectEnd(reader);
+  putBytes(out, w.view());
+  state.work.shortenSlice(stepsForBytes(w.length));
 }
 
 function isInAttempt({ ownership, slotMigration }: ShardState, epoch: number): boolean {
@@ -126,7 +141,7 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
       }
     } catch (error) {
       if (!(error instanceof ShortBytesError)) throw error;
-      slotMigration.isBroken = true;
+      slotMigration.spoilCopy();
       return putInt(out, Receipt.broken);
     } finally {
       incoming.release();

@@ -5,7 +5,8 @@
  *
  * It walks each database once, and queues keys that change after the walk has passed them. A batch contains the current
  * values of the queued keys, followed by the walk's next keys. Once all walks have finished and the queue is empty, the
- * batches add up to exactly the outgoing keys.
+ * batches add up to exactly the outgoing keys. In an attempt that resumes a copy, the walk only offers its keys, and
+ * sends those that the target turns out to lack (kept-copy.ts).
  */
 import {
   ByteReader,
@@ -13,14 +14,17 @@ import {
   copyBytes,
   equalBytes,
   hasKey,
-  must,
   type OwnedKeys,
+  type Ownership,
 } from '../../base/index.js';
 import { DATABASE_COUNT, putKey, readKey } from '../encoding/command-encoding.js';
 import {
   BATCH_RATIO_MAX,
   BatchState,
+  beginRecord,
   Edit,
+  endRecord,
+  forEachRecord,
   putSummary,
   RECORD_LENGTH_BYTES,
   RecordKind,
@@ -33,6 +37,7 @@ import type { RecordView } from '../table/pages.js';
 import { diffTrees, type TreeEdits } from '../table/tree-diff.js';
 import { Tree, type Forest } from '../table/tree.js';
 import type { Databases } from './databases.js';
+import { COLD_WORK, loadValue, putOffer } from './kept-copy.js';
 import type { KeyLinks } from './key-links.js';
 
 /**
@@ -45,10 +50,11 @@ const COPY_WORK_MAX = 32_768;
 const COPY_BYTES_PER_WORK = 16;
 const CHANGES_WORK_MAX = 16_384;
 const CHANGES_BYTES_MAX = 1024 * 1024;
-/** Reading a cold (on-disk) item costs as much as reading this many in-memory items. */
-const COLD_WORK = 32;
+const DIGEST_BYTES_PER_WORK = 128;
 /** The target can't pause inside a record, so a record has only as many edits as it can apply in a millisecond or two. */
 const RECORD_EDITS_MAX = 2048;
+/** The version of a collection's copy until its last record. No key has it, so an unfinished copy matches no offer. */
+const UNFINISHED_VERSION = Number.MAX_SAFE_INTEGER;
 
 /** The sender gives up when this many bytes are queued, or when no batch has been read for `IDLE_MS_MAX`. */
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
@@ -77,6 +83,7 @@ interface SendingShard {
   readonly clock: { readonly lastUs: number };
   readonly slotMigration: { readonly isSealed: boolean };
   readonly links: KeyLinks;
+  hash(bytes: Uint8Array, start: number, end: number): number;
 }
 
 interface KeyName {
@@ -135,8 +142,11 @@ export class KeySender {
   private readonly queue = new KeyQueue();
   private readonly changes = new Section();
   private readonly copy = new Section();
-  /** Large and cold items that the walk has passed, and that are waiting to be sent in the copy section. */
-  private readonly largeKeys: KeyName[] = [];
+  /** Keys that the walk has passed, and that wait for the copy section: large and cold ones, and unmatched offers. */
+  private readonly keysToSend: KeyName[] = [];
+  private readonly keysToOffer: KeyName[] = [];
+  /** Whether the last batch has offers. The next request tells which of those keys have to be sent. */
+  private hasOffered = false;
   /**
    * For some large collections, the version that the target already has, so that only differences need to be sent.
    * Keyed by hash.
@@ -162,7 +172,7 @@ export class KeySender {
 
   constructor(
     private readonly shard: SendingShard,
-    private readonly current: OwnedKeys,
+    private readonly current: Ownership,
     private readonly next: OwnedKeys,
   ) {}
 
@@ -239,12 +249,15 @@ export class KeySender {
   // ---- batches
 
   /** The batch after the one with this token. The request may be a retry. Returns null if the token is unknown. */
-  batchAfter(token: number, copyBytesMax: number): Uint8Array | null {
+  batchAfter(token: number, copyBytesMax: number, fromTargets: Uint8Array): Uint8Array | null {
     if (this.isBroken) return null;
     this.idleSinceMs = null;
     if (token !== this.token) return token === this.previousToken ? this.batch : null;
     const { changes, copy, shard } = this;
     this.copiedKeys = 0;
+    this.hasOffered = false;
+    this.takeFromTargets(fromTargets);
+    if (this.isBroken) return null;
     // One large changed value can fill a batch and leave no space for keys that haven't been sent yet. If that happened
     // in the last batch, this batch omits the changes, so that the copy makes progress.
     changes.begin(this.isCopyDue && copyBytesMax > 0 ? 0 : CHANGES_BYTES_MAX, CHANGES_WORK_MAX);
@@ -284,9 +297,29 @@ export class KeySender {
     return this.batch;
   }
 
+  /** Schedules the keys of unmatched offers, and the removal of listed keys that no longer exist. */
+  private takeFromTargets(records: Uint8Array): void {
+    const { shard, item } = this;
+    forEachRecord(records, (start, _end, database, keyStart, keyEnd) => {
+      const hash = shard.hash(records, keyStart, keyEnd);
+      // The database was flushed or swapped after the walk.
+      if (this.walks[database]?.hasPassed(hash) !== true) return this.close();
+      this.isInvolved[database] = true;
+      if (records[start + RECORD_LENGTH_BYTES] === RecordKind.offer) {
+        const name = { database, hash, key: copyBytes(records, keyStart, keyEnd) };
+        this.takeBase(name)?.forest.release();
+        this.keysToSend.push(name);
+        this.copiedKeys++;
+      } else if (!shard.databases.toRead(database).find(hash, records, keyStart, keyEnd, item, false))
+        this.queue.push(database, hash, shard.lastVersion, records, keyStart, keyEnd);
+    });
+    item.release();
+  }
+
   /** Whether some keys have not been sent at all. */
   private get isCopying(): boolean {
-    return this.copy.transfer !== null || this.largeKeys.length > 0 || this.nextDatabase() >= 0;
+    if (this.hasOffered || this.keysToOffer.length > 0) return true;
+    return this.copy.transfer !== null || this.keysToSend.length > 0 || this.nextDatabase() >= 0;
   }
 
   private get state(): number {
@@ -332,18 +365,19 @@ export class KeySender {
   }
 
   private sendNewKeys(): void {
-    const { copy, largeKeys } = this;
+    const { copy, keysToSend } = this;
     while (!copy.isFull) {
       if (copy.transfer !== null) {
         this.continueTransfer(copy);
         continue;
       }
-      const large = largeKeys.pop();
-      if (large === undefined) {
+      const name = keysToSend.pop();
+      if (name === undefined && this.keysToOffer.length > 0) this.offer(this.keysToOffer.pop() as KeyName);
+      else if (name === undefined) {
         const database = this.nextDatabase();
         if (database < 0) return;
         this.walk(database);
-      } else if (this.changes.transfer?.isOf(large) !== true) this.sendKey(copy, large, Infinity);
+      } else if (this.changes.transfer?.isOf(name) !== true) this.sendKey(copy, name, Infinity);
     }
   }
 
@@ -356,11 +390,12 @@ export class KeySender {
       if (!this.isOutgoing(database, item)) return !copy.isFull;
       this.isInvolved[database] = true;
       this.keyCounts.count(database, item.version, 1);
-      this.copiedKeys++;
+      const { isResuming } = this.current;
+      if (!isResuming) this.copiedKeys++;
       const isLarge = item.forest !== null || item.valueEnd - item.valueStart > CHANGES_BYTES_MAX;
-      if (isLarge || item.isCold) {
+      if (isResuming || isLarge || item.isCold) {
         const key = copyBytes(item.keyBytes, item.keyStart, item.keyEnd);
-        this.largeKeys.push({ database, hash: item.hash, key });
+        (isResuming ? this.keysToOffer : this.keysToSend).push({ database, hash: item.hash, key });
       } else putItem(copy.out, database, item);
       return !copy.isFull;
     });
@@ -368,12 +403,38 @@ export class KeySender {
     copy.workLeft -= COLD_WORK;
   }
 
+  private offer(name: KeyName): void {
+    const { copy, item, bases } = this;
+    const { databases } = this.shard;
+    const { database, hash, key } = name;
+    copy.workLeft--;
+    // In both cases the key has changed since the walk passed it, so it is sent as a change.
+    if (this.changes.transfer?.isOf(name) === true) return;
+    if (!databases.toRead(database).find(hash, key, 0, key.length, item, false)) return;
+    const { version, expiryMs, type, forest } = item;
+    if (item.isCold) copy.workLeft -= COLD_WORK;
+    if (forest === null)
+      copy.workLeft -= Math.floor((item.valueEnd - item.valueStart) / DIGEST_BYTES_PER_WORK);
+    // If the target lacks this version, the base is discarded before the next change is sent.
+    else if (forest.charge >= BASE_BYTES_MIN && bases.size < BASES_MAX && !bases.has(hash))
+      bases.set(hash, { ...name, version, expiryMs, type, forest: forest.clone() });
+    putOffer(copy.out, databases, database, item);
+    this.hasOffered = true;
+  }
+
+  private takeBase(name: KeyName): KeptCollection | undefined {
+    const base = this.bases.get(name.hash);
+    if (base === undefined || !isSameKey(base, name)) return undefined;
+    this.bases.delete(name.hash);
+    return base;
+  }
+
   /**
    * Sends the key's current value, unless the key has changed since `version`, in which case it has a later entry in
    * the queue.
    */
   private sendKey(section: Section, name: KeyName, version: number): void {
-    const { item, bases } = this;
+    const { item } = this;
     const { database, hash, key } = name;
     const { databases } = this.shard;
     const exists = databases.toRead(database).find(hash, key, 0, key.length, item, false);
@@ -381,9 +442,7 @@ export class KeySender {
     if (exists && item.version > version) return;
     const isLong = exists && item.forest === null && item.valueEnd - item.valueStart >= POSTPONED_BYTES_MIN;
     if (isLong && section === this.changes && this.postpone(name)) return;
-    let base = bases.get(hash);
-    if (base !== undefined && isSameKey(base, name)) bases.delete(hash);
-    else base = undefined;
+    const base = this.takeBase(name);
     if (exists && item.forest !== null) {
       const { expiryMs, type } = item;
       const kept = { database, hash, key: copyBytes(key), version: item.version, expiryMs, type };
@@ -393,8 +452,7 @@ export class KeySender {
       return;
     }
     base?.forest.release();
-    if (exists && item.isCold)
-      item.show(must(databases.coldItemsOf(database)?.find(hash, key, 0, key.length), 'the found item'));
+    if (exists) loadValue(databases, database, item);
     if (exists) putItem(section.out, database, item);
     else endRecord(section.out, beginRecord(section.out, RecordKind.remove, database, key, 0, key.length));
   }
@@ -447,27 +505,6 @@ function isSameKey(a: KeyName, b: KeyName): boolean {
   return a.hash === b.hash && a.database === b.database && equalBytes(a.key, b.key);
 }
 
-/** Returns the position to pass to `endRecord`. */
-function beginRecord(
-  w: ByteWriter,
-  kind: number,
-  database: number,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): number {
-  w.u32(0);
-  const at = w.length;
-  w.u8(kind);
-  w.u8(database);
-  putKey(w, bytes, start, end);
-  return at;
-}
-
-function endRecord(w: ByteWriter, at: number): void {
-  w.putU32(at - RECORD_LENGTH_BYTES, w.length - at);
-}
-
 function putFields(w: ByteWriter, { version, expiryMs, type }: Item | KeptCollection): void {
   w.u64(version);
   w.u64(expiryMs);
@@ -514,11 +551,16 @@ class Transfer implements TreeEdits {
     const { database, key } = this.collection;
     const kind = this.isNew ? RecordKind.newTrees : RecordKind.editTrees;
     const at = beginRecord(out, kind, database, key, 0, key.length);
+    const versionAt = out.length;
     putFields(out, this.collection);
     this.isNew = false;
     this.rank = -1;
     this.editCount = 0;
     const isDone = this.steps.next().done === true;
+    if (!isDone) {
+      out.putU32(versionAt, Math.floor(UNFINISHED_VERSION / 2 ** 32));
+      out.putU32(versionAt + 4, UNFINISHED_VERSION >>> 0);
+    }
     endRecord(out, at);
     return isDone;
   }

@@ -19,6 +19,7 @@ import {
   hasSlots,
   KNOWN_VERSIONS,
   must,
+  resumes,
   SLOT_COUNT,
   slotCountOf,
   type KeyPlacements,
@@ -369,7 +370,7 @@ export class ShardState {
 
     if (slotMigration.isSealed || !areSameOwnedKeys(former, ownership)) slotMigration.advanceRoutingEpoch();
     this.ownership = ownership;
-    slotMigration.endAttempt();
+    slotMigration.endAttempt(resumes(ownership, former));
     this.dropSender();
     if (former.next !== null)
       for (const { ttlMs, usage } of this.rules.list) if (ttlMs !== Infinity) usage.scanAgain();
@@ -719,10 +720,12 @@ export class ShardState {
     // copied between a shard that has swapped and one that hasn't yet. That couldn't be repaired, because a shard can't
     // swap only the keys that it has taken over.
     this.slotMigration.isBroken ||= this.ownership.next !== null;
+    const { placements } = this.ownership.next ?? this.ownership;
+    const moveAlike = placements.ofDatabase(a)?.slot === placements.ofDatabase(b)?.slot;
     const exchange = (): void => {
       this.databases.swap(a, b);
       this.rules.onSwapped(a, b);
-      this.slotMigration.onSwapped(a, b);
+      this.slotMigration.onSwapped(a, b, moveAlike);
       this.sender?.onReplaced(a);
       this.sender?.onReplaced(b);
     };

@@ -13,6 +13,8 @@ import { HashWalk, STRIPE_BITS_MAX } from '../table/hash-walk.js';
 
 const FLAGS = ['isSealed', 'isPrepared', 'isBroken', 'isDropping', 'areOrphansUncounted'] as const;
 const HAS_WALK = 1 << FLAGS.length;
+const HAS_KEPT_COPY = HAS_WALK << 1;
+const IS_COPY_SPOILED = HAS_WALK << 2;
 
 export class SlotMigrationState {
   /** Changes whenever the shard starts or stops serving some keys. It persists after the slot migration. */
@@ -23,6 +25,10 @@ export class SlotMigrationState {
   isPrepared = false;
   /** The received data is incomplete, so the attempt can't commit. */
   isBroken = false;
+  /** This attempt began with the keys that earlier attempts had received. */
+  hasKeptCopy = false;
+  /** The next attempt can't use the received keys either. */
+  private isCopySpoiled = false;
   /** The number of `receive` commands applied in this attempt. */
   receivedCount = 0;
   /**
@@ -46,23 +52,28 @@ export class SlotMigrationState {
 
   /** Whether a slot migration currently affects the shard. This is false for nearly all of a shard's life. */
   get isActive(): boolean {
-    return this.isSealed || this.isBroken || this.isDropping || this.receivedCount > 0;
+    return this.isSealed || this.isBroken || this.mayHaveOrphans;
   }
 
   get mayHaveOrphans(): boolean {
-    return this.isDropping || this.receivedCount > 0;
+    return this.isDropping || this.receivedCount > 0 || this.hasKeptCopy;
   }
 
   advanceRoutingEpoch(): void {
     this.routingEpoch = this.routingEpoch === 0xff ? FIRST_ROUTING_EPOCH + 1 : this.routingEpoch + 1;
   }
 
-  /** Finishes the attempt. Any orphaned keys will be dropped. */
-  endAttempt(): void {
-    this.isSealed = this.isPrepared = this.isBroken = false;
+  spoilCopy(): void {
+    this.isBroken = this.isCopySpoiled = true;
+  }
+
+  /** Finishes the attempt. Any orphaned keys will be dropped, unless the next attempt resumes it and can use them. */
+  endAttempt(isResumed: boolean): void {
+    this.hasKeptCopy = isResumed && !this.isCopySpoiled && !this.isDropping && this.orphans.keyCount > 0;
+    this.isSealed = this.isPrepared = this.isBroken = this.isCopySpoiled = false;
     this.receivedCount = this.versionFloor = 0;
     this.outgoing = new KeyCounts();
-    this.restartDropping();
+    if (!this.hasKeptCopy) this.restartDropping();
   }
 
   restartDropping(): void {
@@ -74,19 +85,20 @@ export class SlotMigrationState {
 
   /**
    * Called when a database is emptied. Returns an undo function. If the database held keys that the slot migration has
-   * received, this method sets `isBroken`. The undo function doesn't reset that flag.
+   * received, the copy is spoiled, even if the undo function is called.
    */
   onCleared(database: number): () => void {
     const { keys } = this.orphans;
     const count = this.orphans.keysIn(database);
-    this.isBroken ||= count > 0 && !this.isDropping;
+    if (count > 0 && !this.isDropping) this.spoilCopy();
     keys[database] = 0;
     return () => void (keys[database] = count);
   }
 
-  onSwapped(a: number, b: number): void {
+  /** `moveAlike` tells whether the slot migration gives a key the same owner in both databases. */
+  onSwapped(a: number, b: number, moveAlike: boolean): void {
     const { orphans } = this;
-    this.isBroken ||= orphans.keysIn(a) + orphans.keysIn(b) > 0 && !this.isDropping;
+    if (!moveAlike && orphans.keysIn(a) + orphans.keysIn(b) > 0 && !this.isDropping) this.spoilCopy();
     [orphans.keys[a], orphans.keys[b]] = [orphans.keysIn(b), orphans.keysIn(a)];
     // The walk follows its table, so that frequent swaps can't keep it from finishing. If the orphaned keys of an earlier
     // database are skipped, they are still counted, and the next pass drops them.
@@ -99,7 +111,11 @@ export class SlotMigrationState {
 
   encode(w: ByteWriter): void {
     const { dropWalk } = this;
-    w.u8(FLAGS.reduce((bits, name, i) => bits | (this[name] ? 1 << i : 0), dropWalk === null ? 0 : HAS_WALK));
+    const others =
+      (dropWalk === null ? 0 : HAS_WALK) |
+      (this.hasKeptCopy ? HAS_KEPT_COPY : 0) |
+      (this.isCopySpoiled ? IS_COPY_SPOILED : 0);
+    w.u8(FLAGS.reduce((bits, name, i) => bits | (this[name] ? 1 << i : 0), others));
     w.u8(this.routingEpoch);
     w.u64(this.receivedCount);
     w.u64(this.versionFloor);
@@ -115,6 +131,8 @@ export class SlotMigrationState {
   load(r: ByteReader): void {
     const bits = r.u8();
     FLAGS.forEach((name, i) => (this[name] = (bits & (1 << i)) !== 0));
+    this.hasKeptCopy = (bits & HAS_KEPT_COPY) !== 0;
+    this.isCopySpoiled = (bits & IS_COPY_SPOILED) !== 0;
     this.routingEpoch = r.u8();
     this.receivedCount = r.u64();
     this.versionFloor = r.u64();

@@ -26,6 +26,7 @@ export interface ShardFacts {
   readonly isPrepared: boolean;
   readonly hasReceived: boolean;
   readonly hasOrphans: boolean;
+  readonly hasKeptCopy: boolean;
   /** Prepared parts of cross-shard transactions. */
   readonly preparedParts: number;
   readonly commitRecords: number;
@@ -34,13 +35,14 @@ export interface ShardFacts {
 export function factsOf(machine: object): ShardFacts | null {
   const { state } = machine as { readonly state?: ShardState };
   if (state?.ownership === undefined) return null;
-  const { isSealed, isPrepared, receivedCount, orphans } = state.slotMigration;
+  const { isSealed, isPrepared, receivedCount, orphans, hasKeptCopy } = state.slotMigration;
   return {
     ownership: state.ownership,
     isSealed,
     isPrepared,
     hasReceived: receivedCount > 0,
     hasOrphans: orphans.keyCount > 0,
+    hasKeptCopy,
     preparedParts: state.transactions.prepared.size,
     commitRecords: state.transactions.commits.size,
   };

@@ -341,8 +341,8 @@ test('the golden files have a request of every op', () => {
   );
   const own = Object.keys(LOGS).flatMap((name) => golden[name as keyof typeof LOGS].entries);
   // These reads are never in an entry.
-  const { readBatch, routeStatus } = readGolden('slot-migration-v1.json') as Record<
-    'readBatch' | 'routeStatus',
+  const { readBatch, compareCopy, listCopy, routeStatus } = readGolden('slot-migration-v1.json') as Record<
+    'readBatch' | 'compareCopy' | 'listCopy' | 'routeStatus',
     string
   >;
   const changes = fromHex((readGolden('kv-changes-v1.json') as { command: string }).command);
@@ -350,6 +350,8 @@ test('the golden files have a request of every op', () => {
     ...[...own, ...others].flatMap(requestsOf),
     changes,
     fromHex(readBatch),
+    fromHex(compareCopy),
+    fromHex(listCopy),
     fromHex(routeStatus),
   ].map(([op]) => op);
   expect(new Set(ops)).toEqual(new Set(Object.values(Op)));

@@ -16,10 +16,12 @@ import {
 import {
   BatchState,
   beginCommand,
+  beginCompareCopy,
   beginReceive,
   encodeChanges,
   encodeDropOrphans,
   encodeEvict,
+  encodeListCopy,
   encodePromote,
   encodeReadBatch,
   encodeReap,
@@ -715,6 +717,8 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
   const actual = {
     'kv entries': [...source.log.slice(-3), ...target.log].map((entry) => toHex(entry)),
     readBatch: toHex(encode((w) => encodeReadBatch(w, 9, 2 ** 40, 4096))),
+    compareCopy: toHex(encode((w) => beginCompareCopy(w, 1))),
+    listCopy: toHex(encode((w) => encodeListCopy(w, 1, 2 ** 32 + 2))),
     batch: firstBatch,
     routeStatus: toHex(encode((w) => beginCommand(w, Op.routeStatus))),
     'snapshot chunk': toHex(chunksOf(target.kv)[1] as Uint8Array),
