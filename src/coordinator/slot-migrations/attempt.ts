@@ -285,10 +285,7 @@ export class Attempt {
     const isRunning = state !== null && openSlotMigration(state)?.state === 'running';
     // A lack of memory pauses only the copying of new keys. Changes to keys that were already copied are never held
     // back.
-    const lacksMemory =
-      this.copiedAtMs === null &&
-      !this.isListing &&
-      !ports.copyMemory.hasRoom(this.progress.keys, this.progress.bytes);
+    const lacksMemory = !this.isAllRead && !ports.copyMemory.hasRoom(this.progress.keys, this.progress.bytes);
     if (this.hadRoomAtMs === null || !(isRunning && lacksMemory)) this.hadRoomAtMs = beganAtMs;
     if (beganAtMs - this.hadRoomAtMs >= FULL_MS_MAX)
       return this.end(
@@ -327,7 +324,10 @@ export class Attempt {
             : Math.min(PAUSED_ROUND_MS, pace.restRatio * tookMs);
         // Keep reading changes during a long throttle, because a source abandons the copy if it isn't read regularly.
         if (throttledMs > 2 * PAUSED_ROUND_MS) this.after(PAUSED_ROUND_MS, () => this.copyRound(true));
-        else this.after(Math.max(restMs, throttledMs), () => this.listKeptKeys(() => this.copyRound()));
+        else
+          this.after(Math.max(restMs, throttledMs), () =>
+            this.isAllRead ? this.listKeptKeys(() => this.copyRound()) : this.copyRound(),
+          );
       }),
     );
   }
@@ -420,7 +420,25 @@ export class Attempt {
   /** An empty batch waits until a target has dropped the keys that it couldn't keep. */
   private openKeptCopies(done: () => void): void {
     const resuming = this.targets.filter(({ ownership }) => ownership.isResuming);
-    gather(resuming, (target, next) => this.receive(target, [], null, () => next()), done);
+    if (resuming.length === 0) return done();
+    gather(
+      resuming,
+      (target, next) => this.receive(target, [], null, () => next()),
+      () => this.pruneKeptCopies(done),
+    );
+  }
+
+  /**
+   * Frees the memory of deleted keys before any new key needs it. The keys are listed again after the scan, because only
+   * then does a source notice every further deletion.
+   */
+  private pruneKeptCopies(done: () => void): void {
+    if (!this.isAllListed)
+      return this.listKeptKeys(() =>
+        this.readAll(this.sources, 0, () => this.writeAll(1, () => this.pruneKeptCopies(done))),
+      );
+    for (const target of this.targets) target.listCursor = 0;
+    done();
   }
 
   private compareOffers(
@@ -444,17 +462,10 @@ export class Attempt {
     return this.haveSourcesHeardAll && this.targets.every(({ listCursor }) => listCursor >= LIST_COPY_END);
   }
 
-  private get isListing(): boolean {
-    return this.isAllRead && !this.isAllListed;
-  }
-
-  /**
-   * Passes the next kept keys to their sources, which remove those that were deleted. This waits for the end of the scan,
-   * because only then does a source notice every further deletion.
-   */
+  /** Passes the next kept keys to their sources, which remove those that were deleted. */
   private listKeptKeys(done: () => void): void {
     const target = this.targets.find(({ listCursor }) => listCursor < LIST_COPY_END);
-    if (target === undefined || !this.isAllRead || !this.haveSourcesHeardAll) return done();
+    if (target === undefined || !this.haveSourcesHeardAll) return done();
     const w = new ByteWriter(32);
     encodeListCopy(w, this.epoch, target.listCursor);
     this.readCopy(target, w, (r) => {

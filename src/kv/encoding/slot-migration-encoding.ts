@@ -221,8 +221,9 @@ export function beginCompareCopy(w: ByteWriter, epoch: MapVersion): void {
   w.u64(epoch);
 }
 
-/** A cursor of `listCopy` is a database times 2^32 plus a hash. It runs from 0 to this value. */
-export const LIST_COPY_END = DATABASE_COUNT * 2 ** 32;
+/** A cursor of `listCopy` starts at 0. From the top, it has a database, and a walk's stripe bits (5 bits) and position (32). */
+export const LIST_COPY_DATABASE = 2 ** 37;
+export const LIST_COPY_END = DATABASE_COUNT * LIST_COPY_DATABASE;
 
 export function encodeListCopy(w: ByteWriter, epoch: MapVersion, cursor: number): void {
   beginCommand(w, Op.listCopy);

@@ -26,7 +26,15 @@ import {
   readFlag,
   readKey,
 } from '../encoding/command-encoding.js';
-import { Edit, readSummary, Receipt, RecordKind, type Summary } from '../encoding/slot-migration-encoding.js';
+import {
+  Edit,
+  forEachRecord,
+  RECORD_LENGTH_BYTES,
+  readSummary,
+  Receipt,
+  RecordKind,
+  type Summary,
+} from '../encoding/slot-migration-encoding.js';
 import { putArray, putBytes, putInt, putNil } from '../encoding/result.js';
 import { chargeLimit, itemsLimit } from '../eviction/budget.js';
 import { listOrphans, putUnmatchedOffers } from '../state/kept-copy.js';
@@ -128,7 +136,7 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
     // because the set of keys that the shard owns must not change during that transaction.
     const mustWait = last !== null && state.transactions.locks.hasWholeShardLock;
     if (slotMigration.isDropping || mustWait) return putInt(out, Receipt.dropping);
-    if (reader.remaining > 0 && last === null && isFull(state)) return putInt(out, Receipt.full);
+    if (last === null && isFull(state) && needsMemory(reader)) return putInt(out, Receipt.full);
     slotMigration.receivedCount++;
     const records = new ByteReader(reader.buffer, reader.position, reader.end);
     const record = new ByteReader(reader.buffer);
@@ -153,6 +161,20 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
   const keyCounts = new ByteWriter(256);
   slotMigration.orphans.encode(keyCounts);
   putBytes(out, keyCounts.view());
+}
+
+/**
+ * Whether the remaining records do more than remove keys.
+ * @throws ShortBytesError
+ */
+function needsMemory({ buffer, position, end }: ByteReader): boolean {
+  const records = buffer.subarray(position, end);
+  let hasValue = false;
+  forEachRecord(
+    records,
+    (start) => (hasValue ||= records[start + RECORD_LENGTH_BYTES] !== RecordKind.remove),
+  );
+  return hasValue;
 }
 
 function isFull({ budget, charge, databases }: ShardState): boolean {

@@ -8,6 +8,7 @@ import {
   beginRecord,
   endRecord,
   forEachRecord,
+  LIST_COPY_DATABASE,
   LIST_COPY_END,
   RecordKind,
 } from '../encoding/slot-migration-encoding.js';
@@ -84,16 +85,24 @@ export function putUnmatchedOffers(w: ByteWriter, shard: TargetShard, offers: Ui
 /** Lists the next orphaned keys, if any could be from an earlier attempt. Returns the next cursor. */
 export function listOrphans(w: ByteWriter, shard: TargetShard, cursor: number): number {
   const { hasKeptCopy, orphans } = shard.slotMigration;
-  const database = orphans.keys.findIndex((count, each) => count > 0 && cursor < (each + 1) * 2 ** 32);
+  const database = orphans.keys.findIndex(
+    (count, each) => count > 0 && cursor < (each + 1) * LIST_COPY_DATABASE,
+  );
   if (!hasKeptCopy || database < 0) return LIST_COPY_END;
-  const walk = new HashWalk(0, Math.max(0, cursor - database * 2 ** 32));
+  const table = shard.databases.toRead(database);
+  const first = database * LIST_COPY_DATABASE;
+  // Keys are removed in this order, so the walk needs its stripes.
+  const walk =
+    cursor <= first
+      ? HashWalk.over(table)
+      : new HashWalk(Math.floor((cursor - first) / 2 ** 32), cursor % 2 ** 32);
   const item = new Item();
   let work = 0;
-  walk.advance(shard.databases.toRead(database), LIST_WORK_MAX, item, () => {
+  walk.advance(table, LIST_WORK_MAX, item, () => {
     if (shard.isOrphaned(database, item))
       endRecord(w, beginRecord(w, RecordKind.listed, database, item.keyBytes, item.keyStart, item.keyEnd));
     work += item.isCold ? COLD_WORK : 1;
     return work < LIST_WORK_MAX && w.length < LIST_BYTES_MAX;
   });
-  return database * 2 ** 32 + walk.position;
+  return first + (walk.isDone ? LIST_COPY_DATABASE : walk.stripeBits * 2 ** 32 + walk.position);
 }

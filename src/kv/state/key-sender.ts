@@ -147,6 +147,7 @@ export class KeySender {
   private readonly keysToOffer: KeyName[] = [];
   /** Whether the last batch has offers. The next request tells which of those keys have to be sent. */
   private hasOffered = false;
+  private hasWalked = false;
   /**
    * For some large collections, the version that the target already has, so that only differences need to be sent.
    * Keyed by hash.
@@ -302,8 +303,9 @@ export class KeySender {
     const { shard, item } = this;
     forEachRecord(records, (start, _end, database, keyStart, keyEnd) => {
       const hash = shard.hash(records, keyStart, keyEnd);
-      // The database was flushed or swapped after the walk.
-      if (this.walks[database]?.hasPassed(hash) !== true) return this.close();
+      // Keys are listed before and after the walks. A missing walk means that its database was flushed or swapped.
+      if (database >= DATABASE_COUNT || (this.hasWalked && this.walks[database]?.hasPassed(hash) !== true))
+        return this.close();
       this.isInvolved[database] = true;
       if (records[start + RECORD_LENGTH_BYTES] === RecordKind.offer) {
         const name = { database, hash, key: copyBytes(records, keyStart, keyEnd) };
@@ -385,6 +387,7 @@ export class KeySender {
     const { copy, item } = this;
     const table = this.shard.databases.toRead(database);
     const walk = (this.walks[database] ??= HashWalk.over(table));
+    this.hasWalked = true;
     walk.advance(table, copy.workLeft, item, () => {
       copy.workLeft -= item.isCold ? COLD_WORK : 1;
       if (!this.isOutgoing(database, item)) return !copy.isFull;
@@ -395,6 +398,7 @@ export class KeySender {
       const isLarge = item.forest !== null || item.valueEnd - item.valueStart > CHANGES_BYTES_MAX;
       if (isResuming || isLarge || item.isCold) {
         const key = copyBytes(item.keyBytes, item.keyStart, item.keyEnd);
+        copy.workLeft -= Math.floor(key.length / DIGEST_BYTES_PER_WORK);
         (isResuming ? this.keysToOffer : this.keysToSend).push({ database, hash: item.hash, key });
       } else putItem(copy.out, database, item);
       return !copy.isFull;

@@ -74,6 +74,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { runBackups } = await import('../transactions/backup-run.js');
       return throwing(runBackups);
     }
+    case 'placement': {
+      const { runPlacement } = await import('../slot-migrations/placement-run.js');
+      return throwing(runPlacement);
+    }
     case 'drains': {
       const { runDrains } = await import('../drains/run.js');
       return throwing(runDrains);

@@ -18,6 +18,7 @@
  * - `transaction`: Complete nodes in scripted scenarios with a fault at one step of a cross-shard transaction
  *   (`transactions/scenarios.ts`).
  * - `scripts`: Complete nodes that run concurrent scripts with time and randomness (`script-arena.ts`).
+ * - `placement`: Complete nodes whose placement change is interrupted under writes (`slot-migrations/placement-run.ts`).
  * - `backup`: Complete nodes under faults, whose backups are then restored (`transactions/backup-run.ts`).
  */
 import type { FaultKind } from '../faults/fault-plan.js';
@@ -41,6 +42,7 @@ export type ArenaOptions =
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
   | { readonly kind: 'scripts' }
   | { readonly kind: 'backup' }
+  | { readonly kind: 'placement' }
   | { readonly kind: 'lifecycle' }
   | { readonly kind: 'drains' }
   | { readonly kind: 'disk' };

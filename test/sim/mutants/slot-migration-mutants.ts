@@ -129,4 +129,22 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     replace: '',
     without: [COMPARISON],
   },
+  {
+    name: 'kept-keys-listed-once',
+    rule: 'kept keys are checked for deletions after the scan',
+    arena: { kind: 'placement' },
+    file: 'src/coordinator/slot-migrations/attempt.ts',
+    find: 'for (const target of this.targets) target.listCursor = 0;',
+    replace: '',
+    without: [COMPARISON],
+  },
+  {
+    name: 'offer-matches-by-name',
+    rule: 'a kept key matches an offer only with the same version and digest',
+    arena: { kind: 'placement' },
+    file: 'src/kv/state/kept-copy.ts',
+    find: 'item.version === r.u64()\n    ) {',
+    replace: 'true\n    ) { return;',
+    without: [COMPARISON],
+  },
 ];

@@ -7,6 +7,7 @@ import { openSlotMigration } from '../../../src/meta/index.js';
 import type { PlaceRequest } from '../../../src/ports/index.js';
 import { commandsOf } from '../faults/late-commands.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
+import { runPlacement } from './placement-run.js';
 import { whatIsLeftOver } from './steps.js';
 
 const PREFIX = { prefix: 'key:' };
@@ -143,4 +144,27 @@ test.each(['abort', 'FLUSHDB', 'SWAPDB 0 1'])('E402 a kept copy is dropped after
   const before = read();
   world.finishPlacing(event === 'abort' ? 'aborted' : 'done');
   expect(read()).toEqual(before);
+});
+
+test('E403 a move that fits still fits after all of its kept keys were replaced by others', () => {
+  const world = new World(1);
+  world.set('eviction.policy', 'none');
+  world.set('memory.max', '4mb');
+  world.set('shards.copyBytesPerSecondMax', '256kb');
+  world.beginPlacing({ action: 'add', ...PREFIX, shard: 2 });
+  world.finishPlacing();
+  // Long names make the listing take several steps.
+  const old = world.fillMany('key:old:'.padEnd(300, '.'), 1400, 700);
+  world.run(5000);
+  const plan = world.beginPlacing({ action: 'add', ...PREFIX, shard: 1 });
+  world.untilCopied(1_200_000);
+  world.ask(['SWAPDB', '0', '1'], ['SWAPDB', '0', '1'], ['DEL', ...old]);
+  const keys = world.fillMany('key:new:', 1400, 1000);
+  expect(world.plan(plan)?.state).toBe('running');
+  world.finishPlacing();
+  expect(world.number('DBSIZE')).toBe(keys.length);
+});
+
+test.each([1, 2, 3])('E404 random interruptions and writes leave the right data, seed %i', (seed) => {
+  expect(runPlacement(seed)).toBeGreaterThan(2);
 });

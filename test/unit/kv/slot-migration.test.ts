@@ -454,6 +454,16 @@ test('a target without memory rejects a batch, and accepts it once memory is fre
   expect(pair.finish().target.run(cmd.dbsize())).toBe(1000n);
 });
 
+test('a target without memory accepts removals', () => {
+  const pair = new Pair();
+  fill(pair.source, '{a}', 100);
+  pair.source.run(cmd.set('{a}', 'v'));
+  pair.begin().catchUp();
+  pair.target.run(encode((w) => encodeSetBudget(w, { version: 1, bytesMax: 100, itemsMax: 0 })));
+  pair.source.run(call('del', '{a}'));
+  expect(pair.finish().target.run(cmd.dbsize())).toBe(100n);
+});
+
 test('cold items of two shards that have the same versions keep their values after a merge', () => {
   const pair = new Pair(true);
   const rule = {
