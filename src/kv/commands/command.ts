@@ -353,6 +353,9 @@ export class Command implements Action {
   readonly needsLogin: boolean;
   readonly isDeleting: boolean;
   readonly isTaking: boolean | ((args: Arguments) => boolean);
+  /** The definition's `run`, and whether its `growth` is null. These copies save two cache misses per call. */
+  readonly run: CommandDefinition['run'] | undefined;
+  readonly needsNoMemory: boolean;
   readonly keyFlags: CommandFacts['keyFlags'];
   readonly waitOf: CommandDefinition['waitOf'];
   private readonly checkAccess: AccessCheck | undefined;
@@ -388,6 +391,8 @@ export class Command implements Action {
     this.id = definition?.id ?? 0;
     this.clusterVersion = definition?.clusterVersion ?? KNOWN_VERSIONS.min;
     this.isWrite = flags.includes('write');
+    this.run = definition?.run;
+    this.needsNoMemory = definition?.growth === null;
     this.needsLogin = !flags.includes('no_auth');
     this.isDeleting = definition?.isDeleting ?? first?.flags.includes('delete') ?? false;
     const readsAndDeletes =
@@ -424,7 +429,7 @@ export class Command implements Action {
 
   /** The subcommand that the arguments name, or else this command. */
   resolve(args: Arguments): Command {
-    if (this.subcommands.length === 0 || args.count < 2) return this;
+    if (this.isPlain || this.subcommands.length === 0 || args.count < 2) return this;
     for (const subcommand of this.subcommands) if (isWord(args, 1, subcommand.word)) return subcommand;
     return this;
   }

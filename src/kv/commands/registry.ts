@@ -141,9 +141,12 @@ export function isRedisName(name: string): boolean {
 /** A power of two, several times the number of commands. */
 const SLOTS = 1024;
 const indexesByHash = new Int16Array(SLOTS).fill(-1);
-const NAMES = COMMANDS.map(({ name }) => encodeUtf8(name));
-NAMES.forEach((bytes, commandIndex) => {
-  let slot = hashName(bytes, 0, bytes.length);
+/** All names in one buffer, which takes few cache lines. Name `i` ends where name `i + 1` starts. */
+const NAMES = encodeUtf8(COMMANDS.map(({ name }) => name).join(''));
+const nameStarts = new Uint16Array(COMMANDS.length + 1);
+COMMANDS.forEach(({ name }, commandIndex) => {
+  const start = nameStarts[commandIndex] as number;
+  let slot = hashName(NAMES, start, (nameStarts[commandIndex + 1] = start + name.length));
   while (indexesByHash[slot] !== -1) slot = (slot + 1) % SLOTS;
   indexesByHash[slot] = commandIndex;
 });
@@ -155,14 +158,14 @@ export function findCommandIndex(args: Arguments, at = 0): number {
   const end = args.end(at);
   for (let slot = hashName(bytes, start, end); ; slot = (slot + 1) % SLOTS) {
     const commandIndex = indexesByHash[slot] as number;
-    if (commandIndex === -1 || isNamed(NAMES[commandIndex] as Uint8Array, bytes, start, end))
-      return commandIndex;
+    if (commandIndex === -1 || isNamed(commandIndex, bytes, start, end)) return commandIndex;
   }
 }
 
-function isNamed(name: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
-  if (end - start !== name.length) return false;
-  for (let i = 0; i < name.length; i++) if (lower(bytes[start + i] as number) !== name[i]) return false;
+function isNamed(commandIndex: number, bytes: Uint8Array, start: number, end: number): boolean {
+  let at = nameStarts[commandIndex] as number;
+  if (at + end - start !== nameStarts[commandIndex + 1]) return false;
+  for (let i = start; i < end; i++) if (lower(bytes[i] as number) !== NAMES[at++]) return false;
   return true;
 }
 
@@ -188,12 +191,12 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
     return putError(c.out, KvError.notServedYet);
   if (!command.fitsArity(args.count) || !command.hasWholeKeys(args.count))
     reject(wrongArityText(command.name));
-  const { run, growth } = command.definition as CommandDefinition;
+  const run = command.run as CommandDefinition['run'];
   c.closeCollections();
   c.name = command.name;
   c.args = args;
   c.count = c.replyElements = 0;
-  c.needsNoMemory = growth === null;
+  c.needsNoMemory = command.needsNoMemory;
   c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);
   // Looking up a key also checks it, for example that this shard owns it. That is enough for a command with one key.

@@ -9,6 +9,7 @@
  * entry from the start of the window to the last applied entry.
  */
 import {
+  copyInto,
   assert,
   hasKey,
   type ByteWriter,
@@ -358,8 +359,6 @@ const KEY_LENGTH_BITS = 16;
 const KIND_BITS = 4;
 const SLOTS_MIN = 64;
 const KEY_BYTES_MIN = 1024;
-/** Shorter keys are copied byte by byte: `set(subarray)` allocates a view. */
-const LOOP_COPY_MAX = 48;
 
 /**
  * A ring doubles until it reaches this size. Beyond it, the shard is evidently busy with writes, so the ring grows
@@ -458,11 +457,7 @@ class FeedWindow {
       const split = keyStart + keys.length - keyAt;
       keys.set(keyBytes.subarray(keyStart, split), keyAt);
       keys.set(keyBytes.subarray(split, keyEnd), 0);
-    } else if (length > LOOP_COPY_MAX) {
-      keys.set(keyBytes.subarray(keyStart, keyEnd), keyAt);
-    } else {
-      for (let i = keyStart; i < keyEnd; i++) keys[keyAt++] = keyBytes[i] as number;
-    }
+    } else copyInto(keys, keyAt, keyBytes, keyStart, keyEnd);
   }
 
   hashAt(n: number): number {

@@ -607,7 +607,7 @@ function digestsOf({ databases }: ShardState): { a: number; b: number } {
 /** Encodes everything before the item's value or records. */
 function encodeItemHead(w: ByteWriter, item: Item): void {
   const keyLength = item.keyEnd - item.keyStart;
-  assert(keyLength <= 0xffff, `key of ${keyLength} bytes`);
+  if (keyLength > 0xffff) assert(false, `key of ${keyLength} bytes`);
   w.u64(item.version);
   w.u64(item.expiryMs);
   w.u16(keyLength);

@@ -12,7 +12,7 @@
  */
 import { assert, must } from '../../base/index.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
-import { Digest } from './hashing.js';
+import { Digest, STRIPED_BYTES_MIN } from './hashing.js';
 import { Item, STRING_TYPE } from './item.js';
 import {
   BorrowedValue,
@@ -198,6 +198,9 @@ export class CompactTable implements Table {
     assert(lookupSlot !== NO_LOOKUP, 'put without a lookup before it');
     this.lookupSlot = NO_LOOKUP;
     const isBorrowed = isWorthBorrowing(item);
+    // The digest needs this view anyway, and it makes the copy faster.
+    if (!isBorrowed && item.forest === null && item.valueEnd - item.valueStart >= STRIPED_BYTES_MIN)
+      item.valueView ??= digest.viewOf(item.valueBytes);
     if (isBorrowed) {
       this.putBorrowed(item, lookupSlot);
     } else if (lookupSlot >= 0) {

@@ -135,6 +135,7 @@ export class Digest {
 
   /** Supplies an existing view of these bytes, to avoid creating one. */
   use(bytes: Uint8Array, view: DataView): void {
+    if (this.source === bytes) return;
     this.source = bytes;
     this.view = view;
   }
@@ -145,10 +146,7 @@ export class Digest {
   }
 
   word(word: number): void {
-    const a = this.a ^ Math.imul(word, PRIME_A);
-    const b = (this.b + Math.imul(word, PRIME_C)) | 0;
-    this.a = Math.imul((a << 13) | (a >>> 19), PRIME_B);
-    this.b = Math.imul((b << 15) | (b >>> 17), PRIME_D) ^ this.a;
+    this.b = mixB(this.b, word, (this.a = mixA(this.a, word)));
   }
 
   /** Mixes in a safe, non-negative integer. */
@@ -174,14 +172,17 @@ export class Digest {
     if (end - start >= STRIPED_BYTES_MIN || (end - start >= VIEW_BYTES_MIN && bytes === this.source)) {
       this.longBytes(bytes, start, end);
     } else {
-      for (let i = start; i < end; i += 4) {
-        this.word(
+      let { a, b } = this;
+      for (let i = start | 0; i < end; i = (i + 4) | 0) {
+        const word =
           (bytes[i] as number) |
-            ((bytes[i + 1] as number) << 8) |
-            ((bytes[i + 2] as number) << 16) |
-            ((bytes[i + 3] as number) << 24),
-        );
+          ((bytes[(i + 1) | 0] as number) << 8) |
+          ((bytes[(i + 2) | 0] as number) << 16) |
+          ((bytes[(i + 3) | 0] as number) << 24);
+        b = mixB(b, word, (a = mixA(a, word)));
       }
+      this.a = a;
+      this.b = b;
     }
   }
 
@@ -206,11 +207,11 @@ export class Digest {
   }
 
   ofItem(item: DigestedItem): void {
+    if (item.valueView !== null) this.use(item.valueBytes, item.valueView);
     this.beginItem(item);
     if (item.forest !== null) return this.endWithTrees(item.forest.trees);
     const { valueBytes, valueStart, valueEnd } = item;
     const wordsEnd = valueEnd - ((valueEnd - valueStart) & 3);
-    if (item.valueView !== null) this.use(valueBytes, item.valueView);
     this.wholeWords(valueBytes, valueStart, wordsEnd);
     this.tail(valueBytes, wordsEnd, valueEnd);
     this.end();
@@ -250,7 +251,13 @@ export class Digest {
       this.stripes(view, at, at + count);
       at += count;
     }
-    for (; at < end; at += 4) this.word(view.getInt32(at, true));
+    let { a, b } = this;
+    for (; at < end; at = (at + 4) | 0) {
+      const word = view.getInt32(at, true);
+      b = mixB(b, word, (a = mixA(a, word)));
+    }
+    this.a = a;
+    this.b = b;
   }
 
   /**
@@ -278,6 +285,15 @@ export class Digest {
     this.word(r);
     this.word(s);
   }
+}
+
+function mixA(a: number, word: number): number {
+  return Math.imul(rotate(a ^ Math.imul(word, PRIME_A), 13), PRIME_B);
+}
+
+/** `a` is the first lane, after it has taken the word. */
+function mixB(b: number, word: number, a: number): number {
+  return Math.imul(rotate((b + Math.imul(word, PRIME_C)) | 0, 15), PRIME_D) ^ a;
 }
 
 function rotate(x: number, bits: number): number {

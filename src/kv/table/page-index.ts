@@ -28,6 +28,10 @@ const EXPECTED_PAGES_MAX = 2 ** 20;
 /** A block is replaced with the next smaller size when that size would leave this many free slots. */
 const SPARE_ON_SHRINK = 2;
 const NO_WORDS = new Int32Array(0);
+/** Scratch space of `prefetch`: each page's buffer, and the positions of its first and last word. */
+const prefetchedWords: Int32Array[] = [];
+const prefetchedFirsts: number[] = [];
+const prefetchedLasts: number[] = [];
 
 export class PageIndex {
   itemCount = 0;
@@ -82,17 +86,29 @@ export class PageIndex {
     this.positionsAt = this.tagsAt + tagWords(capacity);
   }
 
-  /** Reads the pages of `hashes[start, end)`, so that they are in the CPU cache. */
+  /**
+   * Reads the pages of `hashes[start, end)`, so that they are in the CPU cache. Only misses that are a few instructions
+   * apart overlap, so finding the pages and reading them are separate loops.
+   */
   prefetch(hashes: readonly number[], start: number, end: number): void {
-    let sum = 0;
+    let count = 0;
     for (let i = start; i < end; i++) {
       this.open(hashes[i] as number);
       if (this.count === 0) continue;
-      const { words, tagsAt, positionsAt } = this;
-      const last = positionsAt + this.count - 1;
-      sum ^= (words[tagsAt] as number) ^ (words[positionsAt] as number) ^ (words[last] as number);
-      sum ^= words[(positionsAt + last) >>> 1] as number;
+      prefetchedWords[count] = this.words;
+      prefetchedFirsts[count] = this.tagsAt;
+      prefetchedLasts[count++] = this.positionsAt + this.count - 1;
     }
+    let sum = 0;
+    for (let i = 0; i < count; i++) {
+      const words = prefetchedWords[i] as Int32Array;
+      const first = prefetchedFirsts[i] as number;
+      const last = prefetchedLasts[i] as number;
+      const third = ((last - first) * 11) >> 5;
+      sum ^= (words[first] as number) ^ (words[(first + third) | 0] as number);
+      sum ^= (words[(last - third) | 0] as number) ^ (words[last] as number);
+    }
+    for (let i = 0; i < count; i++) prefetchedWords[i] = NO_WORDS;
     this.prefetchedSum = sum;
   }
 

@@ -880,7 +880,7 @@ function viewItem(segment: Segment, offset: number, layout: ItemLayout, into: It
   into.setKey(bytes, start + layout.keyStart, start + layout.keyEnd);
   into.setValue(bytes, start + layout.keyEnd, start + layout.valueEnd);
   into.type = layout.type;
-  if (layout.type !== STRING_TYPE) into.valueView = segment.view;
+  into.valueView = segment.view;
 }
 
 function formOf(difference: number): number {

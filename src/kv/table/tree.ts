@@ -8,7 +8,7 @@
  * sums of their digests (hashes). Whole subtrees can therefore be removed without reading their records. These totals
  * depend only on the records, never on how they are divided into pages.
  */
-import { copyInto, EMPTY_BYTES } from '../../base/index.js';
+import { copyInto, EMPTY_BYTES, readU32 } from '../../base/index.js';
 import { addReferences, NO_BLOCK } from './blocks.js';
 import { Digest, STRIPED_BYTES_MIN } from './hashing.js';
 import {
@@ -38,6 +38,9 @@ const FEW_RECORDS = 8;
 const CACHED_RECORDS_MAX = 8192;
 /** A subtree with fewer records is almost always a leaf. Reading the page's kind would already miss the cache. */
 const LEAF_RECORDS_MAX = 256;
+/** The bits for each level in `Tree.foundPath`, and for all levels. */
+const CHILD_BITS = 6;
+const PATH_BITS_MAX = 30;
 
 /**
  * A record's charge against the memory limit. It covers the record's cell (its bytes in a leaf page). In a sorted tree,
@@ -117,6 +120,13 @@ export class Tree extends Summary {
    * needed by a frozen (point-in-time) view of the shard's table. The table reads and resets this count.
    */
   copiedBytes = 0;
+  /**
+   * The leaf of the last search, which has the ranks in `[foundFrom, foundTo)`. The next edit is usually there. `foundPath`
+   * has the index of the child at each level, with the root's in the lowest bits. Any edit sets `foundTo` to 0.
+   */
+  foundFrom = 0;
+  foundTo = 0;
+  foundPath = 0;
 
   /** Each clone must be released. */
   clone(): Tree {
@@ -132,6 +142,7 @@ export class Tree extends Summary {
     this.observer?.beforeRelease();
     if (this.root !== NO_BLOCK) release(this.root);
     this.root = NO_BLOCK;
+    this.foundTo = 0;
     this.reset(this.isSorted);
   }
 
@@ -194,6 +205,7 @@ export class Tree extends Summary {
       while (to > from && this.removeQuickly(from === 0 ? 0 : to - 1)) to--;
       if (to === from) return;
     }
+    this.foundTo = 0;
     this.root = this.openToEdit(pageAt(0), this.root);
     this.removeBelow(0, from, to);
     this.copy(this.summarize(pageAt(0)));
@@ -252,17 +264,24 @@ export class Tree extends Summary {
   private descend(rank: number): number {
     let level = 0;
     let page = pageAt(0);
-    let count = this.count;
+    let { count, foundPath } = this;
+    const isFound = rank >= this.foundFrom && rank < this.foundTo;
+    this.foundTo = 0;
     this.root = this.openToEdit(page, this.root);
-    while (!page.isLeaf) {
-      const index = (indexes[level] = childAt(page, rank, count));
+    for (; !page.isLeaf; foundPath >>= CHILD_BITS) {
       const parent = page;
-      rank -= skipped;
-      count = parent.get(Column.count, index);
+      let index = foundPath & ((1 << CHILD_BITS) - 1);
+      if (!isFound) {
+        index = childAt(parent, rank, count);
+        rank -= skipped;
+        count = parent.get(Column.count, index);
+      }
+      indexes[level] = index;
       page = pageAt(++level);
-      parent.set(Column.child, index, this.openToEdit(page, parent.get(Column.child, index)));
+      const child = parent.get(Column.child, index);
+      if (this.openToEdit(page, child) !== child) parent.set(Column.child, index, page.number);
     }
-    indexes[level] = rank;
+    indexes[level] = isFound ? rank - this.foundFrom : rank;
     return level;
   }
 
@@ -476,6 +495,7 @@ function setPrefix(branch: Page, index: number, child: Page): void {
 
 /** Reads four bytes, padded with zeros after `end`, as a signed integer that has the same sort order as the bytes. */
 function wordAt(bytes: Uint8Array, at: number, end: number): number {
+  if (at + 4 <= end) return readU32(bytes, at) ^ 0x80000000;
   let word = 0;
   for (let i = at; i < at + 4; i++) word = (word << 8) | (i < end ? (bytes[i] as number) : 0);
   return word ^ 0x80000000;
@@ -531,14 +551,17 @@ export class TreeReader {
    * the start, so on a page at either edge of the tree, the search tries that edge first.
    */
   rankOf(bytes: Uint8Array, start: number, end: number): number {
-    const { root, count: treeCount } = this.tree;
+    const { tree } = this;
+    const { root, count: treeCount } = tree;
     if (root === NO_BLOCK) return 0;
     const first = wordAt(bytes, start, end);
     const second = wordAt(bytes, start + 4, end);
     const third = wordAt(bytes, start + 8, end);
     let from = 0;
     let count = treeCount;
-    for (probed.open(root); !probed.isLeaf;) {
+    let foundPath = 0;
+    let pathBits = 0;
+    for (probed.open(root); !probed.isLeaf; pathBits += CHILD_BITS) {
       const { view, at, count: childCount } = probed;
       // Finds the last child whose first record sorts before the bytes, or else the first child.
       let low = 0;
@@ -546,14 +569,19 @@ export class TreeReader {
       let middle = from + count === treeCount ? high : from === 0 ? 1 : childCount >>> 1;
       for (; low < high; middle = (low + high + 1) >>> 1) {
         const prefixAt = at + Column.prefix + 4 * middle;
-        const order =
-          compareWords(view.getInt32(prefixAt, true), first) ||
-          compareWords(view.getInt32(prefixAt + COLUMN_BYTES, true), second) ||
-          compareWords(view.getInt32(prefixAt + 2 * COLUMN_BYTES, true), third) ||
-          compareRecord(firstRecordBelow(probed.get(Column.child, middle)), bytes, start, end);
-        if (order < 0) low = middle;
-        else high = middle - 1;
+        const word = view.getInt32(prefixAt, true);
+        let isBefore = +(word < first);
+        if (word === first) {
+          const order =
+            compareWords(view.getInt32(prefixAt + COLUMN_BYTES, true), second) ||
+            compareWords(view.getInt32(prefixAt + 2 * COLUMN_BYTES, true), third) ||
+            compareRecord(firstRecordBelow(probed.get(Column.child, middle)), bytes, start, end);
+          isBefore = +(order < 0);
+        }
+        low = select(isBefore, middle, low);
+        high = select(isBefore, high, middle - 1);
       }
+      foundPath |= low << pathBits;
       const countsAt = at + Column.count;
       if (2 * low < childCount) for (let i = 0; i < low; i++) from += view.getInt32(countsAt + 4 * i, true);
       else {
@@ -566,6 +594,9 @@ export class TreeReader {
         probed.prefetch();
     }
     this.setLeaf(from);
+    tree.foundFrom = from;
+    tree.foundTo = pathBits <= PATH_BITS_MAX ? this.to : 0;
+    tree.foundPath = foundPath;
     const guess = from + count === treeCount ? count - 1 : from === 0 ? 0 : count >>> 1;
     return from + searchLeaf(probed, guess, first, bytes, start, end);
   }
@@ -591,16 +622,21 @@ function searchLeaf(
   for (let high = leaf.count, middle = guess; low < high; middle = (low + high) >>> 1) {
     const cell = at + view.getUint16(at + OFFSETS_AT + 2 * middle, true);
     const length = view.getUint8(cell);
-    let order =
-      length < 4 || length === BLOB_MARK ? 0 : compareWords(view.getInt32(cell + 1) ^ 0x80000000, first);
-    if (order === 0) {
+    const word = length < 4 || length === BLOB_MARK ? first : view.getInt32(cell + 1) ^ 0x80000000;
+    let isBefore = +(word < first);
+    if (word === first) {
       leaf.show(middle, shown);
-      order = compareRecord(shown, bytes, start, end);
+      isBefore = +(compareRecord(shown, bytes, start, end) < 0);
     }
-    if (order < 0) low = middle + 1;
-    else high = middle;
+    low = select(isBefore, middle + 1, low);
+    high = select(isBefore, high, middle);
   }
   return low;
+}
+
+/** `bit ? a : b` without a jump, which the CPU would mispredict in half of a binary search's steps. */
+function select(bit: number, a: number, b: number): number {
+  return b ^ ((a ^ b) & (0 - bit));
 }
 
 function compareWords(a: number, b: number): number {

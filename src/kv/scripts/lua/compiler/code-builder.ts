@@ -15,6 +15,9 @@ import {
 } from './bytecode.js';
 import { CompileError, type Lexer, type Name } from './lexer.js';
 
+/** Most functions share this array, so creating their closures touches less memory. */
+const NO_CAPTURES: readonly number[] = [];
+
 // Limits per function, as in Lua 5.1.
 const REGISTERS_MAX = 250;
 const LOCALS_MAX = 200;
@@ -367,7 +370,8 @@ export class CodeBuilder {
   private addPrototype(): number {
     this.budget.charge(FUNCTION_STEPS);
     this.budget.allocate(PROTOTYPE_BYTES);
-    const { start, parameterCount, isVararg, usesVararg, argLocal, registerCount, captures } = this.scope;
+    const { start, parameterCount, isVararg, usesVararg, argLocal, registerCount } = this.scope;
+    const captures = this.scope.captures.length === 0 ? NO_CAPTURES : this.scope.captures;
     this.emit(Op.return, 0);
     this.dropLocals(0);
     const usesArgTable = argLocal !== null && argLocal.isUsed && !usesVararg;
