@@ -103,3 +103,17 @@ test('E389 a blocking XREAD returns the entries that it has found, even if readi
   const [reply] = await world.play(() => world.pipeline(via, [command], 0));
   expect(reply?.match(/s\d+(?=\.)/g)).toEqual(keys);
 });
+
+test.each(['BLMPOP 0 1 q LEFT COUNT 2000', 'LPOP q 2000'])(
+  'E388 a node that shuts down requeues a long pop that a Redis client has not read: %s',
+  async (command) => {
+    const world = new TinyWorld(1, 1, 1024 * 1024);
+    const via = world.leaderOf(1);
+    sendRedis(world, via, [['RPUSH', 'q', ...Array.from({ length: 2000 }, () => '.'.repeat(400))]])();
+    void world.pipeline(via, [command.split(' ')], 600_000);
+    world.run(500);
+    expect(world.number('LLEN', 'q')).toBe(0);
+    await world.play(() => new Promise<void>((resolve) => world.cluster.stop(via, () => resolve())));
+    expect(Number(sendRedis(world, world.leaderOf(1), [['LLEN', 'q']])()[0])).toBe(2000);
+  },
+);
