@@ -69,7 +69,9 @@ export class ServerStatistics {
   }
 
   onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void {
-    if (!this.slowLog.onSlow(durationMs, this.clock.monoMs())) return;
+    const { slowLog } = this;
+    const nowMs = this.clock.monoMs();
+    if (!slowLog.onSlow(durationMs, nowMs) || (key === null && slowLog.needsArguments(nowMs))) return;
     const { protocol, address } = login.client;
     const from = {
       protocol,
@@ -289,6 +291,11 @@ class SlowLog {
     return !this.listing.isEmpty(nowMs) || durationMs * 1000 > OUTLIER_RATIO * (this.entries[0]?.micros ?? 0);
   }
 
+  /** Whether `add` would drop a command whose arguments weren't kept. */
+  needsArguments(nowMs: MonoMs): boolean {
+    return nowMs - this.lastWithoutArgumentsMs < SECOND_MS;
+  }
+
   /**
    * Adds an entry. `args` is null if the arguments weren't kept. At most one such command is logged per second, and its
    * entry shows only the command's name.
@@ -300,7 +307,7 @@ class SlowLog {
     nowMs: MonoMs,
   ): void {
     if (args === null) {
-      if (nowMs - this.lastWithoutArgumentsMs < SECOND_MS) return;
+      if (this.needsArguments(nowMs)) return;
       this.lastWithoutArgumentsMs = nowMs;
     }
     this.listing.take(1);
