@@ -89,6 +89,10 @@ test.each([
           random.chance(0.003) ? random.below(1500) : random.chance(0.8) ? 1 : random.below(12),
         );
         const from = anywhere(model.length - count);
+        // The path of this search must serve only the next edit.
+        const sought = model[from];
+        if (isSorted && sought !== undefined && step % 2 === 0)
+          new TreeReader().reset(tree).rankOf(sought, 0, sought.length);
         tree.remove(from, from + count);
         model.splice(from, count);
       }
