@@ -290,8 +290,8 @@ export class StreamTurns {
   }
 
   /** Starts timing a run of commands or steps. */
-  startTiming(): void {
-    this.timedUpToMs = this.deps.clock.monoMs();
+  startTiming(nowMs = this.deps.clock.monoMs()): void {
+    this.timedUpToMs = nowMs;
   }
 
   /** Counts the time since `startTiming`, or since the last call. Call it after a command that may take long for its size. */

@@ -31,6 +31,7 @@ export * from './plural.js';
 export * from './prng.js';
 export * from './sequence-window.js';
 export * from './shapes.js';
+export * from './short-lists.js';
 export { isSystemFile } from './system-files.js';
 export * from './trend.js';
 export * from './work-limits.js';

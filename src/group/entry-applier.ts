@@ -11,7 +11,7 @@
  * Invariants: entries are applied in index order without gaps. The reply to a write is sent only after this replica has
  * applied the write. If a connection sends a read and then a write, the read is answered before the write is applied.
  */
-import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../base/index.js';
+import { assert, NO_ITEMS, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../base/index.js';
 import type { EntryResults } from '../ports/index.js';
 import { EntryKind, homeOf, SMALL_ENTRIES_BYTES_MAX, type Configuration, type Entry } from '../raft/index.js';
 import type { ChangeSubscriptions } from './change-subscriptions.js';
@@ -40,7 +40,7 @@ export interface EntryApplierDeps {
 const SLICES_PER_TURN_MAX = 8;
 
 export class EntryApplier implements EntryResults {
-  private queue: Entry[] = [];
+  private queue: readonly Entry[] = NO_ITEMS;
   /** The position in `queue` of the next entry to apply. */
   private head = 0;
   /** The entry that is being applied, or is paused. */
@@ -57,6 +57,7 @@ export class EntryApplier implements EntryResults {
    */
   private overdueReads = 0;
   private stopped = false;
+  private readonly stateHash = (): string => this.replica.machine.stateHash();
   private readonly wake = (): void => {
     if (!this.stopped) this.replica.markDirty();
   };
@@ -78,13 +79,14 @@ export class EntryApplier implements EntryResults {
   }
 
   add(entries: readonly Entry[]): void {
-    for (const entry of entries) this.queue.push(entry);
-    if (entries.length > 0) this.host.stages?.onCommitted(this.replica);
+    if (entries.length === 0) return;
+    this.queue = this.queue.length === 0 ? entries : [...this.queue, ...entries];
+    this.host.stages?.onCommitted(this.replica);
   }
 
   /** Resets the applier after a snapshot at this index has replaced the state. */
   reset(index: LogIndex): void {
-    this.queue = [];
+    this.queue = NO_ITEMS;
     this.head = 0;
     this.appliedIndex = index;
     this.entry = this.batch = null;
@@ -152,10 +154,10 @@ export class EntryApplier implements EntryResults {
       stepCount++;
       const hasEndedLongEntry = wasPaused && this.entry === null;
       if (hasEndedLongEntry) this.overdueReads = reads.barrier;
-      if (clock.monoMs() >= untilMonoMs || hasEndedLongEntry) break;
+      if (hasEndedLongEntry || !this.hasEntries || clock.monoMs() >= untilMonoMs) break;
     }
     if (this.head === this.queue.length && this.head > 0) {
-      this.queue = [];
+      this.queue = NO_ITEMS;
       this.head = 0;
     }
     if (stepCount > 0 && this.appliedIndex > appliedBefore) replica.raft.onApplied(this.appliedIndex);
@@ -171,9 +173,10 @@ export class EntryApplier implements EntryResults {
       /* each call runs one batch */
     }
     if (reads.isPaused) this.overdueReads = 0;
-    const isTimeOver = clock.monoMs() >= untilMonoMs;
     const canApplyMore =
-      this.hasEntries && !waitsForDisk && (stepCount > 0 || isTimeOver || wasReadPaused || hasYielded);
+      this.hasEntries &&
+      !waitsForDisk &&
+      (stepCount > 0 || wasReadPaused || hasYielded || clock.monoMs() >= untilMonoMs);
     return canApplyMore || reads.canRun;
   }
 
@@ -275,8 +278,7 @@ export class EntryApplier implements EntryResults {
     admission.onApplied(index);
     if (replica.halt !== null) return;
     checkpoints.onApplied(entry.data.length, this.entryMs);
-    const { machine } = replica;
-    host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, () => machine.stateHash(), machine);
+    host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, this.stateHash, replica.machine);
     this.callWaiting();
   }
 

@@ -72,12 +72,15 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
  */
 const BATCH_BYTES_MIN = 64;
 const BATCH_BYTES_RESERVED_MAX = 32 * 1024;
+/** A replica keeps the buffers of a few small batches for its next ones. */
+const SPARE_BATCHES_MAX = 2;
+const SPARE_BATCH_BYTES_MAX = 4 * 1024;
 
 export class ReadBatch {
   readonly commands: ByteWriter;
-  readonly ends: number[] = [];
-  readonly sinks: CommandSink[] = [];
-  readonly tokens: number[] = [];
+  readonly ends: number[];
+  readonly sinks: CommandSink[];
+  readonly tokens: number[];
   /** The read index, once the batch is confirmed. */
   index: LogIndex = 0;
   requestedAtMs: MonoMs = -Infinity;
@@ -110,14 +113,28 @@ export class ReadBatch {
    */
   stampMs = 0;
 
+  /** The batch takes over the buffers of `spare`, which must have been cleared. */
   constructor(
     readonly id: number,
     public source: ReadIndexSource = ReadIndexSource.quorum,
     expectedBytes = 0,
+    spare?: ReadBatch,
   ) {
-    this.commands = new ByteWriter(
-      Math.max(BATCH_BYTES_MIN, Math.min(BATCH_BYTES_RESERVED_MAX, expectedBytes)),
-    );
+    this.commands =
+      spare?.commands ??
+      new ByteWriter(Math.max(BATCH_BYTES_MIN, Math.min(BATCH_BYTES_RESERVED_MAX, expectedBytes)));
+    this.ends = spare?.ends ?? [];
+    this.sinks = spare?.sinks ?? [];
+    this.tokens = spare?.tokens ?? [];
+  }
+
+  clear(): void {
+    this.commands.reset();
+    // Setting the length to 0 would free an array's memory.
+    while (this.ends.pop() !== undefined) {
+      this.sinks.pop();
+      this.tokens.pop();
+    }
   }
 
   get count(): number {
@@ -171,6 +188,7 @@ export class ReadQueue {
   private readonly open: (ReadBatch | null)[] = SOURCES.map(() => null);
   private lastId = 0;
   private lastBatchBytes = 0;
+  private readonly spares: ReadBatch[] = [];
   private readonly requested = new InFlightMap<number, ReadBatch>();
   /** The batches that have a read index, sorted by read index and then by id. */
   private confirmed: ReadBatch[] = [];
@@ -198,10 +216,23 @@ export class ReadQueue {
     source: ReadIndexSource = ReadIndexSource.quorum,
     isWitnessed = false,
   ): void {
-    const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source, 2 * this.lastBatchBytes));
+    const batch = (this.open[source] ??= new ReadBatch(
+      this.nextId(),
+      source,
+      2 * this.lastBatchBytes,
+      this.spares.pop(),
+    ));
     batch.isWitnessed = isWitnessed && (batch.isWitnessed || batch.count === 0);
     batch.add(command, start, end, sink, token);
     this.openReadCount++;
+  }
+
+  /** Takes over a batch whose reads have all been answered. */
+  recycle(batch: ReadBatch): void {
+    if (this.spares.length === SPARE_BATCHES_MAX || batch.commands.buffer.length > SPARE_BATCH_BYTES_MAX)
+      return;
+    batch.clear();
+    this.spares.push(batch);
   }
 
   /** Returns a new, unique id. */
@@ -512,6 +543,7 @@ export class ReadIndex {
 
   /** Called on every tick. Rejects the reads that have waited too long for entries from a remote leader. */
   expire(): void {
+    if (!this.reads.hasAny) return;
     const requestedBeforeMs = this.host.clock.monoMs() - APPLY_WAIT_MS_MAX;
     for (;;) {
       const batch = this.reads.takeStuck(requestedBeforeMs, this.replica.appliedIndex);
@@ -754,9 +786,10 @@ export class ReadExecutor {
       replica.markDirty();
       return true;
     }
-    if (batch.replied === batch.count) return true;
-    this.reads.requeue(batch);
-    return false;
+    const isDone = batch.replied === batch.count;
+    if (isDone) this.reads.recycle(batch);
+    else this.reads.requeue(batch);
+    return isDone;
   }
 
   /**

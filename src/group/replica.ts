@@ -158,6 +158,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly lostCommitCheck: LostCommitCheck | null;
   /** Set while the replica is scheduled for the host's next turn. */
   isDirty = false;
+  /** For the host's `PersistQueue`: the replica's position in the last batch that had one of its Readys. */
+  pendingReadyAt = 0;
   /**
    * Allocates memory for small entries from the leader. Each replica has its own allocator. With a shared one, the few
    * entries of an idle group would keep many slabs from being freed.
@@ -256,7 +258,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   get leaderNode(): NodeId {
-    return this.raft.leader === 0 || this.stopped ? 0 : this.host.nodeOf(this.group, this.raft.leader);
+    const { leader } = this.raft;
+    if (leader === 0 || this.stopped) return 0;
+    return this.membership.homeOf(leader) || this.host.nodeOf(this.group, leader);
   }
 
   private get rejectsClients(): boolean {
@@ -354,6 +358,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   markDirty(): void {
     this.host.markDirty(this);
+  }
+
+  /** Like `markDirty`, for the acknowledgments of the disk and of followers. Most of them commit nothing. */
+  private markDirtyIfDue(): void {
+    if (this.isDirty) return;
+    if (this.raft.hasReady() || this.hasClientWork || !this.quiescence.ticking) this.markDirty();
   }
 
   betweenEntries(run: () => void): void {
@@ -488,7 +498,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (this.usesLeases) this.raft.noteTime(this.host.clock.monoMs());
     const verdict = this.raft.step(message);
     this.applyBatching.onMessage(message);
-    this.markDirty();
+    if (message.type === 'append_response') this.markDirtyIfDue();
+    else this.markDirty();
     if (message.type === 'heartbeat' && this.lostTailCheck.onHeartbeat(message, verdict, this.raft.lastIndex))
       this.markSuspect('the log is missing entries that this replica acknowledged to its leader');
     if (message.type === 'suspect' && verdict === 'taken') this.host.onSuspectFollower(this);
@@ -560,7 +571,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   onPersisted(number: ReadyNumber): void {
     if (this.stopped) return;
     this.raft.onPersisted(number);
-    this.markDirty();
+    this.markDirtyIfDue();
   }
 
   /** Applies committed entries and serves reads until `untilMonoMs`. Returns true if work remains for the next turn. */

@@ -13,10 +13,10 @@ const SILENT_MS = 10_000;
 
 interface PeerClock {
   /** The peer's wall clock minus this node's monotonic clock. */
-  readonly wallMinusMonoMs: number;
-  readonly heardAtMs: MonoMs;
+  wallMinusMonoMs: number;
+  heardAtMs: MonoMs;
   /** Whether the peer's process has exited since `heardAtMs`. */
-  readonly isEnded: boolean;
+  isEnded: boolean;
 }
 
 /**
@@ -45,7 +45,13 @@ export class ClockOffsets {
    * amount may have changed while the frame was in flight.
    */
   note(node: NodeId, theirWallMs: WallMs, monoMs: MonoMs): void {
-    this.peers.set(node, { wallMinusMonoMs: theirWallMs - monoMs, heardAtMs: monoMs, isEnded: false });
+    const wallMinusMonoMs = theirWallMs - monoMs;
+    const peer = this.peers.get(node);
+    if (peer === undefined)
+      return void this.peers.set(node, { wallMinusMonoMs, heardAtMs: monoMs, isEnded: false });
+    peer.wallMinusMonoMs = wallMinusMonoMs;
+    peer.heardAtMs = monoMs;
+    peer.isEnded = false;
   }
 
   /** Records that this node's wall clock has jumped. */
@@ -56,7 +62,7 @@ export class ClockOffsets {
   /** Stops counting a node's clock because its process has exited. */
   onProcessEnded(node: NodeId): void {
     const peer = this.peers.get(node);
-    if (peer !== undefined) this.peers.set(node, { ...peer, isEnded: true });
+    if (peer !== undefined) peer.isEnded = true;
   }
 
   /**

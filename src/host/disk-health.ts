@@ -130,14 +130,13 @@ export class PeerDiskStatus {
 
   /** Whether this node is low on disk space, or recently was. */
   isShort(): boolean {
-    const nowMs = this.clock.monoMs();
-    if (!this.hasRoom()) this.shortAtMs = nowMs;
-    return nowMs - this.shortAtMs < RECOVERY_MS;
+    if (!this.hasRoom()) this.shortAtMs = this.clock.monoMs();
+    return this.shortAtMs > -Infinity && this.clock.monoMs() - this.shortAtMs < RECOVERY_MS;
   }
 
   note(peer: NodeId, isShort: boolean): void {
     if (isShort) this.shortPeers.add(peer);
-    else this.shortPeers.delete(peer);
+    else if (this.shortPeers.size > 0) this.shortPeers.delete(peer);
   }
 
   isPeerShort(peer: NodeId): boolean {

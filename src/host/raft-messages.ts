@@ -137,7 +137,7 @@ export class MessageInbox implements RaftFrameVisitor {
     const { from, header, group, message } = inbound;
     if (message.type === 'append') {
       if (
-        this.heldGroups.has(group) ||
+        (this.heldGroups.size > 0 && this.heldGroups.has(group)) ||
         (this.writeBytes >= LOG_WRITE_BYTES_MAX && areLarge(message.entries))
       ) {
         this.heldGroups.add(group);
@@ -195,6 +195,7 @@ const FRAME_BYTES_MAX = 120 * 1024;
 
 /** The frame for one peer. */
 interface PeerFrame {
+  readonly to: NodeId;
   readonly writer: RaftFrameWriter;
   isOpen: boolean;
   /** The total number of large frames ever queued for the peer. */
@@ -221,8 +222,8 @@ export interface OutboxDeps {
  */
 export class Outbox {
   private readonly frames = new Map<NodeId, PeerFrame>();
-  /** The peers for which a frame was started in this turn. */
-  private pending: NodeId[] = [];
+  /** The frames that were started in this turn. */
+  private readonly pending: PeerFrame[] = [];
   private readonly largeWriter = new RaftFrameWriter();
 
   constructor(private readonly deps: OutboxDeps) {}
@@ -233,47 +234,44 @@ export class Outbox {
       this.sendLarge(to, frame, group, message);
       return;
     }
-    this.begin(to, frame);
+    this.begin(frame);
     frame.writer.add(group, message);
-    if (frame.writer.bytes > FRAME_BYTES_MAX) this.finish(to, frame);
+    if (frame.writer.bytes > FRAME_BYTES_MAX) this.finish(frame);
   }
 
   /** Sends a node-level heartbeat, which is an empty frame, unless the node gets messages in this turn anyway. */
   touch(to: NodeId): void {
-    this.begin(to, this.frameOf(to));
+    this.begin(this.frameOf(to));
   }
 
   /** Queues the open frames. With `writesNow`, they don't wait for other frames to share their socket writes. */
   flush(writesNow = false): void {
     if (this.pending.length === 0) return;
-    for (const to of this.pending) {
-      const frame = this.frames.get(to);
-      if (frame !== undefined) this.finish(to, frame);
-    }
-    this.pending = [];
+    for (const frame of this.pending) this.finish(frame);
+    while (this.pending.length > 0) this.pending.pop();
     if (writesNow) this.deps.peers.flush?.();
   }
 
   private frameOf(to: NodeId): PeerFrame {
     let frame = this.frames.get(to);
     if (frame === undefined) {
-      frame = { writer: new RaftFrameWriter(), isOpen: false, largeCount: 0, lastLarge: new Map() };
+      frame = { to, writer: new RaftFrameWriter(), isOpen: false, largeCount: 0, lastLarge: new Map() };
       this.frames.set(to, frame);
     }
     return frame;
   }
 
-  private begin(to: NodeId, frame: PeerFrame): void {
+  private begin(frame: PeerFrame): void {
     if (frame.isOpen) return;
     frame.isOpen = true;
     frame.writer.begin(this.deps.header());
-    this.pending.push(to);
+    this.pending.push(frame);
   }
 
-  private finish(to: NodeId, frame: PeerFrame): void {
+  private finish(frame: PeerFrame): void {
     if (!frame.isOpen) return;
     frame.isOpen = false;
-    if (!this.deps.peers.send(to, 'raft', frame.writer.finish())) this.deps.onDropped();
+    if (!this.deps.peers.send(frame.to, 'raft', frame.writer.finish())) this.deps.onDropped();
   }
 
   private hasLargeQueued(to: NodeId, { lastLarge, largeCount }: PeerFrame, group: GroupId): boolean {
@@ -285,7 +283,7 @@ export class Outbox {
 
   private sendLarge(to: NodeId, frame: PeerFrame, group: GroupId, message: Message): void {
     const { header, peers, onDropped } = this.deps;
-    this.finish(to, frame); // the open frame may contain the preceding append
+    this.finish(frame); // the open frame may contain the preceding append
     const writer = this.largeWriter;
     writer.begin(header());
     const body = writer.addWithoutBody(group, message);

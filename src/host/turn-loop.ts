@@ -18,7 +18,7 @@
  *   it applies at most one more entry per replica. The rest waits for the next turn.
  * - Only dirty replicas are visited, and quiesced replicas aren't ticked.
  */
-import { assert, type Fatal, type ReadyNumber } from '../base/index.js';
+import { appended, assert, NO_ITEMS, type Fatal, type ReadyNumber } from '../base/index.js';
 import type { Replica, SnapshotTraffic } from '../group/index.js';
 import type { CancelTimer, Clock, Timers } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
@@ -64,7 +64,7 @@ export class TurnLoop {
   private dirty: Replica[] = [];
   /** Replicas whose commands are waiting, because a log write is in flight or the turn reached its proposal limit. */
   private blocked: Replica[] = [];
-  private turnEndCallbacks: (() => void)[] = [];
+  private turnEndCallbacks: readonly (() => void)[] = NO_ITEMS;
   private isScheduled = false;
   /** A turn is running, or is about to. */
   private isRunning = false;
@@ -94,13 +94,14 @@ export class TurnLoop {
   stop(): void {
     this.stopped = true;
     this.cancelTick();
-    for (const run of this.turnEndCallbacks.splice(0)) this.deps.timers.soon(run);
+    for (const run of this.turnEndCallbacks) this.deps.timers.soon(run);
+    this.turnEndCallbacks = NO_ITEMS;
   }
 
   /** Calls `run` at the end of the current turn, or of the next turn if none is running. See `Host.atTurnEnd`. */
   atTurnEnd(run: () => void): void {
     if (this.stopped) return this.deps.timers.soon(run);
-    if (!this.turnEndCallbacks.includes(run)) this.turnEndCallbacks.push(run);
+    if (!this.turnEndCallbacks.includes(run)) this.turnEndCallbacks = appended(this.turnEndCallbacks, run);
     this.sharesWritesUntilTick = this.tickCount + 2;
     this.scheduleIfIdle();
   }
@@ -168,7 +169,7 @@ export class TurnLoop {
     this.requestCount = 0;
     const startMs = this.deps.clock.monoMs();
     this.stepMessages();
-    this.countTick();
+    if (this.isTickDue) this.countTick();
     this.proposeCommands();
     const visited = this.processReady();
     this.deps.outbox.flush(this.tickCount >= this.sharesWritesUntilTick);
@@ -183,7 +184,7 @@ export class TurnLoop {
   private endTurn(): void {
     const callbacks = this.turnEndCallbacks;
     if (callbacks.length === 0) return;
-    this.turnEndCallbacks = [];
+    this.turnEndCallbacks = NO_ITEMS;
     for (const run of callbacks) run();
   }
 
@@ -199,7 +200,6 @@ export class TurnLoop {
    * here, after the sockets have been read.
    */
   private countTick(): void {
-    if (!this.isTickDue) return;
     this.isTickDue = false;
     this.tickCount++;
     const { clock, store, quiescence, diskStall, clockWatch, leaderTransfers } = this.deps;
@@ -241,6 +241,7 @@ export class TurnLoop {
   /** Returns the replicas that were visited. */
   private processReady(): readonly Replica[] {
     const { dirty } = this;
+    if (dirty.length === 0) return NO_ITEMS;
     // The list may grow during the loop. For example, in a single-member group one Ready can immediately produce
     // another.
     for (let i = 0; i < dirty.length; i++) {
@@ -303,6 +304,7 @@ export class TurnLoop {
   // ---- 6. apply ------------------------------------------------------------------------------------------------
 
   private applyCommitted(visited: readonly Replica[]): void {
+    if (visited.length === 0) return;
     const { clock, store } = this.deps;
     const untilMs = clock.monoMs() + APPLY_MS_MAX;
     let hasAppliedLarge = false;
@@ -341,16 +343,25 @@ export class TurnLoop {
 }
 
 class PendingBatch {
-  readonly readys = new Map<Replica, ReadyNumber>();
-  readonly replicas: Replica[] = [];
-  readonly messages: Message[] = [];
+  /** Each replica's last Ready. */
+  readys: readonly { readonly replica: Replica; number: ReadyNumber }[] = NO_ITEMS;
+  sends: readonly { readonly replica: Replica; readonly messages: readonly Message[] }[] = NO_ITEMS;
   readonly callbacks: (() => void)[] = [];
 
-  addMessages(replica: Replica, messages: readonly Message[]): void {
-    for (const message of messages) {
-      this.replicas.push(replica);
-      this.messages.push(message);
+  /** Whether this batch has a Ready of the replica. Valid only if no later batch has one. */
+  has(replica: Replica): boolean {
+    const position = replica.pendingReadyAt;
+    return position < this.readys.length && this.readys[position]?.replica === replica;
+  }
+
+  add(replica: Replica, number: ReadyNumber, messages: readonly Message[]): void {
+    const last = this.has(replica) ? this.readys[replica.pendingReadyAt] : undefined;
+    if (last !== undefined) last.number = number;
+    else {
+      replica.pendingReadyAt = this.readys.length;
+      this.readys = appended(this.readys, { replica, number });
     }
+    if (messages.length > 0) this.sends = appended(this.sends, { replica, messages });
   }
 }
 
@@ -369,12 +380,10 @@ export class PersistQueue {
   constructor(private readonly send: (replica: Replica, message: Message) => void) {}
 
   add(replica: Replica, number: ReadyNumber, mustPersist: boolean, messages: readonly Message[]): void {
-    if (mustPersist || this.open.readys.has(replica)) {
-      this.open.readys.set(replica, number);
-      this.open.addMessages(replica, messages);
-    } else if (this.inFlight?.readys.has(replica) === true) {
-      this.inFlight.readys.set(replica, number);
-      this.inFlight.addMessages(replica, messages);
+    if (mustPersist || this.open.has(replica)) {
+      this.open.add(replica, number, messages);
+    } else if (this.inFlight?.has(replica) === true) {
+      this.inFlight.add(replica, number, messages);
     } else {
       replica.onPersisted(number);
       for (const message of messages) this.send(replica, message);
@@ -402,10 +411,9 @@ export class PersistQueue {
     const done = this.inFlight;
     assert(done !== null, 'no log write is in flight');
     this.inFlight = null;
-    for (const [replica, number] of done.readys) replica.onPersisted(number);
-    for (let i = 0; i < done.messages.length; i++) {
-      this.send(done.replicas[i] as Replica, done.messages[i] as Message);
-    }
+    for (const { replica, number } of done.readys) replica.onPersisted(number);
+    for (const { replica, messages } of done.sends)
+      for (const message of messages) this.send(replica, message);
     for (const run of done.callbacks) run();
   }
 }

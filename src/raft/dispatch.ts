@@ -155,7 +155,7 @@ function rejectStaleTerm(state: RaftState, message: Message): void {
     case 'heartbeat':
     case 'read_round':
     case 'snapshot':
-      state.outbox.messages.push({
+      state.outbox.send({
         type: 'append_response',
         from: id,
         to,
@@ -168,7 +168,7 @@ function rejectStaleTerm(state: RaftState, message: Message): void {
       });
       return;
     case 'vote':
-      state.outbox.messages.push({
+      state.outbox.send({
         type: 'vote_response',
         from: id,
         to,
@@ -241,7 +241,7 @@ function senderProblem(state: RaftState, message: Message): 'unknown_sender' | '
 }
 
 function notifyRemoved(state: RaftState, message: Message): void {
-  state.outbox.messages.push({
+  state.outbox.send({
     type: 'removed',
     from: state.id,
     to: message.from,

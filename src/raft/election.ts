@@ -17,7 +17,7 @@ import { EntryKind, type FollowerStatus, type RaftStatus } from './types.js';
 export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId): void {
   assert(term >= state.term, `term cannot decrease from ${state.term} to ${term}`);
   const wasFollower = state.role === 'follower';
-  if (term > state.term || leader !== state.leader) state.requests.abort(leader, state.outbox.reads);
+  if (term > state.term || leader !== state.leader) state.requests.abort(leader, state.outbox);
   const isTransition = term > state.term || (!wasFollower && state.role !== 'precandidate');
   if (term > state.term) {
     assert(Number.isSafeInteger(term), `invalid term ${term}`);
@@ -54,7 +54,7 @@ export function loseLeader(state: RaftState, timeoutTicks: number): void {
 function becomePrecandidate(state: RaftState): void {
   assert(state.role !== 'leader', 'a leader cannot campaign');
   state.role = 'precandidate';
-  state.requests.abort(0, state.outbox.reads);
+  state.requests.abort(0, state.outbox);
   state.leader = 0;
   state.votes.clear();
   state.restartElectionTimer();
@@ -64,7 +64,7 @@ function becomeCandidate(state: RaftState): void {
   assert(state.role !== 'leader', 'a leader cannot campaign');
   assert(Number.isSafeInteger(state.term + 1), `term ${state.term} is the last one`);
   state.role = 'candidate';
-  state.requests.abort(0, state.outbox.reads);
+  state.requests.abort(0, state.outbox);
   state.leader = 0;
   state.term++;
   state.campaignOrdered = false;
@@ -114,7 +114,7 @@ function leaveLeadership(state: RaftState): void {
   state.replicationDue = false;
   state.heartbeatDue = false;
   state.endTransfer();
-  state.reads.abort(state.leader, state.outbox.reads);
+  state.reads.abort(state.leader, state.outbox);
   state.lease?.void();
 }
 
@@ -166,11 +166,10 @@ function startVote(state: RaftState, transfer: boolean): void {
 function requestVotes(state: RaftState, pre: boolean, transfer: boolean): void {
   const { lastIndex, lastTerm, persisted } = state.log;
   const term = pre ? state.term + 1 : state.term;
-  const { messages, messagesAfterPersist } = state.outbox;
-  const requests = pre || persisted === lastIndex ? messages : messagesAfterPersist;
+  const send = pre || persisted === lastIndex ? 'send' : 'sendAfterPersist';
   for (const to of state.peers) {
     if (!isVoter(state.configuration, to)) continue;
-    requests.push({
+    state.outbox[send]({
       type: 'vote',
       from: state.id,
       to,
@@ -231,12 +230,12 @@ export function handleVote(state: RaftState, message: MessageOf<'vote'>): void {
     commitTerm: state.log.termAt(state.log.commit),
   } as const;
   if (!granted || pre) {
-    state.outbox.messages.push(response);
+    state.outbox.send(response);
     return;
   }
   state.vote = from;
   state.electionElapsed = 0;
-  state.outbox.messagesAfterPersist.push(response);
+  state.outbox.sendAfterPersist(response);
 }
 
 /** Adopts the commit index from a vote response. The index is valid whether or not the vote was granted. */
@@ -297,7 +296,7 @@ export function maybeOrderCampaign(state: RaftState, follower: Progress): void {
   state.lease?.bar(state.term);
   const { id: from, term, configuration } = state;
   const configurationVersion = configuration.version;
-  state.outbox.messages.push({ type: 'timeout_now', from, to: follower.id, term, configurationVersion });
+  state.outbox.send({ type: 'timeout_now', from, to: follower.id, term, configurationVersion });
 }
 
 function isNear(state: RaftState, follower: Progress): boolean {

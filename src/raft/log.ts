@@ -9,7 +9,15 @@
  * Uncommitted and unpersisted entries always stay in the tail, because the core may need to send them, truncate them or
  * add up their sizes at any time.
  */
-import { assert, type LogIndex, type ReadyNumber, type ReplicaId, type Term } from '../base/index.js';
+import {
+  appended,
+  assert,
+  NO_ITEMS,
+  type LogIndex,
+  type ReadyNumber,
+  type ReplicaId,
+  type Term,
+} from '../base/index.js';
 import type { Entry, RaftInitial, TermRun } from './types.js';
 
 /**
@@ -182,7 +190,7 @@ export class RaftLog {
   }
 
   /** Returns the entries that still need to be persisted, and marks them as handed to the host. */
-  takeEntriesToPersist(): Entry[] {
+  takeEntriesToPersist(): readonly Entry[] {
     const entries = this.tail.slice(this.handed + 1, this.lastIndex, Infinity);
     this.handed = this.lastIndex;
     return entries;
@@ -322,14 +330,14 @@ export class Tail {
   }
 
   /** Returns the entries from `low` to `high` inclusive, up to `bytesMax` bytes but always at least one entry. */
-  slice(low: LogIndex, high: LogIndex, bytesMax: number): Entry[] {
-    const entries: Entry[] = [];
+  slice(low: LogIndex, high: LogIndex, bytesMax: number): readonly Entry[] {
+    let entries: readonly Entry[] = NO_ITEMS;
     let bytes = 0;
     for (let index = low; index <= high; index++) {
       const entry = this.get(index);
       bytes += entryBytes(entry);
       if (bytes > bytesMax && entries.length > 0) break;
-      entries.push(entry);
+      entries = appended(entries, entry);
     }
     return entries;
   }

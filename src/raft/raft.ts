@@ -13,6 +13,7 @@
  */
 import {
   assert,
+  NO_ITEMS,
   type LogIndex,
   type MonoMs,
   type NodeId,
@@ -258,9 +259,6 @@ class RaftReplica implements Raft {
 
 // Building a Ready. Each Ready has the next sequence number and all the work that accumulated since the previous one.
 
-/** The empty list that all Readys share. Readys are read-only, so it is never modified. */
-const NOTHING: readonly never[] = [];
-
 /**
  * Whether there is work for a Ready. This must be cheap, because the host calls it for every group and event. A new
  * commit index alone doesn't need a Ready.
@@ -299,14 +297,9 @@ function takeReady(state: RaftState): Ready {
   if (mustPersist) state.log.ledger.add(number, state.log.handed, state.term, state.vote);
 
   const { outbox } = state;
-  const messages = outbox.messages;
-  const messagesAfterPersist = outbox.messagesAfterPersist;
-  const { reads, fetches, snapshotsWanted } = outbox;
-  if (messages.length > 0) outbox.messages = [];
-  if (messagesAfterPersist.length > 0) outbox.messagesAfterPersist = [];
-  if (reads.length > 0) outbox.reads = [];
-  if (fetches.length > 0) outbox.fetches = [];
-  if (snapshotsWanted.length > 0) outbox.snapshotsWanted = [];
+  const { messages, messagesAfterPersist, reads, fetches, snapshotsWanted } = outbox;
+  outbox.messages = outbox.messagesAfterPersist = NO_ITEMS;
+  outbox.reads = outbox.fetches = outbox.snapshotsWanted = NO_ITEMS;
   state.tracing?.ready(number, messages, messagesAfterPersist, entries.length > 0);
   const { removedFromVersion } = outbox;
   outbox.removedFromVersion = 0;
@@ -316,12 +309,12 @@ function takeReady(state: RaftState): Ready {
     hardState,
     entries,
     snapshot,
-    messages: orNothing<Message>(messages),
-    messagesAfterPersist: orNothing<Message>(messagesAfterPersist),
+    messages,
+    messagesAfterPersist,
     committed,
-    reads: orNothing(reads),
-    fetches: orNothing(fetches),
-    snapshotsWanted: orNothing(snapshotsWanted),
+    reads,
+    fetches,
+    snapshotsWanted,
     removedFromVersion,
     roleChange,
   };
@@ -336,14 +329,6 @@ function releaseEntries({ log, followers }: RaftState): void {
 }
 
 /**
- * Returns `list`, or the shared empty list if `list` is empty. The outbox reuses its empty lists, so a Ready must not
- * keep a reference to one.
- */
-function orNothing<T>(list: readonly T[]): readonly T[] {
-  return list.length > 0 ? list : NOTHING;
-}
-
-/**
  * Whether the term or vote has changed, which requires a disk write. A new commit index doesn't require one: it is
  * saved with the next write.
  */
@@ -353,8 +338,11 @@ function isVoteChanged(state: RaftState): boolean {
 
 function takeHardState(state: RaftState): HardState | null {
   if (!isVoteChanged(state) && state.log.commit === state.handedHardState.commit) return null;
-  state.handedHardState = { term: state.term, vote: state.vote, commit: state.log.commit };
-  return state.handedHardState;
+  const { term, vote, log, handedHardState: handed } = state;
+  handed.term = term;
+  handed.vote = vote;
+  handed.commit = log.commit;
+  return { term, vote, commit: log.commit };
 }
 
 function isRoleChanged(state: RaftState): boolean {
@@ -395,13 +383,13 @@ function isApplyDue(state: RaftState): boolean {
 
 /** Returns the next page of committed entries, or an empty list while the page is being fetched. */
 function takeCommitted(state: RaftState): readonly Entry[] {
-  if (!isApplyDue(state)) return NOTHING;
+  if (!isApplyDue(state)) return NO_ITEMS;
   const { log } = state;
   const low = log.applying + 1;
   const page = takeFetched(state) ?? takeFromTail(state, low);
   if (page === null) {
     requestPage(state, low);
-    return NOTHING;
+    return NO_ITEMS;
   }
   const last = page[page.length - 1];
   if (last === undefined || page[0]?.index !== low) assert(false, `committed page does not begin at ${low}`);

@@ -54,7 +54,7 @@ function askLeader(state: RaftState, context: number): ReadResult {
   // Ticks drive the request's timeout, and a quiesced replica doesn't tick.
   wake(state, false);
   const { id: from, term, configuration } = state;
-  state.outbox.messages.push({
+  state.outbox.send({
     type: 'read_request',
     from,
     to: leader,
@@ -76,7 +76,7 @@ export function handleReadRequest(state: RaftState, message: MessageOf<'read_req
 
 function replyToRemote(state: RaftState, read: RemoteRead, index: LogIndex, ok: boolean): void {
   const { from: to, context } = read;
-  state.outbox.messages.push({
+  state.outbox.send({
     type: 'read_reply',
     from: state.id,
     to,
@@ -92,7 +92,7 @@ export function handleReadReply(state: RaftState, message: MessageOf<'read_reply
   noteLeaderMessage(state, message.from);
   const context = state.requests.take(message.context);
   if (context === null) return;
-  state.outbox.reads.push(
+  state.outbox.addRead(
     message.ok
       ? { kind: 'confirmed', context, index: message.index }
       : { kind: 'aborted', context, leader: state.leader },
@@ -115,7 +115,7 @@ export function startRound(state: RaftState): void {
   state.lease?.open(round, state.term);
   for (const follower of state.followers) {
     if (only === 0 ? !isVoter(state.configuration, follower.id) : follower.id !== only) continue;
-    state.outbox.messages.push({
+    state.outbox.send({
       type: 'read_round',
       from: state.id,
       to: follower.id,
@@ -141,7 +141,7 @@ function soleRecipient({ id, configuration, followers, reads }: RaftState): Repl
 
 function confirmRounds(state: RaftState): void {
   const { configuration, reads, lease } = state;
-  reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox.reads);
+  reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox);
   for (const { read, index } of reads.replies) replyToRemote(state, read, index, true);
   if (reads.replies.length > 0) reads.replies.length = 0;
   lease?.confirm(quorumNumber(configuration, state.promisedOf));
@@ -154,7 +154,7 @@ export function handleReadRound(state: RaftState, message: MessageOf<'read_round
   noteLeaderMessage(state, message.from);
   if (state.options.suspect || !state.isMember) return;
   state.lease?.promise();
-  state.outbox.messages.push({
+  state.outbox.send({
     type: 'read_round_response',
     from: state.id,
     to: message.from,

@@ -5,6 +5,10 @@
 import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId, type Term } from '../base/index.js';
 import type { LeaseOptions, RaftOptions, ReadOutcome } from './types.js';
 
+interface ReadOutbox {
+  addRead(outcome: ReadOutcome): void;
+}
+
 /** A read that another replica requested. `context` is that replica's id for the request. */
 export interface RemoteRead {
   readonly from: ReplicaId;
@@ -132,12 +136,13 @@ export class ReadRounds {
   }
 
   /** Confirms all rounds up to `number`. */
-  confirmUpTo(number: number, outcomes: ReadOutcome[]): void {
+  confirmUpTo(number: number, outbox: ReadOutbox): void {
     let count = 0;
     for (; count < this.rounds.length; count++) {
       const round = this.rounds[count] as Round;
       if (round.number > number) break;
-      for (const context of round.contexts) outcomes.push({ kind: 'confirmed', context, index: round.index });
+      for (const context of round.contexts)
+        outbox.addRead({ kind: 'confirmed', context, index: round.index });
       for (const read of round.remotes) this.replies.push({ read, index: round.index });
       this.waiting -= round.contexts.length + round.remotes.length;
     }
@@ -149,11 +154,11 @@ export class ReadRounds {
    * Aborts all waiting reads because they can no longer be confirmed. Followers abort their own reads when they learn
    * of a new leader.
    */
-  abort(leader: ReplicaId, outcomes: ReadOutcome[]): void {
+  abort(leader: ReplicaId, outbox: ReadOutbox): void {
     for (const round of this.rounds) {
-      for (const context of round.contexts) outcomes.push({ kind: 'aborted', context, leader });
+      for (const context of round.contexts) outbox.addRead({ kind: 'aborted', context, leader });
     }
-    for (const context of this.pending) outcomes.push({ kind: 'aborted', context, leader });
+    for (const context of this.pending) outbox.addRead({ kind: 'aborted', context, leader });
     this.rounds = [];
     this.pending = [];
     this.pendingRemotes = [];
@@ -220,18 +225,18 @@ export class IndexRequests {
     return request.context;
   }
 
-  abort(leader: ReplicaId, outcomes: ReadOutcome[]): void {
+  abort(leader: ReplicaId, outbox: ReadOutbox): void {
     if (this.open.size === 0) return;
-    for (const { context } of this.open.values()) outcomes.push({ kind: 'aborted', context, leader });
+    for (const { context } of this.open.values()) outbox.addRead({ kind: 'aborted', context, leader });
     this.open.clear();
   }
 
   /** Aborts requests that have timed out, either because a message was lost or because the leader has no quorum. */
-  expire(tick: number, outcomes: ReadOutcome[]): void {
+  expire(tick: number, outbox: ReadOutbox): void {
     for (const [id, { context, atTick }] of this.open) {
       if (tick - atTick < this.options.electionTicks) return;
       this.open.delete(id);
-      outcomes.push({ kind: 'aborted', context, leader: 0 });
+      outbox.addRead({ kind: 'aborted', context, leader: 0 });
     }
   }
 }

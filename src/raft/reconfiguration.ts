@@ -135,7 +135,7 @@ function stepDown(state: RaftState): void {
   }
   if (transferee !== null) {
     const { id: from, term, configuration } = state;
-    state.outbox.messages.push({
+    state.outbox.send({
       type: 'timeout_now',
       from,
       to: transferee.id,

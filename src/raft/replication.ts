@@ -3,7 +3,7 @@
  * the followers append and acknowledge it, and the leader commits it. A follower that needs compacted entries is sent a
  * snapshot instead.
  */
-import { assert, type LogIndex, type ReplicaId } from '../base/index.js';
+import { assert, NO_ITEMS, type LogIndex, type ReplicaId } from '../base/index.js';
 import { quorumNumber } from './configuration.js';
 import { noteLeaderMessage, maybeOrderCampaign } from './election.js';
 import { areLarge, ENTRY_OVERHEAD_BYTES, totalBytes } from './log.js';
@@ -37,7 +37,6 @@ export function proposeEntry(state: RaftState, data: Uint8Array): ProposeResult 
 // built once per Ready, not on each proposal or acknowledgment. This packs the proposals and the new commit index of
 // one event loop turn into as few messages as possible.
 
-const NO_ENTRIES: readonly Entry[] = [];
 /**
  * The catch-up window (`catchUpBytesMax`) is split into this many appends, so that the next append is in flight while
  * the follower writes the previous one.
@@ -84,7 +83,7 @@ export function broadcastHeartbeat(state: RaftState): void {
 }
 
 export function sendHeartbeat(state: RaftState, follower: Progress, quiesce: boolean): void {
-  state.outbox.messages.push({
+  state.outbox.send({
     type: 'heartbeat',
     from: state.id,
     to: follower.id,
@@ -105,8 +104,8 @@ function sendProbe(state: RaftState, follower: Progress): void {
   }
   // A probe only has to find where the logs match, so it carries entries only if they are already in the tail. It never
   // carries large entries, because a probe is resent after every heartbeat, long before large entries could arrive.
-  const entries = log.tail.has(follower.next) ? nextEntries(state, follower) : NO_ENTRIES;
-  sendAppend(state, follower, areLarge(entries) ? NO_ENTRIES : entries);
+  const entries = log.tail.has(follower.next) ? nextEntries(state, follower) : NO_ITEMS;
+  sendAppend(state, follower, areLarge(entries) ? NO_ITEMS : entries);
   follower.paused = true;
 }
 
@@ -128,7 +127,7 @@ function sendWindow(state: RaftState, follower: Progress): void {
     sent = true;
   }
   const hasNewCommit = isCommitUpdateDue(state, follower) && !follower.inflights.full;
-  if (!sent && (follower.nudged || hasNewCommit)) sendAppend(state, follower, NO_ENTRIES);
+  if (!sent && (follower.nudged || hasNewCommit)) sendAppend(state, follower, NO_ITEMS);
   follower.nudged = false;
 }
 
@@ -149,7 +148,7 @@ function sendAppend(state: RaftState, follower: Progress, entries: readonly Entr
   const { log } = state;
   const prevIndex = follower.next - 1;
   if (prevIndex < log.truncatedIndex) assert(false, `the term of compacted entry ${prevIndex} is unknown`);
-  state.outbox.messages.push({
+  state.outbox.send({
     type: 'append',
     from: state.id,
     to: follower.id,
@@ -179,7 +178,7 @@ function needsSnapshot(state: RaftState, follower: Progress): boolean {
 
 function requestSnapshot(state: RaftState, follower: Progress): void {
   follower.becomeSnapshot();
-  state.outbox.snapshotsWanted.push(follower.id);
+  state.outbox.wantSnapshot(follower.id);
 }
 
 function requestEntries(state: RaftState, follower: Progress): void {
@@ -190,7 +189,7 @@ function requestEntries(state: RaftState, follower: Progress): void {
 
 function pushFetch(state: RaftState, follower: Progress): void {
   follower.fetchAtTick = state.ticks;
-  state.outbox.fetches.push({
+  state.outbox.addFetch({
     id: follower.fetchId,
     lo: follower.next,
     hi: state.log.tail.first,
@@ -286,7 +285,7 @@ function takeEntries(state: RaftState, entries: readonly Entry[], start: number)
 
 /** Queues an acknowledgment, which is sent only after the entries up to `index` are durable. */
 function acknowledgeAppend(state: RaftState, to: ReplicaId, index: LogIndex): void {
-  state.outbox.messagesAfterPersist.push({
+  state.outbox.sendAfterPersist({
     type: 'append_response',
     from: state.id,
     to,
@@ -304,7 +303,7 @@ function rejectAppend(state: RaftState, message: MessageOf<'append'>): void {
   // The hint is the last index at which the logs could match: the last entry up to `prevIndex` whose term is at most
   // `prevTerm`.
   const hintIndex = log.greatestUpTo(message.prevIndex, message.prevTerm);
-  state.outbox.messages.push({
+  state.outbox.send({
     type: 'append_response',
     from: state.id,
     to: message.from,
@@ -323,11 +322,11 @@ export function handleHeartbeat(state: RaftState, message: MessageOf<'heartbeat'
   const to = message.from;
   const configurationVersion = configuration.version;
   if (state.options.suspect) {
-    state.outbox.messages.push({ type: 'suspect', from, to, term, configurationVersion });
+    state.outbox.send({ type: 'suspect', from, to, term, configurationVersion });
     return;
   }
   state.log.commitTo(message.commit);
-  state.outbox.messages.push({
+  state.outbox.send({
     type: 'heartbeat_response',
     from,
     to,

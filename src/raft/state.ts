@@ -4,7 +4,15 @@
  * Invariants: the term never decreases, and `vote` is set at most once per term. `followers` is empty except on a
  * leader. `leader` equals `id` if and only if this replica is the leader. Each term has at most one leader.
  */
-import { assert, type LogIndex, type ReadyNumber, type ReplicaId, type Term } from '../base/index.js';
+import {
+  appended,
+  assert,
+  NO_ITEMS,
+  type LogIndex,
+  type ReadyNumber,
+  type ReplicaId,
+  type Term,
+} from '../base/index.js';
 import { checkConfiguration, isMember, isSoleVoter, isVoter, peersOf } from './configuration.js';
 import { RaftLog } from './log.js';
 import { IndexRequests, Lease, ReadRounds } from './read-state.js';
@@ -127,7 +135,7 @@ export class RaftState {
 
   /** The last Ready's number, and the hard state and role that the host was last given. */
   readyNumber: ReadyNumber = 0;
-  handedHardState: HardState;
+  readonly handedHardState: { -readonly [K in keyof HardState]: HardState[K] };
   handedRole: RoleChange;
 
   constructor(
@@ -220,7 +228,7 @@ export class RaftState {
     if (fetch === null) return;
     fetch.atTick = this.ticks;
     const { id, lo, hi } = fetch;
-    this.outbox.fetches.push({ id, lo, hi, bytesMax: this.options.committedBytesMax, purpose: 'apply' });
+    this.outbox.addFetch({ id, lo, hi, bytesMax: this.options.committedBytesMax, purpose: 'apply' });
   }
 
   restartElectionTimer(): void {
@@ -235,15 +243,16 @@ export class RaftState {
   }
 
   // Callbacks for `quorumNumber` and `quorumVote`. They are allocated once because they run on every acknowledgment.
+  // They must not return Infinity. V8 would then store the commit index as a double, and so every index derived from it.
 
   readonly matchOf = (id: ReplicaId): number =>
     id === this.id ? this.log.persisted : (this.follower(id)?.match ?? 0);
 
   readonly roundOf = (id: ReplicaId): number =>
-    id === this.id ? Infinity : (this.follower(id)?.roundConfirmed ?? 0);
+    id === this.id ? this.reads.lastRound : (this.follower(id)?.roundConfirmed ?? 0);
 
   readonly promisedOf = (id: ReplicaId): number =>
-    id === this.id ? Infinity : (this.follower(id)?.roundPromised ?? 0);
+    id === this.id ? this.reads.lastRound : (this.follower(id)?.roundPromised ?? 0);
 
   readonly activeOf = (id: ReplicaId): boolean =>
     id === this.id || (this.follower(id)?.recentlyActive ?? false);
@@ -312,13 +321,33 @@ export function statusOf(state: RaftState): RaftStatus {
 
 /** Accumulates the contents of the next Ready. */
 export class Outbox {
-  messages: Message[] = [];
-  messagesAfterPersist: Message[] = [];
-  reads: ReadOutcome[] = [];
-  fetches: FetchRequest[] = [];
-  snapshotsWanted: ReplicaId[] = [];
+  messages: readonly Message[] = NO_ITEMS;
+  messagesAfterPersist: readonly Message[] = NO_ITEMS;
+  reads: readonly ReadOutcome[] = NO_ITEMS;
+  fetches: readonly FetchRequest[] = NO_ITEMS;
+  snapshotsWanted: readonly ReplicaId[] = NO_ITEMS;
   /** The version of the configuration that removed this replica; 0 if none is known. */
   removedFromVersion = 0;
+
+  send(message: Message): void {
+    this.messages = appended(this.messages, message);
+  }
+
+  sendAfterPersist(message: Message): void {
+    this.messagesAfterPersist = appended(this.messagesAfterPersist, message);
+  }
+
+  addRead(outcome: ReadOutcome): void {
+    this.reads = appended(this.reads, outcome);
+  }
+
+  addFetch(fetch: FetchRequest): void {
+    this.fetches = appended(this.fetches, fetch);
+  }
+
+  wantSnapshot(to: ReplicaId): void {
+    this.snapshotsWanted = appended(this.snapshotsWanted, to);
+  }
 
   get isEmpty(): boolean {
     return (

@@ -15,7 +15,7 @@ export function handleTick(state: RaftState, decide: boolean): void {
   if (state.role === 'leader') tickLeader(state, decide);
   else if (decide) tickOther(state);
   tickApplyFetch(state);
-  state.requests.expire(state.ticks, state.outbox.reads);
+  state.requests.expire(state.ticks, state.outbox);
 }
 
 /**
@@ -55,7 +55,7 @@ function requestReplacement(state: RaftState): void {
   const { id: from, configuration } = state;
   // Use term 0 so that the message can't depose the leader.
   for (const to of state.peers) {
-    state.outbox.messages.push({
+    state.outbox.send({
       type: 'suspect',
       from,
       to,

@@ -10,11 +10,13 @@
  * returns a view that is valid until the next `begin`.
  */
 import {
+  appended,
   assert,
   assertNever,
   ByteReader,
   ByteWriter,
   EMPTY_BYTES,
+  NO_ITEMS,
   type GroupId,
   type MapVersion,
   type NodeId,
@@ -449,15 +451,15 @@ function putEntries(w: ByteWriter, prevIndex: number, entries: readonly Entry[])
   }
 }
 
-function readEntries(reader: ByteReader, prevIndex: number, slab: Slab | undefined): Entry[] {
+function readEntries(reader: ByteReader, prevIndex: number, slab: Slab | undefined): readonly Entry[] {
   const count = readCount(reader, ENTRY_BYTES_MIN, 'entries');
   if (!Number.isSafeInteger(prevIndex + count)) throw new MalformedFrame('entries: index above 2^53');
-  const entries: Entry[] = [];
+  let entries: readonly Entry[] = NO_ITEMS;
   for (let i = 1; i <= count; i++) {
     const kind = entryKind(reader.u8());
     const term = reader.u64();
     const length = reader.u32();
-    entries.push({
+    entries = appended(entries, {
       index: prevIndex + i,
       term,
       kind,

@@ -8,7 +8,7 @@
  */
 import { ByteWriter, copyBytes, type ErrorReason, type GroupId, type NodeId } from '../../base/index.js';
 import { ForwardResponseWriter, type ForwardedRequest } from '../../codec/index.js';
-import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
+import { isInLog, type Replica, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
   completesWrites,
@@ -202,13 +202,13 @@ export class ForwardServer {
     const replies = this.repliesOf(from, via);
     const span =
       context === '' ? null : (this.deps.tracer?.beginForwarded(context, shardAttributes(shard)) ?? null);
-    const rejection = this.rejectionOf(request, replies);
+    const replica = this.deps.host.replica(shard);
+    const rejection = this.rejectionOf(request, replica, replies);
     if (rejection !== null) {
       span?.end(rejection);
       replies.reject(id, rejection, this.deps.leaderOf(shard));
       return;
     }
-    const replica = this.deps.host.replica(shard);
     if (replica === null) return;
     const isWrite = isWriteOp(bytes[start] as number);
     const token = replies.take(id, end - start, isWrite);
@@ -225,13 +225,16 @@ export class ForwardServer {
     }
   }
 
-  private rejectionOf(request: ForwardedRequest, replies: PeerReplies): ErrorReason | null {
-    const { shard, hops, remainingMs, bytes, start, end } = request;
+  private rejectionOf(
+    request: ForwardedRequest,
+    replica: Replica | null,
+    replies: PeerReplies,
+  ): ErrorReason | null {
+    const { hops, remainingMs, bytes, start, end } = request;
     if (this.stopped) return 'UNAVAILABLE';
     if (hopCountOf(hops) > HOPS_MAX) return 'TOO_MANY_HOPS';
     if (remainingMs <= 0) return 'DEADLINE_EXCEEDED';
     if (end - start < 4) return 'INVALID_ARGUMENT';
-    const replica = this.deps.host.replica(shard);
     if (replica === null) return 'SHARD_NOT_LOCAL';
     if (!replica.accepts) return 'NOT_LEADER';
     if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) return 'RESTORING';
@@ -303,7 +306,7 @@ export class ForwardServer {
   }
 
   private repliesOf(node: NodeId, via: NodeId): PeerReplies {
-    const key = via * VIA_FACTOR + node;
+    const key = via === 0 ? node : via * VIA_FACTOR + node;
     let replies = this.replies.get(key);
     if (replies === undefined) {
       replies = new PeerReplies(node, via, this, this.deps.host.stages);

@@ -110,6 +110,7 @@ export class ShardForwarder {
   private readonly batches = new InFlightMap<number, Batch>();
   private readonly slab = new Slab();
   private nextNumber: number;
+  private receivedAtMs: MonoMs = 0;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly wholeResults: WholeResults;
   stopped = false;
@@ -167,7 +168,8 @@ export class ShardForwarder {
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);
     batch.pending++;
     if (deadline > batch.lastDeadlineMs) batch.lastDeadlineMs = deadline;
-    this.deps.host.atTurnEnd(this.onTurnEnd);
+    // The second call tells the host that the request is not alone.
+    if (position < 2) this.deps.host.atTurnEnd(this.onTurnEnd);
   }
 
   /**
@@ -190,6 +192,11 @@ export class ShardForwarder {
     for (const outbox of this.outboxes.values()) this.flushOutbox(outbox);
   }
 
+  /** Call this before the responses of each frame. */
+  onResponses(): void {
+    this.receivedAtMs = this.deps.now();
+  }
+
   onResponse(from: NodeId, id: number, bytes: Uint8Array, start: number, end: number): void {
     const position = id & (BATCH_COMMANDS_MAX - 1);
     const batch = this.batches.get((id - position) / BATCH_COMMANDS_MAX);
@@ -199,7 +206,7 @@ export class ShardForwarder {
     if (stream !== null && stream.wholeBytes > 0) return this.fetch(batch, position, stream);
     batch.handles[position] = -1;
     batch.pending--;
-    this.deps.latency.observe((this.deps.now() - batch.sentAtMs) / 1000);
+    this.deps.latency.observe((this.receivedAtMs - batch.sentAtMs) / 1000);
     if (bytes[start] === Tag.failed) this.onFailed(batch, position, handle, bytes, start, end);
     else {
       if (isSessionRejection(bytes, start)) this.handTo(this.deps.keep, batch, position, handle);
@@ -222,6 +229,7 @@ export class ShardForwarder {
     const onFetched = (result: Uint8Array | null): void => {
       if (!isAwaited()) return;
       const id = batch.number * BATCH_COMMANDS_MAX + position;
+      this.onResponses();
       if (result !== null) return this.onResponse(batch.node, id, result, 0, result.length);
       batch.handles[position] = -1;
       if (--batch.pending === 0) this.batches.delete(batch.number);

@@ -8,6 +8,7 @@ import type { ShardView } from '../shard-view.js';
 const INDEX_BITS = 20;
 const PENDING_MAX = 1 << INDEX_BITS;
 const PENDING_RESERVED = 1 << 16;
+const SEARCHED_COMMANDS_MAX = 32;
 /** While a long result is being fetched, its command's deadline is at least this long after the last slice. */
 const FETCH_GRACE_MS = 2000;
 
@@ -67,21 +68,22 @@ interface WriteSession {
 export class PendingTable {
   private capacity = 1024;
   private clients: (GatewayClient | null)[] = [];
-  private tokens = new Float64Array(this.capacity);
+  /** Not a `Float64Array`, whose elements V8 treats as doubles wherever they go. */
+  private readonly tokens: number[] = [];
   private shards = new Int32Array(this.capacity);
   private states = new Uint8Array(this.capacity);
   /**
    * Each command's flags (group/commands.ts): `write`, or a read's requested flags. `readInLog` is added once a read is
    * sent through the log.
    */
-  private flags = new Float64Array(this.capacity);
+  private readonly flags: number[] = [];
   private deadlines = new Float64Array(this.capacity);
   private sequences = new Float64Array(this.capacity);
   private generations = new Float64Array(this.capacity);
-  private sizes = new Float64Array(this.capacity);
+  private sizes = new Int32Array(this.capacity);
   private targets = new Int32Array(this.capacity);
   /** Each write's sequence in the node's own session, or 0 if it has none. */
-  private sessionSequences = new Float64Array(this.capacity);
+  private readonly sessionSequences: number[] = [];
   private sessions: (WriteSession | null)[] = [];
   /** Copies of session writes that may have to be resent or undone, as they were before being wrapped in a session. */
   private commands: (Uint8Array | null)[] = [];
@@ -333,9 +335,16 @@ export class PendingTable {
     this.marks[pendingIndex] = (this.marks[pendingIndex] as number) & ~marks;
   }
 
-  /** Whether the same client has no earlier pending command. */
-  isOldestOfClient(pendingIndex: number): boolean {
-    return (this.nextOfClient[pendingIndex] as number) < 0;
+  /** Whether the same client may have an earlier pending command for the same shard. */
+  mayFollowOnShard(pendingIndex: number): boolean {
+    const shard = this.shardOf(pendingIndex);
+    let older = this.olderOf(pendingIndex);
+    for (let left = SEARCHED_COMMANDS_MAX; older >= 0 && left > 0; left--) {
+      // A command that isn't in flight may be about to change its shard.
+      if (this.shardOf(older) === shard || this.stateOf(older) !== PendingState.sent) return true;
+      older = this.olderOf(older);
+    }
+    return older >= 0;
   }
 
   /** Returns the index of the same client's previous command, or -1 if there is none. */
@@ -422,19 +431,16 @@ export class PendingTable {
       grown.set(old);
       return grown;
     };
-    this.tokens = f64(this.tokens);
     this.deadlines = f64(this.deadlines);
     this.sequences = f64(this.sequences);
-    this.sessionSequences = f64(this.sessionSequences);
     const marks = new Uint16Array(this.capacity);
     marks.set(this.marks);
     this.marks = marks;
     this.generations = f64(this.generations);
-    this.sizes = f64(this.sizes);
+    this.sizes = i32(this.sizes);
     this.shards = i32(this.shards);
     this.targets = i32(this.targets);
     this.slots = i32(this.slots);
-    this.flags = f64(this.flags);
     this.nextOfClient = i32(this.nextOfClient);
     this.previousOfClient = i32(this.previousOfClient);
     this.states = u8(this.states);

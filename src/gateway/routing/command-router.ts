@@ -342,7 +342,7 @@ export class CommandRouter {
   onRan(pendingIndex: number): void {
     const { table } = this.deps;
     this.routeOf(table.shardOf(pendingIndex)).onRan();
-    if (!table.isOldestOfClient(pendingIndex)) this.onMayHaveRun(pendingIndex);
+    if (table.mayFollowOnShard(pendingIndex)) this.onMayHaveRun(pendingIndex);
   }
 
   /**
@@ -397,11 +397,14 @@ export class CommandRouter {
   private stepSoon(route: ShardRoute): void {
     if (this.isStepScheduled || !route.isStepDue) return;
     this.isStepScheduled = true;
-    this.deps.timers.soon(() => {
-      this.isStepScheduled = false;
-      if (!this.isStopped) this.poll();
-    });
+    this.deps.timers.soon(this.runStep);
   }
+
+  /** As a closure in `stepSoon`, this would allocate a context in every call. */
+  private readonly runStep = (): void => {
+    this.isStepScheduled = false;
+    if (!this.isStopped) this.poll();
+  };
 
   private step(route: ShardRoute): void {
     const nowMs = this.deps.clock.monoMs();

@@ -666,6 +666,11 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
 
   // Peer events.
 
+  /** Call this before the responses of each frame. */
+  onResponses(): void {
+    this.forwarder.onResponses();
+  }
+
   /** Handles a peer's response to a forwarded command. */
   onResponse(from: NodeId, id: number, bytes: Uint8Array, start: number, end: number): void {
     this.forwarder.onResponse(from, id, bytes, start, end);

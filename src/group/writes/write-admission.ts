@@ -31,10 +31,12 @@
  *   (see `MemoryReservations.mayOverwrite`).
  */
 import {
+  appended,
   ByteReader,
   ByteWriter,
   ENTRY_HEADER_BYTES,
   isLackOfMemory,
+  NO_ITEMS,
   readU32,
   type ErrorReason,
   type LogIndex,
@@ -200,7 +202,7 @@ export class WriteAdmission implements CommandSink {
    * Queues the new batches and returns the batches that can be proposed now. `stampMs` is the timestamp for their log
    * entries.
    */
-  admit(batches: WriteBatch[], stampMs: number): WriteBatch[] {
+  admit(batches: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
     this.due = this.waitsForCheckpoint = this.waitsForEntry = this.isSlowed = false;
     const { memory } = this;
     if (memory === undefined) return batches;
@@ -208,7 +210,7 @@ export class WriteAdmission implements CommandSink {
     const isUnchecked = bytesMax === 0 && itemsMax === 0 && memory.charge < UNCHECKED_BYTES_MAX;
     if (isUnchecked && this.waiting.length === 0) return batches;
     for (const batch of batches) this.addWaiting(batch);
-    const admitted: WriteBatch[] = [];
+    let admitted: readonly WriteBatch[] = NO_ITEMS;
     let bareEvictions = 0;
     for (;;) {
       const first = this.waiting[0];
@@ -217,11 +219,16 @@ export class WriteAdmission implements CommandSink {
       const ready = first === undefined ? this.bareEviction(stampMs) : this.admitFrom(first, stampMs);
       if (ready === null && this.waiting[0] !== first) continue; // all of its commands were rejected
       if (ready === null) break;
-      admitted.push(ready);
+      admitted = appended(admitted, ready);
       if (ready.sinks[0] === this && ready.count === 1 && ++bareEvictions >= BARE_EVICTIONS_MAX) break;
     }
-    if (this.waiting.some(({ batch }) => batch.urgent))
-      this.waiting = this.waiting.filter((item) => this.takeUrgent(item, stampMs, admitted));
+    return this.waiting.some(({ batch }) => batch.urgent)
+      ? this.withUrgent([...admitted], stampMs)
+      : admitted;
+  }
+
+  private withUrgent(admitted: WriteBatch[], stampMs: number): WriteBatch[] {
+    this.waiting = this.waiting.filter((item) => this.takeUrgent(item, stampMs, admitted));
     return admitted;
   }
 
@@ -464,7 +471,7 @@ export class WriteAdmission implements CommandSink {
   /** Chooses enough items to evict for `wanted` to fit. */
   private reserveVictims(wanted: Growth, reservation: MemoryReservation): void {
     const { reservations, victims } = this;
-    victims.length = 0;
+    if (victims.length > 0) victims.length = 0;
     const { evictor } = this.memory as MachineMemory;
     const bytes = reservations.excessBytes(wanted.bytes);
     const items = reservations.excessItems(wanted.items);

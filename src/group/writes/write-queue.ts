@@ -3,10 +3,12 @@
  * `Proposals` then holds them until they are applied.
  */
 import {
+  appended,
   APPENDED_ENTRY_BYTES_MAX,
   assert,
   ByteWriter,
   isLarge,
+  NO_ITEMS,
   stampEntry,
   type ErrorReason,
   type LogIndex,
@@ -76,7 +78,7 @@ const LONG_ENTRY_MS_PER_BYTE_MAX = 250 / (1024 * 1024);
 export class WriteQueue {
   private readonly open = new WriteBatchBuilder();
   /** Full batches that are waiting for the next turn. */
-  private sealed: WriteBatch[] = [];
+  private sealed: readonly WriteBatch[] = NO_ITEMS;
   /** The sealed batches whose large commands are still being copied, with those commands. Later batches wait. */
   private readonly copying = new Map<WriteBatch, Uint8Array>();
   /** Whether an entry for time reads has overtaken sealed batches, which therefore need new timestamps. */
@@ -107,15 +109,15 @@ export class WriteQueue {
 
   /** Whether there are commands to propose or reject in the next turn. */
   get isDue(): boolean {
-    if (this.isPaused) return false;
+    if (this.isPaused || !this.hasAny) return false;
     const waitsForCopy = this.copying.size > 0 && this.copying.has(this.sealed[0] as WriteBatch);
     if (waitsForCopy && this.timeReads.length === 0 && !this.admission.isDue) return false;
-    return this.hasAny && (!this.isHeld || this.isHoldGivenUp || this.sealed.length > HELD_BATCHES_MAX);
+    return !this.isHeld || this.isHoldGivenUp || this.sealed.length > HELD_BATCHES_MAX;
   }
 
   /** Whether the leader accepts more commands. */
   get acceptsMore(): boolean {
-    return !this.isHeld || !this.isHoldGivenUp;
+    return !this.isHoldGivenUp || !this.isHeld;
   }
 
   private get isHeld(): boolean {
@@ -149,7 +151,7 @@ export class WriteQueue {
       },
     });
     copying.set(batch, command);
-    this.sealed.push(batch);
+    this.sealed = appended(this.sealed, batch);
   }
 
   addTimeReads(batch: ReadBatch): void {
@@ -194,16 +196,17 @@ export class WriteQueue {
     }
     const isCopying = this.copying.size > 0;
     const takesAll = this.timeReads.length > 0 && !isCopying;
-    if (this.open.count > 0 || takesAll) this.seal();
+    const stampMs = this.replica.logTimeMs();
+    if (this.open.count > 0 || takesAll) this.seal(stampMs);
     const sealed = this.takeSealed(takesAll);
     if (this.isOvertaken) {
-      for (const { data } of sealed) stampEntry(data, this.replica.logTimeMs());
+      for (const { data } of sealed) stampEntry(data, stampMs);
       this.isOvertaken = this.sealed.length > 0;
     }
     let bytes = 0;
     let lastIndex: LogIndex = 0;
     const leads = this.replica.raft.role === 'leader';
-    for (const batch of leads ? this.admission.admit(sealed, this.replica.logTimeMs()) : sealed) {
+    for (const batch of leads ? this.admission.admit(sealed, stampMs) : sealed) {
       bytes += batch.data.length;
       lastIndex = this.proposeBatch(batch);
     }
@@ -212,7 +215,7 @@ export class WriteQueue {
       lastIndex = this.proposeBatch(new WriteBatchBuilder().close(this.replica.logTimeMs()));
       this.isOvertaken = this.sealed.length > 0;
     }
-    this.confirmTimeReads(lastIndex);
+    if (this.timeReads.length > 0) this.confirmTimeReads(lastIndex);
     return bytes;
   }
 
@@ -220,7 +223,7 @@ export class WriteQueue {
   reject(reason: ErrorReason): void {
     if (this.open.count > 0) this.seal();
     const batches = [...this.admission.takeWaiting(), ...this.sealed];
-    this.sealed = [];
+    this.sealed = NO_ITEMS;
     const { leaderNode } = this.replica;
     for (const batch of batches) {
       const command = this.copying.get(batch);
@@ -238,7 +241,7 @@ export class WriteQueue {
    * Takes the batches to propose in this turn. For time reads, it takes all batches regardless of their
    * size. Those reads need an entry with a later timestamp, and only the last batch is sure to have one.
    */
-  private takeSealed(takesAll: boolean): WriteBatch[] {
+  private takeSealed(takesAll: boolean): readonly WriteBatch[] {
     const { sealed, copying } = this;
     let count = 0;
     for (let bytes = 0; count < sealed.length && bytes < PROPOSED_BYTES_MAX; count++) {
@@ -246,12 +249,13 @@ export class WriteQueue {
       if (copying.size > 0 && copying.has(batch)) break;
       bytes += batch.data.length;
     }
-    this.sealed = count === sealed.length || takesAll ? [] : sealed.splice(count);
-    return sealed;
+    const isAll = takesAll || count === sealed.length;
+    this.sealed = isAll ? NO_ITEMS : sealed.slice(count);
+    return isAll ? sealed : sealed.slice(0, count);
   }
 
-  private seal(): void {
-    this.sealed.push(this.open.close(this.replica.logTimeMs()));
+  private seal(stampMs = this.replica.logTimeMs()): void {
+    this.sealed = appended(this.sealed, this.open.close(stampMs));
   }
 
   private get isApplyBehind(): boolean {

@@ -124,7 +124,10 @@ export class ForwardFrames {
     this.visitor = {
       onRequests: (version) => gossip.onMapVersion(this.from, version),
       onRequest: (request) => forwardServer.onRequest(this.from, this.via, request),
-      onResponses: (version) => gossip.onMapVersion(this.from, version),
+      onResponses: (version) => {
+        gossip.onMapVersion(this.from, version);
+        dispatcher.onResponses();
+      },
       onResponse: (id, bytes, start, end) => dispatcher.onResponse(this.from, id, bytes, start, end),
       onStream: (bytes, start, end) => streams.onFrame(this.from, bytes, start, end),
       onGossip: (_node, version) => gossip.onMapVersion(this.from, version),

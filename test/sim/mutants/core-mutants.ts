@@ -22,8 +22,8 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
     rule: 'a vote is sent only once it is durable',
     arena: VOTES,
     file: 'src/raft/election.ts',
-    find: 'state.outbox.messagesAfterPersist.push(response);',
-    replace: 'state.outbox.messages.push(response);',
+    find: 'state.outbox.sendAfterPersist(response);',
+    replace: 'state.outbox.send(response);',
   },
   {
     name: 'own-vote-before-persist',
@@ -131,8 +131,8 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
     rule: 'an append is acknowledged only once it is durable',
     arena: ALL,
     file: 'src/raft/replication.ts',
-    find: '  state.outbox.messagesAfterPersist.push({\n',
-    replace: '  state.outbox.messages.push({\n',
+    find: '  state.outbox.sendAfterPersist({\n',
+    replace: '  state.outbox.send({\n',
   },
   {
     name: 'own-entry-before-persist',
@@ -254,8 +254,8 @@ const READ_MUTANTS: readonly Mutant[] = [
     rule: 'a read waits until a quorum confirms its leader',
     arena: READS,
     file: 'src/raft/read-index.ts',
-    find: 'reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox.reads);',
-    replace: 'reads.confirmUpTo(reads.lastRound, state.outbox.reads);',
+    find: 'reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox);',
+    replace: 'reads.confirmUpTo(reads.lastRound, state.outbox);',
   },
   {
     name: 'read-by-old-round',
@@ -278,7 +278,7 @@ const READ_MUTANTS: readonly Mutant[] = [
     rule: 'reads from a lost leadership are not served in a later term',
     arena: READS,
     file: 'src/raft/election.ts',
-    find: '  state.reads.abort(state.leader, state.outbox.reads);\n',
+    find: '  state.reads.abort(state.leader, state.outbox);\n',
     replace: '',
   },
   {
@@ -288,7 +288,7 @@ const READ_MUTANTS: readonly Mutant[] = [
     file: 'src/raft/dispatch.ts',
     find: "    rejectStaleTerm(state, message);\n    return 'taken';\n",
     replace:
-      "    if (message.type !== 'read_round') rejectStaleTerm(state, message);\n    else {\n      const { round, term, configurationVersion } = message;\n      const [from, to] = [state.id, message.from];\n      state.outbox.messages.push({ type: 'read_round_response', from, to, term, configurationVersion, round });\n    }\n    return 'taken';\n",
+      "    if (message.type !== 'read_round') rejectStaleTerm(state, message);\n    else {\n      const { round, term, configurationVersion } = message;\n      const [from, to] = [state.id, message.from];\n      state.outbox.send({ type: 'read_round_response', from, to, term, configurationVersion, round });\n    }\n    return 'taken';\n",
   },
 ];
 

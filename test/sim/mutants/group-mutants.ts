@@ -31,8 +31,8 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     rule: 'a read waits until a quorum confirms its leader, even on hosts, where a deposed leader finds out quickly',
     arena: CONFLICTS,
     file: 'src/raft/read-index.ts',
-    find: 'reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox.reads);',
-    replace: 'reads.confirmUpTo(reads.lastRound, state.outbox.reads);',
+    find: 'reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox);',
+    replace: 'reads.confirmUpTo(reads.lastRound, state.outbox);',
   },
   {
     name: 'read-before-applied',

@@ -9,8 +9,8 @@ const PIPELINE_MUTANTS: readonly Mutant[] = [
     rule: 'the host confirms a Ready only once its batch is durable',
     arena: { kind: 'node', faults: ['strike_acknowledgement', 'crash', 'crash_all'] },
     file: 'src/host/turn-loop.ts',
-    find: '    if (mustPersist || this.open.readys.has(replica)) {\n',
-    replace: '    if (this.open.readys.has(replica)) {\n',
+    find: '    if (mustPersist || this.open.has(replica)) {\n',
+    replace: '    if (this.open.has(replica)) {\n',
   },
   {
     name: 'node-votes-before-fsync',

@@ -141,3 +141,22 @@ test('each sink keeps its own list of slots, regardless of frees and table growt
   expect(seen).toHaveLength(2000);
   expect([mine.queue.total, other.queue.total, table.count]).toEqual([0, 3000, 3000]);
 });
+
+test('a command may follow an earlier one on its shard, unless all earlier ones are in flight to other shards', () => {
+  const table = new PendingTable();
+  const sink = new RecordingSink();
+  const send = (shard: number): number => {
+    const slot = table.indexOf(add(table, sink, 0, shard, WRITE, 0, table.count + 1, 1));
+    table.setSent(slot, 1);
+    return slot;
+  };
+  const [first, second, third] = [send(1), send(2), send(1)];
+  expect([first, second, third].map((slot) => table.mayFollowOnShard(slot))).toEqual([false, false, true]);
+  table.setQueued(first);
+  expect(table.mayFollowOnShard(second)).toBe(true);
+  table.free(first);
+  expect(table.mayFollowOnShard(third)).toBe(false);
+  // The earlier command is further back than the search goes.
+  for (let i = 0; i < 100; i++) send(2);
+  expect(table.mayFollowOnShard(send(1))).toBe(true);
+});

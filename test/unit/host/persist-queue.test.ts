@@ -11,7 +11,11 @@ class Recorder {
   );
 
   replica(name: string): Replica {
-    const fake = { name, onPersisted: (number: number) => this.lines.push(`${name} persisted ${number}`) };
+    const fake = {
+      name,
+      pendingReadyAt: 0,
+      onPersisted: (number: number) => this.lines.push(`${name} persisted ${number}`),
+    };
     return fake as unknown as Replica;
   }
 

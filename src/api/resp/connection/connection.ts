@@ -289,7 +289,7 @@ export class Connection
 
   private readCommands(): void {
     this.runner.startClock();
-    this.deps.turns.startTiming();
+    this.deps.turns.startTiming(this.runner.nowMs);
     this.readsAhead = false;
     while (this.phase === 'open') {
       if (this.blocking !== null) return this.readAhead();

@@ -3,7 +3,7 @@
  * shards are faster than others. An "early" reply is one that is ready before its turn. It is encoded and buffered.
  *
  *   sequence:  head (the next reply to be sent) ... tail (the next command)
- *   slot:      sequence & (capacity - 1), an index into parallel typed arrays, so that a command needs no object
+ *   slot:      the position of the command's fields in a ring buffer, so that a command needs no object
  *   early:     the bytes of all early replies; each slot has its own start and end
  *
  * If there is no space for a read's reply, the read is postponed. Its reply is dropped, and the command is resent when
@@ -41,6 +41,33 @@ const EARLY = 2;
 const POSTPONED = 3;
 
 const NONE = -1;
+const NO_WORDS = new Uint32Array(0);
+const NO_DOUBLES = new Float64Array(0);
+
+/** The offsets of a slot's fields. A slot is as large as a cache line. */
+const Field = {
+  /** A double, which takes two words. */
+  startMs: 0,
+  /** A double: the encoded command's position in the resend buffer. */
+  commandAt: 2,
+  /** The encoded command's size, or 0 unless the command is resendable. */
+  commandBytes: 4,
+  state: 5,
+  form: 6,
+  commandIndex: 7,
+  keys: 8,
+  bytes: 9,
+  earlyStart: 10,
+  /** Where the early reply ends. For a postponed read, this holds the size of its dropped result instead. */
+  earlyEnd: 11,
+  /** The number of values that the command reads. */
+  values: 12,
+  keySlot: 13,
+  /** 1 if the read has been resent. */
+  resent: 14,
+  needsPages: 15,
+} as const;
+const SLOT_WORDS = 16;
 
 /** Resends a read. `bytes` are valid only during the call. */
 export interface CommandResender {
@@ -70,7 +97,10 @@ export class PendingReplies {
   /** The latest command that can't be resent. Its reply may already have been sent. */
   private lastNotResendable = NONE;
   private readonly resendBuffer = new ResendBuffer();
-  private slots = new Slots(0);
+  private capacity = 0;
+  /** Two views of the slots' memory. */
+  private words = NO_WORDS;
+  private doubles = NO_DOUBLES;
   /** True if the last slot holds push messages. */
   private endsWithPush = false;
 
@@ -90,21 +120,20 @@ export class PendingReplies {
 
   /** Adds a command, and returns its sequence. */
   push(commandIndex: number, form: ReplyForm, keys: number, bytes: number, startMs: number): number {
-    if (this.count === this.slots.capacity) {
-      this.resize(Math.max(CAPACITY_INITIAL, this.slots.capacity * 2));
+    if (this.count === this.capacity) {
+      this.resize(Math.max(CAPACITY_INITIAL, this.capacity * 2));
     }
-    const slots = this.slots;
     const sequence = this.tail;
-    const slot = sequence & (slots.capacity - 1);
-    slots.state[slot] = WAITING;
-    slots.form[slot] = form;
-    slots.commandIndex[slot] = commandIndex;
-    slots.keys[slot] = keys;
-    slots.bytes[slot] = bytes;
-    slots.startMs[slot] = startMs;
-    slots.values[slot] = 0;
-    slots.commandBytes[slot] = 0;
-    slots.resent[slot] = slots.needsPages[slot] = 0;
+    const slot = this.slotOf(sequence);
+    this.words[slot + Field.state] = WAITING;
+    this.words[slot + Field.form] = form;
+    this.words[slot + Field.commandIndex] = commandIndex;
+    this.words[slot + Field.keys] = keys;
+    this.words[slot + Field.bytes] = bytes;
+    this.doubles[(slot + Field.startMs) >> 1] = startMs;
+    this.words[slot + Field.values] = 0;
+    this.words[slot + Field.commandBytes] = 0;
+    this.words[slot + Field.resent] = this.words[slot + Field.needsPages] = 0;
     this.pendingCount++;
     this.commandBytes += bytes;
     this.endsWithPush = false;
@@ -114,16 +143,16 @@ export class PendingReplies {
 
   /** Records that the command reads `keys` values. */
   expectValues(sequence: number, keys: number): void {
-    this.slots.values[this.waitingSlot(sequence)] = keys;
+    this.words[this.waitingSlot(sequence) + Field.values] = keys;
     this.pendingValues += keys;
   }
 
   /** Keeps the read `bytes[start, end)`, so that it can be resent to the shard of `keySlot`. */
   retainCommand(sequence: number, keySlot: Slot, bytes: Uint8Array, start: number, end: number): void {
     const slot = this.waitingSlot(sequence);
-    this.slots.keySlot[slot] = keySlot;
-    this.slots.commandAt[slot] = this.resendBuffer.add(bytes, start, end);
-    this.slots.commandBytes[slot] = end - start;
+    this.words[slot + Field.keySlot] = keySlot;
+    this.doubles[(slot + Field.commandAt) >> 1] = this.resendBuffer.add(bytes, start, end);
+    this.words[slot + Field.commandBytes] = end - start;
   }
 
   /** Records that the command must not be resent. This also prevents all earlier reads from being resent. */
@@ -133,7 +162,7 @@ export class PendingReplies {
 
   /** Whether this command and all later ones are resendable reads. */
   canResend(sequence: number): boolean {
-    if (this.slots.commandBytes[this.waitingSlot(sequence)] === 0) return false;
+    if (this.words[this.waitingSlot(sequence) + Field.commandBytes] === 0) return false;
     const fixedAt = this.distanceFromHead(this.lastNotResendable);
     return (
       this.lastNotResendable === NONE || fixedAt >= this.count || fixedAt < this.distanceFromHead(sequence)
@@ -142,7 +171,7 @@ export class PendingReplies {
 
   /** Whether the command has been resent. */
   wasResent(sequence: number): boolean {
-    return this.slots.resent[this.waitingSlot(sequence)] === 1;
+    return this.words[this.waitingSlot(sequence) + Field.resent] === 1;
   }
 
   isBehindPostponed(sequence: number): boolean {
@@ -159,16 +188,18 @@ export class PendingReplies {
    */
   postpone(sequence: number, bytes: number, needsPages = false): void {
     const slot = this.waitingSlot(sequence);
-    this.slots.needsPages[slot] = Number(needsPages);
+    this.words[slot + Field.needsPages] = Number(needsPages);
     this.countCompleted(slot);
     this.setPostponed(slot, bytes);
     if (this.isBehindPostponed(sequence)) return;
     const end = this.firstPostponed === NONE ? this.tail : this.firstPostponed;
     this.firstPostponed = sequence;
     for (let s = (sequence + 1) & SEQUENCE_MASK; s !== end; s = (s + 1) & SEQUENCE_MASK) {
-      const behind = s & (this.slots.capacity - 1);
-      if (this.slots.state[behind] !== EARLY || this.slots.commandBytes[behind] === 0) continue;
-      const bytes = (this.slots.earlyEnd[behind] as number) - (this.slots.earlyStart[behind] as number);
+      const behind = this.slotOf(s);
+      if (this.words[behind + Field.state] !== EARLY || this.words[behind + Field.commandBytes] === 0)
+        continue;
+      const bytes =
+        (this.words[behind + Field.earlyEnd] as number) - (this.words[behind + Field.earlyStart] as number);
       this.earlyBytes -= bytes;
       this.setPostponed(behind, bytes);
     }
@@ -178,55 +209,55 @@ export class PendingReplies {
   get postponedBytes(): number {
     return this.firstPostponed === NONE
       ? 0
-      : (this.slots.earlyEnd[this.firstPostponed & (this.slots.capacity - 1)] as number);
+      : (this.words[this.slotOf(this.firstPostponed) + Field.earlyEnd] as number);
   }
 
   /** Whether the first postponed read has to be divided into pages. */
   get postponedNeedsPages(): boolean {
-    return this.slots.needsPages[this.firstPostponed & (this.slots.capacity - 1)] === 1;
+    return this.words[this.slotOf(this.firstPostponed) + Field.needsPages] === 1;
   }
 
   /** Resends the first postponed read. */
   resendNext(resender: CommandResender): void {
-    const { slots, resendBuffer, firstPostponed: sequence } = this;
-    const slot = sequence & (slots.capacity - 1);
-    assert(sequence !== NONE && slots.state[slot] === POSTPONED, 'no read is postponed');
-    slots.state[slot] = WAITING;
-    slots.resent[slot] = 1;
+    const { resendBuffer, firstPostponed: sequence } = this;
+    const slot = this.slotOf(sequence);
+    assert(sequence !== NONE && this.words[slot + Field.state] === POSTPONED, 'no read is postponed');
+    this.words[slot + Field.state] = WAITING;
+    this.words[slot + Field.resent] = 1;
     this.pendingCount++;
-    this.pendingValues += slots.values[slot] as number;
+    this.pendingValues += this.words[slot + Field.values] as number;
     this.postponedCount--;
-    this.droppedBytes -= slots.earlyEnd[slot] as number;
+    this.droppedBytes -= this.words[slot + Field.earlyEnd] as number;
     this.firstPostponed = this.postponedCount === 0 ? NONE : this.postponedBehind(this.firstPostponed);
-    const start = resendBuffer.offsetOf(slots.commandAt[slot] as number);
-    const end = start + (slots.commandBytes[slot] as number);
-    resender.resend(sequence, slots.keySlot[slot] as number, resendBuffer.bytes, start, end);
+    const start = resendBuffer.offsetOf(this.doubles[(slot + Field.commandAt) >> 1] as number);
+    const end = start + (this.words[slot + Field.commandBytes] as number);
+    resender.resend(sequence, this.words[slot + Field.keySlot] as number, resendBuffer.bytes, start, end);
   }
 
   commandIndexOf(sequence: number): number {
-    return this.slots.commandIndex[this.waitingSlot(sequence)] as number;
+    return this.words[this.waitingSlot(sequence) + Field.commandIndex] as number;
   }
 
   versionOf(sequence: number): RespVersion {
-    return versionIn(this.slots.form[this.waitingSlot(sequence)] as number);
+    return versionIn(this.words[this.waitingSlot(sequence) + Field.form] as number);
   }
 
   /** Whether the client has turned off this reply with CLIENT REPLY. */
   isMuted(sequence: number): boolean {
-    return isMuted(this.slots.form[this.waitingSlot(sequence)] as number);
+    return isMuted(this.words[this.waitingSlot(sequence) + Field.form] as number);
   }
 
   /** The number of keys in the command. */
   keysOf(sequence: number): number {
-    return this.slots.keys[this.waitingSlot(sequence)] as number;
+    return this.words[this.waitingSlot(sequence) + Field.keys] as number;
   }
 
   startOf(sequence: number): number {
-    return this.slots.startMs[this.waitingSlot(sequence)] as number;
+    return this.doubles[(this.waitingSlot(sequence) + Field.startMs) >> 1] as number;
   }
 
   setStart(sequence: number, startMs: number): void {
-    this.slots.startMs[this.waitingSlot(sequence)] = startMs;
+    this.doubles[(this.waitingSlot(sequence) + Field.startMs) >> 1] = startMs;
   }
 
   isFirst(sequence: number): boolean {
@@ -242,16 +273,16 @@ export class PendingReplies {
   /** Returns the writer for the reply to a command that isn't first. */
   beginEarlyReply(sequence: number): ByteWriter {
     const slot = this.waitingSlot(sequence);
-    this.slots.earlyStart[slot] = this.early.length;
+    this.words[slot + Field.earlyStart] = this.early.length;
     return this.early;
   }
 
   endEarlyReply(sequence: number): void {
     const slot = this.waitingSlot(sequence);
-    const bytes = this.early.length - (this.slots.earlyStart[slot] as number);
-    this.slots.earlyEnd[slot] = this.early.length;
+    const bytes = this.early.length - (this.words[slot + Field.earlyStart] as number);
+    this.words[slot + Field.earlyEnd] = this.early.length;
     this.countCompleted(slot);
-    this.slots.state[slot] = EARLY;
+    this.words[slot + Field.state] = EARLY;
     this.earlyBytes += bytes;
   }
 
@@ -260,8 +291,8 @@ export class PendingReplies {
    * afterward. All messages that arrive while a command is waiting share one slot.
    */
   beginPush(): ByteWriter {
-    const last = (this.tail - 1) & (this.slots.capacity - 1);
-    if (this.endsWithPush && this.count > 0 && this.slots.earlyEnd[last] === this.early.length)
+    const last = this.slotOf(this.tail - 1);
+    if (this.endsWithPush && this.count > 0 && this.words[last + Field.earlyEnd] === this.early.length)
       return this.early;
     const sequence = this.push(0, 2, 0, 0, 0);
     this.beginEarlyReply(sequence);
@@ -271,9 +302,9 @@ export class PendingReplies {
   }
 
   endPush(): void {
-    const last = (this.tail - 1) & (this.slots.capacity - 1);
-    this.earlyBytes += this.early.length - (this.slots.earlyEnd[last] as number);
-    this.slots.earlyEnd[last] = this.early.length;
+    const last = this.slotOf(this.tail - 1);
+    this.earlyBytes += this.early.length - (this.words[last + Field.earlyEnd] as number);
+    this.words[last + Field.earlyEnd] = this.early.length;
   }
 
   /**
@@ -281,10 +312,9 @@ export class PendingReplies {
    * that is waiting for a result, or `end` if none is waiting.
    */
   nextWaiting(sequence: number, end: number): number {
-    const { slots } = this;
     const isBehind = this.distanceFromHead(sequence) > this.distanceFromHead(end);
     let next = isBehind ? this.head : sequence & SEQUENCE_MASK;
-    while (next !== end && slots.state[next & (slots.capacity - 1)] !== WAITING) {
+    while (next !== end && this.words[this.slotOf(next) + Field.state] !== WAITING) {
       next = (next + 1) & SEQUENCE_MASK;
     }
     return next;
@@ -293,10 +323,10 @@ export class PendingReplies {
   /** Moves the early replies whose turn has come to `out`. Calls `onMoved` after each one. */
   moveReadyInto(out: ByteWriter, onMoved: ((sequence: number) => void) | null = null): void {
     while (this.head !== this.tail) {
-      const slot = this.head & (this.slots.capacity - 1);
-      if (this.slots.state[slot] !== EARLY) break;
-      const start = this.slots.earlyStart[slot] as number;
-      const end = this.slots.earlyEnd[slot] as number;
+      const slot = this.slotOf(this.head);
+      if (this.words[slot + Field.state] !== EARLY) break;
+      const start = this.words[slot + Field.earlyStart] as number;
+      const end = this.words[slot + Field.earlyEnd] as number;
       out.bytes(this.early.buffer, start, end);
       onMoved?.(this.head);
       this.earlyBytes -= end - start;
@@ -311,31 +341,32 @@ export class PendingReplies {
 
   private countCompleted(slot: number): void {
     this.pendingCount--;
-    this.pendingValues -= this.slots.values[slot] as number;
+    this.pendingValues -= this.words[slot + Field.values] as number;
   }
 
   private setPostponed(slot: number, replyBytes: number): void {
-    this.slots.state[slot] = POSTPONED;
-    this.slots.earlyEnd[slot] = Math.min(replyBytes, 2 ** 32 - 1);
+    this.words[slot + Field.state] = POSTPONED;
+    this.words[slot + Field.earlyEnd] = Math.min(replyBytes, 2 ** 32 - 1);
     this.postponedCount++;
-    this.droppedBytes += this.slots.earlyEnd[slot];
+    this.droppedBytes += this.words[slot + Field.earlyEnd] as number;
   }
 
   private postponedBehind(sequence: number): number {
     let s = sequence;
     do s = (s + 1) & SEQUENCE_MASK;
-    while (this.slots.state[s & (this.slots.capacity - 1)] !== POSTPONED);
+    while (this.words[this.slotOf(s) + Field.state] !== POSTPONED);
     return s;
   }
 
   private dropFirst(): void {
-    const slot = this.head & (this.slots.capacity - 1);
-    const resendBytes = this.slots.commandBytes[slot] as number;
-    if (resendBytes > 0) this.resendBuffer.dropBefore((this.slots.commandAt[slot] as number) + resendBytes);
-    this.slots.state[slot] = 0;
-    this.commandBytes -= this.slots.bytes[slot] as number;
+    const slot = this.slotOf(this.head);
+    const resendBytes = this.words[slot + Field.commandBytes] as number;
+    if (resendBytes > 0)
+      this.resendBuffer.dropBefore((this.doubles[(slot + Field.commandAt) >> 1] as number) + resendBytes);
+    this.words[slot + Field.state] = 0;
+    this.commandBytes -= this.words[slot + Field.bytes] as number;
     this.head = (this.head + 1) & SEQUENCE_MASK;
-    if (this.head === this.tail && this.slots.capacity > CAPACITY_KEPT_MAX) this.resize(CAPACITY_INITIAL);
+    if (this.head === this.tail && this.capacity > CAPACITY_KEPT_MAX) this.resize(CAPACITY_INITIAL);
   }
 
   /**
@@ -343,12 +374,22 @@ export class PendingReplies {
    * failure.
    */
   private waitingSlot(sequence: number): number {
-    if (((sequence - this.head) & SEQUENCE_MASK) >= this.count) {
-      assert(false, `sequence ${sequence} is not within ${this.head}..${this.tail}`);
-    }
-    const slot = sequence & (this.slots.capacity - 1);
-    if (this.slots.state[slot] !== WAITING) assert(false, `sequence ${sequence} already has its result`);
+    const slot = this.slotOf(sequence);
+    if (this.distanceFromHead(sequence) >= this.count || this.words[slot + Field.state] !== WAITING)
+      this.failNotWaiting(sequence);
     return slot;
+  }
+
+  private failNotWaiting(sequence: number): never {
+    assert(
+      this.distanceFromHead(sequence) < this.count,
+      `sequence ${sequence} is not within ${this.head}..${this.tail}`,
+    );
+    assert(false, `sequence ${sequence} already has its result`);
+  }
+
+  private slotOf(sequence: number): number {
+    return (sequence & (this.capacity - 1)) * SLOT_WORDS;
   }
 
   private trimEarly(): void {
@@ -365,79 +406,25 @@ export class PendingReplies {
   private compact(): void {
     const fresh = new ByteWriter(this.earlyBytes * 2);
     for (let s = this.head; s !== this.tail; s = (s + 1) & SEQUENCE_MASK) {
-      const slot = s & (this.slots.capacity - 1);
-      if (this.slots.state[slot] !== EARLY) continue;
-      const start = this.slots.earlyStart[slot] as number;
-      this.slots.earlyStart[slot] = fresh.length;
-      fresh.bytes(this.early.buffer, start, this.slots.earlyEnd[slot] as number);
-      this.slots.earlyEnd[slot] = fresh.length;
+      const slot = this.slotOf(s);
+      if (this.words[slot + Field.state] !== EARLY) continue;
+      const start = this.words[slot + Field.earlyStart] as number;
+      this.words[slot + Field.earlyStart] = fresh.length;
+      fresh.bytes(this.early.buffer, start, this.words[slot + Field.earlyEnd] as number);
+      this.words[slot + Field.earlyEnd] = fresh.length;
     }
     this.early = fresh;
   }
 
   private resize(capacity: number): void {
-    const old = this.slots;
-    const slots = new Slots(capacity);
+    const words = new Uint32Array(capacity * SLOT_WORDS);
     for (let s = this.head; s !== this.tail; s = (s + 1) & SEQUENCE_MASK) {
-      slots.copy(s & (capacity - 1), old, s & (old.capacity - 1));
+      const slot = this.slotOf(s);
+      words.set(this.words.subarray(slot, slot + SLOT_WORDS), (s & (capacity - 1)) * SLOT_WORDS);
     }
-    this.slots = slots;
-  }
-}
-
-/** Parallel arrays with one element per slot. */
-class Slots {
-  readonly state: Uint8Array;
-  readonly form: Uint8Array;
-  readonly commandIndex: Uint16Array;
-  readonly keys: Uint32Array;
-  readonly bytes: Uint32Array;
-  readonly startMs: Float64Array;
-  readonly earlyStart: Uint32Array;
-  /** Where the early reply ends. For a postponed read, this holds the size of its dropped result instead. */
-  readonly earlyEnd: Uint32Array;
-  /** The number of values that the command reads. */
-  readonly values: Uint32Array;
-  /** The encoded command's position and size in the resend buffer. The size is 0 unless the command is resendable. */
-  readonly commandAt: Float64Array;
-  readonly commandBytes: Uint32Array;
-  readonly keySlot: Uint16Array;
-  /** 1 if the read has been resent. */
-  readonly resent: Uint8Array;
-  readonly needsPages: Uint8Array;
-
-  constructor(readonly capacity: number) {
-    this.state = new Uint8Array(capacity);
-    this.form = new Uint8Array(capacity);
-    this.commandIndex = new Uint16Array(capacity);
-    this.keys = new Uint32Array(capacity);
-    this.bytes = new Uint32Array(capacity);
-    this.startMs = new Float64Array(capacity);
-    this.earlyStart = new Uint32Array(capacity);
-    this.earlyEnd = new Uint32Array(capacity);
-    this.values = new Uint32Array(capacity);
-    this.commandAt = new Float64Array(capacity);
-    this.commandBytes = new Uint32Array(capacity);
-    this.keySlot = new Uint16Array(capacity);
-    this.resent = new Uint8Array(capacity);
-    this.needsPages = new Uint8Array(capacity);
-  }
-
-  copy(to: number, from: Slots, at: number): void {
-    this.state[to] = from.state[at] as number;
-    this.form[to] = from.form[at] as number;
-    this.commandIndex[to] = from.commandIndex[at] as number;
-    this.keys[to] = from.keys[at] as number;
-    this.bytes[to] = from.bytes[at] as number;
-    this.startMs[to] = from.startMs[at] as number;
-    this.earlyStart[to] = from.earlyStart[at] as number;
-    this.earlyEnd[to] = from.earlyEnd[at] as number;
-    this.values[to] = from.values[at] as number;
-    this.commandAt[to] = from.commandAt[at] as number;
-    this.commandBytes[to] = from.commandBytes[at] as number;
-    this.keySlot[to] = from.keySlot[at] as number;
-    this.resent[to] = from.resent[at] as number;
-    this.needsPages[to] = from.needsPages[at] as number;
+    this.capacity = capacity;
+    this.words = words;
+    this.doubles = new Float64Array(words.buffer);
   }
 }
 
