@@ -72,15 +72,12 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
  */
 const BATCH_BYTES_MIN = 64;
 const BATCH_BYTES_RESERVED_MAX = 32 * 1024;
-/** A replica keeps the buffers of a few small batches for its next ones. */
-const SPARE_BATCHES_MAX = 2;
-const SPARE_BATCH_BYTES_MAX = 4 * 1024;
 
 export class ReadBatch {
   readonly commands: ByteWriter;
-  readonly ends: number[];
-  readonly sinks: CommandSink[];
-  readonly tokens: number[];
+  readonly ends: number[] = [];
+  readonly sinks: CommandSink[] = [];
+  readonly tokens: number[] = [];
   /** The read index, once the batch is confirmed. */
   index: LogIndex = 0;
   requestedAtMs: MonoMs = -Infinity;
@@ -113,28 +110,14 @@ export class ReadBatch {
    */
   stampMs = 0;
 
-  /** The batch takes over the buffers of `spare`, which must have been cleared. */
   constructor(
     readonly id: number,
     public source: ReadIndexSource = ReadIndexSource.quorum,
     expectedBytes = 0,
-    spare?: ReadBatch,
   ) {
-    this.commands =
-      spare?.commands ??
-      new ByteWriter(Math.max(BATCH_BYTES_MIN, Math.min(BATCH_BYTES_RESERVED_MAX, expectedBytes)));
-    this.ends = spare?.ends ?? [];
-    this.sinks = spare?.sinks ?? [];
-    this.tokens = spare?.tokens ?? [];
-  }
-
-  clear(): void {
-    this.commands.reset();
-    // Setting the length to 0 would free an array's memory.
-    while (this.ends.pop() !== undefined) {
-      this.sinks.pop();
-      this.tokens.pop();
-    }
+    this.commands = new ByteWriter(
+      Math.max(BATCH_BYTES_MIN, Math.min(BATCH_BYTES_RESERVED_MAX, expectedBytes)),
+    );
   }
 
   get count(): number {
@@ -188,7 +171,6 @@ export class ReadQueue {
   private readonly open: (ReadBatch | null)[] = SOURCES.map(() => null);
   private lastId = 0;
   private lastBatchBytes = 0;
-  private readonly spares: ReadBatch[] = [];
   private readonly requested = new InFlightMap<number, ReadBatch>();
   /** The batches that have a read index, sorted by read index and then by id. */
   private confirmed: ReadBatch[] = [];
@@ -216,23 +198,10 @@ export class ReadQueue {
     source: ReadIndexSource = ReadIndexSource.quorum,
     isWitnessed = false,
   ): void {
-    const batch = (this.open[source] ??= new ReadBatch(
-      this.nextId(),
-      source,
-      2 * this.lastBatchBytes,
-      this.spares.pop(),
-    ));
+    const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source, 2 * this.lastBatchBytes));
     batch.isWitnessed = isWitnessed && (batch.isWitnessed || batch.count === 0);
     batch.add(command, start, end, sink, token);
     this.openReadCount++;
-  }
-
-  /** Takes over a batch whose reads have all been answered. */
-  recycle(batch: ReadBatch): void {
-    if (this.spares.length === SPARE_BATCHES_MAX || batch.commands.buffer.length > SPARE_BATCH_BYTES_MAX)
-      return;
-    batch.clear();
-    this.spares.push(batch);
   }
 
   /** Returns a new, unique id. */
@@ -786,10 +755,9 @@ export class ReadExecutor {
       replica.markDirty();
       return true;
     }
-    const isDone = batch.replied === batch.count;
-    if (isDone) this.reads.recycle(batch);
-    else this.reads.requeue(batch);
-    return isDone;
+    if (batch.replied === batch.count) return true;
+    this.reads.requeue(batch);
+    return false;
   }
 
   /**
