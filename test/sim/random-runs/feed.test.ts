@@ -29,7 +29,7 @@ test('feed readers reconstruct the state across leader, node and membership chan
   for (const [what, seed, faults, swarm] of RUNS) {
     const report = runSimulation({
       seed,
-      steps: 1000,
+      steps: 1400,
       createNode: nodeUnderTest(null),
       faults,
       swarm: { ...swarm, faultsPerSecond: 1.5, shards: 2 },
