@@ -102,7 +102,7 @@ export interface HttpRequest {
 export interface HttpStream {
   /** Returns false if the queue is full, in which case the caller must wait for `onDrain`. */
   write(data: string): boolean;
-  /** `onWritten` is told whether the whole response was written, unless `onClose` comes first. */
+  /** Calls `onWritten` with true if the whole response was written, or false if not, unless `onClose` runs first. */
   end(onWritten?: WriteListener): void;
   /** Closes the connection, so that the client can tell that the response is incomplete. */
   abort(): void;
