@@ -8,6 +8,8 @@
  *
  * Tests with real processes and sockets mostly wait, but are sensitive to CPU delays. The static checks, the other unit
  * tests and the simulator are CPU-bound, so they run concurrently at a low priority.
+ *
+ * With `--all` or `--ci`, QUORATE_TEST_SIM_NODE may name another Node.js executable for the simulator's tests.
  */
 import { spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -63,10 +65,11 @@ async function runStep(name, command, priority) {
   total[code === 0 ? 'passed' : 'failed']++;
 }
 
-async function runTests(options, priority) {
+async function runTests(options, priority, node = process.execPath) {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-test-'));
   const counts = path.join(directory, 'counts.json');
-  const code = await run([...bin('vitest', 'vitest.mjs'), 'run', ...options], priority, {
+  const [, vitest] = bin('vitest', 'vitest.mjs');
+  const code = await run([node, vitest, 'run', ...options], priority, {
     QUORATE_TEST_COUNTS: counts,
     ...(isShort ? { QUORATE_TEST_LENGTH: 'short' } : {}),
     ...(args.includes('--ci') ? { QUORATE_TEST_PART: 'ci' } : {}),
@@ -109,8 +112,9 @@ async function runForeground() {
 async function runBackground() {
   for (const [name, command] of isShort ? checks.slice(0, 1) : checks)
     await runStep(name, command, LOW_PRIORITY);
-  if (picked.length === 0)
-    await runTests(isShort ? projects('quick') : projects('quick', 'sim'), LOW_PRIORITY);
+  if (picked.length > 0) return;
+  await runTests(projects('quick'), LOW_PRIORITY);
+  if (!isShort) await runTests(projects('sim'), LOW_PRIORITY, process.env.QUORATE_TEST_SIM_NODE);
 }
 
 await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs'), '--if-needed']);
