@@ -1,7 +1,7 @@
 /**
  * The most recent delete requests that clients sent to this node, for `quorate explain`
- * (docs/decisions/0050-who-deleted.md). They are kept in a fixed-size ring buffer, so adding a request allocates
- * nothing.
+ * (docs/decisions/0050-who-deleted.md). They are kept in a ring buffer that grows to a fixed size. After that, adding
+ * a request allocates nothing.
  *
  * A request is added when it is admitted, so this class doesn't know whether it actually deleted anything.
  */
@@ -17,12 +17,12 @@ export class RecentDeletions {
   private readonly hashes = new Int32Array(RECENT_DELETIONS_MAX);
   private readonly isForAllKeys = new Uint8Array(RECENT_DELETIONS_MAX);
   private readonly timesMs = new Float64Array(RECENT_DELETIONS_MAX);
-  // These arrays refer to existing strings, so filling them allocates nothing. Storing the `Login` instead would keep
+  // These arrays refer to existing strings, so nothing is copied. Storing the `Login` instead would keep
   // its whole connection in memory.
-  private readonly commands = new Array<string>(RECENT_DELETIONS_MAX).fill('');
-  private readonly users = this.commands.slice();
-  private readonly addresses = this.commands.slice();
-  private readonly protocols = this.commands.slice();
+  private readonly commands: string[] = [];
+  private readonly users: string[] = [];
+  private readonly addresses: string[] = [];
+  private readonly protocols: string[] = [];
   private addedCount = 0;
 
   /** The key is `bytes[start, end)`. */
