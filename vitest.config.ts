@@ -67,6 +67,7 @@ export default defineConfig({
         test: {
           ...IN_THREADS,
           name: 'quick',
+          setupFiles: [...IN_THREADS.setupFiles, 'test/support/runner/free-tables.ts'],
           include: ['test/**/*.test.ts'],
           exclude: [...IO_TESTS, 'test/{sim,integration,structure/breaking}/**', ...EXCLUDED],
           sequence: { groupOrder: 0 },

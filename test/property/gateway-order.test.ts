@@ -231,7 +231,7 @@ function checkOrder(
   const last = new Map<string, number>();
   for (const [at, { key }] of effects.entries()) last.set(key, at);
   const own = effects
-    .map((effect, at) => ({ ...effect, at, number: numberOf(effect.key) }))
+    .map(({ key, isWrite }, at) => ({ key, isWrite, at }))
     .filter(({ key, at, isWrite }) => {
       if (!key.startsWith(`${connection}.`)) return false;
       // Only a read's last execution counts, and only if the read succeeded.
@@ -239,7 +239,8 @@ function checkOrder(
     });
   let newestWrite = -1;
   let newest = -1;
-  for (const { isWrite, number, key } of own) {
+  for (const { isWrite, key } of own) {
+    const number = numberOf(key);
     const late = number < newestWrite || (isWrite && number < newest);
     if (late && replies.get(String(number)) !== 'OUTCOME_UNKNOWN') {
       throw new Error(`${key} took effect behind ${connection}.${Math.max(newestWrite, newest)}`);

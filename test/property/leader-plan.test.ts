@@ -7,6 +7,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Prng, type NodeId } from '../../src/base/index.js';
 import { planLeaders, type PlacedShard, type PlacementNode } from '../../src/topology/index.js';
+import { expectEqual } from '../support/expect-equal.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 
 interface Cluster {
@@ -43,10 +44,13 @@ function leadersAfter({ nodes, shards }: Cluster): NodeId[] {
   const leaving = new Set(nodes.filter(({ role }) => role === 'leaves').map(({ id }) => id));
   return shards.map((shard) => {
     const leader = changes.get(shard.id) ?? shard.nodes[0] ?? 0;
-    expect(shard.nodes).toContain(leader);
-    if (changes.has(shard.id)) expect(leader).not.toBe(shard.nodes[0]);
+    expectEqual(shard.nodes.includes(leader), true, 'the leader has a replica');
+    if (changes.has(shard.id)) expectEqual(leader !== shard.nodes[0], true, 'a change names a new leader');
     if (!leaving.has(leader)) return leader;
-    expect(shard.nodes.every((id) => leaving.has(id))).toBe(true);
+    expectEqual(
+      shard.nodes.every((id) => leaving.has(id)),
+      true,
+    );
     return 0;
   });
 }

@@ -5,6 +5,7 @@
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../src/base/index.js';
+import { expectEqual } from '../support/expect-equal.js';
 import {
   ABSENT,
   fade,
@@ -307,9 +308,9 @@ for (const [name, flavour] of Object.entries(FLAVOURS)) {
       const words = `${JSON.stringify(lines)} ${JSON.stringify(before)}`;
       // Facts about versions are derived from the whole history before any order is tried. They only add constraints.
       const facts = new KeyFacts(lines, bound);
-      expect(isExplained, words).toBe(anyOrder(facts.ops, facts.before, bounds));
-      if (isTrue) expect(isExplained, words).toBe(true);
-      else if (isExplained) expect(anyOrder(lines, before, bounds), words).toBe(true);
+      expectEqual(isExplained, anyOrder(facts.ops, facts.before, bounds), words);
+      if (isTrue) expectEqual(isExplained, true, words);
+      else if (isExplained) expectEqual(anyOrder(lines, before, bounds), true, words);
     }
     // Both verdicts must be common, or the comparison proves little.
     expect(verdicts.linearizable).toBeGreaterThan(100);

@@ -6,6 +6,7 @@
 import { expect, test } from 'vitest';
 import { ByteReader, Prng } from '../../src/base/index.js';
 import { encodeBootstrap, MetaMachine } from '../../src/meta/index.js';
+import { expectEqual } from '../support/expect-equal.js';
 import { makeMetaEntry, makeRegistration, makeState } from '../support/loop/meta.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 
@@ -59,16 +60,16 @@ test('ids are stable, versions grow only on changes, and snapshots lead to the s
           const instance = expected[position] as string;
           if (instance === '') return;
           const id = ids.get(instance) ?? nodeId;
-          expect(nodeId).toBe(id);
+          expectEqual(nodeId, id);
           ids.set(instance, id);
         },
       });
       twin?.apply(index, 1, entry, null);
       expect(machine.state.mapVersion, `seed ${seed}, index ${index}`).toBe(version + changes);
       if (twin !== null) {
-        expect(twin.state).toEqual(machine.state);
-        expect(twin.stateHash()).toBe(machine.stateHash());
-        expect(twin.timestampMs()).toBe(machine.timestampMs());
+        expectEqual(twin.state, machine.state);
+        expectEqual(twin.stateHash(), machine.stateHash());
+        expectEqual(twin.timestampMs(), machine.timestampMs());
       }
       if (twin === null && prng.chance(0.1)) twin = restored(machine);
     }

@@ -14,6 +14,7 @@ import {
   type Relocation,
   type RelocationPlan,
 } from '../../src/topology/index.js';
+import { expectEqual } from '../support/expect-equal.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 
 interface Cluster {
@@ -86,8 +87,8 @@ function carriedOut(shards: readonly PlacedShard[], plan: RelocationPlan): Place
   return shards.map((shard) => {
     const add = byGroup.get(shard.id)?.add ?? [];
     const drop = byGroup.get(shard.id)?.drop ?? [];
-    for (const node of add) expect(shard.nodes).not.toContain(node);
-    for (const node of drop) expect(shard.nodes).toContain(node);
+    for (const node of add) expectEqual(shard.nodes.includes(node), false, 'an added node has a replica');
+    for (const node of drop) expectEqual(shard.nodes.includes(node), true, 'a dropped node has a replica');
     return { id: shard.id, nodes: [...shard.nodes.filter((node) => !drop.includes(node)), ...add] };
   });
 }
@@ -140,11 +141,11 @@ test('every shard gets its replicas, loses none that it needs, and nodes keep to
         expect(after.length).toBeGreaterThanOrEqual(
           Math.min(replicas, Math.max(before.length, kept + takers)),
         );
-        if (kept + takers >= replicas) expect(leaving).toEqual([]);
+        if (kept + takers >= replicas) expectEqual(leaving, []);
         if (leaving.length > 0) expect(plan.problems.join()).toContain(`node ${leaving[0]} is leaving`);
-        for (const id of after) if (!before.includes(id)) expect(roles.get(id)).toBe('takes');
+        for (const id of after) if (!before.includes(id)) expectEqual(roles.get(id), 'takes');
         const lost = before.filter((id) => roles.get(id) === 'keeps' && !after.includes(id));
-        if (before.length <= replicas) expect(lost).toEqual([]);
+        if (before.length <= replicas) expectEqual(lost, []);
       }
       expect(plan.problems.some((text) => text.includes('each shard should have'))).toBe(takers < replicas);
     }),
@@ -166,7 +167,7 @@ test('no replica shares a failure domain if moving it to another node would avoi
           for (const { id: to } of takers) {
             if (staying.includes(to)) continue;
             const exchanged = sharedPairs(byId, [...staying.filter((id) => id !== from), to]);
-            expect(isLess(exchanged, pairs), `${from} for ${to} of ${staying.join()}`).toBe(false);
+            if (isLess(exchanged, pairs)) expect.fail(`${from} for ${to} of ${staying.join()}`);
           }
         }
       }

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../src/base/index.js';
 import { planFirstPlacement } from '../../src/topology/index.js';
+import { expectEqual } from '../support/expect-equal.js';
 import { seedsToPlay } from '../support/runner/run-length.js';
 
 function spread(counts: Iterable<number>): number {
@@ -29,8 +30,8 @@ test('the replica counts and preferred leader counts of any two nodes differ by 
     const size = `${ids.length} nodes, ${shards} shards, ${replicas} replicas`;
     expect(plan).toHaveLength(shards);
     for (const nodes of plan) {
-      expect(nodes).toHaveLength(Math.min(replicas, ids.length));
-      expect(new Set(nodes).size).toBe(nodes.length);
+      expectEqual(nodes.length, Math.min(replicas, ids.length));
+      expectEqual(new Set(nodes).size, nodes.length);
     }
     expect(spread(countsOf(ids, plan.flat()).values()), size).toBeLessThanOrEqual(1);
     const leaders = plan.map((nodes) => nodes[0] as number);
@@ -48,8 +49,8 @@ test('with enough domains no shard has two replicas in one, however uneven they 
       labels: [`rack=${i < domainCount ? i : prng.below(domainCount)}`],
     }));
     for (const placed of planFirstPlacement(nodes, prng.between(1, 60), replicas)) {
-      expect(placed).toHaveLength(replicas);
-      expect(new Set(placed.map((id) => nodes[id - 1]?.labels[0])).size).toBe(replicas);
+      expectEqual(placed.length, replicas);
+      expectEqual(new Set(placed.map((id) => nodes[id - 1]?.labels[0])).size, replicas);
     }
   }
 });

@@ -6,6 +6,7 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { DATABASE_COUNT } from '../../../src/kv/index.js';
+import { expectEqual } from '../../support/expect-equal.js';
 import { call, chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../../unit/kv/kv-driver.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 
@@ -87,9 +88,9 @@ test('databases behave like maps', () => {
       const steps = Array.from({ length: prng.between(1, 4) }, (_, i) => stepOf(prng, model, 10 * turn + i));
       const commands = steps.map(({ command }) => command);
       const expected = steps.map((step) => step.expected);
-      if (prng.chance(0.5)) expect([seed, turn, d.apply(...commands)]).toEqual([seed, turn, expected]);
-      else expect([seed, turn, d.run(cmd.transaction(commands))]).toEqual([seed, turn, expected]);
-      expect(d.kv.itemCount).toBe(model.itemCount);
+      if (prng.chance(0.5)) expectEqual([seed, turn, d.apply(...commands)], [seed, turn, expected]);
+      else expectEqual([seed, turn, d.run(cmd.transaction(commands))], [seed, turn, expected]);
+      expectEqual(d.kv.itemCount, model.itemCount);
       if (prng.chance(0.1)) while (d.kv.maintain(10));
       if (!prng.chance(0.05)) continue;
       const loaded = loadedFrom(chunksOf(d.kv, prng.pick([1, 100, 4096])));

@@ -2,9 +2,10 @@
  * Goal: majorities are computed correctly for single and joint configurations. Method: many random cases are compared
  * with slow, obviously correct models.
  */
-import { expect, test } from 'vitest';
+import { test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { quorumNumber, quorumVote } from '../../../src/raft/configuration.js';
+import { expectEqual } from '../../support/expect-equal.js';
 import { makeConfiguration } from '../../support/raft/builders.js';
 
 const CASES = 20_000;
@@ -51,9 +52,13 @@ test('the quorum decides as a simple model does', () => {
       if (prng.chance(0.8)) numbers.set(id, prng.below(6));
       if (prng.chance(0.7)) votes.set(id, prng.chance(0.6));
     }
-    expect(quorumNumber(configuration, (id) => numbers.get(id) ?? 0)).toBe(
+    expectEqual(
+      quorumNumber(configuration, (id) => numbers.get(id) ?? 0),
       dumbNumber(voters, outgoing, numbers),
     );
-    expect(quorumVote(configuration, (id) => votes.get(id))).toBe(dumbVote(voters, outgoing, votes));
+    expectEqual(
+      quorumVote(configuration, (id) => votes.get(id)),
+      dumbVote(voters, outgoing, votes),
+    );
   }
 });

@@ -44,12 +44,13 @@ export class ChaosChecks {
       if (raft === null) continue;
       const before = this.commits.get(replica);
       if (before?.raft === raft) {
-        this.demand(
-          'monotonic commit and term',
-          raft.commit >= before.commit,
-          `commit of ${raft.id} fell from ${before.commit} to ${raft.commit}`,
-        );
-        this.demand('monotonic commit and term', raft.term >= before.term, `term of ${raft.id} fell`);
+        // This runs after every step, so the messages are built only on failure.
+        if (!(raft.commit >= before.commit))
+          this.fail(
+            'monotonic commit and term',
+            `commit of ${raft.id} fell from ${before.commit} to ${raft.commit}`,
+          );
+        if (!(raft.term >= before.term)) this.fail('monotonic commit and term', `term of ${raft.id} fell`);
       }
       const isSame = before?.raft === raft;
       if (!isSame || raft.commit > before.commit)
@@ -65,19 +66,19 @@ export class ChaosChecks {
     for (const { raft } of this.cluster.replicas.values()) {
       if (raft === null || raft.leaseUntilMs <= nowMs) continue;
       this.counts.leased++;
-      this.demand(
-        'a lessor knows all that is committed',
-        raft.commit === this.committedMax,
-        `replica ${raft.id} holds a lease at ${raft.commit}, ${this.committedMax} is committed`,
-      );
+      if (raft.commit !== this.committedMax)
+        this.fail(
+          'a lessor knows all that is committed',
+          `replica ${raft.id} holds a lease at ${raft.commit}, ${this.committedMax} is committed`,
+        );
     }
   }
 
   /** A quiesced replica doesn't tick, so it neither retransmits nor detects failures. */
   private checkSleeper(raft: Raft): void {
-    const isIdle = raft.leader !== 0 && raft.commit === raft.lastIndex;
+    if (raft.leader !== 0 && raft.commit === raft.lastIndex) return;
     const what = `${raft.role} ${raft.id} sleeps under ${raft.leader} at commit ${raft.commit} of ${raft.lastIndex}`;
-    this.demand('who sleeps has nothing to do', isIdle, what);
+    this.fail('who sleeps has nothing to do', what);
   }
 
   /** Requires these replicas to form all needed majorities in at least one configuration that may have been active. */
@@ -96,7 +97,7 @@ export class ChaosChecks {
       texts.push(`(${ones.join(' ')}) of (${voters.join(' ')})`);
       if (outgoing.length > 0) texts.push(`and (${olds.join(' ')}) of (${outgoing.join(' ')})`);
     }
-    this.demand(rule, false, `${what} ${texts.join(' ')}`);
+    this.fail(rule, `${what} ${texts.join(' ')}`);
   }
 
   /** A new leader's votes, including its own, must be durable on every majority that it needs. */
@@ -205,7 +206,7 @@ export class ChaosChecks {
     this.inForce.get(replica)?.push(replica.live.configuration);
     const known = this.committed[entry.index - 1];
     if (known) {
-      const same = known.term === entry.term && known.data.join() === entry.data.join();
+      const same = known.term === entry.term && Buffer.compare(known.data, entry.data) === 0;
       const applied = `applied ${entry.index}@${entry.term}, elsewhere it is of term ${known.term}`;
       this.demand('state machine safety', same, applied);
       return false;
@@ -218,7 +219,11 @@ export class ChaosChecks {
   }
 
   demand(rule: string, holds: boolean, what: string): void {
-    if (!holds) throw new RaftViolation(rule, `seed ${this.seed}: ${rule}: ${what}`);
+    if (!holds) this.fail(rule, what);
+  }
+
+  private fail(rule: string, what: string): never {
+    throw new RaftViolation(rule, `seed ${this.seed}: ${rule}: ${what}`);
   }
 }
 

@@ -18,6 +18,9 @@ import type { Plugin } from 'vitest/config';
  */
 const DIRECTORY_PREFIX = path.resolve('dist', '.building-tests-');
 
+/** A setup file imports this module, and must get the same instance as the tests. Vite's ids use forward slashes. */
+const TABLE_MEMORY = path.resolve('test/support/table-memory.ts').replaceAll(path.sep, '/');
+
 /** Gives each module the `import.meta` of its source file. */
 const ownImportMeta: EsbuildPlugin = {
   name: 'own-import-meta',
@@ -70,13 +73,14 @@ export function bundledTests(): Plugin {
       vitest.config.reporters.push({
         onTestRunStart(specifications) {
           files = specifications.filter((each) => each.project === project).map(({ moduleId }) => moduleId);
+          files = [...files, TABLE_MEMORY];
         },
       });
     },
     async load(id) {
       if (!files.includes(id)) return null;
       const bundled = (await (bundles ??= bundle(files))).get(id);
-      return bundled === undefined ? null : `import ${JSON.stringify(bundled)};`;
+      return bundled === undefined ? null : `export * from ${JSON.stringify(bundled)};`;
     },
   };
 }

@@ -3,6 +3,8 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import ts from 'typescript';
 
+const PARSING = { languageVersion: ts.ScriptTarget.ES2023, jsDocParsingMode: ts.JSDocParsingMode.ParseNone };
+
 /**
  * The modules that the file loads with `import` or `export … from`, and with dynamic `import()` if `withLater` is set.
  */
@@ -10,7 +12,7 @@ function loadedBy(file: string, withLater: boolean): string[] {
   const text = readFileSync(file, 'utf8');
   const later = withLater ? [...text.matchAll(/\bimport\(\s*['"]([^'"]+)/g)] : [];
   const names = later.map(([, name]) => name ?? '');
-  for (const statement of ts.createSourceFile(file, text, ts.ScriptTarget.ES2023).statements) {
+  for (const statement of ts.createSourceFile(file, text, PARSING).statements) {
     const isImport =
       ts.isImportDeclaration(statement) &&
       statement.importClause?.phaseModifier !== ts.SyntaxKind.TypeKeyword;

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
+import { expectEqual } from '../../support/expect-equal.js';
 import { call, chunksOf, cmd, KvDriver, loadedFrom, restOf } from './kv-driver.js';
 
 const MIB = 1024 * 1024;
@@ -13,7 +14,7 @@ test('E152 appending a byte to a large value does not read the whole value', () 
   d.run(cmd.set('k', value));
   const hash = d.kv.stateHash();
   // If each append read the whole value, this would take minutes.
-  for (let i = 1; i <= 20_000; i++) expect(d.run(cmd.append('k', 'x'))).toBe(BigInt(32 * MIB + i));
+  for (let i = 1; i <= 20_000; i++) expectEqual(d.run(cmd.append('k', 'x')), BigInt(32 * MIB + i));
   expect(d.kv.stateHash()).not.toBe(hash);
   expect(loadedFrom(chunksOf(d.kv), LIMITS).stateHash()).toBe(d.kv.stateHash());
 });
@@ -54,7 +55,7 @@ test('E152 setting bits of a large value costs no pass over it either, except fo
   const d = new KvDriver(LIMITS);
   d.run(cmd.set('k', new Uint8Array(32 * MIB)));
   const snapshot = d.kv.snapshot();
-  for (let i = 0; i < 20_000; i++) expect(d.run(call('setbit', 'k', i * 13_000, 1))).toBe(0n);
+  for (let i = 0; i < 20_000; i++) expectEqual(d.run(call('setbit', 'k', i * 13_000, 1)), 0n);
   expect(d.read(call('bitcount', 'k'))).toBe(20_000n);
   const before = loadedFrom(restOf(snapshot, MIB), LIMITS);
   const copy = new KvDriver(LIMITS);

@@ -237,7 +237,7 @@ export class KvDriver {
 
   /** A read outside the log, at the leader's clock (default: the driver's). */
   read(command: Uint8Array, nowMs = this.nowMs): Shown | 'needs_time' {
-    const out = new ByteWriter();
+    const out = new ByteWriter(64);
     out.u8(99);
     if (this.kv.read(command, 0, command.length, nowMs, out) === 'needs_time') {
       if (out.length !== 1) throw new Error('needs_time wrote something');

@@ -332,8 +332,9 @@ function lastOf(group: GroupModel): number {
 const descriptions = new WeakMap<Entry, string>();
 
 function describeEntry(entry: Entry): string {
-  const text =
-    descriptions.get(entry) ?? `${entry.index}/${entry.term}:${entry.data.length}:${crc32(entry.data)}`;
+  const known = descriptions.get(entry);
+  if (known !== undefined) return known;
+  const text = `${entry.index}/${entry.term}:${entry.data.length}:${crc32(entry.data)}`;
   descriptions.set(entry, text);
   return text;
 }

@@ -19,7 +19,7 @@ const NO_NATIVE = 'needs the optional package lz4-napi';
 
 function sample(prng: Prng, bytes: number): Uint8Array {
   const letters = prng.pick([1, 2, 16, 256]);
-  return Uint8Array.from({ length: bytes }, () => prng.below(letters));
+  return new Uint8Array(bytes).map(() => prng.below(letters));
 }
 
 describe('LZ4', () => {

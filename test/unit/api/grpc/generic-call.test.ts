@@ -19,6 +19,8 @@ import {
 } from '../../../../src/codec/cache/index.js';
 import { formatDouble } from '../../../../src/kv/encoding/result.js';
 import * as kv from '../../../../src/kv/index.js';
+import { expectEqual } from '../../../support/expect-equal.js';
+import { freeAllTables } from '../../../support/table-memory.js';
 import { KvGateway } from '../resp/kv-gateway.js';
 import { loadRecordings, words } from '../resp/recordings.js';
 import { multibulk, RespHarness } from '../resp/resp-harness.js';
@@ -166,7 +168,7 @@ describe('every command with keys', () => {
         const expected = askAtOnce(reference, client, line);
         if (/^select$/i.test(line[0] ?? '') && expected === '+OK\r\n') database = Number(line[1]);
         if (commandOf(line) === undefined) beside.ask(besideClient, multibulk(...line));
-        else expect([line, call(harness, line, { database, withReason: false })]).toEqual([line, expected]);
+        else expectEqual([line, call(harness, line, { database, withReason: false })], [line, expected]);
       }
       expect(harness.gateway.stateHash(1)).toBe(reference.gateway.stateHash(1));
     }
@@ -210,6 +212,7 @@ describe('every command with keys', () => {
           },
         );
         expect([line, denials[0], denials[3]]).toEqual([line, true, true]);
+        freeAllTables();
       }
     }
   });

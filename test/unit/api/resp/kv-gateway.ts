@@ -22,13 +22,10 @@ import { Gateway, type GatewayDeps } from '../../../../src/gateway/gateway.js';
 import type { GatewayClient, Pop, Request, ShardRange } from '../../../../src/gateway/index.js';
 import type { ShardDispatcher } from '../../../../src/gateway/request.js';
 import {
-  appendCommand,
-  beginEntry,
   createKv,
   LONG_RESULT_BYTES,
   type StreamOpener,
   encodeSetOwnership,
-  finishEntry,
   isWriteOp,
   putFailed,
   SLICED_RESULT_BYTES_MAX,
@@ -43,7 +40,7 @@ import { WaitQueues, type LeaderReplica } from '../../../../src/gateway/blocking
 import { WaiterBus } from '../../../../src/gateway/blocking/waiter-messages.js';
 import { Waiters } from '../../../../src/gateway/blocking/waiters.js';
 import type { Clock, Timers } from '../../../../src/ports/index.js';
-import { hashWithoutLinks } from '../../kv/kv-driver.js';
+import { encodeEntry, hashWithoutLinks } from '../../kv/kv-driver.js';
 import { DirectTransactions } from '../../../support/direct-transactions.js';
 import type { FakeBus } from './fake-bus.js';
 
@@ -263,7 +260,8 @@ export class KvGateway implements ShardDispatcher {
 
   private resultOf(shard: number, command: Uint8Array): Uint8Array {
     const failure = shard < 0 ? NO_MAP : this.failing.get(shard);
-    const out = new ByteWriter();
+    // V8 allocates up to 64 bytes on its own heap, which is much faster.
+    const out = new ByteWriter(64);
     if (failure) putFailed(out, failure.reason, failure.message, 0);
     else this.run(shard, command, out);
     return out.take();
@@ -364,13 +362,9 @@ export class KvGateway implements ShardDispatcher {
     const kv = this.machines[shard - 1] as Kv;
     kv.onPublished = (...published) =>
       this.messageListeners.forEach((listener) => listener(shard, ...published));
-    const entry = new ByteWriter();
-    beginEntry(entry);
     const isWrite = isWriteOp(command[0] as number);
-    if (isWrite) appendCommand(entry, command, 0, command.length);
-    finishEntry(entry, this.nowMs, isWrite ? 1 : 0);
     const index = ((this.indexes[shard - 1] as number) += 1);
-    kv.apply(index, 1, entry.take(), {
+    kv.apply(index, 1, encodeEntry(this.nowMs, isWrite ? [command] : []), {
       onResult: (_position, bytes, start, end) => out.bytes(bytes, start, end),
     });
     this.feeds[shard - 1]?.afterSlice();

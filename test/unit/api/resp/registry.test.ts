@@ -22,10 +22,12 @@ import {
   type KvOptions,
 } from '../../../../src/kv/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../../src/kv/rules/shard-rules.js';
+import { freeAllTables } from '../../../support/table-memory.js';
 import { scriptOf, scriptRunner } from '../../../support/script-engine.js';
 import {
   chunksOf,
   cmd,
+  encodeEntry,
   hashWithoutLinks,
   KvDriver,
   loadedFrom,
@@ -73,11 +75,17 @@ const shards: KvDriver[] = [];
 
 afterEach(() => {
   for (const { kv } of shards.splice(0)) kv.close();
+  freeAllTables();
 });
+
+/** Each example's setup as a log entry, which is applied to many shards. */
+const setupEntries = new WeakMap<Example['setup'], Uint8Array>();
 
 function shardFor({ setup }: Example, options: Partial<KvOptions> = {}): KvDriver {
   const shard = new KvDriver({ ...OPTIONS, ...options }, NOW_MS);
-  shard.apply(...setup.map(requestOf));
+  const entry = setupEntries.get(setup) ?? encodeEntry(NOW_MS, setup.map(requestOf));
+  setupEntries.set(setup, entry);
+  shard.applyEntry(entry);
   shards.push(shard);
   return shard;
 }

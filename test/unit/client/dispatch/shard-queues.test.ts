@@ -5,6 +5,7 @@ import { Consistency, OperationKind } from '../../../../src/codec/cache/index.js
 import type { ClientOperation } from '../../../../src/client/connections/operation.js';
 import { NO_INDEX } from '../../../../src/client/dispatch/operation-table.js';
 import { ShardQueues, type ShardQueue } from '../../../../src/client/dispatch/shard-queues.js';
+import { expectEqual } from '../../../support/expect-equal.js';
 
 type Kind = 'get' | 'set' | 'transaction' | 'clear' | 'scan';
 
@@ -465,7 +466,7 @@ class RandomRun {
     const { queues } = this.client;
     if (queues.sentOn(stream, inFlight.id) !== inFlight.pendingIndex) throw new Error('a result for nobody');
     if (mayReject && this.prng.chance(0.3)) {
-      expect(this.client.reject(inFlight.pendingIndex)).toBeNull();
+      expectEqual(this.client.reject(inFlight.pendingIndex), null);
       return;
     }
     this.apply(inFlight);
@@ -476,7 +477,7 @@ class RandomRun {
   private lose(stream: string, wire: InFlight[]): void {
     for (const inFlight of wire.splice(0)) {
       this.stray.push(inFlight);
-      expect(this.client.queues.onLost(inFlight.pendingIndex, stream, 'gone')).toBe(true);
+      expectEqual(this.client.queues.onLost(inFlight.pendingIndex, stream, 'gone'), true);
     }
   }
 }

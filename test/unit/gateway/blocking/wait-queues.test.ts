@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
-import { ByteWriter, encodeUtf8 } from '../../../../src/base/index.js';
+import { ByteWriter } from '../../../../src/base/index.js';
 import { WaiterBus } from '../../../../src/gateway/blocking/waiter-messages.js';
 import { Waiter, Waiters } from '../../../../src/gateway/blocking/waiters.js';
 import { BusTopic } from '../../../../src/bus/cluster-bus.js';
@@ -35,7 +35,7 @@ function setUp() {
       onWaiterLost: () => update.push(`${name} lost`),
     };
     const w = new ByteWriter();
-    for (const word of [key, 'list', '']) putValue(w, encodeUtf8(word));
+    for (const word of [key, 'list', '']) putValue(w, Buffer.from(word));
     waiter ??= new Waiter(holder, 1, 0, 1);
     waiters.park(waiter, w.view());
     settle();

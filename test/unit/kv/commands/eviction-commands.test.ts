@@ -251,8 +251,9 @@ describe('the most memory that a command may add', () => {
       const bound = growthIn(command) ?? { bytes: 0, items: 0 };
       const [charge, items] = [kv.charge, kv.itemCount];
       kv.apply(i, 1, encodeEntry(NOW_MS + i, [command]), null);
-      expect(kv.charge - charge).toBeLessThanOrEqual(bound.bytes);
-      expect(kv.itemCount - items).toBeLessThanOrEqual(bound.items);
+      const added = { bytes: kv.charge - charge, items: kv.itemCount - items };
+      const fits = added.bytes <= bound.bytes && added.items <= bound.items;
+      if (!fits) expect.fail(`command ${i}: ${JSON.stringify({ added, bound })}`);
     }
   });
 });

@@ -6,6 +6,8 @@ import { Item } from '../../../../src/kv/table/item.js';
 import { SEGMENT_BYTES, SegmentArenas, SHARED_ARENAS } from '../../../../src/kv/table/arenas.js';
 import { KvSnapshotLoader, KvSnapshotSource } from '../../../../src/kv/state/snapshot.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
+import { freeClosedTables } from '../../../support/table-memory.js';
+import { expectEqual } from '../../../support/expect-equal.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom, restOf } from '../kv-driver.js';
 import { ignoreReusedMemory } from '../../../support/table-memory.js';
 
@@ -51,7 +53,7 @@ test.each([1, 48, 49, 700, 5000, 20_000])('a loaded table of %i items remains us
     state.draft.setKey(key, 0, key.length);
     state.draft.setValue(key, 0, key.length);
     state.draft.expiryMs = i % 5 === 0 ? 1 + i : 0;
-    expect(state.find(key, 0, key.length, 0)).toBe(false);
+    expectEqual(state.find(key, 0, key.length, 0), false);
     state.putDraft();
   };
   for (let i = 0; i < count; i++) put(i);
@@ -72,7 +74,7 @@ test.each([1, 48, 49, 700, 5000, 20_000])('a loaded table of %i items remains us
   const item = new Item();
   for (let i = 0; i < count; i++) {
     const key = Buffer.from(`key-${i}`);
-    expect(table.find(state.hash(key, 0, key.length), key, 0, key.length, item)).toBe(true);
+    expectEqual(table.find(state.hash(key, 0, key.length), key, 0, key.length, item), true);
     if (i % 2 === 0) table.remove(item);
   }
   table.check();
@@ -162,6 +164,7 @@ test('a missing, repeated, truncated or changed chunk is rejected, and the state
     const changed = first.slice();
     changed[at] = (changed[at] as number) ^ 4;
     expect(load(chunks.map((chunk) => (chunk === first ? changed : chunk)))).toThrow();
+    freeClosedTables();
   }
   expect(target.kv.stateHash()).toBe(before);
   expect(target.read(cmd.get('mine'))).toBe('$stays');

@@ -2,7 +2,6 @@
  * A cross-shard request must behave exactly as it does in a single shard, whatever happens to the shards between its
  * steps.
  */
-import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
 
 import { ByteReader, ByteWriter, NO_PLACEMENTS, Prng } from '../../../../src/base/index.js';
@@ -17,6 +16,8 @@ import {
   type Kv,
 } from '../../../../src/kv/index.js';
 import { slotRanges } from '../../../../src/topology/index.js';
+import { expectEqual } from '../../../support/expect-equal.js';
+import { freeClosedTables } from '../../../support/table-memory.js';
 import { DirectTransactions } from '../../../support/direct-transactions.js';
 import { seedsToPlay } from '../../../support/runner/run-length.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
@@ -35,6 +36,9 @@ class Shard {
   leader: Kv;
   private follower: Kv;
   private index = 0;
+  private readonly out = new ByteWriter();
+  /** The state hash at the follower's last reload, or '' if it has applied a write since. */
+  private reloadedHash = '';
 
   constructor(range: { firstSlot: number; lastSlot: number }) {
     this.leader = createKv({ ...OPTIONS, ...range, sliceSteps: 300 });
@@ -42,8 +46,10 @@ class Shard {
   }
 
   run(request: Uint8Array, nowMs: number): Uint8Array {
-    const out = new ByteWriter();
+    const { out } = this;
+    out.reset();
     const isWrite = isWriteOp(request[0] as number);
+    if (isWrite) this.reloadedHash = '';
     const entry = encodeEntry(nowMs, isWrite ? [request] : []);
     this.leader.apply(++this.index, 1, entry, {
       onResult: (_, bytes, start, end) => out.bytes(bytes, start, end),
@@ -54,11 +60,15 @@ class Shard {
     if (!isWrite)
       for (let status = this.leader.read(request, 0, request.length, nowMs, out); status !== 'done';)
         status = this.leader.continueRead();
-    return out.view();
+    return out.take();
   }
 
   reloadFollower(): void {
+    const hash = this.leader.stateHash();
+    if (hash === this.reloadedHash) return;
+    this.reloadedHash = hash;
     this.follower.close();
+    freeClosedTables();
     this.follower = loadedFrom(chunksOf(this.leader), OPTIONS);
   }
 
@@ -137,8 +147,7 @@ class Clusters {
   readonly compare = (request: Uint8Array, what: string): void => {
     const actual = shown(this.across.run(request, NO_PLACEMENTS));
     const expected = shown(this.single.run(request, this.nowMs));
-    // Calling `expect` costs more than running most requests.
-    if (!isDeepStrictEqual(actual, expected)) expect(actual, what).toEqual(expected);
+    expectEqual(actual, expected, what);
   };
 
   close(): void {

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import { TermRuns } from '../../../../src/raft/log.js';
+import { expectEqual } from '../../../support/expect-equal.js';
 
 /** The log of follower (f) in figure 7 of the Raft paper, after a truncation point. */
 function makeRuns(): TermRuns {
@@ -35,7 +36,7 @@ test('compaction keeps the term of the new truncation point, at every index', ()
     const runs = makeRuns();
     runs.compactTo(index);
     expect(runs.baseTerm).toBe(before.termAt(index));
-    for (let i = index; i <= 21; i++) expect(runs.termAt(i)).toBe(before.termAt(i));
+    for (let i = index; i <= 21; i++) expectEqual(runs.termAt(i), before.termAt(i));
     runs.append(21, 7);
     expect([runs.termAt(21), runs.lastIndex]).toEqual([7, 21]);
   }
@@ -81,7 +82,7 @@ test('runs return the same results as a plain list of terms', () => {
         base = prng.between(base, last);
         runs.compactTo(base);
       }
-      for (let i = base; i <= list.length; i++) expect(runs.termAt(i)).toBe(list[i] ?? 0);
+      for (let i = base; i <= list.length; i++) expectEqual(runs.termAt(i), list[i] ?? 0);
     }
   }
 });
