@@ -1,15 +1,15 @@
 /** Runs "Common commands" and "Undo a FLUSHALL" from docs/operations/backups.md against real processes, and kills a restore. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
 
 import type { TargetListing } from '../../../src/operations/backup.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
   Sandbox,
-  startCluster,
   until,
+  untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 
@@ -30,8 +30,11 @@ function recipeLines(heading: string): string[] {
 }
 
 async function singleNode(name: string, shards: number): Promise<ServerNode> {
-  const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path(name)])) as [ServerNode];
-  await startCluster(sandbox, [node], shards, ['--replicas', '1']);
+  const flags = ['--data', sandbox.path(name), '--single', '--shards', String(shards)];
+  const [node] = (await createNodes(sandbox, 1, flags)) as [ServerNode];
+  node.start();
+  onTestFinished(async () => void (await node.kill()));
+  await untilReady(node, 'the node is ready');
   return node;
 }
 

@@ -14,6 +14,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const USAGE = 2;
 const REJECTED = 3;
@@ -31,7 +32,7 @@ describe('quorate config', () => {
   let clients: RespClient[] = [];
 
   const config = (node: number, ...words: string[]): Promise<Finished> =>
-    sandbox.run('config', ...words, '--endpoint', (nodes[node] as ServerNode).grpc, '--timeout', '20s');
+    runInProcess('config', ...words, '--endpoint', (nodes[node] as ServerNode).grpc, '--timeout', '20s');
   const rowOf = async (node: number, name: string): Promise<Row> =>
     JSON.parse((await config(node, 'get', name, '--json')).out) as Row;
   const policyOf = async (client: RespClient): Promise<string> =>

@@ -14,6 +14,7 @@ import {
   type Finished,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 let sandbox: Sandbox;
 let nodes: ServerNode[];
@@ -27,6 +28,9 @@ afterAll(() => sandbox.close());
 
 const first = (): ServerNode => nodes[0] as ServerNode;
 const quorate = (words: string): Promise<Finished> =>
+  runInProcess(...words.split(' '), '--endpoint', first().grpc);
+/** Runs the built program, which writes its files in the sandbox. */
+const program = (words: string): Promise<Finished> =>
   sandbox.run(...words.split(' '), '--endpoint', first().grpc);
 
 async function clientOf(node: ServerNode): Promise<RespClient> {
@@ -122,12 +126,12 @@ it("Q4 a client's commands are traced on a node other than the one that received
 it('profiles are files written by V8, and none is overwritten', async () => {
   const read = (file: string): object => JSON.parse(readFileSync(sandbox.path(file), 'utf8')) as object;
   await Promise.all([
-    quorate('debug profile 2 --cpu 200ms --out cpu'),
-    quorate('debug profile 3 --heap 200ms --out heap'),
+    program('debug profile 2 --cpu 200ms --out cpu'),
+    program('debug profile 3 --heap 200ms --out heap'),
   ]);
   expect(read('cpu')).toHaveProperty('nodes.0.callFrame.functionName', '(root)');
   expect(read('heap')).toHaveProperty('head.callFrame.functionName', '(root)');
-  expect((await quorate('debug profile 2 --out cpu')).err).toContain(
+  expect((await program('debug profile 2 --out cpu')).err).toContain(
     "cpu can't be written: it already exists",
   );
   expect(existsSync(sandbox.path('cpu'))).toBe(true);
@@ -135,7 +139,7 @@ it('profiles are files written by V8, and none is overwritten', async () => {
 
 it('a support bundle covers all nodes, or the remaining ones without a majority', async () => {
   const bundle = async (file: string, timeout: string): Promise<Map<string, string>> => {
-    expect((await quorate(`support-bundle --timeout ${timeout} --out ${file}`)).code).toBe(0);
+    expect((await program(`support-bundle --timeout ${timeout} --out ${file}`)).code).toBe(0);
     expect(statSync(sandbox.path(file)).mode & 0o777).toBe(0o600);
     const files = new Map<string, string>();
     for await (const entry of extract().end(gunzipSync(readFileSync(sandbox.path(file)))))

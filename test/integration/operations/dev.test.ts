@@ -7,6 +7,7 @@ import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { nodePorts, isAlive, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import { skipWithout } from '../../support/platforms/features.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 interface DevJson {
   readonly nodes: readonly {
@@ -43,9 +44,9 @@ function devJson(directory = 'dev'): DevJson {
 }
 
 describe('quorate dev', () => {
-  it('becomes ready, serves through every node, survives a restart, and shuts down gracefully', async () => {
-    const words = ['dev', '--data', 'dev', '--shards', '16', ...bases];
-    const first = sandbox.start(words);
+  it('E153 becomes ready, serves through every node, shuts down gracefully, and restarts, even with all ports changed', async () => {
+    const words = ['dev', '--data', 'dev', '--shards', '16'];
+    const first = sandbox.start([...words, ...bases]);
     await first.untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
     const { nodes } = devJson();
     expect(nodes.map((node) => node.id)).toEqual([1, 2, 3]);
@@ -67,32 +68,16 @@ describe('quorate dev', () => {
     expect(nodes.filter((node) => isAlive(node.pid))).toEqual([]);
     expect(existsSync(sandbox.path('dev', 'dev.json'))).toBe(false);
 
-    const second = sandbox.start(words);
-    await second.untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
-    const client = await RespClient.connect(devJson().nodes[2]?.resp ?? '');
-    for (const id of [1, 2, 3]) expect(await client.call('GET', `from:${id}`)).toBe('kept');
-    client.close();
-    await second.kill('SIGTERM');
-  });
-
-  it('E153 restarts with all ports changed', async () => {
-    const words = ['dev', '--data', 'dev', '--shards', '4'];
-    const first = sandbox.start([...words, ...bases]);
-    await first.untilPrinted('quorate: ready, 3 nodes, 4 shards\n');
-    const client = await RespClient.connect(devJson().nodes[0]?.resp ?? '');
-    expect(await client.call('SET', 'key', 'kept')).toBe('OK');
-    client.close();
-    await first.kill('SIGINT');
-
-    const second = sandbox.start([...words, ...(await baseFlags())]);
-    await second.untilPrinted('quorate: ready, 3 nodes, 4 shards\n');
-    const { nodes } = devJson();
-    for (const { resp } of nodes) {
-      const later = await RespClient.connect(resp);
-      expect(await later.call('GET', 'key')).toBe('kept');
-      later.close();
+    for (const flags of [bases, await baseFlags()]) {
+      const later = sandbox.start([...words, ...flags]);
+      await later.untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
+      for (const { resp } of devJson().nodes) {
+        const client = await RespClient.connect(resp);
+        for (const id of [1, 2, 3]) expect(await client.call('GET', `from:${id}`)).toBe('kept');
+        client.close();
+      }
+      await later.kill('SIGTERM');
     }
-    await second.kill('SIGINT');
   });
 
   it('E159 reports a dead node and keeps the others running, and its children exit when it is killed', async () => {
@@ -177,7 +162,7 @@ describe('a server', () => {
     ];
     const server = sandbox.start(['server', '--data', 'a', '--single', '--shards', '1', ...flags]);
     await until(
-      async () => (await sandbox.run('node', 'show', '--endpoint', grpc)).code === 0,
+      async () => (await runInProcess('node', 'show', '--endpoint', grpc)).code === 0,
       'the node answers',
     );
 
@@ -206,7 +191,7 @@ describe('a server', () => {
     ];
     const server = sandbox.start(['server', '--data', 'a', '--single', '--shards', '1', ...flags]);
     await until(
-      async () => (await sandbox.run('node', 'show', '--endpoint', `127.0.0.1:${ports?.grpc}`)).code === 0,
+      async () => (await runInProcess('node', 'show', '--endpoint', `127.0.0.1:${ports?.grpc}`)).code === 0,
       'the node answers',
     );
     await server.kill('SIGTERM');

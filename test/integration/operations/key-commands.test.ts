@@ -116,9 +116,12 @@ describe('get, set and del', () => {
 
   it('E300 the program waits for a full pipe before it exits, unless the reader leaves', async () => {
     const toFullPipe = '(head -c 65536 /dev/zero; "$@") | ';
-    const { out: help } = await inShell(`${toFullPipe}(sleep 2; tail -c +65537)`, 'get --help');
-    expect(help).toContain('--raw');
-    expect(await inShell(`${toFullPipe}sleep 2`, 'get --help')).toMatchObject({ code: 0, err: '' });
+    const [read, left] = await Promise.all([
+      inShell(`${toFullPipe}(sleep 2; tail -c +65537)`, 'get --help'),
+      inShell(`${toFullPipe}sleep 2`, 'get --help'),
+    ]);
+    expect(read.out).toContain('--raw');
+    expect(left).toMatchObject({ code: 0, err: '' });
   });
 
   it.each([

@@ -11,6 +11,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 /** The test runs many commands in sequence. */
 const RUN_MS_MAX = 240_000;
@@ -51,7 +52,7 @@ it(
     const { nodeId } = JSON.parse(recovered.out) as { nodeId: number };
 
     last.start();
-    const ask = (...words: string[]) => sandbox.run(...words, '--endpoint', last.grpc, '--json');
+    const ask = (...words: string[]) => runInProcess(...words, '--endpoint', last.grpc, '--json');
     await until(async () => (await ask('shard', 'list')).code === 0, 'a coordinator answers');
     const { replicas } = JSON.parse((await ask('shard', 'show', '1')).out) as Replicas;
     const own = replicas.find(({ node }) => node === nodeId);

@@ -5,8 +5,9 @@
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
 import { Cluster, Redis } from 'ioredis';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
@@ -40,7 +41,7 @@ beforeAll(async () => {
     settings: { limits: { valueBytesMax: VALUE_BYTES_MAX, grpcMessageBytesMax: 5 * 2 ** 20 } },
   });
   bulk = new BulkClient(await cluster.connect({ deadline: '60s' }));
-  clients.push((quorate = new Redis(cluster.redisUrl)));
+  quorate = new Redis(cluster.redisUrl);
 });
 afterEach(async () => {
   await run('promote --force --yes');
@@ -53,9 +54,10 @@ afterEach(async () => {
       ),
     'the cluster is already writable',
   );
+  for (const client of clients.splice(0)) client.disconnect();
 });
 afterAll(async () => {
-  for (const client of clients) client.disconnect();
+  quorate.disconnect();
   await sandbox.close();
   await cluster.close();
 });
@@ -69,11 +71,15 @@ const wordsOf = (line: string): string[] => [
 ];
 const { monoMs, sleep } = ttyOfProcess();
 
+/** Makes a follower report and retry every 250 ms instead of every 2 s. The documented steps use the real clock. */
+const FAST_CLOCK = { monoMs: () => 8 * monoMs(), sleep: (ms: number) => sleep(Math.min(ms, 250)) };
+
 /** Runs the command in this process. */
 function start(line: string): { notes: string[]; ended: Promise<RanCommand> } {
   const notes: string[] = [];
   const deps = { connect, printError: (note: string) => void notes.push(note) };
-  const ended = runCommand(wordsOf(line), control, { monoMs, sleep }, deps).then((ran) => ({
+  const clock = line.includes('--follow') ? FAST_CLOCK : { monoMs, sleep };
+  const ended = runCommand(wordsOf(line), control, clock, deps).then((ran) => ({
     ...ran,
     err: notes.join('\n'),
   }));
@@ -88,7 +94,7 @@ async function startRedis(...settings: string[]): Promise<{ port: number; url: s
   mkdirSync(directory);
   const words = `--port ${port} --cluster-port ${busPort} --bind 127.0.0.1 --dir ${directory} --repl-diskless-sync-delay 0`;
   const server = new Running(spawn(PROGRAM, [...words.split(' '), '--save', '', ...settings], AS_SERVER));
-  sandbox.alsoKill(server.pid);
+  onTestFinished(async () => void (await server.kill()));
   await server.untilPrinted('Ready to accept connections');
   const redis = new Redis(port, '127.0.0.1');
   clients.push(redis);
@@ -127,11 +133,11 @@ async function keysOfRedis(redis: Redis, databases = [0, 1, 2]): Promise<Record<
 }
 
 async function untilEqual(expected: Record<string, string>): Promise<void> {
-  const textOf = (keys: object): string => JSON.stringify(Object.entries(keys).sort());
-  await until(async () => textOf(await keysOfCluster(bulk)) === textOf(expected), 'the copy is equal').catch(
-    () => undefined,
+  const isEqual = async (): Promise<boolean> => isDeepStrictEqual(await keysOfCluster(bulk), expected);
+  // After a timeout, `expect` shows the difference.
+  await until(isEqual, 'the copy is equal').catch(async () =>
+    expect(await keysOfCluster(bulk)).toEqual(expected),
   );
-  expect(await keysOfCluster(bulk)).toEqual(expected);
 }
 
 const fill = (redis: Redis, count: number, prefix = 'k'): Promise<unknown> =>

@@ -18,6 +18,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 import { ARTIFACTS, installInNewProject, IS_RELEASE_TEST } from '../../../scripts/release/artifacts.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const NODES = 3;
 /** The first port of each kind that README.md names, and the flag that moves it. */
@@ -124,7 +125,7 @@ async function type(shell: Running, commands: string): Promise<void> {
 }
 
 async function showsFourNodes(): Promise<boolean> {
-  const { code, out } = await sandbox.run('status', '--json');
+  const { code, out } = await runInProcess('status', '--json', '--endpoint', withOwnPorts('127.0.0.1:7600'));
   const { nodes } = (code === 0 ? JSON.parse(out) : { nodes: [] }) as {
     nodes: { state: string; alive: boolean }[];
   };

@@ -5,13 +5,12 @@
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
   Sandbox,
-  startCluster,
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
@@ -23,6 +22,7 @@ import {
   writeArchive,
   type RecordedReplies,
 } from '../../releases/release-archive.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const RESTORE = ['restore', 'backup', '--key-file', 'backup.key', '--yes'];
 
@@ -50,10 +50,19 @@ async function freezeThisBuild(sandbox: Sandbox): Promise<string> {
   }
 }
 
-async function startEmptyNode(sandbox: Sandbox, directory: string): Promise<ServerNode> {
-  const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path(directory)])) as [ServerNode];
-  await startCluster(sandbox, [node], 1, ['--replicas', '1']);
+/** Starts a node that runs until the test ends. */
+async function startNode(sandbox: Sandbox, directory: string, ...flags: string[]): Promise<ServerNode> {
+  const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path(directory), ...flags])) as [
+    ServerNode,
+  ];
+  node.start();
+  onTestFinished(async () => void (await node.kill()));
+  await untilReady(node, 'the node is ready');
   return node;
+}
+
+function startEmptyNode(sandbox: Sandbox, directory: string): Promise<ServerNode> {
+  return startNode(sandbox, directory, '--single', '--shards', '1');
 }
 
 function recordedIn(sandbox: Sandbox, name: string): RecordedReplies {
@@ -70,8 +79,8 @@ async function expectReplies(node: ServerNode, recorded: RecordedReplies): Promi
 
 async function expectRecordedData(sandbox: Sandbox, node: ServerNode, name: string): Promise<void> {
   await expectReplies(node, recordedIn(sandbox, name));
-  expect((await sandbox.run('rules', 'list', '--endpoint', node.grpc)).out).toContain('limited:');
-  expect((await sandbox.run('place', 'list', '--endpoint', node.grpc)).out).toContain('placed:');
+  expect((await runInProcess('rules', 'list', '--endpoint', node.grpc)).out).toContain('limited:');
+  expect((await runInProcess('place', 'list', '--endpoint', node.grpc)).out).toContain('placed:');
 }
 
 async function expectImport(sandbox: Sandbox, node: ServerNode): Promise<void> {
@@ -103,9 +112,7 @@ describe.each([
   const sandbox = extracted(locate);
 
   it('a node starts from its data directory', async () => {
-    const [node] = (await createNodes(sandbox, 1, ['--data', sandbox.path('data')])) as [ServerNode];
-    node.start();
-    await untilReady(node, 'the node is ready');
+    const node = await startNode(sandbox, 'data');
     await expectRecordedData(sandbox, node, 'data.json');
   });
 

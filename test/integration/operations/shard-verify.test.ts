@@ -14,6 +14,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const SHARDS = 4;
 
@@ -26,11 +27,10 @@ interface Verified {
 }
 
 async function verify(
-  sandbox: Sandbox,
   node: ServerNode,
   ...words: string[]
 ): Promise<{ code: number | null; reply: Verified }> {
-  const { code, out, err } = await sandbox.run(
+  const { code, out, err } = await runInProcess(
     'shard',
     'verify',
     '--endpoint',
@@ -42,25 +42,27 @@ async function verify(
   return { code, reply: JSON.parse(out) as Verified };
 }
 
+let sandbox: Sandbox;
+let nodes: ServerNode[] = [];
+
+beforeAll(async () => {
+  sandbox = new Sandbox();
+  nodes = await createNodes(sandbox, 3);
+  await startCluster(sandbox, nodes, SHARDS);
+});
+afterAll(() => sandbox.close());
+
 describe('shard verify', () => {
-  let sandbox: Sandbox;
-  let nodes: ServerNode[] = [];
-
-  beforeAll(async () => {
-    sandbox = new Sandbox();
-    nodes = await createNodes(sandbox, 3);
-    await startCluster(sandbox, nodes, SHARDS);
-  });
-  afterAll(() => sandbox.close());
-
   it('finds all replicas equal while clients write', async () => {
     const client = await RespClient.connect((nodes[0] as ServerNode).resp);
-    for (let n = 0; n < 300; n++) await client.call('SET', `k${n}`, `value ${n}`, 'EX', '1000');
+    await Promise.all(
+      Array.from({ length: 300 }, (_, n) => client.call('SET', `k${n}`, `value ${n}`, 'EX', '1000')),
+    );
     let writing = true;
     const writer = (async () => {
       for (let n = 0; writing; n++) await client.call('INCRBYFLOAT', `f${n % 50}`, '0.1');
     })();
-    const { code, reply } = await verify(sandbox, nodes[1] as ServerNode);
+    const { code, reply } = await verify(nodes[1] as ServerNode);
     writing = false;
     await writer;
     client.close();
@@ -74,7 +76,7 @@ describe('shard verify', () => {
 
   it('shard checkpoint: every replica of every shard writes a checkpoint, and nothing is written for an unknown shard', async () => {
     const words = ['shard', 'checkpoint', '--endpoint', (nodes[2] as ServerNode).grpc, '--json'];
-    const { code, out, err } = await sandbox.run(...words, 'all');
+    const { code, out, err } = await runInProcess(...words, 'all');
     expect([code, err]).toEqual([0, '']);
     const reply = JSON.parse(out) as { shards: { replicas: { outcome: string; bytes: number }[] }[] };
     expect(reply.shards).toHaveLength(SHARDS);
@@ -82,7 +84,7 @@ describe('shard verify', () => {
       expect(replicas.map(({ outcome }) => outcome)).toEqual(['written', 'written', 'written']);
       for (const { bytes } of replicas) expect(bytes).toBeGreaterThan(500);
     }
-    const unknown = await sandbox.run(...words, '9');
+    const unknown = await runInProcess(...words, '9');
     const { error } = JSON.parse(unknown.out) as { error: { code: string; message: string } };
     expect([unknown.code, unknown.err, error.code, error.message]).toEqual([
       2,
@@ -94,7 +96,7 @@ describe('shard verify', () => {
 
   it('E143 reports unreachable replicas, and exits with 5 when no difference was found', async () => {
     await (nodes[2] as ServerNode).kill();
-    const { code, reply } = await verify(sandbox, nodes[0] as ServerNode, '1', '--timeout', '20s');
+    const { code, reply } = await verify(nodes[0] as ServerNode, '1', '--timeout', '20s');
     expect([code, reply.equal]).toEqual([5, false]);
     const verdicts = reply.shards[0]?.replicas.map(({ verdict }) => verdict).sort();
     expect(verdicts).toEqual(['equal', 'equal', 'unreachable']);
@@ -110,16 +112,6 @@ const canFake = fakeTime !== undefined;
 describe.skipIf(!canFake)(
   `a process whose clock is an hour ahead${canFake ? '' : ': no faketime here'}`,
   () => {
-    let sandbox: Sandbox;
-    let nodes: ServerNode[] = [];
-
-    beforeAll(async () => {
-      sandbox = new Sandbox();
-      nodes = await createNodes(sandbox, 3);
-      await startCluster(sandbox, nodes, SHARDS);
-    });
-    afterAll(() => sandbox.close());
-
     it('E106 E88 leads no shard, keys live as long as they should, and replicas stay equal', async () => {
       const [honest, , ahead] = nodes as [ServerNode, ServerNode, ServerNode];
       await ahead.kill('SIGTERM');
@@ -132,7 +124,7 @@ describe.skipIf(!canFake)(
       const client = await RespClient.connect(honest.resp);
       for (let n = 0; n < 40; n++) await client.call('SET', `k${n}`, 'v', 'PX', '600000');
       const leading = async (): Promise<number> => {
-        const { out } = await sandbox.run('node', 'show', '--endpoint', ahead.grpc, '--json');
+        const { out } = await runInProcess('node', 'show', '--endpoint', ahead.grpc, '--json');
         const { replicas } = JSON.parse(out) as { replicas: { group: number; role: string }[] };
         return replicas.filter(({ group, role }) => group !== 0 && role === 'leader').length;
       };
@@ -143,7 +135,7 @@ describe.skipIf(!canFake)(
         expect(left).toBeLessThanOrEqual(601_000);
       }
       client.close();
-      const { code } = await verify(sandbox, honest);
+      const { code } = await verify(honest);
       expect(code).toBe(0);
     });
   },

@@ -21,6 +21,7 @@ import {
   until,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const SHARDS = 4;
 const COUNTS = 20;
@@ -34,16 +35,16 @@ afterEach(async () => {
 });
 
 async function run(...words: readonly string[]): Promise<string> {
-  const { code, out, err } = await sandbox.run(...words);
+  const { code, out, err } = await runInProcess(...words);
   expect(`${code} ${err}`).toMatch(/^0 /);
   return out;
 }
 
 /** Creates a CA, a server certificate for 127.0.0.1 and a client certificate in a directory. */
 async function makeCertificates(directory: string): Promise<void> {
-  await run('cert', 'ca', '--dir', directory);
-  await run('cert', 'node', '127.0.0.1', '--dir', directory);
-  await run('cert', 'client', 'alice', '--dir', directory);
+  await run('cert', 'ca', '--dir', sandbox.path(directory));
+  await run('cert', 'node', '127.0.0.1', '--dir', sandbox.path(directory));
+  await run('cert', 'client', 'alice', '--dir', sandbox.path(directory));
 }
 
 /** The TLS flags for the files in this directory of the sandbox. */
@@ -99,7 +100,9 @@ async function restartEach(
     await untilCounted(counters);
     expect((await node.kill('SIGTERM')).code).toBe(0);
     node.start(node.wrap, flags);
+    for (const counter of counters) counter.isSlow = true;
     await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'all are ready');
+    for (const counter of counters) counter.isSlow = false;
   }
 }
 
@@ -115,7 +118,7 @@ it('E177 real clients use every port with TLS, and clients without TLS get an er
   ]);
   if (node === undefined) throw new Error('no node was made');
   node.start();
-  await until(() => node.log().includes('"listening"'), 'it listens');
+  await until(() => isReady(node), 'it is ready');
   const file = (name: string): string => sandbox.path('certs', name);
   const text = (name: string): string => readFileSync(file(name), 'utf8');
   const tls = { ca: text('ca.crt'), cert: text('client.alice.crt'), key: text('client.alice.key') };

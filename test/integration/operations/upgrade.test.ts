@@ -4,6 +4,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
@@ -18,18 +19,22 @@ import {
   type Finished,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const SHARDS = 4;
 const COUNTERS = 8;
 const START_MS_MAX = 120_000;
 const READY_MS_MAX = 60_000;
 const DEADLINE = '40s';
+/** The pause between a counter's increments while the test only waits for a process to start. */
+const STARTING_PAUSE_MS = 200;
 const CURRENT = KNOWN_VERSIONS.max;
 
 let sandbox: Sandbox;
 let newer = '';
 let nodes: ServerNode[] = [];
 let cache: CacheClient;
+let isStarting = false;
 
 beforeAll(async () => {
   sandbox = new Sandbox();
@@ -52,6 +57,7 @@ interface Counter {
 
 async function count(counter: Counter, isOver: () => boolean): Promise<void> {
   while (!isOver()) {
+    if (isStarting) await sleep(STARTING_PAUSE_MS);
     try {
       await cache.increment(counter.key);
       counter.acknowledged++;
@@ -63,14 +69,16 @@ async function count(counter: Counter, isOver: () => boolean): Promise<void> {
 }
 
 function upgrade(...words: string[]): Promise<Finished> {
-  return sandbox.run('upgrade', ...words, '--endpoint', (nodes[2] as ServerNode).grpc);
+  return runInProcess('upgrade', ...words, '--endpoint', (nodes[2] as ServerNode).grpc);
 }
 
 async function restartWith(node: ServerNode, program: string): Promise<void> {
   await node.kill('SIGTERM');
   node.program = program;
   node.start();
+  isStarting = true;
   await until(() => isReady(node), `node ${node.number} is ready`, READY_MS_MAX);
+  isStarting = false;
 }
 
 /** Starts an older build that must refuse to start, and returns its output. */
@@ -137,7 +145,7 @@ it(
       expect(sum).toBeGreaterThanOrEqual(acknowledged);
       expect(sum).toBeLessThanOrEqual(acknowledged + unknown);
     }
-    expect(await sandbox.run('shard', 'verify', '--endpoint', first.grpc)).toMatchObject({ code: 0 });
+    expect(await runInProcess('shard', 'verify', '--endpoint', first.grpc)).toMatchObject({ code: 0 });
 
     // The older build is rejected by the data directory, by the node's own record, and by the cluster that it tries to
     // join.

@@ -12,8 +12,16 @@ import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
+import {
+  authorizationOf,
+  createChannelCredentials,
+  createGrpcControlClient,
+  loadClientCertificates,
+} from '../../../src/adapters/control/index.js';
+import { ttyOfProcess } from '../../../src/cli/index.js';
 import { connect, type ConnectOptions } from '../../../src/sdk.js';
 import { TestAuthority } from '../../support/certificates.js';
+import { runCommand } from '../../support/clients/command-line.js';
 import {
   createNodes,
   hasTool,
@@ -39,8 +47,22 @@ const sdk = (options: Partial<ConnectOptions>) =>
   connect({ endpoints: [node.grpc], tls: { ca: authority.cert }, deadline: '30s', ...options });
 const url = (): string => `rediss://shop:${SHOP}@${node.resp}`;
 
+/** Runs a command in this process, which is much faster than starting the program. */
 async function admin(line: string): Promise<string> {
-  const { code, out, err } = await anonymous(`${line} --user admin --password-file admin`);
+  const login = { user: 'admin', password: ADMIN };
+  const credentials = createChannelCredentials(loadClientCertificates({ ca: authority.cert }));
+  const control = createGrpcControlClient(() => ({ credentials, isOptional: false }), authorizationOf(login));
+  const words = [...line.split(' '), '--endpoint', node.grpc].map((word, i, all) =>
+    all[i - 1]?.endsWith('-file') ? sandbox.path(word) : word,
+  );
+  const { monoMs, sleep } = ttyOfProcess();
+  const { code, out, err } = await runCommand(
+    words,
+    control,
+    { monoMs, sleep },
+    { connect: () => sdk(login) },
+  );
+  control.close();
   expect(`${code} ${err}`).toBe('0 ');
   return out;
 }

@@ -3,12 +3,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 /** The pause between a client's increments, which limits the load on the machine. */
 const THINK_MS = 4;
+const SLOW_THINK_MS = 50;
 
 /** Increments sequentially from 1, and stops at the first reply that isn't the next number. */
 export class Counter {
   count = 0;
   worstMs = 0;
   wrong: string | null = null;
+  /** Reduces the load, for when a test only waits for a process to start. */
+  isSlow = false;
   private isStopped = false;
   private readonly finished: Promise<void>;
 
@@ -28,7 +31,7 @@ export class Counter {
       this.worstMs = Math.max(this.worstMs, performance.now() - sinceMs);
       if (reply === this.count + 1) this.count++;
       else this.wrong = `${JSON.stringify(reply)} after ${this.count}`;
-      await sleep(THINK_MS);
+      await sleep(this.isSlow ? SLOW_THINK_MS : THINK_MS);
     }
   }
 }

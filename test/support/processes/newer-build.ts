@@ -1,14 +1,26 @@
-/** Simulates a newer build with a copy of the current build that also supports a synthetic next cluster version. */
+/**
+ * Simulates a newer build with a copy of the current build that also supports a synthetic next cluster version. It edits
+ * the bundled program, which starts several times faster than the separate modules that `makeEditedBuild` uses.
+ */
+import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
-import { makeEditedBuild } from '../../../chaos/processes/edited-build.js';
 
 export const NEXT_VERSION = KNOWN_VERSIONS.max + 1;
 
+const VERSION_MAX = /KNOWN_VERSIONS = \{\s*min: \w+,\s*max: \w+/;
+
 /** Creates the build in `directory`, and returns the script to run. */
 export function makeNewerBuild(directory: string): string {
-  return makeEditedBuild(directory, {
-    file: 'base/cluster-version.js',
-    from: `CLUSTER_VERSION_MAX = ${KNOWN_VERSIONS.max};`,
-    to: `CLUSTER_VERSION_MAX = ${NEXT_VERSION};`,
-  });
+  const bin = path.join(directory, 'dist', 'bin');
+  cpSync('dist/bin', bin, { recursive: true });
+  cpSync('package.json', path.join(directory, 'package.json'));
+  for (const name of ['proto', 'node_modules']) symlinkSync(path.resolve(name), path.join(directory, name));
+  const files = readdirSync(bin, { recursive: true, encoding: 'utf8' })
+    .map((name) => path.join(bin, name))
+    .filter((file) => /\.c?js$/.test(file) && VERSION_MAX.test(readFileSync(file, 'utf8')));
+  if (files.length === 0) throw new Error(`no file in dist/bin matches ${VERSION_MAX}`);
+  for (const file of files) writeFileSync(file, readFileSync(file, 'utf8').replace(VERSION_MAX, '$& + 1'));
+  return path.join(bin, 'quorate.js');
 }

@@ -44,7 +44,7 @@ export const NIGHTLY_ONLY: readonly string[] = [
   // Browser: http/console-smoke.
   'http/console',
   'chaos/timeline',
-  // Draining and removing nodes: sim/moves, and operations/operations.
+  // Draining and removing nodes: sim/moves, operations/operations and operations/readme.
   'operations/administration',
   // Rolling restarts: sim/nodes/rolling-restart, and operations/upgrade.
   'operations/rolling-restart',

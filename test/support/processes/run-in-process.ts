@@ -1,0 +1,19 @@
+/**
+ * Runs a CLI command against real nodes without starting the program, which takes far longer than most commands do. Use
+ * it for setup and polling. It supports neither TLS nor logins, and paths are relative to the repository.
+ */
+import { createGrpcControlClient } from '../../../src/adapters/control/index.js';
+import { ttyOfProcess } from '../../../src/cli/index.js';
+import { runCommand, type RanCommand } from '../clients/command-line.js';
+
+export function runInProcess(...words: string[]): Promise<RanCommand> {
+  const control = createGrpcControlClient();
+  const { monoMs, sleep } = ttyOfProcess();
+  return runCommand(words, control, { monoMs, sleep }, { readPage }).finally(() => control.close());
+}
+
+function readPage(address: string, page: string): Promise<string | null> {
+  return fetch(`http://${address}${page}`, { headers: { connection: 'close' } })
+    .then((reply) => (reply.ok ? reply.text() : null))
+    .catch(() => null);
+}
