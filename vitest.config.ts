@@ -48,7 +48,7 @@ const IN_THREADS = {
 const IN_PROCESSES = {
   pool: 'forks',
   exclude: EXCLUDED,
-  setupFiles: [SEED_PROPERTIES],
+  setupFiles: IN_THREADS.setupFiles,
   maxWorkers: 2,
   testTimeout: 240_000,
   hookTimeout: 240_000,

@@ -19,6 +19,8 @@ import type { QueueFindings } from './verdict/check-queues.js';
 
 export interface ChaosOptions {
   readonly nodes: number;
+  /** The initial number of shards, if it isn't the default. */
+  readonly shards?: number;
   readonly seconds: number;
   /**
    * The run continues past `seconds` until it reaches these counts, for up to half as long again, or two minutes if
@@ -29,6 +31,8 @@ export interface ChaosOptions {
     readonly faultsOfEachKind?: number;
     readonly acknowledged?: number;
   };
+  /** Clients pause this much longer between requests while the run waits for its last faults to end. */
+  readonly healingPauseMs?: number;
   readonly seed: number;
   readonly faults: readonly FaultName[];
   readonly workloads: readonly WorkloadName[];

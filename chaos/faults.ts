@@ -419,7 +419,7 @@ export class Nemesis {
 
   /**
    * Restarts all nodes in turn, alongside any other faults. Each restarts as soon as the fault limit allows. Counts as
-   * one fault per node.
+   * one fault per node, so no further node restarts once healing has begun.
    */
   private async rollingRestart(): Promise<void> {
     if (this.isRolling) return;
@@ -427,6 +427,7 @@ export class Nemesis {
     try {
       for (let place = 1; place <= this.cluster.size; place++) {
         while (!this.canInjectFault(place)) await sleep(100);
+        if (this.isHealing) return;
         await this.injectFault('rolling', place);
       }
     } finally {

@@ -10,6 +10,7 @@ import type { ChaosOptions } from './evidence.js';
 
 export const HELP = `npm run chaos -- [options]
   --nodes N        number of nodes in the cluster (default 5)
+  --shards N       initial number of shards (default 16)
   --minutes N      how long to inject faults (default 5)
   --seed N         random seed (default: random, and printed); timing still varies between runs
   --faults LIST    ${FAULTS.join(',')} (default: all; loss requires root and nft), or none
@@ -62,6 +63,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   return {
     options: {
       nodes: parseInteger(values.nodes, 3, 9, 'nodes'),
+      ...(values.shards === undefined ? {} : { shards: parseInteger(values.shards, 2, 64, 'shards') }),
       seconds: 60 * numberOf(values.minutes, 0.1, 600, 'minutes'),
       seed: values.seed === undefined ? drawSeed() : parseInteger(values.seed, 0, 2 ** 32 - 1, 'seed'),
       faults,
@@ -81,6 +83,7 @@ function parse(args: readonly string[]) {
       args: [...args],
       options: {
         nodes: { type: 'string', default: '5' },
+        shards: { type: 'string' },
         minutes: { type: 'string', default: '5' },
         seed: { type: 'string' },
         faults: { type: 'string' },
@@ -103,6 +106,7 @@ export function repeatLine(options: CommandLine['options'], command = 'npm run c
   return (
     `${command} --nodes ${nodes} --minutes ${seconds / 60} --seed ${seed} ` +
     `--faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}` +
+    (options.shards === undefined ? '' : ` --shards ${options.shards}`) +
     (evicts ? ' --evict' : '') +
     (options.hasTier === true ? ' --tier' : '') +
     (options.isSecure === true ? ' --secure' : '') +

@@ -96,6 +96,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     options.nodes,
     note,
     serversFor(sandbox, options, access),
+    options.shards,
   );
   if (options.evicts) await cluster.configure('eviction.policy', 'lfu');
   if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);
@@ -166,6 +167,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const nemesis = new Nemesis(cluster, ranges, prng.stream('faults'), options.faults, nowMs);
   await injectFaults(nemesis, context.history, options, prng.stream('times'), nowMs);
   note('healing');
+  context.extraPauseMs = options.healingPauseMs ?? 0;
   await nemesis.heal();
   attempts.errors.push(...nemesis.failures);
   const isHealed = await attempts.run(
@@ -197,6 +199,8 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   if (hasSlotMigrations && isHealed !== null)
     await inspect('retiring merged shards', retireMergedShards(cluster));
   const differences = await inspect('comparing replicas', cluster.verify());
+  // Backups are restored into another node, so that can overlap with the wait.
+  const restoring = backups && attempts.run('restoring backups', backups.restore(), RESTORES_MS);
   note('waiting for the cluster to settle');
   const restMsMax = options.bug === null ? REST_MS_MAX : BROKEN_REST_MS_MAX;
   const last = await inspect('settling', atRest(cluster, nowMs, isHealed === null ? 0 : restMsMax));
@@ -213,7 +217,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   note('stopping the nodes');
   const disks = last === null ? null : await inspect('reading the disks', stopAndRead(cluster, last));
   cluster.close();
-  const restored = backups && (await attempts.run('restoring backups', backups.restore(), RESTORES_MS));
+  const restored = await restoring;
   const asked = new Set(context.history.operations.map((operation) => operation.asked.key));
   const evictions = readEvictions(cluster.allDataDirectories(), beganNs).filter(({ key }) => asked.has(key));
   const errors = [...cluster.errors, ...cluster.machineFailures(), ...attempts.errors];

@@ -56,6 +56,14 @@ export class RespClient {
     });
   }
 
+  /** Sends the commands with one system call. */
+  callAll(commands: readonly (readonly (string | number)[])[]): Promise<Reply[]> {
+    this.socket.cork();
+    const replies = commands.map((words) => this.call(...words));
+    this.socket.uncork();
+    return Promise.all(replies);
+  }
+
   /** Sends raw bytes, for input that no real client would send, and returns the reply. */
   raw(bytes: string): Promise<Reply> {
     return new Promise((resolve, reject) => {

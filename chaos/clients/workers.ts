@@ -41,6 +41,8 @@ export interface ClientContext {
   readonly sdk: CacheClient;
   /** The time since the start of the run. */
   readonly nowNs: () => number;
+  /** Added to every `rest`. */
+  extraPauseMs?: number;
   isOver: boolean;
 }
 
@@ -98,8 +100,9 @@ const REST_MS_MAX = 100;
 
 /** Returns early if the run ends. */
 export async function rest(context: ClientContext, durationMs: number): Promise<void> {
-  const endMs = performance.now() + durationMs;
-  for (let leftMs = durationMs; leftMs > 0 && !context.isOver; leftMs = endMs - performance.now())
+  const totalMs = durationMs + (context.extraPauseMs ?? 0);
+  const endMs = performance.now() + totalMs;
+  for (let leftMs = totalMs; leftMs > 0 && !context.isOver; leftMs = endMs - performance.now())
     await sleep(Math.min(leftMs, REST_MS_MAX));
 }
 

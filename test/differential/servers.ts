@@ -56,15 +56,14 @@ export interface Servers {
 export async function startServers(
   sandbox: Sandbox,
   shards: number,
-  { only = '', autoPlace = false } = {},
+  { only = '', autoPlace = false, storage = 'disk' } = {},
 ): Promise<Servers> {
   const port = await startRedis(sandbox);
   const [node] = await createNodes(sandbox, 1, [
     '--single',
     '--shards',
     String(shards),
-    '--log-sync',
-    'false',
+    ...(storage === 'disk' ? ['--log-sync', 'false'] : ['--storage', storage]),
   ]);
   if (node === undefined) throw new Error('no node was created');
   node.start();

@@ -9,6 +9,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { createKeyv } from '@keyv/redis';
 import { createAdapter } from '@socket.io/redis-adapter';
@@ -30,6 +31,8 @@ import { createNodes, Sandbox, startCluster, until } from '../../chaos/processes
 
 /** The number of rounds that each program runs before the node is killed, and again after. */
 const ROUNDS = 15;
+/** The pause between a program's further rounds, which leaves the CPUs to the slower programs. */
+const PAUSE_MS = 500;
 const MAY_BE_APPLIED = /OUTCOMEUNKNOWN/;
 /** The election may take longer than a command waits, and a lock may expire before it is released. */
 const NOT_APPLIED = /TRYAGAIN|CLUSTERDOWN|Unable to fully release/;
@@ -105,6 +108,8 @@ class Program {
   /** Rounds that succeeded, and those whose outcome is unknown. */
   done = 0;
   unknown = 0;
+  /** The program runs at full speed until this many rounds have succeeded. */
+  goal = 0;
   /** The error that stopped the program. */
   failure = null;
   #isStopped = false;
@@ -126,6 +131,7 @@ class Program {
         else if (!NOT_APPLIED.test(text)) this.failure ??= error;
       }
       this.rounds++;
+      if (this.done >= this.goal) await sleep(PAUSE_MS);
     }
   }
 
@@ -289,17 +295,20 @@ it('locks, limits, sessions, caches, transactions and messages survive the loss 
   ];
   const failures = () =>
     all.flatMap(({ name, failure }) => (failure === null ? [] : `${name}: ${failure.stack}`));
-  const untilMoreRounds = async () => {
+  const untilMoreRounds = async (rounds, fastRounds = rounds) => {
+    for (const program of all) program.goal = program.done + fastRounds;
     const before = all.map(({ done }) => done);
-    const late = () => all.filter(({ done }, i) => done < before[i] + ROUNDS).map(({ name }) => name);
+    const late = () => all.filter(({ done }, i) => done < before[i] + rounds).map(({ name }) => name);
     await until(() => late().length === 0 || failures().length > 0, 'all programs go on').catch((error) => {
       throw new Error(`${error.message}, but not: ${late().join(', ')}`);
     });
     expect(failures()).toEqual([]);
   };
-  await untilMoreRounds();
+  await untilMoreRounds(ROUNDS);
+  // No program is pausing when the node dies.
+  await untilMoreRounds(1, Infinity);
   await leader.kill();
-  await untilMoreRounds();
+  await untilMoreRounds(ROUNDS);
   await Promise.all(all.map((program) => program.stop()));
   expect(failures()).toEqual([]);
 

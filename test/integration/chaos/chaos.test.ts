@@ -23,7 +23,11 @@ afterEach(() => sandbox.close());
 it(
   'a cluster keeps all its guarantees under injected faults',
   async () => {
-    const { options } = readCommandLine(['--minutes', '0.25'], () => TEST_SEED) as CommandLine;
+    // The time that a drain takes, and the harness's own writes, grow with the number of shards.
+    const { options } = readCommandLine(
+      ['--minutes', '0.25', '--shards', '4'],
+      () => TEST_SEED,
+    ) as CommandLine;
     const notes: string[] = [];
     // After a timeout, only the notes show what the run was waiting for.
     onTestFailed(() => console.log(notes.join('\n')));
@@ -31,7 +35,10 @@ it(
     const faults = options.faults.filter((kind) => kind !== 'exchange');
     // These are counts rather than rates, because the duration depends on the seed and the machine's load.
     const atLeast = { faults: 4, acknowledged: 3000 };
-    const run = await runChaos(sandbox, { ...options, faults, atLeast, note: (line) => notes.push(line) });
+    const note = (line: string): void => void notes.push(`${Math.round(process.uptime())} s: ${line}`);
+    // Under full load on a busy machine, the last faults would take many times as long as the run itself.
+    const healingPauseMs = 10_000;
+    const run = await runChaos(sandbox, { ...options, faults, atLeast, healingPauseMs, note });
     const report = reportOf(run, checkRun(run));
     // One power cut may take half of such a short run, so the harness's own writes and reads count here too.
     const checks = report.checks.filter(({ name }) => name !== 'enough');

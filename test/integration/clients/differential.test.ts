@@ -3,7 +3,7 @@
  * except for the differences in docs/reference/redis-compatibility.md. `npm run differential` runs more commands.
  */
 import fc from 'fast-check';
-import { afterEach, expect, it } from 'vitest';
+import { expect, it } from 'vitest';
 
 import { hasRedis, startServers } from '../../differential/servers.js';
 import { generatorsOf, TYPE_NAMES } from '../../support/collection-commands.js';
@@ -15,18 +15,14 @@ const SEEDS = seedsToPlay(4, 8);
 /** More seeds are played until every collection command has been answered. */
 const SEEDS_MAX = 8;
 
-const sandboxes: Sandbox[] = [];
-afterEach(async () => {
-  for (const sandbox of sandboxes.splice(0)) await sandbox.close();
-});
-
 it.for([1, 8])(
   'random commands get the same replies as in Redis, with %i shards',
   async (shards, context) => {
     if (!hasRedis()) context.skip('Redis 7.0 is not installed (apt-get install redis-tools)');
     const sandbox = new Sandbox();
-    sandboxes.push(sandbox);
-    const { comparison, names, streamsWithout } = await startServers(sandbox, shards);
+    context.onTestFinished(() => sandbox.close());
+    // Most commands wait for the one before them, so on disk each would be a write of its own.
+    const { comparison, names, streamsWithout } = await startServers(sandbox, shards, { storage: 'memory' });
     const property = fc.asyncProperty(streamsWithout(new Set()), async (stream) => {
       expect(await comparison.play(stream)).toBeNull();
     });

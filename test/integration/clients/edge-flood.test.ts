@@ -46,8 +46,8 @@ async function timedOut(): Promise<number> {
 async function flood(address: string, name: string, responses: Map<string, number>): Promise<void> {
   const client = await RespClient.connect(address);
   for (let round = 0; round < ROUNDS; round++) {
-    const replies = await Promise.all(
-      Array.from({ length: PIPELINED }, (_, i) => client.call('SET', `${name}:${i}`, VALUE)),
+    const replies = await client.callAll(
+      Array.from({ length: PIPELINED }, (_, i) => ['SET', `${name}:${i}`, VALUE]),
     );
     for (const reply of replies) {
       const word = reply instanceof ReplyError ? (reply.text.split(' ', 1)[0] ?? '') : String(reply);

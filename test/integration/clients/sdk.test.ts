@@ -12,6 +12,7 @@ import {
   until,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
+import { IS_LONG } from '../../support/runner/run-length.js';
 
 const SHARDS = 8;
 const WORKERS = 16;
@@ -160,18 +161,23 @@ describe('every method', () => {
 describe('large calls', () => {
   it('E162 reads far more in one call than the output limit of a connection', async () => {
     const value = new Uint8Array(100_000).fill(7);
-    const keys = Array.from({ length: 1000 }, (_, i) => `large:${i}`);
-    await cache.setMany(keys.map((key) => [key, value] as const));
+    // Each value is read ten times, because writing costs much more than reading.
+    const keys = Array.from({ length: 1000 }, (_, i) => `large:${i % 100}`);
+    const distinct = [...new Set(keys)];
+    await cache.setMany(distinct.map((key) => [key, value] as const));
     const other = await connect({ endpoints: nodes.map((node) => node.grpc) });
     const values = await other.getMany<Uint8Array>(keys);
     await other.close();
     expect(values.filter((found) => found?.length === value.length)).toHaveLength(keys.length);
-    await cache.deleteMany(keys);
+    await cache.deleteMany(distinct);
   }, 120_000);
 
   it('E163 writes more items in one call than the limit on pending operations', async () => {
-    const items = Array.from({ length: 150_000 }, (_, i) => [`bulk:${i}`, 'v'] as const);
-    expect(await cache.setMany(items)).toHaveLength(items.length);
+    // In CI, unit/client/batches exceeds the default limit. Both counts also exceed a batch's window of 16,384 items.
+    const [count, limits] = IS_LONG ? [150_000, {}] : [20_000, { pendingCountMax: 17_000 }];
+    const items = Array.from({ length: count }, (_, i) => [`bulk:${i}`, 'v'] as const);
+    const other = await connect({ endpoints: nodes.map((node) => node.grpc), ...limits });
+    expect(await other.setMany(items).finally(() => other.close())).toHaveLength(count);
   }, 120_000);
 });
 

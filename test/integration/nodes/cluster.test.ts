@@ -61,9 +61,8 @@ class Writer {
     for (let n = 0; !this.isStopped;) {
       try {
         client ??= await RespClient.connect(this.node.resp);
-        const connection: RespClient = client;
         const keys = Array.from({ length: 8 }, () => `${this.name}:${n++}`);
-        const replies = await Promise.all(keys.map((key) => connection.call('SET', key, `v-${key}`)));
+        const replies = await client.callAll(keys.map((key) => ['SET', key, `v-${key}`]));
         for (const [i, reply] of replies.entries()) {
           if (reply === 'OK') this.acknowledged.set(keys[i] ?? '', `v-${keys[i]}`);
           else this.unclear++;
@@ -89,7 +88,7 @@ async function expectAll(node: ServerNode, written: ReadonlyMap<string, string>)
     const again: string[] = [];
     for (let at = 0; at < open.length; at += READ_BATCH) {
       const part = open.slice(at, at + READ_BATCH);
-      const replies = await Promise.all(part.map((key) => client.call('GET', key)));
+      const replies = await client.callAll(part.map((key) => ['GET', key]));
       for (const [i, reply] of replies.entries()) {
         const key = part[i] ?? '';
         if (reply === written.get(key)) continue;
@@ -113,7 +112,7 @@ async function writableAgainMs(node: ServerNode): Promise<number> {
   const client = await RespClient.connect(node.resp);
   let open = Array.from({ length: PROBE_KEYS }, (_, i) => `probe:${i}`);
   while (open.length > 0 && performance.now() - startMs < WRITABLE_AGAIN_MS_MAX) {
-    const replies = await Promise.all(open.map((key) => client.call('SET', key, '1')));
+    const replies = await client.callAll(open.map((key) => ['SET', key, '1']));
     open = open.filter((_, i) => replies[i] !== 'OK');
   }
   client.close();

@@ -9,8 +9,8 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import {
   createNodes,
   hasTool,
-  isReady,
   Sandbox,
+  startCluster,
   until,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
@@ -43,11 +43,12 @@ async function traceWrites(
 ): Promise<Traced> {
   const nodes = await createNodes(sandbox, 3, extra);
   for (const node of nodes) {
-    const trace = [
+    node.wrap = [
       'strace',
       '-D', // the tracer is the child, so that a kill hits the node
       '-f',
       '-ff',
+      '--seccomp-bpf', // the node stops only at the traced calls
       '-ttt',
       '-T',
       '-y',
@@ -58,20 +59,9 @@ async function traceWrites(
       '-o',
       sandbox.path(`trace${node.number}`),
     ];
-    node.start(trace);
   }
   const first = nodes[0] as ServerNode;
-  await until(
-    async () => (await sandbox.run('node', 'show', '--endpoint', first.grpc)).code === 0,
-    'the first node answers',
-  );
-  const init = await sandbox.run('init', '--endpoint', first.grpc, '--shards', '1');
-  expect(init.code, init.err).toBe(0);
-  await until(
-    async () => (await Promise.all(nodes.map(isReady))).every(Boolean),
-    'all nodes are ready',
-    40_000,
-  );
+  await startCluster(sandbox, nodes, 1);
   const hasSecret = (node: ServerNode): boolean => node.log().includes('this node has the cluster secret');
   await until(() => nodes.every(hasSecret), 'the secret is fsynced everywhere');
 

@@ -1,5 +1,5 @@
 /**
- * Three real nodes go from 1 shard to 16 and back, while the SDK, a standalone Redis client and two Redis Cluster
+ * Three real nodes go from 1 shard to many and back, while the SDK, a standalone Redis client and two Redis Cluster
  * clients run. Each client knows the exact reply to every request, so any error, lost write, repeated write or stale
  * read fails the test.
  */
@@ -24,8 +24,10 @@ import { readDisk } from '../../../chaos/verdict/read-disks.js';
 import { slotCountOf } from '../../../src/base/index.js';
 import type { AdminRequest, ClusterResponse } from '../../../src/ports/index.js';
 import { connect } from '../../../src/sdk.js';
+import { IS_LONG } from '../../support/runner/run-length.js';
 
-const SHARDS = 16;
+/** Four shards are enough to split a new shard again, and to merge in both directions. */
+const SHARDS = IS_LONG ? 16 : 4;
 /** The number of keys per client, enough to cover nearly every shard. */
 const KEYS = 24;
 
@@ -145,7 +147,7 @@ async function connectClients(nodes: readonly ServerNode[], errors: unknown[]): 
   ];
 }
 
-it('a cluster goes from 1 shard to 16 and back under load, without an error or a lost write', async () => {
+it(`a cluster goes from 1 shard to ${SHARDS} and back under load, without an error or a lost write`, async () => {
   const nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, 1);
   const admin = new RunningCluster(

@@ -61,7 +61,9 @@ it('E42 E62 E103 suspect replicas from a corrupt log are replaced, and nothing i
   await startCluster(sandbox, nodes, SHARDS);
   const [first, second, damaged] = nodes as [ServerNode, ServerNode, ServerNode];
   const client = await RespClient.connect(second.resp);
-  for (let i = 0; i < KEYS; i++) expect(await client.call('SET', `key:${i}`, `value ${i}`)).toBe('OK');
+  const numbers = Array.from({ length: KEYS }, (_, i) => i);
+  const written = await client.callAll(numbers.map((i) => ['SET', `key:${i}`, `value ${i}`]));
+  expect(written).toEqual(numbers.map(() => 'OK'));
   const idsBefore = new Map((await rowsOf(damaged)).map(({ group, replica }) => [group, replica]));
   expect(idsBefore.size).toBe(SHARDS + 1);
 
@@ -92,9 +94,8 @@ it('E42 E62 E103 suspect replicas from a corrupt log are replaced, and nothing i
   await second.kill();
   const other = await RespClient.connect(damaged.resp);
   await until(async () => (await other.call('SET', 'after', 'the kill')) === 'OK', 'writes go on', 40_000);
-  for (let i = 0; i < KEYS; i++) {
-    expect(await other.call('GET', `key:${i}`)).toBe(`value ${i}`);
-  }
+  const values = await other.callAll(numbers.map((i) => ['GET', `key:${i}`]));
+  expect(values).toEqual(numbers.map((i) => `value ${i}`));
   other.close();
   client.close();
 });
