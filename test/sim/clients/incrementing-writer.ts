@@ -10,18 +10,25 @@ export class IncrementingWriter {
   private lastMs = 0;
   private readonly stream: ByteStream;
 
-  constructor(world: PlainWorld, address: string, key: string) {
+  /** `restMs` returns the pause before the next request. It doesn't count toward `worstMs`. */
+  constructor(world: PlainWorld, address: string, key: string, restMs = (): number => 0) {
     const request = encodeRequest(['INCR', key]);
     const replies = new RespReplies();
     const { loop } = world;
-    this.stream = world.network.connectStream(loop.owner(), address, {
+    const owner = loop.owner();
+    const send = (): void => {
+      this.lastMs = loop.now();
+      this.stream.write(request);
+    };
+    this.stream = world.network.connectStream(owner, address, {
       onData: (bytes) => {
         for (const reply of replies.push(bytes)) {
           if (reply.kind === 'int') this.replies.push(reply.value);
           else this.errors.push(JSON.stringify(reply));
           if (this.lastMs > 0) this.worstMs = Math.max(this.worstMs, loop.now() - this.lastMs);
-          this.lastMs = loop.now();
-          this.stream.write(request);
+          const pauseMs = restMs();
+          if (pauseMs === 0) send();
+          else loop.schedule(owner, pauseMs, send);
         }
       },
       onDrain: () => undefined,

@@ -12,10 +12,10 @@ export type RespReply =
   /** A RESP3 push message, which isn't a reply to any command. */
   | { readonly kind: 'push'; readonly items: readonly RespReply[] };
 
-interface Parsed {
-  readonly reply: RespReply;
-  /** The offset of the next reply. */
-  readonly end: number;
+interface OpenArray {
+  readonly kind: 'array' | 'push';
+  readonly count: number;
+  readonly items: RespReply[];
 }
 
 export function encodeRequest(parts: readonly string[]): Uint8Array {
@@ -25,64 +25,72 @@ export function encodeRequest(parts: readonly string[]): Uint8Array {
 }
 
 export class RespReplies {
-  private rest: Buffer = Buffer.alloc(0);
+  /** The bytes that aren't parsed yet. */
+  private pieces: Uint8Array[] = [];
+  /** How many more bytes the bulk string at the start of `pieces` needs. */
+  private missingBytes = 0;
+  /** The incomplete arrays, outermost first. */
+  private readonly open: OpenArray[] = [];
+  private complete: RespReply[] = [];
 
   /** Adds bytes, and returns the replies that are now complete. */
   push(bytes: Uint8Array): RespReply[] {
-    this.rest = this.rest.length === 0 ? Buffer.from(bytes) : Buffer.concat([this.rest, bytes]);
-    const replies: RespReply[] = [];
-    for (;;) {
-      const parsed = this.parse(0);
-      if (parsed === null) return replies;
-      this.rest = this.rest.subarray(parsed.end);
-      replies.push(parsed.reply);
+    this.missingBytes -= bytes.length;
+    if (this.missingBytes > 0) {
+      this.pieces.push(Buffer.from(bytes));
+      return [];
     }
+    const data = Buffer.concat([...this.pieces, bytes]);
+    this.complete = [];
+    let at = 0;
+    while (at < data.length) {
+      const end = this.parse(data, at);
+      if (end === null) break;
+      at = end;
+    }
+    this.pieces = at < data.length ? [data.subarray(at)] : [];
+    return this.complete;
   }
 
-  /** Parses the reply at `start`. Returns null if it is incomplete. */
-  private parse(start: number): Parsed | null {
-    const lineEnd = this.rest.indexOf('\r\n', start);
+  /** Parses the value or array header at `start`, and returns its end. Returns null if it is incomplete. */
+  private parse(data: Buffer, start: number): number | null {
+    const lineEnd = data.indexOf('\r\n', start);
     if (lineEnd < 0) return null;
-    const line = this.rest.toString('latin1', start + 1, lineEnd);
+    const line = data.toString('latin1', start + 1, lineEnd);
     const end = lineEnd + 2;
-    switch (String.fromCharCode(this.rest[start] as number)) {
-      case '+':
-        return { reply: { kind: 'status', text: line }, end };
-      case '-':
-        return { reply: { kind: 'error', text: line }, end };
-      case ':':
-        return { reply: { kind: 'int', value: Number(line) }, end };
-      case '$': {
-        const length = Number(line);
-        if (length < 0) return { reply: { kind: 'bulk', text: null }, end };
-        if (this.rest.length < end + length + 2) return null;
-        return {
-          reply: { kind: 'bulk', text: this.rest.toString('utf8', end, end + length) },
-          end: end + length + 2,
-        };
-      }
-      case '_':
-        return { reply: { kind: 'bulk', text: null }, end };
-      case '*':
-        return this.parseItems('array', Number(line), end);
-      case '%':
-        return this.parseItems('array', 2 * Number(line), end);
-      case '>':
-        return this.parseItems('push', Number(line), end);
-      default:
-        throw new Error(`no RESP reply: ${JSON.stringify(this.rest.toString('latin1', start, start + 80))}`);
-    }
+    const type = String.fromCharCode(data[start] as number);
+    if (type === '$') return this.parseBulk(data, end, Number(line));
+    if (type === '+') this.add({ kind: 'status', text: line });
+    else if (type === '-') this.add({ kind: 'error', text: line });
+    else if (type === ':') this.add({ kind: 'int', value: Number(line) });
+    else if (type === '_') this.add({ kind: 'bulk', text: null });
+    else if (type === '*') this.begin('array', Number(line));
+    else if (type === '%') this.begin('array', 2 * Number(line));
+    else if (type === '>') this.begin('push', Number(line));
+    else throw new Error(`no RESP reply: ${JSON.stringify(data.toString('latin1', start, start + 80))}`);
+    return end;
   }
 
-  private parseItems(kind: 'array' | 'push', count: number, start: number): Parsed | null {
-    const items: RespReply[] = [];
-    let at = start;
-    for (let i = 0; i < count; i++) {
-      const item = this.parse(at);
-      if (item === null) return null;
-      items.push(item.reply);
-      at = item.end;
+  private parseBulk(data: Buffer, start: number, length: number): number | null {
+    if (!Number.isInteger(length)) throw new Error('a bulk string has no length');
+    const end = length < 0 ? start : start + length + 2;
+    this.missingBytes = end - data.length;
+    if (this.missingBytes > 0) return null;
+    this.add({ kind: 'bulk', text: length < 0 ? null : data.toString('utf8', start, start + length) });
+    return end;
+  }
+
+  private begin(kind: OpenArray['kind'], count: number): void {
+    if (count > 0) this.open.push({ kind, count, items: [] });
+    else this.add({ kind, items: [] });
+  }
+
+  private add(reply: RespReply): void {
+    const parent = this.open.at(-1);
+    if (parent === undefined) this.complete.push(reply);
+    else if (parent.items.push(reply) === parent.count) {
+      this.open.pop();
+      this.add({ kind: parent.kind, items: parent.items });
     }
-    return { reply: { kind, items }, end: at };
   }
 }

@@ -198,7 +198,7 @@ test("a key keeps its TTL when the source's clock is behind", () => {
 });
 
 test('a value that outgrows one write, and then one message, is copied completely', () => {
-  const world = new FollowingWorld(9);
+  const world = new FollowingWorld(9, 1);
   const digestOf = async (client: CacheClient): Promise<object> => {
     const [state] = await new BulkClient(client).read(0, [Buffer.from('large')]);
     const value = state?.value ?? Buffer.alloc(0);

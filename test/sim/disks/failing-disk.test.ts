@@ -40,9 +40,15 @@ function replicasOf(world: PlainWorld, machine: Machine): { group: number; id: n
 /** Writes, so that there is something to lose. */
 function work(world: PlainWorld): void {
   world.write();
-  world.run(3000);
+  world.run(500);
   for (const writer of world.writers) writer.stop();
   world.run(1000);
+}
+
+/** Leaves time for a drain to begin, and then advances the wall clocks, by which failures are dated. */
+function endIncident(world: PlainWorld): void {
+  world.run(40_000);
+  for (const { clock } of world.cluster.machines) clock.wallOffsetMs += APART_MS;
 }
 
 const stateOf = (cluster: ClusterResponse | null, node: number): string =>
@@ -54,7 +60,7 @@ test('E62 the first disk failure is repaired in place, the second drains the nod
   const machine = world.cluster.ofNode(2) as Machine;
   corruptLog(world, machine);
   corruptLog(world, machine);
-  world.run(APART_MS);
+  endIncident(world);
   expect(world.look()?.plans).toEqual([]);
   corruptLog(world, machine);
   const cluster = world.settle((now) => stateOf(now, 2) === 'drained');
@@ -69,7 +75,7 @@ test('E62 replicas keep being replaced in place until a node that can take them 
   work(world);
   const machine = world.cluster.ofNode(2) as Machine;
   corruptLog(world, machine);
-  world.run(APART_MS);
+  endIncident(world);
   corruptLog(world, machine);
   world.run(40_000);
   expect(world.look()?.plans).toEqual([]);

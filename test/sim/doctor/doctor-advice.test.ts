@@ -69,7 +69,12 @@ test.each([1, 5])(
 
     await world.follow(evicted);
     world.set('memory.maxItems', '1000');
-    world.run(40_000);
+    world.until('the shards have their new limits', 40_000, () => {
+      const itemsMax =
+        world.checkers.truth.state?.shares.reduce((sum, share) => sum + share.itemsMax, 0) ?? 0;
+      return itemsMax > 0 && itemsMax <= 1000 ? null : `${itemsMax} items`;
+    });
+    world.run(3_000);
     expect(world.ask(['DBSIZE']).join()).toMatch(/3\d\d\d/);
   },
 );

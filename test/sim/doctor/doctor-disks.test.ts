@@ -14,7 +14,7 @@ import { MemoryWorld } from '../worlds/memory-world.js';
 const APART_MS = 11 * 60_000;
 
 /** Writes for a while so that the logs aren't empty, then stops all writers. */
-function work(world: DoctorWorld, ms = 3000): void {
+function work(world: DoctorWorld, ms = 500): void {
   world.write();
   world.run(ms);
   for (const writer of world.writers) writer.stop();
@@ -57,7 +57,8 @@ test('finding disk_failing: another node joins, and the affected node is drained
   work(world);
   const [, second] = world.three;
   corruptDisk(world, second);
-  world.run(APART_MS);
+  world.run(40_000);
+  for (const { clock } of world.three) clock.wallOffsetMs += APART_MS;
   corruptDisk(world, second);
   const finding = await world.find('disk_failing');
   expect(finding.next).toMatch(/^start another node with --join, then drain the node and replace the disk/);
@@ -140,7 +141,7 @@ test('finding replicas_behind: a follower with a slow disk catches up once the d
   const leader = world.leaderOf(1);
   const follower = world.three.find((machine) => machine !== leader) as Machine;
   follower.disk.slowSyncFactor = 40_000;
-  world.write();
+  world.write(() => 100);
   const finding = await world.find('replicas_behind');
   expect(finding.next).toContain('check the disk');
   await world.follow(finding);

@@ -242,7 +242,11 @@ export async function runDrains(seed: number): Promise<string[]> {
     ];
     const taken = (await Promise.all(clients)).flat();
     const reader = await world.connect({ deadline: DEADLINE_MS });
-    for (const [name = '', ...args] of workload.leftovers)
+    // Writes need the SDK's long deadline. Reads are much cheaper in one pipeline.
+    const isWrite = ([name]: Command): boolean => name === 'SPOP' || name === 'XREADGROUP';
+    const reads = workload.leftovers.filter((command) => !isWrite(command));
+    for (const reply of await world.pipeline(prng.pick(cluster.machines), reads, 0)) workload.onReply(reply);
+    for (const [name = '', ...args] of workload.leftovers.filter(isWrite))
       workload.onReply(textOf(await reader.call(name, ...args)));
     return taken;
   });

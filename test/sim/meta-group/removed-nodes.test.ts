@@ -39,7 +39,7 @@ test('a node that was removed while it was down is rejected ten years later', ()
   for (const { clock } of world.cluster.machines) clock.wallOffsetMs += TEN_YEARS_MS;
   world.run(2_000);
 
-  world.write();
+  world.write(() => 30);
   const before = world.look();
   const returned = world.cluster.moveDisk(absent);
   for (let start = 1; start <= 2; start++) expect(world.rejectionOf(returned)).toBe('NODE_REMOVED');

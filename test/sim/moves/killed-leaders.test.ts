@@ -3,8 +3,9 @@
  * the shard's leader at each step of the joint consensus change.
  */
 import { expect, test } from 'vitest';
+import { must } from '../../../src/base/index.js';
 import type { ClusterResponse } from '../../../src/ports/index.js';
-import type { Configuration } from '../../../src/raft/index.js';
+import type { Configuration, Raft } from '../../../src/raft/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import {
   SHARDS,
@@ -88,21 +89,28 @@ const JOINT_STEPS: readonly (readonly [string, (now: Configuration, before: Conf
   ['joint is left', (now, before) => now.outgoing.length === 0 && now.version >= before.version + 3],
 ];
 
+/** The consensus core of the shard's leader. Unlike a node's status, it is cheap to read after every event. */
+function leadingRaft(world: PlainWorld): Raft {
+  const leader = world.leaderOf(GROUP);
+  const replica = world.cluster.status(leader)?.replicas.find(({ group }) => group === GROUP);
+  return must(
+    leader.rafts.find(({ configuration }) => configuration === replica?.configuration),
+    'the core',
+  );
+}
+
 test('E120 if the shard leader is killed at any step of the joint change, its successor finishes it without data loss', () => {
   for (const [step, isThere] of JOINT_STEPS) {
     const world = new PlainWorld(SHARDS, 42, { nodes: 4 });
     const keys = fill(world);
     const ends = endsOf(world, false);
     const witnesses = new Witnesses(world, 20);
-    const configuration = (): Configuration | undefined =>
-      world.cluster.status(world.leaderOf(GROUP))?.replicas.find(({ group }) => group === GROUP)
-        ?.configuration;
-    const before = configuration();
-    if (before === undefined) throw new Error('no configuration');
+    let raft = leadingRaft(world);
+    const before = raft.configuration;
     const id = move(world, ends);
     world.stepUntil(step, 30_000, () => {
-      const now = configuration();
-      return now !== undefined && isThere(now, before);
+      if (raft.role !== 'leader') raft = leadingRaft(world);
+      return isThere(raft.configuration, before);
     });
     const leader = world.leaderOf(GROUP);
     world.cluster.crash(leader, 'power');

@@ -123,7 +123,11 @@ test('a move reports the bytes that the new replica received and the write pause
   // After two checkpoints the log is truncated, so a new replica needs the whole state.
   const logBytes = (): number => world.gaugesOf(world.leaderOf(SHARD))[`log_bytes ${SHARD}`] ?? 0;
   const hasAllOf = (writes: number): boolean => logBytes() >= writes * 50_000;
-  for (let i = 0; i < 100 || (i < 400 && hasAllOf(i)); i++) world.call('SET', `k${i}`, 'x'.repeat(50_000));
+  for (let i = 0; i < 100 || (i < 400 && hasAllOf(i)); i++) {
+    world.call('SET', `k${i}`, 'x'.repeat(50_000));
+    // By now, only time is needed for the checkpoints to finish.
+    if (i >= 100) world.run(1_000);
+  }
   world.run(2_000);
   const { leader, other } = partsOf(world);
   const before = world.figures();

@@ -14,7 +14,7 @@ function replicasOf(cluster: ClusterResponse): number[] {
 
 test('a node that joins gets its share of replicas automatically, and writers are unaffected', () => {
   const world = new PlainWorld(SHARDS, 7);
-  world.write();
+  world.write(world.restBetweenPlans);
   world.cluster.add();
   const cluster = world.settle(
     ({ nodes }) => nodes.length === 4 && nodes.every(({ replicas }) => replicas >= 3),
@@ -30,7 +30,7 @@ test('a node that joins gets its share of replicas automatically, and writers ar
 
 test('a node is drained and removed under load, but the last nodes that are needed cannot be removed', () => {
   const world = new PlainWorld(SHARDS, 8, { nodes: 4 });
-  world.write();
+  world.write(world.restBetweenPlans);
   const looked = world.manage({ action: 'drain', node: 2 }, true) as ManageResponse;
   expect(looked.plan).toMatchObject({ id: 0, kind: 'drain', node: 2 });
   expect(looked.plan?.moves.length).toBeGreaterThanOrEqual(3);
@@ -47,7 +47,7 @@ test('a node is drained and removed under load, but the last nodes that are need
 
 test('a draining node first transfers leadership of all groups, including the meta group, and only then its replicas move', () => {
   const world = new PlainWorld(12, 13, { nodes: 4 });
-  world.write();
+  world.write(world.restBetweenPlans);
   const groups = Array.from({ length: 13 }, (_, group) => group);
   const node = world.leaderOf(0).nodeId;
   const led = (): number =>
@@ -65,7 +65,7 @@ test('a draining node first transfers leadership of all groups, including the me
 
 test('removing a draining node aborts the moves in progress, and the removal finishes', () => {
   const world = new PlainWorld(SHARDS, 12, { nodes: 4 });
-  world.write();
+  world.write(world.restBetweenPlans);
   world.manage({ action: 'drain', node: 2 });
   world.run(300);
   expect(world.manage({ action: 'remove', node: 2 })).toMatchObject({ plan: { id: 2, kind: 'remove' } });
@@ -81,7 +81,7 @@ test('removing a draining node aborts the moves in progress, and the removal fin
 
 test('a shard is moved manually, and impossible moves are rejected with specific errors', () => {
   const world = new PlainWorld(SHARDS, 9, { nodes: 4 });
-  world.write();
+  world.write(world.restBetweenPlans);
   const shard = world.look()?.shards.find(({ id }) => id === 1);
   const [from] = shard?.replicas ?? [];
   const to = [1, 2, 3, 4].find((node) => shard?.replicas.every((replica) => replica.node !== node)) ?? 0;
@@ -116,7 +116,7 @@ test('E120 the coordinator is killed repeatedly, and each successor resumes all 
 
 test('replicas of a node that stays down are rebuilt elsewhere once the other nodes also detect the failure', () => {
   const world = new PlainWorld(SHARDS, 11, { nodes: 4 });
-  world.write();
+  world.write(world.restBetweenPlans);
   const [lost] = world.cluster.machines.filter(({ nodeId }) => nodeId === 4);
   if (lost === undefined) throw new Error('no machine 4');
   world.set('repair.afterMs', '5000');
@@ -178,7 +178,7 @@ test('a leader that only one other node can reach steps down, and the rest of th
   expect(leaders.length).toBe(SHARDS + 1);
   expect(leaders).not.toContain(lonely);
   expect(leaders).not.toContain(0);
-  world.write();
+  world.write(world.restBetweenPlans);
   world.run(3_000);
   const stuck = world.writers.filter(({ replies }) => replies.length === 0);
   // A writer on the isolated node can reach only that node's one remaining peer.

@@ -14,17 +14,23 @@ const PAUSE_MS_MAX = 2_000;
  * commands would miss their deadlines and correctly end with an unknown outcome.
  */
 const NOTICED_MS = 1_000;
+/** Writers run at full rate around each change of the link, and pause this long between writes otherwise. */
+const REST_MS = 30;
 
 test('clients of two nodes without a link write to each shard, in order, while it is broken and after it is back', () => {
   const world = new PlainWorld(SHARDS, 91, { nodes: 3, network: { idleMs: NOTICED_MS } });
+  let restMs = REST_MS;
   for (let shard = 1; shard <= SHARDS; shard++)
-    for (const [place, key] of keysOf(shard, SHARDS, 3).entries()) world.writeTo(place, key);
+    for (const [place, key] of keysOf(shard, SHARDS, 3).entries()) world.writeTo(place, key, () => restMs);
   world.run(2_000);
   const replied = (): number[] => world.writers.map(({ replies }) => replies.length);
 
   for (const change of [() => world.network.cut(1, 2), () => world.network.heal()]) {
+    restMs = 0;
+    world.run(100);
     change();
     world.run(PAUSE_MS_MAX);
+    restMs = REST_MS;
     const before = replied();
     world.run(5_000);
     const made = replied().map((count, i) => count - (before[i] ?? 0));

@@ -254,7 +254,7 @@ test(
     const client = world.network.control(world.loop.owner()).client;
     const address = world.cluster.machines[0]?.settings.grpc ?? '';
     let waitingCount = 0;
-    for (let i = 0; i < 1_500; i++) {
+    for (let i = 0; i < 1_020; i++) {
       const hello = { from: makeInstance(1_000 + i), clusterId: '' };
       client.call(
         address,

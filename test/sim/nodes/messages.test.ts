@@ -46,7 +46,8 @@ class CacheCheck {
     for (const { values } of this.caches) {
       for (const [key, value] of values) {
         this.hits++;
-        expect([key, value]).toEqual([key, Math.max(value, newest.get(key) ?? 0)]);
+        const floor = newest.get(key) ?? 0;
+        if (!(value >= floor)) expect.fail(`${key} is cached as ${value}, long after it became ${floor}`);
       }
     }
   }

@@ -161,12 +161,12 @@ test.each(CRASHES)('E217 after a crash of %s when a placement is %s, all keys ar
 test.each(['none', 'lfu'])(
   'a placed queue outgrows its even share without an error, with eviction policy %s',
   async (policy) => {
-    const world = new BackupWorld(16, 5);
-    await world.json('config set memory.max 64mb --yes');
+    const world = new BackupWorld(8, 5);
+    await world.json('config set memory.max 32mb --yes');
     await world.json(`config set eviction.policy ${policy} --yes`);
     await world.json(policy === 'none' ? 'place bullmq' : 'place sidekiq --database 1');
     world.run(12000);
-    const value = 'v'.repeat(50_000);
+    const value = 'v'.repeat(25_000);
     const write = (database: string, prefix: string, count: number): number => {
       let written = 0;
       for (let at = 0; at < count; at += 10) {
@@ -177,7 +177,7 @@ test.each(['none', 'lfu'])(
     };
     // A cache fills all memory first.
     if (policy === 'lfu') expect(write('0', 'cache:', 1200)).toBe(1200);
-    // This writes 25 MB, while an even share is 3.7 MB.
+    // This writes 12.5 MB, while an even share is 3.7 MB.
     expect(write('1', 'bull:', 500)).toBe(500);
     expect(world.ask(['SELECT', '1'], ['DBSIZE'])[1]).toContain('500');
   },

@@ -142,13 +142,14 @@ test.each([1, 2, 3].slice(0, seedsToPlay(3)))(
   async (seed) => {
     const world = new BackupWorld(1, seed);
     const check = startClients(world, seed);
-    await world.json('shard split 1 --at 8192 --force');
-    await world.json('shard split 2 --at 12288 --force');
-    await world.json('shard move-slots 4096-8191 --to 2 --force');
+    world.split(1, 8192);
+    world.split(2, 12288);
+    world.moveSlots(4096, 8191, 2);
     await world.json('place database 2 --shard 3');
     await world.json('place remove database 2');
-    await world.json('shard merge 2 3');
-    await world.json('shard merge 1 2');
+    world.merge(2, 3);
+    world.merge(1, 2);
+    world.run(100);
     check();
   },
 );

@@ -7,6 +7,8 @@ import { PlainWorld } from '../worlds/plain-world.js';
 
 const CLIENTS = 4;
 const KILLS = 8;
+/** Clients are busy from shortly before a leader fails until shortly after the election. */
+const THINK_MS_MAX = { busy: 5, calm: 100 };
 
 test('E180 after a leader failure, clients see no partial, lost or repeated EXEC', () => {
   const world = new PlainWorld(1, 17);
@@ -18,7 +20,7 @@ test('E180 after a leader failure, clients see no partial, lost or repeated EXEC
     addresses: cluster.addresses,
     connect: network.connectStream.bind(network),
     wallMs: () => cluster.usualWallMs(),
-    thinkMsMax: 5,
+    thinkMsMax: THINK_MS_MAX.calm,
   };
   const counts = new TransactionCounts();
   const clients = Array.from(
@@ -27,11 +29,17 @@ test('E180 after a leader failure, clients see no partial, lost or repeated EXEC
   );
   for (const client of clients) client.start();
   for (let kill = 0; kill < KILLS; kill++) {
-    world.run(1_500);
+    world.run(1_250);
+    clientWorld.thinkMsMax = THINK_MS_MAX.busy;
+    world.run(250);
     const [leader] = cluster.leaders(1);
     if (leader === undefined) throw new Error('nobody leads');
     cluster.crash(leader, kill % 2 === 0 ? 'kill' : 'power');
-    world.run(1_500);
+    const restartAtMs = loop.now() + 1_500;
+    world.until('elected', 20_000, () => (cluster.leaders(1).length > 0 ? null : 'nobody leads'));
+    world.run(150);
+    clientWorld.thinkMsMax = THINK_MS_MAX.calm;
+    loop.runUntil(restartAtMs);
     cluster.start(leader);
     world.until('back', 20_000, () => (cluster.ready ? null : 'not ready'));
   }

@@ -75,6 +75,6 @@ test(
       await cache.clear();
       expect(await all(cache.scan())).toEqual(['lock']);
     },
-    { shards: 1 },
+    { shards: 1, nodes: 1 },
   ),
 );

@@ -19,8 +19,9 @@ function limitedWorld(seed: number, policy = 'none', nodes = 3): ReshardingWorld
   let events = 0;
   world.loop.afterEvent = () => {
     afterEvent?.();
-    if (++events % 16 === 0)
-      expect(Math.max(...world.metric('cache_budget_bytes'))).toBeLessThanOrEqual(USABLE_BYTES + 1);
+    if (++events % 16 !== 0) return;
+    const bytes = Math.max(...world.metric('cache_budget_bytes'));
+    if (!(bytes <= USABLE_BYTES + 1)) expect.fail(`a node's budgets add up to ${bytes} bytes`);
   };
   return world;
 }
@@ -30,8 +31,8 @@ test('a split and a merge borrow memory and give it back, and no client notices'
   world.set('shards.retireAfterMs', '5s');
   const keys = world.fillMany('key:', 1500, 1000);
   const before = world.ask(['MGET', ...keys]);
-  world.writeTo(0, 'a');
-  world.writeTo(1, 'b');
+  world.writeTo(0, 'a', world.restBetweenPlans);
+  world.writeTo(1, 'b', world.restBetweenPlans);
   world.split(1);
   expect(world.state.shares.map(({ bytesMax }) => bytesMax > MIB)).toEqual([true, true]);
   world.merge(1, 2);
@@ -146,8 +147,8 @@ test('a slot migration does not make rules evict keys or reject writes, and cold
   world.run(1000);
   const keys = ['evicting:', 'rejecting:', 'cold:'].flatMap((prefix) => world.fillMany(prefix, 1400, 200));
   const before = world.ask(['MGET', ...keys]);
-  world.writeTo(0, 'rejecting:a');
-  world.writeTo(1, 'rejecting:b');
+  world.writeTo(0, 'rejecting:a', world.restBetweenPlans);
+  world.writeTo(1, 'rejecting:b', world.restBetweenPlans);
   world.merge(1, 2);
   await world.json('place prefix rejecting:');
   world.split(1, 8192);

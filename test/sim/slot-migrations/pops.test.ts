@@ -139,8 +139,9 @@ test.each([SOURCE, TARGET])(
     world.run(2 * REDELIVER_AFTER_MS);
     expect(world.cluster.shardIds).toContain(SOURCE);
     world.cluster.crash(via, 'kill');
+    const { kvs } = must(world.leaderOf(SOURCE).life, 'life');
     const isStranded = (): boolean =>
-      must(world.leaderOf(SOURCE).life, 'life').kvs.some(({ unacknowledgedPops }) =>
+      kvs.some(({ unacknowledgedPops }) =>
         [...unacknowledgedPops.values()].some(({ strandedCount }) => strandedCount > 0),
       );
     world.stepUntil('stranded', 2 * REDELIVER_AFTER_MS, isStranded);

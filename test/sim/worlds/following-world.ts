@@ -24,9 +24,9 @@ export class FollowingWorld {
   private readonly loading = new Set<object>();
 
   /** The clusters have different numbers of shards. The source's change feed keeps 200 changes per shard. */
-  constructor(seed: number) {
-    this.source = new CacheWorld({ shards: 3, seed, feed: { bytesMax: 1024 * 1024, eventsMax: 200 } });
-    this.target = new CacheWorld({ shards: 2, seed: seed + 1000 });
+  constructor(seed: number, nodes = 3) {
+    this.source = new CacheWorld({ shards: 3, seed, nodes, feed: { bytesMax: 1024 * 1024, eventsMax: 200 } });
+    this.target = new CacheWorld({ shards: 2, seed: seed + 1000, nodes });
   }
 
   /** Runs a command on the target. */

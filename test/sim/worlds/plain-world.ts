@@ -108,14 +108,18 @@ export class PlainWorld {
   }
 
   /** Starts one writer per machine, each with its own key. */
-  write(): void {
-    this.cluster.addresses.forEach((_, i) => this.writeTo(i, `key-${i}`));
+  write(restMs?: () => number): void {
+    this.cluster.addresses.forEach((_, i) => this.writeTo(i, `key-${i}`, restMs));
   }
 
   /** Adds a writer on the machine at index `place`. */
-  writeTo(place: number, key: string): void {
-    this.writers.push(new IncrementingWriter(this, this.cluster.addresses[place] ?? '', key));
+  writeTo(place: number, key: string, restMs?: () => number): void {
+    this.writers.push(new IncrementingWriter(this, this.cluster.addresses[place] ?? '', key, restMs));
   }
+
+  /** A pace for writers: at full rate while a plan is open, and slowly while the cluster only waits. */
+  readonly restBetweenPlans = (): number =>
+    this.checkers.truth.state?.plans.every(isPlanFinished) === true ? 30 : 0;
 
   /** The coordinator's view of the cluster, queried through any machine. Null while there is no coordinator. */
   look(): ClusterResponse | null {

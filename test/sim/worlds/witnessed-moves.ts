@@ -133,13 +133,19 @@ export function holdersOf(cluster: ClusterResponse): number[] {
   return replicas.map(({ node }) => node).sort((a, b) => a - b);
 }
 
-/** Writes enough to truncate the shard's log, so that a new replica needs a checkpoint. */
+/** Writes the keys and truncates the shard's log on all nodes, so that a new replica needs a checkpoint. */
 export function fill(world: PlainWorld): ShardKeys {
   const keys = new ShardKeys(world, KEYS, VALUE_BYTES);
   const hasAll = ({ group, firstIndex }: ReplicaStatus): boolean => group === GROUP && firstIndex === 1;
-  while (world.cluster.status(world.leaderOf(GROUP))?.replicas.some(hasAll) === true) {
-    keys.write();
-    world.run(100);
+  while (world.cluster.machines.some((machine) => world.cluster.status(machine)?.replicas.some(hasAll))) {
+    // The log is truncated at the second checkpoint, and each checkpoint needs a new entry.
+    world.ask(['DEL', KEY]);
+    let isWritten = false;
+    world.cluster.call(world.leaderOf(GROUP), 'checkpoint', { group: GROUP, timeoutMs: 4_000 }, (failure) => {
+      expect(failure).toBeNull();
+      isWritten = true;
+    });
+    world.stepUntil('a checkpoint', 5_000, () => isWritten);
   }
   return keys;
 }
