@@ -403,9 +403,18 @@ export function decodeLatin1(bytes: Uint8Array, start = 0, end = bytes.length): 
   return text;
 }
 
+const HEX_BYTES = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
+
 /** Encodes each byte as two lowercase hexadecimal digits. */
 export function toHex(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+  return Array.from(bytes, (byte) => HEX_BYTES[byte]).join('');
+}
+
+/** Formats 32 bits as eight hexadecimal digits. `toString(16)` is slow for numbers that V8 represents as doubles. */
+export function hex32(value: number): string {
+  let text = '';
+  for (let shift = 24; shift >= 0; shift -= 8) text += HEX_BYTES[(value >>> shift) & 0xff] as string;
+  return text;
 }
 
 /** Whether `a[aStart, aEnd)` and `b[bStart, bEnd)` hold the same bytes. */

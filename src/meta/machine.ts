@@ -7,6 +7,7 @@ import {
   ByteWriter,
   ENTRY_VERSION,
   ERROR_REASONS,
+  hex32,
   ShortBytesError,
   type ErrorReason,
   type LogIndex,
@@ -27,6 +28,8 @@ export class MetaMachine implements StateMachine {
   private current: MetaState = EMPTY_META;
   private eventList = new EventList();
   private stampMs = 0;
+  /** Cached until the next entry or snapshot, because every status includes it. */
+  private cachedHash: string | null = null;
   private readonly result = new ByteWriter(1024);
 
   /** `onChange` is called after an entry or a snapshot changes the state. */
@@ -45,10 +48,12 @@ export class MetaMachine implements StateMachine {
     const r = new ByteReader(data);
     if (r.u8() !== ENTRY_VERSION) throw new RangeError('the meta entry has an unknown version');
     this.stampMs = Math.max(this.stampMs, r.u64());
+    this.cachedHash = null;
     const count = r.u32();
     for (let position = 0; position < count; position++) {
       this.result.reset();
       this.run(r.view(r.u32()));
+      this.cachedHash = null; // `onResult` may have asked for it
       results?.onResult(position, this.result.buffer, 0, this.result.length);
     }
     if (this.current !== before) this.onChange(this.current);
@@ -102,16 +107,20 @@ export class MetaMachine implements StateMachine {
   }
 
   stateHash(): string {
+    return (this.cachedHash ??= this.computeHash());
+  }
+
+  private computeHash(): string {
     const bytes = this.encode();
     // Only the number of events is hashed, because their wording may differ between builds.
     let a = 0x811c9dc5 ^ this.eventList.lastId;
     let b = 0x9747b28c;
-    for (const byte of bytes) {
+    for (let i = 0; i < bytes.length; i++) {
+      const byte = bytes[i] as number;
       a = Math.imul(a ^ byte, 0x01000193);
       b = Math.imul(b ^ byte, 0x5bd1e995) ^ (b >>> 15);
     }
-    const hex = (n: number): string => (n >>> 0).toString(16).padStart(8, '0');
-    return hex(a) + hex(b);
+    return hex32(a) + hex32(b);
   }
 
   snapshot(): SnapshotSource {
@@ -144,6 +153,7 @@ export class MetaMachine implements StateMachine {
         this.stampMs = loaded.stampMs;
         this.current = loaded.state;
         this.eventList = loaded.events;
+        this.cachedHash = null;
         this.onChange(this.current);
       },
       drop: () => {
@@ -153,9 +163,10 @@ export class MetaMachine implements StateMachine {
   }
 
   private encode(): Uint8Array {
-    const w = new ByteWriter(1024);
+    const state = encodeMetaState(this.current);
+    const w = new ByteWriter(8 + state.length);
     w.u64(this.stampMs);
-    w.bytes(encodeMetaState(this.current));
-    return w.take();
+    w.bytes(state);
+    return w.view();
   }
 }

@@ -2,7 +2,7 @@
  * Computes and verifies the hash of a shard's whole state, and keeps its recent history. The hash is used to compare
  * replicas.
  */
-import { ByteWriter, putOwnership, type LogIndex, type Ownership } from '../../base/index.js';
+import { ByteWriter, hex32, putOwnership, type LogIndex, type Ownership } from '../../base/index.js';
 import type { StateRehash } from '../../ports/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from '../table/hashing.js';
 import { Item } from '../table/item.js';
@@ -151,10 +151,6 @@ export class StateHashHistory {
 /** Formats the two 32-bit halves of a hash as 16 hex digits. */
 export function hashText(a: number, b: number): string {
   return hex32(a) + hex32(b);
-}
-
-function hex32(value: number): string {
-  return (value >>> 0).toString(16).padStart(8, '0');
 }
 
 /** These limits keep each `KvRehash.step` call to a few tenths of a millisecond. */

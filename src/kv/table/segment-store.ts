@@ -484,6 +484,9 @@ function listOf(segment: Segment): number {
   return list < LIST_COUNT ? list : LIST_COUNT - 1;
 }
 
+/** Scratch space for `FrozenSegments.open`, with one bit for each offset at which an item was deleted since the freeze. */
+const deletedSince = new Uint8Array(SEGMENT_BYTES / 8);
+
 /**
  * A point-in-time view of a store's segments. The segments that existed at the freeze are pinned until the view has
  * read them: the store keeps the bytes of items deleted from them, and records when each item was deleted. So an item
@@ -499,8 +502,6 @@ export class FrozenSegments {
   private readonly layout = new ItemLayout();
   /** Bytes of segments and large items at the time of the freeze. */
   private readonly bytes: number;
-  /** Scratch space for `open`, with one bit for each offset at which an item was deleted since the freeze. */
-  private readonly deletedSince = new Uint8Array(SEGMENT_BYTES / 8);
 
   constructor(
     private readonly store: SegmentStore,
@@ -561,8 +562,9 @@ export class FrozenSegments {
   private open(segment: Segment): void {
     this.isOpen = true;
     const end = this.ends.get(segment.number) ?? segment.used;
-    const { deletedSince, offsets, layout } = this;
+    const { offsets, layout } = this;
     const deletions = segment.deletions ?? [];
+    deletedSince.fill(0);
     for (let i = 0; i < deletions.length; i += 2) {
       const offset = deletions[i] as number;
       if ((deletions[i + 1] as number) >= this.epoch)
@@ -573,7 +575,6 @@ export class FrozenSegments {
       if (!segment.isDead(offset) || (deletedSince[offset >>> 3] as number) & (1 << (offset & 7)))
         offsets.push(offset);
     }
-    if (deletions.length > 0) deletedSince.fill(0);
   }
 }
 

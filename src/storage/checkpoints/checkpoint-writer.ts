@@ -114,7 +114,7 @@ class BodyWriter {
   /** Frames that haven't been passed to the file yet. */
   private ready: Uint8Array | null = null;
   /** The buffers for the next slice and the previous slice, which may still be being written. */
-  private buffers: [ByteWriter, ByteWriter];
+  private buffers: [ByteWriter, ByteWriter] = [new ByteWriter(4096), new ByteWriter(4096)];
   /** The chunks of a slice that is being compressed in the background, and the buffer that holds them. */
   private chunks: Uint8Array[] = [];
   private readonly chunkBuffer = new ByteWriter(1024);
@@ -133,9 +133,7 @@ class BodyWriter {
     private readonly file: OpenFile,
     private readonly source: SnapshotSource,
     private readonly done: Done,
-  ) {
-    this.buffers = [new ByteWriter(deps.chunkBytes), new ByteWriter(deps.chunkBytes)];
-  }
+  ) {}
 
   run(meta: CheckpointMeta): void {
     this.dueMs = this.deps.clock.monoMs();

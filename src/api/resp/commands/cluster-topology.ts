@@ -6,7 +6,7 @@
  *
  * Slots belong to no node while their leader is unknown or has no such listener.
  */
-import { type NodeId, type SlotRange } from '../../../base/index.js';
+import { hex32, type NodeId, type SlotRange } from '../../../base/index.js';
 import { splitAddress, type RespRouting } from '../../../settings/index.js';
 import type { ClusterDirectory } from '../../../topology/index.js';
 import { respAddressOf } from '../listener-routing.js';
@@ -100,8 +100,4 @@ export function clusterNodeId(clusterId: string, nodeId: NodeId): string {
     id += hex32(h);
   }
   return id + hex32(nodeId);
-}
-
-function hex32(value: number): string {
-  return (value >>> 0).toString(16).padStart(8, '0');
 }
