@@ -16,7 +16,7 @@
  *
  * The checker knows a replica's log only from its reports. A crash loses the log's unpersisted tail, so after a restart
  * the checker keeps only the committed part and ignores the rest until it is reported again. To limit memory use, the
- * maps keep only each group's newest `WINDOW` facts.
+ * maps are regularly cut down to each group's newest `WINDOW` facts.
  */
 import { crc32 } from '../../../src/adapters/hashes.js';
 import {
@@ -32,6 +32,7 @@ import { REPLICA_ID_GAP } from '../../../src/meta/index.js';
 import { toShardMap } from '../../../src/membership/cluster-view.js';
 import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
 import { EntryKind } from '../../../src/raft/index.js';
+import { ByReplica } from './by-replica.js';
 import { ClusterTruth } from './cluster-truth.js';
 import { factsOf, KeyOwners } from './key-owners.js';
 import { MapAgreement } from './map-agreement.js';
@@ -62,14 +63,14 @@ interface GroupFacts {
   readonly committed: Map<LogIndex, { term: Term; crc: number }>;
   readonly hashes: Map<LogIndex, { hash: string; who: string }>;
   highestCommitted: LogIndex;
-  /** The unique values in all entries up to this index have been recorded. */
+  /** The highest index that any replica has applied. */
   highestSeen: LogIndex;
 }
 
 interface ReplicaFacts {
   readonly name: string;
   /** Entries have `data` until they are committed. */
-  readonly log: Map<LogIndex, { term: Term; crc: number; data?: Uint8Array }>;
+  readonly log: Map<LogIndex, { term: Term; crc: number; data?: Uint8Array | undefined }>;
   last: LogIndex;
   commit: LogIndex;
   /** -1 if unknown, because a replica that has just started loads its state from a checkpoint. */
@@ -88,6 +89,8 @@ const UNIQUE_VALUE = /<\d+\.\d+>/g;
 export class SafetyCheckers implements ReplicaObserver {
   elections = 0;
   snapshots = 0;
+  /** How often a replica applied an entry. `truth` and `owners` change only then. */
+  applies = 0;
   violation: string | null = null;
   /** Set by tests that plant an exception in a state machine. */
   allowsMachineFailures = false;
@@ -97,7 +100,13 @@ export class SafetyCheckers implements ReplicaObserver {
   onEntry: ((group: GroupId, data: Uint8Array) => void) | null = null;
   /** Keyed by group and history (see `group`). */
   private readonly groups = new Map<number, GroupFacts>();
-  private readonly replicas = new Map<string, ReplicaFacts>();
+  private readonly replicas = new ByReplica<ReplicaFacts>((node, group, id) => ({
+    name: `replica ${id} of group ${group} on node ${node}`,
+    log: new Map(),
+    last: 0,
+    commit: 0,
+    applied: -1,
+  }));
   private readonly committedValues = new Set<string>();
   private readonly maps = new MapAgreement();
   readonly truth = new ClusterTruth();
@@ -112,8 +121,7 @@ export class SafetyCheckers implements ReplicaObserver {
 
   /** Called when a node restarts. Its uncommitted entries may have been lost. */
   onRestart(node: NodeId): void {
-    for (const [key, replica] of this.replicas) {
-      if (!key.startsWith(`${node}/`)) continue;
+    for (const replica of this.replicas.onNode(node)) {
       for (const index of [...replica.log.keys()]) if (index > replica.commit) replica.log.delete(index);
       replica.last = replica.commit;
       replica.applied = -1;
@@ -140,7 +148,7 @@ export class SafetyCheckers implements ReplicaObserver {
     facts.leaders.set(term, replica);
     this.elections++;
     const committed = facts.committed.get(facts.highestCommitted);
-    const own = this.replica(node, group, replica).log.get(facts.highestCommitted);
+    const own = this.replicas.get(node, group, replica).log.get(facts.highestCommitted);
     if (committed && own && (own.term !== committed.term || own.crc !== committed.crc)) {
       this.report('S4', `the leader ${replica} of group ${group} lacks entry ${facts.highestCommitted}`);
     }
@@ -151,7 +159,8 @@ export class SafetyCheckers implements ReplicaObserver {
     const first = entries[0];
     if (!first) return;
     const facts = this.group(group, id);
-    const replica = this.replica(node, group, id);
+    const replica = this.replicas.get(node, group, id);
+    let last = first.index;
     let previousTerm = first.index === 1 ? 0 : (replica.log.get(first.index - 1)?.term ?? UNKNOWN_TERM);
     for (const entry of entries) {
       const crc = crc32(entry.data);
@@ -161,25 +170,24 @@ export class SafetyCheckers implements ReplicaObserver {
       }
       this.matchEntry(facts, replica, entry, crc, previousTerm);
       previousTerm = entry.term;
+      replica.log.set(entry.index, { term: entry.term, crc, data: entry.data });
+      last = entry.index;
     }
-    for (let i = first.index; i <= replica.last; i++) replica.log.delete(i);
-    for (const entry of entries) {
-      replica.log.set(entry.index, { term: entry.term, crc: crc32(entry.data), data: entry.data });
-      replica.last = entry.index;
-    }
+    for (let i = last + 1; i <= replica.last; i++) replica.log.delete(i);
+    replica.last = last;
     forgetOldest(replica.log);
   }
 
   onCommit(node: NodeId, group: GroupId, id: ReplicaId, commit: LogIndex, _term: Term): void {
     const facts = this.group(group, id);
-    const replica = this.replica(node, group, id);
+    const replica = this.replicas.get(node, group, id);
     for (let i = replica.commit + 1; i <= commit; i++) {
       const entry = replica.log.get(i);
       if (!entry) continue;
-      this.matchCommitted(facts, replica, i, entry.term, entry.crc);
       // If applying an entry pauses, its first requests get replies before the entry counts as applied.
-      if (entry.data && i > facts.highestSeen) this.noteValues(entry.data);
-      delete entry.data;
+      if (entry.data && !facts.committed.has(i)) this.noteValues(entry.data);
+      this.matchCommitted(facts, replica, i, entry.term, entry.crc);
+      entry.data = undefined;
     }
     replica.commit = Math.max(replica.commit, commit);
   }
@@ -196,17 +204,19 @@ export class SafetyCheckers implements ReplicaObserver {
     if (group === META_GROUP && this.truth.onApply(id, entry) && this.truth.state !== null)
       this.matchMap('group 0', toShardMap(this.truth.state));
     const facts = this.group(group, id);
-    const replica = this.replica(node, group, id);
+    const replica = this.replicas.get(node, group, id);
     const state = hash();
-    this.loop.note(`apply ${node} ${group} ${index} ${term} ${state}`);
+    this.applies++;
+    this.loop.note(state);
+    this.loop.noteNumbers(node * GROUPS_MAX + group, index, term);
     if (replica.applied >= 0 && index !== replica.applied + 1) {
       this.report('S5', `${replica.name} applied ${index} after ${replica.applied}`);
     }
     replica.applied = index;
+    if (!facts.committed.has(index)) this.noteValues(data);
     this.matchCommitted(facts, replica, index, term, crc32(data));
     if (index > facts.highestSeen) {
       facts.highestSeen = index;
-      this.noteValues(data);
       if (entry.kind === EntryKind.normal) this.onEntry?.(group, data);
     }
     this.matchHash(facts, replica, index, state);
@@ -220,7 +230,7 @@ export class SafetyCheckers implements ReplicaObserver {
     this.loop.note(`snapshot ${node} ${group} ${index} ${term} ${hash}`);
     this.snapshots++;
     const facts = this.group(group, id);
-    const replica = this.replica(node, group, id);
+    const replica = this.replicas.get(node, group, id);
     const committed = facts.committed.get(index);
     if (committed && committed.term !== term) {
       this.report('S3', `${replica.name} got a snapshot of ${index} in term ${term}, not ${committed.term}`);
@@ -234,7 +244,7 @@ export class SafetyCheckers implements ReplicaObserver {
   }
 
   onMachineFailure(node: NodeId, group: GroupId, id: ReplicaId, error: string): void {
-    const replica = this.replica(node, group, id);
+    const replica = this.replicas.get(node, group, id);
     if (!this.allowsMachineFailures)
       this.report('S5', `the state machine of ${replica.name} threw: ${error}`);
     replica.applied = -1;
@@ -325,28 +335,17 @@ export class SafetyCheckers implements ReplicaObserver {
     }
     return must(this.groups.get(history), 'group');
   }
-
-  private replica(node: NodeId, group: GroupId, id: ReplicaId): ReplicaFacts {
-    const key = `${node}/${group}/${id}`;
-    let facts = this.replicas.get(key);
-    if (!facts) {
-      const name = `replica ${id} of group ${group} on node ${node}`;
-      facts = { name, log: new Map(), last: 0, commit: 0, applied: -1 };
-      this.replicas.set(key, facts);
-    }
-    return facts;
-  }
 }
 
 export class SafetyViolation extends Error {
   override readonly name = 'SafetyViolation';
 }
 
-/** Maps keep insertion order, so the first key is the oldest. */
+/** Maps keep insertion order, so the first key is the oldest. Deletes many at once, since iterating steps over deleted keys. */
 function forgetOldest<K, V>(map: Map<K, V>): void {
-  if (map.size <= WINDOW) return;
+  if (map.size <= WINDOW * 1.25) return;
   for (const key of map.keys()) {
     map.delete(key);
-    return;
+    if (map.size === WINDOW) return;
   }
 }

@@ -10,6 +10,7 @@ import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
 import type { Configuration, Raft, Ready } from '../../../src/raft/index.js';
 import { STEPS } from '../slot-migrations/steps.js';
 import type { ClusterMarks } from '../world/cluster.js';
+import { ByReplica } from './by-replica.js';
 
 export const MARKS = [
   'prevote_sent',
@@ -202,7 +203,11 @@ interface ReplicaHistory {
 
 /** Forwards replica events, and marks the rare ones. */
 export class MarkingObserver implements ReplicaObserver {
-  private readonly replicas = new Map<string, ReplicaHistory>();
+  private readonly replicas = new ByReplica<ReplicaHistory>(() => ({
+    role: 'follower',
+    terms: new Map(),
+    snapshots: 0,
+  }));
 
   constructor(
     private readonly inner: ReplicaObserver,
@@ -210,11 +215,11 @@ export class MarkingObserver implements ReplicaObserver {
   ) {}
 
   onRestart(node: NodeId): void {
-    for (const key of [...this.replicas.keys()]) if (key.startsWith(`${node}/`)) this.replicas.delete(key);
+    this.replicas.forgetNode(node);
   }
 
   onRole(node: NodeId, group: GroupId, replica: ReplicaId, role: string, term: Term): void {
-    const history = this.history(node, group, replica);
+    const history = this.replicas.get(node, group, replica);
     if (history.role === 'candidate' && role !== 'leader') this.marks.hit('election_lost');
     if (history.role === 'leader' && role !== 'leader') this.marks.hit('leader_deposed');
     history.role = role;
@@ -227,7 +232,7 @@ export class MarkingObserver implements ReplicaObserver {
     replica: ReplicaId,
     entries: Parameters<ReplicaObserver['onAppend']>[3],
   ): void {
-    const history = this.history(node, group, replica);
+    const history = this.replicas.get(node, group, replica);
     for (const { index, term } of entries) {
       const old = history.terms.get(index);
       if (old !== undefined && old !== term) this.marks.hit('suffix_cut');
@@ -237,7 +242,7 @@ export class MarkingObserver implements ReplicaObserver {
   }
 
   onCommit(node: NodeId, group: GroupId, replica: ReplicaId, commit: LogIndex, term: Term): void {
-    const { terms } = this.history(node, group, replica);
+    const { terms } = this.replicas.get(node, group, replica);
     for (const index of terms.keys()) {
       if (index > commit) break;
       terms.delete(index);
@@ -264,7 +269,7 @@ export class MarkingObserver implements ReplicaObserver {
     term: Term,
     hash: string,
   ): void {
-    const history = this.history(node, group, replica);
+    const history = this.replicas.get(node, group, replica);
     history.terms.clear();
     this.marks.hit('snapshot_installed');
     if (++history.snapshots > 1) this.marks.hit('second_snapshot_in_a_life');
@@ -277,15 +282,5 @@ export class MarkingObserver implements ReplicaObserver {
 
   onMap(node: NodeId, map: RoutingMap): void {
     this.inner.onMap(node, map);
-  }
-
-  private history(node: NodeId, group: GroupId, replica: ReplicaId): ReplicaHistory {
-    const key = `${node}/${group}/${replica}`;
-    let history = this.replicas.get(key);
-    if (history === undefined) {
-      history = { role: 'follower', terms: new Map(), snapshots: 0 };
-      this.replicas.set(key, history);
-    }
-    return history;
   }
 }

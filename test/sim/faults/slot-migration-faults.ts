@@ -46,6 +46,7 @@ export function drawSlotMigration(state: MetaState, prng: Prng): AdminRequest {
 }
 
 export class SlotMigrationFaults {
+  private appliesSeen = 0;
   private step: Step | null = null;
   private armed: { readonly step: Step; readonly prng: Prng }[] = [];
   /** Null until the first slot migration, so that runs without slot migrations have no overhead. */
@@ -89,7 +90,9 @@ export class SlotMigrationFaults {
 
   afterEvent(): void {
     const { late } = this;
-    if (late === null) return;
+    const { applies } = this.world.checkers;
+    if (late === null || applies === this.appliesSeen) return;
+    this.appliesSeen = applies;
     const step = currentStep(this.world.checkers);
     if (step === this.step) return;
     this.step = step;

@@ -12,6 +12,14 @@ import { runSimulation, type RunOptions, type RunReport } from './run.js';
 /** With this many steps, one seed in five catches a stale read, and one in two catches the other bugs. */
 const STEPS = 600;
 const SEEDS_MAX = 40;
+/** Where the search begins, if not at seed 1. These seeds caught their bugs before. An outdated one only costs time. */
+const FIRST_SEEDS: Partial<Record<BreakRule | KvBug, number>> = {
+  vote_before_persist: 3,
+  read_without_quorum: 2,
+  ignore_sessions: 2,
+  keep_half_scripts: 3,
+  misplace_elements: 2,
+};
 /** Only a checker or a node assertion counts as a catch. A timeout or a failed start doesn't. */
 const CAUGHT =
   /SafetyViolation|HistoryViolation|SdkViolation|TransactionViolation|CollectionViolation|InvariantError/;
@@ -31,10 +39,10 @@ function clientOptions(bug: ClientBug, broken: boolean): Omit<RunOptions, 'seed'
 }
 
 /** Runs seeds with the bug until one fails. That seed must pass without the bug. */
-function expectCaught(options: (broken: boolean) => Omit<RunOptions, 'seed' | 'steps'>): void {
+function expectCaught(options: (broken: boolean) => Omit<RunOptions, 'seed' | 'steps'>, firstSeed = 1): void {
   const run = (seed: number, broken: boolean): RunReport =>
     runSimulation({ seed, steps: STEPS, ...options(broken) });
-  for (let seed = 1; seed <= SEEDS_MAX; seed++) {
+  for (let seed = firstSeed; seed < firstSeed + SEEDS_MAX; seed++) {
     const broken = run(seed, true);
     if (broken.failure === null) continue;
     const whole = run(seed, false);
@@ -50,7 +58,7 @@ function expectCaught(options: (broken: boolean) => Omit<RunOptions, 'seed' | 's
 
 for (const rule of [...BREAK_RULES, ...KV_BUGS]) {
   test(`the planted bug ${rule} is caught`, () => {
-    expectCaught((broken) => nodeOptions(rule, broken));
+    expectCaught((broken) => nodeOptions(rule, broken), FIRST_SEEDS[rule]);
   });
 }
 

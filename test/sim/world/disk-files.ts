@@ -64,9 +64,9 @@ export class Inode {
   /**
    * `O_DSYNC` makes one write durable. It doesn't sync earlier writes, although it replaces the bytes that it overlaps.
    */
-  syncLastWrite(): void {
-    const { offset, bytes } = this.unsynced.pop() as { offset: number; bytes: Uint8Array };
-    this.durable.write(offset, bytes);
+  writeDurably(offset: number, bytes: Uint8Array): void {
+    this.overwrite(offset, bytes);
+    if (this.unsynced.length === 0) return;
     const end = offset + bytes.length;
     this.unsynced = this.unsynced
       .flatMap((earlier) => [

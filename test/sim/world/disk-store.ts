@@ -4,7 +4,7 @@
  * the store moves everything into the tables. A lost or misdirected write stays visible to the process that made it,
  * and is gone when the store is reopened.
  */
-import type { Prng } from '../../../src/base/index.js';
+import { decodeLatin1, type Prng } from '../../../src/base/index.js';
 import type { StoreRange, StoreRecord } from '../../../src/ports/index.js';
 
 /** Shared by tables, log and index, so that a flipped bit is seen everywhere. */
@@ -28,7 +28,7 @@ interface LoggedBatch {
 
 /** Uses one character per byte, so that the strings sort like the keys. */
 function idOf(key: Uint8Array): string {
-  return Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1');
+  return decodeLatin1(key);
 }
 
 export class SimBatch {

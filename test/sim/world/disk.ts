@@ -276,7 +276,8 @@ export class SimDisk {
     const operation: InFlight = { owner, what, effect, cancel: () => undefined };
     operation.cancel = this.loop.schedule(owner, delayMs, () => {
       this.inFlight.delete(operation);
-      this.loop.note(`${this.options.name} ${what}`);
+      this.loop.note(this.options.name);
+      this.loop.note(what);
       effect?.(true);
       complete();
     });
@@ -287,6 +288,7 @@ export class SimDisk {
    * Returns the error for an injected fault that is due for this target, or for a full disk. Otherwise returns null.
    */
   takeFault(target: DiskTarget, bytes = 0): Error | null {
+    if (this.faults.length === 0) return this.reserveSpace(bytes);
     const at = this.faults.findIndex((fault) => fault.target === target);
     const fault = this.faults[at];
     if (!fault) return this.reserveSpace(bytes);
@@ -303,6 +305,7 @@ export class SimDisk {
 
   /** Whether this write is to be lost or misdirected. */
   takeFalseWrite(target: FalseWriteTarget): FalseWrite | null {
+    if (this.falseWrites.length === 0) return null;
     const at = this.falseWrites.findIndex((write) => write.target === target);
     return this.falseWrites.splice(at, at < 0 ? 0 : 1)[0]?.kind ?? null;
   }
@@ -513,8 +516,8 @@ class SimFile implements OpenFile {
       if (falseWrite !== null) return;
       const isDurable = this.isSynced && completed && !fault;
       if (isJournal && isDurable) this.falsifyJournal(offset, bytes);
+      if (isDurable) return this.inode.writeDurably(offset, bytes);
       this.inode.write(offset, bytes.slice(0, fault ? bytes.length >> 1 : this.writtenOf(bytes, completed)));
-      if (isDurable) this.inode.syncLastWrite();
     };
     this.disk.submit(
       this.owner,

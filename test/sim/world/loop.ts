@@ -19,6 +19,8 @@ interface Event {
 
 export class SimLoop {
   private heap: Event[] = [];
+  /** An event that is due before all events in the heap. Many events are the next to run, and so skip the heap. */
+  private first: Event | null = null;
   private sequence = 0;
   private timeMs = 0;
   private nextOwner = 1;
@@ -93,12 +95,13 @@ export class SimLoop {
   /** Runs the next event. Returns false if there is none before `untilMs`. */
   step(untilMs = Infinity): boolean {
     for (;;) {
-      const top = this.heap[0];
+      const top = this.first ?? this.heap[0];
       if (!top || top.atMs > untilMs) {
         if (untilMs !== Infinity) this.timeMs = Math.max(this.timeMs, untilMs);
         return false;
       }
-      this.pop();
+      if (top === this.first) this.first = null;
+      else this.pop();
       const run = top.run;
       if (!run || this.dead.has(top.owner)) continue;
       if (this.isPaused(top.owner)) {
@@ -132,12 +135,25 @@ export class SimLoop {
     this.hashB = Math.imul(b ^ (this.timeMs * 1000), 0xc2b2ae35) ^ (b >>> 16);
   }
 
+  /** Mixes in numbers that belong to the last fact. For frequent facts, this is cheaper than formatting them. */
+  noteNumbers(x: number, y: number, z: number): void {
+    this.hashA = Math.imul(Math.imul(this.hashA ^ x, 0x01000193) ^ y, 0x01000193);
+    this.hashB = Math.imul(this.hashB ^ z, 0x85ebca6b) ^ (this.hashB >>> 13);
+  }
+
   traceHash(): string {
     const hex = (n: number): string => (n >>> 0).toString(16).padStart(8, '0');
     return hex(this.hashA) + hex(this.hashB);
   }
 
   private push(event: Event): void {
+    const top = this.first ?? this.heap[0];
+    if (top !== undefined && before(top, event)) return this.pushToHeap(event);
+    if (this.first !== null) this.pushToHeap(this.first);
+    this.first = event;
+  }
+
+  private pushToHeap(event: Event): void {
     const heap = this.heap;
     heap.push(event);
     let i = heap.length - 1;

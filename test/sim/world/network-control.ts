@@ -94,7 +94,7 @@ export class SimControl implements RpcServer, ControlClient {
     done: (failure: ControlFailure | null, response: ControlMethods[M]['response'] | null) => void,
   ): void {
     const { loop, counters } = this.wire;
-    const body = structuredClone(request);
+    const body = deepCopy(request);
     let replied = false;
     counters.controlCalls++;
     const finish = (failure: ControlFailure | null, response: ControlMethods[M]['response'] | null): void => {
@@ -117,7 +117,7 @@ export class SimControl implements RpcServer, ControlClient {
       const serve = (): void => {
         loop.note(`control ${this.owner}>${listener.owner} ${method}`);
         listener.controlFor(this.authorization)(method, body, (failure, response) => {
-          const copy = structuredClone(response);
+          const copy = deepCopy(response);
           if (this.draw(address)) return;
           loop.schedule(this.owner, this.delay(), () => finish(failure, copy));
         });
@@ -137,7 +137,7 @@ export class SimControl implements RpcServer, ControlClient {
     return () => {
       const listener = this.listenerAt(address);
       if (listener === null || this.wire.loop.isDead(listener.owner)) return;
-      listener.controlFor(this.authorization)(method, structuredClone(body), () => undefined);
+      listener.controlFor(this.authorization)(method, deepCopy(body), () => undefined);
     };
   }
 
@@ -160,6 +160,19 @@ export class SimControl implements RpcServer, ControlClient {
   private delay(): number {
     return this.wire.drawDelay(this.prng);
   }
+}
+
+/** Like `structuredClone`, but several times as fast for plain objects and arrays. */
+function deepCopy<T>(value: T): T {
+  if (value === null || (typeof value !== 'object' && typeof value !== 'function')) return value;
+  if (Array.isArray(value)) return value.map(deepCopy) as T;
+  if (Object.getPrototypeOf(value) !== Object.prototype) return structuredClone(value);
+  const copy = { ...value };
+  for (const key in copy) {
+    const field = copy[key];
+    if (typeof field === 'object' || typeof field === 'function') copy[key] = deepCopy(field);
+  }
+  return copy;
 }
 
 function nodeCallAddress(address: string): string {

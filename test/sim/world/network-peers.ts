@@ -14,6 +14,7 @@ import {
   ByteWriter,
   KNOWN_VERSIONS,
   must,
+  Slab,
   type NodeId,
   type Prng,
   type VersionRange,
@@ -28,6 +29,7 @@ import {
 } from '../../../src/codec/index.js';
 import {
   COPIED_FRAME_BYTES_MAX,
+  PEER_CHANNELS,
   type PeerChannel,
   type PeerHandlers,
   type PeerIdentity,
@@ -150,7 +152,9 @@ export class SimPeerWorld {
 export class SimPeers implements PeerNetwork, SimListener {
   readonly kind = 'peer';
   private readonly wire: SimWire;
-  private readonly ends = new Map<string, End>();
+  private readonly ends = new Map<number, End>();
+  /** Holds the frames in flight. */
+  private readonly slab = new Slab();
   private readonly addresses = new Map<NodeId, string>();
   private guard: HandshakeGuard | null = null;
   private handlers: PeerHandlers | null = null;
@@ -288,7 +292,7 @@ export class SimPeers implements PeerNetwork, SimListener {
       counters.framesDropped++;
       return;
     }
-    this.wire.repeats?.push(this.repeatOf(connection, direction, frame.slice()));
+    this.wire.repeats?.push(this.repeatOf(connection, direction, this.slab.copy(frame)));
     let copies = 1;
     if (prng.chance(options.duplicate)) {
       copies = 2;
@@ -302,7 +306,7 @@ export class SimPeers implements PeerNetwork, SimListener {
         atMs = Math.max(atMs, direction.lastAtMs);
         direction.lastAtMs = atMs;
       }
-      this.putInFlight(connection, direction, frame.slice(), atMs);
+      this.putInFlight(connection, direction, this.slab.copy(frame), atMs);
     }
   }
 
@@ -318,7 +322,7 @@ export class SimPeers implements PeerNetwork, SimListener {
       return;
     }
     direction.lastAtMs = Math.max(direction.lastAtMs, this.wire.loop.now() + this.delay());
-    this.putInFlight(connection, direction, frame.slice(), direction.lastAtMs);
+    this.putInFlight(connection, direction, this.slab.copy(frame), direction.lastAtMs);
   }
 
   private putInFlight(connection: Connection, direction: Direction, frame: Uint8Array, atMs: number): void {
@@ -365,7 +369,8 @@ export class SimPeers implements PeerNetwork, SimListener {
     }
     counters.framesDelivered++;
     counters.bytesDelivered += frame.length;
-    loop.note(`frame ${end.channel} ${end.node}>${must(this.guard, 'guard').self.nodeId} ${frame.length}`);
+    loop.note(end.channel);
+    loop.noteNumbers(end.node, this.myGuard.self.nodeId, frame.length);
     direction.lastReceivedAtMs = loop.now();
     handlers.onHeard(end.node);
     this.living()?.onFrame(end.node, end.channel, frame);
@@ -596,7 +601,7 @@ export class SimPeers implements PeerNetwork, SimListener {
   }
 
   private end(node: NodeId, channel: PeerChannel): End {
-    const key = `${node}/${channel}`;
+    const key = node * PEER_CHANNELS.length + PEER_CHANNELS.indexOf(channel);
     let end = this.ends.get(key);
     if (end === undefined) {
       end = new End(this, node, channel);

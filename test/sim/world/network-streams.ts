@@ -239,7 +239,9 @@ class SimStream implements ByteStream {
     const pieces = prng.chance(CUT_CHANCE) ? 1 + prng.below(wire.options.piecesMax) : 1;
     for (let left = pieces; at < bytes.length; left--) {
       const end = left <= 1 ? bytes.length : at + 1 + prng.below(bytes.length - at);
-      this.sendPiece(bytes.slice(at, end));
+      // `write` has already copied a short write.
+      const isOwnCopy = end - at === bytes.length && bytes.length < COPIED_WRITE_BYTES;
+      this.sendPiece(isOwnCopy ? bytes : bytes.slice(at, end));
       at = end;
     }
   }
@@ -265,7 +267,8 @@ class SimStream implements ByteStream {
 
   private arrive(peer: SimStream, piece: Uint8Array): void {
     const { loop } = this.world.wire;
-    loop.note(`bytes ${this.owner}>${peer.owner} ${piece.length}`);
+    loop.note('bytes');
+    loop.noteNumbers(this.owner, peer.owner, piece.length);
     this.buffered -= piece.length;
     peer.handler?.onData(piece);
     if (this.closed) return;

@@ -181,7 +181,7 @@ export class SimNetwork implements SimWire {
   }
 
   isCut(from: NodeId, to: NodeId): boolean {
-    return this.cuts.has(`${from}>${to}`);
+    return this.partitioned && this.cuts.has(`${from}>${to}`);
   }
 
   /** Whether any link is cut. */
@@ -202,14 +202,15 @@ export class SimNetwork implements SimWire {
 
   reaches(from: Owner, to: Owner): boolean {
     if (this.hidden.size > 0 && (this.hidden.has(from) || this.hidden.has(to))) return false;
+    if (!this.partitioned) return true;
     const a = this.nodes.get(from);
     const b = this.nodes.get(to);
     return a === undefined || b === undefined || !this.isCut(a, b);
   }
 
   drawDelay(prng: Prng): number {
-    const [low, high] = this.options.delayMs;
-    return low + prng.unit() * (high - low);
+    const { delayMs } = this.options;
+    return delayMs[0] + prng.unit() * (delayMs[1] - delayMs[0]);
   }
 
   bind(address: string, listener: SimListener): string | null {

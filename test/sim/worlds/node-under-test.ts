@@ -19,6 +19,9 @@ export function nodeUnderTest(rule: BreakRule | KvBug | null, more: CreateNodeOp
       },
       createKv: (options) => {
         const kv = createMachine({ ...options, ...kvOptions });
+        // Tests wrap these methods in various orders. Each order would create another V8 shape, and slow down all runs.
+        const { apply, continueApply, continueRead } = kv;
+        Object.assign(kv, { apply, continueApply, continueRead });
         onKv(kv);
         return kv;
       },

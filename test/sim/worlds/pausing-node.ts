@@ -53,7 +53,7 @@ export function pausingNode(create: CreateSimNode, paceOf: (settings: NodeSettin
     };
     const slowDown = (kv: Kv): void => {
       limitSlices(kv, ports.clock, speedup, () => (isBusy = true));
-      scaleRequestMemory(kv);
+      Object.defineProperty(kv, 'requestMemoryBytes', { get: scaledRequestMemory });
       onKv(kv);
     };
     return create({ ...ports, timers }, settings, onRaft, slowDown, { sliceSteps, limits: SMALL_LIMITS });
@@ -91,11 +91,11 @@ function limitSlices(kv: Kv, clock: Clock, speedup: number, onPause: () => void)
   };
 }
 
-/** Reports memory as if the budget had its real size, so that requests compete for the node's `LargeRequestSlot`. */
-function scaleRequestMemory(kv: Kv): void {
+/**
+ * Reports memory as if the budget had its real size, so that requests compete for the node's `LargeRequestSlot`. All
+ * state machines share this getter, because V8 turns objects with getters of their own into slow hash tables.
+ */
+function scaledRequestMemory(this: Kv): number {
   const scale = WORK_LIMITS.requestMemoryBytesMax / SMALL_LIMITS.requestMemoryBytesMax;
-  const original = Object.getPrototypeOf(kv) as Kv;
-  Object.defineProperty(kv, 'requestMemoryBytes', {
-    get: () => scale * Reflect.get(original, 'requestMemoryBytes', kv),
-  });
+  return scale * Reflect.get(Object.getPrototypeOf(this) as Kv, 'requestMemoryBytes', this);
 }
