@@ -200,3 +200,4 @@ export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/scrip
 export { linkOfDeclaredKeys } from './state/used-keys.js';
 export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/parts.js';
 export { firstScriptAt } from './transactions/transaction.js';
+export { BUFFERED_RESULT_BYTES_MAX } from './result-streamer.js';

@@ -12,7 +12,7 @@ import type { Forest } from './table/tree.js';
 import type { Pausable, WorkBudget } from './work-budget.js';
 
 /** The limit on the bytes that a read writes. Their buffer may be twice as large. */
-const BUFFERED_RESULT_BYTES_MAX = 1024 * 1024 * 1024;
+export const BUFFERED_RESULT_BYTES_MAX = 1024 * 1024 * 1024;
 /** The bytes are copied when their buffer grows, and again at the end. */
 const BUFFER_COPIES = 2;
 /** The memory that a run needs. A shorter run is written instead. */
@@ -21,8 +21,8 @@ const RUN_BYTES = 1024;
 export const RUNS_MAX = 32_768;
 /** Each handle costs its reader round trips, so a result below this fraction of a slice is written instead. */
 const HANDLE_SLICE_SHARE = 1 / 8;
-/** The streams of one request are opened and closed in one event loop turn. */
-const HANDLES_MAX = 4096;
+/** The streams of one request are opened and closed in one event loop turn. Half of them are reserved for long results. */
+const HANDLES_MAX = 8192;
 /** Opening a run takes time, however short its elements are. */
 const SLICE_SEGMENTS_MAX = 4096;
 
@@ -51,6 +51,8 @@ export class ResultStreamer {
   readonly handles: { readonly id: number; readonly at: number }[] = [];
   /** A part of a cross-shard read should stream what would be written beyond this position. */
   wholeEnd = Infinity;
+  /** The number of shards that take part in the read. */
+  shardCount = 1;
   private out = new ByteWriter(0);
   /** Where the current result begins in `out`. */
   private start = 0;
@@ -83,6 +85,7 @@ export class ResultStreamer {
   beginRequest(): void {
     if (this.handles.length > 0) this.handles.length = 0;
     this.wholeEnd = Infinity;
+    this.shardCount = 1;
     this.runCount = 0;
   }
 
@@ -92,6 +95,7 @@ export class ResultStreamer {
     this.start = out.length;
     this.builtBytes = this.bufferBytes = 0;
     this.isTooLongForWhole = false;
+    if (this.handles.length >= HANDLES_MAX / 2) this.wholeEnd = Infinity;
     return this.handles.length < HANDLES_MAX ? this : null;
   }
 
@@ -129,6 +133,12 @@ export class ResultStreamer {
       this.opener.canKeep(this.builtBytes, this.bufferBytes + BUFFER_COPIES * bytes);
     this.isTooLongForWhole ||= fits;
     return fits;
+  }
+
+  /** Whether a part of a cross-shard read may return this many bytes whole, although they exceed its limit. */
+  mayReturnPart(bytes: number): boolean {
+    const copies = Math.max(BUFFER_COPIES, this.shardCount);
+    return bytes <= BUFFERED_RESULT_BYTES_MAX && this.opener.canKeep(0, copies * bytes);
   }
 
   /** Has a complete result streamed if it ends beyond `wholeEnd`, and the node has memory for it. */

@@ -27,6 +27,7 @@ import {
   beginDecide,
   beginPrepare,
   beginReadPart,
+  BUFFERED_RESULT_BYTES_MAX,
   COMMAND_HEADER_BYTES,
   encodeFinish,
   encodeForget,
@@ -53,6 +54,7 @@ import type { BusyShards } from '../busy-shards.js';
 import type { ClientQueue } from '../client-queue.js';
 import type { Piece } from '../fan-out/division.js';
 import { Joiner, type JoinerStreams } from '../fan-out/joiner.js';
+import { COPIES } from '../fan-out/results.js';
 import { isDefiniteFailure } from '../pending/command-replies.js';
 import { internalClient, Request } from '../request.js';
 import type { ShardView } from '../shard-view.js';
@@ -205,10 +207,17 @@ export class TransactionCoordinator {
       if (transaction !== undefined) transaction.progressMs = deps.clock.monoMs();
       attempt.onProgress?.();
     };
-    const bytesMax = attempt.isSliced ? deps.slicedReplyBytesMax : RESULT_BYTES_MAX;
+    const bytesMax = this.replyBytesMaxOf(attempt);
     const run = { attempt, joiner: new Joiner(deps.streams), bytesMax };
     const steps = attempt.isRead && !attempt.isOrdered ? readAndValidate(run) : this.commit(run);
     new StepRunner(deps, steps, attempt, bytesMax, onProgress, onOutcome).advance();
+  }
+
+  private replyBytesMaxOf({ isSliced, mayStream }: Attempt): number {
+    const { slicedReplyBytesMax, memory } = this.deps;
+    if (!isSliced) return RESULT_BYTES_MAX;
+    const readBytesMax = mayStream ? Math.min(BUFFERED_RESULT_BYTES_MAX, memory.limitBytes / COPIES) : 0;
+    return Math.max(slicedReplyBytesMax, readBytesMax);
   }
 
   /** Whether the attempt is waiting for the reply to its `decide`. */

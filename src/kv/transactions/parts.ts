@@ -196,7 +196,10 @@ export class PartRunner {
     const keys = new ReadCollector(state);
     const shardCount = mayStream ? Math.max(1, c.reader.u16()) : 0;
     const streams = (this.streams = mayStream ? (c.local?.streams ?? null) : null);
-    if (streams !== null) streams.wholeEnd = mark + Math.floor(state.limits.replyBytesMax / shardCount);
+    if (streams !== null) {
+      streams.shardCount = shardCount;
+      streams.wholeEnd = mark + Math.floor(state.limits.replyBytesMax / shardCount);
+    }
     this.flags = PartFlag.read;
     c.guard = keys;
     try {
@@ -347,7 +350,7 @@ export class PartRunner {
       requests.skip(length);
       const start = requests.position - length;
       const resultAt = out.length;
-      if (resultAt - firstAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
+      this.checkResultBytes(c, resultAt - firstAt);
       state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(length));
       c.reader.reset(requests.buffer, start, requests.position);
       // A request with keys in several shards runs on a scratch state, which has its own context (remote-keys.ts). Even
@@ -364,9 +367,13 @@ export class PartRunner {
       if (out.length - firstAt > this.replyBytesMax) throw REPLY_TOO_LARGE;
       if (state.work.shouldPause) yield;
     }
-    if (count > 1 && out.length - firstAt > c.replyBytesMax) throw REPLY_TOO_LARGE;
+    if (count > 1) this.checkResultBytes(c, out.length - firstAt);
     out.putU32(firstAt - 4, count);
     return true;
+  }
+
+  private checkResultBytes(c: CommandContext, bytes: number): void {
+    if (bytes > c.replyBytesMax && this.streams?.mayReturnPart(bytes) !== true) throw REPLY_TOO_LARGE;
   }
 
   /** Runs the request at the reader's position. It may write only if `c.isWrite` is set. */

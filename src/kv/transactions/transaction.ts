@@ -134,8 +134,8 @@ export function* runTransaction(
         }
       }
     }
-    isFull ||=
-      out.length - mark > c.replyBytesMax && (mode === 'piece' || streams?.growTo(out.length) !== true);
+    if (!isFull && out.length - mark > c.replyBytesMax)
+      isFull = !(mode === 'piece' ? streams?.mayReturnPart(out.length - mark) : streams?.growTo(out.length));
     if (isFull) {
       if (state.canRollBack) throw TOO_LARGE;
       if (mode === 'batch') throw REPLY_TOO_LARGE;

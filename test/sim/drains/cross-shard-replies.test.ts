@@ -185,6 +185,28 @@ test.each<[string, Command, string]>([
   expectNothingLeft(world);
 });
 
+test('E364 a transaction of many short strings is one version while others keep writing its keys', async () => {
+  const world = filledWorld(16 * OUTPUT_BYTES_MAX);
+  // Nearly all values are too short for a handle, and together they exceed the limit of shards 1 and 3.
+  const repeat = (each: string[]): string[] => Array.from({ length: 8 }, () => each).flat();
+  const reads = [A.string, ...repeat(strings), C.string].map((key) => ['GET', key]);
+  let isDone = false;
+  const write = async (via: Machine): Promise<void> => {
+    for (let i = 0; !isDone; i++)
+      await world.pipeline(via, [['MSET', A.string, `v${i}`, C.string, `v${i}`]], 0);
+  };
+  await world.play(async () => {
+    const writing = write(world.leaderOf(PARTICIPANT));
+    await world.sleep(100);
+    const replies = await world.pipeline(bystanderOf(world), [['MULTI'], ...reads, ['EXEC']], 0);
+    isDone = true;
+    await writing;
+    const version = /^\[(v\d+)/.exec(replies.at(-1) ?? '')?.[1];
+    expect(replies.at(-1)).toBe(`[${[version, ...repeat(values), version].join(' ')}]`);
+  });
+  expectNothingLeft(world);
+});
+
 test('E334 an MGET runs again if recovery has released its locks', async () => {
   const world = filledWorld();
   const via = bystanderOf(world);

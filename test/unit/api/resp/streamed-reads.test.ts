@@ -39,6 +39,8 @@ const FILL: Command[] = [
 const HGETALL = ['HGETALL', '{a}hash'];
 const LRANGE = ['LRANGE', '{b}list', '0', '-1'];
 const GETS = strings.map((key) => ['GET', key]);
+/** Each result is too short for a handle, and together they exceed the limits of a shard and of the node. */
+const SHORT_GETS = Array.from({ length: 600 }, (_, i) => GETS[1 + (i % 48)] as Command);
 const multi = (...commands: Command[]): Command[] => [['MULTI'], ...commands, ['EXEC']];
 
 class Node {
@@ -50,6 +52,7 @@ class Node {
     const limits = { replyBytesMax: REPLY_BYTES_MAX, slicedReplyBytesMax: REPLY_BYTES_MAX };
     this.gateway = new KvGateway(shards, undefined, isTiny ? limits : {});
     this.gateway.clientBytesMax = clientBytesMax;
+    if (isTiny) this.gateway.slicedReplyBytesMax = 2 * REPLY_BYTES_MAX;
     this.harness = new RespHarness(isTiny ? { outputBytesMax: OUTPUT_BYTES_MAX } : {}, this.gateway);
     this.client = this.harness.connect(true, 'forward', isFast);
     this.ask(FILL);
@@ -82,6 +85,7 @@ describe.each([1, 2])('with %d shards', (shards) => {
     ['DUMP', [['DUMP', '{b}list']]],
     ['a transaction of collections', multi(HGETALL, ['SCARD', '{a}set'], LRANGE, ['SUNION', '{a}set'])],
     ['a transaction of strings', multi(...GETS, ['DUMP', '{b}list'])],
+    ['a transaction of short strings', multi(...SHORT_GETS, LRANGE)],
     ['a transaction of divided commands', multi(['MGET', ...strings], ['EXISTS', ...strings], LRANGE)],
     [
       'a transaction that copies keys',
@@ -147,6 +151,17 @@ test("E366 a result that is written in full is limited by the node's free memory
     /\r\nm149\.+\r\n\$9000.*replies of the transaction are larger/s,
   );
   expect(node.read([['HMGET', '{a}hash', ...fields]])).toBe(multibulk(...members));
+});
+
+test("E366 short strings from several shards are limited by the node's memory for clients", () => {
+  for (const clientBytesMax of [100 * KIB, 300 * KIB])
+    expect(new Node(2, true, clientBytesMax).read(multi(...SHORT_GETS))).toMatch(/larger than this server/);
+});
+
+test('E363 a long collection is streamed after thousands of shorter results', () => {
+  const ranges = Array.from({ length: 8200 }, () => ['LRANGE', '{b}list', '1', '4']);
+  const commands = multi(...ranges, HGETALL, LRANGE);
+  expect(new Node(2).read(commands) === new Node(2, false).ask(commands)).toBe(true);
 });
 
 test('E366 the written part of a streamed result counts toward the memory for clients', () => {
