@@ -45,6 +45,9 @@ const IN_THREADS = {
   expect: { poll: { timeout: 90_000 } },
 };
 
+/** Not for tests with real timers, one of which could still use a table after its file has ended. */
+const WITH_FREED_TABLES = [...IN_THREADS.setupFiles, 'test/support/runner/free-tables.ts'];
+
 const IN_PROCESSES = {
   pool: 'forks',
   exclude: EXCLUDED,
@@ -67,7 +70,7 @@ export default defineConfig({
         test: {
           ...IN_THREADS,
           name: 'quick',
-          setupFiles: [...IN_THREADS.setupFiles, 'test/support/runner/free-tables.ts'],
+          setupFiles: WITH_FREED_TABLES,
           include: ['test/**/*.test.ts'],
           exclude: [...IO_TESTS, 'test/{sim,integration,structure/breaking}/**', ...EXCLUDED],
           sequence: { groupOrder: 0 },
@@ -92,6 +95,7 @@ export default defineConfig({
         test: {
           ...IN_THREADS,
           name: 'sim',
+          setupFiles: WITH_FREED_TABLES,
           include: SIM_TESTS,
           // Each worker spends many seconds optimizing the same code.
           maxWorkers: IS_SHORT ? 1 : 2,

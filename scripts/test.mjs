@@ -32,6 +32,8 @@ const checks = [
   ['lint', bin('oxlint', 'bin', 'oxlint')],
   ['format', [...bin('oxfmt', 'bin', 'oxfmt'), '--check']],
 ];
+/** These tests connect only to this machine. Loading extra CA certificates doubles the time that Node.js 20 takes to start. */
+const CI_ENVIRONMENT = { QUORATE_TEST_PART: 'ci', NODE_EXTRA_CA_CERTS: undefined };
 const LOW_PRIORITY = Math.min(os.getPriority() + 10, os.constants.priority.PRIORITY_LOW);
 
 /** Returns the exit code. */
@@ -72,7 +74,7 @@ async function runTests(options, priority, node = process.execPath) {
   const code = await run([node, vitest, 'run', ...options], priority, {
     QUORATE_TEST_COUNTS: counts,
     ...(isShort ? { QUORATE_TEST_LENGTH: 'short' } : {}),
-    ...(args.includes('--ci') ? { QUORATE_TEST_PART: 'ci' } : {}),
+    ...(args.includes('--ci') ? CI_ENVIRONMENT : {}),
   });
   let result = { passed: 0, failed: 0, skipped: 0 };
   try {

@@ -6,6 +6,10 @@ export const TEST_V8_FLAGS = [
   '--always-sparkplug',
   '--max-inlined-bytecode-size-cumulative=200',
   '--max-semi-space-size=64',
+  // All cores are busy, so helper threads would only wait for each other.
+  '--no-parallel-scavenge',
+  // A later file would have to compile the code again.
+  '--no-flush-bytecode',
   // Later versions don't have this flag.
   ...(process.version.startsWith('v20.') ? ['--interrupt-budget=500000'] : []),
 ];
