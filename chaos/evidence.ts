@@ -31,7 +31,7 @@ export interface ChaosOptions {
     readonly faultsOfEachKind?: number;
     readonly acknowledged?: number;
   };
-  /** Clients pause this much longer between requests while the run waits for its last faults to end. */
+  /** Clients pause this much longer between requests at the end of the run, once no node has a fault. */
   readonly healingPauseMs?: number;
   readonly seed: number;
   readonly faults: readonly FaultName[];

@@ -170,9 +170,11 @@ export class Nemesis {
     return prng.pick(rareKinds(kinds, played, least + 1));
   }
 
-  /** Resolves when all faults have ended. */
-  async heal(): Promise<void> {
+  /** Resolves when all faults have ended. Calls `onNodesHealed` once only moves, drains and slot migrations are left. */
+  async heal(onNodesHealed: () => void): Promise<void> {
     this.isHealing = true;
+    while (this.faulty.size > 0 || this.isBlackout) await sleep(50);
+    onNodesHealed();
     while (this.inFlight.size > 0) await Promise.all(this.inFlight);
   }
 

@@ -167,8 +167,10 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const nemesis = new Nemesis(cluster, ranges, prng.stream('faults'), options.faults, nowMs);
   await injectFaults(nemesis, context.history, options, prng.stream('times'), nowMs);
   note('healing');
-  context.extraPauseMs = options.healingPauseMs ?? 0;
-  await nemesis.heal();
+  await nemesis.heal(() => {
+    note('no node has a fault');
+    context.extraPauseMs = options.healingPauseMs ?? 0;
+  });
   attempts.errors.push(...nemesis.failures);
   const isHealed = await attempts.run(
     'healing',

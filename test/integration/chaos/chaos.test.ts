@@ -36,7 +36,7 @@ it(
     // These are counts rather than rates, because the duration depends on the seed and the machine's load.
     const atLeast = { faults: 4, acknowledged: 3000 };
     const note = (line: string): void => void notes.push(`${Math.round(process.uptime())} s: ${line}`);
-    // Under full load on a busy machine, the last faults would take many times as long as the run itself.
+    // Under full load on a busy machine, the last drain or split would take many times as long as the run itself.
     const healingPauseMs = 10_000;
     const run = await runChaos(sandbox, { ...options, faults, atLeast, healingPauseMs, note });
     const report = reportOf(run, checkRun(run));

@@ -14,7 +14,7 @@ import {
   type Finished,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
-import { IS_LONG } from '../../support/runner/run-length.js';
+import { IS_CI } from '../../support/runner/test-parts.js';
 
 const REJECTED = 78;
 const END_MS = 60_000;
@@ -78,7 +78,7 @@ it('E121 a second copy of a running node exits with 78 at every start, and the n
 });
 
 // In CI, sim/disks/copied-directory covers this case.
-if (IS_LONG)
+if (!IS_CI)
   it('E121 a copy taken while the node was running exits with 78 at every start, and the node keeps running', async () => {
     const live = copyAs('live');
     const startOfThird = third.running;

@@ -16,7 +16,7 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import { runInProcess } from '../../support/processes/run-in-process.js';
-import { IS_LONG } from '../../support/runner/run-length.js';
+import { IS_CI } from '../../support/runner/test-parts.js';
 
 const RUN_MS_MAX = 240_000;
 const KEYS = 50;
@@ -88,7 +88,7 @@ it(
 
 // In CI, sim/moves/movement drains and removes a node, sim/orchestrators/lost-volume reuses a drained node's address, and
 // operations/readme removes a real node while it runs.
-if (IS_LONG)
+if (!IS_CI)
   it(
     'a node with a bad disk is drained and removed while it runs, and comes back as a new one with an empty directory',
     async () => {

@@ -28,26 +28,29 @@ function useCache(
   return 100 * (1 - misses / (rounds * ROUND_KEYS));
 }
 
-// 1.5 times the memory gains almost enough, so the advised size depends on the sampled keys. Either prediction must hold.
-test.each([1, 5])(
-  'finding more_memory, prefix_evicted: the hit rate rises as predicted (seed %i)',
-  async (seed) => {
+// The cache holds 2,000 keys. Half more makes room for most of the other keys in the first case, but not in the second.
+test.each([
+  { keyCount: 3200, advisedItems: 3000, seed: 1 },
+  { keyCount: 3850, advisedItems: 4000, seed: 5 },
+])(
+  'finding more_memory, prefix_evicted: the hit rate rises as predicted with $advisedItems items',
+  async ({ keyCount, advisedItems, seed }) => {
     const world = await DoctorWorld.settled(2, seed);
     world.set('memory.maxItems', '2000');
     world.set('eviction.policy', 'lfu');
     world.run(40_000);
-    useCache(world, 'user:', 3600, 25);
+    useCache(world, 'user:', keyCount, 25);
     // Changing the policy restarts the measurement, this time with a full cache.
     world.set('eviction.policy', 'lru');
-    const before = useCache(world, 'user:', 3600, 75);
+    const before = useCache(world, 'user:', keyCount, 75);
     const finding = await world.find('more_memory');
     const [now = 0, , withHalfMore = 0, doubled = 0] = (finding.what.match(/\d+(?= %)/g) ?? []).map(Number);
     expect(before).toBeLessThan(65);
     expect(Math.abs(now - before)).toBeLessThan(6);
     expect(finding.commands).toEqual([
-      expect.stringMatching(/^quorate config set memory\.maxItems [34]000 /),
+      expect.stringMatching(`^quorate config set memory\\.maxItems ${advisedItems} `),
     ]);
-    const isDoubled = finding.commands.join().includes('maxItems 4000');
+    const isDoubled = advisedItems === 4000;
     // Half more is advised if it gains 80 % of what twice the memory gains. The printed rates are rounded.
     const surplus = withHalfMore - now - 0.8 * (doubled - now);
     expect(isDoubled ? surplus : -surplus).toBeLessThanOrEqual(1);
@@ -56,14 +59,14 @@ test.each([1, 5])(
 
     await world.follow(finding);
     world.run(40_000);
-    useCache(world, 'user:', 3600, 50);
+    useCache(world, 'user:', keyCount, 50);
     // The estimate is conservative at first, because it ignores keys that were evicted before the measurement began.
     expect(doubled).toBeGreaterThan(before + 20);
-    expect(useCache(world, 'user:', 3600, 10)).toBeGreaterThan((isDoubled ? doubled : withHalfMore) - 5);
+    expect(useCache(world, 'user:', keyCount, 10)).toBeGreaterThan((isDoubled ? doubled : withHalfMore) - 5);
     if (!isDoubled) {
       world.set('memory.maxItems', '4000');
       world.run(40_000);
-      useCache(world, 'user:', 3600, 60);
+      useCache(world, 'user:', keyCount, 60);
     }
     await world.untilGone('more_memory', 'prefix_evicted');
 

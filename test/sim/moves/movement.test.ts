@@ -40,6 +40,7 @@ test('a node is drained and removed under load, but the last nodes that are need
   expect(world.manage({ action: 'remove', node: 3 })).toMatch(
     /without node 3, there would be 2 nodes for 3 replicas/,
   );
+  expect(world.manage({ action: 'drain', node: 3 })).toMatch(/start another node first/);
   expect(world.manage({ action: 'undrain', node: 2 })).toMatchObject({ problems: [] });
   expect(world.look()?.nodes[1]?.state).toBe('up');
   world.checkWriters();
@@ -47,7 +48,9 @@ test('a node is drained and removed under load, but the last nodes that are need
 
 test('a draining node first transfers leadership of all groups, including the meta group, and only then its replicas move', () => {
   const world = new PlainWorld(12, 13, { nodes: 4 });
-  world.write(world.restBetweenPlans);
+  // No writer may be resting when the first leaderships move.
+  let isTransferring = true;
+  world.write(() => (isTransferring ? 0 : world.restBetweenPlans()));
   const groups = Array.from({ length: 13 }, (_, group) => group);
   const node = world.leaderOf(0).nodeId;
   const led = (): number =>
@@ -57,6 +60,7 @@ test('a draining node first transfers leadership of all groups, including the me
   const hasBegun = (): boolean =>
     world.look()?.plans[0]?.moves.some(({ phase }) => phase !== 'planned') === true;
   const tookMs = world.until('a move has begun', 10_000, () => (hasBegun() ? null : `it leads ${led()}`));
+  isTransferring = false;
   expect(led()).toBe(0);
   expect(tookMs).toBeLessThan(3_000);
   world.settle(({ nodes }) => nodes.find(({ id }) => id === node)?.state === 'drained');
@@ -116,13 +120,16 @@ test('E120 the coordinator is killed repeatedly, and each successor resumes all 
 
 test('replicas of a node that stays down are rebuilt elsewhere once the other nodes also detect the failure', () => {
   const world = new PlainWorld(SHARDS, 11, { nodes: 4 });
-  world.write(world.restBetweenPlans);
+  let isFailingOver = true;
+  world.write(() => (isFailingOver ? 0 : world.restBetweenPlans()));
   const [lost] = world.cluster.machines.filter(({ nodeId }) => nodeId === 4);
   if (lost === undefined) throw new Error('no machine 4');
   world.set('repair.afterMs', '5000');
   world.writers.pop();
   world.cluster.leaveOut(lost);
-  world.run(4000);
+  world.run(1000);
+  isFailingOver = false;
+  world.run(3000);
   expect(world.look()?.plans).toEqual([]);
   const cluster = world.settle(({ nodes }) => nodes[3]?.replicas === 0);
   expect(cluster.plans.map(({ kind, node, state }) => [kind, node, state])).toContainEqual([

@@ -253,7 +253,7 @@ test(
     world.run(1_000);
     const client = world.network.control(world.loop.owner()).client;
     const address = world.cluster.machines[0]?.settings.grpc ?? '';
-    let waitingCount = 0;
+    const waitingCounts: number[] = [];
     for (let i = 0; i < 1_020; i++) {
       const hello = { from: makeInstance(1_000 + i), clusterId: '' };
       client.call(
@@ -261,11 +261,12 @@ test(
         'hello',
         hello,
         CALL_MS,
-        (_, response) => (waitingCount = response?.waiting.length ?? 0),
+        (_, response) => void waitingCounts.push(response?.waiting.length ?? 0),
       );
     }
     world.run(100);
-    expect(waitingCount).toBeGreaterThan(900);
-    expect(waitingCount).toBeLessThanOrEqual(1_001);
+    expect(waitingCounts.at(-1)).toBeGreaterThan(900);
+    // Responses overtake each other, so the last one may not have the longest list.
+    expect(Math.max(...waitingCounts)).toBeLessThanOrEqual(1_001);
   },
 );

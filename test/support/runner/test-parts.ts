@@ -52,6 +52,9 @@ export const NIGHTLY_ONLY: readonly string[] = [
   'nodes/changed-addresses',
 ].map((name) => `test/integration/${name}.test.ts`);
 
+/** For leaving a single test out of `.ci/run`. Like the files above, it still runs in `npm test -- --all`. */
+export const IS_CI = process.env['QUORATE_TEST_PART'] === 'ci';
+
 /** Returns the test files below a directory, except those of installed packages and of the rule-breaking examples. */
 export function testFiles(directory = 'test'): string[] {
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
