@@ -71,15 +71,11 @@ const wordsOf = (line: string): string[] => [
 ];
 const { monoMs, sleep } = ttyOfProcess();
 
-/** Makes a follower report and retry every 250 ms instead of every 2 s. The documented steps use the real clock. */
-const FAST_CLOCK = { monoMs: () => 8 * monoMs(), sleep: (ms: number) => sleep(Math.min(ms, 250)) };
-
 /** Runs the command in this process. */
 function start(line: string): { notes: string[]; ended: Promise<RanCommand> } {
   const notes: string[] = [];
   const deps = { connect, printError: (note: string) => void notes.push(note) };
-  const clock = line.includes('--follow') ? FAST_CLOCK : { monoMs, sleep };
-  const ended = runCommand(wordsOf(line), control, clock, deps).then((ran) => ({
+  const ended = runCommand(wordsOf(line), control, { monoMs, sleep }, deps).then((ran) => ({
     ...ran,
     err: notes.join('\n'),
   }));
