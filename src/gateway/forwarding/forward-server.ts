@@ -11,6 +11,7 @@ import { ForwardResponseWriter, type ForwardedRequest } from '../../codec/index.
 import { isInLog, type Replica, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
+  BUFFERED_RESULT_BYTES_MAX,
   completesWrites,
   isCoordinatorOp,
   isWriteOp,
@@ -23,7 +24,7 @@ import type { Tracer } from '../../ports/index.js';
 import { QUEUE_ID_COUNT } from '../client-queue.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending/command-spans.js';
-import type { ResultSources } from '../streams/result-sources.js';
+import type { RequestKind, ResultSources } from '../streams/result-sources.js';
 import { decodeHops, hopCountOf } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
 
@@ -40,10 +41,14 @@ const HELD_BYTES_MAX = 64 * 1024 * 1024;
 /**
  * Beyond this limit, a write's long result is replaced with OUTCOME_UNKNOWN. The result is kept in the write's session,
  * where the sender looks it up. A shard bounds the results that it keeps, so it takes many shards or a client that
- * repeats one write to reach this limit. A read's result that is held for fetching has the same limit, and must also fit
- * in the node's memory for clients.
+ * repeats one write to reach this limit.
  */
 const HELD_BYTES_MAX_FOR_WRITES = 4 * HELD_BYTES_MAX;
+/**
+ * The limit on the results of reads that are held for fetching, which must also fit in the node's memory for clients. One
+ * node may hold all parts of a cross-shard read.
+ */
+const HELD_BYTES_MAX_FOR_READS = BUFFERED_RESULT_BYTES_MAX;
 /** A result up to this size is always sent, because an error wouldn't save much. */
 const SHORT_RESULT_BYTES_MAX = 128;
 /**
@@ -106,12 +111,15 @@ class PeerReplies implements CommandSink {
     const { sources } = this.server;
     const size = end - start;
     const isLong = size > sources.wholeBytesMax;
-    if (size <= SHORT_RESULT_BYTES_MAX || (!isLong && this.heldBytes <= HELD_BYTES_MAX))
-      return this.addResult(id, bytes, start, end);
     const isWrite = ((token - id) / UNIT_FACTOR) % 2 === 1;
-    const heldBytes = this.heldBytes + (isLong ? sources.heldBytes : 0);
-    if (heldBytes <= HELD_BYTES_MAX_FOR_WRITES && (isWrite || (isLong && sources.hasRoomFor(size))))
-      return this.addResult(id, bytes, start, end);
+    const kind = isWrite ? 'write' : 'read';
+    if (size <= SHORT_RESULT_BYTES_MAX || (!isLong && this.heldBytes <= HELD_BYTES_MAX))
+      return this.addResult(id, kind, bytes, start, end);
+    const heldBytes = this.heldBytes + (isLong ? sources.heldBytes[kind] : 0);
+    const fits = isWrite
+      ? heldBytes <= HELD_BYTES_MAX_FOR_WRITES
+      : isLong && heldBytes <= HELD_BYTES_MAX_FOR_READS && sources.hasRoomFor(size);
+    if (fits) return this.addResult(id, kind, bytes, start, end);
     this.server.onResultNotSent();
     this.reject(id, isWrite ? 'OUTCOME_UNKNOWN' : 'OVERLOADED', 0);
   }
@@ -163,12 +171,12 @@ class PeerReplies implements CommandSink {
   }
 
   /** A long result stays here until the other node has fetched it, so that it doesn't hold up other responses. */
-  private addResult(id: number, bytes: Uint8Array, start: number, end: number): void {
+  private addResult(id: number, kind: RequestKind, bytes: Uint8Array, start: number, end: number): void {
     const { scratch, server } = this;
     const mayBeLong = bytes[start] !== Tag.failed && bytes[start] !== Tag.stream && !this.dead;
     if (end - start <= server.sources.wholeBytesMax || !mayBeLong) return this.add(id, bytes, start, end);
     scratch.reset();
-    server.sources.openWhole(keepResult(bytes, start, end), scratch);
+    server.sources.openWhole(keepResult(bytes, start, end), kind, scratch);
     this.add(id, scratch.buffer, 0, scratch.length);
   }
 

@@ -33,6 +33,8 @@ const WHOLE_SHARE = 1 / 32;
 const IDS_PER_START = 2 ** 32;
 const STARTS_MAX = 2 ** 20;
 
+export type RequestKind = 'read' | 'write';
+
 export interface ResultSourcesDeps {
   readonly nodeId: NodeId;
   /** Increases each time this node starts. */
@@ -59,8 +61,8 @@ export class ResultSources implements StreamOpener {
   readonly sliceBytes: number;
   /** The memory of collections' pages that only these sources still use, as of the last measurement. */
   oldVersionBytes = 0;
-  /** The size of the sources that hold their whole result. */
-  heldBytes = 0;
+  /** The size of the sources that hold their whole result, by the kind of request. */
+  readonly heldBytes = { read: 0, write: 0 };
   private readonly byId = new Map<number, OpenSource>();
   private lastId: number;
   private nextMeasureMs: MonoMs = -Infinity;
@@ -121,7 +123,6 @@ export class ResultSources implements StreamOpener {
       readMs: openedMs,
     };
     this.byId.set(id, open);
-    this.heldBytes += source.heldBytes;
     putStreamHandle(out, { node: nodeId, id, wholeBytes: source.heldBytes });
     if (builtBytes > 0) memory.lend(this.unusedBytes, (this.oldVersionBytes += builtBytes));
     account.set(SOURCE_OVERHEAD_BYTES + source.heldBytes + builtBytes);
@@ -140,13 +141,15 @@ export class ResultSources implements StreamOpener {
   }
 
   /** Like `open`, for a complete result, which must not change. */
-  openWhole(result: Uint8Array, out: ByteWriter): void {
+  openWhole(result: Uint8Array, kind: RequestKind, out: ByteWriter): void {
     const read: ResultSource['read'] = (position, bytesEnough, w) => {
       const end = Math.min(result.length, position + bytesEnough);
       w.bytes(result, Math.min(position, end), end);
       return end;
     };
-    this.open({ forests: [], heldBytes: result.length, bufferBytes: 0, read, close: () => undefined }, out);
+    const close = (): void => void (this.heldBytes[kind] -= result.length);
+    this.heldBytes[kind] += result.length;
+    this.open({ forests: [], heldBytes: result.length, bufferBytes: 0, read, close }, out);
   }
 
   /** Appends the slice at this position, and returns the next position. Returns -1 if the source has been dropped. */
@@ -166,7 +169,6 @@ export class ResultSources implements StreamOpener {
     const open = this.byId.get(id);
     if (open === undefined) return;
     this.byId.delete(id);
-    this.heldBytes -= open.source.heldBytes;
     if (this.closedWhileMeasuring === null || open.source.forests.length === 0) open.source.close();
     else this.closedWhileMeasuring.push(open.source);
     open.account.close();

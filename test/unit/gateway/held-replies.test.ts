@@ -94,3 +94,21 @@ test.each([
     expect(handed.at(-1)?.text).toBe('get k');
   },
 );
+
+test('E366 a node holds 1 GiB of long results for reads, and they leave room for those of writes', () => {
+  const { w, sink } = asked(12, new RecordingSink(), true);
+  for (let i = 12; i < 16; i++) w.node(1).submit(sink, i, setCommand('other', 'v'), 30_000);
+  w.run(10);
+  const { sources } = w.node(2).server;
+  const { handed } = w.node(2).replica(1);
+  expect(handed).toHaveLength(16);
+  const large = new Uint8Array(100 * MIB);
+  large[0] = Tag.bytes;
+  const counts = handed.map((command) => {
+    command.sink.onResult(command.token, large, 0, large.length);
+    return sources.count;
+  });
+  expect([counts[11], counts[15]]).toEqual([11, 14]);
+  sources.stop();
+  expect(sources.heldBytes).toEqual({ read: 0, write: 0 });
+});

@@ -30,7 +30,7 @@ test('E315 a lost slice is requested again while another stream from the same no
   const [leader, reader] = [nodeOf(1), nodeOf(2)];
   const streams = [1, 2].map(() => {
     const w = new ByteWriter();
-    leader.sources.openWhole(new Uint8Array(100_000), w);
+    leader.sources.openWhole(new Uint8Array(100_000), 'read', w);
     return reader.streams.open(w.buffer, 0, w.length, never);
   });
   let sliceCount = 0;
