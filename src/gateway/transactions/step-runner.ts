@@ -115,10 +115,13 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
     const isArray = bytes[start] === Tag.array;
     const isLong = streams.isLong(bytes, start, end);
     if (isArray && this.sent[at]?.request[0] === Op.readPart) {
+      const earlierCount = this.streams.length;
       for (const handle of handlesOfPart(bytes, start, end))
         this.streams.push(streams.openHandle(handle, () => undefined));
-      if (isLong && this.countedBytes[at] === undefined && !this.admits(size))
+      if (isLong && this.countedBytes[at] === undefined && !this.admits(size)) {
+        for (const stream of this.streams.splice(earlierCount)) stream.close();
         return this.repeatWithRoom(at, size);
+      }
     }
     this.repliedBytes += size;
     // The step that commits is always sent alone.
@@ -132,13 +135,14 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
   }
 
   /**
-   * Attempts could wait for each other's memory forever, so the first one that got any never waits. Neither does one with
-   * streams, which may be what fills the memory.
+   * Attempts could wait for each other's memory forever, so the first one that got any never waits. An attempt's own
+   * streams may be what takes the room, so it can become the first one unless the memory is full.
    */
   private admits(bytes: number): boolean {
     const { memory, holders } = this.deps;
     const [first] = holders;
-    return first === this || this.streams.length > 0 || memory.admits(COPIES * bytes);
+    const mayBecomeFirst = first === undefined && this.streams.length > 0 && !memory.isFull;
+    return first === this || mayBecomeFirst || memory.admits(COPIES * bytes);
   }
 
   /** Counts the reply to a step, in place of what was reserved for it. */

@@ -3,7 +3,9 @@ import { expect, test } from 'vitest';
 
 import { ClientMemory, InputBudget } from '../../../src/base/index.js';
 import { reasonOf, resultOf } from '../../../src/gateway/fan-out/results.js';
+import type { ResultStream } from '../../../src/gateway/streams/result-streams.js';
 import { StepRunner, type Steps } from '../../../src/gateway/transactions/step-runner.js';
+import { putStreamHandle } from '../../../src/kv/encoding/result.js';
 import { beginReadPart, putArray, putNil, putString, Tag } from '../../../src/kv/index.js';
 import type { Clock, Timers } from '../../../src/ports/index.js';
 
@@ -14,6 +16,12 @@ const REPLY = resultOf((w) => {
   putString(w, 'x'.repeat(REPLY_BYTES));
   putNil(w);
 });
+const REPLY_WITH_HANDLE = resultOf((w) => {
+  putArray(w, 3);
+  putString(w, 'x'.repeat(REPLY_BYTES));
+  putNil(w);
+  putStreamHandle(w, { node: 1, id: 1, wholeBytes: 0 });
+});
 
 function* readTwoShards(): Steps<{ kind: string }> {
   const replies = yield [1, 2].map((shard) => ({ shard, request: resultOf(beginReadPart), flags: 0 }));
@@ -22,9 +30,12 @@ function* readTwoShards(): Steps<{ kind: string }> {
 }
 
 test.each([
-  ['is repeated when another read has finished', 0, 'done'],
-  ['fails at its deadline', DEADLINE_MS, 'OVERLOADED'],
-])('a read without memory for its reply %s', (_name, laterMs, kind) => {
+  ['is repeated when another read has finished', 0, 'done', REPLY],
+  ['is repeated even if it has handles, and closes them', 0, 'done', REPLY_WITH_HANDLE],
+  ['fails at its deadline', DEADLINE_MS, 'OVERLOADED', REPLY],
+])('a read without memory for its reply %s', (_name, laterMs, kind, result) => {
+  let closedCount = 0;
+  const stream = { close: () => void closedCount++, detach: () => undefined } as unknown as ResultStream;
   const timers: (() => void)[] = [];
   const after = (_ms: number, run: () => void): void => void timers.push(run);
   const memory = new ClientMemory(2.4 * REPLY_BYTES, new InputBudget(Infinity, after), after);
@@ -39,8 +50,8 @@ test.each([
         timers: {} as Timers,
         memory,
         holders,
-        streams: { isLong: (bytes) => bytes === REPLY, openHandle: () => expect.unreachable() },
-        submit: (client, { token }) => sent.push(() => client.onResult(token, REPLY, 0, REPLY.length)),
+        streams: { isLong: (bytes) => bytes === result, openHandle: () => stream },
+        submit: (client, { token }) => sent.push(() => client.onResult(token, result, 0, result.length)),
       },
       readTwoShards(),
       { isBatch: false, isSliced: false, deadline: () => DEADLINE_MS },
@@ -50,7 +61,8 @@ test.each([
     ).advance();
   const [first, second, ...others] = sent.splice(0);
   for (const reply of [first, ...others]) reply?.();
-  expect([memory.bytes, outcomes]).toEqual([2 * REPLY.length, []]);
+  expect([memory.bytes, outcomes]).toEqual([2 * result.length, []]);
+  expect(closedCount).toBe(result === REPLY ? 0 : 2);
   second?.();
   nowMs = laterMs;
   for (const run of timers.splice(0)) run();
