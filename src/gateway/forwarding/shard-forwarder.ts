@@ -23,7 +23,7 @@ import { CommandFlag, consistencyOf, hasFlag, type CommandSink } from '../../gro
 import type { Host } from '../../host/index.js';
 import { isWriteOp, KvError, readStreamHandle, Tag, type StreamHandle } from '../../kv/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
-import type { PendingTable } from '../pending/pending-table.js';
+import { Mark, type PendingTable } from '../pending/pending-table.js';
 import type { ResultStreams } from '../streams/result-streams.js';
 import { WholeResults } from '../streams/whole-results.js';
 import { firstHop, type Relays } from './relays.js';
@@ -106,6 +106,8 @@ export interface ShardForwarderDeps {
 }
 
 export class ShardForwarder {
+  /** When each node last sent a slice of a long result. */
+  private readonly lastSliceMs = new Map<NodeId, MonoMs>();
   private readonly outboxes = new Map<NodeId, Outbox>();
   private readonly batches = new InFlightMap<number, Batch>();
   private readonly slab = new Slab();
@@ -224,6 +226,7 @@ export class ShardForwarder {
       const pendingIndex = isAwaited() ? table.indexOf(handle) : -1;
       if (pendingIndex < 0) return false;
       table.onProgress(pendingIndex, now());
+      this.lastSliceMs.set(batch.node, now());
       return true;
     };
     const onFetched = (result: Uint8Array | null): void => {
@@ -235,8 +238,12 @@ export class ShardForwarder {
       if (--batch.pending === 0) this.batches.delete(batch.number);
       this.handTo(onLost, batch, position, handle);
     };
-    onProgress();
+    if (onProgress()) table.mark(table.indexOf(handle), Mark.fetching);
     this.wholeResults.fetch(stream, { onProgress, onFetched });
+  }
+
+  hasSentSliceWithin(node: NodeId, durationMs: number): boolean {
+    return this.deps.now() - (this.lastSliceMs.get(node) ?? -Infinity) < durationMs;
   }
 
   onLinkDown(node: NodeId): void {

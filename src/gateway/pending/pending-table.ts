@@ -18,8 +18,17 @@ const FETCH_GRACE_MS = 2000;
  * - `local`: a read that bypassed the route, and was submitted to a follower on this node.
  * - `queued`: held by its client's queue, outside of any route.
  * - `transaction`: running as a cross-shard transaction.
+ * - `detached`: a read that has run, and whose long result is being fetched. Its route no longer waits for it.
  */
-export const PendingState = { free: 0, held: 1, sent: 2, local: 3, queued: 4, transaction: 5 } as const;
+export const PendingState = {
+  free: 0,
+  held: 1,
+  sent: 2,
+  local: 3,
+  queued: 4,
+  transaction: 5,
+  detached: 6,
+} as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
 
 /** Bit flags for a write. */
@@ -50,6 +59,8 @@ export const Mark = {
   waitsForCopy: 256,
   /** The command has been counted as a hit of one of its shard's limits. */
   hasHitLimit: 512,
+  /** The attempt in flight has run, and its long result is being fetched. Reads get this mark too. */
+  fetching: 1024,
 } as const;
 
 /** The part of a node session (sessions/sessions.ts) that the table needs. */
@@ -263,6 +274,11 @@ export class PendingTable {
       'only a command in flight can return to its route',
     );
     this.states[pendingIndex] = PendingState.held;
+    this.unmark(pendingIndex, Mark.fetching);
+  }
+
+  setDetached(pendingIndex: number): void {
+    this.states[pendingIndex] = PendingState.detached;
   }
 
   setQueued(pendingIndex: number): void {

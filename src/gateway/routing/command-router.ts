@@ -26,7 +26,7 @@ import type { Relays } from '../forwarding/relays.js';
 import type { ShardForwarder } from '../forwarding/shard-forwarder.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import type { SessionWrites } from '../sessions/session-writes.js';
-import { ShardRoute, type HeldCommand, type RouteStep } from './shard-route.js';
+import { REROUTE_GRACE_MS, ShardRoute, type HeldCommand, type RouteStep } from './shard-route.js';
 
 /** The room before a large command's copy, for its session fields and the header of its frame. */
 const HEADROOM_BYTES = 1024;
@@ -499,13 +499,20 @@ export class CommandRouter {
 
   /**
    * Stops waiting for an unresponsive target. If a write was sent in one of this node's sessions, the shard remembers
-   * its reply, so the outcome is looked up later (session-writes.ts). Any other write fails with OUTCOME_UNKNOWN.
+   * its reply, so the outcome is looked up later (session-writes.ts). Any other write fails with OUTCOME_UNKNOWN. A read
+   * whose long result is still arriving has already run, so it continues outside the route.
    */
   private giveUp(route: ShardRoute): void {
     const { table, replies, forwarder, sessionWrites } = this.deps;
+    const isSending = forwarder.hasSentSliceWithin(route.target, REROUTE_GRACE_MS);
     forwarder.recall(route.target, (handle, command, start, end) => {
       const pendingIndex = table.indexOf(handle);
       if (pendingIndex < 0 || table.shardOf(pendingIndex) !== route.shard) return false;
+      if (isSending && table.has(pendingIndex, Mark.fetching) && !table.isWrite(pendingIndex)) {
+        this.onMayHaveRun(pendingIndex);
+        table.setDetached(pendingIndex);
+      }
+      if (table.stateOf(pendingIndex) === PendingState.detached) return false;
       sessionWrites.keep(pendingIndex, command, start, end);
       return true;
     });

@@ -650,6 +650,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const { table, router } = this;
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
+    // Its client's later commands may have run, so it can't be resent.
+    if (table.stateOf(pendingIndex) === PendingState.detached)
+      return this.replies.fail(handle, 'UNAVAILABLE', 'the node that had the reply stopped responding');
     if (!table.isWrite(pendingIndex)) {
       this.onRejected(handle, 'UNAVAILABLE', 0, command, start, end);
       return;

@@ -27,7 +27,7 @@ import {
 import type { ClientQueue } from '../client-queue.js';
 
 /** How long to wait for responses from a previous target. */
-const REROUTE_GRACE_MS = 1000;
+export const REROUTE_GRACE_MS = 1000;
 /** How long to avoid a target that rejected a command. Commands can still go to another leader during that time. */
 const AVOID_MS = 25;
 /** How long to wait before resending the commands that a busy shard has rejected. */
