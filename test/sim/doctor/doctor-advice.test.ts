@@ -29,10 +29,12 @@ function useCache(
 }
 
 // The cache holds 2,000 keys. Half more makes room for most of the other keys in the first case, but not in the second.
-test.each([
+const ADVICE_CASES = [
   { keyCount: 3200, advisedItems: 3000, seed: 1 },
   { keyCount: 3850, advisedItems: 4000, seed: 5 },
-])(
+];
+
+test.each(ADVICE_CASES)(
   'finding more_memory, prefix_evicted: the hit rate rises as predicted with $advisedItems items',
   async ({ keyCount, advisedItems, seed }) => {
     const world = await DoctorWorld.settled(2, seed);
