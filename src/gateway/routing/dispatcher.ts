@@ -547,7 +547,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
         this.sessionWrites.onResult(pendingIndex, bytes, start, end)
       )
         return;
-      this.router.onRan(pendingIndex);
+      if (table.stateOf(pendingIndex) !== PendingState.detached) this.router.onRan(pendingIndex);
       if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardSuccess.inc();
     }
     if (bytes[start] === Tag.error && this.waitForKeys(pendingIndex, bytes, start, end)) return;
@@ -577,6 +577,10 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const apart =
       table.clientOf(pendingIndex).atomicity === undefined ? null : readKeysApart(bytes, start, end);
     if (apart === null) return false;
+    if (table.stateOf(pendingIndex) === PendingState.detached) {
+      this.replies.fail(table.handleOf(pendingIndex), 'UNAVAILABLE', "the shard's leader changed");
+      return true;
+    }
     table.unmark(pendingIndex, Mark.inDoubt);
     if (table.stateOf(pendingIndex) === PendingState.sent) this.router.onFinished(pendingIndex);
     this.sessionWrites.leaveSession(pendingIndex);
