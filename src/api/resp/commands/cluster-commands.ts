@@ -45,12 +45,13 @@ const HELP = [
   '    Show this list of subcommands.',
 ];
 
-function topologyOf(c: CommandContext): ClusterTopology {
-  return clusterTopologyOf(c.server.directory, c.routing.mode);
+function topologyOf(c: CommandContext, fallbackNode = 0): ClusterTopology {
+  return clusterTopologyOf(c.server.directory, c.routing.mode, fallbackNode);
 }
 
 function runSlots(c: CommandContext): void {
-  const { ranges } = topologyOf(c);
+  // node-redis throws on a slot that isn't listed. While a leader is unknown, this node accepts its shard's commands.
+  const { ranges } = topologyOf(c, c.server.directory.nodeId);
   const w = c.beginReply();
   writeArray(w, ranges.length);
   for (const { firstSlot, lastSlot, node } of ranges) {

@@ -4,7 +4,7 @@
  * using. Each node is shown as the master of the slots that it leads. The topology is rebuilt for each reply from this
  * node's current view.
  *
- * Slots belong to no node while their leader is unknown or has no such listener.
+ * Slots belong to no node while their leader has no such listener.
  */
 import { hex32, type NodeId, type SlotRange } from '../../../base/index.js';
 import { splitAddress, type RespRouting } from '../../../settings/index.js';
@@ -41,7 +41,12 @@ export interface ClusterTopology {
   readonly slotsOk: number;
 }
 
-export function clusterTopologyOf(directory: ClusterDirectory, routing: RespRouting): ClusterTopology {
+/** Slots whose leader is unknown are listed on `fallbackNode`, or on no node if that is 0. */
+export function clusterTopologyOf(
+  directory: ClusterDirectory,
+  routing: RespRouting,
+  fallbackNode: NodeId,
+): ClusterTopology {
   const map = directory.map();
   const nodes = new Map<NodeId, ListedNode & { ranges: SlotRange[]; epoch: number }>();
   for (const { id, addresses, state } of [...map.nodes].sort((a, b) => a.id - b.id)) {
@@ -63,7 +68,7 @@ export function clusterTopologyOf(directory: ClusterDirectory, routing: RespRout
   for (const shard of [...map.shards].sort((a, b) => a.firstSlot - b.firstSlot)) {
     const slots = shard.lastSlot - shard.firstSlot + 1;
     slotsAssigned += slots;
-    const node = nodes.get(directory.leaderOf(shard.id));
+    const node = nodes.get(directory.leaderOf(shard.id) || fallbackNode);
     if (node === undefined) continue;
     slotsOk += slots;
     node.epoch = Math.max(node.epoch, directory.leaderTermOf(shard.id));

@@ -179,6 +179,14 @@ describe('CLUSTER', () => {
     expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe('*0\r\n');
   });
 
+  it('SLOTS lists a shard without a known leader on this node', () => {
+    harness.directory.leaders.delete(2);
+    expect(ask(moved, 'CLUSTER', 'SLOTS')).toBe(
+      `*3\r\n${slotEntry(0, 4095, 1, 7479)}${slotEntry(4096, 12287, 3, 7479)}${slotEntry(12288, 16383, 1, 7479)}`,
+    );
+    expect(ask(moved, 'CLUSTER', 'INFO')).toContain('cluster_state:fail');
+  });
+
   it('SHARDS lists each node with its slots, as maps in RESP3', () => {
     const shards = (map: (pairs: number) => string): string =>
       `*3\r\n${[
