@@ -35,11 +35,11 @@ it('E128 a lock, an idempotency key and a configuration value survive when other
   for (let row = 0; row < ROWS; row += AT_A_TIME) {
     const calls = Array.from({ length: AT_A_TIME }, (_, i) => client.call('SET', `row:${row + i}`, ROW));
     for (const reply of await Promise.all(calls)) {
-      if (reply instanceof ReplyError) rejections.add(reply.text.split(' ', 1)[0] as string);
+      if (reply instanceof ReplyError) rejections.add(reply.text.startsWith('OOM ') ? 'OOM' : reply.text);
       else written++;
     }
   }
-  expect([...rejections]).toEqual(['OOM']);
+  expect([...rejections], node.log()).toEqual(['OOM']);
   expect(written).toBeGreaterThan(4000);
   expect(await client.call('DBSIZE')).toBe(written + 3);
   expect(await client.call('MGET', ...Object.keys(kept))).toEqual(Object.values(kept));
