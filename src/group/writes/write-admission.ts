@@ -222,6 +222,11 @@ export class WriteAdmission implements CommandSink {
       admitted = appended(admitted, ready);
       if (ready.sinks[0] === this && ready.count === 1 && ++bareEvictions >= BARE_EVICTIONS_MAX) break;
     }
+    // Ticks end the wait. A quiesced group gets none, and there may be no proposal to wake it.
+    if (this.waiting.length > 0 && this.replica.raft.quiesced) {
+      this.replica.raft.wake(false);
+      this.replica.markDirty();
+    }
     return this.waiting.some(({ batch }) => batch.urgent)
       ? this.withUrgent([...admitted], stampMs)
       : admitted;

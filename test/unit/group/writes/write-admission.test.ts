@@ -36,8 +36,9 @@ class Shard {
     policy: EvictionPolicy = 'lfu',
     itemsMax = 0,
     voters: readonly number[] = [1],
+    quiesceTicks = 0,
   ) {
-    this.t = new ReplicaUnderTest(voters).lead();
+    this.t = new ReplicaUnderTest(voters, { quiesceTicks }).lead();
     this.t.kv.setEviction(policy, 1);
     this.budget(bytesMax, itemsMax);
     this.settle();
@@ -298,6 +299,17 @@ describe('a write that does not fit', () => {
     shard.set(4, 'zz');
     shard.settle();
     expect(shard.told()).toEqual(['4: rejected OUT_OF_MEMORY']);
+  });
+
+  it('E340 wakes a quiesced group, so that the wait ends', () => {
+    const shard = new Shard(2 * ITEM_BYTES, 'none', 0, [1], 20);
+    shard.t.replica.setSpareMemory(true, false);
+    shard.fill(2);
+    shard.tickFor(30_000);
+    expect(shard.t.replica.raft.quiesced).toBe(true);
+    shard.set(1, 'zz');
+    shard.tickFor(4 * ADMISSION_WAIT_MS);
+    expect(shard.told()).toEqual(['1: rejected MEMORY_SHARE_EXCEEDED']);
   });
 
   it('E342 evicts during a restore or an import only once the budget has failed to grow', () => {
