@@ -268,6 +268,11 @@ export class ClusterNode {
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       access: access.control,
       node: admin.redisOperations,
+      health: {
+        whyNotReady: () => this.readiness.missing(),
+        isAlive: (node, silentMs) => context.liveness.isAlive(node, silentMs),
+        isStopping: core.isStopping,
+      },
     });
     options.scripts.observer = resp.scriptObserver;
     const cache = (this.cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics }));

@@ -33,6 +33,7 @@ import type { LimitHits } from '../limit-hits.js';
 import type { ScriptStore, ShardScripts } from '../script-store.js';
 import type { ClientConnection, ClientState } from './client-state.js';
 import type { ClientPause, ClusterClients } from './cluster-clients.js';
+import type { NodeHealth } from './discovery/node-health.js';
 import type { Redirects } from './pubsub/redirects.js';
 import type { NodeOperations, RuntimeSettings } from './node-operations.js';
 import type { MonitorFeed } from './stats/monitor-feed.js';
@@ -86,6 +87,7 @@ export interface CommandServer {
   readonly pause: ClientPause;
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
+  readonly health: NodeHealth;
   /** All Redis client connections to this node. */
   clients(): Iterable<ClientConnection>;
   client(id: number): ClientConnection | undefined;

@@ -21,6 +21,7 @@ import { COMMAND_TABLE } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection/connection.js';
 import { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { ClientConnection } from './client-state.js';
+import { NodeHealth, type HealthSources } from './discovery/node-health.js';
 import { ListenerRouting } from './listener-routing.js';
 import { RuntimeSettings, type NodeOperations } from './node-operations.js';
 import { RespMetrics } from './stats/metrics.js';
@@ -64,6 +65,7 @@ export interface RespServerDeps {
   readonly limits: RespLimits;
   readonly limitHits: LimitHits;
   readonly scripts: ScriptStore;
+  readonly health: HealthSources;
   /** Carries messages between clients of different nodes. */
   readonly bus: MessageBus;
   readonly interests: Interests;
@@ -143,6 +145,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly pause: ClientPause;
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
+  readonly health: NodeHealth;
   readonly turns: StreamTurns;
   readonly commands = COMMAND_TABLE;
   readonly shardScripts: ShardScripts;
@@ -221,6 +224,7 @@ class Server implements RespServer, ConnectionDeps {
       client: (id) => this.client(id),
     });
     this.redirects = new Redirects({ bus, timers, connections });
+    this.health = new NodeHealth(deps.health, directory, bus);
     this.routings = RESP_ROUTINGS.flatMap((mode) =>
       [false, true].map((isFast) => new ListenerRouting(mode, gateway, directory, clock, isFast)),
     );

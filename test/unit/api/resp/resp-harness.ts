@@ -355,6 +355,7 @@ export class RespHarness {
       scripts: new ScriptStore({ compiled: compiledScripts, bus }),
       clusterVersion: () => this.clusterVersion,
       node: this.node,
+      health: { whyNotReady: () => [], isAlive: () => true, isStopping: () => false },
     });
   }
 
