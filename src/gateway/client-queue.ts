@@ -13,6 +13,7 @@ import type { ShardMap } from '../topology/index.js';
 import { divide, needsTransaction, type Indivisible, type Origin } from './fan-out/division.js';
 import { NEVER, type ShardView } from './shard-view.js';
 import { planOf, type Round } from './transactions/plans.js';
+import type { ConnectionTag } from '../kv/index.js';
 
 /**
  * What a queue's first held request is waiting for:
@@ -46,6 +47,16 @@ export interface BlockingRequest {
   stop(): void;
 }
 
+/** The session of a resumable connection (sessions/connection-sessions.ts). */
+export interface QueueSession {
+  /** The tag is valid until the next call. */
+  tagOf(commandNumber: number, shape: number): ConnectionTag;
+  /** The command's tag carries the client's latest acknowledgment to the shard. */
+  onSent(shard: GroupId, commandNumber: number): void;
+  /** The shard has run the command, and may have stored a receipt of this size. */
+  onStored(shard: GroupId, commandNumber: number, bytes: number): void;
+}
+
 export class ClientQueue {
   /** The numbers of pending requests. `ordered` counts those that go through a log. */
   reads = 0;
@@ -62,6 +73,8 @@ export class ClientQueue {
   /** The size of the results of divided requests that are waiting for other shards' results. */
   bufferedBytes = 0;
   blocking: BlockingRequest | null = null;
+  /** It changes only while no request is pending. */
+  session: QueueSession | null = null;
   /** True if the last blocking command didn't have to wait, so the next one probably won't either. */
   isBusyWorker = false;
 

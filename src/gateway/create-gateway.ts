@@ -1,5 +1,5 @@
 /** Creates a node's gateway, and the parts that serve other nodes' gateways. */
-import type { GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId } from '../base/index.js';
+import type { GroupId, InputBudget, MetricsRegistry, MonoMs, NodeId, WallMs } from '../base/index.js';
 import type { MessageBus } from '../bus/index.js';
 import { slicedReplyBytesMaxOf } from '../kv/index.js';
 import type { Entropy, Logger, PeerNetwork, Tracer } from '../ports/index.js';
@@ -32,6 +32,7 @@ export interface CreateGatewayDeps extends Omit<
   readonly bootNumber: number;
   readonly settings: NodeSettings;
   readonly entropy: Entropy;
+  readonly sha256: (bytes: Uint8Array) => string;
   readonly metrics: MetricsRegistry;
   readonly logger: Logger;
   readonly tracer: Tracer | undefined;
@@ -60,9 +61,8 @@ export interface GatewayParts {
 export function createGateway(deps: CreateGatewayDeps): GatewayParts {
   const { nodeId, bootNumber, host, clock, timers, entropy, directory, settings } = deps;
   const metrics = createGatewayMetrics(deps.metrics);
-  const sessions = new SessionGrants(nodeId, entropy, () =>
-    host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()),
-  );
+  const clusterWallMs = (): WallMs => host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs());
+  const sessions = new SessionGrants(nodeId, entropy, clusterWallMs);
   const relays = new Relays({ ...deps, metrics, now: () => clock.monoMs() });
   const streams = new ResultStreams({
     ...deps,
@@ -91,6 +91,8 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     ...deps,
     dispatcher,
     streams,
+    clusterWallMs,
+    clusterId: () => directory.clusterId(),
     waiters: new Waiters({ bus, directory, bootNumber, metrics }),
     requestTimeoutMs: settings.limits.requestTimeoutMs,
     onMapChange: (listener) => directory.onChange(listener),

@@ -22,10 +22,11 @@ import { commonSlot, locate } from './fan-out/locate.js';
 import type { CommandGateway, ShardRange } from './port.js';
 import { Request, type GatewayClient } from './request.js';
 import type { ResultStreams } from './streams/result-streams.js';
+import { ConnectionSessions, type ConnectionSessionsDeps } from './sessions/connection-sessions.js';
 
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
 
-export interface GatewayDeps extends BlockingDeps {
+export interface GatewayDeps extends BlockingDeps, ConnectionSessionsDeps {
   /** Calls the listener whenever the map may have changed. */
   readonly onMapChange: (listener: () => void) => void;
 }
@@ -33,11 +34,13 @@ export interface GatewayDeps extends BlockingDeps {
 export class Gateway implements CommandGateway {
   readonly streams: ResultStreams;
   readonly memory: ClientMemory;
+  readonly connections: ConnectionSessions;
   private readonly blocked: BlockedCommands;
 
   constructor(private readonly deps: GatewayDeps) {
     this.streams = deps.streams;
     this.memory = deps.memory;
+    this.connections = new ConnectionSessions(deps);
     this.blocked = new BlockedCommands(deps);
     deps.onMapChange(() => this.blocked.followMap());
   }

@@ -6,6 +6,7 @@ import type { ClientMemory, GroupId, KeyPlacements, Slot } from '../base/index.j
 import type { Arguments, Command } from '../kv/index.js';
 import type { GatewayClient, Request } from './request.js';
 import type { ResultStreams } from './streams/result-streams.js';
+import type { ConnectionSessions } from './sessions/connection-sessions.js';
 
 export { BLOCKED_KEYS_MAX } from './blocking/blocked-command.js';
 export { WAITERS_BYTES_MAX } from './blocking/wait-queues.js';
@@ -20,6 +21,12 @@ export {
 } from './fan-out/locate.js';
 export { joinResults, problemOf } from './fan-out/results.js';
 export { internalClient, READS_IN_LOG, Request, type GatewayClient, type Pop } from './request.js';
+export {
+  interruptsConnection,
+  type CommandReceipt,
+  type ConnectionSession,
+  type FenceOutcome,
+} from './sessions/connection-sessions.js';
 export { SESSION_LIFETIME_MS, type SessionGrants } from './sessions/sessions.js';
 export { SLICE_MARGIN_BYTES, type ResultStream } from './streams/result-streams.js';
 
@@ -48,6 +55,8 @@ export interface CommandGateway {
    */
   readonly hasRoom: boolean;
   onRoom(listener: () => void): void;
+  /** The sessions of resumable connections. */
+  readonly connections: ConnectionSessions;
   /** The budget for everything that the node holds for its clients. */
   readonly memory: ClientMemory;
   /** Reads long results. A client that sets `HeaderFlag.sliced` must `open` or `discard` each result that `isLong`. */

@@ -74,6 +74,15 @@ export class Request {
    * request.
    */
   mayBlock = false;
+  /** With `mayBlock`: how much of the command's timeout has already passed. */
+  waitedMs = 0;
+  /**
+   * If not 0, the request gets a receipt with this number in `ClientQueue.session`. Its client's atomicity must be `cluster`.
+   * A read needs the target `slot` and `READS_IN_LOG`.
+   */
+  commandNumber = 0;
+  /** With `commandNumber`: see `ConnectionTag.shape`. */
+  shape = 0;
 
   /** Creates a request with token 0. */
   static of(bytes: Uint8Array, deadline: MonoMs): Request {
@@ -88,7 +97,7 @@ export class Request {
     this.token = token;
     this.deadline = deadline;
     this.target = 'keys';
-    this.flags = 0;
+    this.flags = this.commandNumber = this.waitedMs = 0;
     this.slots = this.span = null;
     this.mayBlock = this.isGiven = false;
     return this;
@@ -224,6 +233,7 @@ export interface ShardDispatcher {
   reply(client: GatewayClient, request: Request, result: Uint8Array): void;
   /** Forgets all requests in the client's queue. */
   forget(client: GatewayClient): void;
+  readonly isStopped?: boolean;
   readonly hasRoom: boolean;
   onRoom(listener: () => void): void;
 }

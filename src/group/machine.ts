@@ -132,6 +132,8 @@ export interface Machine extends StateMachine {
    * undone so that its elements aren't lost too. Absent for the meta group.
    */
   readonly unacknowledgedPops?: ReadonlyMap<number, SessionPops>;
+  /** Whether the session belongs to a resumable connection. */
+  isResumable?(session: number): boolean;
   /** The shard's part of each cross-shard transaction. Absent for the meta group. */
   readonly transactions?: ShardTransactions;
   /** Hashes a key for transaction locks. Absent for the meta group. */

@@ -188,6 +188,8 @@ export interface Kv extends StateMachine, ValueLengths {
   hash(bytes: Uint8Array, start: number, end: number): number;
   /** Popped elements that may not have reached their clients, and so may have to be redelivered. Keyed by session. */
   readonly unacknowledgedPops: ReadonlyMap<number, SessionPops>;
+  /** Whether the session belongs to a resumable connection. */
+  isResumable(session: number): boolean;
   /** Whether an unacknowledged pop's key now belongs to another shard. */
   readonly hasForeignPops: boolean;
   /**

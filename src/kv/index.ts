@@ -201,3 +201,15 @@ export { linkOfDeclaredKeys } from './state/used-keys.js';
 export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/parts.js';
 export { firstScriptAt } from './transactions/transaction.js';
 export { BUFFERED_RESULT_BYTES_MAX } from './result-streamer.js';
+export { CONNECTION_SESSIONS_MAX, USER_SESSIONS_MAX } from './connection-sessions.js';
+export {
+  ATTEMPT_MAX,
+  CONNECTION_LIFETIME_MS,
+  CONNECTION_WINDOW,
+  ConnectionTag,
+  hasTag,
+  readFenceResult,
+  SHAPE_TRY,
+  type ConnectionGrant,
+  type ReceiptInfo,
+} from './encoding/connection-encoding.js';

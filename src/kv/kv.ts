@@ -62,6 +62,7 @@ import { RequestClock } from './state/request-clock.js';
 import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
 import { PIECE_BYTES } from './table/large-items.js';
+import { hasTag } from './encoding/connection-encoding.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 
@@ -256,8 +257,8 @@ class ShardKv implements Kv, LocalState {
       const start = entry.at + LENGTH_BYTES;
       const end = start + readU32(data, entry.at);
       // A read is in the log only to preserve its client's order. It can be skipped on replicas where no caller is
-      // waiting.
-      const isRead = start < end && !isWriteOp(data[start] as number);
+      // waiting, unless it gets a receipt.
+      const isRead = start < end && !isWriteOp(data[start] as number) && !hasTag(data, start);
       if (isRead && !reads.isPaused) reads.context.ownClock = this.reserveTicks(data, start, end);
       if (!isRead || results !== null) {
         const runner = isRead ? reads : writes;
@@ -445,7 +446,7 @@ class ShardKv implements Kv, LocalState {
   }
 
   get heldBytes(): number {
-    return this.memoryBytes + this.state.sessions.longBytes;
+    return this.memoryBytes + this.state.sessions.longBytes + this.state.connections.longBytes;
   }
 
   get pinnedBytes(): number {
@@ -515,6 +516,10 @@ class ShardKv implements Kv, LocalState {
 
   get unacknowledgedPops(): ReadonlyMap<number, SessionPops> {
     return this.state.sessions.pops.bySession;
+  }
+
+  isResumable(session: number): boolean {
+    return this.state.connections.has(session);
   }
 
   get hasForeignPops(): boolean {

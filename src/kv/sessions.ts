@@ -25,7 +25,6 @@ import {
   readU32,
   writeU32,
   type ByteReader,
-  type LogIndex,
 } from '../base/index.js';
 import { putValue, SessionFieldsSlot, type SessionGrant } from './encoding/command-encoding.js';
 import {
@@ -63,7 +62,7 @@ const ALWAYS_KEPT_BYTES_MAX = 128;
 /** Longer lifetimes are rejected, so that every session is eventually dropped, whatever clients request. */
 export const SESSION_LIFETIME_MS_MAX = 3_600_000;
 /** A session's start time (`grantedMs`) may be at most this far ahead of the log's time. */
-const SESSION_AHEAD_MS_MAX = 60_000;
+export const SESSION_AHEAD_MS_MAX = 60_000;
 /** The number of the special session that records which sessions are rejected after a recovery. */
 const REJECTION = 0;
 /** Expired sessions are dropped when log time passes a multiple of this. */
@@ -81,16 +80,18 @@ export class Sessions {
   /** Bytes of all long replies. */
   longBytes = 0;
   /** The sum of all sessions' digests, as two 32-bit lanes (see `Digest`). */
-  private sessionsA = 0;
-  private sessionsB = 0;
+  protected sessionsA = 0;
+  protected sessionsB = 0;
   /** Duplicate writes since the process started. Not part of the state. */
   duplicates = 0;
-  private readonly byNumber = new Map<number, Session>();
+  protected readonly byNumber = new Map<number, Session>();
+  protected readonly restoredMax: number = NODES_FACTOR * SESSIONS_MAX;
   private kept = 0;
   /** Sessions granted up to this time can't be opened. */
-  private rejectedUpToMs = 0;
-  private readonly digest = new Digest();
-  private readonly fields = new SessionFieldsSlot();
+  protected rejectedUpToMs = 0;
+  protected readonly digest = new Digest();
+  /** The fields of the write that was admitted last. */
+  readonly fields = new SessionFieldsSlot();
   /** The current command's session. */
   private current: Session | null = null;
   private isNodeSession = false;
@@ -100,7 +101,7 @@ export class Sessions {
   /** The reply or the elements whose pieces are being read from a snapshot. */
   private restoring: ByteWriter | null = null;
 
-  constructor(private readonly longBytesMax = LONG_REPLY_BYTES_MAX) {}
+  constructor(protected readonly longBytesMax = LONG_REPLY_BYTES_MAX) {}
 
   /** Sum of the digests of all sessions and unacknowledged pops, in two lanes. */
   get sumA(): number {
@@ -194,13 +195,6 @@ export class Sessions {
     else this.addReply(session, sequence, NOT_KEPT, 0, NOT_KEPT.length, 0);
   }
 
-  /**
-   * Records that the most recently admitted write is an unacknowledged pop: its reply may not have reached the client.
-   */
-  addUnacknowledged(undo: Uint8Array, longElements: Uint8Array | undefined, index: LogIndex): void {
-    this.pops.add(this.fields.session, this.fields.sequence, undo, index, longElements);
-  }
-
   /** Drops the session's replies below this sequence, as its next write would. */
   release(number: number, lowestPending: number): void {
     const session = this.byNumber.get(number);
@@ -216,7 +210,10 @@ export class Sessions {
 
   /** Every few seconds of log time, drops expired sessions, and old long replies if their memory is full. */
   onTime(beforeMs: number, nowMs: number): void {
-    if (this.byNumber.size === 0 || Math.floor(beforeMs / SWEEP_MS) === Math.floor(nowMs / SWEEP_MS)) return;
+    if (Math.floor(beforeMs / SWEEP_MS) !== Math.floor(nowMs / SWEEP_MS)) this.sweep(nowMs);
+  }
+
+  protected sweep(nowMs: number): void {
     const isFull = this.longBytes >= this.longBytesMax;
     for (const session of this.byNumber.values()) {
       if (isFull) this.dropLongReplies(session, nowMs - LONG_REPLY_KEPT_MS);
@@ -245,7 +242,7 @@ export class Sessions {
 
   /** Adds a session from a snapshot. Returns null if the number is already in use or there are too many sessions. */
   restore(session: number, grantedMs: number, lifetimeMs: number, lowest: number): Session | null {
-    if (this.byNumber.has(session) || this.byNumber.size >= NODES_FACTOR * SESSIONS_MAX) return null;
+    if (this.byNumber.has(session) || this.byNumber.size >= this.restoredMax) return null;
     if (session === REJECTION) this.rejectedUpToMs = grantedMs;
     const opened = this.add(session, grantedMs, lifetimeMs);
     this.raiseLowest(opened, lowest);
@@ -309,7 +306,7 @@ export class Sessions {
     return null;
   }
 
-  private add(number: number, grantedMs: number, lifetimeMs: number): Session {
+  protected add(number: number, grantedMs: number, lifetimeMs: number): Session {
     const session = new Session(number, grantedMs, lifetimeMs);
     this.byNumber.set(number, session);
     session.begin(this.digest);
@@ -317,14 +314,14 @@ export class Sessions {
     return session;
   }
 
-  private raiseLowest(session: Session, lowest: number): void {
+  protected raiseLowest(session: Session, lowest: number): void {
     this.addTotals(session, -1);
     session.raiseLowest(lowest, this.digest);
     this.addTotals(session, 1);
     session.shrink(SPARE_PLACES / this.byNumber.size);
   }
 
-  private addReply(
+  protected addReply(
     session: Session,
     sequence: number,
     bytes: Uint8Array,
@@ -390,7 +387,7 @@ const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
  *
  * Invariants: there are at most `NODE_SESSION_WINDOW` replies, none is below `lowest`, and `lowest` never decreases.
  */
-class Session implements SessionGrant {
+export class Session implements SessionGrant {
   /** The last write whose stored reply is `repliesFull`, or 0. It is derived from the replies. */
   rejectedSequence = 0;
   /**

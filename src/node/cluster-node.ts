@@ -203,6 +203,7 @@ export class ClusterNode {
 
     const routing = createGateway({
       ...context,
+      sha256: (bytes) => ports.passwords.sha256(bytes),
       bus,
       directory,
       tracer,

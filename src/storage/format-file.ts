@@ -22,7 +22,7 @@ import type { Done, Files } from '../ports/index.js';
 import { StorageError } from './errors.js';
 import { writeAtomically } from './atomic-file.js';
 
-export const FORMAT_NUMBER = 15;
+export const FORMAT_NUMBER = 16;
 const FIRST_LINE = /^quorate format (\d{1,9})(?:\n|$)/;
 const SECOND_LINE = /^.*\ncluster version (\d{1,9})\n$/;
 

@@ -20,6 +20,8 @@ import { KvError, readErrorText, Tag } from '../../kv/index.js';
 import type { CacheFailure } from '../../ports/index.js';
 import { invalid, ResultFlag, type Rejection } from './operation.js';
 
+const ONLY_FOR_REDIS = { reason: 'INTERNAL', message: 'an error of resumable Redis connections' } as const;
+
 /** Maps the state machine's errors to the errors that clients receive. */
 export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   [KvError.notInteger]: { reason: 'NOT_A_NUMBER', message: 'the value is not a 64-bit integer' },
@@ -118,6 +120,10 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
     message: "the shard's memory for unacknowledged pops is full; nothing was applied, so retry later",
   },
   [KvError.notApplied]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
+  [KvError.fenced]: ONLY_FOR_REDIS,
+  [KvError.connectionEnded]: ONLY_FOR_REDIS,
+  [KvError.connectionsFull]: ONLY_FOR_REDIS,
+  [KvError.notResent]: ONLY_FOR_REDIS,
   [KvError.severalShards]: {
     reason: 'INVALID_ARGUMENT',
     message: 'CROSSSLOT the keys have just moved to different shards; nothing was applied',

@@ -8,6 +8,7 @@ import type { RespVersion } from '../../kv/index.js';
 import type { ClientSubscriptions, PushReceiver } from './pubsub/subscriptions.js';
 import type { TrackingClient } from './pubsub/tracking-client.js';
 import { ClientTransaction } from './transactions/client-transaction.js';
+import type { Resumable } from './resumable.js';
 
 /** Stands for the shard of a script in a cross-shard request, which the gateway chooses. No shard has this ID. */
 export const ANY_SHARD: GroupId = 0;
@@ -58,6 +59,8 @@ export class ClientState {
   scriptShards: Set<GroupId> | null = null;
   /** Null unless CLIENT TRACKING is on. */
   tracking: TrackingClient | null = null;
+  /** Null until SESSION BEGIN. RESET keeps it. */
+  resumable: Resumable | null = null;
   /** True once the connection has closed. Other objects may still reference its state. */
   isClosed = false;
 
@@ -97,7 +100,7 @@ export class ClientState {
 
   reset(): void {
     this.transaction.end();
-    Object.assign(this, new ClientState());
+    Object.assign(this, new ClientState(), { resumable: this.resumable });
   }
 }
 

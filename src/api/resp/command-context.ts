@@ -24,7 +24,7 @@ import {
   type Script,
 } from '../../kv/index.js';
 import type { Clock, Entropy } from '../../ports/index.js';
-import type { CommandGateway } from '../../gateway/port.js';
+import type { CommandGateway, ConnectionSession } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../topology/index.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { KeysMemory } from './scans/all-keys-scan.js';
@@ -42,6 +42,7 @@ import type { ClusterMessages } from './pubsub/cluster-messages.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import type { Tracking } from './pubsub/tracking.js';
 import type { ListenerRouting } from './listener-routing.js';
+import type { ResumePosition } from './resumable.js';
 
 /** Changes a connection's user. */
 export interface ConnectionLogin {
@@ -131,6 +132,8 @@ export interface CommandContext {
   sharesScript?(slot: Slot, script: Script): boolean;
   /** Runs the commands that were queued since MULTI, and sends their replies. */
   runTransaction(): void;
+  /** Sets `ClientState.resumable`. Not available in a transaction. */
+  makeResumable?(position: ResumePosition, session: ConnectionSession | null): void;
   /** Starts sending all clients' commands to this client. */
   startMonitoring(): void;
   /** Receives push messages, such as those published to a channel. */
@@ -212,6 +215,8 @@ export interface NodeCommand extends Partial<CommandDocs> {
   readonly runsCommands?: true;
   /** The command sends a message directly to the nodes that have subscribers (PUBLISH). */
   readonly publishes?: true;
+  /** The command is part of the protocol of resumable connections, and isn't one of the client's commands (SESSION). */
+  readonly managesSession?: true;
   /** The command is allowed while a RESP2 client has subscriptions. */
   readonly runsWhenSubscribed?: true;
   /**

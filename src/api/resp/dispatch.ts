@@ -23,6 +23,20 @@ import { AllShardsCommand } from './scans/all-shards-command.js';
 /** The error for a MONITOR client that accesses keys. It says "Replica" because Redis treats such a client like one. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";
 const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
+const NOT_REPEATED =
+  'OUTCOMEUNKNOWN the connection was interrupted, and this command may have run on another node';
+/** The commands whose effects have no receipt, and must not happen twice or on a second node. */
+const UNREPEATABLE: ReadonlySet<string> = new Set([
+  'acl|deluser',
+  'acl|setuser',
+  'client|kill',
+  'client|pause',
+  'client|unblock',
+  'config|set',
+  'debug',
+  'script|flush',
+  'shutdown',
+]);
 
 /** Returns an error text if the client is a monitor and may not run the command. It precedes all other errors. */
 export function monitorErrorOf(spec: CommandSpec, client: ClientState): string {
@@ -68,6 +82,10 @@ export function dispatch(c: CommandContext, spec: CommandSpec, command: Command)
   const run = spec.node === undefined ? undefined : spec.functionOf(command);
   c.server.scratch.reset();
   if (run === undefined) return sendToShards(c, command);
+  if (c.client.resumable?.mayHaveRun === true) {
+    if (spec.node?.publishes) return replyZero(c);
+    if (UNREPEATABLE.has(command.name)) return c.replyError(NOT_REPEATED);
+  }
   try {
     run(c);
   } catch (error) {
@@ -108,7 +126,9 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
   const { gateway, scratch } = c.server;
   const shards = c.routing.keyspaceShards();
   if (shards.length === 0) return replyForNoShard(c, join);
-  if (command.name === 'swapdb') return c.submit(ACROSS_SHARDS, 0);
+  // A receipt needs one result, which doesn't depend on the number of shards.
+  const needsReceipt = c.client.resumable !== null && (command.isWrite || c.client.transaction.isRunning);
+  if (command.name === 'swapdb' || needsReceipt) return c.submit(ACROSS_SHARDS, 0);
   c.startScan(new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards));
 }
 
@@ -120,6 +140,10 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
 function replyForNoShard(c: CommandContext, join: Join): void {
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   if (join !== 'sum') return c.replyOk();
+  replyZero(c);
+}
+
+function replyZero(c: CommandContext): void {
   writeInt(c.beginReply(), 0);
   c.endReply(Outcome.ok);
 }

@@ -395,11 +395,14 @@ export class Attempt {
       summaries.flatMap((summary) => summary.links),
       floor.timestampMs,
     );
+    // Most sources have the same fences, so keep only the highest of each session.
+    const ascending = summaries.flatMap((summary) => summary.fences).sort((a, b) => a.level - b.level);
+    const fences = [...new Map(ascending.map((fence) => [fence.session, fence])).values()];
     const prepareShard = (shard: Participant, done: () => void): void => {
       const keyCounts = shard.last?.summary?.keyCounts ?? new KeyCounts();
       const last = shard.isTarget
-        ? { ...floor, keyCounts, links }
-        : { lastVersion: 0, timestampMs: 0, clockUs: 0, keyCounts, links: [] };
+        ? { ...floor, keyCounts, links, fences }
+        : { lastVersion: 0, timestampMs: 0, clockUs: 0, keyCounts, links: [], fences: [] };
       this.receive(shard, shard.records.splice(0), last, (orphans) => {
         shard.isPrepared = true;
         received.add(orphans);

@@ -46,12 +46,13 @@ import {
   putErrorText,
   putValue,
   putWord,
+  SHAPE_TRY,
   skipResult,
+  slicedLike,
   Tag,
   type Arguments,
   type Command,
   type Wait,
-  slicedLike,
 } from '../../kv/index.js';
 import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
@@ -231,6 +232,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
 
   private readonly deps: BlockingDeps;
   private readonly token: number;
+  private readonly commandNumber: number;
+  private readonly shape: number;
   private readonly span: Span | null;
   private readonly call: Uint8Array;
   private readonly command: Command;
@@ -266,12 +269,12 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     call: Call,
   ) {
     ({ bytes: this.call, command: this.command, args: this.args, wait: this.wait } = call);
-    ({ token: this.token, span: this.span } = request);
+    ({ token: this.token, span: this.span, commandNumber: this.commandNumber, shape: this.shape } = request);
     this.deps = all.deps;
     this.queue = client.queue;
     this.database = databaseOf(call.bytes, 0);
     this.startMs = all.deps.clock.monoMs();
-    this.endMs = this.startMs + (call.wait.timeoutMs || Infinity);
+    this.endMs = this.startMs + Math.max(0, (call.wait.timeoutMs || Infinity) - request.waitedMs);
   }
 
   /** Starts the command, or returns its result if it can't start. A busy worker skips the first check. */
@@ -656,6 +659,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME : 0;
     const request = new Request().reset(bytes, 0, bytes.length, firstToken + index, deadline);
     request.toSlot(slot).with(flags, this.isBlocked ? null : this.span);
+    if (this.isTaking) [request.commandNumber, request.shape] = [this.commandNumber, this.shape | SHAPE_TRY];
     if (slot === ACROSS_SHARDS) dispatcher.submitTransaction(this, request);
     else dispatcher.submit(this, request);
   }
@@ -700,6 +704,8 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       result[0] === Tag.failed
         ? reasonFromNumber(result[1] as number) === 'OUTCOME_UNKNOWN'
         : result[1] === KvError.replyNotKept;
+    // For a resumable connection, an empty result means that nothing was taken.
+    if (isUnknown && this.isTaking && this.commandNumber !== 0) return this.finish(result);
     // Close the connection instead of replying with an error. Many queue workers exit on an error, but reconnect after
     // a closed connection. A closed connection also tells the client that the outcome is unknown.
     if (isUnknown && this.isTaking && this.mayBlock) return this.finish(EMPTY_BYTES);

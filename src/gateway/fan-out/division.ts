@@ -65,7 +65,7 @@ import {
 import type { ShardMap } from '../../topology/index.js';
 import type { JoinOrder } from '../streams/result-streams.js';
 import { arrayHead, isStream, type Joiner } from './joiner.js';
-import { slotAt } from './locate.js';
+import { ACROSS_SHARDS, slotAt } from './locate.js';
 import { isProblem, joinResults, problemOf, resultOf, textOfProblem } from './results.js';
 
 /**
@@ -172,7 +172,7 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
   if (byKey !== null) return byKey;
   const parsed = parse(request);
   if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
-  if (isSwap(parsed, origin)) return divideCommand(parsed, origin, map);
+  if (isForAllShards(parsed, origin, undefined)) return divideCommand(parsed, origin, map);
   // A command that applies to all keys, such as DBSIZE, isn't divided. The front end also sent it to other shards, so
   // only the front end can work out what remains to be done.
   if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
@@ -211,11 +211,13 @@ function whole(slot: Slot, request: Uint8Array): Division {
 }
 
 /**
- * Whether this is a SWAPDB for all shards. It always runs as one transaction, because concurrent swaps would otherwise run
- * in different orders.
+ * Whether this is a command such as FLUSHDB that was submitted once for all shards, as one transaction. SWAPDB always is,
+ * because concurrent swaps would otherwise run in different orders.
  */
-function isSwap({ command }: Parsed, { shard }: Origin): boolean {
-  return command?.name === 'swapdb' && shard === 0;
+function isForAllShards({ command }: Parsed, { shard }: Origin, slot: Slot | undefined): boolean {
+  if (shard !== 0 || command?.keys.length !== 0 || command.definition?.acrossShards === undefined)
+    return false;
+  return slot === ACROSS_SHARDS || command.name === 'swapdb';
 }
 
 /** Whether this is a command such as DBSIZE, or a query of a scan. */
@@ -299,9 +301,10 @@ export function groupByShard(
 }
 
 export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division | Indivisible {
-  if (isSwap(parsed, origin)) {
+  if (isForAllShards(parsed, origin, ACROSS_SHARDS)) {
+    const join = parsed.command?.definition?.acrossShards ?? 'ok';
     const pieces = map.shards.map(({ firstSlot }) => ({ slot: firstSlot, request: parsed.request }));
-    return { pieces, join: (results) => joinResults('ok', results), needsAllPieces: true };
+    return { pieces, join: (results) => joinResults(join, results), needsAllPieces: true };
   }
   const slots = slotsOf(parsed.keys, map);
   if (areInOneShard(slots, map))
@@ -542,7 +545,7 @@ function divideNested(
   map: ShardMap,
 ): Division | Indivisible {
   const { keys } = parsed;
-  if (isSwap(parsed, origin)) return divideCommand(parsed, origin, map);
+  if (isForAllShards(parsed, origin, givenSlot)) return divideCommand(parsed, origin, map);
   if (givenSlot !== undefined && usesWholeShard(parsed))
     return divideForShard(parsed, givenSlot, origin, map);
   if (isOnAllKeys(parsed)) return cover(parsed, origin.keys, map);

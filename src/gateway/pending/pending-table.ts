@@ -1,7 +1,15 @@
 /** The gateway's pending commands, and the state that each is in. */
-import { assert, Consistency, type GroupId, type MonoMs, type NodeId, type Slot } from '../../base/index.js';
+import {
+  assert,
+  Consistency,
+  must,
+  type GroupId,
+  type MonoMs,
+  type NodeId,
+  type Slot,
+} from '../../base/index.js';
 import { CommandFlag, hasFlag, isInLog, withFlag } from '../../group/index.js';
-import type { ClientQueue } from '../client-queue.js';
+import type { ClientQueue, QueueSession } from '../client-queue.js';
 import type { GatewayClient, Request } from '../request.js';
 import type { ShardView } from '../shard-view.js';
 
@@ -61,6 +69,8 @@ export const Mark = {
   hasHitLimit: 512,
   /** The attempt in flight has run, and its long result is being fetched. Reads get this mark too. */
   fetching: 1024,
+  /** The request gets a receipt in the session of a resumable connection, and never uses the node's session. */
+  tagged: 2048,
 } as const;
 
 /** The part of a node session (sessions/sessions.ts) that the table needs. */
@@ -95,6 +105,9 @@ export class PendingTable {
   private targets = new Int32Array(this.capacity);
   /** Each write's sequence in the node's own session, or 0 if it has none. */
   private readonly sessionSequences: number[] = [];
+  /** See `Request.commandNumber` and `Request.shape`. They are valid only with `Mark.tagged`. */
+  private commandNumbers = new Float64Array(this.capacity);
+  private shapes = new Int32Array(this.capacity);
   private sessions: (WriteSession | null)[] = [];
   /** Copies of session writes that may have to be resent or undone, as they were before being wrapped in a session. */
   private commands: (Uint8Array | null)[] = [];
@@ -146,6 +159,11 @@ export class PendingTable {
     this.sessionSequences[pendingIndex] = 0;
     this.sessions[pendingIndex] = this.commands[pendingIndex] = this.views[pendingIndex] = null;
     this.marks[pendingIndex] = 0;
+    if (request.commandNumber !== 0) {
+      this.marks[pendingIndex] = Mark.tagged;
+      this.commandNumbers[pendingIndex] = request.commandNumber;
+      this.shapes[pendingIndex] = request.shape;
+    }
     this.count++;
     this.bytes += bytes;
     client.queue.add(shard, isInLog(flags));
@@ -321,6 +339,19 @@ export class PendingTable {
     return this.sessionSequences[pendingIndex] as number;
   }
 
+  commandNumberOf(pendingIndex: number): number {
+    return this.has(pendingIndex, Mark.tagged) ? (this.commandNumbers[pendingIndex] as number) : 0;
+  }
+
+  shapeOf(pendingIndex: number): number {
+    return this.shapes[pendingIndex] as number;
+  }
+
+  /** Only for a request with `Mark.tagged`. */
+  connectionOf(pendingIndex: number): QueueSession {
+    return must(this.queueOf(pendingIndex).session, "a resumable connection's session");
+  }
+
   sessionOf(pendingIndex: number): WriteSession | null {
     return this.sessions[pendingIndex] as WriteSession | null;
   }
@@ -454,6 +485,8 @@ export class PendingTable {
     this.marks = marks;
     this.generations = f64(this.generations);
     this.sizes = i32(this.sizes);
+    this.commandNumbers = f64(this.commandNumbers);
+    this.shapes = i32(this.shapes);
     this.shards = i32(this.shards);
     this.targets = i32(this.targets);
     this.slots = i32(this.slots);

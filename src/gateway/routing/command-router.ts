@@ -275,7 +275,7 @@ export class CommandRouter {
   private getsHeaders(route: ShardRoute, pendingIndex: number): boolean {
     const { table, nodeId } = this.deps;
     const leader = this.leaderOf(route);
-    return leader !== 0 && (leader !== nodeId || table.has(pendingIndex, Mark.needsSession));
+    return leader !== 0 && (leader !== nodeId || table.has(pendingIndex, Mark.needsSession | Mark.tagged));
   }
 
   /** Whether a large command's copy isn't ready yet. Starts the copy if necessary. */

@@ -16,6 +16,7 @@
 import {
   ANY_STALENESS_MS,
   assert,
+  ByteWriter,
   copyBytes,
   ENCODED_COMMAND_BYTES_MAX,
   ERROR_REASONS,
@@ -41,14 +42,17 @@ import {
 } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
+  appendWithoutSession,
   COMMAND_HEADER_BYTES,
   completesWrites,
   hasSession,
+  hasTag,
   isCall,
   isClientWrite,
+  isCoordinatorOp,
   isScript,
-  isTransaction,
   isStepOfRead,
+  isTransaction,
   isWriteOp,
   KvError,
   putRoutingEpoch,
@@ -56,7 +60,6 @@ import {
   Tag,
   Taking,
   takingOf,
-  isCoordinatorOp,
 } from '../../kv/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { LeaderHints, ShardMap } from '../../topology/index.js';
@@ -188,7 +191,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
   private lastSweepMs: MonoMs = 0;
   private lastBusyReportMs: MonoMs = -Infinity;
   private isPolling = false;
-  private isStopped = false;
+  isStopped = false;
   private readonly isGone = (shard: GroupId): boolean => this.deps.map().shard(shard) === null;
 
   constructor(private readonly deps: DispatcherDeps) {
@@ -497,11 +500,14 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const sequence = table.sequenceOf(pendingIndex);
     const writeFlags = table.has(pendingIndex, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
     const flags = table.isWrite(pendingIndex) ? writeFlags : table.flagsOf(pendingIndex);
+    const [commandNumber, shape] = [table.commandNumberOf(pendingIndex), table.shapeOf(pendingIndex)];
     let span = this.spans?.take(table.handleOf(pendingIndex)) ?? null;
     this.release(pendingIndex);
     const request = new Request();
     for (const { view, slot, request: bytes, client, token, marks } of replacements) {
       request.reset(bytes, 0, bytes.length, token, deadline).toSlot(slot).with(flags, span);
+      request.commandNumber = commandNumber;
+      request.shape = shape;
       this.route(client, request, view.shard, view, { sequence, marks });
       span = null;
     }
@@ -551,6 +557,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardSuccess.inc();
     }
     if (bytes[start] === Tag.error && this.waitForKeys(pendingIndex, bytes, start, end)) return;
+    if (table.has(pendingIndex, Mark.tagged)) return this.onTaggedResult(pendingIndex, bytes, start, end);
     if (!table.has(pendingIndex, Mark.pop)) return this.replies.reply(pendingIndex, bytes, start, end);
     const pop = this.pops.onResult(pendingIndex, bytes, start, end);
     this.replies.reply(
@@ -560,6 +567,21 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       end,
       pop,
     );
+  }
+
+  /** A pop of a resumable connection is never requeued here, because its client may ask another node for the reply. */
+  private onTaggedResult(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
+    const { table } = this;
+    const isRecordedPop = bytes[start] === Tag.unacknowledged;
+    if (bytes[start] !== Tag.failed && bytes[start] !== Tag.error)
+      table
+        .connectionOf(pendingIndex)
+        .onStored(
+          table.shardOf(pendingIndex),
+          table.commandNumberOf(pendingIndex),
+          isRecordedPop ? Infinity : end - start,
+        );
+    this.replies.reply(pendingIndex, bytes, isRecordedPop ? start + 1 : start, end);
   }
 
   /** If the error is due to one of a shard's limits, counts the command, but only once however often it is resent. */
@@ -603,6 +625,11 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     // A large command isn't copied when it is held. So use the original, which no frame or log entry shares.
     const original = table.commandOf(pendingIndex);
     if (original !== null && isLarge(original.length)) [command, start, end] = [original, 0, original.length];
+    else if (table.has(pendingIndex, Mark.tagged) && hasTag(command, start)) {
+      const plain = new ByteWriter(end - start);
+      appendWithoutSession(plain, command, start, end);
+      [command, start, end] = [plain.buffer, 0, plain.length];
+    }
     this.spans?.onAttemptFailed(handle, reason);
     if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
     if (

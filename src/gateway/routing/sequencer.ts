@@ -351,6 +351,9 @@ export class Sequencer {
       const result = this.finalResultOf(queue, held, fixedResultOf(division));
       return result === null ? 'shard' : this.reply(held, result);
     }
+    // Only one shard or a committed write can store a receipt. The client resumes, and the request is routed anew.
+    const hasNoReceipt = isTransaction ? !table.isWrite(pendingIndex) : join !== null;
+    if (hasNoReceipt && table.has(pendingIndex, Mark.tagged)) return this.failToRetry(held, KEYS_MOVED);
     const views = held.shards.map((shard) => this.deps.views.of(shard));
     const hasRejected = ({ shard, routingEpoch }: ShardView): boolean =>
       (pieces.length === 1 || isTransaction) &&

@@ -81,6 +81,7 @@ export class SessionWrites {
    */
   wrap(pendingIndex: number, isLocal: boolean, bytes: Uint8Array, start: number, end: number): boolean {
     const { table, sessions } = this.deps;
+    if (table.has(pendingIndex, Mark.tagged)) return this.wrapWithTag(pendingIndex, bytes, start, end);
     const isNeeded = table.has(pendingIndex, Mark.needsSession);
     if (!isNeeded && (isLocal || !table.isWrite(pendingIndex) || !mayGetSession(bytes, start, end)))
       return false;
@@ -97,15 +98,29 @@ export class SessionWrites {
     return true;
   }
 
+  private wrapWithTag(pendingIndex: number, bytes: Uint8Array, start: number, end: number): true {
+    const { table } = this.deps;
+    const session = table.connectionOf(pendingIndex);
+    const number = table.commandNumberOf(pendingIndex);
+    this.resetWrapped();
+    session.tagOf(number, table.shapeOf(pendingIndex)).appendRequest(this.wrapped, bytes, start, end);
+    session.onSent(table.shardOf(pendingIndex), number);
+    return true;
+  }
+
   /** Encodes the `resolve` command for a write in doubt into `wrapped`. */
   wrapResolve(pendingIndex: number): void {
     this.wrapInSession(pendingIndex, RESOLVE, 0, RESOLVE.length);
   }
 
-  private wrapInSession(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
-    const { table } = this.deps;
+  private resetWrapped(): void {
     if (this.wrapped.buffer.length > WRAPPED_BYTES_KEPT_MAX) this.wrapped = new ByteWriter(256);
     this.wrapped.reset();
+  }
+
+  private wrapInSession(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
+    const { table } = this.deps;
+    this.resetWrapped();
     (table.sessionOf(pendingIndex) as NodeSession).append(
       this.wrapped,
       table.sessionSequenceOf(pendingIndex),

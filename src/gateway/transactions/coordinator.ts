@@ -42,6 +42,7 @@ import {
   PartFlag,
   putFailed,
   putRoutingEpoch,
+  putValue,
   RESULT_BYTES_MAX,
   Tag,
   type PartHead,
@@ -51,7 +52,7 @@ import {
 import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
 import type { BusyShards } from '../busy-shards.js';
-import type { ClientQueue } from '../client-queue.js';
+import type { ClientQueue, QueueSession } from '../client-queue.js';
 import type { Piece } from '../fan-out/division.js';
 import { Joiner, type JoinerStreams } from '../fan-out/joiner.js';
 import { COPIES } from '../fan-out/results.js';
@@ -97,6 +98,14 @@ export interface TransactionCoordinatorDeps extends StepRunnerDeps {
   readonly coordinatorId: number;
 }
 
+/** A request of a resumable connection. `index` is its position in the attempt's results. See `Request.commandNumber`. */
+export interface TaggedRequest {
+  readonly index: number;
+  readonly session: QueueSession;
+  readonly number: number;
+  readonly shape: number;
+}
+
 export interface Attempt extends StepOptions {
   readonly plan: Round;
   /** The map that the plan is based on. */
@@ -118,6 +127,8 @@ export interface Attempt extends StepOptions {
   readonly flags: number;
   /** The clients' queues, which count the transaction while it is committed but unfinished. */
   readonly queues?: readonly ClientQueue[];
+  /** The requests that get receipts, if any. The primary's part is then prepared too, so that `decide` has the results. */
+  readonly tagged?: readonly TaggedRequest[] | undefined;
   readonly wave?: Wave | undefined;
   /** See `Origin.memory`. */
   readonly memory?: PreparedBuffer | undefined;
@@ -144,6 +155,7 @@ export type Outcome =
 
 const CONFLICT: Outcome = { kind: 'conflict', isLong: false };
 const LONG_CONFLICT: Outcome = { kind: 'conflict', isLong: true };
+const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
 const TOO_LARGE: Outcome = { kind: 'failed', result: Uint8Array.of(Tag.error, KvError.tooLarge) };
 
 /** A running attempt. */
@@ -269,8 +281,8 @@ export class TransactionCoordinator {
         (locksOnly ? PartFlag.locksOnly : 0);
       const head = { id, flags, mapVersion: map.version };
       const parts = partsOf(round, map);
-      const last =
-        round.next === undefined && !locksOnly && parts.at(-1)?.shard === primary ? parts.pop() : undefined;
+      const decidesWithPart = round.next === undefined && !locksOnly && attempt.tagged === undefined;
+      const last = decidesWithPart && parts.at(-1)?.shard === primary ? parts.pop() : undefined;
       const results: Uint8Array[] = [];
 
       for (let lockedAtMs = Infinity; parts.length > 0; lockedAtMs = Math.min(lockedAtMs, clock.monoMs())) {
@@ -286,7 +298,8 @@ export class TransactionCoordinator {
         for (const [at, { shard }] of together.entries())
           if (mayHaveRun(replies[at] as Uint8Array)) transaction.locked.add(shard);
         const failure = yield* collect(together, replies, results, round, waits, run);
-        if (failure !== null) return this.abort(transaction, failure);
+        if (failure !== null)
+          return yield* this.withReceipt(this.abort(transaction, failure), attempt, primary);
       }
       if (locksOnly) {
         const read = yield* readParts(run, (transaction.views = new Map()));
@@ -321,14 +334,27 @@ export class TransactionCoordinator {
     flags: number,
   ): Steps<Outcome> {
     assert(transaction.phase === 'locking', 'a transaction was decided twice');
+    const { tagged } = transaction.attempt;
+    const joined = tagged && (yield* resultsOf(round, results, transaction.joiner));
     transaction.phase = 'inDoubt';
     const isRead = (head.flags & PartFlag.read) !== 0;
     const others = [...transaction.locked].filter((shard) => shard !== part.shard);
     // A read needs no commit record, because its locks are released whatever the outcome.
     const [reply] = (yield [
-      stepOf(part, round, transaction.views, flags, transaction.attempt.memory, (w) =>
-        beginDecide(w, headOf(part, head, transaction.attempt), isRead ? [] : others),
-      ),
+      tagged && joined
+        ? {
+            shard: part.shard,
+            request: decideWithReceipts(
+              { ...head, flags: head.flags | PartFlag.holdsLocks },
+              others,
+              tagged,
+              joined,
+            ),
+            flags,
+          }
+        : stepOf(part, round, transaction.views, flags, transaction.attempt.memory, (w) =>
+            beginDecide(w, headOf(part, head, transaction.attempt), isRead ? [] : others),
+          ),
     ]) as [Uint8Array];
     // Whatever became of a read, it has written nothing.
     if (isRead || !mayHaveRun(reply)) transaction.phase = 'rejected';
@@ -343,9 +369,34 @@ export class TransactionCoordinator {
     if (reply[0] !== Tag.array) return this.abort(transaction, failureOf(reply, part.shard, round, true));
     transaction.phase = 'committed';
     this.finish(transaction, others, true, isRead ? null : part.shard);
+    if (tagged && joined) {
+      for (const { session, number, index } of tagged)
+        session.onStored(part.shard, number, (joined[index] as Uint8Array).length);
+      return { kind: 'done', results: joined };
+    }
     const { joiner } = transaction;
     store(part, yield* joiner.elementsOf(reply), results);
     return { kind: 'done', results: yield* resultsOf(round, results, joiner) };
+  }
+
+  /**
+   * A request that was aborted by its own condition or error gets a receipt too. If it were resent, it couldn't run again,
+   * because the connection's later commands may have run.
+   */
+  private *withReceipt(
+    outcome: Outcome,
+    { tagged, isBatch, map }: Attempt,
+    primary: GroupId,
+  ): Steps<Outcome> {
+    if (tagged === undefined || isBatch || outcome.kind !== 'failed') return outcome;
+    const { result } = outcome;
+    if (result[0] === Tag.failed || isLockedResult(result, 0)) return outcome;
+    const head = { id: this.nextId(), flags: 0, mapVersion: map.version };
+    const [reply] = yield [
+      { shard: primary, request: decideWithReceipts(head, [], tagged, [result]), flags: 0 },
+    ];
+    // A node that has been fenced must not reply, because the request may run in the next attempt.
+    return reply?.[0] === Tag.error ? { kind: 'failed', result: reply } : outcome;
   }
 
   private abort(transaction: Transaction, outcome: Outcome): Outcome {
@@ -410,6 +461,23 @@ export class TransactionCoordinator {
     }
     this.finished.clear();
   };
+}
+
+/** A result that doesn't fit into a log entry is delivered, but can't be replayed. */
+function decideWithReceipts(
+  head: PartHead,
+  participants: readonly GroupId[],
+  tagged: readonly TaggedRequest[],
+  results: readonly Uint8Array[],
+): Uint8Array {
+  const w = new ByteWriter(256);
+  beginDecide(w, { ...head, flags: head.flags | PartFlag.receipts }, participants);
+  for (const { session, number, shape, index } of tagged) {
+    const result = results[index] as Uint8Array;
+    session.tagOf(number, shape).write(w);
+    putValue(w, w.length + result.length > RESULT_BYTES_MAX ? NOT_KEPT : result);
+  }
+  return w.view();
 }
 
 /** Reads without locks, and then checks that no key has changed since it was first read. */

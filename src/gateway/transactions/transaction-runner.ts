@@ -37,6 +37,7 @@ import {
   mayStreamAcrossShards,
   type Attempt,
   type Outcome,
+  type TaggedRequest,
   type TransactionCoordinator,
 } from './coordinator.js';
 import type { Round } from './plans.js';
@@ -149,7 +150,10 @@ export class TransactionRunner {
     );
     this.append(member, first, firstIndex);
     if (kind !== null && queue.held.length > 1) this.appendPipelined(member, renewDeadline);
-    if (kind === null && (member.isRead || leftMs < TIME_LEFT_MS_MIN || hasOnePrepare(first)))
+    if (
+      kind === null &&
+      (member.isRead || leftMs < TIME_LEFT_MS_MIN || (hasOnePrepare(first) && queue.session === null))
+    )
       return this.attempt([member], null);
     const primary = member.views.reduce((highest, { shard }) => Math.max(highest, shard), 0);
     if (kind !== null)
@@ -186,6 +190,7 @@ export class TransactionRunner {
     const { request, division, shards } = held;
     if (typeof division === 'string' || !held.isAtomic || held.batchRequestsMax <= 1) return null;
     if (leftMs < TIME_LEFT_MS_MIN || table.has(pendingIndex, Mark.awaitsOutcome)) return null;
+    if (table.has(pendingIndex, Mark.tagged) && !table.isWrite(pendingIndex)) return null;
     if (bytesOf(held) > BATCH_BYTES_MAX) return null;
     if (shards.some((shard) => views.of(shard).openedAt === NEVER)) return null;
     const kind = batchKindOf(request, division);
@@ -226,7 +231,8 @@ export class TransactionRunner {
     member.deadline = Math.min(member.deadline, table.deadlineOf(pendingIndex));
     for (const shard of held.shards) member.views.push(views.of(shard));
     if (member.isRead) return;
-    const request = member.queue.held.length === 1 ? lockingPartOf(held) : held.request;
+    const request =
+      member.queue.held.length === 1 && member.queue.session === null ? lockingPartOf(held) : held.request;
     for (const key of footprintOf(request).locks) member.keys.push(key);
   }
 
@@ -318,6 +324,7 @@ export class TransactionRunner {
       sameKeysIn,
       isOrdered: first.isOrdered,
       span: this.spanOf(requests),
+      tagged: this.taggedOf(requests),
       queues: members.map(({ queue }) => queue),
       deadline: (shard) =>
         isBatch ? this.stepDeadlineOf(members, sameKeysIn.includes(shard)) : this.deadlineOf(member),
@@ -351,6 +358,23 @@ export class TransactionRunner {
         for (const each of members) this.finish(each, null);
       }
     });
+  }
+
+  private taggedOf(requests: readonly HeldRequest[]): TaggedRequest[] | undefined {
+    const { table } = this.deps;
+    let tagged: TaggedRequest[] | undefined;
+    requests.forEach(({ handle }, index) => {
+      const pendingIndex = table.indexOf(handle);
+      const number = table.commandNumberOf(pendingIndex);
+      if (number !== 0)
+        (tagged ??= []).push({
+          index,
+          number,
+          shape: table.shapeOf(pendingIndex),
+          session: table.connectionOf(pendingIndex),
+        });
+    });
+    return tagged;
   }
 
   /** Returns how far the request's deadline has moved. */

@@ -159,6 +159,8 @@ export class RuleMaintenance implements CommandSink {
  * down or partitioned.
  */
 export const REDELIVER_AFTER_MS = 10_000;
+/** The same for a resumable connection, whose client needs time to find another node. */
+const RESUMABLE_REDELIVER_AFTER_MS = 60_000;
 
 /**
  * Proposes undoing the unacknowledged pops of sessions that have stopped reporting
@@ -197,6 +199,11 @@ export class Redelivery implements CommandSink {
       const silence = silences.get(session);
       if (silence?.heardAt === heardAt) {
         if (nowMs - silence.sinceMs < REDELIVER_AFTER_MS) continue;
+        if (
+          replica.machine.isResumable?.(session) === true &&
+          nowMs - silence.sinceMs < RESUMABLE_REDELIVER_AFTER_MS
+        )
+          continue;
         const command = new ByteWriter(32);
         encodeRedeliver(command, session, heardAt);
         this.submit(command);

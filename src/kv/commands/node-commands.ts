@@ -86,6 +86,15 @@ ping -1 fast connection request_policy:all_shards,response_policy:all_succeeded 
 quit -1 noscript,loading,stale,fast,no_auth,allow_busy connection - -
 reset 1 noscript,loading,stale,fast,no_auth,allow_busy connection - -
 select 2 loading,stale,fast connection - -
+session -2 no_auth - - -
+session|ack 3 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|begin -2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|continue -2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|end 4 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|health 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|help 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|nodes 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
+session|release 2 noscript,loading,stale,skip_monitor,skip_slowlog,no_auth connection - -
 acl -2 - - - -
 acl|cat -2 noscript,loading,stale - - -
 acl|deluser -3 admin,noscript,loading,stale - - -

@@ -31,7 +31,8 @@
  *   resolve: nothing                             acknowledge: u64 session | u64 lowestPending | u64 sequence…
  *   redeliver: u64 session | u64 heardAt         requeue: (u64 session | u64 sequence | value undo)…
  *
- * The ops for cross-shard transactions are in transaction-encoding.ts.
+ * The ops for cross-shard transactions are in transaction-encoding.ts, and those for resumable connections in
+ * connection-encoding.ts.
  *
  * A request with an unknown op, or with bytes left over, gets the result `malformed`.
  */
@@ -128,6 +129,11 @@ export const Op = {
   requeue: 246,
   /** Returns the number of pops undone. */
   redeliver: 247,
+  /** For the next four ops, see connection-encoding.ts. */
+  fence: 248,
+  readReceipt: 249,
+  releaseReceipts: 250,
+  endSession: 251,
   /**
    * Records that one read has used certain keys together. A split that put those keys in different shards could break
    * such a read. Returns OK.
@@ -182,6 +188,7 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *   other results may be larger (docs/decisions/0133-streamed-replies.md). It has no effect on a nested command. On
  *   the ops of a cross-shard transaction, it applies to the whole part.
  * - `streamed`: a `readTransaction` or `readPart` may return handles too. A single read needs only `sliced`.
+ * - `connectionSession`: the session belongs to a resumable connection, and has other fields (connection-encoding.ts).
  */
 export const HeaderFlag = {
   withVersion: 2,
@@ -190,8 +197,10 @@ export const HeaderFlag = {
   batch: 16,
   sliced: 32,
   streamed: 64,
+  connectionSession: 128,
 } as const;
 const HEADER_FLAGS = Object.values(HeaderFlag).reduce((all: number, flag) => all | flag, 0);
+const SESSION_KINDS = HeaderFlag.nodeSession | HeaderFlag.connectionSession;
 /** The length of a header without session fields. */
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
@@ -292,8 +301,7 @@ export function readOp(reader: ByteReader): number {
   const op = reader.u8();
   const flags = reader.u8();
   if ((flags & ~HEADER_FLAGS) !== 0) throw malformed(`flags ${flags}`);
-  if ((flags & (HeaderFlag.session | HeaderFlag.nodeSession)) === HeaderFlag.nodeSession)
-    throw malformed('no session');
+  if ((flags & SESSION_KINDS) !== 0 && (flags & HeaderFlag.session) === 0) throw malformed('no session');
   if (reader.u8() >= DATABASE_COUNT) throw malformed('database');
   reader.u8(); // any routing epoch is valid
   if ((flags & HeaderFlag.session) !== 0) reader.skip(SESSION_FIELDS_BYTES);
@@ -463,7 +471,7 @@ export function appendWithSession(
 export function appendWithoutSession(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
   const commandStart = w.length;
   w.bytes(bytes, start, start + COMMAND_HEADER_BYTES);
-  w.buffer[commandStart + 1] = (bytes[start + 1] as number) & ~(HeaderFlag.session | HeaderFlag.nodeSession);
+  w.buffer[commandStart + 1] = (bytes[start + 1] as number) & ~(HeaderFlag.session | SESSION_KINDS);
   w.bytes(bytes, start + COMMAND_HEADER_BYTES + SESSION_FIELDS_BYTES, end);
 }
 

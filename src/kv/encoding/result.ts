@@ -126,6 +126,14 @@ export const KvError = {
   notApplied: 66,
   /** Like `repliesFull`, but for the shard's unacknowledged pops. Only a node's session gets it. Not applied. */
   popsFull: 67,
+  /** The shard no longer accepts this attempt of a resumable connection, whose client has to resume. Not applied. */
+  fenced: 68,
+  /** The connection's session can't be resumed. */
+  connectionEnded: 69,
+  /** The user or the shard has too many sessions of resumable connections. Not applied. */
+  connectionsFull: 70,
+  /** A resent command has had no effect, and can't run now, because later commands may have run. */
+  notResent: 71,
   /** From the gateway: the request needs a single shard, but some of its keys have moved to another. Not applied. */
   severalShards: 80,
   /** A cross-shard transaction has locked one of the request's keys. Not applied. */

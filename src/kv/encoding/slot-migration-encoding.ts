@@ -20,6 +20,7 @@
  *
  *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio | [summary] | record…
  *   summary:  u64 lastVersion | u64 timestampMs | u64 clockUs | counts | links (base/linked-keys.ts)
+ *             | fences (connection-encoding.ts)
  *   counts:   u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
  *   offer:    a record whose key is followed by u64 version | u32 digest | u32 digest
@@ -38,6 +39,7 @@ import {
 } from '../../base/index.js';
 import { beginCommand, DATABASE_COUNT, malformed, Op, putKey, readKey } from './command-encoding.js';
 import { Tag } from './result.js';
+import { putFences, readFences, type Fence } from './connection-encoding.js';
 
 /** Counts the keys that move to another shard. */
 export class KeyCounts {
@@ -96,17 +98,20 @@ export interface Summary {
   readonly keyCounts: KeyCounts;
   /** Keys that requests have used together. A target shard merges these links into its own. */
   readonly links: readonly LinkedKeys[];
+  /** The fences of resumable connections, which the target must enforce too. */
+  readonly fences: readonly Fence[];
 }
 
 export function putSummary(
   w: ByteWriter,
-  { lastVersion, timestampMs, clockUs, keyCounts, links }: Summary,
+  { lastVersion, timestampMs, clockUs, keyCounts, links, fences }: Summary,
 ): void {
   w.u64(lastVersion);
   w.u64(timestampMs);
   w.u64(clockUs);
   keyCounts.encode(w);
   putLinks(w, links);
+  putFences(w, fences);
 }
 
 /** @throws ShortBytesError */
@@ -114,7 +119,14 @@ export function readSummary(r: ByteReader): Summary {
   const [lastVersion, timestampMs, clockUs] = [r.u64(), r.u64(), r.u64()];
   // Leave half of the safe integer range for later versions and timestamps.
   if (Math.max(lastVersion, timestampMs) > 2 ** 52) throw malformed('summary of a slot migration');
-  return { lastVersion, timestampMs, clockUs, keyCounts: KeyCounts.read(r), links: readLinks(r) };
+  return {
+    lastVersion,
+    timestampMs,
+    clockUs,
+    keyCounts: KeyCounts.read(r),
+    links: readLinks(r),
+    fences: readFences(r),
+  };
 }
 
 // Records.
@@ -184,7 +196,7 @@ export interface OwnershipStatus {
   /** Whether the shard still has to drop orphaned keys, which are keys that it stores but doesn't own. */
   readonly isDropping: boolean;
   /**
-   * The number of client sessions with unconfirmed pops, plus the number of unfinished cross-shard transactions. A pop
+   * The number of client sessions with unconfirmed pops, unfinished cross-shard transactions, and receipts. A pop
    * (such as LPOP) may be undone until its delivery to the client is confirmed.
    */
   readonly unacknowledgedCount: number;

@@ -70,6 +70,8 @@ export const PartFlag = {
   sameKeys: 16,
   /** The part's calls and transactions only lock the keys that they may use. Those are then read with `readPart`. */
   locksOnly: 32,
+  /** The `decide` has the receipts of resumable connections in place of a part (connection-encoding.ts). */
+  receipts: 64,
 } as const;
 
 export interface PartHead {
@@ -106,7 +108,7 @@ function putPartHead(w: ByteWriter, { id, flags, mapVersion }: PartHead): void {
 
 export function readPartHead(reader: ByteReader): PartHead {
   const head = { id: readTransactionId(reader), flags: reader.u8(), mapVersion: reader.u64() };
-  if (head.flags >= 2 * PartFlag.locksOnly) throw malformed('flags of a part');
+  if (head.flags >= 2 * PartFlag.receipts) throw malformed('flags of a part');
   return head;
 }
 
@@ -232,6 +234,7 @@ export function partAt(bytes: Uint8Array, start: number, end: number): number {
   if (bytes[start] === Op.readPart) return isStreamed(bytes, start) ? at + 2 : at;
   const countAt = at + HEAD_BYTES;
   if (bytes[start] === Op.prepare || countAt + 2 > end) return countAt + 4;
+  if ((partFlagsOf(bytes, start, end) & PartFlag.receipts) !== 0) return end;
   return countAt + 2 + 4 * (((bytes[countAt] as number) << 8) | (bytes[countAt + 1] as number));
 }
 

@@ -55,7 +55,8 @@ export type Taking = (typeof Taking)[keyof typeof Taking];
 /** What the write `bytes[start, end)` takes out of the shard. Never throws, whatever the input. */
 export function takingOf(bytes: Uint8Array, start: number, end: number): Taking {
   const op = bytes[start];
-  if (op === Op.eval || op === Op.transaction || op === Op.decide) return Taking.value;
+  if (op === Op.eval || op === Op.transaction || op === Op.decide || op === Op.readReceipt)
+    return Taking.value;
   if (op !== Op.call) return Taking.nothing;
   const command = commandOfCall(bytes, start, end);
   if (command === undefined || !isTakingCall(command, bytes, start, end)) return Taking.nothing;
@@ -85,6 +86,7 @@ function isTakingCall({ isTaking }: Command, bytes: Uint8Array, start: number, e
  */
 export function completesWrites(op: number): boolean {
   if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
+  if (op >= Op.fence && op <= Op.endSession) return true;
   return op === Op.resolve || op === Op.acknowledge || op === Op.requeue || op === Op.setOwnership;
 }
 
@@ -217,6 +219,7 @@ export function* recordPop(
   state: ShardState,
   call: Uint8Array,
   mark: number,
+  { session, sequence }: { readonly session: number; readonly sequence: number },
 ): Pausable<void> {
   const { out } = c;
   if (!hasElements(out.buffer, mark)) return;
@@ -234,7 +237,7 @@ export function* recordPop(
   // A long result's buffer is never overwritten, so the record needs no copy of its elements.
   const longElements =
     undo === null ? out.buffer.subarray(out.length - elements.length, out.length) : undefined;
-  state.sessions.addUnacknowledged(undo ?? head, longElements, c.index);
+  state.sessions.pops.add(session, sequence, undo ?? head, c.index, longElements);
 }
 
 /** @throws ShortBytesError */
@@ -301,7 +304,7 @@ function* undoRecorded(
 }
 
 /** @throws LockConflict */
-function checkLockOf(c: CommandContext, undo: Uint8Array | undefined): void {
+export function checkLockOf(c: CommandContext, undo: Uint8Array | undefined): void {
   if (undo === undefined || !c.state.transactions.hasLocks) return;
   const { key } = keyOfUndo(undo);
   c.checkLock(key, 0, key.length);
@@ -318,7 +321,7 @@ function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
  * its elements are sent to the key's new shard (state/unacknowledged-pops.ts). Returns false if the pop no longer
  * exists or is already stranded.
  */
-function* undoUnacknowledged(
+export function* undoUnacknowledged(
   c: CommandContext,
   state: ShardState,
   session: number,
@@ -480,6 +483,7 @@ export function* runRedeliver(c: CommandContext, state: ShardState): Pausable<vo
   let undone = 0;
   for (const sequence of sequences) {
     sessions.revoke(session, sequence);
+    state.connections.revoke(session, sequence);
     if (yield* undoUnacknowledged(c, state, session, sequence)) undone++;
   }
   putInt(c.out, undone);

@@ -20,9 +20,11 @@ import {
   isBatch,
   isCall,
   isClientWrite,
+  isScript,
   isSliced,
   isStreamed,
   isSubjectToWorkSettings,
+  isTransaction,
   isWriteOp,
   malformed,
   Op,
@@ -73,7 +75,16 @@ import {
   runSetWorkLimits,
   runSkipVersions,
 } from './internal-commands.js';
-import { recordPop, runRequeue, runRedeliver, runAcknowledge, Taking, takingOf } from './pops.js';
+import {
+  hasElements,
+  recordPop,
+  runAcknowledge,
+  runRedeliver,
+  runRequeue,
+  Taking,
+  takingOf,
+  UndoPieces,
+} from './pops.js';
 import { runScanForRules, runSetRules } from './rule-commands.js';
 import { runRouteStatus } from './route-status.js';
 import { runTransaction } from '../transactions/transaction.js';
@@ -81,6 +92,8 @@ import { NO_LINKS } from '../state/key-links.js';
 import { LockConflict } from '../lock-table.js';
 import { PartRunner } from '../transactions/parts.js';
 import { makeRoom, needsRoom } from '../long-values.js';
+import { ConnectionTag, hasTag } from '../encoding/connection-encoding.js';
+import { runConnectionOp } from './connection-commands.js';
 
 /**
  * Deleted collections are freed gradually. Each slice frees `RECLAIMED_BLOCKS` of their memory blocks, plus one for
@@ -92,6 +105,15 @@ const RECLAIMED_BLOCKS_MAX = 8192;
 
 /** A shorter command doesn't need the steps that its arguments would earn. */
 const SHORT_COMMAND_BYTES_MAX = 4096;
+
+/** The errors that a read in the log may get, although it would succeed as a streamed read outside the log. */
+const READ_LIMITS: readonly number[] = [
+  KvError.tooLarge,
+  KvError.transactionTooLarge,
+  KvError.tooMuchWork,
+  KvError.tooMuchMemory,
+  KvError.shardBusy,
+];
 
 export class RequestRunner {
   /** The number of steps until the next pause. The caller sets it, and all requests before that pause share it. */
@@ -116,6 +138,11 @@ export class RequestRunner {
   /** The shard's latest tick when the request began. */
   private clockBeforeUs = 0;
   private isInSession = false;
+  /** What the request is, if it belongs to a resumable connection and gets a receipt. */
+  private tagged: 'read' | 'write' | null = null;
+  private readonly tag = new ConnectionTag();
+  /** The bytes of such a request if it is a pop. */
+  private taggedPop: Uint8Array | null = null;
   /**
    * The request's bytes, if it is a pop that may have to be recorded, so that its elements can be requeued if they
    * don't reach the client (pops.ts). Otherwise null. Pops in an SDK client's session aren't recorded.
@@ -185,6 +212,7 @@ export class RequestRunner {
     this.out = out;
     this.mark = out.length;
     this.debt = debt;
+    this.tagged = null;
     this.isInSession = false;
     this.pop = null;
     this.versionedKeyAt = 0;
@@ -245,7 +273,9 @@ export class RequestRunner {
     context.isWrite = isWriteOp(op);
     if (context.isWrite && context.local !== null) throw malformed(`op ${op} is not a read`);
     state.select(database, !context.isWrite);
-    if (context.isWrite && hasSession(bytes, start) && !this.admit(bytes, start, end)) return;
+    if (hasTag(bytes, start)) {
+      if (!this.admitTagged(bytes, start, end)) return;
+    } else if (context.isWrite && hasSession(bytes, start) && !this.admit(bytes, start, end)) return;
     if (isSkipped) return putError(out, KvError.skipped);
     const routingEpoch = routingEpochOf(bytes, start);
     if (routingEpoch !== state.slotMigration.routingEpoch && routingEpoch !== 0) return this.rejectStale();
@@ -339,6 +369,11 @@ export class RequestRunner {
         return runRequeue(context, state);
       case Op.redeliver:
         return runRedeliver(context, state);
+      case Op.fence:
+      case Op.readReceipt:
+      case Op.releaseReceipts:
+      case Op.endSession:
+        return runConnectionOp(context, state, op);
       default:
         throw malformed(`op ${op} is unknown`);
     }
@@ -411,6 +446,50 @@ export class RequestRunner {
     return (this.isInSession = true);
   }
 
+  /** Like `admit`, for a read or write of a resumable connection. */
+  private admitTagged(bytes: Uint8Array, start: number, end: number): boolean {
+    const { state, out, tag } = this;
+    const { reader, isWrite, local } = this.context;
+    const { connections } = state;
+    const op = bytes[start] as number;
+    if (local !== null || !(isCall(op) || isScript(op) || isTransaction(op))) throw malformed('a tag');
+    reader.position = start + COMMAND_HEADER_BYTES;
+    const taking = takingOf(bytes, start, end);
+    const mayRecord = taking === Taking.pop && (state.rules.redelivers || state.placements.hasQueues);
+    const error =
+      connections.check(tag.read(reader), state.timestampMs, !isWrite || taking !== Taking.nothing) ??
+      (mayRecord && state.sessions.pops.isFull ? connections.interrupt(tag) : null);
+    if (error !== null) putError(out, error);
+    else if (connections.hasReceipt(tag)) connections.putResult(tag, out);
+    else {
+      this.tagged = isWrite ? 'write' : 'read';
+      this.taggedPop = taking === Taking.pop ? bytes.subarray(start, end) : null;
+      if (mayRecord) this.pop = this.taggedPop;
+      state.countReads(!isWrite);
+    }
+    return this.tagged !== null;
+  }
+
+  private addReceipt(): void {
+    const { state, out, mark, tag, taggedPop } = this;
+    const { buffer } = out;
+    this.taggedPop = null;
+    if (
+      this.tagged === 'read' &&
+      buffer[mark] === Tag.error &&
+      READ_LIMITS.includes(buffer[mark + 1] as number)
+    ) {
+      out.length = mark;
+      return putError(out, state.connections.interrupt(tag));
+    }
+    const start = buffer[mark] === Tag.unacknowledged ? mark + 1 : mark;
+    const undo =
+      taggedPop !== null && hasElements(buffer, start)
+        ? UndoPieces.of(taggedPop, buffer.subarray(start, out.length))
+        : null;
+    state.connections.addReceipt(tag, out, start, state.ownership, state.timestampMs, undo);
+  }
+
   private *finishOrRollBack(rest: Pausable<void>): Pausable<void> {
     const { state } = this;
     try {
@@ -427,7 +506,13 @@ export class RequestRunner {
 
   private recordPop(call: Uint8Array): Pausable<void> {
     this.pop = null;
-    return recordPop(this.context, this.state, call, this.mark);
+    return recordPop(
+      this.context,
+      this.state,
+      call,
+      this.mark,
+      this.tagged === null ? this.state.sessions.fields : this.tag,
+    );
   }
 
   private proceed(rest: Pausable<void>): boolean {
@@ -513,6 +598,7 @@ export class RequestRunner {
     // A pop that gets here unrecorded has at most one element, and couldn't pause while copying it either.
     if (this.pop !== null) for (const rest = this.recordPop(this.pop); rest.next().done !== true;);
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
+    if (this.tagged !== null) this.addReceipt();
     // A request that fails changes nothing, so don't record that it used its keys together.
     if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLinks();
     work.spend(stepsForBytes(out.length - mark));

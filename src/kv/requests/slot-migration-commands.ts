@@ -67,7 +67,10 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   putInt(out, state.ownership.epoch);
   putInt(out, state.slotMigration.isDropping ? 1 : 0);
   const { prepared, commits } = state.transactions;
-  putInt(out, state.sessions.pops.bySession.size + prepared.size + commits.size);
+  putInt(
+    out,
+    state.sessions.pops.bySession.size + prepared.size + commits.size + state.connections.keptReplies,
+  );
   putInt(out, areSameOwnedKeys(state.ownership, ownership) ? 1 : 0);
 }
 
@@ -187,7 +190,10 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
  * Seals the target shard after its last `receive`, so that the attempt can commit. It also advances this shard's clock
  * to the source shards' time. Otherwise, a key that had already expired in a source shard could be live again here.
  */
-function prepare(state: ShardState, { lastVersion, timestampMs, clockUs, keyCounts, links }: Summary): void {
+function prepare(
+  state: ShardState,
+  { lastVersion, timestampMs, clockUs, keyCounts, links, fences }: Summary,
+): void {
   const { slotMigration } = state;
   assert(
     !slotMigration.isPrepared && !slotMigration.isBroken && !slotMigration.isDropping,
@@ -198,6 +204,7 @@ function prepare(state: ShardState, { lastVersion, timestampMs, clockUs, keyCoun
   state.advanceTime(timestampMs);
   state.clock.advanceTo(clockUs);
   state.addLinks(links);
+  state.connections.inherit(fences);
   slotMigration.isPrepared = true;
   slotMigration.versionFloor = lastVersion;
   slotMigration.outgoing = keyCounts;

@@ -97,6 +97,12 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.repliesFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.popsFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.notApplied]: FAILURE_TEXTS.UNAVAILABLE,
+  [KvError.fenced]: FAILURE_TEXTS.UNAVAILABLE,
+  [KvError.connectionEnded]: FAILURE_TEXTS.OUTCOME_UNKNOWN,
+  [KvError.connectionsFull]:
+    'TRYAGAIN the user or the shard has too many resumable sessions; nothing was applied. Reuse connections',
+  [KvError.notResent]:
+    'TRYAGAIN the command was interrupted, and later commands of the connection may have run; nothing was applied',
   [KvError.severalShards]:
     'CROSSSLOT the keys have just moved to different shards; nothing was applied. Give them a common hash tag, or see: quorate place --help',
   [KvError.locked]:

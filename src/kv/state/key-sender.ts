@@ -39,6 +39,7 @@ import { Tree, type Forest } from '../table/tree.js';
 import type { Databases } from './databases.js';
 import { COLD_WORK, loadValue, putOffer } from './kept-copy.js';
 import type { KeyLinks } from './key-links.js';
+import type { Fence } from '../encoding/connection-encoding.js';
 
 /**
  * The work limits per batch, in items or records. The walk gets a millisecond or two for a batch of the usual size. Its
@@ -77,6 +78,7 @@ const POSTPONED_MAX = 65_536;
 
 /** The part of `ShardState` that the sender reads. */
 interface SendingShard {
+  readonly connections: { readonly raisedFences: readonly Fence[] };
   readonly databases: Databases;
   readonly lastVersion: number;
   readonly timestampMs: number;
@@ -288,6 +290,7 @@ export class KeySender {
         clockUs: shard.clock.lastUs,
         keyCounts: this.keyCounts,
         links: shard.links.list,
+        fences: shard.connections.raisedFences,
       });
     for (const { out } of [changes, copy]) w.bytes(out.buffer, 0, out.length);
     this.batch = w.view();

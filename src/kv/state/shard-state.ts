@@ -82,6 +82,7 @@ import type { ShardWorkLimits } from './work-limits.js';
 import { ShardTransactions } from './shard-transactions.js';
 import { forEachPiece, LONG_VALUE_BYTES, shouldPauseAfter } from '../long-values.js';
 import { PIECE_BYTES } from '../table/large-items.js';
+import { ConnectionSessions, USER_SESSIONS_MAX } from '../connection-sessions.js';
 
 /** The initial parameters of a shard's state. */
 export interface StateSeed extends SlotRange {
@@ -95,6 +96,7 @@ export const SHARD_LIMITS = {
   replyBytesMax: RESULT_BYTES_MAX,
   slicedReplyBytesMax: SLICED_RESULT_BYTES_MAX,
   longReplyBytesMax: LONG_REPLY_BYTES_MAX,
+  userSessionsMax: USER_SESSIONS_MAX,
 };
 /** These limits affect command results, so they must be the same on all of a shard's replicas. */
 export type ShardLimits = Readonly<typeof SHARD_LIMITS>;
@@ -141,6 +143,7 @@ export class ShardState {
   /** The version of the latest change; 0 before the first. */
   lastVersion = 0;
   readonly sessions: Sessions;
+  readonly connections: ConnectionSessions;
   /** The history of the last applied entry that had a timestamp (`historyOfTerm`). */
   history = 0;
   budget: Budget = NO_BUDGET;
@@ -224,6 +227,11 @@ export class ShardState {
     this.hashSeed = seed.hashSeed;
     this.ownership = initialOwnership(seed);
     this.sessions = new Sessions(limits.longReplyBytesMax);
+    this.connections = new ConnectionSessions(
+      limits.longReplyBytesMax,
+      limits.userSessionsMax,
+      this.sessions.pops,
+    );
     this.scripts = new ScriptTable(limits);
     const { requestStepsMax, stepsPerElement, requestMemoryBytesMax } = limits;
     this.workLimits = { version: 0, requestStepsMax, stepsPerElement, requestMemoryBytesMax };
@@ -405,6 +413,7 @@ export class ShardState {
   advanceTime(timestampMs: number): void {
     if (timestampMs <= this.timestampMs) return;
     this.sessions.onTime(this.timestampMs, timestampMs);
+    this.connections.onTime(this.timestampMs, timestampMs);
     this.debt.onTime(timestampMs - this.timestampMs);
     this.keptVersions.onTime(timestampMs);
     this.timestampMs = timestampMs;
@@ -428,6 +437,7 @@ export class ShardState {
   /** Invalidates all sessions that were granted up to this time, and all change feed positions. */
   beginNewHistory(grantedMs: number): void {
     this.sessions.rejectUpTo(grantedMs);
+    this.connections.rejectUpTo(grantedMs);
     this.feed.restartAt(this.feed.index, this.feed.term);
   }
 

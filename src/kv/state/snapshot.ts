@@ -18,6 +18,7 @@
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if it has cold items (items on disk):  u8 6 | u64 number of cold items
  *   if it has sessions:  u8 3 (sessions) and u8 21 (long replies and unacknowledged pops), see sessions.ts
+ *   if it has resumable connections:  u8 32 | fences (connection-encoding.ts), and u8 33 | a chunk of kind 3 or 21
  *   in-memory items of databases other than 0:  u8 4 | u8 database | u64 items in that database | item…
  *   in-memory items of database 0:  u8 2 | item…
  *   cold items:  u8 5 | u8 database | item…
@@ -61,7 +62,14 @@ import type { SnapshotLoader, SnapshotSource } from '../../ports/index.js';
 import type { ColdTierDeps } from '../cold/cold-tier.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import { ShardRules } from '../rules/shard-rules.js';
-import { CHUNK_KEPT, CHUNK_SESSIONS, encodeSessions, readKept, readSession } from '../sessions.js';
+import {
+  CHUNK_KEPT,
+  CHUNK_SESSIONS,
+  encodeSessions,
+  readKept,
+  readSession,
+  type Sessions,
+} from '../sessions.js';
 import { Digest } from '../table/hashing.js';
 import { Item, STRING_TYPE } from '../table/item.js';
 import { emptyRecordView, reclaimPages, type RecordView } from '../table/pages.js';
@@ -74,6 +82,7 @@ import { ShardState, type ShardLimits } from './shard-state.js';
 import { putWorkLimits, readWorkLimits } from './work-limits.js';
 import { KeyLinks } from './key-links.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
+import { putFences, readFences } from '../encoding/connection-encoding.js';
 
 const CHUNK_HEADER = 1;
 const CHUNK_ITEMS = 2;
@@ -87,6 +96,9 @@ const CHUNK_OWNERSHIP = 20;
 const CHUNK_LINKS = 23;
 const CHUNK_TRANSACTION = 24;
 const CHUNK_HISTORY = 30;
+const CHUNK_FENCES = 32;
+const CHUNK_RECEIPTS = 33;
+const CHUNK_FENCES_MAX = 2048;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
@@ -113,6 +125,7 @@ export class KvSnapshotSource implements SnapshotSource {
 
   constructor(state: ShardState) {
     this.head = [
+      ...encodeConnections(state).reverse(),
       ...encodeSessions(state.sessions).reverse(),
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
@@ -296,11 +309,13 @@ export class KvSnapshotLoader implements SnapshotLoader {
       rejectIf(reader.remaining !== 0, 'the clock has the wrong length');
     } else if (kind === CHUNK_SCRIPT) {
       rejectIf(!this.state.scripts.load(reader) || reader.remaining !== 0, 'invalid script');
-    } else if (kind === CHUNK_SESSIONS) {
+    } else if (kind === CHUNK_SESSIONS || kind === CHUNK_KEPT) {
       rejectIf(this.state.databases.itemCount > 0, 'sessions come after items');
-      while (reader.remaining > 0) rejectIf(!readSession(reader, this.state.sessions), 'invalid session');
-    } else if (kind === CHUNK_KEPT) {
-      while (reader.remaining > 0) rejectIf(!readKept(reader, this.state.sessions), 'invalid reply or pop');
+      readSessions(reader, kind, this.state.sessions);
+    } else if (kind === CHUNK_RECEIPTS) {
+      readSessions(reader, reader.u8(), this.state.connections);
+    } else if (kind === CHUNK_FENCES) {
+      for (const fence of readFences(reader)) this.state.connections.raiseFence(fence, fence.level);
     } else {
       rejectIf(
         kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS,
@@ -337,11 +352,11 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const { a: sumA, b: sumB } = digestsOf(state);
     rejectIf(itemCount !== expected.itemCount, `${itemCount} items instead of ${expected.itemCount}`);
     rejectIf(sumA !== expected.sumA || sumB !== expected.sumB, 'its items are not those that were written');
-    const { sessions } = state;
+    const { sessions, connections } = state;
     rejectIf(
       sessions.count !== expected.sessions ||
-        sessions.sumA >>> 0 !== expected.sessionsA ||
-        sessions.sumB >>> 0 !== expected.sessionsB,
+        (sessions.sumA + connections.sumA) >>> 0 !== expected.sessionsA ||
+        (sessions.sumB + connections.sumB) >>> 0 !== expected.sessionsB,
       'its sessions are not those that were written',
     );
   }
@@ -496,7 +511,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 }
 
 function encodeHeader(state: ShardState): Uint8Array {
-  const { databases, budget, sessions } = state;
+  const { databases, budget, sessions, connections } = state;
   const { a: sumA, b: sumB } = digestsOf(state);
   const w = new ByteWriter(64);
   w.u8(CHUNK_HEADER);
@@ -513,8 +528,8 @@ function encodeHeader(state: ShardState): Uint8Array {
   w.u64(budget.bytesMax);
   w.u64(budget.itemsMax);
   w.u32(sessions.count);
-  w.u32(sessions.sumA);
-  w.u32(sessions.sumB);
+  w.u32((sessions.sumA + connections.sumA) >>> 0);
+  w.u32((sessions.sumB + connections.sumB) >>> 0);
   if (state.rules.version !== 0) state.rules.encode(w);
   return w.take();
 }
@@ -591,6 +606,31 @@ function encodeClock({ clock }: ShardState): Uint8Array[] {
   w.u8(CHUNK_CLOCK);
   w.u64(clock.lastUs);
   return [w.take()];
+}
+
+function encodeConnections({ connections }: ShardState): (() => Uint8Array)[] {
+  const chunks: (() => Uint8Array)[] = [];
+  for (const { allFences } = connections; allFences.length > 0;) {
+    const fences = allFences.splice(0, CHUNK_FENCES_MAX);
+    chunks.push(() => {
+      const w = new ByteWriter(256);
+      w.u8(CHUNK_FENCES);
+      putFences(w, fences);
+      return w.view();
+    });
+  }
+  for (const chunk of encodeSessions(connections))
+    chunks.push(() =>
+      concatBytes([Uint8Array.of(CHUNK_RECEIPTS), typeof chunk === 'function' ? chunk() : chunk]),
+    );
+  return chunks;
+}
+
+function readSessions(reader: ByteReader, kind: number, into: Sessions): void {
+  while (reader.remaining > 0) {
+    if (kind === CHUNK_SESSIONS) rejectIf(!readSession(reader, into), 'invalid session');
+    else rejectIf(kind !== CHUNK_KEPT || !readKept(reader, into), 'invalid reply or pop');
+  }
 }
 
 function encodeScripts({ scripts }: ShardState): Uint8Array[] {

@@ -53,8 +53,8 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.word(state.transactions.sumB);
   }
   digest.end();
-  digest.a = (digest.a + state.sessions.sumA + state.scripts.sumA) | 0;
-  digest.b = (digest.b + state.sessions.sumB + state.scripts.sumB) | 0;
+  digest.a = (digest.a + state.sessions.sumA + state.connections.sumA + state.scripts.sumA) | 0;
+  digest.b = (digest.b + state.sessions.sumB + state.connections.sumB + state.scripts.sumB) | 0;
   state.databases.addDigests(digest);
 }
 

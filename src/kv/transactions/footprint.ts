@@ -51,7 +51,7 @@ export class Footprint implements LockSet {
     this.wantedKey = null;
     this.locks.length = 0;
     this.isWholeShard = op === Op.seal;
-    this.isUncertain = op === Op.requeue || op === Op.redeliver || op === Op.setRules;
+    this.isUncertain = op === Op.requeue || op === Op.redeliver || op === Op.endSession || op === Op.setRules;
     this.isRead = !isWriteOp(op) || isStepOfRead(bytes, start, end);
     try {
       if (hasFlags || op === Op.readPart)

@@ -9,6 +9,7 @@
  * `prepare` rejects the part.
  */
 import {
+  ALL_SLOTS,
   ByteReader,
   ByteWriter,
   EMPTY_BYTES,
@@ -37,6 +38,7 @@ import {
   KvError,
   putArray,
   putBytes,
+  putError,
   putInt,
   putOk,
   Rejection,
@@ -55,6 +57,8 @@ import { NESTED_COMMAND_STEPS, stepsForBytes, type Pausable } from '../work-budg
 import { runWithRemoteKeys } from './remote-keys.js';
 import { CommittedKeys, LockCollector, ReadCollector, TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
 import { LOCK_CONFLICT, type LockSet } from '../lock-table.js';
+import { ConnectionTag } from '../encoding/connection-encoding.js';
+import { forEachPiece } from '../long-values.js';
 
 // These limits affect command results, so changing them requires a new cluster version.
 const PART_BYTES_MAX = 64 * 1024 * 1024;
@@ -63,6 +67,8 @@ export const PREPARED_MAX = 16_384;
 export const COMMITS_MAX = 65_536;
 const BATCH_STEPS_MAX = 10_000_000;
 const BATCH_REPLY_BYTES_MAX = 1024 * 1024;
+/** A receipt up to this size is stored even if the memory for long receipts is full. */
+const SHORT_RECEIPT_BYTES = 32;
 /**
  * The budget for a part's second run. Both runs cost about the same, and this is twice the highest budget that the
  * first run can have had, so the second run won't exhaust it.
@@ -146,6 +152,7 @@ export class PartRunner {
     const hasLostLocks = earlier === null && (flags & PartFlag.holdsLocks) !== 0;
     if (id.sequence <= transactions.floor || hasLostLocks) return putInt(out, transactions.floor);
     if (transactions.commits.size >= COMMITS_MAX) throw FULL;
+    if ((flags & PartFlag.receipts) !== 0 && !(yield* this.addReceipts())) return;
 
     if (reader.remaining > 0) {
       const keys = new LockCollector(state, (flags & PartFlag.read) !== 0, earlier);
@@ -158,6 +165,29 @@ export class PartRunner {
     }
     transactions.release(key);
     if (participants.length > 0) transactions.commit({ id, mapVersion, participants });
+  }
+
+  /** Stores the receipts at the end of a `decide`. If any of them is rejected, stores none, and returns false. */
+  private *addReceipts(): Pausable<boolean> {
+    const { reader, out } = this.c;
+    const { connections, timestampMs, work } = this.state;
+    const receipts: { tag: ConnectionTag; result: Uint8Array }[] = [];
+    while (reader.remaining > 0)
+      receipts.push({ tag: new ConnectionTag().read(reader), result: reader.view(reader.u32()) });
+    for (const { tag, result } of receipts) {
+      const error =
+        connections.check(tag, timestampMs, result.length > SHORT_RECEIPT_BYTES) ??
+        (connections.hasReceipt(tag) ? KvError.fenced : null);
+      if (error === null) continue;
+      putError(out, error);
+      return false;
+    }
+    for (const { tag, result } of receipts) {
+      const w = new ByteWriter(result.length + SHORT_RECEIPT_BYTES);
+      yield* forEachPiece(work, 0, result.length, (from, to) => w.bytes(result, from, to));
+      connections.addReceipt(tag, w, 0, ALL_SLOTS, timestampMs);
+    }
+    return true;
   }
 
   *finish(): Pausable<void> {

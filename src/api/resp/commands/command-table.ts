@@ -19,6 +19,7 @@ import { MEMORY_COMMAND, OBJECT_COMMAND } from './server/memory-command.js';
 import { SERVER_COMMANDS } from './server/server-commands.js';
 import { SLOWLOG_COMMAND } from './server/slowlog-command.js';
 import { TRANSACTION_COMMANDS } from './transaction-commands.js';
+import { SESSION_COMMAND } from './session-command.js';
 
 const NODE_COMMANDS: readonly NodeCommand[] = [
   SCAN_COMMAND,
@@ -28,6 +29,7 @@ const NODE_COMMANDS: readonly NodeCommand[] = [
   ...SCRIPT_COMMANDS,
   ...PUBSUB_COMMANDS,
   CLIENT_COMMAND,
+  SESSION_COMMAND,
   INFO_COMMAND,
   CONFIG_COMMAND,
   SLOWLOG_COMMAND,

@@ -22,8 +22,10 @@ import {
 import {
   ACROSS_SHARDS,
   ClientQueue,
+  interruptsConnection,
   READS_IN_LOG,
   type Atomicity,
+  type ConnectionSession,
   type GatewayClient,
   type Pop,
   type Request,
@@ -35,6 +37,8 @@ import {
   encodeCall,
   findCommandIndex,
   isWord,
+  KvError,
+  kvErrorText,
   limitErrorOf,
   Outcome,
   putDatabase,
@@ -46,7 +50,7 @@ import {
   type CommandCaller,
   type Script,
 } from '../../../kv/index.js';
-import type { Tracer } from '../../../ports/index.js';
+import type { Timers, Tracer } from '../../../ports/index.js';
 import { countKeys, unknownCommandText } from '../../command-checks.js';
 import type { TurnTaker } from '../../stream-flow-control.js';
 import { ClientAccess } from './client-access.js';
@@ -65,17 +69,22 @@ import type { QueryingCommand } from '../scans/multi-shard-command.js';
 import { WatchedKeys } from '../transactions/client-transaction.js';
 import type { TransactionCaller, TransactionServer } from '../transactions/queued-context.js';
 import { NO_SLOT, TransactionBuilder } from '../transactions/transaction-builder.js';
+import { Resumable, shapeOfCommand, UNREPLAYABLE_SHAPE, type ResumePosition } from '../resumable.js';
 
 /** The index in the command table that stands for an unknown command. */
 const UNKNOWN_COMMAND = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
 const NIL_RESULT = Uint8Array.of(Tag.nil);
+const NOT_RESENT = Uint8Array.of(Tag.error, KvError.notResent);
+const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
+const NOT_KEPT_TEXT = kvErrorText(KvError.replyNotKept, 'exec');
 
 /** The dependencies that the server shares among all connections' commands. */
 export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
   readonly limits: TransactionServer['limits'] & { readonly requestTimeoutMs: number };
   transactions: TransactionBuilder;
   readonly tracer: Tracer | null;
+  readonly timers: Timers;
   /** Reused for every request to the gateway. */
   readonly request: Request;
   readonly largeBuffers: LargeBuffers;
@@ -89,6 +98,8 @@ export interface CommandSource {
   readonly subject: string;
   /** Stops reading commands, and closes the connection once all replies have been sent. */
   quit(): void;
+  /** Drops the commands in progress, and closes the connection after the replies that are ready. */
+  interrupt(): void;
   /** Called when a reply has been added. It may have to wait for earlier replies. */
   onReply(): void;
   /** Like `onReply`, but for a result from a shard. */
@@ -289,10 +300,13 @@ export class CommandRunner
     if (client.wantedReplies !== 'on' && !this.isRetry) client.endSkip();
     this.waitingFor = 'nothing';
     this.isRetry = this.isPrepared = this.wasPassedOn = false;
-    if (this.followsSwap && !this.hasSwapFinished()) return;
     this.commandIndex = findCommandIndex(args);
     const spec = server.commands[this.commandIndex];
     const node = spec?.node;
+    const { resumable } = client;
+    if (node?.managesSession) return this.runSessionCommand(spec as CommandSpec);
+    if (resumable !== null && !this.beginNumbered(resumable, spec)) return;
+    if (this.followsSwap && !this.hasSwapFinished()) return;
     if (
       server.pause.isActive &&
       server.pause.holds(node?.runsCommands ? client.transaction.mayWrite : spec?.isWrite === true)
@@ -323,6 +337,7 @@ export class CommandRunner
       !isQueued &&
       server.gateway.mayBlock(this, client.database, command, args);
     if (mayBlock && replies.count > 0) return this.retryAfter('allReplies');
+    if (resumable !== null && !isQueued && !this.isAdmitted(resumable, spec, mayBlock)) return;
     if (!isQueued && spec.access === ShardAccess.once) {
       if (this.mustWait) return this.retryAfter('earlierReads');
       if (server.gateway.memory.isFull && this.onlyReadsKeys(spec)) return this.waitForMemory();
@@ -354,6 +369,7 @@ export class CommandRunner
     client.endSkip();
     this.commandIndex = findCommandIndex(args);
     const spec = server.commands[this.commandIndex];
+    if (client.resumable !== null && !this.beginNumbered(client.resumable, undefined)) return;
     if (spec === undefined) this.reject(args.excess);
     else this.deny(spec, args.excess);
   }
@@ -361,6 +377,7 @@ export class CommandRunner
   /** Puts the current command back into the parser, so that it runs once the wait is over. */
   private retryAfter(reason: WaitReason): void {
     this.args.requeue();
+    this.client.resumable?.cancelCommand();
     this.isRetry = true;
     this.waitingFor = reason;
   }
@@ -547,12 +564,16 @@ export class CommandRunner
     if (builder.needsLog) this.sendThroughLog();
     const { replies, server } = this;
     const { rejection, reply, encoded, slot, slots } = builder;
+    const { resumable } = this.client;
+    const hasRun = resumable?.receipt !== undefined;
     if (rejection !== '') {
-      replies.replyWithError(sequence, rejection, server.clock.monoMs());
+      resumable?.setBarrier();
+      replies.replyWithError(sequence, hasRun ? NOT_KEPT_TEXT : rejection, server.clock.monoMs());
       return this.source.onReply();
     }
     replies.beginTransaction(sequence, reply, builder.isBlocking);
     const token = replies.addPart();
+    if (hasRun) return this.replay(resumable, token, builder.shape);
     if (slot === NO_SLOT) return this.onResult(token, builder.isAborted ? NIL_RESULT : OK_RESULT, 0, 1);
     if (builder.isDivided) server.metrics.crossShardTransactions.inc();
     if (slot === ACROSS_SHARDS) this.client.scriptShards?.add(ANY_SHARD);
@@ -560,7 +581,8 @@ export class CommandRunner
     if (!reply.isWrite) allowStreams(encoded.buffer);
     const request = this.requestOf(encoded, token).toSlot(slot);
     request.slots = slots;
-    server.gateway.submit(this, request);
+    if (resumable === null || this.prepareNumbered(resumable, request, builder.shape))
+      server.gateway.submit(this, request);
   }
 
   continueNextTurn(resume: () => void): void {
@@ -614,7 +636,9 @@ export class CommandRunner
 
   /** Drops all commands in progress and their replies. */
   close(): void {
+    if (this.isClosed) return;
     this.isClosed = true;
+    this.client.resumable?.close();
     this.continuation = null;
     this.client.transaction.end();
     this.forgetMessages();
@@ -625,6 +649,85 @@ export class CommandRunner
     this.spans?.close();
     this.server.monitors.remove(this);
     this.replies = new ReplyQueue(this.server, this.observer, this.queue, this.wake);
+  }
+
+  // Resumable connections.
+
+  makeResumable(position: ResumePosition, session: ConnectionSession | null): void {
+    this.client.resumable = new Resumable(this.server, this.queue, position, session);
+  }
+
+  /** SESSION isn't numbered, paused, queued or monitored. */
+  private runSessionCommand(spec: CommandSpec): void {
+    const command = spec.command.resolve(this.args);
+    const error = validateCommand(command, this.args, this);
+    if (error === null) dispatch(this, spec, command);
+    else this.replyErrorBytes(error.text);
+  }
+
+  /**
+   * Numbers the current command, and returns whether it has yet to run. A command with a receipt skips all checks, because
+   * their errors would tell the client that it didn't run.
+   */
+  private beginNumbered(resumable: Resumable, spec: CommandSpec | undefined): boolean {
+    const { transaction } = this.client;
+    if (resumable.isDiscarding) return false;
+    if (!resumable.beginCommand()) return this.requestResend(resumable);
+    if (resumable.receipt === undefined) return true;
+    if (spec === undefined) this.replyError(NOT_KEPT_TEXT);
+    else if (this.mustWait) this.retryAfter('earlierReads');
+    else if (!spec.node?.runsCommands) {
+      const sequence = this.addCommand(1, 0);
+      this.replies.markNotResendable(sequence);
+      this.replay(resumable, sequence, this.shape);
+    } else if (transaction.isOpen && !transaction.isFailed) {
+      transaction.unwatch();
+      transaction.beginRunning();
+      this.runTransaction();
+    } else {
+      transaction.end();
+      this.replyError(NOT_KEPT_TEXT);
+    }
+    return false;
+  }
+
+  /** See `Request.shape`. Reads such as MEMORY USAGE get no receipt, because their results may differ between replicas. */
+  private get shape(): number {
+    const { command, isWrite, access, returnsValues } = this.server.commands[
+      this.commandIndex
+    ] as CommandSpec;
+    const mayHaveReceipt = isWrite || returnsValues || access === ShardAccess.resendable;
+    return mayHaveReceipt ? shapeOfCommand(command) : UNREPLAYABLE_SHAPE;
+  }
+
+  private replay(resumable: Resumable, token: number, shape: number): void {
+    const { receipt, session } = resumable;
+    assert(receipt !== undefined && session !== null, 'a command without a receipt was replayed');
+    if (resumable.replays(receipt, shape)) session.replay(receipt, this, token);
+    else this.onResult(token, NOT_KEPT, 0, NOT_KEPT.length);
+  }
+
+  private isAdmitted(resumable: Resumable, { node, isWrite }: CommandSpec, mayBlock: boolean): boolean {
+    const { transaction, userName } = this.client;
+    const mayWrite = node?.runsCommands ? transaction.mayWrite : isWrite;
+    return (
+      !(mayWrite || mayBlock) ||
+      resumable.admits(mayWrite, userName, this.nowMs) ||
+      this.requestResend(resumable)
+    );
+  }
+
+  private requestResend(resumable: Resumable): false {
+    this.replies.end(resumable.requestResend(this.beginReply()));
+    this.source.onReply();
+    return false;
+  }
+
+  /** Returns false, after replying, if the request must not be submitted. */
+  private prepareNumbered(resumable: Resumable, request: Request, shape: number): boolean {
+    if (resumable.prepare(request, shape, this.nowMs)) return true;
+    this.onResult(request.token, NOT_RESENT, 0, NOT_RESENT.length);
+    return false;
   }
 
   // Blocking commands.
@@ -639,7 +742,7 @@ export class CommandRunner
     const request = this.requestOf(scratch, this.addCommand(countKeys(command, args), args.argumentBytes));
     request.mayBlock = true;
     this.waitingFor = 'blockingCommand';
-    server.gateway.submit(this, request);
+    this.submitCommand(request);
   }
 
   isPaused(command: Command): boolean {
@@ -652,10 +755,13 @@ export class CommandRunner
     if (hasPopped) this.source.onUnblocked();
   }
 
-  /** Handles an empty result, which means that the blocking command gets no reply. */
+  /** Handles an empty result, which means that the blocking command gets no reply. A resumable client resends it. */
   private closeWithoutReply(sequence: number): void {
-    this.replies.endWithoutReply(sequence);
-    this.quit();
+    const { resumable } = this.client;
+    if (resumable === null) {
+      this.replies.endWithoutReply(sequence);
+      this.quit();
+    } else this.replies.reply(sequence, (w) => resumable.requestResend(w), this.nowMs);
     this.source.onReply();
   }
 
@@ -672,7 +778,13 @@ export class CommandRunner
     const { tracking } = this.client;
     const spec = this.server.commands[this.commandIndex];
     if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.name, this.args);
-    this.server.gateway.submit(this, this.requestOf(scratch, sequence).toSlot(slot));
+    this.submitCommand(this.requestOf(scratch, sequence).toSlot(slot));
+  }
+
+  private submitCommand(request: Request): void {
+    const { resumable } = this.client;
+    if (resumable === null || this.prepareNumbered(resumable, request, this.shape))
+      this.server.gateway.submit(this, request);
   }
 
   sendThroughLog(): void {
@@ -705,6 +817,7 @@ export class CommandRunner
   startScan(scan: QueryingCommand): void {
     const { replies, args } = this;
     const sequence = this.addCommand(0, args.argumentBytes);
+    this.client.resumable?.setBarrier();
     scan.database = this.client.database;
     replies.beginScan(sequence, scan);
     replies.sendScanQueries(this);
@@ -725,6 +838,8 @@ export class CommandRunner
       this.server.gateway.streams.discard(bytes, start);
       return pop?.requeue();
     }
+    if (this.client.resumable !== null && start < end && interruptsConnection(bytes, start))
+      return this.source.interrupt();
     const nowMs = this.server.clock.monoMs();
     if (this.waitingFor === 'blockingCommand') {
       this.waitingFor = 'nothing';
@@ -793,6 +908,7 @@ export class CommandRunner
 
   endReply(outcome: Outcome): void {
     this.replies.end(outcome);
+    if (outcome !== Outcome.ok) this.client.resumable?.setBarrier();
     const { metrics, clock, encoder, settings } = this.server;
     const durationMs = clock.monoMs() - this.nowMs;
     metrics.replied(this.commandIndex, outcome, 0, durationMs, encoder);

@@ -22,7 +22,7 @@ import {
   type PartialInput,
 } from '../../../base/index.js';
 import type { BlockingRequest } from '../../../gateway/port.js';
-import type { ByteStream, StreamHandler, Timers } from '../../../ports/index.js';
+import type { ByteStream, StreamHandler } from '../../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../../stream-flow-control.js';
 import { BEHIND_BLOCKED_BYTES_MAX } from '../limits.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
@@ -38,7 +38,6 @@ const NEEDS_LOGIN = 'NOAUTH Authentication required before a command of this len
 
 /** What a connection needs from its server. */
 export interface ConnectionDeps extends CommandRunnerDeps {
-  readonly timers: Timers;
   readonly limits: CommandRunnerDeps['limits'] & ParserLimits & OutputLimits;
   /**
    * Called when the client reads too slowly. The server must then call `isStillSlow` periodically until it returns
@@ -258,6 +257,15 @@ export class Connection
     this.phase = 'draining';
     this.blocking?.stop();
     this.deps.turns.schedule(this);
+  }
+
+  interrupt(): void {
+    if (this.phase === 'ended' || this.phase === 'closed') return;
+    const { output } = this.runner.replies;
+    this.deps.metrics.cutOff('resumable');
+    while (output.length > 0) if (!this.write(output.take())) return;
+    this.runner.close();
+    this.end();
   }
 
   /** Closes the connection immediately. Unsent replies are lost. */

@@ -64,9 +64,16 @@ export class RespMetrics extends FrontEndMetrics {
     this.registry.counter('connections_rejected_total', 'Client connections rejected', { reason }).inc();
   }
 
-  /** Counts a connection that the node closed because of the client's behavior. */
+  /** Counts a connection that the node closed because of the client's behavior, or so that the client resumes it. */
   cutOff(
-    reason: 'protocol' | 'slow_input' | 'output_limit' | 'output_soft_limit' | 'half_reply' | 'client_memory',
+    reason:
+      | 'protocol'
+      | 'slow_input'
+      | 'output_limit'
+      | 'output_soft_limit'
+      | 'half_reply'
+      | 'client_memory'
+      | 'resumable',
   ): void {
     this.registry
       .counter('connections_cut_off_total', 'Client connections closed by the node', { reason })

@@ -111,8 +111,12 @@ export class ClientTransaction implements KeptInput {
     input.keep(this, bytes);
   }
 
-  /** Drops the watched keys. EXEC then replies as if one of them had changed. */
   evictInput(): void {
+    this.breakWatch();
+  }
+
+  /** Drops the watched keys. EXEC then replies as if one of them had changed. */
+  breakWatch(): void {
     this.watched = new WatchedKeys(this.watched?.routingVersion ?? 0);
     this.watched.break();
   }

@@ -38,6 +38,7 @@ import { orderMessages, writtenKeyOf, type WrittenKey } from './ordered-messages
 import { QueuedContext, type TransactionCaller } from './queued-context.js';
 import { ScanReply } from './scan-reply.js';
 import { TransactionReply } from './transaction-reply.js';
+import { shapeOfTransaction, UNREPLAYABLE_SHAPE } from '../resumable.js';
 
 const SEVERAL_SHARDS =
   'CROSSSLOT the keys of this transaction are in several shards, and nothing was applied';
@@ -64,6 +65,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   isAborted = false;
   /** Why the transaction can't run, or '' if it can. */
   rejection = '';
+  /** See `Request.shape`. */
+  shape = 0;
 
   /** The index in `server.commands` of the command that is being added. */
   private commandIndex = 0;
@@ -71,6 +74,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** Whether the transaction is known to be atomic even if it uses several shards. */
   private isAtomic = false;
   private usesAllKeys = false;
+  private hasScan = false;
   /** On a listener for Redis Cluster clients (`moved` mode), all keys must have the first key's slot. */
   private firstKeySlot = NO_SLOT;
   /** The client's database before EXEC. */
@@ -109,7 +113,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands, this.server.gateway.streams);
     this.rejection = '';
-    this.needsLog = this.isAborted = this.usesAllKeys = false;
+    this.needsLog = this.isAborted = this.usesAllKeys = this.hasScan = false;
     this.slot = this.firstKeySlot = NO_SLOT;
     this.slots.length = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
@@ -148,7 +152,9 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     }
     if (this.rejection !== PERMISSIONS_CHANGED) this.checkWatchedKeys();
     if (this.rejection === SEVERAL_SHARDS || this.rejection === SEVERAL_SLOTS) this.rejectSeparateKeys();
-    if (this.late !== null && this.rejection === '' && this.slot !== NO_SLOT) this.addMessages(this.late);
+    this.shape = this.hasScan ? UNREPLAYABLE_SHAPE : shapeOfTransaction(this.slots.length);
+    const isSubmitted = this.slot !== NO_SLOT && this.client.resumable?.receipt === undefined;
+    if (this.late !== null && this.rejection === '' && isSubmitted) this.addMessages(this.late);
     this.finish();
     this.endTransaction();
     return true;
@@ -304,7 +310,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   startScan(command: QueryingCommand): void {
     const { scratch } = this.server;
     const scan = command.inOneStep();
-    this.usesAllKeys = true;
+    this.usesAllKeys = this.hasScan = true;
     for (let cursor = 0; cursor < scan.cursorCount; cursor++) {
       scratch.reset();
       this.add(scan.encodeQuery(cursor, scratch), 0);

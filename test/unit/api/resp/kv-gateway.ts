@@ -3,6 +3,8 @@
  * delivers them, in any order. The test can also make commands fail. As the port requires, each command has exactly one
  * result, which is never delivered inside `submit` or to a forgotten client.
  */
+import { createHash } from 'node:crypto';
+
 import {
   ClientMemory,
   InputBudget,
@@ -195,6 +197,10 @@ export class KvGateway implements ShardDispatcher {
       map,
       dispatcher: this,
       onMapChange: () => undefined,
+      entropy: { u32: () => 1 },
+      clusterId: () => 'test',
+      clusterWallMs: () => 1,
+      sha256: (bytes) => createHash('sha256').update(bytes).digest('hex'),
     });
     return { gateway, waitQueues };
   }

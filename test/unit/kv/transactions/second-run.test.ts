@@ -29,7 +29,14 @@ test('a part whose script met a key of another shard is not prepared, so a slot 
   const shard = new RuleDriver({}, own);
   const part = [cmd.set('b', '1'), evalCommand("redis.pcall('GET', 'a')", ['b'])];
   expect(shard.run(step.prepare(1, part))).toMatch(/^-ERR .*non local key/);
-  const summary = { lastVersion: 0, timestampMs: 0, clockUs: 0, keyCounts: new KeyCounts(), links: [] };
+  const summary = {
+    lastVersion: 0,
+    timestampMs: 0,
+    clockUs: 0,
+    keyCounts: new KeyCounts(),
+    links: [],
+    fences: [],
+  };
   shard.apply(
     encoded((w) => encodeSetOwnership(w, { ...own, epoch: 1, next: { ...own, lastSlot: 16_383 } })),
     encoded((w) => beginReceive(w, 1, 0, summary)),

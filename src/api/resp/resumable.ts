@@ -1,0 +1,211 @@
+/**
+ * The state of a resumable connection (docs/reference/resumable-connections.md). It numbers the commands, and decides
+ * which of them get a receipt, and when the client has to resend.
+ *
+ *   running --resend request--> discarding --SESSION CONTINUE--> running
+ *
+ * Invariant: a command with a receipt is submitted only if every earlier unacknowledged command that used a shard has one
+ * too. A read that runs again therefore sees no later write.
+ */
+import type { ByteWriter, MonoMs } from '../../base/index.js';
+import {
+  READS_IN_LOG,
+  type ClientQueue,
+  type CommandGateway,
+  type CommandReceipt,
+  type ConnectionSession,
+  type Request,
+} from '../../gateway/port.js';
+import { CONNECTION_WINDOW, isWriteOp, Outcome, type Command } from '../../kv/index.js';
+import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+
+/** After replaying this much, new commands wait for an acknowledgment, which frees the shards' memory for receipts. */
+const REPLAYED_BYTES_MAX = 256 * 1024;
+
+/** See `ConnectionTag.shape`. A command's shape is its ID plus 1. */
+const FIRST_TRANSACTION_SHAPE = 2 ** 17;
+/** The shape of a transaction whose reply depends on the shard map, so that another node couldn't build it. */
+export const UNREPLAYABLE_SHAPE = FIRST_TRANSACTION_SHAPE - 1;
+
+export function shapeOfCommand({ id }: Command): number {
+  return id + 1;
+}
+
+export function shapeOfTransaction(resultCount: number): number {
+  return FIRST_TRANSACTION_SHAPE + resultCount;
+}
+
+export interface ResumableDeps {
+  readonly gateway: CommandGateway;
+  readonly clock: Clock;
+  readonly timers: Timers;
+}
+
+export interface ResumePosition {
+  readonly received: number;
+  readonly sent: number;
+  readonly waitedMs: number;
+}
+
+export class Resumable {
+  /** The number of the current command. */
+  number: number;
+  /** The current command's receipt, if it ran in an earlier attempt. */
+  receipt: CommandReceipt | undefined = undefined;
+  /** Whether another node may have carried out the current command. Effects outside the shards have no receipt. */
+  mayHaveRun = false;
+  isDiscarding = false;
+  session: ConnectionSession | null = null;
+  /** The session that the client has been offered. Nothing runs in it until the client confirms that it has the token. */
+  private offered: ConnectionSession | null = null;
+  private acknowledged: number;
+  private readonly sent: number;
+  /** No later command gets a receipt until the client has acknowledged this one. */
+  private barrier = 0;
+  private lastWrite = 0;
+  private replayedBytes = 0;
+  /** How long the command `waitedNumber` had been waiting before it was resent. */
+  private waitedMs: number;
+  private waitedNumber: number;
+  private cancelRenewal: CancelTimer | null = null;
+
+  constructor(
+    private readonly deps: ResumableDeps,
+    private readonly queue: ClientQueue,
+    { received, sent, waitedMs }: ResumePosition,
+    session: ConnectionSession | null,
+  ) {
+    this.number = this.acknowledged = received;
+    this.sent = sent;
+    this.waitedMs = waitedMs;
+    this.waitedNumber = received + 1;
+    // The first command is answered before a later one can interrupt the connection again, so the client always advances.
+    if (sent > received) this.barrier = received + 1;
+    this.use(session);
+  }
+
+  /** A blocked command must not take anything in a session that can soon no longer be resumed. */
+  private use(session: ConnectionSession | null): void {
+    const { timers, clock } = this.deps;
+    this.close();
+    this.session = this.queue.session = session;
+    if (session === null) return;
+    session.acknowledge(this.acknowledged);
+    const delayMs = Math.ceil(Math.max(0, session.renewAtMs - clock.monoMs()));
+    this.cancelRenewal = timers.after(delayMs, () => this.queue.blocking?.stop());
+  }
+
+  close(): void {
+    this.cancelRenewal?.();
+    this.cancelRenewal = null;
+  }
+
+  // The SESSION commands. Those that return false were sent at the wrong time.
+
+  acknowledge(number: number): boolean {
+    if (number > this.number) return false;
+    this.acknowledged = Math.max(this.acknowledged, number);
+    this.session?.acknowledge(number);
+    return true;
+  }
+
+  proceed(waitedMs: number): boolean {
+    if (!this.isDiscarding || this.queue.total > 0) return false;
+    this.acknowledge(this.number);
+    if (this.offered !== null) this.use(this.offered);
+    this.offered = null;
+    this.isDiscarding = false;
+    this.waitedMs = waitedMs;
+    this.waitedNumber = this.number + 1;
+    return true;
+  }
+
+  release(): boolean {
+    if (this.isDiscarding || this.queue.total > 0) return false;
+    this.acknowledge(this.number);
+    this.use(null);
+    return true;
+  }
+
+  // Other commands.
+
+  /** Numbers the next command. Returns false if too many are unacknowledged. */
+  beginCommand(): boolean {
+    const number = ++this.number;
+    this.receipt = this.session?.receiptOf(number);
+    this.mayHaveRun = number <= this.sent || this.receipt !== undefined;
+    return number - this.acknowledged <= CONNECTION_WINDOW;
+  }
+
+  /** The current command will be read again. */
+  cancelCommand(): void {
+    this.number--;
+  }
+
+  /** Returns false if a command that may write or block needs a resend request first. */
+  admits(mayWrite: boolean, user: string, nowMs: MonoMs): boolean {
+    const { session } = this;
+    if (session === null ? mayWrite : session.user !== user || this.isOld(session, nowMs))
+      this.offered = this.deps.gateway.connections.create(user);
+    return this.offered === null && !(mayWrite && this.isBehindBarrier);
+  }
+
+  /** A session is needed until all of its receipts have been replayed. */
+  private isOld(session: ConnectionSession, nowMs: MonoMs): boolean {
+    return nowMs >= session.renewAtMs && this.number > session.lastReceipt;
+  }
+
+  private get isBehindBarrier(): boolean {
+    return this.barrier > this.acknowledged && this.barrier < this.number;
+  }
+
+  /** Call this if the current command might have a different effect or reply if it ran after later writes. */
+  setBarrier(): void {
+    this.barrier = Math.max(this.barrier, this.number);
+  }
+
+  /** Writes a resend request in place of the current command's reply. */
+  requestResend(w: ByteWriter): Outcome {
+    this.cancelCommand();
+    this.isDiscarding = true;
+    w.utf8(`>3\r\n+session\r\n+resend\r\n+${(this.offered ?? this.session)?.token ?? ''}\r\n`);
+    return Outcome.ok;
+  }
+
+  /** Call this when the current command is answered from its receipt. Returns false if its shape doesn't fit. */
+  replays({ shape, bytes }: CommandReceipt, expectedShape: number): boolean {
+    if ((this.replayedBytes += bytes) > REPLAYED_BYTES_MAX) {
+      this.replayedBytes = 0;
+      this.setBarrier();
+    }
+    return shape === 0 || (shape === expectedShape && shape !== UNREPLAYABLE_SHAPE);
+  }
+
+  /** Gives the current command's request a receipt if it needs one. Returns false if it must not run. */
+  prepare(request: Request, shape: number, nowMs: MonoMs): boolean {
+    const { number, session } = this;
+    const isWrite = isWriteOp(request.bytes[request.start] as number);
+    if (session === null ? isWrite : session.isOvertaken(number, request)) return false;
+    if (number === this.waitedNumber) request.waitedMs = this.waitedMs;
+    if (isWrite) {
+      this.lastWrite = number;
+      this.mayHaveRun = false;
+    } else if (this.mayKeepRead(request, shape, nowMs)) request.flags = READS_IN_LOG;
+    else {
+      this.setBarrier();
+      return true;
+    }
+    // A blocking command that times out has no receipt.
+    if (request.mayBlock) this.setBarrier();
+    request.commandNumber = number;
+    request.shape = shape;
+    return true;
+  }
+
+  /** A receipt makes a read as expensive as a write, so it pays only among writes. */
+  private mayKeepRead({ target, mayBlock }: Request, shape: number, nowMs: MonoMs): boolean {
+    const { session } = this;
+    if (session === null || this.lastWrite <= this.acknowledged || this.isBehindBarrier) return false;
+    return target === 'slot' && !mayBlock && shape !== UNREPLAYABLE_SHAPE && !this.isOld(session, nowMs);
+  }
+}

@@ -1,0 +1,324 @@
+/**
+ * A node's part of resumable connections (docs/decisions/0142-resumable-connections.md). It grants their sessions, fences
+ * a session in all shards before it is resumed, answers resent commands from their receipts, and releases the receipts.
+ */
+import {
+  ByteWriter,
+  copyBytes,
+  encodeUtf8,
+  gather,
+  reasonFromNumber,
+  type ErrorReason,
+  type GroupId,
+  type MapVersion,
+  type MonoMs,
+  type WallMs,
+} from '../../base/index.js';
+import {
+  allowSlices,
+  ATTEMPT_MAX,
+  beginCommand,
+  CONNECTION_LIFETIME_MS,
+  ConnectionTag,
+  KvError,
+  Op,
+  readFenceResult,
+  Tag,
+  type ConnectionGrant,
+  type ReceiptInfo,
+} from '../../kv/index.js';
+import type { Clock, Entropy, Timers } from '../../ports/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import type { QueueSession } from '../client-queue.js';
+import { parse, slotsOf } from '../fan-out/division.js';
+import { internalClient, Request, type GatewayClient, type ShardDispatcher } from '../request.js';
+
+/** How long an acknowledgment waits for a write that can carry it to a shard. */
+const RELEASE_MS = 100;
+/** An idle session leaves less than this in a shard. */
+const RELEASE_BYTES = 512;
+const RECEIPT_OVERHEAD_BYTES = 64;
+const MAP_POLL_MS = 10;
+/** Random digits, the grant time, and a hash of those with the user and the cluster. */
+const TOKEN = /^([0-9a-f]{16})-(\d{1,15})-([0-9a-f]{16})$/;
+const FENCED = Uint8Array.of(Tag.error, KvError.fenced);
+
+/** The failures that another attempt or another node may not have. */
+const INTERRUPTING: ReadonlySet<ErrorReason> = new Set([
+  'OUTCOME_UNKNOWN',
+  'NOT_LEADER',
+  'SHARD_NOT_LOCAL',
+  'SHARD_LEADER_UNKNOWN',
+  'DEADLINE_EXCEEDED',
+  'TOO_MANY_HOPS',
+  'NOT_INITIALIZED',
+  'REPLICA_REMOVED',
+  'NODE_REMOVED',
+  'UNAVAILABLE',
+  'NOT_APPLIED',
+]);
+
+/** Whether a resumable connection must be closed instead of getting this result. */
+export function interruptsConnection(bytes: Uint8Array, start: number): boolean {
+  const code = bytes[start + 1] as number;
+  if (bytes[start] === Tag.error) return code === KvError.fenced || code === KvError.locked;
+  return bytes[start] === Tag.failed && INTERRUPTING.has(reasonFromNumber(code));
+}
+
+export interface ConnectionSessionsDeps {
+  readonly dispatcher: ShardDispatcher;
+  readonly map: () => ShardMap;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly entropy: Pick<Entropy, 'u32'>;
+  readonly requestTimeoutMs: number;
+  readonly clusterId: () => string;
+  /** Returns hexadecimal digits. */
+  readonly sha256: (bytes: Uint8Array) => string;
+  /** The node's wall clock, corrected if it disagrees with most other nodes. */
+  readonly clusterWallMs: () => WallMs;
+}
+
+/** `ended`: the session can never be resumed with this attempt and position. */
+export type FenceOutcome = 'done' | 'ended' | 'unavailable';
+
+export interface CommandReceipt extends ReceiptInfo {
+  readonly shard: GroupId;
+}
+
+export class ConnectionSessions {
+  constructor(private readonly deps: ConnectionSessionsDeps) {}
+
+  /** Grants a session, without contacting other nodes. */
+  create(user: string): ConnectionSession {
+    const { entropy, clusterWallMs } = this.deps;
+    const random = [entropy.u32(), entropy.u32()].map((half) => half.toString(16).padStart(8, '0')).join('');
+    return this.sessionOf(user, random, Math.floor(clusterWallMs()), 1);
+  }
+
+  /** Returns null if the token isn't one of this user's. Call `resume` or `end` before anything else. */
+  find(user: string, token: string, attempt = ATTEMPT_MAX): ConnectionSession | null {
+    const [, random, grantedMs] = TOKEN.exec(token) ?? [];
+    const session = random === undefined ? null : this.sessionOf(user, random, Number(grantedMs), attempt);
+    return session?.token === token ? session : null;
+  }
+
+  private sessionOf(user: string, random: string, grantedMs: number, attempt: number): ConnectionSession {
+    const { deps } = this;
+    const hashOf = (...fields: unknown[]): string =>
+      deps.sha256(encodeUtf8(JSON.stringify([deps.clusterId(), user, ...fields])));
+    const hash = hashOf(random, grantedMs);
+    const grant = {
+      session: 1 + parseInt(hash.slice(16, 29), 16),
+      owner: parseInt(hashOf().slice(0, 7), 16),
+      grantedMs,
+    };
+    return new ConnectionSession(deps, user, `${random}-${grantedMs}-${hash.slice(0, 16)}`, grant, attempt);
+  }
+}
+
+/** What one shard may still store for a session. */
+interface Stored {
+  /** An upper bound. It is infinite if the shard would redeliver a pop. */
+  bytes: number;
+  lastSequence: number;
+  /** The latest acknowledgment that the shard is known to have. */
+  acknowledged: number;
+  /** The acknowledgment that was sent with the command `carrier`. */
+  carried: number;
+  carrier: number;
+  isReleasing: boolean;
+}
+
+/** One attempt of a session. */
+export class ConnectionSession implements QueueSession {
+  /** From this time on, new commands need a new session. */
+  readonly renewAtMs: MonoMs;
+  /** The number of the last command that ran in an earlier attempt, or 0. */
+  lastReceipt = 0;
+  private acknowledged = 0;
+  private readonly tag = new ConnectionTag();
+  /** The receipts of earlier attempts that haven't been replayed yet. */
+  private readonly receipts = new Map<number, CommandReceipt>();
+  private readonly stored = new Map<GroupId, Stored>();
+  private isReleaseScheduled = false;
+
+  constructor(
+    private readonly deps: ConnectionSessionsDeps,
+    readonly user: string,
+    readonly token: string,
+    grant: ConnectionGrant,
+    attempt: number,
+  ) {
+    Object.assign(this.tag, grant, { attempt });
+    const ageMs = Math.max(0, deps.clusterWallMs() - grant.grantedMs);
+    this.renewAtMs = deps.clock.monoMs() + CONNECTION_LIFETIME_MS / 2 - ageMs;
+  }
+
+  tagOf(sequence: number, shape: number): ConnectionTag {
+    const { tag } = this;
+    tag.sequence = sequence;
+    tag.lowestPending = Math.min(sequence, this.acknowledged + 1);
+    tag.shape = shape;
+    return tag;
+  }
+
+  // Resuming.
+
+  /** Ends the earlier attempts, and finds their receipts. `done` is never called from inside this call. */
+  resume(received: number, done: (outcome: FenceOutcome) => void): void {
+    this.fenceAll(Op.fence, received, done);
+  }
+
+  /** Like `resume`, but ends all attempts, and requeues what the pops after `received` took. */
+  end(received: number, done: (outcome: FenceOutcome) => void): void {
+    this.fenceAll(Op.endSession, received, done);
+  }
+
+  /** A shard's ownership epoch shows whether it is moving keys to a shard that this node doesn't know yet. */
+  private fenceAll(op: Op, received: number, done: (outcome: FenceOutcome) => void): void {
+    const { clock, timers, requestTimeoutMs } = this.deps;
+    const deadline = clock.monoMs() + requestTimeoutMs;
+    const fenced = new Set<GroupId>();
+    let versionNeeded: MapVersion = 1;
+    const fenceShard = (shard: GroupId, reply: (outcome: FenceOutcome) => void): void =>
+      this.ask(op, shard, (result) => {
+        if (result[0] !== Tag.bytes)
+          return reply(
+            result[0] === Tag.error && result[1] === KvError.connectionEnded ? 'ended' : 'unavailable',
+          );
+        const { epoch, receipts } = readFenceResult(result);
+        fenced.add(shard);
+        versionNeeded = Math.max(versionNeeded, epoch);
+        for (const receipt of receipts) this.addReceipt({ ...receipt, shard });
+        reply('done');
+      });
+    const next = (outcomes: readonly FenceOutcome[] = []): void => {
+      if (outcomes.includes('ended')) return done('ended');
+      const { version, allShards } = this.deps.map();
+      const shards = allShards.map(({ id }) => id).filter((id) => !fenced.has(id));
+      if (outcomes.includes('unavailable')) done('unavailable');
+      else if (shards.length > 0) gather(shards, fenceShard, next);
+      else if (version >= versionNeeded && fenced.size > 0) done('done');
+      else if (clock.monoMs() < deadline) timers.after(MAP_POLL_MS, () => next());
+      else done('unavailable');
+    };
+    this.acknowledged = received;
+    next();
+  }
+
+  private addReceipt(receipt: CommandReceipt): void {
+    this.receipts.set(receipt.sequence, receipt);
+    this.lastReceipt = Math.max(this.lastReceipt, receipt.sequence);
+    this.onStored(receipt.shard, receipt.sequence, Infinity);
+  }
+
+  /** Returns the receipt of a command that ran in an earlier attempt. */
+  receiptOf(sequence: number): CommandReceipt | undefined {
+    return sequence > this.lastReceipt ? undefined : this.receipts.get(sequence);
+  }
+
+  /** Gives the client the receipt's result. The command has run, so any failure interrupts the connection. */
+  replay({ shard, sequence }: CommandReceipt, client: GatewayClient, token: number): void {
+    const reader: GatewayClient = {
+      queue: client.queue,
+      hasRoomForReply: () => client.hasRoomForReply?.(token) ?? true,
+      deadlineMaxOf: () => Infinity,
+      get extendedDeadline() {
+        return client.extendedDeadline;
+      },
+      onResult: (_token, bytes, start, end) =>
+        bytes[start] === Tag.failed
+          ? client.onResult(token, FENCED, 0, FENCED.length)
+          : client.onResult(token, bytes, start, end),
+    };
+    this.receipts.delete(sequence);
+    this.submit(Op.readReceipt, shard, sequence, reader);
+  }
+
+  /** Whether a later command has already run in a shard that had one of the keys of this resent request. */
+  isOvertaken(sequence: number, request: Request): boolean {
+    if (sequence >= this.lastReceipt) return false;
+    const { keys, nested = [] } = parse(request.view());
+    const slots = new Set(slotsOf([...keys, ...nested.flatMap((each) => each.keys)], this.deps.map()));
+    if (request.target === 'slot') slots.add(request.slot);
+    for (const { sequence: later, firstSlot, lastSlot } of this.receipts.values()) {
+      if (later < sequence) continue;
+      for (const slot of slots) if (slot >= firstSlot && slot <= lastSlot) return true;
+    }
+    return slots.size === 0;
+  }
+
+  // Releasing receipts.
+
+  onSent(shard: GroupId, sequence: number): void {
+    const stored = this.storedIn(shard);
+    stored.carrier = sequence;
+    stored.carried = this.acknowledged;
+  }
+
+  onStored(shard: GroupId, sequence: number, bytes: number): void {
+    const stored = this.storedIn(shard);
+    if (sequence === stored.carrier) confirm(stored, stored.carried);
+    stored.bytes += RECEIPT_OVERHEAD_BYTES + bytes;
+    stored.lastSequence = Math.max(stored.lastSequence, sequence);
+  }
+
+  private storedIn(shard: GroupId): Stored {
+    let stored = this.stored.get(shard);
+    if (stored === undefined) {
+      stored = { bytes: 0, lastSequence: 0, acknowledged: 0, carried: 0, carrier: 0, isReleasing: false };
+      this.stored.set(shard, stored);
+    }
+    return stored;
+  }
+
+  /** The client has the replies up to this number. The shards are told so even if the connection closes. */
+  acknowledge(sequence: number): void {
+    if (sequence <= this.acknowledged) return;
+    this.acknowledged = sequence;
+    this.releaseSoon();
+  }
+
+  private releaseSoon(): void {
+    if (this.isReleaseScheduled || this.stored.size === 0) return;
+    this.isReleaseScheduled = true;
+    this.deps.timers.after(RELEASE_MS, this.release);
+  }
+
+  private readonly release = (): void => {
+    const { acknowledged, deps } = this;
+    this.isReleaseScheduled = false;
+    if (deps.clock.monoMs() > this.renewAtMs + CONNECTION_LIFETIME_MS / 2) return;
+    for (const [shard, stored] of this.stored) {
+      if (stored.bytes < RELEASE_BYTES || stored.acknowledged >= acknowledged || stored.isReleasing) continue;
+      if (deps.map().shard(shard) === null || deps.dispatcher.isStopped === true) continue;
+      stored.isReleasing = true;
+      this.ask(Op.releaseReceipts, shard, ([tag]) => {
+        stored.isReleasing = false;
+        if (tag === Tag.ok) confirm(stored, acknowledged);
+        if (stored.bytes > 0) this.releaseSoon();
+      });
+    }
+  };
+
+  private ask(op: Op, shard: GroupId, done: (result: Uint8Array) => void): void {
+    const client = internalClient((_token, bytes, start, end) => done(copyBytes(bytes, start, end)));
+    this.submit(op, shard, this.acknowledged + 1, { ...client, deadlineMaxOf: () => Infinity });
+  }
+
+  private submit(op: Op, shard: GroupId, sequence: number, client: GatewayClient): void {
+    const { dispatcher, clock, requestTimeoutMs } = this.deps;
+    const w = new ByteWriter(64);
+    beginCommand(w, op);
+    allowSlices(w.buffer, 0);
+    this.tagOf(sequence, 0).write(w);
+    dispatcher.submit(client, Request.of(w.view(), clock.monoMs() + requestTimeoutMs).toShard(shard));
+  }
+}
+
+/** Records that the shard has applied an acknowledgment. */
+function confirm(stored: Stored, acknowledged: number): void {
+  stored.acknowledged = Math.max(stored.acknowledged, acknowledged);
+  if (acknowledged >= stored.lastSequence) stored.bytes = 0;
+}

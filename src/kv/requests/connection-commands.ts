@@ -1,0 +1,54 @@
+/** The ops that manage the session of a resumable connection. See encoding/connection-encoding.ts. */
+import { ByteWriter, copyBytes } from '../../base/index.js';
+import type { CommandContext } from '../commands/command-context.js';
+import type { StoredReceipt } from '../connection-sessions.js';
+import { expectEnd, Op } from '../encoding/command-encoding.js';
+import { ConnectionTag, putReceiptInfo } from '../encoding/connection-encoding.js';
+import { keepResult, putBytes, putError, putOk } from '../encoding/result.js';
+import type { ShardState } from '../state/shard-state.js';
+import type { Pausable } from '../work-budget.js';
+import { checkLockOf, undoUnacknowledged } from './pops.js';
+
+export function* runConnectionOp(c: CommandContext, state: ShardState, op: number): Pausable<void> {
+  const { reader, out } = c;
+  const { connections } = state;
+  const tag = new ConnectionTag().read(reader);
+  expectEnd(reader);
+  if (op === Op.readReceipt) return connections.putResult(tag, out);
+  if (op === Op.releaseReceipts) {
+    connections.releaseReceipts(tag);
+    return putOk(out);
+  }
+  const receipts = connections.fence(tag, state.timestampMs, op === Op.endSession);
+  if (typeof receipts === 'number') return putError(out, receipts);
+  state.sessions.pops.onHeard(tag.session, c.index);
+  const w = new ByteWriter(64);
+  w.u64(state.ownership.epoch);
+  if (op === Op.endSession) yield* undoPops(c, state, tag.session, receipts);
+  else for (const receipt of receipts) putReceiptInfo(w, receipt);
+  putBytes(out, w.view());
+}
+
+/** Undoes the pops, latest first, and drops all receipts. */
+function* undoPops(
+  c: CommandContext,
+  state: ShardState,
+  session: number,
+  receipts: StoredReceipt[],
+): Pausable<void> {
+  for (const { undo } of receipts) checkLockOf(c, undo?.head);
+  for (const { sequence, undo } of receipts.reverse()) {
+    if (undo === null) continue;
+    const { head, elements } = undo;
+    // This does nothing if a `redeliver` rule has recorded the pop already.
+    state.sessions.pops.add(
+      session,
+      sequence,
+      copyBytes(head),
+      c.index,
+      keepResult(elements, 0, elements.length),
+    );
+    yield* undoUnacknowledged(c, state, session, sequence);
+  }
+  state.connections.release(session, Number.MAX_SAFE_INTEGER);
+}
