@@ -27,6 +27,7 @@ const LEVELS = {
   api: 9,
   monitor: 10,
   admin: 10,
+  proxy: 10,
   node: 11,
   cli: 11,
   roots: 12,

@@ -107,6 +107,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     return problem === null ? read : { ok: false, reason: 'usage', problems: [problem] };
   },
   runServer: async (request) => (await import('./roots/server.js')).runServer(request),
+  runProxy: async (request) => (await import('./roots/server.js')).runProxy(request),
   recoverMeta: async (directory, isDry) =>
     (await import('./roots/server.js')).recoverMetaIn(directory, isDry),
   loadCertificateMaker: () => import('./adapters/certificates/index.js'),

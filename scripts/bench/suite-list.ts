@@ -81,6 +81,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/observing.js'),
   },
   {
+    name: 'proxy',
+    summary: 'latency and pipelined rate through the proxy, compared with a direct connection',
+    load: () => import('./suites/proxy.js'),
+  },
+  {
     name: 'moves',
     summary: 'what clients notice when nodes join or leave and shards move',
     load: () => import('./suites/moves.js'),

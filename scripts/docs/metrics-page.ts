@@ -10,7 +10,7 @@ generated from the code by \`npm run docs\`. To set up scraping, see [Monitoring
 
 Each node serves its metrics at \`/metrics\` on its HTTP address, along with prom-client's process metrics (\`process_*\`,
 \`nodejs_*\`). A counter with labels appears after its first increment. Labels never contain keys or any other value
-that clients choose.
+that clients choose. The metrics of [the proxy](../guides/proxy.md) have \`proxy\` in their names, and only it exports them.
 `;
 
 const ALERT_HEAD = `## Alerts

@@ -51,7 +51,9 @@ export { NodePort } from './peers/node-port.js';
 export { createTcpPeers } from './peers/network.js';
 export { createTcpStreams } from './tcp/streams.js';
 export { createChannelCredentials, loadClientCertificates } from './tls/client-tls.js';
-export type { Certificates } from './tls/certificates.js';
+export { watchCertificates, type Certificates } from './tls/certificates.js';
+export { createStreamDialer } from './tls/stream-dialer.js';
+export { listenOnUnixSocket } from './tcp/unix-socket.js';
 export {
   certificateProblem,
   createNodeTls,

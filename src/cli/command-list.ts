@@ -18,6 +18,7 @@ type Row = readonly [summary: string, load: () => Promise<DefineCommand>];
 export const COMMANDS: Readonly<Record<string, Row>> = {
   dev: ['run a local cluster for development; data is kept between runs', async () => (await import('./commands/dev/dev-command.js')).define],
   server: ['run a node', async () => (await import('./commands/server.js')).define],
+  proxy: ['run a sidecar that hides node failures from Redis clients', async () => (await import('./commands/proxy.js')).define],
   init: ['create a cluster from nodes that are waiting to be initialized', async () => (await import('./commands/init.js')).define],
   'join-token': ['create a token that lets servers join the cluster', async () => (await import('./commands/join-token.js')).define],
   status: ['show the state of the cluster and any problems', async () => (await import('./commands/status.js')).define],

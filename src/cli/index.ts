@@ -7,6 +7,7 @@ export type {
   ChaosOutcome,
   ChaosRequest,
   CliDeps,
+  ProxyRequest,
   RecoveredMeta,
   ServerRequest,
   Tty,

@@ -39,6 +39,14 @@ export interface StreamHandler {
   onClose(): void;
 }
 
+export interface OutgoingStreamHandler extends StreamHandler {
+  /** Says why the stream has failed, if that is known. `onClose` follows. */
+  onError(problem: string): void;
+}
+
+/** Opens a stream that can be written to immediately. The handler is never called synchronously. */
+export type ConnectStream = (address: string, handler: OutgoingStreamHandler) => ByteStream;
+
 export type CloseListener = (done: () => void) => void;
 
 export interface StreamListeners {

@@ -341,3 +341,6 @@ export async function recoverMetaIn(directory: string, isDry: boolean): Promise<
     });
   });
 }
+
+// The proxy is part of the server's bundle, whose form V8 optimizes better (scripts/build.mjs).
+export { runProxy } from './proxy.js';

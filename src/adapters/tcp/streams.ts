@@ -42,10 +42,7 @@ function listen(
   done: (error: Error | null, bound: string, close: CloseListener) => void,
 ): void {
   const asked = parseAddress(address);
-  const serve = (socket: Socket): void => {
-    const stream = new TcpStream(socket);
-    stream.attach(accept(stream));
-  };
+  const serve = (socket: Socket): void => serveStream(socket, accept);
   const begin = protect?.(serve) ?? serve;
   const server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => {
     // Every error is followed by 'close', which is handled.
@@ -60,6 +57,12 @@ function listen(
     };
     done(error, error === null ? boundAddress(asked, server.address()) : '', close);
   });
+}
+
+/** Wraps an accepted socket in a stream. */
+export function serveStream(socket: Socket, accept: (stream: ByteStream) => StreamHandler): void {
+  const stream = new TcpStream(socket);
+  stream.attach(accept(stream));
 }
 
 /** Opens a stream that can be used immediately. If connecting fails, `onClose` is called. */

@@ -7,6 +7,7 @@ import type { NodeId } from '../../base/index.js';
 import type { CacheClient, ConnectOptions } from '../../client/index.js';
 import type { BackupAdapters } from '../../operations/backup.js';
 import type { ControlClient, Entropy, LoginOptions } from '../../ports/index.js';
+import type { ProxyOptions } from '../../proxy/index.js';
 import type { LoadResult, SettingName } from '../../settings/index.js';
 
 /** The arguments of `quorate server`. */
@@ -16,6 +17,17 @@ export interface ServerRequest {
   readonly configPath: string | null;
   /** Exit when standard input closes, which means that the parent process is gone. */
   readonly watchParent: boolean;
+}
+
+/** The arguments of `quorate proxy`. */
+export interface ProxyRequest {
+  /** HOST:PORT, or the path of a Unix socket, which contains a slash. */
+  readonly listen: string;
+  readonly socketMode: number;
+  /** The address for metrics and health checks, or an empty string. */
+  readonly http: string;
+  readonly tls: TlsFiles | null;
+  readonly options: Partial<ProxyOptions> & Pick<ProxyOptions, 'seeds'>;
 }
 
 export interface CliDeps {
@@ -58,6 +70,8 @@ export interface CliDeps {
   readSettings(request: Omit<ServerRequest, 'watchParent'>): Promise<LoadResult>;
   /** Runs a node in this process, and resolves with the exit code once the node has stopped. */
   runServer(request: ServerRequest): Promise<number>;
+  /** Runs a proxy in this process. Resolves to an empty string once it has stopped, or to why it couldn't start. */
+  runProxy(request: ProxyRequest): Promise<string>;
   /** Recovers the meta group from the replica in a stopped node's directory. With `isDry`, changes nothing. */
   recoverMeta(directory: string, isDry: boolean): Promise<RecoveredMeta>;
   loadCertificateMaker(): Promise<CertificateMaker>;

@@ -63,6 +63,7 @@ export async function runCommand(
     runServer: () => Promise.resolve(0),
     recoverMeta: () => Promise.reject(new Error('not supported by this fake')),
     loadCertificateMaker: () => import('../../../src/adapters/certificates/index.js'),
+    runProxy: () => Promise.reject(new Error('no proxy is started here')),
     runChaos: () => Promise.reject(new Error('no chaos run is started here')),
     packArchive: () => Promise.reject(new Error('not supported by this fake')),
     loadBackupAdapters: () => import('../../../src/adapters/disk/backup/index.js'),

@@ -206,6 +206,11 @@ export class RespParser implements Arguments, WordSink {
     this.lastCount = 0;
   }
 
+  /** Appends the command that `next` has just returned, exactly as it was received. */
+  copyCommandTo(w: ByteWriter): void {
+    w.bytes(this.buffer, this.base, this.position);
+  }
+
   /** Makes `next` return the last command again. */
   requeue(): void {
     this.position = this.searched = this.base;

@@ -1,0 +1,186 @@
+/** An application's connection to the proxy: its buffers, its flow control, and what happens when it ends. */
+import { ByteWriter } from '../base/index.js';
+import type { ByteStream, StreamHandler } from '../ports/index.js';
+import { CommandReader } from './command-reader.js';
+import { flushTo, trim, type Words } from './frames.js';
+import { TICK_MS } from './options.js';
+import type { Application, CloseReason, Upstream, UpstreamDeps } from './upstream.js';
+
+// One connection's shares of `bufferBytesMax`.
+const OUTPUT_SHARE = 1 / 16;
+const READ_AHEAD_SHARE = 1 / 512;
+/** The input of an application that doesn't read until it has written its whole pipeline. */
+const PIPELINE_SHARE = 1 / 4;
+/** The limit on both input and output while memory is low. */
+const LOW_MEMORY_BYTES = 64 * 1024;
+/** How long an application may read nothing while the proxy is waiting for it. */
+const STUCK_MS_MAX = 60_000;
+/** How long an application gets to close its side, after its last reply was sent. */
+const LINGER_MS = 500;
+
+export interface ClientHost extends UpstreamDeps {
+  readonly isStopping: boolean;
+  readonly isMemoryLow: boolean;
+  acquire(application: Application, login: Words): Upstream;
+  /** Pools or closes a connection. */
+  release(upstream: Upstream): void;
+  addBufferedBytes(bytes: number): void;
+  onAborted(reason: CloseReason): void;
+  remove(client: ClientConnection): void;
+}
+
+export class ClientConnection implements StreamHandler, Application {
+  isGone = false;
+  /** As last reported to the host. */
+  bufferedBytes = 0;
+  private readonly reader: CommandReader;
+  private readonly output = new ByteWriter();
+  private hasInputEnded = false;
+  private isFull = false;
+  private isPaused = false;
+  private hasNewPushes = false;
+  /** True once the upstream connection has been given up. */
+  private isFinished = false;
+  private isStreamClosed = false;
+  private stuckMs = 0;
+  private lastUnreadBytes = 0;
+
+  constructor(
+    private readonly stream: ByteStream,
+    private readonly host: ClientHost,
+  ) {
+    this.reader = new CommandReader(host, (login) => host.acquire(this, login));
+  }
+
+  onData(bytes: Uint8Array): void {
+    this.reader.push(bytes);
+    this.advance();
+  }
+
+  onDrain(): void {
+    this.isFull = false;
+    this.stuckMs = 0;
+    this.advance();
+  }
+
+  onEnd(): void {
+    this.hasInputEnded = true;
+    this.advance();
+  }
+
+  onClose(): void {
+    this.hasInputEnded = this.isGone = this.isStreamClosed = true;
+    this.advance();
+  }
+
+  write(bytes: Uint8Array, start: number, end: number): void {
+    if (!this.isGone) this.output.bytes(bytes, start, end);
+  }
+
+  push(bytes: Uint8Array, start: number, end: number): void {
+    this.hasNewPushes = true;
+    this.write(bytes, start, end);
+  }
+
+  /** A half-closed connection looks the same as a closed one, so it isn't trusted with popped elements. */
+  beforePop(): void {
+    if (!this.hasInputEnded) return;
+    this.flush();
+    this.isGone = true;
+  }
+
+  advance(): void {
+    if (!this.isFinished) this.exchange();
+    this.controlFlow();
+    if (this.isFinished && this.isStreamClosed) this.host.remove(this);
+  }
+
+  abort(reason: CloseReason): void {
+    if (!this.isGone && !this.isFinished) this.host.onAborted(reason);
+    this.flush();
+    if (reason === 'memory' || reason === 'slow_reader' || reason === 'shutdown') {
+      this.isGone = this.isStreamClosed = true;
+      this.stream.destroy();
+    }
+    this.reader.upstream?.close();
+    this.finish();
+    this.advance();
+  }
+
+  tick(): void {
+    const unreadBytes = this.stream.bufferedBytes();
+    const isWaiting = this.isFinished || (this.isFull && (this.isPaused || this.reader.lastReply !== null));
+    this.stuckMs = isWaiting && unreadBytes === this.lastUnreadBytes ? this.stuckMs + TICK_MS : 0;
+    this.lastUnreadBytes = unreadBytes;
+    if (this.stuckMs >= (this.isFinished && unreadBytes === 0 ? LINGER_MS : STUCK_MS_MAX))
+      return this.abort('slow_reader');
+    this.reader.upstream?.tick();
+    this.advance();
+    trim(this.output);
+  }
+
+  private exchange(): void {
+    const { reader, host } = this;
+    this.flush();
+    reader.read(host.isStopping);
+    const { upstream, lastReply } = reader;
+    const mayFinish = this.isGone || upstream === null || upstream.undeliveredPop === 0;
+    if (upstream?.isBlocked === true && (this.hasInputEnded || host.isStopping)) {
+      // As in Redis, the commands behind a blocked command don't run.
+      reader.end();
+      if (upstream.cancelBlocked() && mayFinish) this.finish();
+    } else if (
+      (this.hasInputEnded || lastReply !== null) &&
+      (upstream?.queue.length ?? 0) === 0 &&
+      mayFinish
+    ) {
+      if (lastReply !== null && upstream?.state.isMuted !== true) this.write(lastReply, 0, lastReply.length);
+      this.flush();
+      this.finish();
+    } else upstream?.send();
+  }
+
+  private flush(): void {
+    const { stream, output } = this;
+    const { upstream } = this.reader;
+    if (output.length > 0) {
+      if (!flushTo(stream, output)) this.isFull = true;
+      if (stream.isLost === true) this.isGone = true;
+    }
+    if (upstream !== null && !this.isGone && !this.isFull) upstream.undeliveredPop = 0;
+  }
+
+  private finish(): void {
+    const { upstream } = this.reader;
+    if (this.isFinished) return;
+    this.isFinished = true;
+    this.stuckMs = 0;
+    this.reader.end();
+    this.reader.upstream = null;
+    if (upstream !== null) this.host.release(upstream);
+    if (!this.isStreamClosed) this.stream.end();
+  }
+
+  private controlFlow(): void {
+    const { reader, host, stream, hasNewPushes } = this;
+    const { upstream } = reader;
+    const { bufferBytesMax } = host.options;
+    const unreadBytes = this.isStreamClosed ? 0 : stream.bufferedBytes();
+    const bytes = unreadBytes + reader.bufferedBytes + (upstream?.bufferedBytes ?? 0);
+    host.addBufferedBytes(bytes - this.bufferedBytes);
+    this.bufferedBytes = bytes;
+    this.hasNewPushes = false;
+    // Publishers can't be slowed down. The node would drop a subscriber's messages without the application noticing.
+    if (hasNewPushes && unreadBytes > 2 * OUTPUT_SHARE * bufferBytesMax) return this.abort('slow_reader');
+    const outputBytesMax = host.isMemoryLow ? LOW_MEMORY_BYTES : OUTPUT_SHARE * bufferBytesMax;
+    upstream?.setPaused(unreadBytes > outputBytesMax && upstream.queue.length > 0 && !hasNewPushes);
+    const waitsForApplication = unreadBytes > outputBytesMax || (upstream?.undeliveredPop ?? 0) !== 0;
+    const inputShare = waitsForApplication ? PIPELINE_SHARE : READ_AHEAD_SHARE;
+    const mustPause =
+      reader.backlogBytes > (host.isMemoryLow ? LOW_MEMORY_BYTES : inputShare * bufferBytesMax);
+    if (mustPause === this.isPaused) return;
+    this.isPaused = mustPause;
+    if (mustPause) stream.pause();
+    else stream.resume();
+  }
+}

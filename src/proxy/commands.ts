@@ -1,0 +1,167 @@
+/** What the proxy knows about commands, and the queue of those that have no reply yet. */
+import { ByteWriter } from '../base/index.js';
+import { COMMANDS, isWord, type Arguments } from '../kv/index.js';
+import { trim, type Words } from './frames.js';
+
+export const Kind = {
+  plain: 0,
+  /** A pop that SESSION END can undo. */
+  pop: 1,
+  multi: 2,
+  exec: 3,
+  discard: 4,
+  watch: 5,
+  unwatch: 6,
+  // The remaining kinds are rare, and have `Details`.
+  /** May change the connection's state, such as SELECT. */
+  setting: 7,
+  /** May change the connection's user. */
+  login: 8,
+  subscription: 9,
+  /** The proxy may answer it with an error. */
+  restricted: 10,
+  /** Sent by the proxy itself. */
+  lookup: 11,
+  /** Never sent to a node. */
+  closing: 12,
+} as const;
+export type Kind = (typeof Kind)[keyof typeof Kind];
+
+export interface Details {
+  /** The command as the application sent it, with its name in lowercase. */
+  readonly words: Words;
+  /** The position of a client ID in `words`. It is translated whenever the command is sent. */
+  readonly idAt?: number;
+  /** Replaces the node's reply. */
+  readonly reply?: Uint8Array;
+  /** Gets the reply instead of the application. */
+  readonly onReply?: (reply: Uint8Array) => void;
+}
+
+/** Stands in for a command that the proxy rejects. A node rejects it too, so it fails an open transaction. */
+export const REJECTED: Words = ['rejected-by-proxy'];
+
+const NAMES: readonly (readonly [Kind, string])[] = [
+  [Kind.multi, 'multi'],
+  [Kind.exec, 'exec'],
+  [Kind.discard, 'discard'],
+  [Kind.watch, 'watch'],
+  [Kind.unwatch, 'unwatch'],
+  [Kind.setting, 'select client monitor readonly readwrite'],
+  [Kind.login, 'auth hello reset'],
+  [Kind.subscription, 'subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe'],
+  [Kind.restricted, 'session sentinel cluster'],
+  [Kind.closing, 'quit post host:'],
+];
+const KINDS_BY_NAME = new Map(
+  NAMES.flatMap(([kind, names]) => names.split(' ').map((name) => [name, kind] as const)),
+);
+const KINDS = COMMANDS.map(
+  ({ name, definition }) =>
+    KINDS_BY_NAME.get(name) ?? (definition?.requeue === undefined ? Kind.plain : Kind.pop),
+);
+
+/** `index` is the command's index in the registry, or -1. */
+export function kindOf(index: number, args: Arguments): Kind {
+  if (index >= 0) return KINDS[index] as Kind;
+  for (const [name, kind] of KINDS_BY_NAME) if (isWord(args, 0, name)) return kind;
+  return Kind.plain;
+}
+
+/** Returns the AUTH command that is equivalent to this command's login. It is empty if there is no login. */
+export function loginOf(words: Words): Words {
+  if (words[0] === 'auth') return words;
+  let login: Words = [];
+  for (let at = 2; words[0] === 'hello' && at < words.length; at += 2)
+    if (optionAt(words, at) === 'auth') login = ['auth', ...words.slice(++at, at + 2)];
+  return login;
+}
+
+export function isSameLogin(a: Words, b: Words): boolean {
+  return a === b || (a.length === b.length && a.every((word, i) => word === b[i]));
+}
+
+export function optionAt(words: Words, at: number): string {
+  return words[at]?.toLowerCase() ?? '';
+}
+
+/** Returns the position of the client ID that a command refers to, or 0. */
+export function clientIdAt(words: Words): number {
+  const subcommand = words[0] === 'client' ? optionAt(words, 1) : '';
+  if (subcommand === 'unblock') return 2;
+  for (let at = 2; subcommand === 'kill' && at < words.length; at += 2)
+    if (optionAt(words, at) === 'id') return at + 1;
+  for (let at = 3; subcommand === 'tracking' && at < words.length; at++) {
+    if (optionAt(words, at) === 'redirect') return at + 1;
+    if (optionAt(words, at) === 'prefix') at++;
+  }
+  return 0;
+}
+
+const COMPACT_BYTES_MIN = 32 * 1024;
+
+/** The commands with the numbers from `received + 1` to `last`, stored back to back. */
+export class CommandQueue {
+  /** Append a command here, and then call `add`. */
+  readonly writer = new ByteWriter();
+  received = 0;
+  last = 0;
+  /** Command `n` is at index `n - base` of the arrays. Index 0 only marks the start. */
+  private base = 0;
+  private readonly ends = [0];
+  private readonly kinds: Kind[] = [Kind.plain];
+  private readonly details = new Map<number, Details>();
+
+  get length(): number {
+    return this.last - this.received;
+  }
+
+  get bytes(): number {
+    return this.writer.length - this.endOf(this.received);
+  }
+
+  get firstKind(): Kind {
+    return this.length === 0 ? Kind.plain : (this.kinds[this.received + 1 - this.base] as Kind);
+  }
+
+  get firstDetails(): Details | undefined {
+    return this.details.size === 0 ? undefined : this.details.get(this.received + 1);
+  }
+
+  add(kind: Kind, details?: Details): void {
+    const index = ++this.last - this.base;
+    this.ends[index] = this.writer.length;
+    this.kinds[index] = kind;
+    if (details !== undefined) this.details.set(this.last, details);
+  }
+
+  /** Copies the commands from `after + 1` to `upTo`. */
+  copyTo(w: ByteWriter, after: number, upTo: number): void {
+    w.bytes(this.writer.buffer, this.endOf(after), this.endOf(upTo));
+  }
+
+  removeFirst(): void {
+    const { writer, ends, kinds } = this;
+    const start = this.endOf(++this.received);
+    if (this.details.size > 0) this.details.delete(this.received);
+    if (this.length > 0) {
+      if (start < COMPACT_BYTES_MIN || start < this.bytes) return;
+      writer.buffer.copyWithin(0, start, writer.length);
+    }
+    for (let to = 1, from = this.received + 1 - this.base; to <= this.length; to++, from++) {
+      ends[to] = (ends[from] as number) - start;
+      kinds[to] = kinds[from] as Kind;
+    }
+    writer.length -= start;
+    this.base = this.received;
+  }
+
+  trim(): void {
+    trim(this.writer);
+    if (this.length === 0) this.ends.length = this.kinds.length = 1;
+  }
+
+  private endOf(number: number): number {
+    return this.ends[number - this.base] as number;
+  }
+}

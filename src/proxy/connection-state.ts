@@ -1,0 +1,232 @@
+/** A connection's state as of its last reply, and the commands that restore it on another node. */
+import { ByteWriter } from '../base/index.js';
+import { Kind, loginOf, optionAt, REJECTED, type CommandQueue } from './commands.js';
+import { contentOf, elementsOf, ERROR, hasText, trim, writeCommand, type Words } from './frames.js';
+
+/**
+ * Errors that say nothing against the command itself. The commands that depend on it must not run, so such a MULTI
+ * opens a failed transaction, as it does on a node.
+ */
+const DENIED = /^(NOPERM|TRYAGAIN|OUTCOMEUNKNOWN|ERR (value|command) (is longer|has more))/;
+/** The only errors that don't fail an open transaction. */
+const HARMLESS = /^ERR (MULTI calls can not be nested|WATCH inside MULTI)/;
+const NAME_OVERHEAD_BYTES = 64;
+
+export interface StateListener {
+  /** Called for each HELLO and CLIENT command that has succeeded. */
+  onClientCommand(words: Words, reply: Uint8Array): void;
+}
+
+export class ConnectionState {
+  login: Words = [];
+  version = 2;
+  name = '';
+  isMonitor = false;
+  isWatching = false;
+  isInTransaction = false;
+  /** True if a SELECT was denied. The connection must end, or later commands would use the wrong database. */
+  isBroken = false;
+  /** The options of CLIENT TRACKING, or null if it is off. */
+  tracking: { readonly flags: Words; readonly prefixes: Words; readonly redirect: string } | null = null;
+  private caching: Words | null = null;
+  private replies: 'on' | 'off' | 'skip' = 'on';
+  /** The latest command for each simple setting. */
+  private readonly settings = new Map<string, Words>();
+  /** The names, by the command that subscribes to them. */
+  private readonly subscriptions = new Map<string, Set<string>>();
+  private subscriptionBytes = 0;
+  private hasTransactionFailed = false;
+  private readonly queued = new ByteWriter();
+  private queuedCount = 0;
+  /** The queued commands that change the state, by their position in the transaction. */
+  private readonly queuedSettings = new Map<number, Words>();
+
+  constructor(private readonly listener: StateListener) {}
+
+  get bytes(): number {
+    return this.queued.length + this.subscriptionBytes;
+  }
+
+  get isSubscribed(): boolean {
+    return this.subscriptionBytes > 0;
+  }
+
+  get getsPushes(): boolean {
+    return this.isSubscribed || this.isMonitor || this.tracking !== null;
+  }
+
+  /** Whether CLIENT REPLY suppresses the next reply. */
+  get isMuted(): boolean {
+    return this.replies !== 'on';
+  }
+
+  /** Whether the state depends on the content of the reply to such a command. */
+  needsReply(kind: Kind): boolean {
+    return kind >= Kind.setting || (kind === Kind.exec && this.queuedSettings.size > 0);
+  }
+
+  /** The number of frames that confirm a command such as SUBSCRIBE. */
+  confirmationsOf(words: Words): number {
+    return words.length - 1 || this.namesOf(words).size || 1;
+  }
+
+  /** Takes the reply to the queue's first command. Returns whether the application wants that reply. */
+  onReply(queue: CommandQueue, bytes: Uint8Array, start: number, end: number): boolean {
+    const kind = queue.firstKind;
+    if (kind === Kind.lookup) return false;
+    const words = queue.firstDetails?.words;
+    let isWanted = !this.isMuted;
+    if (this.replies === 'skip') this.replies = 'on';
+    if (bytes[start] === ERROR) this.onError(kind, words, contentOf(bytes.subarray(start, end)));
+    else if (kind === Kind.exec || kind === Kind.discard) {
+      if (this.needsReply(kind)) this.applyQueued(elementsOf(bytes.subarray(start, end)));
+      this.endTransaction();
+    } else if (this.isInTransaction && hasText(bytes, start, '+QUEUED')) this.enqueue(queue, words);
+    else if (kind === Kind.multi) this.isInTransaction = true;
+    else if (kind === Kind.watch || kind === Kind.unwatch) this.isWatching = kind === Kind.watch;
+    else if (words !== undefined) {
+      this.apply(words, bytes.subarray(start, end));
+      if (kind === Kind.subscription) isWanted = true;
+      else if (words[0] === 'reset' || isClientReply(words)) isWanted = !this.isMuted;
+    }
+    if (this.caching !== null && !this.isInTransaction && words?.[0] !== 'client') this.caching = null;
+    return isWanted;
+  }
+
+  /**
+   * Writes the commands that restore everything but the login, name and version. Returns the number of replies
+   * that must succeed, and the number of further replies that may be errors.
+   */
+  restore(w: ByteWriter, redirectId: string | undefined): { checked: number; ignored: number } {
+    const { tracking } = this;
+    const commands = [...this.settings.values()];
+    if (tracking !== null) {
+      const redirect = tracking.redirect === '' ? [] : ['redirect', redirectId ?? tracking.redirect];
+      const prefixes = tracking.prefixes.flatMap((prefix) => ['prefix', prefix]);
+      commands.push(['client', 'tracking', 'on', ...tracking.flags, ...prefixes, ...redirect]);
+    }
+    if (this.isMonitor) commands.push(['monitor']);
+    for (const [command, names] of this.subscriptions)
+      for (const name of names) commands.push([command, name]);
+    if (this.caching !== null) commands.push(this.caching);
+    if (this.isInTransaction) commands.push(['multi']);
+    for (const command of commands) writeCommand(w, command);
+    if (this.hasTransactionFailed) {
+      writeCommand(w, REJECTED);
+      return { checked: commands.length - 1, ignored: 2 };
+    }
+    w.bytes(this.queued.view());
+    return { checked: commands.length + this.queuedCount, ignored: 0 };
+  }
+
+  trim(): void {
+    trim(this.queued);
+  }
+
+  private onError(kind: Kind, words: Words | undefined, error: string): void {
+    const isDenied = DENIED.test(error);
+    if (kind === Kind.exec) {
+      if (!error.startsWith('ERR EXEC without MULTI')) this.endTransaction();
+    } else if (kind === Kind.discard && isDenied) this.endTransaction();
+    else if (this.isInTransaction) this.hasTransactionFailed ||= !HARMLESS.test(error);
+    else if (kind === Kind.multi) this.isInTransaction = this.hasTransactionFailed = isDenied;
+    else if (kind === Kind.watch) this.isWatching ||= !/^(NOAUTH|ERR wrong number)/.test(error);
+    else if (words?.[0] === 'select') this.isBroken ||= isDenied;
+  }
+
+  private enqueue(queue: CommandQueue, words: Words | undefined): void {
+    if (this.hasTransactionFailed) return;
+    if (words !== undefined) this.queuedSettings.set(this.queuedCount, words);
+    queue.copyTo(this.queued, queue.received, queue.received + 1);
+    this.queuedCount++;
+  }
+
+  private applyQueued(replies: readonly Uint8Array[]): void {
+    for (const [index, words] of this.queuedSettings) {
+      const reply = replies[index];
+      if (reply !== undefined && reply[0] !== ERROR) this.apply(words, reply);
+    }
+  }
+
+  private endTransaction(): void {
+    this.isInTransaction = this.hasTransactionFailed = this.isWatching = false;
+    this.queued.reset();
+    this.queuedCount = 0;
+    if (this.queuedSettings.size > 0) this.queuedSettings.clear();
+  }
+
+  private apply(words: Words, reply: Uint8Array): void {
+    const [name = ''] = words;
+    const login = loginOf(words);
+    if (login.length > 0) this.login = login;
+    if (name === 'reset') Object.assign(this, new ConnectionState(this.listener));
+    else if (name === 'select') this.settings.set(name, words);
+    else if (name === 'readonly' || name === 'readwrite') this.settings.set('readonly', words);
+    else if (name === 'monitor') this.isMonitor = true;
+    else if (name.endsWith('subscribe')) this.applySubscription(words);
+    else if (name === 'hello') this.applyHello(words);
+    else if (name === 'client') this.applyClient(words);
+    if (name === 'hello' || name === 'client') this.listener.onClientCommand(words, reply);
+  }
+
+  private applyHello(words: Words): void {
+    this.version = Number(words[1] ?? this.version);
+    for (let at = 2; at < words.length; at += optionAt(words, at) === 'auth' ? 3 : 2)
+      if (optionAt(words, at) === 'setname') this.name = words[at + 1] ?? '';
+  }
+
+  private applyClient(words: Words): void {
+    const subcommand = optionAt(words, 1);
+    const option = optionAt(words, 2);
+    if (subcommand === 'setname') this.name = words[2] ?? '';
+    else if (subcommand === 'setinfo') this.settings.set(option, words);
+    else if (subcommand === 'caching') this.caching = words;
+    else if (subcommand === 'tracking') this.applyTracking(words);
+    else if (subcommand === 'reply') {
+      if (option === 'on' || option === 'off') this.replies = option;
+      else if (this.replies === 'on') this.replies = 'skip';
+    }
+  }
+
+  private applyTracking(words: Words): void {
+    const flags: string[] = [];
+    const prefixes = [...(this.tracking?.prefixes ?? [])];
+    let redirect = '';
+    for (let at = 3; at < words.length; at++) {
+      const option = optionAt(words, at);
+      if (option === 'prefix') prefixes.push(words[++at] ?? '');
+      else if (option === 'redirect') redirect = words[++at] ?? '';
+      else flags.push(option);
+    }
+    this.tracking = optionAt(words, 2) === 'on' ? { flags, prefixes, redirect } : null;
+    this.caching = null;
+  }
+
+  private applySubscription(words: Words): void {
+    const names = this.namesOf(words);
+    const isRemoval = optionAt(words, 0).includes('un');
+    for (const name of words.length > 1 ? words.slice(1) : names) {
+      const before = names.size;
+      if (isRemoval) names.delete(name);
+      else names.add(name);
+      this.subscriptionBytes += (names.size - before) * (name.length + NAME_OVERHEAD_BYTES);
+    }
+  }
+
+  private namesOf(words: Words): Set<string> {
+    const command = optionAt(words, 0).replace('un', '');
+    const names = this.subscriptions.get(command) ?? new Set();
+    this.subscriptions.set(command, names);
+    return names;
+  }
+}
+
+/** Whether this is a valid CLIENT REPLY command. */
+export function isClientReply(words: Words): boolean {
+  return (
+    words.length === 3 &&
+    words[0] === 'client' &&
+    optionAt(words, 1) === 'reply' &&
+    ['on', 'off', 'skip'].includes(optionAt(words, 2))
+  );
+}

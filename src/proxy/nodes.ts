@@ -1,0 +1,167 @@
+/** The addresses that the proxy knows, their health, and the choice among them. */
+import { isAddress } from '../base/index.js';
+import { contentOf, elementsOf, ERROR } from './frames.js';
+import { Link, NOT_RESP, type LinkListener } from './link.js';
+import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
+
+const CHECK_EVERY_MS = 300;
+/** A node that doesn't answer a health check for this long is failing. */
+export const SILENT_MS_MAX = 1_500;
+/** How long a new connection may take to deliver its first reply. */
+export const CONNECT_MS_MAX = 5_000;
+const LIST_EVERY_MS = 10_000;
+const NOT_QUORATE = "it doesn't know the SESSION command, so it isn't a Quorate node";
+
+export const HEALTH = ['SESSION', 'HEALTH'];
+
+export class KnownNode implements LinkListener {
+  status: 'unknown' | 'healthy' | 'failing' = 'unknown';
+  problem = '';
+  /** False for a seed that no node advertises. Each connection to it may reach a different node. */
+  isListed = false;
+  /** The number of links that use this address, apart from the health check's. */
+  users = 0;
+  private link: Link | null = null;
+  private isChecking = false;
+  private restMs = 0;
+
+  constructor(
+    readonly address: string,
+    private readonly ports: ProxyPorts,
+  ) {}
+
+  /** Whether something other than a node's Redis port is at this address. */
+  get isForeign(): boolean {
+    return this.problem === NOT_RESP || this.problem === NOT_QUORATE;
+  }
+
+  check(): void {
+    this.link?.tick();
+    if (this.link !== null && this.isChecking) {
+      if (this.link.silentMs >= SILENT_MS_MAX) this.fail("it doesn't respond");
+      if (this.link.silentMs >= CONNECT_MS_MAX) this.disconnect();
+    } else if ((this.restMs -= TICK_MS) <= 0) {
+      this.restMs = CHECK_EVERY_MS;
+      this.isChecking = true;
+      this.link ??= new Link(this.ports.connect, this.address, this);
+      this.link.silentMs = 0;
+      this.link.add(HEALTH);
+      this.link.flush();
+    }
+  }
+
+  stopChecking(): void {
+    this.disconnect();
+    if (this.status === 'healthy') this.status = 'unknown';
+  }
+
+  /** Takes a reply to SESSION HEALTH from any connection. */
+  onHealth(reply: Uint8Array): void {
+    if (reply[0] === ERROR) {
+      const text = contentOf(reply);
+      return this.fail(/^(ERR unknown command|NOAUTH)/.test(text) ? NOT_QUORATE : text);
+    }
+    if (this.status === 'failing')
+      this.ports.logger.info('a node is usable again', { address: this.address });
+    this.status = 'healthy';
+    this.problem = '';
+  }
+
+  fail(problem: string): void {
+    if (this.status !== 'failing')
+      this.ports.logger.warn('a node is unusable', { address: this.address, why: problem });
+    this.status = 'failing';
+    this.problem = problem;
+  }
+
+  onFrame(bytes: Uint8Array, start: number, end: number): void {
+    this.isChecking = false;
+    this.onHealth(bytes.subarray(start, end));
+  }
+
+  onLost(problem: string): void {
+    // A healthy node may close a connection too, so only a new connection's failure counts.
+    if (this.link?.hasReplied !== true || problem === NOT_RESP) this.fail(problem);
+    this.link = null;
+  }
+
+  private disconnect(): void {
+    this.link?.destroy();
+    this.link = null;
+  }
+}
+
+export class Nodes {
+  /** In order of preference. */
+  all: KnownNode[];
+  private listDueMs = 0;
+
+  constructor(
+    private readonly ports: ProxyPorts,
+    private readonly options: ProxyOptions,
+  ) {
+    this.all = [...new Set(options.seeds)].map((address) => new KnownNode(address, ports));
+  }
+
+  get hasHealthy(): boolean {
+    return this.all.some(isHealthy);
+  }
+
+  get hasHealthyListed(): boolean {
+    return this.all.some((node) => node.isListed && isHealthy(node));
+  }
+
+  get areAllForeign(): boolean {
+    return this.all.every((node) => node.isForeign);
+  }
+
+  /** Returns the best node. `avoided` is chosen only if all others are failing. */
+  choose(avoided: KnownNode | null): KnownNode {
+    const others = this.all.filter((node) => node !== avoided && node.status !== 'failing');
+    const random = (nodes: KnownNode[]): KnownNode | undefined =>
+      nodes[this.ports.entropy.below(Math.max(1, nodes.length))];
+    const best = avoided === null ? (others.find(isHealthy) ?? others[0]) : random(others);
+    return best ?? this.all.find(isHealthy) ?? (random(this.all) as KnownNode);
+  }
+
+  /** Returns true if the caller should send SESSION NODES now. */
+  claimListing(): boolean {
+    if (this.listDueMs > 0 || !this.options.discovers) return false;
+    this.listDueMs = LIST_EVERY_MS;
+    return true;
+  }
+
+  /** Takes the reply to SESSION NODES, or null if there is none, so that another connection should ask. */
+  onListing(reply: Uint8Array | null): void {
+    if (reply === null) this.listDueMs = 0;
+    const listed = elementsOf(reply ?? undefined)
+      .map(contentOf)
+      .filter(isAddress);
+    if (listed.length === 0) return;
+    const known = new Map(this.all.map((node) => [node.address, node]));
+    const used = this.all.filter(({ users }) => users > 0).map(({ address }) => address);
+    const kept = new Set([...listed, ...this.options.seeds, ...used]);
+    for (const node of this.all) if (!kept.has(node.address)) node.stopChecking();
+    this.all = [...kept].map((address) => known.get(address) ?? new KnownNode(address, this.ports));
+    for (const node of this.all) node.isListed = listed.includes(node.address);
+  }
+
+  /** Checks the nodes in use, and all nodes up to the first healthy one, which new connections will use. */
+  tick(): void {
+    this.listDueMs -= TICK_MS;
+    let hasFound = false;
+    for (const node of this.all) {
+      if (node.users > 0 || !hasFound) node.check();
+      else node.stopChecking();
+      hasFound ||= isHealthy(node);
+    }
+  }
+
+  close(): void {
+    for (const node of this.all) node.stopChecking();
+  }
+}
+
+function isHealthy(node: KnownNode): boolean {
+  return node.status === 'healthy';
+}

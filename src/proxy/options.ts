@@ -1,0 +1,43 @@
+/** What a proxy needs from its environment, and its settings. */
+import type { MetricsRegistry } from '../base/index.js';
+import type { Clock, ConnectStream, Crc32, Entropy, Logger, Timers } from '../ports/index.js';
+
+export interface ProxyPorts {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly entropy: Entropy;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+  readonly crc32: Crc32;
+  readonly connect: ConnectStream;
+}
+
+export interface ProxyOptions {
+  /** Redis addresses of nodes or load balancers. They are never forgotten. */
+  readonly seeds: readonly string[];
+  /** Whether to also use the addresses that the nodes advertise. */
+  readonly discovers: boolean;
+  /** How long commands wait for a usable node. */
+  readonly timeoutMs: number;
+  /** The limit on all connections' buffers. The limits of one connection are fractions of it. */
+  readonly bufferBytesMax: number;
+  /** A reply up to this size is passed on only when it is complete. */
+  readonly heldReplyBytesMax: number;
+  /** A larger command is rejected without being buffered. No node accepts more than the default. */
+  readonly commandBytesMax: number;
+  readonly clientsMax: number;
+}
+
+const MIB = 1024 * 1024;
+
+export const PROXY_DEFAULTS: Omit<ProxyOptions, 'seeds'> = {
+  discovers: true,
+  timeoutMs: 30_000,
+  bufferBytesMax: 512 * MIB,
+  heldReplyBytesMax: MIB,
+  commandBytesMax: 64 * MIB,
+  clientsMax: 10_000,
+};
+
+/** Timeouts add up ticks instead of reading the clock, so that a stall of the proxy isn't blamed on a node. */
+export const TICK_MS = 100;

@@ -1,0 +1,189 @@
+/** The proxy as a whole: its clients, the pool of upstream connections, the memory limit, metrics and shutdown. */
+import { TOO_MANY_CLIENTS } from '../api/index.js';
+import type { ByteStream, StreamHandler } from '../ports/index.js';
+import { ClientConnection, type ClientHost } from './client-connection.js';
+import { isSameLogin } from './commands.js';
+import type { Words } from './frames.js';
+import { Nodes } from './nodes.js';
+import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
+import { SessionEnder } from './session-ender.js';
+import { Upstream, type Application, type CloseReason, type UpstreamDeps } from './upstream.js';
+
+const POOLED_MAX = 256;
+const POOLED_MS_MAX = 60_000;
+/** How long a shutdown waits for replies, and how long it may take in all. */
+const DRAIN_MS_MAX = 10_000;
+const STOP_MS_MAX = 15_000;
+const FAILED_HELP = 'Commands that the proxy answered with an error because it gave up on them';
+
+export class RespProxy implements ClientHost {
+  readonly nodes: Nodes;
+  readonly ender: SessionEnder;
+  readonly byClientId = new Map<string, Upstream>();
+  readonly counters: UpstreamDeps['counters'];
+  private readonly clients = new Set<ClientConnection>();
+  /** A user's sessions are limited, so short-lived clients have to share them. */
+  private pool: { readonly upstream: Upstream; readonly login: Words }[] = [];
+  private bufferedBytes = 0;
+  private isEvictionDue = false;
+  private onStopped: (() => void) | null = null;
+  private stoppingMs = 0;
+
+  constructor(
+    readonly ports: ProxyPorts,
+    readonly options: ProxyOptions,
+  ) {
+    const { metrics } = ports;
+    this.nodes = new Nodes(ports, options);
+    this.ender = new SessionEnder(ports, this.nodes);
+    this.counters = {
+      commands: metrics.counter('proxy_commands_total', 'Commands that applications sent to the proxy'),
+      reconnects: metrics.counter(
+        'proxy_reconnects_total',
+        'Working connections to nodes that the proxy lost or left',
+      ),
+      resendRequests: metrics.counter(
+        'proxy_resend_requests_total',
+        'Times that a node asked the proxy to send commands again',
+      ),
+      sessions: metrics.counter('proxy_sessions_total', 'Sessions that nodes created for the proxy'),
+      unknown: metrics.counter('proxy_failed_commands_total', FAILED_HELP, { outcome: 'unknown' }),
+      unsent: metrics.counter('proxy_failed_commands_total', FAILED_HELP, { outcome: 'not_run' }),
+    };
+    metrics.gaugeValue(
+      'proxy_clients',
+      'Connections from applications to the proxy',
+      () => this.clients.size,
+    );
+    metrics.gaugeValue(
+      'proxy_pooled_connections',
+      'Connections to nodes that the proxy keeps for future clients',
+      () => this.pool.length,
+    );
+    metrics.gaugeValue(
+      'proxy_buffered_bytes',
+      "Commands, replies and connection state in the proxy's buffers",
+      () => this.bufferedBytes,
+    );
+    metrics.gaugeValue(
+      'proxy_ending_sessions',
+      'Abandoned sessions that the proxy has yet to end',
+      () => this.ender.count,
+    );
+    metrics.gauge(
+      'proxy_node_connections',
+      "The proxy's connections to each address, without health checks",
+      () => this.nodes.all.map(({ address, users }) => ({ labels: { address }, value: users })),
+    );
+    metrics.gaugeValue('proxy_ready', '1 if the proxy knows a healthy node and is not shutting down', () =>
+      Number(this.problem === ''),
+    );
+    this.tick();
+  }
+
+  get isStopping(): boolean {
+    return this.onStopped !== null;
+  }
+
+  get isMemoryLow(): boolean {
+    return this.bufferedBytes > this.options.bufferBytesMax / 2;
+  }
+
+  /** Why the proxy isn't ready, or an empty string. */
+  get problem(): string {
+    if (this.isStopping) return 'the proxy is shutting down';
+    if (this.nodes.hasHealthy) return '';
+    return this.nodes.all
+      .map(({ address, problem }) => `${address}: ${problem || 'no reply yet'}`)
+      .join('\n');
+  }
+
+  accept(stream: ByteStream): StreamHandler {
+    if (this.clients.size >= this.options.clientsMax) {
+      this.onAborted('too_many_clients');
+      stream.write(TOO_MANY_CLIENTS);
+      stream.destroy();
+      return { onData: () => undefined, onDrain: () => undefined, onClose: () => undefined };
+    }
+    const client = new ClientConnection(stream, this);
+    this.clients.add(client);
+    return client;
+  }
+
+  /** Lets commands in flight and open transactions finish, cancels blocked commands, and closes all connections. */
+  stop(done: () => void): void {
+    this.onStopped = done;
+    for (const { upstream } of this.pool) upstream.close();
+    for (const client of this.clients) client.advance();
+  }
+
+  acquire(application: Application, login: Words): Upstream {
+    const index = this.pool.findLastIndex(
+      (pooled) => !pooled.upstream.isClosed && isSameLogin(pooled.login, login),
+    );
+    const pooled = index < 0 ? undefined : this.pool.splice(index, 1)[0];
+    pooled?.upstream.handTo(application);
+    const upstream = pooled?.upstream ?? new Upstream(this);
+    upstream.application = application;
+    return upstream;
+  }
+
+  release(upstream: Upstream): void {
+    if (this.isStopping || !upstream.isReusable) return upstream.close();
+    if (this.pool.length >= POOLED_MAX) this.pool.shift()?.upstream.close();
+    this.pool.push({ upstream, login: upstream.sessionLogin });
+    upstream.handTo(null);
+  }
+
+  remove(client: ClientConnection): void {
+    this.clients.delete(client);
+  }
+
+  onAborted(reason: CloseReason | 'too_many_clients'): void {
+    this.ports.metrics
+      .counter('proxy_closed_clients_total', "Applications' connections that the proxy had to close", {
+        reason,
+      })
+      .inc();
+  }
+
+  addBufferedBytes(bytes: number): void {
+    this.bufferedBytes += bytes;
+    if (this.bufferedBytes <= this.options.bufferBytesMax || this.isEvictionDue) return;
+    this.isEvictionDue = true;
+    this.ports.timers.soon(() => this.evict());
+  }
+
+  /** Flow control never holds up an incomplete command, which could deadlock. So the largest clients may have to go. */
+  private evict(): void {
+    for (const client of [...this.clients].sort((a, b) => b.bufferedBytes - a.bufferedBytes)) {
+      if (this.bufferedBytes <= this.options.bufferBytesMax) break;
+      this.ports.logger.warn('closing a client because the buffers are full', {
+        bufferedBytes: client.bufferedBytes,
+      });
+      client.abort('memory');
+    }
+    this.isEvictionDue = false;
+  }
+
+  private tick(): void {
+    if (this.onStopped !== null) {
+      this.stoppingMs += TICK_MS;
+      if (this.stoppingMs >= DRAIN_MS_MAX) for (const client of this.clients) client.abort('shutdown');
+      if (this.clients.size + this.ender.count === 0 || this.stoppingMs >= STOP_MS_MAX) {
+        this.nodes.close();
+        this.ender.close();
+        return this.onStopped();
+      }
+    }
+    this.nodes.tick();
+    this.ender.tick();
+    for (const client of this.clients) client.tick();
+    for (const { upstream } of this.pool) {
+      if (upstream.idleMs >= POOLED_MS_MAX) upstream.close();
+      else upstream.tick();
+    }
+    this.pool = this.pool.filter(({ upstream }) => !upstream.isClosed);
+    this.ports.timers.after(TICK_MS, () => this.tick());
+  }
+}

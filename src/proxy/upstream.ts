@@ -1,0 +1,783 @@
+/**
+ * The client side of a resumable connection (docs/reference/resumable-connections.md). It outlives its links to nodes,
+ * and in the pool, it outlives its application's connection.
+ *
+ *   down --> greeting (health, login, HELLO) --> restoring (state, SESSION BEGIN) --> ready --link is lost--> down
+ *
+ * Invariants:
+ * - A command that may have run is sent again only with the token under which it may have run.
+ * - No command is sent on a link until the whole state has been restored.
+ * - A login, a blocking command or a command with a client ID is alone in the queue.
+ * - Nothing is acknowledged on a link while a pop's reply hasn't reached the application.
+ */
+import { Backoff, ByteWriter, type Counter } from '../base/index.js';
+import { writeBulkBytes } from '../kv/index.js';
+import type { CancelTimer } from '../ports/index.js';
+import { CommandQueue, isSameLogin, Kind, optionAt } from './commands.js';
+import { ConnectionState, type StateListener } from './connection-state.js';
+import {
+  ARRAY,
+  bytesOf,
+  contentOf,
+  elementsOf,
+  ERROR,
+  errorFrame,
+  hasText,
+  hasValue,
+  PUSH,
+  SIMPLE,
+  writeCommand,
+  type Words,
+} from './frames.js';
+import { Link, NOT_RESP, type LinkListener } from './link.js';
+import { CONNECT_MS_MAX, HEALTH, SILENT_MS_MAX, type KnownNode, type Nodes } from './nodes.js';
+import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
+import type { SessionEnder } from './session-ender.js';
+
+const WINDOW_MAX = 1024;
+/** The window after a resend request. Each reply widens it by one, so the resent commands are proportional to the replies. */
+const WINDOW_MIN = 16;
+const QUEUED_BYTES_MAX = 4 * 1024 * 1024;
+const TOKEN_AGE_MS_MAX = 4 * 60_000;
+/** After this long without a command, the acknowledgments have reached the shards. */
+const IDLE_MS = 10_000;
+/** How long to wait for a reply if no health check covers the wait. */
+const REPLY_MS_MAX = 15_000;
+const CANCEL_MS_MAX = 1_000;
+/** A link that lasts this long without owing a reply ends a series of failures. */
+const STABLE_MS = 2_000;
+const RETRY = new Backoff(10, 500);
+const TOLD_IDS_MAX = 8;
+const TARGET_MOVED = 'the connection that gets its invalidations has moved';
+
+const ACK = bytesOf('*3\r\n$7\r\nSESSION\r\n$3\r\nACK\r\n');
+const RESEND_REQUEST = '>3\r\n+session\r\n+resend\r\n';
+const BROKEN_REDIRECT = '>2\r\n$21\r\ntracking-redir-broken';
+const FLUSH_RESP3 = bytesOf('>2\r\n$10\r\ninvalidate\r\n_\r\n');
+const FLUSH_RESP2 = bytesOf('*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n');
+/** Stands for a reply that was passed on in parts. */
+const STREAMED = bytesOf('+\r\n');
+
+export type CloseReason = 'state_lost' | 'partial_reply' | 'killed' | 'slow_reader' | 'memory' | 'shutdown';
+
+/** The application's side of the connection. */
+export interface Application {
+  /** True if replies no longer reach the application. */
+  readonly isGone: boolean;
+  write(bytes: Uint8Array, start: number, end: number): void;
+  push(bytes: Uint8Array, start: number, end: number): void;
+  /** Called before popped elements are written. */
+  beforePop(): void;
+  /** Sends what was written, adds commands, and calls `Upstream.send`. */
+  advance(): void;
+  /** Closes both sides. */
+  abort(reason: CloseReason): void;
+}
+
+export interface UpstreamDeps {
+  readonly ports: ProxyPorts;
+  readonly options: ProxyOptions;
+  readonly nodes: Nodes;
+  readonly ender: SessionEnder;
+  /** Connections by the client IDs that their applications were told. */
+  readonly byClientId: Map<string, Upstream>;
+  readonly counters: Readonly<
+    Record<'commands' | 'reconnects' | 'resendRequests' | 'sessions' | 'unknown' | 'unsent', Counter>
+  >;
+}
+
+interface Session {
+  readonly token: string;
+  login: Words;
+  readonly createdMs: number;
+  attempt: number;
+}
+
+/** The next `count` replies are to commands without a number. */
+interface Expected {
+  count: number;
+  readonly take: (reply: Uint8Array) => void;
+}
+
+export class Upstream implements LinkListener, StateListener {
+  readonly queue = new CommandQueue();
+  readonly state: ConnectionState = new ConnectionState(this);
+  /** Null in the pool. */
+  application: Application | null = null;
+  /** The number of the first pop whose reply may not have reached the application, or 0. */
+  undeliveredPop = 0;
+  idleMs = 0;
+
+  private phase: 'down' | 'greeting' | 'restoring' | 'ready' | 'closed' = 'down';
+  private link: Link | null = null;
+  /** The node of the current or last link. */
+  private node: KnownNode | null = null;
+  private expected: Expected[] = [];
+  private session: Session | null = null;
+  /** The token of a resend request that hasn't been answered yet. */
+  private offeredToken: string | null = null;
+  private sent = 0;
+  private sentOnEarlierLinks = 0;
+  private acknowledged = 0;
+  private window = WINDOW_MAX;
+  /** No command is added until this one has its reply. */
+  private barrier = 0;
+  /** The number of the latest blocking command, and the times at which it began and will time out. */
+  private blocking = 0;
+  private blockedSinceMs = 0;
+  private blockedUntilMs = 0;
+  private isCanceling = false;
+
+  /** The number of links that were lost since the last progress. */
+  private failures = 0;
+  private stalledMs = 0;
+  private problem = '';
+  private cancelRetry: CancelTimer | null = null;
+  /** The login with which SESSION NODES has failed. */
+  private unlistingLogin: Words | null = null;
+
+  /** The part of a long reply that the application has, and the part that has arrived on this link. */
+  private readonly passed = { bytes: 0, crc: 0 };
+  private readonly arrived = { bytes: 0, crc: 0 };
+  /** The frames so far of the reply to a command such as SUBSCRIBE. */
+  private confirmations: { readonly frames: ByteWriter; missing: number } | null = null;
+
+  /** The ID on the current link, if it is known. */
+  private clientId = '';
+  private readonly toldIds: string[] = [];
+  /** The last ID of another connection that was sent on this link. */
+  private translatedId = '';
+  /** True if other connections may refer to this one, so that it must not get another application. */
+  private isReferenced = false;
+  private redirectTarget: Upstream | null = null;
+  private readonly redirectSources = new Set<Upstream>();
+  private owesFlush = false;
+
+  constructor(private readonly deps: UpstreamDeps) {}
+
+  get isClosed(): boolean {
+    return this.phase === 'closed';
+  }
+
+  get hasRoom(): boolean {
+    const { queue } = this;
+    return this.barrier <= queue.received && queue.length < WINDOW_MAX && queue.bytes < QUEUED_BYTES_MAX;
+  }
+
+  get isBlocked(): boolean {
+    return this.blocking > this.queue.received;
+  }
+
+  get bufferedBytes(): number {
+    return this.queue.writer.length + this.state.bytes + (this.link?.bufferedBytes ?? 0);
+  }
+
+  /** The login of the applications that can use this connection's session. */
+  get sessionLogin(): Words {
+    return this.session?.login ?? this.state.login;
+  }
+
+  get isReusable(): boolean {
+    return (
+      this.isSettled &&
+      this.queue.length === 0 &&
+      !this.isCanceling &&
+      !this.isReferenced &&
+      !this.state.getsPushes
+    );
+  }
+
+  /** The highest number of a command that may have run. */
+  private get mayHaveRun(): number {
+    return Math.max(this.sent, this.sentOnEarlierLinks);
+  }
+
+  private get hasInFlight(): boolean {
+    return this.mayHaveRun > this.queue.received;
+  }
+
+  private get isSettled(): boolean {
+    return this.phase === 'ready' && !this.hasInFlight && this.undeliveredPop === 0;
+  }
+
+  private get getsPushes(): boolean {
+    return this.state.getsPushes || this.redirectSources.size > 0;
+  }
+
+  private get nowMs(): number {
+    return this.deps.ports.clock.monoMs();
+  }
+
+  // Commands.
+
+  /** Makes later commands wait for the reply to the last one in the queue. */
+  markBarrier(): void {
+    this.barrier = this.queue.last;
+  }
+
+  /** Notes that the last command in the queue may block. A timeout of 0 means forever. */
+  markBlocking(timeoutMs: number): void {
+    this.barrier = this.blocking = this.queue.last;
+    this.blockedSinceMs = this.nowMs;
+    this.blockedUntilMs = this.blockedSinceMs + (timeoutMs || Infinity);
+  }
+
+  /**
+   * Resets the connection for another application, or for the pool. It is reset both times, because the default user's
+   * access may change in between.
+   */
+  handTo(application: Application | null): void {
+    this.application = application;
+    this.forgetIds();
+    writeCommand(this.queue.writer, ['reset']);
+    this.queue.add(Kind.login, {
+      words: ['reset'],
+      onReply: (reply) => void (this.state.isBroken = reply[0] === ERROR),
+    });
+    this.markBarrier();
+    this.send();
+  }
+
+  /** Sends whatever can be sent now, in one write. It connects first if necessary. */
+  send(): void {
+    if (this.phase === 'down') this.connectIfNeeded();
+    const { link } = this;
+    if (link === null || this.isCanceling) return;
+    if (this.phase === 'greeting') this.restore(link);
+    else if (this.phase === 'ready' && this.undeliveredPop === 0) {
+      if (this.offeredToken !== null) this.continueWith(link, this.offeredToken);
+      if (this.sent === this.queue.received) this.askForNodes(link);
+      if (this.sent < this.queue.last) this.sendCommands(link);
+    } else if (this.phase === 'ready' && this.application?.isGone === true) {
+      // Continuing would acknowledge the pop, so the remaining commands need another session.
+      if (this.sent === this.queue.received) this.onLost('the application has left');
+    }
+    link.flush();
+  }
+
+  setPaused(isPaused: boolean): void {
+    this.link?.setPaused(isPaused && this.phase === 'ready');
+  }
+
+  /** Cancels the blocking command. Returns true once there is nothing more to wait for before `close`. */
+  cancelBlocked(): boolean {
+    const { link } = this;
+    if (link === null || this.sent === this.queue.received) return true;
+    if (!this.isCanceling) {
+      this.isCanceling = true;
+      link.silentMs = 0;
+      link.halfClose();
+    }
+    return link.silentMs >= CANCEL_MS_MAX;
+  }
+
+  close(): void {
+    const { link } = this;
+    if (this.isClosed) return;
+    if (link !== null && this.isSettled && (!this.isCanceling || this.acknowledged === this.queue.received)) {
+      if (!this.isCanceling) link.add(['SESSION', 'RELEASE']);
+      link.end();
+      this.deps.ports.timers.after(CONNECT_MS_MAX, () => link.destroy());
+    } else {
+      link?.destroy();
+      this.abandonSession();
+    }
+    this.forgetLink();
+    this.phase = 'closed';
+    this.application = null;
+    this.cancelRetry?.();
+    this.forgetIds();
+    this.setRedirectTarget(null);
+  }
+
+  private sendCommands(link: Link): void {
+    const { queue } = this;
+    let upTo = Math.min(queue.last, queue.received + this.window);
+    if (this.isSessionStale()) {
+      if (this.hasInFlight) upTo = Math.min(upTo, this.mayHaveRun);
+      else {
+        link.add(['SESSION', 'RELEASE']);
+        this.session = null;
+      }
+    }
+    if (upTo <= this.sent) return;
+    const details = queue.firstDetails;
+    const target =
+      details?.idAt === undefined ? undefined : this.deps.byClientId.get(details.words[details.idAt] ?? '');
+    if (target?.clientId === '') return target.connect();
+    if (target !== undefined) this.translatedId = target.clientId;
+    this.acknowledge(link);
+    if (details?.idAt !== undefined && target !== undefined)
+      link.add(details.words.with(details.idAt, target.clientId));
+    else queue.copyTo(link.output, this.sent, upTo);
+    this.sent = upTo;
+    this.idleMs = 0;
+  }
+
+  /** Whether the session might not be resumable while the next command is in flight. */
+  private isSessionStale(): boolean {
+    const { session, state } = this;
+    if (session === null || this.queue.firstKind === Kind.login) return false;
+    if (!isSameLogin(session.login, state.login)) return true;
+    session.login = state.login; // makes the next comparison trivial
+    return this.nowMs - session.createdMs > TOKEN_AGE_MS_MAX;
+  }
+
+  private acknowledge({ output }: Link): void {
+    if (this.acknowledged === this.queue.received) return;
+    this.acknowledged = this.queue.received;
+    output.bytes(ACK);
+    writeBulkBytes(output, String(this.acknowledged));
+  }
+
+  private continueWith(link: Link, token: string): void {
+    if (token === '') this.session = null;
+    else if (token !== this.session?.token) {
+      this.session = { token, login: this.state.login, createdMs: this.nowMs, attempt: 1 };
+      this.deps.counters.sessions.inc();
+    }
+    this.offeredToken = null;
+    this.acknowledged = this.queue.received;
+    link.add(['SESSION', 'CONTINUE', ...this.waitedOption()]);
+  }
+
+  private waitedOption(): Words {
+    return this.isBlocked ? ['WAITED', String(Math.floor(this.nowMs - this.blockedSinceMs))] : [];
+  }
+
+  private askForNodes(link: Link): void {
+    const { nodes } = this.deps;
+    const { login } = this.state;
+    if (login === this.unlistingLogin || this.queue.firstKind === Kind.login || !nodes.claimListing()) return;
+    this.ask(link, ['SESSION', 'NODES'], (reply) => {
+      if (reply[0] === ERROR) this.unlistingLogin = login;
+      nodes.onListing(reply[0] === ERROR ? null : reply);
+    });
+  }
+
+  /** Sends a command without a number. No numbered command may be in flight on the link. */
+  private ask(link: Link, words: Words, take: Expected['take']): void {
+    link.add(words);
+    this.expected.push({ count: 1, take });
+  }
+
+  // Replies.
+
+  advance(): void {
+    if (this.application === null) this.send();
+    else this.application.advance();
+  }
+
+  onFrame(bytes: Uint8Array, start: number, end: number): void {
+    const { queue, expected } = this;
+    if (bytes[start] === PUSH && hasText(bytes, start, RESEND_REQUEST)) {
+      this.offeredToken = contentOf(bytes.subarray(start + RESEND_REQUEST.length, end));
+      this.sent = queue.received;
+      this.window = WINDOW_MIN;
+      this.deps.counters.resendRequests.inc();
+    } else if (this.isPush(bytes, start)) {
+      const isTargetMoving =
+        this.redirectTarget?.isClosed === false && hasText(bytes, start, BROKEN_REDIRECT);
+      if (this.passed.bytes === 0 && !isTargetMoving) this.application?.push(bytes, start, end);
+    } else if (expected.length > 0) {
+      const next = expected[0] as Expected;
+      if (--next.count === 0) expected.shift();
+      next.take(bytes.subarray(start, end));
+    } else if (this.sent === queue.received) this.onLost('it sent an unexpected reply');
+    else if (this.passed.bytes > 0) this.onRest(bytes, start, end, true);
+    else if (queue.firstKind === Kind.subscription && isList(bytes[start]))
+      this.onConfirmation(bytes, start, end);
+    else this.onReply(bytes, start, end);
+  }
+
+  /** Whether the frame answers no command. */
+  private isPush(bytes: Uint8Array, start: number): boolean {
+    const { state } = this;
+    const type = bytes[start];
+    if (type === PUSH) return !hasFirstElement(bytes, start, CONFIRMATIONS);
+    if (type === SIMPLE) return state.isMonitor && isDigit(bytes[start + 1] as number);
+    if (type !== ARRAY || state.version !== 2) return false;
+    return (
+      (state.isSubscribed || this.queue.firstKind === Kind.subscription) &&
+      hasFirstElement(bytes, start, MESSAGES)
+    );
+  }
+
+  private onConfirmation(bytes: Uint8Array, start: number, end: number): void {
+    this.confirmations ??= {
+      frames: new ByteWriter(),
+      missing: this.state.confirmationsOf(this.queue.firstDetails?.words ?? []),
+    };
+    const { frames } = this.confirmations;
+    frames.bytes(bytes, start, end);
+    if (--this.confirmations.missing > 0) return;
+    this.confirmations = null;
+    this.onReply(frames.buffer, 0, frames.length);
+  }
+
+  takeStart(bytes: Uint8Array, end: number): boolean {
+    const { queue, state } = this;
+    if (
+      end <= this.deps.options.heldReplyBytesMax ||
+      this.expected.length > 0 ||
+      this.sent === queue.received
+    )
+      return false;
+    if (bytes[0] === ERROR || this.isPush(bytes, 0) || state.needsReply(queue.firstKind)) return false;
+    this.onRest(bytes, 0, end, false);
+    return true;
+  }
+
+  /** Passes on a part of a long reply, without the bytes that were passed on from an earlier link. */
+  onRest(bytes: Uint8Array, start: number, end: number, isLast: boolean): void {
+    const { passed, arrived } = this;
+    const { crc32 } = this.deps.ports;
+    const newAt = Math.min(end, start + passed.bytes - arrived.bytes);
+    if (newAt > start) arrived.crc = crc32(bytes.subarray(start, newAt), arrived.crc);
+    arrived.bytes += newAt - start;
+    if (arrived.bytes < passed.bytes ? isLast : arrived.crc !== passed.crc)
+      return this.abort('partial_reply');
+    if (newAt < end && !this.state.isMuted) {
+      passed.crc = arrived.crc = crc32(bytes.subarray(newAt, end), arrived.crc);
+      passed.bytes = arrived.bytes += end - newAt;
+      this.stalledMs = 0;
+      if (isLast && this.queue.firstKind === Kind.pop) this.notePop();
+      this.application?.write(bytes, newAt, end);
+    }
+    if (!isLast) return;
+    passed.bytes = passed.crc = arrived.bytes = arrived.crc = 0;
+    this.onReply(STREAMED, 0, STREAMED.length);
+    if (this.owesFlush) this.pushFlush();
+  }
+
+  private onReply(bytes: Uint8Array, start: number, end: number): void {
+    this.failures = this.stalledMs = this.idleMs = 0;
+    if (this.window < WINDOW_MAX) this.window++;
+    this.answer(bytes, start, end);
+    // The new node doesn't track the keys of the reads that it answered from receipts.
+    if (this.queue.received === this.sentOnEarlierLinks) this.flushCache();
+    if (this.state.isBroken) this.abort('state_lost');
+  }
+
+  /** Gives the first command its reply. */
+  private answer(bytes: Uint8Array, start: number, end: number): void {
+    const { queue, state, application } = this;
+    const details = queue.firstDetails;
+    const isWanted = state.onReply(queue, bytes, start, end) && bytes !== STREAMED;
+    if (details?.onReply !== undefined) details.onReply(bytes.subarray(start, end));
+    else if (isWanted && details?.reply !== undefined)
+      application?.write(details.reply, 0, details.reply.length);
+    else if (isWanted) {
+      if (queue.firstKind === Kind.pop && hasValue(bytes, start)) this.notePop();
+      application?.write(bytes, start, end);
+    }
+    if (this.redirectTarget !== null && state.tracking === null) this.setRedirectTarget(null);
+    queue.removeFirst();
+  }
+
+  private notePop(): void {
+    this.application?.beforePop();
+    this.undeliveredPop ||= this.queue.received + 1;
+  }
+
+  // Connecting.
+
+  private connectIfNeeded(): void {
+    if (this.queue.length > 0 || this.session !== null || this.getsPushes) this.connect();
+  }
+
+  private connect(): void {
+    if (this.phase !== 'down' || this.cancelRetry !== null) return;
+    const { nodes, ports } = this.deps;
+    const { login, version, name } = this.state;
+    const node = (this.node = nodes.choose(this.failures > 1 ? this.node : null));
+    const link = (this.link = new Link(ports.connect, node.address, this));
+    node.users++;
+    this.phase = 'greeting';
+    this.ask(link, HEALTH, (reply) => {
+      node.onHealth(reply);
+      if (node.isForeign || (node.status === 'failing' && nodes.hasHealthy)) this.onLost(node.problem);
+    });
+    if (login.length > 0) this.ask(link, login, (reply) => this.checkRestored(reply));
+    if (version !== 2 || name !== '' || this.toldIds.length > 0) {
+      this.ask(link, ['hello', String(version), 'setname', name], (reply) => {
+        this.clientId = idInHello(reply);
+        this.checkRestored(reply);
+      });
+    }
+    this.restore(link);
+    link.flush();
+  }
+
+  private restore(link: Link): void {
+    const { state, session, redirectTarget } = this;
+    // Without the target, the application can't be told to flush its cache.
+    if (state.tracking?.redirect && redirectTarget?.isClosed !== false)
+      return this.giveUp(
+        "the connection that gets its invalidations isn't open on this proxy",
+        this.queue.last,
+        true,
+      );
+    if (redirectTarget?.clientId === '') return;
+    this.phase = 'restoring';
+    const { checked, ignored } = state.restore(link.output, redirectTarget?.clientId);
+    if (checked > 0) this.expected.push({ count: checked, take: (reply) => this.checkRestored(reply) });
+    if (ignored > 0) this.expected.push({ count: ignored, take: () => undefined });
+    const begin = [
+      'SESSION',
+      'BEGIN',
+      'RECEIVED',
+      String(this.queue.received),
+      'SENT',
+      String(this.mayHaveRun),
+    ];
+    if (session !== null) begin.push('TOKEN', session.token, 'ATTEMPT', String(++session.attempt));
+    if (state.isWatching) begin.push('WATCHLOST');
+    this.ask(link, [...begin, ...this.waitedOption()], (reply) => this.onBegun(reply));
+  }
+
+  private checkRestored(reply: Uint8Array): void {
+    if (reply[0] !== ERROR) return;
+    const error = contentOf(reply);
+    const isTargetMoving = this.redirectTarget !== null && error.includes('redirect');
+    const isFinal =
+      /^(WRONGPASS|NOAUTH|NOPERM|ERR)/.test(error) && this.node?.status === 'healthy' && !isTargetMoving;
+    if (isFinal) this.giveUp(`the connection's state could not be restored: ${error}`, this.queue.last, true);
+    else this.onLost(error);
+  }
+
+  private onBegun(reply: Uint8Array): void {
+    if (reply[0] !== ERROR) {
+      this.phase = 'ready';
+      this.acknowledged = this.queue.received;
+      return this.flushCache();
+    }
+    const error = contentOf(reply);
+    if (this.session !== null && /^(OUTCOMEUNKNOWN|NOPERM|NOAUTH)/.test(error))
+      return this.giveUp(`the session could not be resumed: ${error}`, this.mayHaveRun);
+    // Resuming needs every shard, whereas the next commands may not.
+    if (!this.hasInFlight) this.abandonSession();
+    this.onLost(error);
+  }
+
+  // Failures.
+
+  onLost(problem: string): void {
+    const { node, link, session } = this;
+    if (link === null || node === null) return;
+    if (problem === NOT_RESP || (!link.hasReplied && problem !== TARGET_MOVED)) node.fail(problem);
+    if (this.phase === 'ready') this.deps.counters.reconnects.inc();
+    this.problem = `${node.address}: ${problem}`;
+    this.disconnect();
+    if (this.application === null) return this.close();
+    if (this.application.isGone && this.undeliveredPop !== 0) {
+      // Resuming would acknowledge the pop.
+      if (this.hasInFlight) return this.abort('state_lost');
+      this.abandonSession();
+    } else if (session !== null) {
+      // If the user has changed, at most a login is in flight, and that can be repeated.
+      const isIdle = !this.hasInFlight && this.idleMs >= IDLE_MS;
+      if (isIdle || !isSameLogin(session.login, this.state.login)) this.abandonSession();
+    }
+    if (this.failures++ > 0) {
+      const { timers, entropy } = this.deps.ports;
+      this.cancelRetry = timers.after(RETRY.jitteredMs(this.failures - 1, entropy), () => {
+        this.cancelRetry = null;
+        this.advance();
+      });
+    }
+    if (this.isHopeless) this.giveUp(`no node is usable (${this.problem})`, this.queue.last);
+    else this.advance();
+  }
+
+  private get isHopeless(): boolean {
+    return (
+      this.queue.length > 0 &&
+      (this.stalledMs >= this.deps.options.timeoutMs || this.deps.nodes.areAllForeign)
+    );
+  }
+
+  private disconnect(): void {
+    if (this.link === null) return;
+    if (this.phase === 'ready') {
+      this.flushCache();
+      if (this.expected.length > 0) this.deps.nodes.onListing(null);
+    }
+    this.link.destroy();
+    this.forgetLink();
+    this.phase = 'down';
+    this.sentOnEarlierLinks = this.mayHaveRun;
+    this.sent = this.queue.received;
+    for (const source of this.redirectSources) if (source.phase !== 'greeting') source.onLost(TARGET_MOVED);
+  }
+
+  private forgetLink(): void {
+    if (this.link !== null && this.node !== null) this.node.users--;
+    this.link = this.offeredToken = this.confirmations = null;
+    this.expected = [];
+    this.arrived.bytes = this.arrived.crc = 0;
+    this.clientId = this.translatedId = '';
+  }
+
+  /** Forgets the token, and ends the session if the shards may have anything to stop, undo or release. */
+  private abandonSession(): void {
+    const { session, undeliveredPop } = this;
+    const isUndone = undeliveredPop !== 0 && this.application?.isGone !== false;
+    if (session !== null && (isUndone || this.hasInFlight || this.idleMs < IDLE_MS || this.failures > 0))
+      this.deps.ender.add(session.login, session.token, isUndone ? undeliveredPop - 1 : this.queue.received);
+    this.session = null;
+    this.undeliveredPop = 0;
+  }
+
+  /** Answers the commands up to `upTo` with errors. The connection stays open if its state is still certain. */
+  private giveUp(why: string, upTo: number, mustClose = false): void {
+    const { queue, state, mayHaveRun } = this;
+    const { counters, ports } = this.deps;
+    this.disconnect();
+    this.abandonSession();
+    if (this.passed.bytes > 0) return this.abort('partial_reply');
+    if (upTo > queue.received || mustClose)
+      ports.logger.warn('giving up on commands', { commands: upTo - queue.received, why });
+    const unknown = errorFrame(`OUTCOMEUNKNOWN the command may or may not have run, because ${why}`);
+    const unsent = errorFrame(`TRYAGAIN nothing was applied, because ${why}`);
+    let isStateLost = mustClose || this.application?.isGone === true;
+    while (queue.received < (isStateLost ? queue.last : upTo)) {
+      const error = queue.received < mayHaveRun ? unknown : unsent;
+      (error === unknown ? counters.unknown : counters.unsent).inc();
+      isStateLost ||= queue.firstKind < Kind.restricted && state.needsReply(queue.firstKind);
+      this.answer(error, 0, error.length);
+    }
+    this.sent = queue.received;
+    if (isStateLost) return this.abort('state_lost');
+    this.advance();
+    // The rest of a long pipeline has already waited, but a later command gets the whole timeout.
+    if (queue.length === 0) this.stalledMs = 0;
+  }
+
+  private abort(reason: CloseReason): void {
+    if (this.application === null) this.close();
+    else this.application.abort(reason);
+  }
+
+  tick(): void {
+    const { link, node, queue } = this;
+    const isDue = queue.length > 0 && !(this.isBlocked && this.nowMs < this.blockedUntilMs);
+    const isUsable = this.phase === 'ready' && node?.status !== 'failing';
+    if (queue.length === 0) this.idleMs += TICK_MS;
+    this.stalledMs = isDue && (!isUsable || this.failures > 0) ? this.stalledMs + TICK_MS : 0;
+    if (this.idleMs === STABLE_MS || this.isBlocked) {
+      queue.trim();
+      this.state.trim();
+    }
+    if (!isUsable && this.stalledMs >= this.deps.options.timeoutMs) {
+      const problem = node?.status === 'failing' ? `${node.address}: ${node.problem}` : this.problem;
+      return this.giveUp(`no node is usable (${problem || 'connecting takes too long'})`, queue.last);
+    }
+    if (link === null || node === null) return;
+    link.tick();
+    if (node.status === 'failing' && this.deps.nodes.hasHealthy) return this.onLost(node.problem);
+    if (link.silentMs >= this.silentMsMax(link, node, isDue)) return this.onLost("it doesn't respond");
+    if (this.phase === 'ready' && !this.isCanceling) this.maintain(link, node, isDue);
+  }
+
+  private maintain(link: Link, node: KnownNode, isDue: boolean): void {
+    if (!isDue && link.ageMs >= STABLE_MS) this.failures = 0;
+    if (this.undeliveredPop === 0) this.acknowledge(link);
+    if (this.sent === this.queue.received && this.expected.length === 0) {
+      link.silentMs = 0;
+      if (!node.isListed && this.getsPushes && link.ageMs % 1_000 === 0) {
+        this.ask(link, HEALTH, (reply) => {
+          if (reply[0] === ERROR && this.deps.nodes.hasHealthy) this.onLost(contentOf(reply));
+        });
+      }
+    }
+    link.flush();
+  }
+
+  /** Behind a load balancer, the health check may reach another node than this link does, so silence counts too. */
+  private silentMsMax(link: Link, node: KnownNode, isDue: boolean): number {
+    if (this.phase !== 'ready') return link.hasReplied ? REPLY_MS_MAX : CONNECT_MS_MAX;
+    if (node.isListed || node.status === 'failing') return Infinity;
+    if (this.expected.length > 0 || this.deps.nodes.hasHealthyListed) return SILENT_MS_MAX;
+    return isDue && this.failures === 0 ? REPLY_MS_MAX : Infinity;
+  }
+
+  // Client IDs and client-side caching.
+
+  onClientCommand(words: Words, reply: Uint8Array): void {
+    const { byClientId, ports } = this.deps;
+    const subcommand = optionAt(words, 1);
+    if (words[0] === 'hello') this.noteId(idInHello(reply));
+    else if (subcommand === 'id') {
+      this.noteId(contentOf(reply));
+      this.isReferenced = true;
+    } else if (subcommand === 'tracking')
+      this.setRedirectTarget(byClientId.get(this.state.tracking?.redirect ?? '') ?? null);
+    else if (subcommand === 'kill' && contentOf(reply) === '1') {
+      const victim = byClientId.get(words[this.queue.firstDetails?.idAt ?? 0] ?? '')?.application;
+      ports.timers.soon(() => victim?.abort('killed'));
+    }
+  }
+
+  private noteId(id: string): void {
+    this.clientId = id;
+    this.deps.byClientId.set(id, this);
+    if (!this.toldIds.includes(id)) this.toldIds.push(id);
+    // An application uses either its first ID or a recent one.
+    if (this.toldIds.length > TOLD_IDS_MAX) this.forgetIds(this.toldIds.splice(1, 1));
+  }
+
+  private forgetIds(ids = this.toldIds.splice(0)): void {
+    const { byClientId } = this.deps;
+    for (const id of ids) if (byClientId.get(id) === this) byClientId.delete(id);
+  }
+
+  private setRedirectTarget(target: Upstream | null): void {
+    this.redirectTarget?.redirectSources.delete(this);
+    this.redirectTarget = target;
+    if (target === null) return;
+    target.redirectSources.add(this);
+    target.isReferenced = true;
+    // The target may have moved while CLIENT TRACKING was in flight.
+    if (target.clientId !== this.translatedId) this.deps.ports.timers.soon(() => this.onLost(TARGET_MOVED));
+  }
+
+  /** Tells the application that it may have missed invalidations. */
+  private flushCache(): void {
+    const { tracking, version } = this.state;
+    if (this.redirectSources.size > 0 || (tracking?.redirect === '' && version === 3)) this.pushFlush();
+    this.redirectTarget?.pushFlush();
+  }
+
+  private pushFlush(): void {
+    const { version, isSubscribed } = this.state;
+    this.owesFlush = this.passed.bytes > 0;
+    if (this.owesFlush || (version === 2 && !isSubscribed)) return;
+    const flush = version === 3 ? FLUSH_RESP3 : FLUSH_RESP2;
+    this.application?.push(flush, 0, flush.length);
+    this.deps.ports.timers.soon(() => this.advance());
+  }
+}
+
+function idInHello(reply: Uint8Array): string {
+  const fields = elementsOf(reply).map(contentOf);
+  return fields[fields.indexOf('id') + 1] ?? '';
+}
+
+const asBulk = (word: string): string => `$${word.length}\r\n${word}`;
+const MESSAGES = ['message', 'pmessage', 'smessage'].map(asBulk);
+const CONFIRMATIONS = ['', 'p', 's', 'un', 'pun', 'sun'].map((prefix) => asBulk(`${prefix}subscribe`));
+
+/** Whether a list of up to nine elements begins with one of these encoded strings. */
+function hasFirstElement(bytes: Uint8Array, start: number, elements: readonly string[]): boolean {
+  for (const element of elements) if (hasText(bytes, start + 4, element)) return true;
+  return false;
+}
+
+function isList(type: number | undefined): boolean {
+  return type === ARRAY || type === PUSH;
+}
+
+function isDigit(byte: number): boolean {
+  return byte >= 48 && byte <= 57;
+}

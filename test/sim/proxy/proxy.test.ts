@@ -1,0 +1,331 @@
+/** What an application sees through `quorate proxy` while nodes fail (decision 0144). */
+import { describe, expect, it } from 'vitest';
+
+import { BALANCER, ProxyWorld } from '../worlds/proxy-world.js';
+
+const repeat = (count: number, text: string): string[] => Array.from({ length: count }, () => text);
+const upTo = (count: number): string[] => Array.from({ length: count }, (_, i) => String(i + 1));
+const codes = (replies: string[]): string => replies.map((reply) => reply.split(' ')[0]).join(' ');
+const ALICE = 'ACL SETUSER alice on >a-long-password ~* &* +@all';
+const LOGIN = 'AUTH alice a-long-password';
+
+function start(...options: ConstructorParameters<typeof ProxyWorld>) {
+  const world = new ProxyWorld(...options);
+  const client = world.connect();
+  expect(client.ask('SET first 1')).toEqual(['OK']);
+  return { world, client };
+}
+
+describe('moving a connection', () => {
+  it.each(['kill', 'pause', 'partition'])('E408 runs each command once after a %s', (fault) => {
+    const { world, client } = start();
+    client.send(...repeat(3000, 'INCR n'));
+    world.stepUntil('some replies', 10_000, () => client.replies.length > 500);
+    const machine = world.usedMachine;
+    if (fault === 'kill') world.cluster.crash(machine, 'kill');
+    else if (fault === 'pause') world.cluster.pause(machine);
+    else world.network.isolate(machine.nodeId);
+    expect(client.take(3000)).toEqual(upTo(3000));
+    expect(world.usedMachine.name).not.toBe(machine.name);
+  });
+
+  it('E408 counts inline, empty, unknown, oversized and rejected commands as the node does', () => {
+    const { world, client } = start({ commandBytesMax: 2000 });
+    world.replyBytesLeft = 10;
+    client.stream.write(Buffer.from('\r\n*0\r\nINCR n\n*-1\r\n"sess\\x69on" RELEASE\r\n'));
+    client.send(
+      'INCR n',
+      'NOPE',
+      `SET k ${'x'.repeat(3000)}`,
+      'CLUSTER SLOTS',
+      'SENTINEL masters',
+      'BLPOP',
+      'INCR n',
+    );
+    world.run(300);
+    world.failOver();
+    expect(codes(client.take(9))).toBe('1 ERR 2 ERR ERR ERR ERR ERR 3');
+  });
+
+  it.each([
+    ['QUIT\r\n', '1 OK'],
+    ['POST / HTTP/1.1\r\n', '1'],
+    ['*1\r\n:1\r\n', '1 ERR'],
+  ])('ends the connection at %j', (input, replies) => {
+    const { world, client } = start();
+    client.stream.write(Buffer.from(`INCR n\r\n${input}INCR n\r\n`));
+    client.untilClosed();
+    expect(codes(client.replies)).toBe(replies);
+    expect(world.number('INCR', 'n')).toBe(2);
+  });
+
+  it('stays on a healthy node during a slow command, and after a stall of its own', () => {
+    const { world, client } = start({ timeoutMs: 2000 });
+    expect(client.ask('CLIENT PAUSE 4000 WRITE', 'INCR n')).toEqual(['OK', '1']);
+    world.loop.pause(world.sidecar.owner);
+    world.run(5000);
+    world.loop.resume(world.sidecar.owner);
+    world.run(1000);
+    expect(world.metric('reconnects_total')).toBe(0);
+  });
+
+  it.each([true, false])('leaves a paused node behind a load balancer (discovery: %s)', (discovers) => {
+    const { world, client } = start({ seeds: [BALANCER], discovers });
+    world.cluster.pause(world.usedMachine);
+    expect(client.ask('INCR n')).toEqual(['1']);
+  });
+
+  it('reconnects an idle connection only when it is used, and replaces an old token', () => {
+    const { world, client } = start();
+    world.run(11_000);
+    world.failOver();
+    expect(world.links).toHaveLength(1);
+    expect(client.ask('INCR n')).toEqual(['1']);
+    world.run(250_000);
+    expect(client.ask('INCR n')).toEqual(['2']);
+    expect(world.metric('sessions_total')).toBe(3);
+  });
+
+  it.each([false, true])(
+    'E410 continues a partly sent reply unless it has changed (changed: %s)',
+    (isChanged) => {
+      const { world, client } = start({ heldReplyBytesMax: 1000 });
+      const value = 'v'.repeat(20_000);
+      client.ask(`SET k ${value}`);
+      world.loseReplies(client, ['GET k', 'PING'], 5000);
+      if (isChanged) world.ask(['SETRANGE', 'k', '10', 'w']);
+      world.failOver();
+      expect([client.isClosed, client.replies]).toEqual([isChanged, isChanged ? [] : [value, 'PONG']]);
+    },
+  );
+});
+
+describe('the state that carries over', () => {
+  it('E409 includes the login, name, version and database, but no failed change', () => {
+    const { world, client } = start();
+    client.ask(
+      ALICE,
+      `HELLO 3 ${LOGIN} SETNAME app`,
+      'AUTH alice wrong',
+      'MULTI',
+      'SELECT 2',
+      'SELECT 999',
+      'EXEC',
+      'INCR n',
+    );
+    world.loseReplies(client, ['INCR n']);
+    world.failOver();
+    expect(client.take(1)).toEqual(['2']);
+    expect(client.ask('ACL WHOAMI', 'CLIENT GETNAME', 'GET first')).toEqual(['alice', 'app', 'nil']);
+    expect(client.ask('HELLO')[0]).toContain('proto 3');
+    client.ask('RESET');
+    world.failOver();
+    expect(client.ask('ACL WHOAMI', 'INCR first')).toEqual(['default', '2']);
+  });
+
+  it.each([
+    [['MULTI', 'INCR n', 'MULTI'], '[1 2]'],
+    [['MULTI', 'INCR n', 'NOPE'], 'EXECABORT'],
+    [['MULTI', 'SUBSCRIBE a b'], 'EXECABORT'],
+    [['WATCH n', 'MULTI'], '[]'],
+    [['WATCH n', 'UNWATCH', 'MULTI'], '[1]'],
+  ])('E409 includes the transaction %j', (commands, reply) => {
+    const { world, client } = start();
+    client.ask(...commands);
+    world.failOver();
+    expect(client.ask('INCR n', 'EXEC')[1]).toContain(reply);
+  });
+
+  it('gives a watched transaction that has run its original reply', () => {
+    const { world, client } = start();
+    client.ask('WATCH n', 'MULTI', 'SELECT 1', 'INCR n');
+    world.loseReplies(client, ['EXEC']);
+    world.failOver();
+    expect([...client.take(1), ...client.ask('GET n')]).toEqual(['[OK 1]', '1']);
+  });
+
+  it.each([2, 3])('E409 includes subscriptions in RESP%i', (version) => {
+    const { world, client } = start();
+    const frames = version === 2 ? client.replies : client.pushes;
+    client.ask(`HELLO ${version}`);
+    client.send('SUBSCRIBE x y', 'UNSUBSCRIBE', 'PSUBSCRIBE p*', 'SSUBSCRIBE s');
+    world.run(500);
+    expect(frames.splice(0)).toHaveLength(6);
+    world.loseReplies(client, ['SUBSCRIBE a b'], 40);
+    world.failOver();
+    world.run(3000);
+    world.ask(...['x', 'b', 'p1'].map((channel) => ['PUBLISH', channel, 'm']), ['SPUBLISH', 's', 'm']);
+    world.run(500);
+    expect(frames.join('')).toBe(
+      '[subscribe a 2][subscribe b 3][message b m][pmessage p* p1 m][smessage s m]',
+    );
+  });
+
+  it('includes MONITOR and CLIENT REPLY', () => {
+    const { world, client } = start();
+    const monitor = world.connect();
+    monitor.ask('MONITOR');
+    client.send('CLIENT REPLY SKIP', 'INCR n', 'INCR n', 'CLIENT REPLY OFF', 'INCR n');
+    world.run(300);
+    for (const { stream } of world.links) stream.destroy();
+    world.run(3000);
+    client.send('INCR n', 'CLIENT REPLY ON', 'GET n');
+    expect(client.take(3)).toEqual(['2', 'OK', '4']);
+    world.run(1000);
+    expect(monitor.replies.join()).toMatch(/"GET" "n"/i);
+  });
+
+  it('E409 includes tracking and CLIENT CACHING, and the cache is flushed', () => {
+    const { world, client } = start();
+    client.ask('HELLO 3', 'CLIENT TRACKING ON OPTIN', 'CLIENT CACHING YES');
+    world.failOver();
+    expect(client.pushes).toContain('[invalidate nil]');
+    client.ask('GET k');
+    world.ask(['SET', 'k', '1']);
+    world.run(500);
+    expect(client.pushes).toContain('[invalidate [k]]');
+  });
+
+  it.each([0, 1])('redirects invalidations after link %i has moved', (link) => {
+    const { world, client } = start();
+    const target = world.connect();
+    const [id] = target.ask('CLIENT ID', 'SUBSCRIBE __redis__:invalidate');
+    expect(client.ask(`CLIENT TRACKING ON BCAST PREFIX k REDIRECT ${id}`)).toEqual(['OK']);
+    world.links[link]?.stream.destroy();
+    world.run(2000);
+    expect(target.replies.splice(0)).toContain('[message __redis__:invalidate nil]');
+    client.ask('SET k 1');
+    expect(target.take(1)).toEqual(['[message __redis__:invalidate [k]]']);
+  });
+
+  it('includes the ID for CLIENT UNBLOCK and CLIENT KILL', () => {
+    const { world, client } = start();
+    const [id] = client.ask('CLIENT ID');
+    client.send('BLPOP jobs 0');
+    world.failOver();
+    world.run(3000);
+    expect(world.connect().ask(`CLIENT UNBLOCK ${id}`)).toEqual(['1']);
+    expect(client.take(1)).toEqual(['[]']);
+    world.connect().ask(`CLIENT KILL ID ${id}`);
+    client.untilClosed();
+  });
+
+  it("includes a stream's position, and the time that a command has waited", () => {
+    const { world, client } = start();
+    client.ask('XADD s 1-1 f old');
+    client.send('XREAD BLOCK 0 STREAMS s empty $ $');
+    world.run(300);
+    world.replyBytesLeft = 0;
+    world.ask(['XADD', 's', '2-1', 'f', 'new']);
+    world.failOver();
+    expect(client.take(1)).toEqual(['[[s [[2-1 [f new]]]]]']);
+    client.send('BLPOP jobs 10');
+    world.run(8000);
+    world.links.at(-1)?.stream.destroy();
+    world.run(3000);
+    expect(client.replies).toEqual(['[]']);
+  });
+
+  it('closes a client whose login no longer works, or whose SELECT was denied', () => {
+    const { world, client } = start();
+    client.ask(`${ALICE} -select`, LOGIN);
+    const other = world.connect();
+    other.send(LOGIN, 'SELECT 1', 'INCR n');
+    other.untilClosed();
+    world.ask(['ACL', 'DELUSER', 'alice']);
+    world.run(500);
+    client.send('INCR n');
+    client.untilClosed();
+    expect(world.number('EXISTS', 'n')).toBe(0);
+  });
+});
+
+describe('an application that leaves', () => {
+  it.each(['BLPOP jobs 0', 'LPOP jobs'])('E411 loses no job to %s during a failover', (pop) => {
+    const { world, client } = start();
+    expect(client.ask('RPUSH jobs a b c', pop)[1]).toContain('a');
+    world.loseReplies(client, [pop]);
+    expect(world.number('LLEN', 'jobs')).toBe(1);
+    world.cluster.pause(world.usedMachine);
+    client.stream.destroy();
+    world.run(15_000);
+    expect(world.connect().ask('LRANGE jobs 0 -1')).toEqual(['[b c]']);
+  });
+
+  it('E411 still has its commands run, up to a blocking one', () => {
+    const { world, client } = start();
+    client.ask('RPUSH jobs a');
+    client.send(...repeat(1500, 'INCR n'), 'LPOP jobs', ...repeat(1500, 'INCR n'), 'BLPOP none 0', 'INCR n');
+    client.stream.end();
+    world.run(5000);
+    expect(world.metric('clients') + world.metric('buffered_bytes')).toBe(0);
+    expect(world.connect().ask('GET n', 'LLEN jobs')).toEqual(['3000', '1']);
+  });
+
+  it('E413 leaves its session to the next client, but not its login or state', () => {
+    const { world, client } = start();
+    client.ask(ALICE);
+    for (const count of upTo(5)) {
+      const replies = world.connect().ask(LOGIN, 'INCR n', 'SELECT 1', 'MULTI', 'QUIT');
+      expect(replies).toEqual(['OK', count, 'OK', 'OK', 'OK']);
+    }
+    expect(world.metric('sessions_total')).toBe(2);
+    client.ask(LOGIN, 'QUIT');
+    expect(world.connect().ask('ACL WHOAMI')).toEqual(['default']);
+    world.ask(['ACL', 'SETUSER', 'alice', 'resetpass', '>another-password']);
+    world.run(500);
+    expect(codes(world.connect().ask(LOGIN, 'ACL WHOAMI', 'INCR n'))).toBe('WRONGPASS default 6');
+  });
+});
+
+describe('limits', () => {
+  it('E412 gives up after the timeout, except on a command that blocks forever', () => {
+    const { world, client } = start({ timeoutMs: 3000 });
+    const worker = world.connect();
+    worker.send('BLPOP jobs 0');
+    world.run(300);
+    world.loseReplies(client, ['INCR n', 'MULTI', 'INCR n']);
+    for (const machine of world.cluster.machines) world.cluster.crash(machine, 'kill');
+    world.replyBytesLeft = Infinity;
+    expect(codes(client.take(3))).toBe('OUTCOMEUNKNOWN OUTCOMEUNKNOWN OUTCOMEUNKNOWN');
+    expect(codes(client.ask('INCR n'))).toBe('TRYAGAIN');
+    for (const machine of world.cluster.machines) world.cluster.start(machine);
+    world.run(15_000);
+    expect(codes(client.ask('INCR n', 'EXEC', 'GET n', 'RPUSH jobs a'))).toBe('QUEUED EXECABORT 1 1');
+    expect(worker.take(1)).toEqual(['[jobs a]']);
+    expect(world.metric('ending_sessions')).toBe(0);
+  });
+
+  it('takes a whole pipeline from a client that reads nothing until then', () => {
+    const { world, client } = start({ bufferBytesMax: 16 << 20 });
+    const value = 'v'.repeat(1000);
+    client.stream.pause();
+    for (let i = 0; i < 200; i++) client.send(...repeat(20, `ECHO ${value}`));
+    world.until('written', 30_000, () => (client.stream.bufferedBytes() === 0 ? null : 'blocked'));
+    client.stream.resume();
+    expect(new Set(client.take(4000))).toEqual(new Set([value]));
+  });
+
+  it('closes a slow subscriber and a client that fills the buffers, but no other', () => {
+    const { world, client } = start({ bufferBytesMax: 1 << 20 });
+    const [subscriber, large] = [world.connect(), world.connect()];
+    subscriber.ask('SUBSCRIBE c');
+    subscriber.stream.pause();
+    client.ask(...repeat(20, `PUBLISH c ${'m'.repeat(10_000)}`));
+    subscriber.untilClosed();
+    large.stream.write(Buffer.from(`*2\r\n$4\r\nECHO\r\n$3000000\r\n${'x'.repeat(2_000_000)}`));
+    large.untilClosed();
+    expect(client.ask('PING')).toEqual(['PONG']);
+  });
+
+  it('answers every command that has run before it stops', () => {
+    const { world, client } = start();
+    world.connect().send('BLPOP jobs 0');
+    client.send(...repeat(3000, 'INCR n'));
+    world.stepUntil('some replies', 10_000, () => client.replies.length > 100);
+    let isStopped = false;
+    world.sidecar.proxy.stop(() => (isStopped = true));
+    world.stepUntil('stopped', 5000, () => isStopped);
+    expect(world.number('INCRBY', 'n', '0')).toBe(client.replies.length);
+  });
+});
