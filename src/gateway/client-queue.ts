@@ -51,8 +51,10 @@ export interface BlockingRequest {
 export interface QueueSession {
   /** The tag is valid until the next call. */
   tagOf(commandNumber: number, shape: number): ConnectionTag;
-  /** The command's tag carries the client's latest acknowledgment to the shard. */
-  onSent(shard: GroupId, commandNumber: number): void;
+  /** Like `tagOf`, for a command that is being sent to this shard, and must not overtake those in flight. */
+  send(shard: GroupId, commandNumber: number, shape: number): ConnectionTag;
+  /** The command is no longer in flight, whether or not it has run. */
+  onResponse(shard: GroupId, commandNumber: number): void;
   /** The shard has run the command, and may have stored a receipt of this size. */
   onStored(shard: GroupId, commandNumber: number, bytes: number): void;
 }

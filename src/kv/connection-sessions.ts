@@ -7,10 +7,11 @@
  *
  * Invariants: a fence is never lowered, and is dropped only when its session has expired or is rejected after a recovery.
  */
-import { ALL_SLOTS, ByteReader, type ByteWriter, type SlotRange } from '../base/index.js';
+import { ALL_SLOTS, ByteReader, NO_SLOTS, type ByteWriter, type SlotRange } from '../base/index.js';
 import {
   ATTEMPT_MAX,
   CONNECTION_LIFETIME_MS,
+  SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
   type ConnectionGrant,
   type ConnectionTag,
@@ -90,6 +91,12 @@ export class ConnectionSessions extends Sessions {
     return KvError.fenced;
   }
 
+  /** Whether the command before this one, which has passed `check`, was lost or rejected on its way. */
+  wouldOvertake({ session: number, previous }: ConnectionTag): boolean {
+    const session = this.byNumber.get(number) as Session;
+    return previous >= session.lowest && session.find(previous) < 0;
+  }
+
   hasReceipt({ session, sequence }: ConnectionTag): boolean {
     return (this.byNumber.get(session)?.find(sequence) ?? -1) >= 0;
   }
@@ -115,9 +122,10 @@ export class ConnectionSessions extends Sessions {
       w.u32(undo.elements.length);
     }
     w.u32(end - start);
-    w.u32(tag.shape & ~SHAPE_TRY);
-    w.u16(slots.firstSlot);
-    w.u16(slots.lastSlot);
+    w.u32(tag.shape & ~(SHAPE_TRY | SHAPE_AFTER_FAILURE));
+    const { firstSlot, lastSlot } = (tag.shape & SHAPE_AFTER_FAILURE) === 0 ? NO_SLOTS : slots;
+    w.u16(firstSlot);
+    w.u16(lastSlot);
     this.addReply(session, tag.sequence, w.buffer, start, w.length, nowMs);
     w.length = end;
   }

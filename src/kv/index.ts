@@ -209,6 +209,7 @@ export {
   ConnectionTag,
   hasTag,
   readFenceResult,
+  SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
   type ConnectionGrant,
   type ReceiptInfo,

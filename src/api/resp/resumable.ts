@@ -9,6 +9,7 @@
  */
 import type { ByteWriter, MonoMs } from '../../base/index.js';
 import {
+  interruptsConnection,
   READS_IN_LOG,
   type ClientQueue,
   type CommandGateway,
@@ -16,7 +17,7 @@ import {
   type ConnectionSession,
   type Request,
 } from '../../gateway/port.js';
-import { CONNECTION_WINDOW, isWriteOp, Outcome, type Command } from '../../kv/index.js';
+import { CONNECTION_WINDOW, isWriteOp, Outcome, Tag, type Command } from '../../kv/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 
 /** After replaying this much, new commands wait for an acknowledgment, which frees the shards' memory for receipts. */
@@ -63,6 +64,7 @@ export class Resumable {
   /** No later command gets a receipt until the client has acknowledged this one. */
   private barrier = 0;
   private lastWrite = 0;
+  private lastKeptRead = 0;
   private replayedBytes = 0;
   /** How long the command `waitedNumber` had been waiting before it was resent. */
   private waitedMs: number;
@@ -143,10 +145,13 @@ export class Resumable {
   }
 
   /** Returns false if a command that may write or block needs a resend request first. */
-  admits(mayWrite: boolean, user: string, nowMs: MonoMs): boolean {
+  admits(mayWrite: boolean, mayBlock: boolean, user: string, nowMs: MonoMs): boolean {
     const { session } = this;
     if (session === null ? mayWrite : session.user !== user || this.isOld(session, nowMs))
       this.offered = this.deps.gateway.connections.create(user);
+    // An acknowledgment would wait behind the blocked command.
+    if (mayBlock && session?.needsAcknowledgment === true && this.acknowledged < this.number - 1)
+      return false;
     return this.offered === null && !(mayWrite && this.isBehindBarrier);
   }
 
@@ -190,8 +195,10 @@ export class Resumable {
     if (isWrite) {
       this.lastWrite = number;
       this.mayHaveRun = false;
-    } else if (this.mayKeepRead(request, shape, nowMs)) request.flags = READS_IN_LOG;
-    else {
+    } else if (this.mayKeepRead(request, shape, nowMs)) {
+      this.lastKeptRead = number;
+      request.flags = READS_IN_LOG;
+    } else {
       this.setBarrier();
       return true;
     }
@@ -200,6 +207,18 @@ export class Resumable {
     request.commandNumber = number;
     request.shape = shape;
     return true;
+  }
+
+  /** Returns false if the connection must be closed instead of getting this result. */
+  onResult(bytes: Uint8Array, start: number): boolean {
+    if (bytes[start] !== Tag.error && bytes[start] !== Tag.failed) return true;
+    if (this.session !== null) this.session.lastFailure = this.number;
+    return !interruptsConnection(bytes, start);
+  }
+
+  /** Whether any of the last `count` commands is a read with a receipt. */
+  hasKeptReadAmong(count: number): boolean {
+    return this.lastKeptRead > Math.max(this.acknowledged, this.number - count);
   }
 
   /** A receipt makes a read as expensive as a write, so it pays only among writes. */

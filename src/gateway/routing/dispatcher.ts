@@ -556,8 +556,10 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       if (table.stateOf(pendingIndex) !== PendingState.detached) this.router.onRan(pendingIndex);
       if (table.targetOf(pendingIndex) !== this.deps.nodeId) this.deps.metrics.forwardSuccess.inc();
     }
+    const isTagged = table.has(pendingIndex, Mark.tagged);
+    if (isTagged) this.onTaggedResponse(pendingIndex);
     if (bytes[start] === Tag.error && this.waitForKeys(pendingIndex, bytes, start, end)) return;
-    if (table.has(pendingIndex, Mark.tagged)) return this.onTaggedResult(pendingIndex, bytes, start, end);
+    if (isTagged) return this.onTaggedResult(pendingIndex, bytes, start, end);
     if (!table.has(pendingIndex, Mark.pop)) return this.replies.reply(pendingIndex, bytes, start, end);
     const pop = this.pops.onResult(pendingIndex, bytes, start, end);
     this.replies.reply(
@@ -567,6 +569,13 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       end,
       pop,
     );
+  }
+
+  private onTaggedResponse(pendingIndex: number): void {
+    const { table } = this;
+    table
+      .connectionOf(pendingIndex)
+      .onResponse(table.shardOf(pendingIndex), table.commandNumberOf(pendingIndex));
   }
 
   /** A pop of a resumable connection is never requeued here, because its client may ask another node for the reply. */
@@ -622,6 +631,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const pendingIndex = table.indexOf(handle);
     if (pendingIndex < 0) return;
     this.countLimitHit(pendingIndex, reason);
+    if (table.has(pendingIndex, Mark.tagged)) this.onTaggedResponse(pendingIndex);
     // A large command isn't copied when it is held. So use the original, which no frame or log entry shares.
     const original = table.commandOf(pendingIndex);
     if (original !== null && isLarge(original.length)) [command, start, end] = [original, 0, original.length];

@@ -23,6 +23,7 @@ import {
   KvError,
   Op,
   readFenceResult,
+  SHAPE_AFTER_FAILURE,
   Tag,
   type ConnectionGrant,
   type ReceiptInfo,
@@ -37,10 +38,12 @@ import { internalClient, Request, type GatewayClient, type ShardDispatcher } fro
 const RELEASE_MS = 100;
 /** An idle session leaves less than this in a shard. */
 const RELEASE_BYTES = 512;
+/** The same for a session whose connection is blocked. */
+const BLOCKED_BYTES_MAX = 4096;
 const RECEIPT_OVERHEAD_BYTES = 64;
 const MAP_POLL_MS = 10;
 /** Random digits, the grant time, and a hash of those with the user and the cluster. */
-const TOKEN = /^([0-9a-f]{16})-(\d{1,15})-([0-9a-f]{16})$/;
+const TOKEN = /^([0-9a-f]{16})-(\d{1,14})-([0-9a-f]{16})$/;
 const FENCED = Uint8Array.of(Tag.error, KvError.fenced);
 
 /** The failures that another attempt or another node may not have. */
@@ -127,6 +130,7 @@ interface Stored {
   /** The acknowledgment that was sent with the command `carrier`. */
   carried: number;
   carrier: number;
+  isCarrierInFlight: boolean;
   isReleasing: boolean;
 }
 
@@ -136,6 +140,8 @@ export class ConnectionSession implements QueueSession {
   readonly renewAtMs: MonoMs;
   /** The number of the last command that ran in an earlier attempt, or 0. */
   lastReceipt = 0;
+  /** No command after this one has failed in this attempt. */
+  lastFailure = 0;
   private acknowledged = 0;
   private readonly tag = new ConnectionTag();
   /** The receipts of earlier attempts that haven't been replayed yet. */
@@ -159,7 +165,8 @@ export class ConnectionSession implements QueueSession {
     const { tag } = this;
     tag.sequence = sequence;
     tag.lowestPending = Math.min(sequence, this.acknowledged + 1);
-    tag.shape = shape;
+    tag.previous = 0;
+    tag.shape = this.lastFailure > this.acknowledged ? shape | SHAPE_AFTER_FAILURE : shape;
     return tag;
   }
 
@@ -236,7 +243,7 @@ export class ConnectionSession implements QueueSession {
     this.submit(Op.readReceipt, shard, sequence, reader);
   }
 
-  /** Whether a later command has already run in a shard that had one of the keys of this resent request. */
+  /** Whether this resent request may have failed, and a later command then ran in a shard that had one of its keys. */
   isOvertaken(sequence: number, request: Request): boolean {
     if (sequence >= this.lastReceipt) return false;
     const { keys, nested = [] } = parse(request.view());
@@ -249,12 +256,31 @@ export class ConnectionSession implements QueueSession {
     return slots.size === 0;
   }
 
+  // Commands in flight.
+
+  send(shard: GroupId, sequence: number, shape: number): ConnectionTag {
+    const stored = this.storedIn(shard);
+    const { carrier } = stored;
+    const tag = this.tagOf(sequence, shape);
+    if (stored.isCarrierInFlight && carrier > this.acknowledged && carrier < sequence) tag.previous = carrier;
+    stored.carrier = sequence;
+    stored.isCarrierInFlight = true;
+    stored.carried = this.acknowledged;
+    return tag;
+  }
+
+  onResponse(shard: GroupId, sequence: number): void {
+    const stored = this.storedIn(shard);
+    if (sequence === stored.carrier) stored.isCarrierInFlight = false;
+  }
+
   // Releasing receipts.
 
-  onSent(shard: GroupId, sequence: number): void {
-    const stored = this.storedIn(shard);
-    stored.carrier = sequence;
-    stored.carried = this.acknowledged;
+  /** Whether a shard may redeliver a pop, or holds much memory, until the client acknowledges more. */
+  get needsAcknowledgment(): boolean {
+    for (const { bytes, lastSequence } of this.stored.values())
+      if (bytes >= BLOCKED_BYTES_MAX && lastSequence > this.acknowledged) return true;
+    return false;
   }
 
   onStored(shard: GroupId, sequence: number, bytes: number): void {
@@ -267,7 +293,15 @@ export class ConnectionSession implements QueueSession {
   private storedIn(shard: GroupId): Stored {
     let stored = this.stored.get(shard);
     if (stored === undefined) {
-      stored = { bytes: 0, lastSequence: 0, acknowledged: 0, carried: 0, carrier: 0, isReleasing: false };
+      stored = {
+        bytes: 0,
+        lastSequence: 0,
+        acknowledged: 0,
+        carried: 0,
+        carrier: 0,
+        isCarrierInFlight: false,
+        isReleasing: false,
+      };
       this.stored.set(shard, stored);
     }
     return stored;

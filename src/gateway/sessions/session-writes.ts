@@ -103,8 +103,8 @@ export class SessionWrites {
     const session = table.connectionOf(pendingIndex);
     const number = table.commandNumberOf(pendingIndex);
     this.resetWrapped();
-    session.tagOf(number, table.shapeOf(pendingIndex)).appendRequest(this.wrapped, bytes, start, end);
-    session.onSent(table.shardOf(pendingIndex), number);
+    const tag = session.send(table.shardOf(pendingIndex), number, table.shapeOf(pendingIndex));
+    tag.appendRequest(this.wrapped, bytes, start, end);
     return true;
   }
 

@@ -316,9 +316,9 @@ export class TransactionCoordinator {
       }
       if (round.next !== undefined) {
         round = yield* roundAfter(round, results, joiner);
-        if (round.error !== undefined)
-          return this.abort(transaction, { kind: 'failed', result: round.error });
-        continue;
+        if (round.error === undefined) continue;
+        const aborted = this.abort(transaction, { kind: 'failed', result: round.error });
+        return yield* this.withReceipt(aborted, attempt, primary);
       }
       const part = last ?? { shard: primary, indexes: [] };
       return yield* this.decide(head, part, round, results, transaction, isRead ? 0 : attempt.flags);
@@ -385,18 +385,22 @@ export class TransactionCoordinator {
    */
   private *withReceipt(
     outcome: Outcome,
-    { tagged, isBatch, map }: Attempt,
+    { tagged, isBatch, map, plan }: Attempt,
     primary: GroupId,
   ): Steps<Outcome> {
     if (tagged === undefined || isBatch || outcome.kind !== 'failed') return outcome;
     const { result } = outcome;
     if (result[0] === Tag.failed || isLockedResult(result, 0)) return outcome;
     const head = { id: this.nextId(), flags: 0, mapVersion: map.version };
-    const [reply] = yield [
+    const [reply] = (yield [
       { shard: primary, request: decideWithReceipts(head, [], tagged, [result]), flags: 0 },
-    ];
-    // A node that has been fenced must not reply, because the request may run in the next attempt.
-    return reply?.[0] === Tag.error ? { kind: 'failed', result: reply } : outcome;
+    ]) as [Uint8Array];
+    if (reply[0] === Tag.int) {
+      this.lastSequence = Math.max(this.lastSequence, new ByteReader(reply, 1).u64());
+      return CONFLICT;
+    }
+    // Without the receipt, the request may run in the next attempt, so this result must not be its reply.
+    return reply[0] === Tag.array ? outcome : failureOf(reply, primary, plan, true);
   }
 
   private abort(transaction: Transaction, outcome: Outcome): Outcome {

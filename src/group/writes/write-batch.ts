@@ -20,7 +20,7 @@ import {
   type LargeBuffers,
   type NodeId,
 } from '../../base/index.js';
-import { isWriteOp, putError, versionErrorOf } from '../../kv/index.js';
+import { hasTag, isWriteOp, putError, versionErrorOf } from '../../kv/index.js';
 import type { CommandSink } from '../commands.js';
 
 /** How much memory a proposed batch will add when it is applied, and how much it will free. */
@@ -295,8 +295,10 @@ function startOf({ data }: WriteBatch, position: number): number {
   return at + 4;
 }
 
+/** A read that gets a receipt doesn't count, because every replica runs it. */
 export function isReadAt(batch: WriteBatch, position: number): boolean {
-  return !isWriteOp(batch.data[startOf(batch, position)] as number);
+  const start = startOf(batch, position);
+  return !isWriteOp(batch.data[start] as number) && !hasTag(batch.data, start);
 }
 
 /** Rejects one command that has had no effect. */

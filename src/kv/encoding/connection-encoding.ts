@@ -2,7 +2,8 @@
  * The requests of resumable connections (docs/decisions/0142-resumable-connections.md). With
  * `HeaderFlag.connectionSession`, a request's session fields are a *tag*:
  *
- *   tag:  u64 session | u64 grantedMs | u32 owner | u16 attempt | u64 sequence | u16 sequence - lowestPending | u32 shape
+ *   tag:  u64 session | u16 sequence - previous, or 0 | u48 grantedMs | u32 owner | u16 attempt | u64 sequence
+ *         | u16 sequence - lowestPending | u32 shape
  *
  * The operand of the following ops is a tag too:
  *
@@ -23,6 +24,8 @@ export const CONNECTION_WINDOW = 1024;
 export const ATTEMPT_MAX = 0xffff;
 /** A bit of `ConnectionTag.shape`: the request is one try of a blocking command, so an empty result isn't final. */
 export const SHAPE_TRY = 1 << 29;
+/** Another bit: an unacknowledged command has failed, perhaps without a receipt, and must not run after this one. */
+export const SHAPE_AFTER_FAILURE = 1 << 28;
 
 /** Identifies a session. */
 export interface ConnectionGrant {
@@ -44,18 +47,22 @@ export class ConnectionTag implements ConnectionGrant {
   sequence = 0;
   /** The client has the replies to all commands below this number. */
   lowestPending = 0;
+  /** An earlier command that must have run in this shard, or 0. It is at least `lowestPending`. */
+  previous = 0;
   /** Stored with the receipt. It lets a front end check that the result fits a resent command. */
   shape = 0;
 
   /** @throws ShortBytesError */
   read(r: ByteReader): this {
     this.session = r.u64();
-    this.grantedMs = r.u64();
+    const gap = r.u16();
+    this.grantedMs = r.u16() * 2 ** 32 + r.u32();
     this.owner = r.u32();
     this.attempt = r.u16();
     this.sequence = r.u64();
     const behind = r.u16();
     this.lowestPending = this.sequence - behind;
+    this.previous = gap === 0 ? 0 : this.sequence - gap;
     this.shape = r.u32();
     if (this.session === 0 || this.attempt === 0 || this.lowestPending < 1 || behind >= CONNECTION_WINDOW)
       throw malformed('tag of a connection');
@@ -64,7 +71,9 @@ export class ConnectionTag implements ConnectionGrant {
 
   write(w: ByteWriter): void {
     w.u64(this.session);
-    w.u64(this.grantedMs);
+    w.u16(this.previous === 0 ? 0 : this.sequence - this.previous);
+    w.u16(Math.floor(this.grantedMs / 2 ** 32));
+    w.u32(this.grantedMs >>> 0);
     w.u32(this.owner);
     w.u16(this.attempt);
     w.u64(this.sequence);
@@ -87,7 +96,10 @@ export function hasTag(bytes: Uint8Array, commandStart: number): boolean {
   return ((bytes[commandStart + 1] as number) & HeaderFlag.connectionSession) !== 0;
 }
 
-/** Describes a receipt. Its slots are those that its shard owned, or all slots for a cross-shard request. */
+/**
+ * Describes a receipt. It has slots only with `SHAPE_AFTER_FAILURE`: those that its shard owned, or all slots for a
+ * cross-shard request.
+ */
 export interface ReceiptInfo extends SlotRange {
   readonly sequence: number;
   readonly bytes: number;

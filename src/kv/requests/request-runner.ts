@@ -279,6 +279,10 @@ export class RequestRunner {
     if (isSkipped) return putError(out, KvError.skipped);
     const routingEpoch = routingEpochOf(bytes, start);
     if (routingEpoch !== state.slotMigration.routingEpoch && routingEpoch !== 0) return this.rejectStale();
+    if (this.tagged !== null && state.connections.wouldOvertake(this.tag)) {
+      this.tagged = this.taggedPop = this.pop = null;
+      return putError(out, state.connections.interrupt(this.tag));
+    }
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
     context.isSliced = isSliced(bytes, start);

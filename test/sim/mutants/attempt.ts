@@ -66,6 +66,11 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { TRANSACTION_SCENARIOS } = await import('../transactions/scenarios.js');
       return throwing(TRANSACTION_SCENARIOS[arena.scenario]);
     }
+    case 'resumable': {
+      const { RESUMABLE_SCENARIOS } = await import('../resumable/scenarios.js');
+      const { runResumable } = await import('../resumable/run.js');
+      return throwing(arena.scenario === undefined ? runResumable : RESUMABLE_SCENARIOS[arena.scenario]);
+    }
     case 'scripts': {
       const { runScriptArena } = await import('./script-arena.js');
       return throwing(runScriptArena);

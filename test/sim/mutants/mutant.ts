@@ -17,6 +17,8 @@
  * - `witness`: Complete nodes in scripted scenarios that forward a read to a deposed leader (`witness-arena.ts`).
  * - `transaction`: Complete nodes in scripted scenarios with a fault at one step of a cross-shard transaction
  *   (`transactions/scenarios.ts`).
+ * - `resumable`: Complete nodes with resumable connections, in a scripted scenario (`resumable/scenarios.ts`), or else
+ *   behind the proxy under random faults (`resumable/run.ts`).
  * - `scripts`: Complete nodes that run concurrent scripts with time and randomness (`script-arena.ts`).
  * - `placement`: Complete nodes whose placement change is interrupted under writes (`slot-migrations/placement-run.ts`).
  * - `backup`: Complete nodes under faults, whose backups are then restored (`transactions/backup-run.ts`).
@@ -26,6 +28,7 @@ import type { Swarm } from '../random-runs/swarm.js';
 import type { GroupProfile } from '../../support/loop/group-chaos.js';
 import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
+import type { RESUMABLE_SCENARIOS } from '../resumable/scenarios.js';
 import type { WitnessScenario } from './witness-arena.js';
 
 export type ArenaOptions =
@@ -40,6 +43,7 @@ export type ArenaOptions =
   | { readonly kind: 'upgrade' }
   | { readonly kind: 'witness'; readonly scenario: WitnessScenario }
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
+  | { readonly kind: 'resumable'; readonly scenario?: keyof typeof RESUMABLE_SCENARIOS }
   | { readonly kind: 'scripts' }
   | { readonly kind: 'backup' }
   | { readonly kind: 'placement' }

@@ -22,7 +22,6 @@ import {
 import {
   ACROSS_SHARDS,
   ClientQueue,
-  interruptsConnection,
   READS_IN_LOG,
   type Atomicity,
   type ConnectionSession,
@@ -617,6 +616,11 @@ export class CommandRunner
     }
     this.replies.sendScanQueries(this);
     if (!this.replies.hasReadsToResend) return true;
+    // If such a read ran again, the next one could later be answered from its older receipt.
+    if (this.client.resumable?.hasKeptReadAmong(this.replies.count) === true) {
+      this.source.interrupt();
+      return true;
+    }
     this.startClock();
     this.replies.resendReads(this);
     return !this.replies.isStuck(this.nowMs, this.server.limits.requestTimeoutMs);
@@ -626,7 +630,7 @@ export class CommandRunner
   continueLongReply(stream: TurnTaker): boolean {
     const { replies, server } = this;
     const nowMs = server.clock.monoMs();
-    const state = replies.prepareSlice(nowMs);
+    const state = replies.prepareSlice(nowMs, this.client.resumable !== null);
     if (state !== 'ready' || !server.turns.takeSlice(stream)) return state !== 'failed';
     replies.writeSlice(nowMs);
     this.progressMs = nowMs;
@@ -661,8 +665,10 @@ export class CommandRunner
   private runSessionCommand(spec: CommandSpec): void {
     const command = spec.command.resolve(this.args);
     const error = validateCommand(command, this.args, this);
-    if (error === null) dispatch(this, spec, command);
-    else this.replyErrorBytes(error.text);
+    if (error === null) return dispatch(this, spec, command);
+    this.replyErrorBytes(error.text);
+    // The client may not expect a reply, and would mistake it for that of its next command.
+    if (this.client.resumable !== null || command.word === 'begin') this.quit();
   }
 
   /**
@@ -712,7 +718,7 @@ export class CommandRunner
     const mayWrite = node?.runsCommands ? transaction.mayWrite : isWrite;
     return (
       !(mayWrite || mayBlock) ||
-      resumable.admits(mayWrite, userName, this.nowMs) ||
+      resumable.admits(mayWrite, mayBlock, userName, this.nowMs) ||
       this.requestResend(resumable)
     );
   }
@@ -838,7 +844,7 @@ export class CommandRunner
       this.server.gateway.streams.discard(bytes, start);
       return pop?.requeue();
     }
-    if (this.client.resumable !== null && start < end && interruptsConnection(bytes, start))
+    if (this.client.resumable !== null && start < end && !this.client.resumable.onResult(bytes, start))
       return this.source.interrupt();
     const nowMs = this.server.clock.monoMs();
     if (this.waitingFor === 'blockingCommand') {

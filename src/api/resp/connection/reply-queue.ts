@@ -581,9 +581,9 @@ export class ReplyQueue {
 
   /**
    * If the next reply is a long one, and the output has room, prepares the reply's next slice. `failed` means that the
-   * reply has begun and can't be completed.
+   * reply can't be completed, and either has begun or can be asked for again on a new connection.
    */
-  prepareSlice(nowMs: MonoMs): LongReplyState {
+  prepareSlice(nowMs: MonoMs, isResumable: boolean): LongReplyState {
     const { first } = this.pending;
     const long = this.long?.get(first);
     if (long === undefined || this.output.length > 0) return 'waiting';
@@ -593,7 +593,7 @@ export class ReplyQueue {
       return 'waiting';
     }
     const state = long.reply.prepare();
-    if (state !== 'failed' || !Number.isNaN(long.durationMs)) return state;
+    if (state !== 'failed' || isResumable || !Number.isNaN(long.durationMs)) return state;
     this.removeLong(first, long);
     const w = new ByteWriter();
     putFailed(w, 'UNAVAILABLE', 'the node that has the reply has dropped it, or is unreachable', 0);

@@ -1,0 +1,83 @@
+/** A cluster whose clients speak the protocol of resumable connections by hand. */
+import assert from 'node:assert/strict';
+
+import type { ShardLimits } from '../../../src/kv/state/shard-state.js';
+import type { Machine } from '../world/cluster.js';
+import { CacheWorld } from '../worlds/cache-world.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+import type { PlainWorld } from '../worlds/plain-world.js';
+import { ScriptedClient } from '../worlds/proxy-world.js';
+
+export class ResumableWorld extends CacheWorld {
+  constructor(shards: number, seed: number, limits: Partial<ShardLimits> = {}, outputBytesMax?: number) {
+    const output =
+      outputBytesMax === undefined ? {} : { outputBytesMax, outputSoftBytesMax: outputBytesMax / 4 };
+    super({
+      shards,
+      seed,
+      checkpointEntries: 100,
+      requestTimeoutMs: 5000,
+      createNode: (ports, settings, onRaft, onKv, options) =>
+        nodeUnderTest(null)(ports, { ...settings, limits: { ...settings.limits, ...output } }, onRaft, onKv, {
+          ...options,
+          limits,
+        }),
+    });
+  }
+
+  /** The leader of shard 1, and then the other nodes. */
+  get nodes(): [Machine, Machine, Machine] {
+    const leader = this.leaderOf(1);
+    return [leader, ...(this.cluster.machines.filter((each) => each !== leader) as [Machine, Machine])];
+  }
+}
+
+/** One connection of a session. It acknowledges nothing, unless it follows a resend request. */
+export class SessionClient extends ScriptedClient {
+  token = '';
+
+  constructor(
+    private readonly inWorld: PlainWorld,
+    via: Machine,
+  ) {
+    super(inWorld, via.settings.resp[0]?.address ?? '');
+  }
+
+  /** Gets a session, without running any command in it. */
+  begin(): this {
+    assert.deepEqual(this.exchange('SESSION BEGIN', 'DEL discarded'), ['OK']);
+    this.proceed();
+    return this;
+  }
+
+  resume(token: string, attempt = 2, options = 'RECEIVED 0'): this {
+    this.token = token;
+    assert.deepEqual(this.exchange(`SESSION BEGIN TOKEN ${token} ATTEMPT ${attempt} ${options}`), ['OK']);
+    return this;
+  }
+
+  /** Returns the replies that precede a resend request or the end of the connection. */
+  exchange(...commands: string[]): string[] {
+    this.send(...commands);
+    this.inWorld.stepUntil(
+      'replies',
+      30_000,
+      () => this.replies.length >= commands.length || this.pushes.length > 0 || this.isClosed,
+    );
+    return this.replies.splice(0);
+  }
+
+  /** Like `exchange`, but follows resend requests. */
+  run(...commands: string[]): string[] {
+    const replies = this.exchange(...commands);
+    if (this.pushes.length === 0) return replies;
+    this.proceed();
+    return [...replies, ...this.run(...commands.slice(replies.length))];
+  }
+
+  /** Answers a resend request. */
+  proceed(): void {
+    this.token = /resend (.*)]/.exec(this.pushes.shift() ?? '')?.[1] ?? assert.fail('no resend request');
+    this.send('SESSION CONTINUE');
+  }
+}

@@ -1,0 +1,32 @@
+/** Resumable connections with a fault at one chosen step (scenarios.ts). */
+import { test } from 'vitest';
+
+import { RESUMABLE_SCENARIOS } from './scenarios.js';
+
+const TITLES: Record<keyof typeof RESUMABLE_SCENARIOS, string> = {
+  nodesDie: 'E414 a pipeline runs once if its node dies, and the next one dies while resuming',
+  leaderDies: "E414 a write whose leader doesn't respond closes the connection, and runs once",
+  coordinatorDies: 'E414 a cross-shard transaction runs once if its node dies at any step',
+  allRestart: 'E414 receipts and fences survive a power loss on all nodes',
+  oldNodeContinues: 'E415 a node that the client has left can no longer write',
+  oldNodeFollowsKeys: 'E415 nor can it write in a shard that was split off meanwhile',
+  receiptsStayBehind: 'E415 receipts are found after a split, and keep a merged shard from being deleted',
+  writeWaitsForRead: 'E416 a resent read sees no later write',
+  rejectedInFlight: "E416 a command that was rejected on its way isn't overtaken",
+  failedWithoutReceipt: "E416 a failed write doesn't run after a later write",
+  abortedAcrossShards: 'E416 an aborted cross-shard request gets its original reply',
+  keyIsPlaced: "E416 a lost write runs although its key has moved to a later write's shard",
+  ended: 'E417 SESSION END requeues unused pops once, even after a split',
+  redelivered: 'E417 only an unacknowledged pop is redelivered, even if its connection then blocks',
+  blockedGoFirst: 'E417 a resumed blocked client gets the element, and not its old connection or a later pop',
+  renewed: 'E418 nothing runs in a new session before the client has its token',
+  expired: "E418 an expired session can't be resumed, and is dropped",
+  recovered: "E418 a session can't be resumed after a shard was recovered",
+  users: "E418 a user's sessions are limited, and useless to other users",
+  replayed: "E418 an old attempt or position can't be replayed",
+  largeReplies: 'E419 every attempt advances if the replies exceed the limits',
+  hostile: "E419 misplaced SESSION commands and changed commands don't harm a node",
+};
+
+for (const [name, run] of Object.entries(RESUMABLE_SCENARIOS))
+  test(TITLES[name as keyof typeof TITLES], () => run(1));

@@ -1,0 +1,522 @@
+/**
+ * Resumable connections with a fault at one chosen step (docs/decisions/0142-resumable-connections.md). scenarios.test.ts
+ * runs them on the unmodified source, and the `resumable` arena runs them on mutants.
+ */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+
+import { ByteWriter, must } from '../../../src/base/index.js';
+import { CONNECTION_LIFETIME_MS, encodeRecovered } from '../../../src/kv/index.js';
+import { askRedis } from '../clients/resp-call.js';
+import { submitTo } from '../faults/late-commands.js';
+import { merging, splitting } from '../slot-migrations/requests.js';
+import {
+  A,
+  B,
+  C,
+  INCREMENT,
+  NEAR_A,
+  PARTICIPANT,
+  PRIMARY,
+  STEPS,
+  TransactionWorld,
+} from '../transactions/transaction-world.js';
+import type { Machine } from '../world/cluster.js';
+import type { PlainWorld } from '../worlds/plain-world.js';
+import { ResumableWorld, SessionClient } from './resumable-world.js';
+
+const INCREMENT_BOTH = INCREMENT.map((words) => words.join(' '));
+const MIDDLE_SLOT = 8192;
+
+function connect(world: PlainWorld, via?: Machine): SessionClient {
+  return new SessionClient(
+    world,
+    via ??
+      must(
+        world.cluster.machines.findLast(({ life }) => life !== null),
+        'node',
+      ),
+  );
+}
+
+function ask(world: PlainWorld, command: string): string {
+  return connect(world).exchange(command).join();
+}
+
+function restart(world: PlainWorld, ...machines: Machine[]): void {
+  for (const machine of machines) world.cluster.start(machine);
+  world.until('ready', 30_000, () => (world.cluster.ready ? null : 'not ready'));
+}
+
+/** Checks that the command behind the rejected SESSION BEGIN doesn't run. */
+function assertRejected(client: SessionClient, token: string, options: string, code: string): void {
+  const replies = client.exchange(`SESSION BEGIN TOKEN ${token} ${options}`, 'INCR n');
+  assert.deepEqual(
+    replies.map((reply) => reply.split(' ')[0]),
+    [code],
+  );
+  assert.ok(client.isClosed);
+}
+
+/** The first node dies while the commands run, and the second one while it fences or replays. */
+function nodesDie(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  for (let delayMs = 0; delayMs < 8; delayMs++) {
+    const commands = ['INCR n', 'RPUSH l a b', 'LPOP l', 'LRANGE l 0 -1', 'DEL l'];
+    let token = '';
+    for (const attempt of [1, 2]) {
+      const via = world.nodes[delayMs % 2] as Machine;
+      const client = connect(world, via);
+      if (attempt === 1) ({ token } = client.begin());
+      else client.send(`SESSION BEGIN TOKEN ${token} ATTEMPT 2`);
+      client.send(...commands);
+      world.run(attempt * delayMs);
+      world.cluster.crash(via, 'power');
+      restart(world, via);
+    }
+    assert.deepEqual(
+      connect(world)
+        .resume(token, 3)
+        .run(...commands),
+      [`${delayMs + 1}`, '2', 'a', '[b]', '1'],
+    );
+  }
+}
+
+function leaderDies(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const [leader, via] = world.nodes;
+  const client = connect(world, via).begin();
+  client.run('INCR n');
+  world.cluster.pause(leader);
+  assert.deepEqual(client.exchange('INCR n'), []);
+  world.cluster.resume(leader);
+  assert.deepEqual(connect(world).resume(client.token).run('INCR n', 'INCR n', 'GET n'), ['1', '2', '2']);
+}
+
+function coordinatorDies(seed: number): void {
+  const world = new TransactionWorld(seed, 3, 5000);
+  for (const [at, step] of STEPS.entries()) {
+    const via = world.bystander;
+    const client = connect(world, via).begin();
+    client.send(...INCREMENT_BOTH);
+    world.stepUntil('prepared', 1000, () => world.isLocked);
+    if (step !== 'prepared')
+      world.stepUntil('decided', 1000, () => world.checkers.owners.of(PRIMARY)?.commitRecords === 1);
+    if (step === 'finished') world.stepUntil('finished', 1000, () => !world.isLocked);
+    world.cluster.crash(via, 'kill');
+    assert.equal(
+      connect(world)
+        .resume(client.token)
+        .run(...INCREMENT_BOTH)
+        .at(-1),
+      `[${at + 1} ${at + 1}]`,
+    );
+    assert.deepEqual(world.counts(), [at + 1, at + 1]);
+    world.untilFinished();
+    world.restart(via);
+  }
+}
+
+/** The old node gets its commands only after the session was resumed. */
+function oldNodeContinues(seed: number): void {
+  const world = new TransactionWorld(seed);
+  for (const commands of [[`INCR ${A}`], INCREMENT_BOTH, [`MSET ${A} 1 ${C} 1`]]) {
+    const old = connect(world, world.bystander).begin();
+    connect(world).resume(old.token);
+    old.exchange(...commands);
+    assert.deepEqual(world.counts(), [0, 0]);
+    assert.ok(old.isClosed);
+  }
+}
+
+function oldNodeFollowsKeys(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const clients = Array.from({ length: 5 }, () => connect(world).begin());
+  const resume = (at: number): void =>
+    connect(world).send(`SESSION BEGIN TOKEN ${clients[at]?.token} ATTEMPT 2`);
+  world.fill('key:', 300);
+  resume(4);
+  world.run(100);
+  const plan = world.beginSlotMigration(splitting(1, MIDDLE_SLOT));
+  for (const [at, step] of (['copying', 'sealed', 'prepared', 'committed'] as const).entries()) {
+    world.stepTo(step);
+    resume(at);
+  }
+  world.finish(plan);
+  world.run(1000);
+  for (const old of clients) assert.deepEqual(old.exchange(`INCR ${C}`), []);
+  assert.equal(ask(world, `GET ${C}`), 'nil');
+}
+
+function receiptsStayBehind(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  world.set('shards.retireAfterMs', '0');
+  const client = connect(world).begin();
+  client.run(`INCR ${C}`);
+  const target = world.split(1, MIDDLE_SLOT);
+  client.run(`INCR ${C}`);
+  world.beginSlotMigration(merging(1, target));
+  world.run(20_000);
+  const resumed = connect(world).resume(client.token);
+  assert.deepEqual(resumed.run(`INCR ${C}`, `INCR ${C}`, `INCR ${C}`), ['1', '2', '3']);
+  resumed.send('SESSION ACK 3');
+  world.until('retired', 60_000, () => (world.cluster.shardIds.includes(target) ? 'it is there' : null));
+}
+
+function writeWaitsForRead(seed: number): void {
+  const world = new ResumableWorld(3, seed);
+  ask(world, `SET ${A} x`);
+  for (const read of [`GET ${A}`, `MGET ${A} ${C}`, 'KEYS *', 'DBSIZE', `WATCH ${A}`]) {
+    const client = connect(world).begin();
+    const replies = client.exchange(read, `DEL ${A}`);
+    assert.deepEqual(connect(world).resume(client.token).exchange(read), replies);
+  }
+}
+
+/** A lock outlasts the wait of the first command, and the leader then lets the second one through. */
+function rejectedInFlight(seed: number): void {
+  const world = new TransactionWorld(seed, 5, 5000);
+  const lost = world.separate().primaryOnly;
+  world.sendUntil(lost[0] as Machine, INCREMENT, 'decided');
+  for (const machine of lost) world.cluster.crash(machine, 'kill');
+  world.run(3000);
+  const client = connect(world, world.leaderOf(PARTICIPANT)).begin();
+  const commands = [`INCR ${A}`, `INCR ${NEAR_A}`];
+  assert.deepEqual(client.exchange(...commands), []);
+  assert.equal(askRedis(world, world.leaderOf(PARTICIPANT), ['INCRBY', NEAR_A, '0']), '0');
+  assertRejected(connect(world), client.token, 'ATTEMPT 2', 'TRYAGAIN');
+  world.restart(...lost);
+  world.untilFinished();
+  assert.deepEqual(
+    connect(world)
+      .resume(client.token, 3)
+      .run(...commands),
+    ['2', '1'],
+  );
+}
+
+function failedWithoutReceipt(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const client = connect(world).begin();
+  world.set('readOnly', 'maintenance');
+  world.run(2000);
+  assert.match(client.run('SET k old').join(), /^READONLY/);
+  world.set('readOnly', 'off');
+  world.run(2000);
+  assert.deepEqual(client.exchange('SET k new'), ['OK']);
+  assert.match(
+    connect(world).resume(client.token).run('SET k old', 'SET k new', 'GET k').join(),
+    /^TRYAGAIN .*,OK,new$/,
+  );
+}
+
+function abortedAcrossShards(seed: number): void {
+  const world = new ResumableWorld(3, seed);
+  ask(world, `SET ${A} x`);
+  const script = `EVAL return(redis.call('incr',KEYS[1])) 2 ${A} ${C}`;
+  const aborted = [
+    [`MSETNX ${A} 1 ${C} 1`],
+    [`RENAME ${C} ${A}`],
+    [`LMOVE ${A} ${C} LEFT LEFT`],
+    [script],
+    INCREMENT_BOTH,
+    ['MULTI', script, `RENAME ${A} ${C}`, 'EXEC'],
+  ];
+  for (const request of aborted) {
+    const client = connect(world).begin();
+    client.run(`WATCH ${B}`);
+    ask(world, `INCR ${B}`);
+    client.send('SESSION ACK 1');
+    const commands = [...request, `INCR ${NEAR_A}`];
+    const replies = client.exchange(...commands);
+    assert.deepEqual(
+      connect(world)
+        .resume(client.token, 2, 'RECEIVED 1')
+        .run(...commands),
+      replies,
+    );
+  }
+}
+
+function ended(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  ask(world, `RPUSH ${C} a b c d e`);
+  const client = connect(world).begin();
+  client.run(`LPOP ${C}`, `LPOP ${C} 2`, `BLPOP ${C} 0`);
+  world.split(1, MIDDLE_SLOT);
+  for (let left = 2; left > 0; left--) {
+    assert.equal(ask(world, `SESSION END ${client.token} 1`), 'OK');
+    world.run(3000);
+    assert.equal(ask(world, `LRANGE ${C} 0 -1`), '[b c d e]');
+  }
+  assert.deepEqual(client.run(`LPOP ${C}`), []);
+  assertRejected(connect(world), client.token, 'ATTEMPT 9', 'OUTCOMEUNKNOWN');
+}
+
+function redelivered(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  world.set('rule:q*', 'redeliver=true');
+  world.run(2000);
+  ask(world, 'RPUSH q a b c');
+  const [silent, idle, blocked] = [connect(world).begin(), connect(world).begin(), connect(world).begin()];
+  for (const client of [silent, idle, blocked]) client.run('LPOP q');
+  idle.send('SESSION ACK 1');
+  blocked.send('BLPOP other 0', 'SESSION ACK 1');
+  world.run(30_000);
+  assert.equal(ask(world, 'LRANGE q 0 -1'), '[]');
+  world.run(40_000);
+  assert.equal(ask(world, 'LRANGE q 0 -1'), '[a]');
+  assert.match(connect(world).resume(silent.token).run('LPOP q').join(), /^TRYAGAIN/);
+}
+
+function blockedGoFirst(seed: number): void {
+  const world = new ResumableWorld(3, seed);
+  for (const push of [[`RPUSH ${C} x`], ['MULTI', `INCR ${A}`, `RPUSH ${C} x`, 'EXEC']]) {
+    const old = connect(world).begin();
+    old.send(`BLPOP ${C} 0`);
+    world.run(200);
+    const worker = connect(world).resume(old.token);
+    worker.send(`BLPOP ${C} 0`);
+    world.run(200);
+    // The old node's waiter is woken first, and takes nothing.
+    ask(world, `RPUSH ${C} y`);
+    assert.deepEqual(worker.take(1), [`[${C} y]`]);
+    worker.send('SESSION ACK 1', `BLPOP ${C} 0`);
+    world.run(200);
+    assert.equal(
+      connect(world)
+        .begin()
+        .run(...push, `LPOP ${C}`)
+        .at(-1),
+      'nil',
+    );
+    assert.deepEqual([worker.take(1), old.replies], [[`[${C} x]`], []]);
+  }
+}
+
+/** Tokens have no secret, so a test needn't wait for one to age. */
+function tokenOfAge({ cluster, checkers }: PlainWorld, ageMs: number): string {
+  const fields = ['0123456789abcdef', Math.floor(cluster.usualWallMs()) - ageMs];
+  const hash = createHash('sha256').update(
+    JSON.stringify([checkers.truth.state?.clusterId, 'default', ...fields]),
+  );
+  return [...fields, hash.digest('hex').slice(0, 16)].join('-');
+}
+
+function renewed(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const aged = (): SessionClient =>
+    connect(world).resume(tokenOfAge(world, CONNECTION_LIFETIME_MS / 2 - 3000));
+  const [client, blocked] = [aged(), aged()];
+  assert.deepEqual(client.exchange('INCR n'), ['1']);
+  blocked.send('BLPOP q 0');
+  world.run(6000);
+  assert.equal(blocked.pushes.length, 1);
+  // The client never gets the new token, so nothing may have run under it.
+  assert.deepEqual(client.exchange('INCR n'), []);
+  const resumed = connect(world).resume(client.token, 3);
+  assert.deepEqual(resumed.run('INCR n', 'INCR n'), ['1', '2']);
+  assert.notEqual(resumed.token, client.token);
+  assert.deepEqual(connect(world).resume(resumed.token, 2, 'RECEIVED 1').run('INCR n'), ['2']);
+}
+
+function expired(seed: number): void {
+  const world = new ResumableWorld(1, seed, { userSessionsMax: 1 });
+  const { token } = connect(world).resume(tokenOfAge(world, CONNECTION_LIFETIME_MS - 3000));
+  world.run(16_000);
+  assertRejected(connect(world), token, 'ATTEMPT 3', 'OUTCOMEUNKNOWN');
+  // The expired session no longer counts toward the limit.
+  assert.deepEqual(connect(world).begin().run('INCR n'), ['1']);
+}
+
+/** A write is lost, and its key then moves to the shard in which a later write has run. */
+function keyIsPlaced(seed: number): void {
+  const world = new ResumableWorld(3, seed);
+  const [leader, ...others] = world.nodes;
+  const via = world.leaderOf(PRIMARY) === leader ? others[0] : world.leaderOf(PRIMARY);
+  const client = connect(world, via).begin();
+  const commands = [`INCR ${A}`, `INCR ${C}`];
+  world.network.cut(via.nodeId, leader.nodeId);
+  client.send(...commands);
+  world.run(30);
+  world.cluster.crash(via, 'kill');
+  world.network.heal();
+  restart(world, via);
+  assert.equal(ask(world, `MGET ${A} ${C}`), '[nil 1]');
+  let isPlaced = false;
+  const request = { action: 'add', prefix: A, shard: PRIMARY, noWait: true } as const;
+  world.cluster.call(world.leaderOf(0), 'place', request, (failure) => (isPlaced = failure === null));
+  world.run(5000);
+  assert.ok(isPlaced);
+  assert.deepEqual(
+    connect(world)
+      .resume(client.token)
+      .run(...commands),
+    ['1', '1'],
+  );
+}
+
+function recovered(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const client = connect(world).begin();
+  client.run('INCR n');
+  const w = new ByteWriter();
+  encodeRecovered(w);
+  submitTo(world, 1, w.view());
+  world.run(3000);
+  assertRejected(connect(world), client.token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
+  assert.deepEqual(client.exchange('INCR n'), []);
+  assert.deepEqual(connect(world).begin().run('INCR n'), ['2']);
+}
+
+function users(seed: number): void {
+  const world = new ResumableWorld(1, seed, { userSessionsMax: 1 });
+  for (const user of ['ann', 'eve']) ask(world, `ACL SETUSER ${user} on >pw ~* +@all`);
+  world.run(1000);
+  const logIn = (user: string): SessionClient => {
+    const client = connect(world);
+    assert.deepEqual(client.exchange(`AUTH ${user} pw`), ['OK']);
+    return client;
+  };
+  const ann = logIn('ann').begin();
+  const { token } = ann;
+  ann.run('INCR n');
+  assert.match(logIn('ann').begin().run('INCR n').join(), /too many resumable sessions/);
+  assertRejected(logIn('eve'), token, 'ATTEMPT 2', 'NOPERM');
+  assert.match(logIn('eve').exchange(`SESSION END ${token} 0`).join(), /^NOPERM/);
+  assert.deepEqual(ann.run('INCR n', 'AUTH eve pw', 'INCR n'), ['2', 'OK', '3']);
+  assert.notEqual(ann.token, token);
+}
+
+function replayed(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const { token } = connect(world).begin();
+  const client = connect(world).resume(token);
+  client.run('INCR n');
+  assertRejected(connect(world), token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
+  client.send('SESSION ACK 1');
+  client.run('INCR n');
+  assertRejected(connect(world), token, 'ATTEMPT 3', 'OUTCOMEUNKNOWN');
+  assert.equal(ask(world, 'GET n'), '2');
+}
+
+function allRestart(seed: number): void {
+  const world = new ResumableWorld(1, seed);
+  const { token } = connect(world).begin();
+  const commands = [`RPUSH l ${'x'.repeat(100)} y`, 'LRANGE l 0 -1', 'LPOP l'];
+  const replies = connect(world)
+    .resume(token)
+    .run(...commands);
+  for (let i = 0; i < 110; i++) askRedis(world, world.leaderOf(1), ['INCR', 'n']);
+  for (const machine of world.nodes) world.cluster.crash(machine, 'power');
+  restart(world, ...world.cluster.machines);
+  assertRejected(connect(world), token, 'ATTEMPT 2', 'OUTCOMEUNKNOWN');
+  assert.deepEqual(
+    connect(world)
+      .resume(token, 3)
+      .run(...commands),
+    replies,
+  );
+}
+
+/** The replies exceed the memory for receipts, the connection's buffer, or the size of a result. */
+function largeReplies(seed: number): void {
+  const limits = { longReplyBytesMax: 4096, replyBytesMax: 32_768, slicedReplyBytesMax: 32_768 };
+  const world = new ResumableWorld(1, seed, limits, 16_384);
+  const value = 'x'.repeat(5000);
+  for (let i = 0; i < 40; i++) ask(world, `RPUSH l ${value}`);
+  const repeat = (text: string): string[] => Array.from({ length: 20 }, () => text);
+  const commands = ['INCR n', 'LRANGE l 0 19', ...repeat('LPOP l'), 'INCR n', ...repeat('LINDEX l 0')];
+  let client = connect(world).begin();
+  const replies = client.run(...commands);
+  for (let attempt = 2; replies.length < commands.length; attempt++) {
+    client = connect(world).resume(
+      client.token,
+      attempt,
+      `RECEIVED ${replies.length} SENT ${commands.length}`,
+    );
+    const more = client.run(...commands.slice(replies.length));
+    assert.notEqual(more.length, 0);
+    replies.push(...more);
+  }
+  assert.deepEqual(
+    replies.map((reply) => reply.replaceAll(value, 'x')),
+    ['1', `[${repeat('x').join(' ')}]`, ...repeat('x'), '2', ...repeat('x')],
+  );
+  assert.equal(ask(world, 'LLEN l'), '20');
+}
+
+/** Clients send SESSION commands at the wrong time, and resend other commands than they first sent. */
+function hostile(seed: number): void {
+  const world = new ResumableWorld(3, seed);
+  const { prng } = world;
+  const script = `EVAL return{1,{redis.call('del',KEYS[1])}} 2 ${A} ${C}`;
+  const writes = [
+    `SET ${A} 1`,
+    `RPUSH ${B} a b`,
+    `LPOP ${B}`,
+    `MSET ${A} 1 ${C} 2`,
+    `GET ${A}`,
+    `MGET ${A}`,
+    script,
+    'XGROUP CREATE s g 0 MKSTREAM',
+    'FLUSHDB',
+    'SWAPDB 0 1',
+  ];
+  const others =
+    `MULTI,EXEC,DISCARD,RESET,KEYS *,SCAN 0,DBSIZE,RANDOMKEY,WATCH ${A},BLPOP ${B} ${C} 0.01,BLMOVE ${B} ${C} LEFT LEFT 0.01,XREAD BLOCK 5 STREAMS s $,SUBSCRIBE c,PUBLISH c m,SELECT 1,HELLO 3,CLIENT TRACKING ON,CLIENT REPLY SKIP,MONITOR,NOPE,GET,EVAL,MGET,MEMORY USAGE ${A},OBJECT FREQ ${A},OBJECT IDLETIME ${A},SCRIPT LOAD return(1),EVAL_RO return(math.random(99)) 1 ${A}`.split(
+      ',',
+    );
+  const command = (): string => prng.pick(prng.chance(0.7) ? writes : others);
+  for (let round = 0; round < 15; round++) {
+    const { token } = connect(world).begin();
+    const inTransaction = Array.from({ length: 8 }, () => prng.chance(0.3));
+    for (let attempt = 2; attempt < 5; attempt++) {
+      const client = connect(world, prng.pick(world.cluster.machines));
+      client.stream.pause();
+      if (prng.chance(0.2)) client.send(command());
+      client.send(
+        `SESSION BEGIN TOKEN ${token} ATTEMPT ${attempt}${prng.pick(['', ' WATCHLOST', ' SENT 9'])}`,
+      );
+      for (const isQueued of inTransaction) {
+        client.send(...(isQueued ? ['MULTI', command(), command(), 'EXEC'] : [command()]));
+        if (prng.chance(0.1))
+          client.send(
+            `SESSION ${prng.pick(['CONTINUE', 'RELEASE', 'ACK', `ACK ${prng.below(9)}`, 'BEGIN', `END ${token} 0`])}`,
+          );
+        world.run(prng.pick([0, 0, 40]));
+      }
+      world.run(prng.below(100));
+      if (prng.chance(0.7)) client.stream.destroy();
+    }
+  }
+  assert.equal(world.cluster.failure, null);
+  assert.deepEqual(connect(world).begin().run('INCR n'), ['1']);
+  assert.equal(connect(world).begin().exchange('SESSION ACK', 'INCR n').length, 1);
+}
+
+export const RESUMABLE_SCENARIOS = {
+  nodesDie,
+  leaderDies,
+  coordinatorDies,
+  oldNodeContinues,
+  oldNodeFollowsKeys,
+  receiptsStayBehind,
+  writeWaitsForRead,
+  rejectedInFlight,
+  failedWithoutReceipt,
+  abortedAcrossShards,
+  ended,
+  redelivered,
+  blockedGoFirst,
+  renewed,
+  expired,
+  keyIsPlaced,
+  recovered,
+  users,
+  replayed,
+  allRestart,
+  largeReplies,
+  hostile,
+};
