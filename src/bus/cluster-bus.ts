@@ -62,6 +62,8 @@ export const BusTopic = {
   transactionWaiting: 32,
   // admin/automatic-placements.ts
   placementRequest: 33,
+  // api/resp/discovery/sentinel.ts
+  primarySurvey: 34,
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 

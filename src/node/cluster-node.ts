@@ -340,6 +340,7 @@ export class ClusterNode {
       ...membership.publishers,
       this.catchUp,
       this.readiness,
+      resp.sentinel,
     ];
   }
 

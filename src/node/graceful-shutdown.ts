@@ -4,7 +4,7 @@
  *
  *   1. Notify all nodes, so that none of them transfers leadership to this node.
  *   2. Transfer leadership of all groups.
- *   3. Wait while any group would lose its quorum without this node.
+ *   3. Wait while any group would lose its quorum without this node, and until Sentinel clients have been sent elsewhere.
  *   4. Close each client connection once it has no command in flight.
  *   5. Send the replies to commands that other nodes forwarded.
  *   6. Write checkpoints to speed up the next start.
@@ -191,7 +191,7 @@ export class GracefulShutdown {
       this.enter('quorum', nowMs);
     }
     if (this.step === 'quorum') {
-      if (this.holdsLastQuorum(nowMs)) return;
+      if (this.holdsLastQuorum(nowMs) || !resp.sentinel.handOver(nowMs)) return;
       this.enter('clients', nowMs);
       listeners.close();
       resp.closeWhenIdle();

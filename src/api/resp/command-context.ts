@@ -34,6 +34,7 @@ import type { ScriptStore, ShardScripts } from '../script-store.js';
 import type { ClientConnection, ClientState } from './client-state.js';
 import type { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { NodeHealth } from './discovery/node-health.js';
+import type { Sentinel } from './discovery/sentinel.js';
 import type { Redirects } from './pubsub/redirects.js';
 import type { NodeOperations, RuntimeSettings } from './node-operations.js';
 import type { MonitorFeed } from './stats/monitor-feed.js';
@@ -88,6 +89,7 @@ export interface CommandServer {
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
   readonly health: NodeHealth;
+  readonly sentinel: Sentinel;
   /** All Redis client connections to this node. */
   clients(): Iterable<ClientConnection>;
   client(id: number): ClientConnection | undefined;

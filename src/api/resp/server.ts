@@ -22,6 +22,7 @@ import { Connection, type ConnectionDeps } from './connection/connection.js';
 import { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { ClientConnection } from './client-state.js';
 import { NodeHealth, type HealthSources } from './discovery/node-health.js';
+import { Sentinel } from './discovery/sentinel.js';
 import { ListenerRouting } from './listener-routing.js';
 import { RuntimeSettings, type NodeOperations } from './node-operations.js';
 import { RespMetrics } from './stats/metrics.js';
@@ -91,6 +92,7 @@ export interface RespServer {
    */
   close(done: () => void): void;
   readonly connectionCount: number;
+  readonly sentinel: Pick<Sentinel, 'poll' | 'handOver'>;
   clients(): Iterable<ClientConnection>;
   /** Includes the node's slow log, which the other front ends also add to. */
   readonly statistics: ServerStatistics;
@@ -146,6 +148,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
   readonly health: NodeHealth;
+  readonly sentinel: Sentinel;
   readonly turns: StreamTurns;
   readonly commands = COMMAND_TABLE;
   readonly shardScripts: ShardScripts;
@@ -225,6 +228,14 @@ class Server implements RespServer, ConnectionDeps {
     });
     this.redirects = new Redirects({ bus, timers, connections });
     this.health = new NodeHealth(deps.health, directory, bus);
+    this.sentinel = new Sentinel({
+      ...deps,
+      health: this.health,
+      publish: (channel, message) => this.messages.subscriptions.deliver('channel', channel, message),
+      disconnectClients: () => {
+        for (const connection of connections.values()) connection.quit();
+      },
+    });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>
       [false, true].map((isFast) => new ListenerRouting(mode, gateway, directory, clock, isFast)),
     );

@@ -6,11 +6,11 @@ import { existsSync } from 'node:fs';
 
 const areInstalled = existsSync('test/libraries/node_modules');
 
-/** The adapters use the SDK, so they can't run against a Redis server. */
+/** The adapters use the SDK, and the Sentinel test starts a cluster, so they can't run against a Redis server. */
 const DIRECTORIES = [
   'libraries',
   'libraries/queues',
-  ...(process.env['REDIS_URL'] === undefined ? ['libraries/adapters'] : []),
+  ...(process.env['REDIS_URL'] === undefined ? ['libraries/adapters', 'libraries/sentinel'] : []),
 ];
 
 /**

@@ -10,6 +10,7 @@ import { CONNECTION_COMMANDS } from './connection-commands.js';
 import { KEYSPACE_COMMANDS, SCAN_COMMAND } from './keyspace-commands.js';
 import { PUBSUB_COMMANDS } from './pubsub-commands.js';
 import { SCRIPT_COMMANDS } from './script-commands.js';
+import { SENTINEL_COMMAND } from './sentinel-command.js';
 import { ACL_COMMAND } from './server/acl-command.js';
 import { COMMAND_COMMAND } from './server/command-command.js';
 import { CONFIG_COMMAND } from './server/config-command.js';
@@ -38,6 +39,7 @@ const NODE_COMMANDS: readonly NodeCommand[] = [
   { name: 'xinfo', group: 'stream', since: '5.0.0', summary: 'Describe a stream and its consumer groups' },
   ...SERVER_COMMANDS,
   ...CLUSTER_COMMANDS,
+  SENTINEL_COMMAND,
   ACL_COMMAND,
   COMMAND_COMMAND,
 ];

@@ -39,16 +39,19 @@ export class NodeHealth {
     return this.sources.whyNotReady()[0] ?? (this.isCutOff() ? 'the node is cut off from the majority' : '');
   }
 
-  /** Whether at least half of the shards have no majority among the nodes that this node hears. */
   isCutOff(): boolean {
+    return !this.isMajority((node) => this.sources.isAlive(node, SILENT_MS));
+  }
+
+  /** Whether these nodes include a majority of the voters of most shards. */
+  isMajority(includes: (node: NodeId) => boolean): boolean {
     const map = this.directory.map();
-    const isHeard = (node: NodeId): boolean => this.sources.isAlive(node, SILENT_MS);
-    if (map.nodes.every(({ id }) => isHeard(id))) return false;
+    if (map.nodes.every(({ id }) => includes(id))) return true;
     const shards = map.shards.filter(hasSlots);
-    const lost = shards.filter(
-      ({ replicas }) => 2 * replicas.filter(({ node }) => isHeard(node)).length <= replicas.length,
+    const held = shards.filter(
+      ({ replicas }) => 2 * replicas.filter(({ node }) => includes(node)).length > replicas.length,
     );
-    return 2 * lost.length >= shards.length;
+    return 2 * held.length > shards.length;
   }
 
   /** Whether this node has a working link to another node. */

@@ -31,6 +31,7 @@ it('the first message of each topic, and the reply to it, match the golden file'
   const third = w.connect(2);
   w.ask(2, third, multibulk('EVAL', "redis.call('PUBLISH', 'c', 'message')", '1', 'k'));
   w.ask(2, third, 'PUBLISH c message\r\n');
+  w.ask(1, first, 'SENTINEL MASTERS\r\n');
   w.advance(0);
   const names = Object.entries(BusTopic);
   const nameOf = (topic: number): string =>
@@ -43,6 +44,7 @@ it('the first message of each topic, and the reply to it, match the golden file'
     clientsRequest,
     redirectQuery,
     BusTopic.shardMessagesSync,
+    BusTopic.primarySurvey,
   ];
   // A request and its reply begin with the same number.
   const requests = new Map<string, string>();
