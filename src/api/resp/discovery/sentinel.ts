@@ -8,7 +8,7 @@
  */
 import { encodeUtf8, type ByteWriter, type MonoMs, type NodeId } from '../../../base/index.js';
 import { BusTopic, type MessageBus } from '../../../bus/index.js';
-import type { Clock, Logger, Timers } from '../../../ports/index.js';
+import type { CancelTimer, Clock, Logger, Timers } from '../../../ports/index.js';
 import type { ClusterDirectory } from '../../../topology/index.js';
 import { respAddressOf } from '../listener-routing.js';
 import type { NodeHealth } from './node-health.js';
@@ -25,6 +25,11 @@ const FIND_MS_MAX = 1_500;
 const RETRY_MS = 50;
 /** After a switch, clients have this long to leave a node that is shutting down. */
 const LEAVE_MS = 250;
+/**
+ * The clients of a dead primary are already asking for the new one. ioredis closes for good if it gets +switch-master
+ * while it waits for the answer, so that message is put off until they have reconnected.
+ */
+const RECONNECT_MS = 1_000;
 /** A node that was blocked seems cut off until it has read its sockets, so one poll isn't enough. */
 const CUT_OFF_POLLS = 2;
 
@@ -50,6 +55,7 @@ export class Sentinel {
   private surveyedMs: MonoMs = -Infinity;
   private vacantSinceMs: MonoMs | null = null;
   private cutOffPolls = 0;
+  private cancelAnnouncement: CancelTimer | null = null;
   private handover: 'none' | 'running' | 'over' = 'none';
 
   constructor(private readonly deps: SentinelDeps) {
@@ -157,14 +163,18 @@ export class Sentinel {
   }
 
   private announce(former: NodeId): void {
-    const { directory, publish } = this.deps;
+    const { directory, health, timers, publish } = this.deps;
+    this.cancelAnnouncement?.();
     const from = respAddressOf(directory, former, 'forward') ?? { host: '?', port: 0 };
     const to = respAddressOf(directory, this.primary, 'forward');
     if (to === null) return;
     const old = `${MASTER_NAME} ${from.host} ${from.port}`;
     // node-redis listens for +sdown, but not for +switch-master.
     publish(encodeUtf8('+sdown'), encodeUtf8(`master ${old}`));
-    publish(encodeUtf8('+switch-master'), encodeUtf8(`${old} ${to.host} ${to.port}`));
+    const delayMs = former === directory.nodeId || health.reaches(former) ? 0 : RECONNECT_MS;
+    this.cancelAnnouncement = timers.after(delayMs, () =>
+      publish(encodeUtf8('+switch-master'), encodeUtf8(`${old} ${to.host} ${to.port}`)),
+    );
   }
 
   private writeChoice(w: ByteWriter): void {
