@@ -191,7 +191,7 @@ export class GracefulShutdown {
       this.enter('quorum', nowMs);
     }
     if (this.step === 'quorum') {
-      if (this.holdsLastQuorum(nowMs) || !resp.sentinel.handOver(nowMs)) return;
+      if (this.holdsLastQuorum(nowMs) || !resp.sentinel.resign(nowMs)) return;
       this.enter('clients', nowMs);
       listeners.close();
       resp.closeWhenIdle();

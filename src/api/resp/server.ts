@@ -92,7 +92,7 @@ export interface RespServer {
    */
   close(done: () => void): void;
   readonly connectionCount: number;
-  readonly sentinel: Pick<Sentinel, 'poll' | 'handOver'>;
+  readonly sentinel: Pick<Sentinel, 'poll' | 'resign'>;
   clients(): Iterable<ClientConnection>;
   /** Includes the node's slow log, which the other front ends also add to. */
   readonly statistics: ServerStatistics;

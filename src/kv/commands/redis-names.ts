@@ -19,7 +19,7 @@ const NAMES = `
   msetnx multi object persist pexpire pexpireat pexpiretime pfadd pfcount pfdebug pfmerge pfselftest ping
   psetex psubscribe psync pttl publish pubsub punsubscribe quit randomkey readonly readwrite rename
   renamenx replconf replicaof reset restore restore-asking role rpop rpoplpush rpush rpushx sadd save
-  scan scard script sdiff sdiffstore select set setbit setex setnx setrange shutdown sinter sintercard
+  scan scard script sdiff sdiffstore select sentinel set setbit setex setnx setrange shutdown sinter sintercard
   sinterstore sismember slaveof slowlog smembers smismember smove sort sort_ro spop spublish srandmember
   srem sscan ssubscribe strlen subscribe substr sunion sunionstore sunsubscribe swapdb sync time touch
   ttl type unlink unsubscribe unwatch wait watch xack xadd xautoclaim xclaim xdel xgroup xinfo xlen

@@ -21,10 +21,10 @@ import {
   type Subcommand,
 } from '../command-context.js';
 import type { RankedNode } from '../discovery/node-health.js';
-import { MASTER_NAME } from '../discovery/sentinel.js';
+import { SERVICE_NAME } from '../discovery/sentinel.js';
 import { clusterNodeId } from './cluster-topology.js';
 
-const UNKNOWN_NAME = `ERR No such master with that name. Quorate's master name is '${MASTER_NAME}'`;
+const UNKNOWN_NAME = `ERR No such master with that name. Quorate's master name is '${SERVICE_NAME}'`;
 const NO_PRIMARY = "NOQUORUM This node can't reach a healthy primary and a majority. Ask another node";
 const UNSUPPORTED = [
   'config',
@@ -44,7 +44,7 @@ type Role = 'master' | 'slave' | 'sentinel';
 /** For a subcommand whose argument is the master name. */
 function named(run: Run): Run {
   return (c) =>
-    textOf(c.args, 2, MASTER_NAME.length + 1) === MASTER_NAME ? run(c) : c.replyError(UNKNOWN_NAME);
+    textOf(c.args, 2, SERVICE_NAME.length + 1) === SERVICE_NAME ? run(c) : c.replyError(UNKNOWN_NAME);
 }
 
 /** Replies once the primary has been found. Without `writeNone`, the lack of a primary is an error. */
@@ -87,14 +87,14 @@ function writeNode(
   for (const text of fields.flat()) writeBulkText(w, String(text));
 }
 
-function writeMaster(
+function writePrimary(
   w: ByteWriter,
   c: CommandContext,
   primary: RankedNode,
   nodes: readonly RankedNode[],
 ): void {
   writeNode(w, c, primary, 'master', {
-    name: MASTER_NAME,
+    name: SERVICE_NAME,
     'role-reported': 'master',
     'config-epoch': c.server.sentinel.epoch,
     'num-slaves': nodes.length - 1,
@@ -112,10 +112,10 @@ const runAddress = withPrimary(
   (w, c) => writeNullArray(w, c.client.version),
 );
 
-const runMasters = withPrimary(
+const runPrimaries = withPrimary(
   (w, c, primary, nodes) => {
     writeArray(w, 1);
-    writeMaster(w, c, primary, nodes);
+    writePrimary(w, c, primary, nodes);
   },
   (w) => writeArray(w, 0),
 );
@@ -163,8 +163,8 @@ export const SENTINEL_COMMAND: NodeCommand = {
     'Find a healthy node, as a client of Redis Sentinel does. Subcommands that reconfigure Sentinel return an error',
   subcommands: [
     { name: 'get-master-addr-by-name', run: named(runAddress) },
-    { name: 'master', run: named(withPrimary(writeMaster)) },
-    { name: 'masters', run: runMasters },
+    { name: 'master', run: named(withPrimary(writePrimary)) },
+    { name: 'masters', run: runPrimaries },
     { name: 'replicas', run: named(runReplicas) },
     { name: 'slaves', run: named(runReplicas) },
     { name: 'sentinels', run: named(runSentinels) },

@@ -13,7 +13,7 @@ import type { ClusterDirectory } from '../../../topology/index.js';
 import { respAddressOf } from '../listener-routing.js';
 import type { NodeHealth } from './node-health.js';
 
-export const MASTER_NAME = 'mymaster';
+export const SERVICE_NAME = 'mymaster';
 
 /** The time between surveys while the primary seems healthy. */
 const SURVEY_MS = 2_000;
@@ -26,7 +26,7 @@ const RETRY_MS = 50;
 /** After a switch, clients have this long to leave a node that is shutting down. */
 const LEAVE_MS = 250;
 /**
- * The clients of a dead primary are already asking for the new one. ioredis closes for good if it gets +switch-master
+ * The clients of a dead primary are already asking for the new one. ioredis closes permanently if it gets +switch-master
  * while it waits for the answer, so that message is put off until they have reconnected.
  */
 const RECONNECT_MS = 1_000;
@@ -56,7 +56,7 @@ export class Sentinel {
   private vacantSinceMs: MonoMs | null = null;
   private cutOffPolls = 0;
   private cancelAnnouncement: CancelTimer | null = null;
-  private handover: 'none' | 'running' | 'over' = 'none';
+  private resignation: 'none' | 'running' | 'over' = 'none';
 
   constructor(private readonly deps: SentinelDeps) {
     deps.bus.handle(BusTopic.primarySurvey, (r, reply) => {
@@ -92,13 +92,17 @@ export class Sentinel {
   }
 
   /** Called repeatedly during a shutdown. Returns true once this node may close its clients' connections. */
-  handOver(nowMs: MonoMs): boolean {
+  resign(nowMs: MonoMs): boolean {
     const { directory, health } = this.deps;
-    if (this.handover === 'none' && this.primary === directory.nodeId && health.ranking()[0]?.seemsHealthy) {
-      this.handover = 'running';
-      this.find(() => (this.handover = 'over'));
+    if (
+      this.resignation === 'none' &&
+      this.primary === directory.nodeId &&
+      health.ranking()[0]?.seemsHealthy
+    ) {
+      this.resignation = 'running';
+      this.find(() => (this.resignation = 'over'));
     }
-    return this.handover !== 'running' && nowMs - this.replacedMs >= LEAVE_MS;
+    return this.resignation !== 'running' && nowMs - this.replacedMs >= LEAVE_MS;
   }
 
   /** Confirms or replaces the primary. A confirmation doesn't wait for the slowest nodes. */
@@ -168,7 +172,7 @@ export class Sentinel {
     const from = respAddressOf(directory, former, 'forward') ?? { host: '?', port: 0 };
     const to = respAddressOf(directory, this.primary, 'forward');
     if (to === null) return;
-    const old = `${MASTER_NAME} ${from.host} ${from.port}`;
+    const old = `${SERVICE_NAME} ${from.host} ${from.port}`;
     // node-redis listens for +sdown, but not for +switch-master.
     publish(encodeUtf8('+sdown'), encodeUtf8(`master ${old}`));
     const delayMs = former === directory.nodeId || health.reaches(former) ? 0 : RECONNECT_MS;
