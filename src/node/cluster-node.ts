@@ -341,6 +341,7 @@ export class ClusterNode {
       ...membership.publishers,
       this.catchUp,
       this.readiness,
+      resp.sentinel,
     ];
   }
 
