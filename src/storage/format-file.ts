@@ -2,7 +2,7 @@
  * The data directory's FORMAT file. It is read before anything else is opened, so that a build never touches a
  * directory whose format it doesn't know. The file is written atomically with a rename.
  *
- *   quorate format 15
+ *   quorate format 16
  *   cluster version 7
  *
  * The first line identifies the directory layout. Only its number differs between formats, so any build can recognize a

@@ -173,7 +173,7 @@ it(
     );
     await restartWith(second, newer);
     const isNamed = (): boolean =>
-      readFileSync(format, 'utf8') === `quorate format 15\ncluster version ${NEXT_VERSION}\n`;
+      readFileSync(format, 'utf8') === `quorate format 16\ncluster version ${NEXT_VERSION}\n`;
     await until(isNamed, 'FORMAT names the version again');
   },
 );

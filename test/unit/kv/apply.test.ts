@@ -123,7 +123,7 @@ describe('malformed bytes', () => {
     expect(d.kv.itemCount).toBe(1);
   });
 
-  test('an unknown flag makes a command malformed', () => {
+  test('an unknown flag, or a kind of session without a session, makes a command malformed', () => {
     const d = new KvDriver();
     for (const flag of [1, 8, 128]) {
       const command = cmd.set('k', 'v');

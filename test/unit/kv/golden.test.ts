@@ -12,6 +12,7 @@ import { ByteReader, ENTRY_HEADER_BYTES, toHex, withWallClock } from '../../../s
 import {
   appendRequeue,
   beginCommand,
+  ConnectionTag,
   createKv,
   DATA_COMMAND_LIST,
   encodeAddLinks,
@@ -26,7 +27,10 @@ import {
   isCall,
   Op,
   operandsAt,
+  PartFlag,
   putValue,
+  SHAPE_TRY,
+  Tag,
   type Kv,
 } from '../../../src/kv/index.js';
 import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine.js';
@@ -268,6 +272,53 @@ function workLimits(): Uint8Array[] {
   return [encodeEntry(NOW_MS, [encoded((w) => encodeSetWorkLimits(w, limits)), cmd.set('a', '1'), script])];
 }
 
+/** A tag of the session 7, unless `fields` has another. */
+function tagOf(sequence: number, fields: Partial<ConnectionTag> = {}): ConnectionTag {
+  const defaults = { session: 7, grantedMs: NOW_MS, owner: 9, attempt: 1, lowestPending: 1, shape: 5 };
+  return Object.assign(new ConnectionTag(), defaults, { sequence }, fields);
+}
+
+function tagged(tag: ConnectionTag, request: Uint8Array): Uint8Array {
+  return encoded((w) => tag.appendRequest(w, request, 0, request.length));
+}
+
+/** One session is resumed, and then rejects its first attempt. Another is ended, which undoes its pop. */
+function connections(): Uint8Array[] {
+  const manage = (op: Op, tag: ConnectionTag): Uint8Array =>
+    encoded((w) => {
+      beginCommand(w, op);
+      tag.write(w);
+    });
+  const decide = encoded((w) => {
+    w.bytes(step.decide(1, [], PartFlag.holdsLocks | PartFlag.receipts));
+    tagOf(4).write(w);
+    putValue(w, Uint8Array.of(Tag.ok));
+  });
+  const fence = manage(Op.fence, tagOf(1, { attempt: 2 }));
+  return [
+    encodeEntry(NOW_MS, [
+      tagged(tagOf(1), call('rpush', 'q', 'a', 'b', 'c', 'd')),
+      tagged(tagOf(2), call('lpop', 'q', 2)),
+      tagged(tagOf(3), call('llen', 'q')),
+      step.prepare(1, calls('set a 1')),
+      decide,
+      tagged(tagOf(5, { shape: SHAPE_TRY }), call('lpop', 'absent')),
+    ]),
+    encodeEntry(NOW_MS + 1000, [
+      fence,
+      fence,
+      tagged(tagOf(6), call('incr', 'a')),
+      manage(Op.readReceipt, tagOf(2, { attempt: 2 })),
+      manage(Op.releaseReceipts, tagOf(2, { attempt: 2, lowestPending: 2 })),
+    ]),
+    encodeEntry(NOW_MS + 2000, [
+      tagged(tagOf(1, { session: 8 }), call('lpop', 'q')),
+      manage(Op.endSession, tagOf(1, { session: 8 })),
+      ...calls('lrange q 0 -1, get a'),
+    ]),
+  ];
+}
+
 const LOGS = {
   commands,
   transactions,
@@ -279,6 +330,7 @@ const LOGS = {
   'across-shards': acrossShards,
   versions,
   'work-limits': workLimits,
+  connections,
 };
 
 interface Sample {
@@ -363,6 +415,9 @@ test('calls and entries have the documented layout', () => {
   expect(toHex(cmd.get('k'))).toBe(hex('01 00 00 00 0001 00000001 6b'));
   expect(toHex(cmd.versioned(cmd.inDatabase(3, cmd.set('k', '', { px: 9 }))))).toBe(
     hex('40 02 03 00 0002 00000001 6b 00000000 00000002 7078 00000001 39'),
+  );
+  expect(toHex(tagged(tagOf(4, { grantedMs: 258 }), cmd.dbsize()))).toBe(
+    hex('01 84 00 00 0000000000000007 0000000000000102 00000009 0001 0000000000000004 0003 00000005 0099'),
   );
   expect(toHex(withWallClock(encodeEntry(258, [cmd.dbsize()]), 7))).toBe(
     hex('01 0000000000000102 00000001 00000006 01000000 0099 0000000000000007'),

@@ -25,6 +25,7 @@ import type { GatewayClient, Pop, Request, ShardRange } from '../../../../src/ga
 import type { ShardDispatcher } from '../../../../src/gateway/request.js';
 import {
   createKv,
+  hasTag,
   LONG_RESULT_BYTES,
   type StreamOpener,
   encodeSetOwnership,
@@ -199,7 +200,7 @@ export class KvGateway implements ShardDispatcher {
       onMapChange: () => undefined,
       entropy: { u32: () => 1 },
       clusterId: () => 'test',
-      clusterWallMs: () => 1,
+      clusterWallMs: () => this.nowMs,
       sha256: (bytes) => createHash('sha256').update(bytes).digest('hex'),
     });
     return { gateway, waitQueues };
@@ -223,7 +224,7 @@ export class KvGateway implements ShardDispatcher {
     const shard = request.target === 'shard' ? request.shard : this.shardOf(request.slot);
     const asked = isWriteOp(request.bytes[request.start] as number) ? CommandFlag.write : request.flags;
     this.count(request);
-    const result = this.resultOf(shard, request.view().slice());
+    const result = this.resultOf(shard, commandOf(client, request));
     this.add(client, request, shard, result, isInLog(client.queue.withOrder(asked, shard)));
   }
 
@@ -368,16 +369,25 @@ export class KvGateway implements ShardDispatcher {
     const kv = this.machines[shard - 1] as Kv;
     kv.onPublished = (...published) =>
       this.messageListeners.forEach((listener) => listener(shard, ...published));
-    const isWrite = isWriteOp(command[0] as number);
+    const isLogged = isWriteOp(command[0] as number) || hasTag(command, 0);
     const index = ((this.indexes[shard - 1] as number) += 1);
-    kv.apply(index, 1, encodeEntry(this.nowMs, isWrite ? [command] : []), {
+    kv.apply(index, 1, encodeEntry(this.nowMs, isLogged ? [command] : []), {
       onResult: (_position, bytes, start, end) => out.bytes(bytes, start, end),
     });
     this.feeds[shard - 1]?.afterSlice();
-    if (isWrite) return;
+    if (isLogged) return;
     const read = kv.read(command, 0, command.length, this.nowMs, out);
     if (read !== 'done') throw new Error('a read at the applied time needs no time');
   }
+}
+
+/** Copies the request, and adds its tag if it gets a receipt. */
+function commandOf({ queue }: GatewayClient, request: Request): Uint8Array {
+  const { commandNumber, shape, bytes, start, end } = request;
+  if (queue.session === null || commandNumber === 0) return request.view().slice();
+  const w = new ByteWriter(64);
+  queue.session.tagOf(commandNumber, shape).appendRequest(w, bytes, start, end);
+  return w.take();
 }
 
 /** The shards are created before the node's `ResultSources`. */
