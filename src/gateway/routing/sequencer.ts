@@ -351,7 +351,7 @@ export class Sequencer {
       const result = this.finalResultOf(queue, held, fixedResultOf(division));
       return result === null ? 'shard' : this.reply(held, result);
     }
-    // Only one shard or a committed write can store a receipt. The client resumes, and the request is routed anew.
+    // Only one shard or a committed write can store a receipt. The client resumes, and the request is routed again.
     const hasNoReceipt = isTransaction ? !table.isWrite(pendingIndex) : join !== null;
     if (hasNoReceipt && table.has(pendingIndex, Mark.tagged)) return this.failToRetry(held, KEYS_MOVED);
     const views = held.shards.map((shard) => this.deps.views.of(shard));

@@ -79,7 +79,9 @@ const REDIS_CASES: readonly Case[] = [
     'command incr',
     () => {
       // The node answers the first write with a token, and the client sends the write again.
-      const commands = ['session begin', 'incr n', 'session continue', 'incr n'].map((line) => line.split(' '));
+      const commands = ['session begin', 'incr n', 'session continue', 'incr n'].map((line) =>
+        line.split(' '),
+      );
       return redis(commands, new RespHarness({}, gatewayWith({ userSessionsMax: 0 })));
     },
   ],

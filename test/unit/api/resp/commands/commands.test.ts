@@ -31,8 +31,8 @@ describe('the table', () => {
     expect(find('get-with-meta')).toBe(-1);
   });
 
-  it('every command is a Redis command', () => {
-    expect(COMMANDS.filter(({ name }) => !isRedisCommand(name))).toEqual([]);
+  it('every command except SESSION is a Redis command', () => {
+    expect(COMMANDS.map(({ name }) => name).filter((name) => !isRedisCommand(name))).toEqual(['session']);
   });
 
   it('every command can run, and has a summary', () => {
