@@ -18,6 +18,7 @@ export const WITHOUT_STEP: Readonly<Record<string, string>> = {
   delifeq: "Redis 7.0 doesn't have it",
   digest: "Redis 7.0 doesn't have it",
   msetex: "Redis 7.0 doesn't have it",
+  session: 'only Quorate has it',
   waitaof: "Redis 7.0 doesn't have it",
   'script|kill': 'it fails unless a script is running',
 };
