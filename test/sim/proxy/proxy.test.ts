@@ -246,6 +246,7 @@ describe('an application that leaves', () => {
     expect(client.ask('RPUSH jobs a b c', pop)[1]).toContain('a');
     world.loseReplies(client, [pop]);
     expect(world.number('LLEN', 'jobs')).toBe(1);
+    world.replyBytesLeft = Infinity;
     world.cluster.pause(world.usedMachine);
     client.stream.destroy();
     world.run(15_000);
