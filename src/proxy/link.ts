@@ -118,7 +118,7 @@ export class Link implements OutgoingStreamHandler {
     this.onError(
       this.hasReplied
         ? 'it closed the connection'
-        : 'it closed the connection without a reply; check the port and the TLS options',
+        : "it closed the connection without a reply; use a node's Redis port, not its gRPC port, and check the TLS options",
     );
   }
 

@@ -67,7 +67,11 @@ it('explains a wrong address', async () => {
   expect((await runInProcess('proxy', '--listen', '0.0.0.0:6379')).err).toContain('loopback');
   const [node] = await createNodes(sandbox, 1);
   node?.start();
-  const { port } = await startProxy(sandbox, [node?.grpc ?? '']);
+  const { port, url } = await startProxy(sandbox, [node?.grpc ?? ''], ['--timeout', '1s']);
+  await until(
+    async () => (await (await fetch(`${url}/readyz`)).text()).includes('gRPC'),
+    'the proxy reports the port',
+  );
   const socket = connect(port, '127.0.0.1');
   socket.write('PING\r\n');
   expect(String(await once(socket, 'data'))).toContain("use a node's Redis port");
