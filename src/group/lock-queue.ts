@@ -272,6 +272,11 @@ export class LockQueue {
     if (isBlocked && queued.mayWait && !this.holdsUpBatch(queued)) {
       this.waiting.push(queued);
       if (queueId !== NO_QUEUE) backlogs.set(queueId, 1);
+      // Ticks end the wait, and a quiesced group gets none.
+      if (this.replica.raft.quiesced) {
+        this.replica.raft.wake(false);
+        this.replica.markDirty();
+      }
       if (queued.command[0] === Op.seal && !this.isStuckForLong) this.wanted.add(needs);
       else this.want(needs);
     } else {

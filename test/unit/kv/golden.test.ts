@@ -29,6 +29,7 @@ import {
   operandsAt,
   PartFlag,
   putValue,
+  SHAPE_AFTER_FAILURE,
   SHAPE_TRY,
   Tag,
   type Kv,
@@ -299,7 +300,7 @@ function connections(): Uint8Array[] {
     encodeEntry(NOW_MS, [
       tagged(tagOf(1), call('rpush', 'q', 'a', 'b', 'c', 'd')),
       tagged(tagOf(2), call('lpop', 'q', 2)),
-      tagged(tagOf(3), call('llen', 'q')),
+      tagged(tagOf(3, { previous: 2, shape: 5 | SHAPE_AFTER_FAILURE }), call('llen', 'q')),
       step.prepare(1, calls('set a 1')),
       decide,
       tagged(tagOf(5, { shape: SHAPE_TRY }), call('lpop', 'absent')),
