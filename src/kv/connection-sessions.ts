@@ -19,7 +19,7 @@ import {
   type ReceiptInfo,
 } from './encoding/connection-encoding.js';
 import { KvError, putError, readKeysApart, Tag } from './encoding/result.js';
-import { SESSION_AHEAD_MS_MAX, SESSION_SHARE_BYTES, Sessions, type Session } from './sessions.js';
+import { REJECTION, SESSION_AHEAD_MS_MAX, SESSION_SHARE_BYTES, Sessions, type Session } from './sessions.js';
 import { isStranded, type UnacknowledgedPops } from './state/unacknowledged-pops.js';
 
 export const CONNECTION_SESSIONS_MAX = 65_536;
@@ -174,15 +174,20 @@ export class ConnectionSessions extends Sessions {
     return Array.from({ length: session.count }, (_, at) => receiptAt(session, session.firstPlace + at));
   }
 
-  /** The fences that a shard needs if it takes over keys of this one. */
+  /** The fences that a shard needs if it takes over keys of this one. Session 0 stands for a recovery. */
   get raisedFences(): Fence[] {
-    return this.allFences.filter(({ level }) => level > FIRST_LEVEL);
+    const fences = this.allFences.filter(({ level }) => level > FIRST_LEVEL);
+    const grantedMs = this.byNumber.get(REJECTION)?.grantedMs;
+    return grantedMs === undefined
+      ? fences
+      : [...fences, { session: REJECTION, grantedMs, owner: 0, level: 0 }];
   }
 
   /** Adds another shard's fences. Their latest attempts may have yet to begin in this shard. */
   inherit(fences: readonly Fence[]): void {
     for (const fence of fences)
-      if (fence.level > FIRST_LEVEL) this.raiseFence(fence, fence.level - 1 + (fence.level % 2));
+      if (fence.session === REJECTION) this.raiseCutoff(fence.grantedMs);
+      else if (fence.level > FIRST_LEVEL) this.raiseFence(fence, fence.level - 1 + (fence.level % 2));
   }
 
   // Fences.

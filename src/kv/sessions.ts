@@ -64,7 +64,7 @@ export const SESSION_LIFETIME_MS_MAX = 3_600_000;
 /** A session's start time (`grantedMs`) may be at most this far ahead of the log's time. */
 export const SESSION_AHEAD_MS_MAX = 60_000;
 /** The number of the special session that records which sessions are rejected after a recovery. */
-const REJECTION = 0;
+export const REJECTION = 0;
 /** Expired sessions are dropped when log time passes a multiple of this. */
 const SWEEP_MS = 5_000;
 /**
@@ -237,6 +237,14 @@ export class Sessions {
     this.byNumber.clear();
     this.lastFound = undefined;
     this.kept = this.longBytes = this.sessionsA = this.sessionsB = 0;
+    this.raiseCutoff(grantedMs);
+  }
+
+  protected raiseCutoff(grantedMs: number): void {
+    const former = this.byNumber.get(REJECTION);
+    if (former !== undefined && former.grantedMs >= grantedMs) return;
+    if (former !== undefined) this.addTotals(former, -1);
+    this.byNumber.delete(REJECTION);
     this.restore(REJECTION, grantedMs, SESSION_LIFETIME_MS_MAX, 0);
   }
 

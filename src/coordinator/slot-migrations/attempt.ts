@@ -396,7 +396,9 @@ export class Attempt {
       floor.timestampMs,
     );
     // Most sources have the same fences, so keep only the highest of each session.
-    const ascending = summaries.flatMap((summary) => summary.fences).sort((a, b) => a.level - b.level);
+    const ascending = summaries
+      .flatMap((summary) => summary.fences)
+      .sort((a, b) => a.level - b.level || a.grantedMs - b.grantedMs);
     const fences = [...new Map(ascending.map((fence) => [fence.session, fence])).values()];
     const prepareShard = (shard: Participant, done: () => void): void => {
       const keyCounts = shard.last?.summary?.keyCounts ?? new KeyCounts();
