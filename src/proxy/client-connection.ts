@@ -3,7 +3,7 @@ import { ByteWriter } from '../base/index.js';
 import type { ByteStream, StreamHandler } from '../ports/index.js';
 import { CommandReader } from './command-reader.js';
 import { flushTo, trim, type Words } from './frames.js';
-import { TICK_MS } from './options.js';
+import { LOW_MEMORY_BYTES, TICK_MS } from './options.js';
 import type { Application, CloseReason, Upstream, UpstreamDeps } from './upstream.js';
 
 // One connection's shares of `bufferBytesMax`.
@@ -11,8 +11,6 @@ const OUTPUT_SHARE = 1 / 16;
 const READ_AHEAD_SHARE = 1 / 512;
 /** The input of an application that doesn't read until it has written its whole pipeline. */
 const PIPELINE_SHARE = 1 / 4;
-/** The limit on both input and output while memory is low. */
-const LOW_MEMORY_BYTES = 64 * 1024;
 /** How long an application may read nothing while the proxy is waiting for it. */
 const STUCK_MS_MAX = 60_000;
 /** How long an application gets to close its side, after its last reply was sent. */
@@ -20,7 +18,6 @@ const LINGER_MS = 500;
 
 export interface ClientHost extends UpstreamDeps {
   readonly isStopping: boolean;
-  readonly isMemoryLow: boolean;
   acquire(application: Application, login: Words): Upstream;
   /** Pools or closes a connection. */
   release(upstream: Upstream): void;
@@ -122,6 +119,7 @@ export class ClientConnection implements StreamHandler, Application {
   private exchange(): void {
     const { reader, host } = this;
     this.flush();
+    reader.skipsPops ||= this.isGone && (reader.upstream?.undeliveredPop ?? 0) !== 0;
     reader.read(host.isStopping);
     const { upstream, lastReply } = reader;
     const mayFinish = this.isGone || upstream === null || upstream.undeliveredPop === 0;

@@ -25,10 +25,14 @@ export class CommandReader {
   lastReply: Uint8Array | null = null;
   /** The size of the input that the parser hasn't seen. */
   backlogBytes = 0;
-  /** Whether the commands so far leave a transaction open, assuming that they succeed. */
+  /** Whether the commands so far leave a transaction open, assuming that those in flight succeed. */
   isInTransaction = false;
+  /** True once pops would only be undone, which uses up a session each time. */
+  skipsPops = false;
   private readonly parser: RespParser;
   private readonly chunks: Uint8Array[] = [];
+  /** Older chunks, with the oldest last. `shift` would take linear time in a long backlog. */
+  private readonly nextChunks: Uint8Array[] = [];
   /** An XREAD that is waiting for the IDs that replace `$`. */
   private streamRead: { readonly words: Words; readonly timeoutMs: number } | null = null;
 
@@ -53,7 +57,7 @@ export class CommandReader {
   /** Discards the remaining input. */
   end(lastReply = bytesOf('')): void {
     this.lastReply ??= lastReply;
-    this.chunks.length = this.backlogBytes = 0;
+    this.chunks.length = this.nextChunks.length = this.backlogBytes = 0;
     this.parser.release();
   }
 
@@ -71,7 +75,7 @@ export class CommandReader {
       }
       const parsed = parser.next();
       if (parsed === Parsed.more) {
-        const chunk = this.chunks.shift();
+        const chunk = this.takeChunk();
         if (chunk === undefined) return parser.forgetLargeCommand();
         this.backlogBytes -= chunk.length + CHUNK_OVERHEAD_BYTES;
         parser.push(chunk);
@@ -80,6 +84,13 @@ export class CommandReader {
       else if (this.add()) this.deps.counters.commands.inc();
       else return parser.requeue();
     }
+  }
+
+  private takeChunk(): Uint8Array | undefined {
+    const { chunks, nextChunks } = this;
+    if (nextChunks.length > 0) return nextChunks.pop();
+    while (chunks.length > 1) nextChunks.push(chunks.pop() as Uint8Array);
+    return chunks.pop();
   }
 
   /** Adds the parser's command. Returns false if it has to wait for earlier replies. */
@@ -93,6 +104,7 @@ export class CommandReader {
     }
     const upstream = (this.upstream ??= this.acquire(kind === Kind.login ? loginOf(this.words()) : []));
     if (!upstream.hasRoom) return false;
+    if (upstream.queue.length === 0) this.isInTransaction = upstream.state.isInTransaction;
     if (kind >= Kind.setting) return this.addWithDetails(upstream, kind);
     const command = index < 0 ? undefined : COMMANDS[index];
     if (
@@ -102,6 +114,7 @@ export class CommandReader {
       command.blocks(parser)
     )
       return this.addBlocking(upstream, kind, command);
+    if (kind === Kind.pop && this.skipsPops && !this.isInTransaction) return true;
     if (kind === Kind.exec) this.isInTransaction = false;
     else if (parser.count === 1 && (kind === Kind.multi || kind === Kind.discard))
       this.isInTransaction = kind === Kind.multi;
@@ -146,6 +159,8 @@ export class CommandReader {
     const { queue } = upstream;
     const words = this.words();
     const rejection = this.rejectionOf(kind, words);
+    // MULTI may yet fail.
+    if (rejection === NOT_IN_TRANSACTION && queue.length > 0) return false;
     if (rejection !== '') {
       this.reject(upstream, rejection);
       return true;

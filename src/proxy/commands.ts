@@ -1,7 +1,7 @@
 /** What the proxy knows about commands, and the queue of those that have no reply yet. */
 import { ByteWriter } from '../base/index.js';
 import { COMMANDS, isWord, type Arguments } from '../kv/index.js';
-import { trim, type Words } from './frames.js';
+import { shrink, trim, type Words } from './frames.js';
 
 export const Kind = {
   plain: 0,
@@ -156,7 +156,9 @@ export class CommandQueue {
     this.base = this.received;
   }
 
-  trim(): void {
+  trim(isIdle: boolean): void {
+    shrink(this.writer);
+    if (!isIdle) return;
     trim(this.writer);
     if (this.length === 0) this.ends.length = this.kinds.length = 1;
   }

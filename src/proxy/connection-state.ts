@@ -1,7 +1,7 @@
 /** A connection's state as of its last reply, and the commands that restore it on another node. */
 import { ByteWriter } from '../base/index.js';
 import { Kind, loginOf, optionAt, REJECTED, type CommandQueue } from './commands.js';
-import { contentOf, elementsOf, ERROR, hasText, trim, writeCommand, type Words } from './frames.js';
+import { contentOf, elementsOf, ERROR, hasText, shrink, trim, writeCommand, type Words } from './frames.js';
 
 /**
  * Errors that say nothing against the command itself. The commands that depend on it must not run, so such a MULTI
@@ -73,6 +73,7 @@ export class ConnectionState {
   /** Takes the reply to the queue's first command. Returns whether the application wants that reply. */
   onReply(queue: CommandQueue, bytes: Uint8Array, start: number, end: number): boolean {
     const kind = queue.firstKind;
+    if (kind <= Kind.pop && !this.isInTransaction && !this.isMuted && this.caching === null) return true;
     if (kind === Kind.lookup) return false;
     const words = queue.firstDetails?.words;
     let isWanted = !this.isMuted;
@@ -119,8 +120,9 @@ export class ConnectionState {
     return { checked: commands.length + this.queuedCount, ignored: 0 };
   }
 
-  trim(): void {
-    trim(this.queued);
+  trim(isIdle: boolean): void {
+    shrink(this.queued);
+    if (isIdle) trim(this.queued);
   }
 
   private onError(kind: Kind, words: Words | undefined, error: string): void {

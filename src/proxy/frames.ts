@@ -127,6 +127,12 @@ export function trim(w: ByteWriter): void {
   if (w.length === 0 && w.buffer.length > IDLE_BYTES_MAX) w.buffer = new Uint8Array(256);
 }
 
+/** Releases most of a large buffer that is mostly unused. A busy connection's writers may never be empty. */
+export function shrink(w: ByteWriter): void {
+  if (w.buffer.length > Math.max(REUSED_BYTES_MAX, 4 * w.length))
+    w.buffer = w.buffer.slice(0, w.length + IDLE_BYTES_MAX);
+}
+
 /** Empties the writer into the stream. Returns false if the stream is full. */
 export function flushTo(stream: ByteStream, w: ByteWriter): boolean {
   const bytes = w.view();

@@ -39,5 +39,8 @@ export const PROXY_DEFAULTS: Omit<ProxyOptions, 'seeds'> = {
   clientsMax: 10_000,
 };
 
+/** The limit on each of a connection's buffers while memory is low. */
+export const LOW_MEMORY_BYTES = 16 * 1024;
+
 /** Timeouts add up ticks instead of reading the clock, so that a stall of the proxy isn't blamed on a node. */
 export const TICK_MS = 100;

@@ -8,7 +8,7 @@
  * - A command that may have run is sent again only with the token under which it may have run.
  * - No command is sent on a link until the whole state has been restored.
  * - A login, a blocking command or a command with a client ID is alone in the queue.
- * - Nothing is acknowledged on a link while a pop's reply hasn't reached the application.
+ * - A pop isn't acknowledged on any link until its reply has reached the application.
  */
 import { Backoff, ByteWriter, type Counter } from '../base/index.js';
 import { writeBulkBytes } from '../kv/index.js';
@@ -31,7 +31,7 @@ import {
 } from './frames.js';
 import { Link, NOT_RESP, type LinkListener } from './link.js';
 import { CONNECT_MS_MAX, HEALTH, SILENT_MS_MAX, type KnownNode, type Nodes } from './nodes.js';
-import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
+import { LOW_MEMORY_BYTES, TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
 import type { SessionEnder } from './session-ender.js';
 
 const WINDOW_MAX = 1024;
@@ -79,6 +79,7 @@ export interface UpstreamDeps {
   readonly options: ProxyOptions;
   readonly nodes: Nodes;
   readonly ender: SessionEnder;
+  readonly isMemoryLow: boolean;
   /** Connections by the client IDs that their applications were told. */
   readonly byClientId: Map<string, Upstream>;
   readonly counters: Readonly<
@@ -161,7 +162,8 @@ export class Upstream implements LinkListener, StateListener {
 
   get hasRoom(): boolean {
     const { queue } = this;
-    return this.barrier <= queue.received && queue.length < WINDOW_MAX && queue.bytes < QUEUED_BYTES_MAX;
+    if (this.barrier > queue.received || queue.length >= WINDOW_MAX) return false;
+    return queue.bytes < LOW_MEMORY_BYTES || (queue.bytes < QUEUED_BYTES_MAX && !this.deps.isMemoryLow);
   }
 
   get isBlocked(): boolean {
@@ -248,11 +250,18 @@ export class Upstream implements LinkListener, StateListener {
       if (this.offeredToken !== null) this.continueWith(link, this.offeredToken);
       if (this.sent === this.queue.received) this.askForNodes(link);
       if (this.sent < this.queue.last) this.sendCommands(link);
-    } else if (this.phase === 'ready' && this.application?.isGone === true) {
-      // Continuing would acknowledge the pop, so the remaining commands need another session.
-      if (this.sent === this.queue.received) this.onLost('the application has left');
-    }
+    } else if (this.phase === 'ready' && this.application?.isGone === true) this.finishSession(link);
     link.flush();
+  }
+
+  /** Undoing a pop ends the session, so the commands that may have run in it must finish first. */
+  private finishSession(link: Link): void {
+    const { queue } = this;
+    if (!this.hasInFlight) return this.onLost('the application has left');
+    if (this.sent > queue.received) return;
+    if (this.offeredToken !== null) this.continueWith(link, this.offeredToken);
+    this.sent = Math.min(this.mayHaveRun, queue.received + this.window);
+    queue.copyTo(link.output, queue.received, this.sent);
   }
 
   setPaused(isPaused: boolean): void {
@@ -331,18 +340,22 @@ export class Upstream implements LinkListener, StateListener {
   }
 
   private continueWith(link: Link, token: string): void {
+    link.add(['SESSION', 'CONTINUE', ...this.reportProgress()]);
+    if (this.undeliveredPop !== 0 && token !== this.session?.token) this.abandonSession();
     if (token === '') this.session = null;
     else if (token !== this.session?.token) {
       this.session = { token, login: this.state.login, createdMs: this.nowMs, attempt: 1 };
       this.deps.counters.sessions.inc();
     }
     this.offeredToken = null;
-    this.acknowledged = this.queue.received;
-    link.add(['SESSION', 'CONTINUE', ...this.waitedOption()]);
   }
 
-  private waitedOption(): Words {
-    return this.isBlocked ? ['WAITED', String(Math.floor(this.nowMs - this.blockedSinceMs))] : [];
+  /** Returns the options that BEGIN and CONTINUE share, and notes what they acknowledge. */
+  private reportProgress(): Words {
+    this.acknowledged = this.undeliveredPop === 0 ? this.queue.received : this.undeliveredPop - 1;
+    const options = ['ACKED', String(this.acknowledged)];
+    if (this.isBlocked) options.push('WAITED', String(Math.floor(this.nowMs - this.blockedSinceMs)));
+    return options;
   }
 
   private askForNodes(link: Link): void {
@@ -417,12 +430,8 @@ export class Upstream implements LinkListener, StateListener {
 
   takeStart(bytes: Uint8Array, end: number): boolean {
     const { queue, state } = this;
-    if (
-      end <= this.deps.options.heldReplyBytesMax ||
-      this.expected.length > 0 ||
-      this.sent === queue.received
-    )
-      return false;
+    const heldBytesMax = this.deps.isMemoryLow ? LOW_MEMORY_BYTES : this.deps.options.heldReplyBytesMax;
+    if (end <= heldBytesMax || this.expected.length > 0 || this.sent === queue.received) return false;
     if (bytes[0] === ERROR || this.isPush(bytes, 0) || state.needsReply(queue.firstKind)) return false;
     this.onRest(bytes, 0, end, false);
     return true;
@@ -533,7 +542,7 @@ export class Upstream implements LinkListener, StateListener {
     ];
     if (session !== null) begin.push('TOKEN', session.token, 'ATTEMPT', String(++session.attempt));
     if (state.isWatching) begin.push('WATCHLOST');
-    this.ask(link, [...begin, ...this.waitedOption()], (reply) => this.onBegun(reply));
+    this.ask(link, [...begin, ...this.reportProgress()], (reply) => this.onBegun(reply));
   }
 
   private checkRestored(reply: Uint8Array): void {
@@ -549,14 +558,13 @@ export class Upstream implements LinkListener, StateListener {
   private onBegun(reply: Uint8Array): void {
     if (reply[0] !== ERROR) {
       this.phase = 'ready';
-      this.acknowledged = this.queue.received;
       return this.flushCache();
     }
     const error = contentOf(reply);
     if (this.session !== null && /^(OUTCOMEUNKNOWN|NOPERM|NOAUTH)/.test(error))
       return this.giveUp(`the session could not be resumed: ${error}`, this.mayHaveRun);
     // Resuming needs every shard, whereas the next commands may not.
-    if (!this.hasInFlight) this.abandonSession();
+    if (!this.hasInFlight && this.undeliveredPop === 0) this.abandonSession();
     this.onLost(error);
   }
 
@@ -570,10 +578,8 @@ export class Upstream implements LinkListener, StateListener {
     this.problem = `${node.address}: ${problem}`;
     this.disconnect();
     if (this.application === null) return this.close();
-    if (this.application.isGone && this.undeliveredPop !== 0) {
-      // Resuming would acknowledge the pop.
-      if (this.hasInFlight) return this.abort('state_lost');
-      this.abandonSession();
+    if (this.undeliveredPop !== 0) {
+      if (this.application.isGone && !this.hasInFlight) this.abandonSession();
     } else if (session !== null) {
       // If the user has changed, at most a login is in flight, and that can be repeated.
       const isIdle = !this.hasInFlight && this.idleMs >= IDLE_MS;
@@ -665,10 +671,9 @@ export class Upstream implements LinkListener, StateListener {
     const isUsable = this.phase === 'ready' && node?.status !== 'failing';
     if (queue.length === 0) this.idleMs += TICK_MS;
     this.stalledMs = isDue && (!isUsable || this.failures > 0) ? this.stalledMs + TICK_MS : 0;
-    if (this.idleMs === STABLE_MS || this.isBlocked) {
-      queue.trim();
-      this.state.trim();
-    }
+    const isIdle = this.idleMs === STABLE_MS || this.isBlocked;
+    queue.trim(isIdle);
+    this.state.trim(isIdle);
     if (!isUsable && this.stalledMs >= this.deps.options.timeoutMs) {
       const problem = node?.status === 'failing' ? `${node.address}: ${node.problem}` : this.problem;
       return this.giveUp(`no node is usable (${problem || 'connecting takes too long'})`, queue.last);

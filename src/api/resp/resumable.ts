@@ -44,6 +44,7 @@ export interface ResumableDeps {
 
 export interface ResumePosition {
   readonly received: number;
+  readonly released: number;
   readonly sent: number;
   readonly waitedMs: number;
 }
@@ -60,6 +61,8 @@ export class Resumable {
   /** The session that the client has been offered. Nothing runs in it until the client confirms that it has the token. */
   private offered: ConnectionSession | null = null;
   private acknowledged: number;
+  /** The shards may drop the receipts up to this number. It is below `acknowledged` only after the option ACKED. */
+  private released: number;
   private readonly sent: number;
   /** No later command gets a receipt until the client has acknowledged this one. */
   private barrier = 0;
@@ -74,10 +77,11 @@ export class Resumable {
   constructor(
     private readonly deps: ResumableDeps,
     private readonly queue: ClientQueue,
-    { received, sent, waitedMs }: ResumePosition,
+    { received, released, sent, waitedMs }: ResumePosition,
     session: ConnectionSession | null,
   ) {
     this.number = this.acknowledged = received;
+    this.released = released;
     this.sent = sent;
     this.waitedMs = waitedMs;
     this.waitedNumber = received + 1;
@@ -92,7 +96,7 @@ export class Resumable {
     this.close();
     this.session = this.queue.session = session;
     if (session === null) return;
-    session.acknowledge(this.acknowledged);
+    session.acknowledge(this.released);
     const delayMs = Math.ceil(Math.max(0, session.renewAtMs - clock.monoMs()));
     this.cancelRenewal = timers.after(delayMs, () => this.queue.blocking?.stop());
   }
@@ -102,19 +106,27 @@ export class Resumable {
     this.cancelRenewal = null;
   }
 
+  get hasPendingRequests(): boolean {
+    return this.queue.total > 0;
+  }
+
   // The SESSION commands. Those that return false were sent at the wrong time.
 
-  acknowledge(number: number): boolean {
+  acknowledge(number: number, released = number): boolean {
     if (number > this.number) return false;
     this.acknowledged = Math.max(this.acknowledged, number);
-    this.session?.acknowledge(number);
+    this.released = Math.max(this.released, released);
+    this.session?.acknowledge(released);
     return true;
   }
 
-  proceed(waitedMs: number): boolean {
-    if (!this.isDiscarding || this.queue.total > 0) return false;
-    this.acknowledge(this.number);
-    if (this.offered !== null) this.use(this.offered);
+  proceed(waitedMs: number, released: number): boolean {
+    if (!this.isDiscarding || this.hasPendingRequests) return false;
+    this.acknowledge(this.number, Math.min(released, this.number));
+    if (this.offered !== null) {
+      this.released = this.number;
+      this.use(this.offered);
+    }
     this.offered = null;
     this.isDiscarding = false;
     this.waitedMs = waitedMs;
@@ -123,7 +135,7 @@ export class Resumable {
   }
 
   release(): boolean {
-    if (this.isDiscarding || this.queue.total > 0) return false;
+    if (this.isDiscarding || this.hasPendingRequests) return false;
     this.acknowledge(this.number);
     this.use(null);
     return true;
@@ -136,7 +148,7 @@ export class Resumable {
     const number = ++this.number;
     this.receipt = this.session?.receiptOf(number);
     this.mayHaveRun = number <= this.sent || this.receipt !== undefined;
-    return number - this.acknowledged <= CONNECTION_WINDOW;
+    return number - this.released <= CONNECTION_WINDOW;
   }
 
   /** The current command will be read again. */

@@ -18,7 +18,10 @@ const writeAndRead = (client) => async (line) => {
 
 async function ioredis(options) {
   const { Redis } = await import('ioredis');
-  return writeAndRead(new Redis({ sentinels, name, ...options }).on('error', report));
+  const client = new Redis({ sentinels, name, ...options }).on('error', report);
+  // As the guide advises: an announcement closes a client that is asking for the primary.
+  if (options?.failoverDetector) client.on('end', () => client.connect().catch(report));
+  return writeAndRead(client);
 }
 
 async function nodeRedis(RESP) {

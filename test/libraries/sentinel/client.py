@@ -27,7 +27,16 @@ else:
     app.conf.broker_transport_options = {"master_name": "mymaster"}
     send = app.task(done, name="done").delay
     if LIBRARY == "celery-worker":
-        app.worker_main(["--quiet", "worker", "--concurrency=1", "--without-mingle", "--without-gossip"])
+        # kombu 5.2's event loop stops polling permanently if an idle connection is closed or garbage-collected
+        # (https://github.com/celery/kombu/pull/2492). The blocking loop uses Sentinel in the same way.
+        app.Worker(
+            use_eventloop=False,
+            pool_cls="solo",
+            quiet=True,
+            without_mingle=True,
+            without_gossip=True,
+            without_heartbeat=True,
+        ).start()
         sys.exit()
 
 for line in sys.stdin:

@@ -3,7 +3,6 @@
  * lasts until every library works again. No client is restarted.
  */
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { Redis } from 'ioredis';
@@ -27,6 +26,8 @@ const PROGRAMS = [
   [sidekiq.interpreter, 'client.rb', ['sidekiq', 'sidekiq-worker']],
 ];
 const SEND_MS = 200;
+/** A library that makes no progress gets a line only in every tenth interval, so that its backlog stays short. */
+const STALLED_INTERVALS = 10;
 const RECOVERY_MS_MAX = 60_000;
 
 /** Keeps all clients busy. The returned function waits until each library has completed a new write or job. */
@@ -36,15 +37,22 @@ function startClients(ports) {
   for (const [interpreter, file, names] of PROGRAMS) {
     for (const name of names) {
       const library = name.replace('-worker', '');
-      const output = libraries.get(library) ?? { lines: new Set(), errors: '' };
+      const output = libraries.get(library) ?? { lines: new Set(), errors: '', skips: 0 };
       libraries.set(library, output);
       const child = spawn(interpreter, [path.join(import.meta.dirname, file), name, ...ports], {
         detached: true,
       });
-      createInterface({ input: child.stdout }).on('line', (line) => output.lines.add(line));
+      createInterface({ input: child.stdout }).on('line', (line) => {
+        output.lines.add(line);
+        output.skips = 0;
+      });
       child.stderr.on('data', (text) => (output.errors = (output.errors + text).slice(-2000)));
       child.stdin.on('error', () => undefined);
-      const timer = setInterval(() => child.stdin.write(`${phase}\n`), SEND_MS);
+      const timer = setInterval(() => {
+        if (name !== library || --output.skips > 0) return;
+        output.skips = STALLED_INTERVALS;
+        child.stdin.write(`${phase}\n`);
+      }, SEND_MS);
       onTestFinished(() => {
         clearInterval(timer);
         if (child.exitCode === null) process.kill(-child.pid, 'SIGKILL');
@@ -97,7 +105,10 @@ it('Sentinel clients survive the death, shutdown and partition of their node', a
   const subscriber = connect(ports[stopped - 1]);
   const messages = [];
   await subscriber.on('message', (_channel, message) => messages.push(message)).subscribe('+switch-master');
-  await Promise.all([once(subscriber, 'end'), cluster.stop(stopped, 'SIGTERM')]);
+  await Promise.all([
+    new Promise((resolve) => subscriber.once('end', resolve)),
+    cluster.stop(stopped, 'SIGTERM'),
+  ]);
   expect(messages).toContainEqual(expect.stringContaining(`mymaster ${PROXY_HOST} ${ports[stopped - 1]} `));
   await expectProgress('after a shutdown');
   await cluster.start(stopped);

@@ -130,6 +130,42 @@ test('SENTINEL lists the nodes, works in a transaction, and explains what it rej
   expect(sendRedis(world, first, [['MULTI'], ASK, ['EXEC']])()[2]).toBe(`[[${wordsOf(first)}]]`);
 });
 
+test('SESSION NODES puts the leader first and a lost node last, whose SESSION HEALTH fails', () => {
+  const { world, first, others } = begin(10);
+  const [lost, other] = others;
+  world.network.isolate(lost.nodeId);
+  world.run(4_000);
+  expect(askRedis(world, other, ['SESSION', 'NODES'])).toBe(
+    `[${[first, other, lost].map(addressOf).join(' ')}]`,
+  );
+  expect(askRedis(world, other, ['SESSION', 'HEALTH'])).toBe('OK');
+  expect(askRedis(world, lost, ['SESSION', 'HEALTH'])).toMatch(/^TRYAGAIN/);
+});
+
+test('SENTINEL needs a login and a permission, SESSION NODES a login, and SESSION HEALTH neither', () => {
+  const { world, first } = begin(11);
+  const ask = (...commands: string[]): string[] =>
+    sendRedis(
+      world,
+      first,
+      commands.map((command) => command.split(' ')),
+    )();
+  const users = { admin: '~* &* +@all', named: '+sentinel', category: '+@connection', other: '+get' };
+  for (const [user, rules] of Object.entries(users))
+    expect(ask(`ACL SETUSER ${user} on >a-long-password ${rules}`)).toEqual(['OK']);
+  expect(ask('AUTH admin a-long-password', 'ACL SETUSER default off')).toEqual(['OK', 'OK']);
+  const askAs = (user: string): string =>
+    ask(`AUTH ${user} a-long-password`, ASK.join(' '), 'SESSION NODES', 'SESSION HEALTH')
+      .map((reply) => (reply.startsWith('[') ? 'list' : reply.split(' ')[0]))
+      .join(' ');
+  expect(['nobody', 'named', 'category', 'other'].map(askAs)).toEqual([
+    'WRONGPASS NOAUTH NOAUTH OK',
+    'OK list list OK',
+    'OK list list OK',
+    'OK NOPERM list OK',
+  ]);
+});
+
 test('a single node names itself', () => {
   const world = new PlainWorld(1, 9, { nodes: 1, replicas: 1 });
   const only = world.leaderOf(1);

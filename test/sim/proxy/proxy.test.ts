@@ -263,6 +263,52 @@ describe('an application that leaves', () => {
     expect(world.connect().ask('GET n', 'LLEN jobs')).toEqual(['3000', '1']);
   });
 
+  it.each([
+    ['leaves', 0, 1],
+    ['leaves', 11_000, 1],
+    ['reads', 0, 0],
+  ])(
+    'E411 keeps an unread pop through a failover, and then %s (idle for %i ms)',
+    (action, idleMs, length) => {
+      const { world, client } = start();
+      client.ask(`RPUSH jobs ${'j'.repeat(100_000)}`);
+      client.stream.pause();
+      client.send('LPOP jobs');
+      world.run(300 + idleMs);
+      world.failOver();
+      if (action === 'reads') {
+        client.stream.resume();
+        client.take(1);
+      }
+      client.stream.destroy();
+      world.run(3000);
+      expect(world.number('LLEN', 'jobs')).toBe(length);
+    },
+  );
+
+  it('E411 has the commands behind an undelivered pop run once if the node dies too', () => {
+    const { world, client } = start();
+    client.ask('RPUSH jobs a');
+    world.replyBytesLeft = 20;
+    client.send('LPOP jobs', ...repeat(50, 'INCR n'), 'NOPE', ...repeat(1500, 'INCR n'));
+    client.stream.end();
+    world.run(300);
+    world.failOver();
+    world.run(3000);
+    expect(world.connect().ask('GET n', 'LLEN jobs')).toEqual(['1550', '1']);
+  });
+
+  it("doesn't use up sessions with a long pipeline of pops", () => {
+    const { world, client } = start();
+    client.ask(`RPUSH jobs ${upTo(3000).join(' ')}`);
+    client.send(...repeat(3000, 'LPOP jobs'), 'INCR n');
+    client.stream.end();
+    world.run(10_000);
+    expect(world.connect().ask('GET n', 'LLEN jobs')).toEqual(['1', '3000']);
+    // Only the pops that were already queued take sessions: one for each window.
+    expect(world.metric('sessions_total')).toBeLessThanOrEqual(1 + 1024 / 16);
+  });
+
   it('E413 leaves its session to the next client, but not its login or state', () => {
     const { world, client } = start();
     client.ask(ALICE);
@@ -305,6 +351,23 @@ describe('limits', () => {
     world.until('written', 30_000, () => (client.stream.bufferedBytes() === 0 ? null : 'blocked'));
     client.stream.resume();
     expect(new Set(client.take(4000))).toEqual(new Set([value]));
+  });
+
+  it('slows down many writers instead of closing them', () => {
+    const { world, client } = start({ bufferBytesMax: 2 << 20 });
+    client.ask('CLIENT PAUSE 2000 WRITE');
+    const writers = upTo(6).map(() => world.connect());
+    for (const writer of writers) writer.ask('PING');
+    for (const writer of writers)
+      for (const command of repeat(50, `SET k ${'v'.repeat(10_000)}`)) writer.send(command);
+    for (const writer of writers) expect(writer.take(50)).toEqual(repeat(50, 'OK'));
+  });
+
+  it("releases a large command's memory although the connection stays busy", () => {
+    const { world, client } = start();
+    const [id = ''] = client.ask('CLIENT ID', `EXISTS ${repeat(500, 'k'.repeat(1000)).join(' ')}`);
+    world.run(300);
+    expect(world.sidecar.proxy.byClientId.get(id)?.queue.writer.buffer.length).toBeLessThan(10_000);
   });
 
   it('closes a slow subscriber and a client that fills the buffers, but no other', () => {

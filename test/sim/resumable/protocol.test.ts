@@ -52,4 +52,11 @@ describe('a resumable connection', () => {
     expect(connect(world, second)([begin, 'INCR a'])).toEqual([expect.stringMatching(/^OUTCOMEUNKNOWN/)]);
     expect(askRedis(world, second, ['MGET', 'a', 'b'])).toBe('[3 2]');
   });
+
+  it.each(['RELEASE', 'CONTINUE'])('closes without an extra reply if %s finds a pending request', (name) => {
+    const world = new CacheWorld({ shards: 1 });
+    const send = connect(world, world.cluster.machines[0] as Machine);
+    send(['SESSION BEGIN', 'INCR a']);
+    expect(send(['SESSION CONTINUE', 'INCR a', `SESSION ${name}`, 'INCR a'])).toEqual(['1']);
+  });
 });

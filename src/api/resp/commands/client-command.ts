@@ -173,10 +173,10 @@ function runSwitch(c: CommandContext): void {
 function runReply(c: CommandContext): void {
   const { args, client } = c;
   if (isWord(args, 2, 'on')) client.wantedReplies = 'on';
+  else if (!isWord(args, 2, 'off') && !isWord(args, 2, 'skip')) return c.replyError(SYNTAX_ERROR);
   else if (client.resumable !== null)
     return c.replyError('ERR a resumable connection needs all of its replies');
   else if (isWord(args, 2, 'off')) client.wantedReplies = 'off';
-  else if (!isWord(args, 2, 'skip')) return c.replyError(SYNTAX_ERROR);
   else if (client.wantedReplies !== 'off') client.wantedReplies = 'skip';
   c.replyOk();
 }

@@ -34,7 +34,15 @@ function numberAt(args: Arguments, at: number): number {
 }
 
 function optionsOf(args: Arguments, allowed: readonly string[]) {
-  const options = { received: 0, sent: 0, attempt: 0, waited: 0, token: '', watchlost: false };
+  const options = {
+    received: 0,
+    acked: Infinity,
+    sent: 0,
+    attempt: 0,
+    waited: 0,
+    token: '',
+    watchlost: false,
+  };
   for (let at = 2; at < args.count; at++) {
     const name = textOf(args, at).toLowerCase() as keyof typeof options;
     if (!allowed.includes(name)) reject(SYNTAX_ERROR);
@@ -69,7 +77,7 @@ function replyAfterFence(c: CommandContext): (outcome: FenceOutcome) => void {
 
 function runBegin(c: CommandContext): void {
   const { client, routing } = c;
-  const options = optionsOf(c.args, ['received', 'sent', 'token', 'attempt', 'waited', 'watchlost']);
+  const options = optionsOf(c.args, ['received', 'acked', 'sent', 'token', 'attempt', 'waited', 'watchlost']);
   const { received, sent, token, attempt, waited: waitedMs } = options;
   if (!routing.isAtomic || routing.mode === 'moved')
     reject('ERR resumable connections need a listener without transactions=fast and routing=moved');
@@ -79,10 +87,11 @@ function runBegin(c: CommandContext): void {
     reject(`ERR TOKEN and ATTEMPT must be given together, with an attempt from 2 to ${ATTEMPT_MAX}`);
   const session = token === '' ? null : sessionOf(c, token, attempt);
   if (options.watchlost) client.transaction.breakWatch();
-  c.makeResumable?.({ received, sent, waitedMs }, session);
+  const released = Math.min(options.acked, received);
+  c.makeResumable?.({ received, released, sent, waitedMs }, session);
   if (session === null) return c.replyOk();
   const reply = replyAfterFence(c);
-  session.resume(received, (outcome) => {
+  session.resume(released, (outcome) => {
     if (outcome !== 'done') c.quit();
     reply(outcome);
   });
@@ -95,6 +104,17 @@ function runEnd(c: CommandContext): void {
 function expectInTime(isInTime: boolean | undefined): void {
   if (isInTime !== true)
     reject('ERR this SESSION command is not allowed in the current state of the connection');
+}
+
+/** A client can't know whether a request has outlived its reply, and would mistake an error for its next reply. */
+function expectIdle(c: CommandContext, isInTime: boolean | undefined): void {
+  if (c.client.resumable?.hasPendingRequests === true) c.quit();
+  else expectInTime(isInTime);
+}
+
+function runContinue(c: CommandContext): void {
+  const { waited, acked } = optionsOf(c.args, ['waited', 'acked']);
+  expectIdle(c, c.client.resumable?.proceed(waited, acked));
 }
 
 /** After an error, the client and the node may disagree about the commands that follow, so those must not run. */
@@ -123,10 +143,8 @@ export const SESSION_COMMAND: NodeCommand = {
   subcommands: [
     closingOnError('ack', (c) => expectInTime(c.client.resumable?.acknowledge(numberAt(c.args, 2)))),
     closingOnError('begin', runBegin),
-    closingOnError('continue', (c) =>
-      expectInTime(c.client.resumable?.proceed(optionsOf(c.args, ['waited']).waited)),
-    ),
-    closingOnError('release', (c) => expectInTime(c.client.resumable?.release())),
+    closingOnError('continue', runContinue),
+    closingOnError('release', (c) => expectIdle(c, c.client.resumable?.release())),
     { name: 'end', run: runEnd },
     { name: 'health', run: runHealth },
     {
@@ -137,11 +155,11 @@ export const SESSION_COMMAND: NodeCommand = {
       },
     },
     helpSubcommand('session', [
-      'BEGIN [RECEIVED <n>] [SENT <n>] [TOKEN <token> ATTEMPT <n>] [WAITED <ms>] [WATCHLOST]',
+      'BEGIN [RECEIVED <n>] [ACKED <n>] [SENT <n>] [TOKEN <token> ATTEMPT <n>] [WAITED <ms>] [WATCHLOST]',
       '    Make the connection resumable, or resume a session. Applications use quorate proxy instead.',
       'ACK <n>',
       '    Acknowledge the replies up to this number.',
-      'CONTINUE [WAITED <ms>]',
+      'CONTINUE [ACKED <n>] [WAITED <ms>]',
       '    Continue after a resend request.',
       'RELEASE',
       '    Give up the session of an idle connection.',
