@@ -9,7 +9,8 @@ import { TICK_MS, type ProxyOptions, type ProxyPorts } from './options.js';
 import { SessionEnder } from './session-ender.js';
 import { Upstream, type Application, type CloseReason, type UpstreamDeps } from './upstream.js';
 
-const POOLED_MAX = 256;
+/** The most connections to nodes beyond the peak number of clients. */
+const SPARE_MAX = 256;
 const POOLED_MS_MAX = 60_000;
 /** How long a shutdown waits for replies, and how long it may take in all. */
 const DRAIN_MS_MAX = 10_000;
@@ -122,6 +123,7 @@ export class RespProxy implements ClientHost {
       (pooled) => !pooled.upstream.isClosed && isSameLogin(pooled.login, login),
     );
     const pooled = index < 0 ? undefined : this.pool.splice(index, 1)[0];
+    if (pooled === undefined && this.pool.length >= SPARE_MAX) this.pool.shift()?.upstream.close();
     pooled?.upstream.handTo(application);
     const upstream = pooled?.upstream ?? new Upstream(this);
     upstream.application = application;
@@ -130,7 +132,6 @@ export class RespProxy implements ClientHost {
 
   release(upstream: Upstream): void {
     if (this.isStopping || !upstream.isReusable) return upstream.close();
-    if (this.pool.length >= POOLED_MAX) this.pool.shift()?.upstream.close();
     this.pool.push({ upstream, login: upstream.sessionLogin });
     upstream.handTo(null);
   }

@@ -309,6 +309,18 @@ describe('an application that leaves', () => {
     expect(world.metric('sessions_total')).toBeLessThanOrEqual(1 + 1024 / 16);
   });
 
+  it('E413 leaves its session to the next burst of clients', () => {
+    const { world } = start();
+    for (let burst = 0; burst < 2; burst++) {
+      const clients = upTo(300).map(() => world.connect());
+      for (const command of ['SET k 1', 'QUIT']) {
+        for (const client of clients) client.send(command);
+        for (const client of clients) expect(client.take(1)).toEqual(['OK']);
+      }
+    }
+    expect(world.metric('sessions_total')).toBe(301);
+  });
+
   it('E413 leaves its session to the next client, but not its login or state', () => {
     const { world, client } = start();
     client.ask(ALICE);
