@@ -21,6 +21,7 @@ import {
 import { LIST_KEYS } from './verdict/check-appends.js';
 import type { BackupFindings, RestoredCut } from './verdict/check-backups.js';
 import { createLedgers, UNION_KEYS } from './verdict/check-bank.js';
+import { NUMBERED_KEYS } from './workloads/numbered-calls.js';
 
 const TARGET = 'backups';
 const PAUSE_MS = [2_000, 6_000] as const;
@@ -138,7 +139,7 @@ export class Backups {
       if (cutMs !== cut.cutMs) throw new Error(`${name} chose the cut at ${cutMs} instead of ${cut.cutMs}`);
       const isComplete = place < COMPARED_IN_FULL;
       const values = await readKeys(client, (key) =>
-        isComplete ? !key.startsWith('queue:') : ATOMIC_KEYS.test(key),
+        isComplete ? !key.startsWith('queue:') && !key.startsWith(NUMBERED_KEYS) : ATOMIC_KEYS.test(key),
       );
       return { name, callNs: cut.callNs, returnNs: cut.returnNs, isComplete, values };
     };

@@ -16,6 +16,7 @@ import type { BackupFindings } from './verdict/check-backups.js';
 import type { BankFindings } from './verdict/check-bank.js';
 import type { DiskContents } from './verdict/check-disks.js';
 import type { QueueFindings } from './verdict/check-queues.js';
+import type { CallCounts } from './workloads/numbered-calls.js';
 
 export interface ChaosOptions {
   readonly nodes: number;
@@ -71,6 +72,8 @@ export interface Evidence {
   /** The findings of the `bank` and `append` workloads. Each is null if the run doesn't include that workload. */
   readonly bank: BankFindings | null;
   readonly appends: AppendFindings | null;
+  /** The `proxy` workload's findings, or null if the run doesn't include it. */
+  readonly proxyCalls: CallCounts | null;
   /** The nodes' metrics after the final reads. Only collected if the run uses a cold tier. */
   readonly metrics?: readonly string[] | null;
   /** The restored backups, or null if the run doesn't create backups. */

@@ -11,6 +11,7 @@ import { connect, QuorateError, type ConnectOptions } from '../src/sdk.js';
 import { toOperation } from './history/evictions.js';
 import { History } from './history/history-record.js';
 import { until, type Sandbox } from './processes/process-cluster.js';
+import { startProxy } from './processes/proxy-process.js';
 import { Attempts } from './attempts.js';
 import { Backups } from './backups.js';
 import { AppendClients } from './clients/appends.js';
@@ -19,6 +20,7 @@ import { runFinalReads } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
 import { NearClients } from './clients/near-clients.js';
+import { PROXY_FLAGS, ProxyClients } from './clients/proxy-clients.js';
 import { pulse, warmUp } from './clients/pulse.js';
 import { QUEUE_RULES, QueueClients } from './clients/queues.js';
 import {
@@ -107,6 +109,9 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const { shards } = await clusterOf(cluster);
   const ranges = rangesOf(shards, hasSlotMigrations);
   const socketsBefore = cluster.pids().map(socketsOf);
+  const proxy = options.workloads.includes('proxy')
+    ? await startProxy(sandbox, cluster.respAddresses, [...PROXY_FLAGS, ...access.proxyFlags])
+    : null;
   // Without circuit breakers every call is really attempted, so failures reflect the cluster and not the client.
   const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions, breaker: false });
   const [watched, nearReaders] = await Promise.all([
@@ -152,8 +157,10 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const appendClients = options.workloads.includes('append')
     ? new AppendClients(context, prng.stream('appends'))
     : null;
+  const proxyClients =
+    proxy && new ProxyClients(context, prng.stream('proxy'), () => access.connectProxy(proxy.address));
   const clients = [
-    ...[queueClients, bank, appendClients].flatMap((own) => (own === null ? [] : [own.run()])),
+    ...[queueClients, bank, appendClients, proxyClients].flatMap((own) => (own === null ? [] : [own.run()])),
     near.run(),
     watcher.run(),
     ...workersOf(context, prng, options).map((worker) => worker.run()),
@@ -194,6 +201,8 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const queues = queueClients && (await inspect('reading the queues', queueClients.finish()));
   const audited = bank && (await inspect('auditing the bank', bank.finish()));
   const appends = appendClients && (await inspect('reading the appended keys', appendClients.finish()));
+  await proxy?.running.kill();
+  const proxyCalls = proxyClients && (await inspect("auditing the proxy's calls", proxyClients.finish()));
   const keyWatch = await inspect('catching up with the watch', watcher.finish());
   const metrics =
     options.hasTier === true ? await inspect('reading metrics', cluster.metrics(access.httpHeaders)) : null;
@@ -232,6 +241,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
       queues,
       bank: audited,
       appends,
+      proxyCalls,
       metrics,
       feeds: found,
       backups: restored,

@@ -20,6 +20,7 @@ export const BUGS = [
   'replies-dropped',
   'commit-forgotten',
   'reads-unvalidated',
+  'receipts-dropped',
 ] as const;
 export type BugName = (typeof BUGS)[number];
 
@@ -199,5 +200,18 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     faults: ['slow-net'],
     workloads: ['append'],
     seenBy: ['serializable'],
+  },
+  'receipts-dropped': {
+    rule: 'a write that the proxy resends gets its original reply, and runs only once',
+    edits: [
+      {
+        file: 'kv/connection-sessions.js',
+        from: 'this.addReply(session, tag.sequence, w.buffer, start, w.length, nowMs);',
+        to: '',
+      },
+    ],
+    faults: ['kill', 'pause', 'partition'],
+    workloads: ['proxy'],
+    seenBy: ['proxy'],
   },
 };

@@ -15,10 +15,11 @@
  * | bank | accounts and tokens in many shards (bank.ts) | partially visible or partially applied transactions |
  * | append | lists and strings in many shards (appends.ts) | transactions that have no serial order |
  * | queue | lists of jobs (queues.ts) | lost, duplicated or reordered jobs |
+ * | proxy | counters and lists, through `quorate proxy` (proxy-clients.ts) | lost, duplicated or failed calls |
  * | backup | the other workloads' keys (../backups.ts) | inconsistent backups and point-in-time restores |
  * | feed | the other workloads' keys (../feeds/feed-readers.ts) | duplicated, reordered or missing changes |
  *
- * `bank`, `append` and `queue` have their own clients. chaos/verdict/check-sets.ts checks `set`.
+ * `bank`, `append`, `queue` and `proxy` have their own clients. chaos/verdict/check-sets.ts checks `set`.
  */
 import type { Prng } from '../../src/base/index.js';
 import type { HistoryOp, HistoryStatus, HistoryValue } from '../history/history-record.js';
@@ -37,11 +38,11 @@ export const CLIENT_WORKLOADS = [
 ] as const;
 export type ClientWorkload = (typeof CLIENT_WORKLOADS)[number];
 
-export const WORKLOADS = [...CLIENT_WORKLOADS, 'bank', 'append', 'queue', 'backup', 'feed'] as const;
+export const WORKLOADS = [...CLIENT_WORKLOADS, 'bank', 'append', 'queue', 'proxy', 'backup', 'feed'] as const;
 export type WorkloadName = (typeof WORKLOADS)[number];
 
 /** These workloads check that several keys change together, which eviction would break. */
-export const ATOMIC_WORKLOADS: readonly WorkloadName[] = ['transaction', 'bank', 'append'];
+export const ATOMIC_WORKLOADS: readonly WorkloadName[] = ['transaction', 'bank', 'append', 'proxy'];
 
 /**
  * Returns the selected client workloads. Adds `register` if there are none, or only `large`, which sends too few

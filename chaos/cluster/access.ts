@@ -33,6 +33,9 @@ export interface ClusterAccess {
   readonly sdkOptions: Partial<ConnectOptions>;
   readonly createControl: () => ReturnType<typeof createGrpcControlClient>;
   readonly connectResp: (address: string) => Promise<RespClient>;
+  readonly proxyFlags: readonly string[];
+  /** Connects to `quorate proxy`, whose own port has no TLS. */
+  readonly connectProxy: (address: string) => Promise<RespClient>;
 }
 
 export const OPEN_ACCESS: ClusterAccess = {
@@ -43,6 +46,8 @@ export const OPEN_ACCESS: ClusterAccess = {
   sdkOptions: {},
   createControl: () => createGrpcControlClient(),
   connectResp: (address) => RespClient.connect(address),
+  proxyFlags: [],
+  connectProxy: (address) => RespClient.connect(address),
 };
 
 export async function secureAccess(sandbox: Sandbox): Promise<ClusterAccess> {
@@ -68,11 +73,14 @@ export async function secureAccess(sandbox: Sandbox): Promise<ClusterAccess> {
     sdkOptions: { tls: { ca }, ...WORKER },
     createControl: () =>
       createGrpcControlClient(() => ({ credentials, isOptional: false }), authorizationOf(ADMIN)),
-    async connectResp(address) {
-      const client = await RespClient.connect(address, ca);
-      // Like client libraries, don't wait for the reply to AUTH. If the login fails, the following commands fail too.
-      client.call('AUTH', WORKER.user, WORKER.password).catch(() => undefined);
-      return client;
-    },
+    connectResp: (address) => RespClient.connect(address, ca).then(logIn),
+    proxyFlags: ['--tls-ca', 'ca'],
+    connectProxy: (address) => RespClient.connect(address).then(logIn),
   };
+}
+
+/** Like client libraries, this doesn't wait for the reply to AUTH. If the login fails, the following commands fail too. */
+function logIn(client: RespClient): RespClient {
+  client.call('AUTH', WORKER.user, WORKER.password).catch(() => undefined);
+  return client;
 }

@@ -37,6 +37,11 @@ export class ChaosNode extends ServerNode {
     this.setFaults({});
   }
 
+  /** Redis clients connect directly, including those that discover the nodes. */
+  protected override get respListener(): string {
+    return `${this.resp},advertise=${this.resp}`;
+  }
+
   /** Replaces the node's disk and clock faults. */
   setFaults(faults: Partial<NodeFaults>): void {
     writeNodeFaults(this.directory, { ...NO_FAULTS, ...faults });

@@ -355,8 +355,7 @@ export class ChaosCluster {
     this.forget(node);
   }
 
-  /** Waits until all nodes are ready and no plan is in progress. */
-  async settle(): Promise<void> {
+  async untilAllReady(): Promise<void> {
     for (const place of this.corrupted) await this.untilReady(place);
     for (const { number, running, end } of this.nodes)
       if (running?.isEnded === true) throw new Error(`node ${number} exited unexpectedly with ${end}`);
@@ -365,6 +364,11 @@ export class ChaosCluster {
       'all nodes are ready',
       READY_MS,
     );
+  }
+
+  /** Waits until all nodes are ready and no plan is in progress. */
+  async settle(): Promise<void> {
+    await this.untilAllReady();
     await until(
       async () => {
         const cluster = await this.fetchStatus();

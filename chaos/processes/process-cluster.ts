@@ -174,17 +174,21 @@ export class ServerNode {
     return `127.0.0.1:${this.ports.resp}`;
   }
 
+  protected get respListener(): string {
+    return this.resp;
+  }
+
   get moved(): string {
     return `127.0.0.1:${this.ports.moved}`;
   }
 
   /** The first start passes every flag. Later starts pass only the data directory and `changes`. */
   start(wrap: readonly string[] = this.wrap, changes: readonly string[] = []): void {
-    const flags = (['grpc', 'peer', 'resp', 'http'] as const).flatMap((name) => [
+    const flags = (['grpc', 'peer', 'http'] as const).flatMap((name) => [
       `--${name}`,
       `127.0.0.1:${this.ports[name]}`,
     ]);
-    flags.push('--resp', `${this.moved},routing=moved`);
+    flags.push('--resp', this.respListener, '--resp', `${this.moved},routing=moved`);
     const join =
       this.join.length > 0 ? ['--join', this.join.map((ports) => `127.0.0.1:${ports.grpc}`).join(',')] : [];
     const isFirst = this.running === null;

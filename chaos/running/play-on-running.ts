@@ -229,7 +229,7 @@ class RunOnRunning {
       ),
       errors: attempts.errors,
       ...{ evictions: [], near: { writes: [], reads: [] }, feeds: null, queues: null, backups: null },
-      ...{ bank: null, appends: null, locks: null, sockets: [], disks: null, logFiles: [] },
+      ...{ bank: null, appends: null, proxyCalls: null, locks: null, sockets: [], disks: null, logFiles: [] },
     };
   }
 

@@ -12,6 +12,7 @@ import { clientWorkloads } from '../clients/workloads.js';
 import { checkAppends } from './check-appends.js';
 import { checkBackups } from './check-backups.js';
 import { checkBank } from './check-bank.js';
+import { checkCalls } from './check-calls.js';
 import { checkDisks } from './check-disks.js';
 import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
@@ -44,6 +45,7 @@ export function checkRun(run: Evidence): Check[] {
   if (run.appends !== null) checks.push(checkAppends(run.appends));
   const canNodesDie = options.faults.some((fault) => !NETWORK_FAULTS.includes(fault));
   if (run.queues !== null) checks.push(checkQueues(run.queues, canNodesDie));
+  if (run.proxyCalls !== null) checks.push(checkCalls(run.proxyCalls, run.faults));
   if (options.evicts) checks.push(checkEvictions(run));
   if (run.metrics) checks.push(checkTier(run.metrics));
   if (feeds !== null) checks.push(checkFeeds(feeds));
@@ -69,7 +71,7 @@ export function checkRun(run: Evidence): Check[] {
 export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
   "disks, memory, handles: they need the nodes' data directories and processes",
   "near: tags of near caches are kept outside the run's key prefix",
-  "bank, serializable: their keys are outside the run's key prefix",
+  "bank, serializable, proxy: their keys are outside the run's key prefix",
   'locks: other clients may have transactions in progress',
   'queues, backups, tier, evictions, feeds: they need a cluster that is set up for them',
 ];

@@ -94,12 +94,14 @@ export function checkJobs(record: JobRecord, leftovers: readonly string[]): Chec
 export function checkKills(kills: readonly Kill[]): Check {
   const count = (role: string): number =>
     kills.filter(({ roles }) => roles.some((each) => each.startsWith(role))).length;
-  const counts = ['queue', 'migration', 'coordinator'].map((role) => [role, count(role)] as const);
+  const counts = ['queue', 'migration', 'coordinator', 'client node'].map(
+    (role) => [role, count(role)] as const,
+  );
   return check(
     'kills',
-    `${kills.length} leaders were killed (${counts.map((pair) => pair.join(': ')).join(', ')})`,
+    `${kills.length} nodes were killed (${counts.map((pair) => pair.join(': ')).join(', ')})`,
     [
-      kills.length < STAGES.length && `only ${kills.length} leaders were killed`,
+      kills.length < STAGES.length && `only ${kills.length} nodes were killed`,
       ...counts.map(([role, times]) => times === 0 && `no kill hit a ${role}`),
     ],
   );

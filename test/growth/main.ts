@@ -7,6 +7,7 @@ import { parseInteger, UsageError } from '../../chaos/options.js';
 import { Sandbox } from '../../chaos/processes/process-cluster.js';
 import { describeCheck } from '../../chaos/verdict/check.js';
 import { QUEUE_LIBRARIES } from '../libraries/queues/libraries.js';
+import { runMain } from '../support/processes/run-main.js';
 import { GrowthRun, LIBRARIES } from './run.js';
 
 const LOGS = 'data/growth';
@@ -54,12 +55,4 @@ async function main(): Promise<number> {
   }
 }
 
-try {
-  process.exit(await main());
-} catch (error) {
-  const isUsage =
-    error instanceof UsageError || String((error as { code?: string }).code).startsWith('ERR_PARSE_ARGS');
-  if (!isUsage) throw error;
-  console.error(`growth: ${(error as Error).message}\n(npm run growth -- --help)`);
-  process.exit(2);
-}
+await runMain('growth', main);

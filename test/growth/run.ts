@@ -11,6 +11,7 @@ import { OPEN_ACCESS } from '../../chaos/cluster/access.js';
 import { ChaosCluster } from '../../chaos/cluster/cluster.js';
 import { History } from '../../chaos/history/history-record.js';
 import { until, type Sandbox } from '../../chaos/processes/process-cluster.js';
+import { startProxy, type ProxyProcess } from '../../chaos/processes/proxy-process.js';
 import { clusterOf, connected } from '../../chaos/run.js';
 import { shardsWithSlots, slotOf } from '../../chaos/slot-ranges.js';
 import { checkBank } from '../../chaos/verdict/check-bank.js';
@@ -19,6 +20,7 @@ import { checkPlans, checkReplicas } from '../../chaos/verdict/check-run.js';
 import { firstFew, type Check } from '../../chaos/verdict/check.js';
 import { JobQueue } from '../libraries/queues/experiment/job-queue.js';
 import { QUEUE_LIBRARIES } from '../libraries/queues/libraries.js';
+import { busiestNode, connectionsOf } from '../support/processes/failovers.js';
 import {
   checkJobs,
   checkKills,
@@ -27,15 +29,7 @@ import {
   checkSessions,
   checkSpread,
 } from './checks.js';
-import {
-  chooseSpared,
-  chooseVictim,
-  FIRST_NODES,
-  isMovingKeys,
-  STAGES,
-  type Kill,
-  type Role,
-} from './scenario.js';
+import { chooseVictim, FIRST_NODES, isMovingKeys, STAGES, type Kill, type Role } from './scenario.js';
 import { SessionWorkload } from './sessions.js';
 
 export const LIBRARIES = ['bullmq', 'celery'] as const;
@@ -77,11 +71,10 @@ export class GrowthRun {
   private readonly sessions = new SessionWorkload(SESSION_BYTES);
   private readonly checks: Check[] = [];
   private queues: JobQueue[] = [];
-  /** Nodes join one at a time, so a node's ID is also its position. */
-  private spared = 0;
 
   private constructor(
     readonly cluster: ChaosCluster,
+    private readonly proxy: ProxyProcess,
     private readonly prng: Prng,
   ) {}
 
@@ -90,7 +83,7 @@ export class GrowthRun {
     const cluster = await ChaosCluster.begin(sandbox, FIRST_NODES, note, servers, 1);
     await cluster.configure('shards.splitBytes', String(SPLIT_BYTES));
     await cluster.configure('balance.windowMs', String(WINDOW_MS));
-    return new GrowthRun(cluster, new Prng(seed));
+    return new GrowthRun(cluster, await startProxy(sandbox, cluster.respAddresses), new Prng(seed));
   }
 
   async run(): Promise<Check[]> {
@@ -110,15 +103,9 @@ export class GrowthRun {
     this.cluster.close();
   }
 
-  private get sparedAddress(): string {
-    return this.cluster.respAddresses[this.spared - 1] ?? '';
-  }
-
   private async runWorkloads(): Promise<void> {
     const { cluster, sessions, attempts, checks, prng } = this;
-    this.spared = chooseSpared(await clusterOf(cluster));
-    cluster.note(`the queue clients use node ${this.spared}`);
-    const port = Number(this.sparedAddress.split(':')[1]);
+    const { port } = this.proxy;
     this.queues = LIBRARIES.map((name) => new JobQueue(name, { producerPort: port, workerPort: port }, null));
     const context: ClientContext = {
       history: new History(),
@@ -171,8 +158,7 @@ export class GrowthRun {
     for (const { size, nodes, victim } of STAGES) {
       sessions.targetBytes = size * SPLIT_BYTES;
       while (cluster.size < nodes) await cluster.join();
-      const kill = await this.killLeader(victim);
-      if (kill !== null) kills.push(kill);
+      kills.push(await this.kill(victim));
       await until(() => sessions.peakBytes >= sessions.targetBytes, 'the sessions have grown');
       progress.push(counts());
       const shards = shardsWithSlots((await clusterOf(cluster)).shards).length;
@@ -183,14 +169,15 @@ export class GrowthRun {
     this.checks.push(...settled, checkKills(kills), checkProgress([...progress, counts()]));
   }
 
-  private async killLeader(role: Role): Promise<Kill | null> {
+  private async kill(role: Role): Promise<Kill> {
     const { cluster } = this;
     let status = await clusterOf(cluster);
     await waitAtMost(AIM_MS, async () => isMovingKeys((status = await clusterOf(cluster)).plans));
     const slots = [Number(await this.ask(0, 'CLUSTER', 'KEYSLOT', `${BULLMQ_PREFIX}wait`)), slotOf('celery')];
-    const kill = chooseVictim(status, role, this.prng.shuffle(slots), this.spared);
-    if (kill === null) return null;
-    cluster.note(`killing node ${kill.node}: ${kill.roles.join(', ') || 'shard leader'}`);
+    // Nodes join one at a time, so a node's ID is also its position.
+    const clientNode = busiestNode(await connectionsOf(this.proxy, cluster));
+    const kill = chooseVictim(status, role, this.prng.shuffle(slots), clientNode);
+    cluster.note(`killing node ${kill.node}: ${kill.roles.join(', ')}`);
     await cluster.stop(kill.node, 'SIGKILL');
     await sleep(DOWN_MS);
     await cluster.start(kill.node);
@@ -225,7 +212,7 @@ export class GrowthRun {
   }
 
   private async ask(database: number, ...words: string[]): Promise<Reply> {
-    const client = await RespClient.connect(this.sparedAddress);
+    const client = await RespClient.connect(this.cluster.respAddresses[0] ?? '');
     const replies = Promise.all([client.call('SELECT', database), client.call(...words)]);
     return (await replies.finally(() => client.close()))[1];
   }

@@ -2,7 +2,7 @@
 import type { Plan } from '../../src/meta/index.js';
 import type { ClusterResponse, PlanInfo } from '../../src/ports/index.js';
 import { isEnded } from '../../chaos/report/run-events.js';
-import { ownerOf, shardsWithSlots } from '../../chaos/slot-ranges.js';
+import { ownerOf } from '../../chaos/slot-ranges.js';
 
 export const FIRST_NODES = 3;
 export const LAST_NODES = 6;
@@ -10,11 +10,18 @@ export const SHARDS_MIN = 8;
 /** The final size of the data, as a multiple of `shards.splitBytes`. */
 export const GROWTH = 16;
 
-export const ROLES = ['queue leader', 'migration source', 'migration target', 'coordinator'] as const;
+/** The client node is the one to which the queue clients' proxy has the most connections. */
+export const ROLES = [
+  'queue leader',
+  'migration source',
+  'migration target',
+  'coordinator',
+  'client node',
+] as const;
 export type Role = (typeof ROLES)[number];
 
 /**
- * In each stage, the data grows to `size` times the split size, nodes join, and a leader is killed while keys move. The
+ * In each stage, the data grows to `size` times the split size, nodes join, and a node is killed while keys move. The
  * first kill comes during the first split.
  */
 export const STAGES: readonly { size: number; nodes: number; victim: Role }[] = [
@@ -23,7 +30,7 @@ export const STAGES: readonly { size: number; nodes: number; victim: Role }[] = 
   { size: 5, nodes: 4, victim: 'migration target' },
   { size: 8, nodes: 4, victim: 'queue leader' },
   { size: 12, nodes: LAST_NODES, victim: 'migration source' },
-  { size: GROWTH, nodes: LAST_NODES, victim: 'coordinator' },
+  { size: GROWTH, nodes: LAST_NODES, victim: 'client node' },
 ];
 
 export interface Kill {
@@ -35,16 +42,13 @@ export function isMovingKeys(plans: readonly (Plan | PlanInfo)[]): boolean {
   return plans.some((plan) => plan.state === 'running' && plan.slotMigration?.phase === 'copying');
 }
 
-/**
- * Prefers the node with this role, then a node with another role, and then any leader. Returns null if only the spared
- * node leads anything.
- */
+/** Prefers the node with this role, and then a node with another role. */
 export function chooseVictim(
   cluster: ClusterResponse,
   role: Role,
   queueSlots: readonly number[],
-  spared: number,
-): Kill | null {
+  clientNode: number,
+): Kill {
   const { shards, plans, coordinator } = cluster;
   const migration = plans.find((plan) => !isEnded(plan) && plan.slotMigration !== undefined)?.slotMigration;
   const leaderOf = (shard?: number): number[] =>
@@ -54,14 +58,8 @@ export function chooseVictim(
     'migration source': leaderOf(migration?.source),
     'migration target': leaderOf(migration?.target),
     coordinator: [coordinator],
+    'client node': [clientNode],
   };
-  const node = [holders[role], ...Object.values(holders), shardsWithSlots(shards).map(({ leader }) => leader)]
-    .flat()
-    .find((id) => id !== 0 && id !== spared);
-  return node === undefined ? null : { node, roles: ROLES.filter((each) => holders[each].includes(node)) };
-}
-
-/** The node for the queue clients, which is never killed. At first, it is no group's preferred leader. */
-export function chooseSpared({ nodes, shards }: ClusterResponse): number {
-  return nodes.find(({ id }) => shards.every(({ replicas }) => replicas[0]?.node !== id))?.id ?? 0;
+  const node = [holders[role], ...Object.values(holders)].flat().find((id) => id !== 0) ?? clientNode;
+  return { node, roles: ROLES.filter((each) => holders[each].includes(node)) };
 }

@@ -21,6 +21,7 @@ const HELP_FILES: Readonly<Record<string, string>> = {
   'fuzz:lua': 'test/fuzz/lua/main.ts',
   chaos: 'chaos/options.ts',
   'chaos:nightly': 'chaos/nightly.ts',
+  failover: 'test/failover/main.ts',
   queues: 'test/libraries/queues/experiment/main.ts',
   growth: 'test/growth/main.ts',
 };

@@ -77,7 +77,7 @@ test('a run fails if its kills missed, or a workload was stuck for a whole stage
   const kills = STAGES.map(() => ({ node: 1, roles: ROLES }));
   expect(checkKills(kills).problems).toEqual([]);
   expect(checkKills(kills.slice(1)).problems).toHaveLength(1);
-  expect(checkKills(STAGES.map(() => ({ node: 1, roles: [] }))).problems).toHaveLength(3);
+  expect(checkKills(STAGES.map(() => ({ node: 1, roles: [] }))).problems).toHaveLength(4);
   expect(
     checkProgress([
       { a: 1, b: 1 },

@@ -26,7 +26,7 @@ The test writes only keys that start with quorate-chaos: and deletes them afterw
 disconnect, migrate, membership (a drain) and split (followed by a merge). Ctrl-C undoes any changes in progress.
 
 The workloads are register, counter, transaction, cas, set, ttl, steady and large. A temporary cluster also runs
-bank, append, queue and backup.`;
+bank, append, queue, proxy and backup.`;
 const EXITS = `Exit codes: 0 all checks passed; 1 a check failed; 2 usage error; 3 the cluster doesn't allow chaos tests;
 4 timed out; 5 unreachable; ${INTERRUPTED} interrupted.`;
 

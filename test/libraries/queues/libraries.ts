@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 /** Debian's interpreter, which sees Debian's packages. */
-const PYTHON = '/usr/bin/python3';
+export const PYTHON = '/usr/bin/python3';
 
 export interface QueueLibrary {
   /** The arguments of `quorate place`. */
@@ -14,11 +14,6 @@ export interface QueueLibrary {
   readonly interpreter: string;
   /** The producer and worker program in the directory `experiment`. */
   readonly driver: string;
-  /**
-   * The worker sends further commands between popping a job and running it, and drops the job if its connection breaks there.
-   * No server can prevent that, so the experiment spares the worker's node.
-   */
-  readonly losesJobsOnDisconnect: boolean;
   /** Null if the library is installed; otherwise, how to install it. */
   readonly whyMissing: () => string | null;
 }
@@ -30,7 +25,6 @@ function fromNpm(name: string): QueueLibrary {
     database: 0,
     interpreter: process.execPath,
     driver: 'driver.mjs',
-    losesJobsOnDisconnect: false,
     whyMissing: () =>
       isInstalled() ? null : `${name} is not installed (npm run test:libraries installs it)`,
   };
@@ -46,7 +40,6 @@ function fromDebian(name: string, language: 'python3' | 'ruby', database: number
     database,
     interpreter,
     driver: language === 'ruby' ? 'driver.rb' : 'driver.py',
-    losesJobsOnDisconnect: language === 'python3',
     whyMissing: () =>
       spawnSync(interpreter, load).status === 0
         ? null

@@ -13,19 +13,13 @@ import {
   checkSessions,
   checkSpread,
 } from '../../growth/checks.js';
-import {
-  chooseSpared,
-  chooseVictim,
-  isMovingKeys,
-  STAGES,
-  type Kill,
-  type Role,
-} from '../../growth/scenario.js';
+import { chooseVictim, isMovingKeys, STAGES, type Kill, type Role } from '../../growth/scenario.js';
 import { SessionWorkload } from '../../growth/sessions.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { TEST_SEED } from '../../support/runner/test-seed.js';
 import { SimWorkloadClient, type SimWorkload } from '../transactions/client.js';
 import { createBank, whatIsUnfinished } from '../transactions/cross-shard-clients.js';
+import { startSimProxy, type SimProxy } from '../world/proxy.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { ScriptQueue, TransactionQueue, type SimQueue } from './queue-workloads.js';
 
@@ -40,13 +34,13 @@ class GrowingWorld extends PlainWorld {
   readonly queues: SimQueue[] = [];
   readonly clients: SimWorkloadClient[] = [];
   readonly workers: SimWorkloadClient[] = [];
-  private readonly spared: number;
+  private readonly sidecar: SimProxy;
   private readonly prng: Prng;
 
   constructor(seed: number) {
     super(1, seed, { requestTimeoutMs: 3_900 });
     this.prng = new Prng(seed);
-    this.spared = chooseSpared(this.status());
+    this.sidecar = startSimProxy(this, { seeds: this.cluster.addresses });
     this.set('shards.splitBytes', String(SPLIT_BYTES));
     this.set('balance.windowMs', '3000');
   }
@@ -86,18 +80,23 @@ class GrowingWorld extends PlainWorld {
   }
 
   startQueue(queue: SimQueue): void {
-    const address = this.machineOf(this.spared).settings.resp[0]?.address;
+    const { address } = this.sidecar;
     this.queues.push(queue);
     this.clients.push(this.startClient(queue.producer, THINK_MS, address));
     this.workers.push(this.startClient(queue.worker, 1, address));
   }
 
-  killLeader(role: Role): Kill | null {
+  killNode(role: Role): Kill {
     const isCopying = (): boolean => isMovingKeys(this.checkers.truth.state?.plans ?? []);
     const slots = [this.number('CLUSTER', 'KEYSLOT', 'bull:mail:wait'), slotOf('celery')];
     this.until('a migration', WAIT_MS, () => (isCopying() ? null : 'no keys move'));
-    const kill = chooseVictim(this.status(), role, this.prng.shuffle(slots), this.spared);
-    if (kill === null) return null;
+    const status = this.status();
+    const busiest = this.sidecar.proxy.nodes.all.reduce((a, b) => (b.users > a.users ? b : a));
+    const clientNode = must(
+      status.nodes.find(({ addresses }) => addresses.resp === busiest.address),
+      'client node',
+    );
+    const kill = chooseVictim(status, role, this.prng.shuffle(slots), clientNode.id);
     const machine = this.machineOf(kill.node);
     this.cluster.crash(machine, 'kill');
     this.run(3_000);
@@ -129,8 +128,7 @@ test.each(Array.from({ length: seedsToPlay(1, 10) }, (_, i) => TEST_SEED + i))(
     const progress = STAGES.map(({ size, nodes, victim }, stage) => {
       sessions.targetBytes = size * SPLIT_BYTES;
       while (cluster.machines.length < nodes) cluster.add();
-      const kill = world.killLeader(victim);
-      if (kill !== null) kills.push(kill);
+      kills.push(world.killNode(victim));
       world.until('grown', WAIT_MS, () => (sessions.peakBytes >= sessions.targetBytes ? null : 'too small'));
       const jobs = Object.fromEntries(queues.map(({ name, finished }) => [name, finished.length]));
       // This queue's keys are in several shards when it is first used.

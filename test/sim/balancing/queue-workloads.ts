@@ -19,7 +19,7 @@ const FINISH = "return {redis.call('LREM', KEYS[1], 0, ARGV[2]), redis.call('DEL
 /** How long a worker blocks, in seconds. */
 const BLOCK = '1';
 
-/** The clients' node is never killed, so an unknown outcome is an error. A rejected request is sent again. */
+/** The clients use the proxy, so an unknown outcome is an error. A rejected request is sent again. */
 function* send(request: RespRequest): Round<Outcome['reply']> {
   for (let attempt = 0; attempt < 3; attempt++) {
     const [{ status, reply }] = (yield [request]) as [Outcome];

@@ -21,6 +21,7 @@ test('without options, everything is enabled and the seed is random', () => {
     'bank',
     'append',
     'queue',
+    'proxy',
     'backup',
   ]);
   expect(read('--help')).toBe(null);

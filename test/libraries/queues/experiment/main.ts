@@ -3,6 +3,7 @@ import { parseArgs } from 'node:util';
 
 import { listOf, UsageError, parseInteger } from '../../../../chaos/options.js';
 import { hasRedis } from '../../../differential/servers.js';
+import { runMain } from '../../../support/processes/run-main.js';
 import { QUEUE_LIBRARIES, type LibraryName } from '../libraries.js';
 import { runExperiment, SYSTEMS } from './experiment.js';
 import { FAULTS } from './system.js';
@@ -71,12 +72,4 @@ async function main(): Promise<number> {
   return exitCode;
 }
 
-try {
-  process.exit(await main());
-} catch (error) {
-  const isUsage =
-    error instanceof UsageError || String((error as { code?: string }).code).startsWith('ERR_PARSE_ARGS');
-  if (!isUsage) throw error;
-  console.error(`queues: ${(error as Error).message}\n(npm run queues -- --help)`);
-  process.exit(2);
-}
+await runMain('queues', main);

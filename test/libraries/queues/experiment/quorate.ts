@@ -1,6 +1,7 @@
-/** Quorate for the queue experiment: three nodes and 16 shards with default settings, after one `quorate place` command. */
-import { setTimeout as sleep } from 'node:timers/promises';
-
+/**
+ * Quorate for the queue experiment: three nodes and 16 shards with default settings, after one `quorate place` command.
+ * In runs with faults, the producer and the worker each have a `quorate proxy`.
+ */
 import { OPEN_ACCESS } from '../../../../chaos/cluster/access.js';
 import { ChaosCluster } from '../../../../chaos/cluster/cluster.js';
 import {
@@ -9,9 +10,10 @@ import {
   until,
   type Sandbox,
 } from '../../../../chaos/processes/process-cluster.js';
+import { startProxy } from '../../../../chaos/processes/proxy-process.js';
+import { busiestNode, connectionsOf, failNode, NODES } from '../../../support/processes/failovers.js';
 import type { QueueLibrary } from '../libraries.js';
-import { Balancer } from './balancer.js';
-import { changeLinks, NODES, PARTITION_MS, type Fault, type System } from './system.js';
+import type { Fault, System } from './system.js';
 
 const SHARDS = 16;
 
@@ -33,10 +35,10 @@ export async function startQuorate(sandbox: Sandbox, fault: Fault, library: Queu
   const servers = { program: sandbox.program, settings: [], access: OPEN_ACCESS };
   const cluster = await ChaosCluster.begin(sandbox, NODES.length, () => undefined, servers);
   const shard = await place(sandbox, library, cluster.grpcAddresses[0] ?? '');
-  const ports = cluster.respAddresses.map((address) => Number(address.split(':')[1]));
-  const producer = await Balancer.start(ports[0] ?? 0);
-  const worker = await Balancer.start(ports[1] ?? 0);
-  const nodeOf = ({ targetPort }: Balancer): number => ports.indexOf(targetPort) + 1;
+  const [producer, worker] = await Promise.all([
+    startProxy(sandbox, cluster.respAddresses),
+    startProxy(sandbox, cluster.respAddresses),
+  ]);
 
   async function findLeader(): Promise<number> {
     let leader = 0;
@@ -47,50 +49,29 @@ export async function startQuorate(sandbox: Sandbox, fault: Fault, library: Queu
     return leader;
   }
 
-  /** Every other fault hits the leader. The rest hit the worker's node and the producer's node in turn. */
-  async function chooseVictim(round: number): Promise<{ victim: number; leader: number }> {
-    let leader = await findLeader();
-    while (library.losesJobsOnDisconnect && leader === nodeOf(worker)) {
-      await sandbox.run('shard', 'transfer', String(shard), '--endpoint', cluster.grpcAddresses.join(','));
-      leader = await findLeader();
-    }
-    if (round % 2 === 0) return { victim: leader, leader };
-    return { victim: nodeOf(round % 4 === 1 && !library.losesJobsOnDisconnect ? worker : producer), leader };
-  }
-
-  async function kill(victim: number): Promise<void> {
-    const spare = ports.find((port) => port !== producer.targetPort && port !== worker.targetPort) ?? 0;
-    for (const balancer of [producer, worker]) if (nodeOf(balancer) === victim) balancer.targetPort = spare;
-    await cluster.stop(victim, 'SIGKILL');
-    await cluster.start(victim);
-  }
-
-  async function partition(victim: number): Promise<void> {
-    changeLinks(cluster.links, victim, 'cut');
-    await sleep(PARTITION_MS);
-    changeLinks(cluster.links, victim, 'heal');
-  }
-
   return {
     producerPort: producer.port,
     workerPort: worker.port,
     async prepareFault(round) {
-      const { victim, leader } = await chooseVictim(round);
-      const roles = [
-        ...(victim === leader ? ['the leader'] : []),
-        ...(victim === nodeOf(worker) ? ["the worker's node"] : []),
-        ...(victim === nodeOf(producer) ? ["the producer's node"] : []),
-      ];
+      const leader = await findLeader();
       return async () => {
-        await (fault === 'kill' ? kill(victim) : partition(victim));
+        // Some libraries connect only when they add their first job.
+        const [ofWorker, ofProducer] = await Promise.all([
+          connectionsOf(worker, cluster),
+          connectionsOf(producer, cluster),
+        ]);
+        // Every other fault hits the leader. The rest hit the worker's node and the producer's node in turn.
+        const victim = round % 2 === 0 ? leader : busiestNode(round % 4 === 1 ? ofWorker : ofProducer);
+        const roles = [
+          ...(victim === leader ? ['the leader'] : []),
+          ...(ofWorker[victim - 1] === 0 ? [] : ["the worker's node"]),
+          ...(ofProducer[victim - 1] === 0 ? [] : ["the producer's node"]),
+        ];
+        await failNode(cluster, fault, victim);
         await cluster.settle();
-        const [problem] = [...cluster.errors, ...cluster.machineFailures()];
-        if (problem !== undefined) throw new Error(problem);
         return `node ${victim}, ${roles.join(' and ')}`;
       };
     },
-    close() {
-      for (const part of [producer, worker, cluster]) part.close();
-    },
+    close: () => cluster.close(),
   };
 }

@@ -11,8 +11,9 @@ import { callerAddress, Links, PROXY_HOST } from '../../../../chaos/cluster/link
 import { freePorts } from '../../../../chaos/processes/own-ports.js';
 import { Running, until, type Sandbox } from '../../../../chaos/processes/process-cluster.js';
 import { AS_SERVER, PROGRAM } from '../../../differential/servers.js';
-import { Balancer } from './balancer.js';
-import { changeLinks, NODES, PARTITION_MS, type Fault, type System } from './system.js';
+import { Balancer } from '../../../support/processes/balancer.js';
+import { changeLinks, FAULT_MS, NODES } from '../../../support/processes/failovers.js';
+import type { Fault, System } from './system.js';
 
 const DURABLE = ['save ""', 'appendonly yes', 'appendfsync always'];
 const REPLICATED = ['min-replicas-to-write 1', 'min-replicas-max-lag 1', 'repl-diskless-sync-delay 0'];
@@ -117,7 +118,7 @@ class ReplicatedRedis implements System {
         await this.startNode(victim);
       } else {
         changeLinks(this.links, victim, 'cut');
-        await Promise.all([this.untilReplaced(victim), sleep(PARTITION_MS)]);
+        await Promise.all([this.untilReplaced(victim), sleep(FAULT_MS)]);
         changeLinks(this.links, victim, 'heal');
       }
       await this.untilHealthy();

@@ -1,0 +1,103 @@
+/**
+ * Numbered INCR, LPUSH, MULTI and script calls, none of which is idempotent. A call increments a counter of its own, pushes
+ * its number to a shared list, or does both. The data therefore shows how often each call ran, and what its reply had to be.
+ */
+import { ReplyError, type Reply } from '../clients/resp-client.js';
+import { multi, script, type Command, type RespRequest } from './workload.js';
+
+export const NUMBERED_KEYS = 'numbered:';
+const SCRIPT = "return {redis.call('INCR', KEYS[1]), redis.call('LPUSH', KEYS[2], ARGV[1])}";
+const KINDS = ['incr', 'lpush', 'multi', 'script'] as const;
+/** Each block of calls has new lists, so that they stay short and reach every shard. */
+const BLOCK_CALLS = 1_000;
+const BLOCK_LISTS = 7;
+/** One in this many transactions and scripts has keys in unrelated slots. It is odd, so that both kinds get their turn. */
+const CROSS_SLOT_EVERY = 25;
+
+/** Returns the reply to the request's last command. It may throw an error or return it. */
+export type SendCall = (request: RespRequest) => Promise<Reply>;
+
+export interface CallCounts {
+  readonly client: string;
+  readonly calls: number;
+  /** Calls that ran more than once. */
+  duplicated: number;
+  /** Calls that were acknowledged and didn't run, or that ran only in part. */
+  lost: number;
+  /** Calls that ran once, and whose reply doesn't match the data. */
+  wrongReplies: number;
+  /** The number of calls that failed with each message. */
+  readonly errors: Map<string, number>;
+}
+
+export class NumberedCalls {
+  started = 0;
+  finished = 0;
+  private readonly replies: Reply[] = [];
+
+  constructor(readonly client: string) {}
+
+  /** Makes the next call, and never retries it. Returns whether it succeeded. */
+  async call(send: SendCall): Promise<boolean> {
+    const number = this.started++;
+    const reply = await send(this.requestOf(number)).catch((error: unknown) => new ReplyError(String(error)));
+    this.replies[number] = reply;
+    this.finished++;
+    return !(reply instanceof ReplyError);
+  }
+
+  /** Compares the replies with the data. No call may be in flight. */
+  async audit(read: (command: Command) => Promise<Reply>): Promise<CallCounts> {
+    const { client, started: calls } = this;
+    const counts: CallCounts = { client, calls, duplicated: 0, lost: 0, wrongReplies: 0, errors: new Map() };
+    for (let first = 0; first < calls; first += BLOCK_CALLS) {
+      const numbers = Array.from({ length: Math.min(BLOCK_CALLS, calls - first) }, (_, i) => first + i);
+      const reads = new Map<string, Command>();
+      for (const [name, key = ''] of numbers.flatMap((number) => this.writesOf(number)))
+        reads.set(key, name === 'INCR' ? ['GET', key] : ['LRANGE', key, '0', '-1']);
+      const values = await Promise.all([...reads.values()].map((command) => read(command)));
+      for (const value of values)
+        if (value instanceof ReplyError) throw new Error(`the audit failed: ${value.text}`);
+      const data = new Map([...reads.keys()].map((key, i) => [key, values[i] ?? null]));
+      for (const number of numbers) this.count(number, data, counts);
+    }
+    return counts;
+  }
+
+  private count(number: number, data: ReadonlyMap<string, Reply>, counts: CallCounts): void {
+    const reply = this.replies[number];
+    const effects = this.writesOf(number).map(([, key = '', element = '']) => {
+      const value = data.get(key);
+      if (!Array.isArray(value)) return { runs: Number(value), result: 1 };
+      return {
+        runs: value.filter((each) => each === element).length,
+        result: value.length - value.indexOf(element),
+      };
+    });
+    const hasFailed = reply instanceof ReplyError;
+    const missing = effects.filter(({ runs }) => runs === 0).length;
+    if (hasFailed) counts.errors.set(reply.text, (counts.errors.get(reply.text) ?? 0) + 1);
+    if (effects.some(({ runs }) => runs > 1)) counts.duplicated++;
+    else if (missing > 0 && (!hasFailed || missing < effects.length)) counts.lost++;
+    else if (!hasFailed && String(reply) !== effects.map(({ result }) => result).join())
+      counts.wrongReplies++;
+  }
+
+  private writesOf(number: number): Command[] {
+    const prefix = `${NUMBERED_KEYS}${this.client}:`;
+    const list = `${prefix}{${Math.floor(number / BLOCK_CALLS)}.${number % BLOCK_LISTS}}`;
+    const increment = ['INCR', `${number % CROSS_SLOT_EVERY === 0 ? prefix : list}${number}`];
+    const push = ['LPUSH', list, String(number)];
+    const kind = KINDS[number % KINDS.length];
+    if (kind === 'incr') return [increment];
+    return kind === 'lpush' ? [push] : [increment, push];
+  }
+
+  private requestOf(number: number): RespRequest {
+    const writes = this.writesOf(number);
+    const kind = KINDS[number % KINDS.length];
+    if (kind !== 'script') return kind === 'multi' ? multi(...writes) : writes;
+    const keys = writes.map(([, key = '']) => key);
+    return [script(SCRIPT, keys, String(number))];
+  }
+}

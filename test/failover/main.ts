@@ -1,0 +1,56 @@
+/** `npm run failover`: counts what Redis clients duplicate and lose when their node fails (docs/internals/testing.md#the-failover-run). */
+import { parseArgs } from 'node:util';
+
+import { parseInteger, UsageError } from '../../chaos/options.js';
+import { Sandbox } from '../../chaos/processes/process-cluster.js';
+import { checkCalls, failedCalls } from '../../chaos/verdict/check-calls.js';
+import { runMain } from '../support/processes/run-main.js';
+import { whyClientIsMissing } from './clients.js';
+import { runFailovers, STAGE_CALLS_MIN } from './run.js';
+
+const HELP = `npm run failover -- [options]
+  --calls N   calls that ioredis and redis-py each make (default: 200000)
+  --faults N  kills, pauses and partitions in all (default: 30)
+  --no-proxy  connect through a load balancer instead of quorate proxy
+  --help
+The exit code is 1 if no shard split, or if a call through the proxy failed, got a wrong reply or didn't run exactly once.`;
+
+async function main(): Promise<number> {
+  const { values } = parseArgs({
+    options: {
+      calls: { type: 'string', default: '200000' },
+      faults: { type: 'string', default: '30' },
+      'no-proxy': { type: 'boolean', default: false },
+      help: { type: 'boolean', default: false },
+    },
+  });
+  if (values.help) {
+    console.log(HELP);
+    return 0;
+  }
+  const faults = parseInteger(values.faults, 1, 1_000, 'faults');
+  const calls = parseInteger(values.calls, faults * STAGE_CALLS_MIN, 10_000_000, 'calls');
+  const usesProxy = !values['no-proxy'];
+  const missing = whyClientIsMissing();
+  if (missing !== null) throw new UsageError(missing);
+
+  const note = (line: string): void => console.log(`${process.uptime().toFixed(0).padStart(4)} s  ${line}`);
+  const sandbox = new Sandbox();
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
+    process.once(signal, () => void sandbox.close().finally(() => process.exit(130)));
+  const running = runFailovers(sandbox, { calls, faults, usesProxy, note });
+  const { clients, splits } = await running.finally(() => sandbox.close());
+  note(`${faults} faults and ${splits} splits, ${usesProxy ? 'with' : 'without'} the proxy`);
+  for (const counts of clients) {
+    const { client, duplicated, lost, wrongReplies, errors, hits } = counts;
+    console.log(
+      `${client}: ${counts.calls} calls, ${duplicated} ran more than once, ${lost} lost, ${wrongReplies} wrong replies, ` +
+        `${failedCalls(counts)} errors; ${hits} faults hit its node`,
+    );
+    for (const [text, count] of errors) console.log(`  ${count} times: ${text}`);
+  }
+  const hasProblems = clients.some((counts) => checkCalls(counts).problems.length > 0);
+  return splits === 0 || (usesProxy && hasProblems) ? 1 : 0;
+}
+
+await runMain('failover', main);

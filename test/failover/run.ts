@@ -1,0 +1,146 @@
+/** The failover run (docs/internals/testing.md#the-failover-run): Redis clients make numbered calls while their node fails. */
+import { RespClient } from '../../chaos/clients/resp-client.js';
+import { OPEN_ACCESS } from '../../chaos/cluster/access.js';
+import { ChaosCluster } from '../../chaos/cluster/cluster.js';
+import { until, type Sandbox } from '../../chaos/processes/process-cluster.js';
+import { startProxy, type ProxyProcess } from '../../chaos/processes/proxy-process.js';
+import { clusterOf } from '../../chaos/run.js';
+import { shardsWithSlots } from '../../chaos/slot-ranges.js';
+import { NumberedCalls, type CallCounts } from '../../chaos/workloads/numbered-calls.js';
+import { Balancer } from '../support/processes/balancer.js';
+import { busiestNode, connectionsOf, failNode, NODE_FAULTS, NODES } from '../support/processes/failovers.js';
+import { CALLERS, CLIENTS, type Client } from './clients.js';
+
+const FIRST_SHARDS = 2;
+/** A split starts before one in this many faults. Splits thus meet every kind of fault. */
+const SPLIT_EVERY = 5;
+/** These calls open the connections. */
+const WARM_UP_CALLS = 2 * CALLERS;
+/** A stage's fault comes when the faster client has made this share of the stage's calls. */
+const FAULT_AT = 0.2;
+/** With fewer calls for each fault, some callers could be idle when it comes. */
+export const STAGE_CALLS_MIN = 4 * CALLERS;
+
+export interface FailoverOptions {
+  /** For each client. */
+  readonly calls: number;
+  readonly faults: number;
+  /** If false, the clients use a load balancer. */
+  readonly usesProxy: boolean;
+  readonly note: (line: string) => void;
+}
+
+export interface FailoverOutcome {
+  /** `hits` counts the faults of a node that the client was connected to. */
+  readonly clients: readonly (CallCounts & { readonly hits: number })[];
+  readonly splits: number;
+}
+
+interface Application {
+  readonly client: Client;
+  readonly calls: NumberedCalls;
+  readonly proxy: ProxyProcess | null;
+  hits: number;
+}
+
+export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): Promise<FailoverOutcome> {
+  const servers = { program: sandbox.program, settings: [], access: OPEN_ACCESS };
+  const cluster = await ChaosCluster.begin(sandbox, NODES.length, options.note, servers, FIRST_SHARDS);
+  const balancer = await Balancer.start(portOf(cluster, 1));
+  const applications: Application[] = [];
+  try {
+    for (const [name, start] of Object.entries(CLIENTS)) {
+      const proxy = options.usesProxy ? await startProxy(sandbox, cluster.respAddresses) : null;
+      applications.push({
+        client: start((proxy ?? balancer).port),
+        calls: new NumberedCalls(name),
+        proxy,
+        hits: 0,
+      });
+    }
+    await runStages(cluster, balancer, applications, options);
+    await cluster.settle();
+    const splits = shardsWithSlots((await clusterOf(cluster)).shards).length - FIRST_SHARDS;
+    const reader = await RespClient.connect(cluster.respAddresses[0] ?? '');
+    const audits = applications.map(async ({ calls, hits }) => ({
+      ...(await calls.audit((command) => reader.call(...command))),
+      hits,
+    }));
+    return { clients: await Promise.all(audits).finally(() => reader.close()), splits };
+  } finally {
+    for (const part of [...applications.map(({ client }) => client), balancer, cluster]) part.close();
+  }
+}
+
+/** Each stage has one fault and an equal share of the calls, so that every fault hits busy clients on any machine. */
+async function runStages(
+  cluster: ChaosCluster,
+  balancer: Balancer,
+  applications: readonly Application[],
+  { calls, faults, note }: FailoverOptions,
+): Promise<void> {
+  const connectionsOfApplication = async ({ proxy }: Application): Promise<number[]> =>
+    proxy === null
+      ? NODES.map((node) => Number(portOf(cluster, node) === balancer.targetPort))
+      : connectionsOf(proxy, cluster);
+  const callsBefore = (stage: number): number =>
+    WARM_UP_CALLS + Math.round(((calls - WARM_UP_CALLS) * stage) / faults);
+  await callUpTo(applications, WARM_UP_CALLS);
+  for (let stage = 0; stage < faults; stage++) {
+    const fault = NODE_FAULTS[stage % NODE_FAULTS.length] ?? 'kill';
+    if (stage % SPLIT_EVERY === 0) await startSplit(cluster);
+    const connections = await Promise.all(applications.map(connectionsOfApplication));
+    // The victim is the node that the most clients use. They take turns to break a tie.
+    const users = NODES.map((_, i) => applications.filter((_each, client) => connections[client]?.[i] !== 0));
+    const preferred = applications[stage % applications.length] as Application;
+    const victim = busiestNode(users.map((each) => each.length + Number(each.includes(preferred))));
+    for (const application of users[victim - 1] ?? []) application.hits++;
+
+    let onDue = (): void => undefined;
+    const failing = new Promise<void>((resolve) => (onDue = resolve)).then(() => {
+      if (fault === 'kill') balancer.targetPort = portOf(cluster, (victim % NODES.length) + 1);
+      return failNode(cluster, fault, victim);
+    });
+    const calling = callUpTo(applications, callsBefore(stage + 1), (finished) => {
+      if (finished >= callsBefore(stage + FAULT_AT)) onDue();
+    });
+    await Promise.all([failing, calling]);
+    const names = users[victim - 1]?.map((each) => each.calls.client).join(' and ');
+    note(`${fault}: node ${victim}, used by ${names}; ${callsBefore(stage + 1)} calls each`);
+  }
+}
+
+function callUpTo(
+  applications: readonly Application[],
+  count: number,
+  onReply?: (finished: number) => void,
+): Promise<void> {
+  const runCaller = async ({ calls, client }: Application): Promise<void> => {
+    while (calls.started < count) {
+      await calls.call(client.send);
+      onReply?.(calls.finished);
+    }
+  };
+  for (const application of applications) for (let i = 0; i < CALLERS; i++) void runCaller(application);
+  return until(
+    () => applications.every(({ calls }) => calls.finished === count),
+    `${count} calls have replies`,
+  );
+}
+
+/** Starts to split the shard with the most slots. */
+function startSplit(cluster: ChaosCluster): Promise<void> {
+  return until(async () => {
+    const { id, firstSlot, lastSlot } = shardsWithSlots((await clusterOf(cluster)).shards).reduce((a, b) =>
+      b.lastSlot - b.firstSlot > a.lastSlot - a.firstSlot ? b : a,
+    );
+    const at = Math.ceil((firstSlot + lastSlot) / 2);
+    return (
+      (await cluster.manage({ action: 'split', group: id, at, parts: 0, nodes: [], force: true })) !== null
+    );
+  }, 'a split starts');
+}
+
+function portOf(cluster: ChaosCluster, node: number): number {
+  return Number(cluster.respAddresses[node - 1]?.split(':')[1]);
+}

@@ -1,0 +1,52 @@
+/** The audit of numbered calls finds every way in which one call can go wrong. */
+import { expect, test } from 'vitest';
+
+import { ReplyError, type Reply } from '../../../chaos/clients/resp-client.js';
+import { checkCalls } from '../../../chaos/verdict/check-calls.js';
+import { NumberedCalls } from '../../../chaos/workloads/numbered-calls.js';
+import type { Command } from '../../../chaos/workloads/workload.js';
+
+type Flaw = (writes: readonly Command[], run: (command: Command) => Reply) => Reply;
+
+async function problemsWith(flawed: number, flaw: Flaw, kind = 'kill'): Promise<readonly string[]> {
+  const store = new Map<string, string[]>();
+  const run = ([name, key = '', element = '']: Command): Reply => {
+    const list = store.get(key) ?? [];
+    store.set(key, list);
+    if (name === 'GET') return list.length === 0 ? null : String(list.length);
+    return name === 'LRANGE' ? list : list.unshift(element);
+  };
+  const calls = new NumberedCalls('client');
+  for (let number = 0; number < 1_100; number++)
+    await calls.call((request) => {
+      const [name, , , counter = '', list = '', element = ''] = request[0] ?? [];
+      const writes =
+        name === 'EVAL'
+          ? [
+              ['INCR', counter],
+              ['LPUSH', list, element],
+            ]
+          : request.filter(({ length }) => length > 1);
+      return Promise.resolve(number === flawed ? flaw(writes, run) : writes.map(run));
+    });
+  return checkCalls(await calls.audit((command) => Promise.resolve(run(command))), [{ kind }]).problems;
+}
+
+test.each([1_048, 1_049, 1_050, 1_051])('call %i must run once and get its own reply', async (number) => {
+  const problems = (flaw: Flaw): Promise<readonly string[]> => problemsWith(number, flaw);
+  expect(await problems((writes, run) => writes.map(run))).toEqual([]);
+  expect(await problems((writes, run) => [...writes, ...writes].map(run))).toEqual([
+    '1 calls ran more than once',
+  ]);
+  expect(await problems((writes, run) => writes.slice(1).map(run))).toEqual([
+    '1 calls were lost, or ran only in part',
+  ]);
+  expect(await problems((writes, run) => writes.map(run).fill(0))).toEqual(['1 calls got a wrong reply']);
+});
+
+test('an error needs a fault that explains it, and never excuses half a transaction', async () => {
+  const error = new ReplyError('MISCONF full');
+  expect(await problemsWith(2, () => error)).toEqual(['1 calls failed with MISCONF full']);
+  expect(await problemsWith(2, () => error, 'disk-full')).toEqual([]);
+  expect(await problemsWith(2, ([first = []], run) => run(first) && error, 'disk-full')).toHaveLength(1);
+});
