@@ -12,7 +12,7 @@ const KINDS = ['incr', 'lpush', 'multi', 'script'] as const;
 const BLOCK_CALLS = 1_000;
 const BLOCK_LISTS = 7;
 /** One in this many transactions and scripts has keys in unrelated slots. It is odd, so that both kinds get their turn. */
-const CROSS_SLOT_EVERY = 25;
+const CROSS_SLOT_EVERY = 9;
 
 /** Returns the reply to the request's last command. It may throw an error or return it. */
 export type SendCall = (request: RespRequest) => Promise<Reply>;
@@ -35,7 +35,11 @@ export class NumberedCalls {
   finished = 0;
   private readonly replies: Reply[] = [];
 
-  constructor(readonly client: string) {}
+  /** The calls for which `mayCrossSlots` is false stay in one slot. */
+  constructor(
+    readonly client: string,
+    private readonly mayCrossSlots: (number: number) => boolean = () => true,
+  ) {}
 
   /** Makes the next call, and never retries it. Returns whether it succeeded. */
   async call(send: SendCall): Promise<boolean> {
@@ -86,7 +90,8 @@ export class NumberedCalls {
   private writesOf(number: number): Command[] {
     const prefix = `${NUMBERED_KEYS}${this.client}:`;
     const list = `${prefix}{${Math.floor(number / BLOCK_CALLS)}.${number % BLOCK_LISTS}}`;
-    const increment = ['INCR', `${number % CROSS_SLOT_EVERY === 0 ? prefix : list}${number}`];
+    const crossesSlots = number % CROSS_SLOT_EVERY === 0 && this.mayCrossSlots(number);
+    const increment = ['INCR', `${crossesSlots ? prefix : list}${number}`];
     const push = ['LPUSH', list, String(number)];
     const kind = KINDS[number % KINDS.length];
     if (kind === 'incr') return [increment];

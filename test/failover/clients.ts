@@ -54,6 +54,8 @@ function startRedisPy(port: number): Client {
     send: (request) =>
       new Promise((resolve) => {
         waiting.set(++lastId, resolve);
+        child.stdin.cork();
+        process.nextTick(() => child.stdin.uncork());
         child.stdin.write(`${JSON.stringify([lastId, request])}\n`);
       }),
     close: () => void child.kill(),

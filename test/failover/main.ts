@@ -6,7 +6,7 @@ import { Sandbox } from '../../chaos/processes/process-cluster.js';
 import { checkCalls, failedCalls } from '../../chaos/verdict/check-calls.js';
 import { runMain } from '../support/processes/run-main.js';
 import { whyClientIsMissing } from './clients.js';
-import { runFailovers, STAGE_CALLS_MIN } from './run.js';
+import { runFailovers, EXPOSED_CALLS } from './run.js';
 
 const HELP = `npm run failover -- [options]
   --calls N   calls that ioredis and redis-py each make (default: 200000)
@@ -29,7 +29,7 @@ async function main(): Promise<number> {
     return 0;
   }
   const faults = parseInteger(values.faults, 1, 1_000, 'faults');
-  const calls = parseInteger(values.calls, faults * STAGE_CALLS_MIN, 10_000_000, 'calls');
+  const calls = parseInteger(values.calls, faults * EXPOSED_CALLS, 10_000_000, 'calls');
   const usesProxy = !values['no-proxy'];
   const missing = whyClientIsMissing();
   if (missing !== null) throw new UsageError(missing);

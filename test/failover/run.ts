@@ -13,13 +13,16 @@ import { CALLERS, CLIENTS, type Client } from './clients.js';
 
 const FIRST_SHARDS = 2;
 /** A split starts before one in this many faults. Splits thus meet every kind of fault. */
-const SPLIT_EVERY = 5;
+const SPLIT_EVERY = 10;
 /** These calls open the connections. */
 const WARM_UP_CALLS = 2 * CALLERS;
-/** A stage's fault comes when the faster client has made this share of the stage's calls. */
-const FAULT_AT = 0.2;
-/** With fewer calls for each fault, some callers could be idle when it comes. */
-export const STAGE_CALLS_MIN = 4 * CALLERS;
+/** A stage's fault comes when the faster client has this many replies. */
+const FAULT_AFTER_CALLS = 2 * CALLERS;
+/**
+ * These first calls of a stage include those in flight at its fault. Only they cross shards, because each cross-shard call
+ * holds up its whole pipeline for several commits.
+ */
+export const EXPOSED_CALLS = 4 * CALLERS;
 
 export interface FailoverOptions {
   /** For each client. */
@@ -47,13 +50,16 @@ export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): 
   const servers = { program: sandbox.program, settings: [], access: OPEN_ACCESS };
   const cluster = await ChaosCluster.begin(sandbox, NODES.length, options.note, servers, FIRST_SHARDS);
   const balancer = await Balancer.start(portOf(cluster, 1));
+  const starts = Array.from({ length: options.faults }, (_, stage) => callsBefore(stage, options));
   const applications: Application[] = [];
   try {
     for (const [name, start] of Object.entries(CLIENTS)) {
       const proxy = options.usesProxy ? await startProxy(sandbox, cluster.respAddresses) : null;
       applications.push({
         client: start((proxy ?? balancer).port),
-        calls: new NumberedCalls(name),
+        calls: new NumberedCalls(name, (number) =>
+          starts.some((first) => number >= first && number < first + EXPOSED_CALLS),
+        ),
         proxy,
         hits: 0,
       });
@@ -77,14 +83,13 @@ async function runStages(
   cluster: ChaosCluster,
   balancer: Balancer,
   applications: readonly Application[],
-  { calls, faults, note }: FailoverOptions,
+  options: FailoverOptions,
 ): Promise<void> {
+  const { faults, note } = options;
   const connectionsOfApplication = async ({ proxy }: Application): Promise<number[]> =>
     proxy === null
       ? NODES.map((node) => Number(portOf(cluster, node) === balancer.targetPort))
       : connectionsOf(proxy, cluster);
-  const callsBefore = (stage: number): number =>
-    WARM_UP_CALLS + Math.round(((calls - WARM_UP_CALLS) * stage) / faults);
   await callUpTo(applications, WARM_UP_CALLS);
   for (let stage = 0; stage < faults; stage++) {
     const fault = NODE_FAULTS[stage % NODE_FAULTS.length] ?? 'kill';
@@ -101,13 +106,17 @@ async function runStages(
       if (fault === 'kill') balancer.targetPort = portOf(cluster, (victim % NODES.length) + 1);
       return failNode(cluster, fault, victim);
     });
-    const calling = callUpTo(applications, callsBefore(stage + 1), (finished) => {
-      if (finished >= callsBefore(stage + FAULT_AT)) onDue();
+    const calling = callUpTo(applications, callsBefore(stage + 1, options), (finished) => {
+      if (finished >= callsBefore(stage, options) + FAULT_AFTER_CALLS) onDue();
     });
     await Promise.all([failing, calling]);
     const names = users[victim - 1]?.map((each) => each.calls.client).join(' and ');
-    note(`${fault}: node ${victim}, used by ${names}; ${callsBefore(stage + 1)} calls each`);
+    note(`${fault}: node ${victim}, used by ${names}; ${callsBefore(stage + 1, options)} calls each`);
   }
+}
+
+function callsBefore(stage: number, { calls, faults }: FailoverOptions): number {
+  return WARM_UP_CALLS + Math.round(((calls - WARM_UP_CALLS) * stage) / faults);
 }
 
 function callUpTo(
