@@ -14,6 +14,8 @@ import { CALLERS, CLIENTS, type Client } from './clients.js';
 const FIRST_SHARDS = 2;
 /** A split starts before one in this many faults. Splits thus meet every kind of fault. */
 const SPLIT_EVERY = 10;
+/** A stage that takes longer is stuck. */
+const STAGE_MS_MAX = 200_000;
 /** These calls open the connections. */
 const WARM_UP_CALLS = 2 * CALLERS;
 /** A stage's fault comes when the faster client has this many replies. */
@@ -50,7 +52,8 @@ export async function runFailovers(sandbox: Sandbox, options: FailoverOptions): 
   const servers = { program: sandbox.program, settings: [], access: OPEN_ACCESS };
   const cluster = await ChaosCluster.begin(sandbox, NODES.length, options.note, servers, FIRST_SHARDS);
   const balancer = await Balancer.start(portOf(cluster, 1));
-  const starts = Array.from({ length: options.faults }, (_, stage) => callsBefore(stage, options));
+  // In every other stage no call crosses shards, so that the fault finds a whole pipeline of writes in the shards.
+  const starts = Array.from({ length: Math.ceil(options.faults / 2) }, (_, i) => callsBefore(2 * i, options));
   const applications: Application[] = [];
   try {
     for (const [name, start] of Object.entries(CLIENTS)) {
@@ -134,6 +137,7 @@ function callUpTo(
   return until(
     () => applications.every(({ calls }) => calls.finished === count),
     `${count} calls have replies`,
+    STAGE_MS_MAX,
   );
 }
 
