@@ -2,10 +2,8 @@
  * This node's most recent access denials on any protocol, as shown by ACL LOG. Identical denials share one entry with a
  * count.
  */
-import type { MonoMs } from '../base/index.js';
+import type { MonoMs, WallMs } from '../base/index.js';
 import type { Clock } from '../ports/index.js';
-
-const ENTRIES_MAX = 128;
 
 export interface Denial {
   readonly reason: 'auth' | 'command' | 'key' | 'channel';
@@ -20,9 +18,17 @@ export interface Denial {
 interface Entry extends Denial {
   readonly count: number;
   readonly atMs: MonoMs;
+  readonly id: number;
+  readonly createdMs: WallMs;
+  readonly updatedMs: WallMs;
 }
 
 export class AclLog {
+  /** Set by CONFIG SET. A lower limit takes effect with the next denial. */
+  entriesMax = 128;
+  /** The number of denials since the node started. */
+  readonly counts: Record<Denial['reason'], number> = { auth: 0, command: 0, key: 0, channel: 0 };
+  private nextId = 0;
   /** Oldest first. */
   private readonly entries = new Map<string, Entry>();
 
@@ -30,11 +36,26 @@ export class AclLog {
 
   add(denial: Denial): void {
     const key = [denial.reason, denial.context, denial.user, denial.object].join(' ');
-    const count = (this.entries.get(key)?.count ?? 0) + 1;
+    const updatedMs = Math.floor(this.clock.wallMs());
+    const { count, id, createdMs } = this.entries.get(key) ?? {
+      count: 0,
+      id: this.nextId++,
+      createdMs: updatedMs,
+    };
+    this.counts[denial.reason]++;
     this.entries.delete(key);
-    this.entries.set(key, { ...denial, count, atMs: this.clock.monoMs() });
-    const [oldest = ''] = this.entries.keys();
-    if (this.entries.size > ENTRIES_MAX) this.entries.delete(oldest);
+    this.entries.set(key, {
+      ...denial,
+      count: count + 1,
+      atMs: this.clock.monoMs(),
+      id,
+      createdMs,
+      updatedMs,
+    });
+    for (const oldest of this.entries.keys()) {
+      if (this.entries.size <= this.entriesMax) break;
+      this.entries.delete(oldest);
+    }
   }
 
   newest(count: number): Entry[] {

@@ -10,6 +10,7 @@ import { blankUser, rulesOfRole, type User, type UserTable } from './user-table.
 // Rules that allow commands, keys and channels, in Redis ACL syntax. They are stored only in these forms:
 //
 //   +get  -config|set  +@read    commands and categories; the last matching rule wins
+//   +select|0                    a command without subcommands, only with this first argument
 //   ~a:*  %R~a:*  %W~a:*         keys with read and write access, read-only access, write-only access
 //   &news:*                      channels
 
@@ -49,9 +50,40 @@ export function withRule(
   if (keyword === 'resetdbs' || keyword.startsWith('db='))
     throw new RuleError('Restricting a user to some databases is not supported');
   const added = storedForm(ALIASES.get(keyword) ?? word, isRedisName);
+  if (!isCommandRule(added)) return withPattern(rules, added);
+  if (added.startsWith('+') && rules.findLast(isCommandRule) === '+@all') return rules;
   const kept = rules.filter((rule) => !isReplacedBy(rule, added));
-  if (kept.length >= RULES_MAX) throw new RuleError(`There can be at most ${RULES_MAX} rules`);
-  return added === '-@all' ? kept : [...kept, added];
+  return added === '-@all' ? kept : appended(kept, added);
+}
+
+/** Adds a key or channel rule. */
+function withPattern(rules: readonly string[], added: string): readonly string[] {
+  const [all, kind, items, isSameKind] = isKeyRule(added)
+    ? ['~*', 'keys', 'patterns', isKeyRule]
+    : ['&*', 'channels', 'channels', isChannelRule];
+  if (added === all)
+    return appended(
+      rules.filter((rule) => !isSameKind(rule)),
+      all,
+    );
+  if (rules.includes(all)) {
+    throw new RuleError(
+      `Adding a pattern after the * pattern (or the 'all${kind}' flag) is not valid and does not have any effect. ` +
+        `Try 'reset${kind}' to start with an empty list of ${items}`,
+    );
+  }
+  if (rules.includes(added)) return rules;
+  // Two different rules for one key pattern add up to read and write access.
+  const withBoth = (rule: string): string => rule.replace(/^%[RW]/, '');
+  const merged = withBoth(added);
+  const at = rules.findIndex((rule) => withBoth(rule) === merged);
+  if (at < 0) return appended(rules, added);
+  return merged === all ? withPattern(rules, all) : rules.with(at, merged);
+}
+
+function appended(rules: readonly string[], added: string): readonly string[] {
+  if (rules.length >= RULES_MAX) throw new RuleError(`There can be at most ${RULES_MAX} rules`);
+  return [...rules, added];
 }
 
 function storedForm(word: string, isRedisName: IsRedisName): string {
@@ -69,12 +101,19 @@ function storedForm(word: string, isRedisName: IsRedisName): string {
   if (!isCommandRule(word)) throw new RuleError('Syntax error');
   const name = word.slice(1).toLowerCase();
   if (OWN_NAMES.has(name) || isRedisName(name)) return word.toLowerCase();
+  const [, command = '', firstArgument = ''] = /^\+([^@].*)\|(.*)$/.exec(word.toLowerCase()) ?? [];
+  // Every command that has subcommands has HELP.
+  if (isRedisName(command) && !isRedisName(`${command}|help`)) {
+    if (command.includes('|')) throw new RuleError('Allowing first-arg of a subcommand is not supported');
+    if (firstArgument === '' || /[^!-~]/.test(word)) throw new RuleError('Syntax error');
+    return word.toLowerCase();
+  }
   throw new RuleError('Unknown command or category name in ACL');
 }
 
 function isReplacedBy(rule: string, added: string): boolean {
-  if (!isCommandRule(rule) || !isCommandRule(added)) return rule === added;
-  return added.slice(1) === '@all' || added.slice(1) === rule.slice(1);
+  const name = added.slice(1);
+  return isCommandRule(rule) && (name === '@all' || name === rule.slice(1) || rule.startsWith(`${name}|`, 1));
 }
 
 // The other arguments: flags, passwords, selectors, roles, subjects and quotas.
@@ -196,18 +235,23 @@ function including(list: readonly string[], item: string, what: string): readonl
 
 /** The rules that define this user, in the order that Redis uses. Password hashes are redacted. */
 export function describeUser(user: User): string[] {
-  const { rules } = user;
   return [
     user.isEnabled ? 'on' : 'off',
     ...(user.acceptsAnyPassword ? ['nopass'] : user.passwordHashes.map(() => '#(redacted)')),
+    ...describeRules(user.rules),
+    ...user.selectors.map((selector) => `(${describeRules(selector.split(' ')).join(' ')})`),
+    ...user.roles.map((role) => `role=${role}`),
+    ...user.subjects.map((subject) => `subject=${subject}`),
+    ...[...QUOTAS].flatMap(([name, quota]) => (user[quota] === 0 ? [] : [`${name}=${user[quota]}`])),
+  ];
+}
+
+function describeRules(rules: readonly string[]): string[] {
+  return [
     ...rules.filter(isKeyRule),
     ...(rules.includes('&*') ? [] : ['resetchannels']),
     ...rules.filter(isChannelRule),
     ...(rules.includes('+@all') ? [] : ['-@all']),
     ...rules.filter(isCommandRule),
-    ...user.selectors.map((selector) => `(${selector})`),
-    ...user.roles.map((role) => `role=${role}`),
-    ...user.subjects.map((subject) => `subject=${subject}`),
-    ...[...QUOTAS].flatMap(([name, quota]) => (user[quota] === 0 ? [] : [`${name}=${user[quota]}`])),
   ];
 }

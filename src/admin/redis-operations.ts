@@ -134,7 +134,6 @@ export class RedisOperations implements NodeOperations, NodeService {
     return [
       ['appendonly', settings.storage === 'disk' ? 'yes' : 'no'],
       ['appendfsync', settings.storage === 'disk' && settings.log.sync ? 'always' : 'no'],
-      ['save', ''],
       ['databases', '16'],
       ['maxmemory', String(memory.ownLimits.bytesMax)],
       ['maxmemory-policy', REDIS_POLICIES[memory.clusterSettings.evictionPolicy]],

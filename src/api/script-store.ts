@@ -234,6 +234,12 @@ function scriptOf(text: Uint8Array, createSha1: CreateSha1): StoredScript {
   return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing, namesTime };
 }
 
+/** Whether the script `bytes[start, end)` has the flag `no-writes`. The script isn't compiled or stored. */
+export function declaresNoWrites(bytes: Uint8Array, start: number, end: number): boolean {
+  const hasOptions = bytes[start] === '#'.charCodeAt(0);
+  return hasOptions && readScriptOptions(firstLineOf(bytes.subarray(start, end))).writesNothing;
+}
+
 /** Returns the first line, including its newline. */
 function firstLineOf(text: Uint8Array): string {
   const lineEnd = text.indexOf(10);

@@ -5,6 +5,8 @@ import type { LogComponent, LogLevel } from './logger.js';
 /** Process statistics from the operating system and the JavaScript engine, for monitoring. */
 export interface ProcessStats {
   readonly processId: number;
+  /** The path of the Node.js executable. */
+  readonly executable: string;
   /** Name, version and architecture, such as `Linux 6.1.0 x86_64`. */
   readonly operatingSystem: string;
   /** CPU time used since the process started. */

@@ -115,6 +115,7 @@ export function readProcessStats(): ProcessStats {
     residentBytes: rss,
     residentBytesMax: Math.max(rss, maxRSS * BYTES_A_KIB),
     allocatedBytes: heapUsed + external,
+    executable: process.execPath,
     machineMemoryBytes: machineMemoryBytes(),
   };
 }

@@ -158,6 +158,10 @@ export interface ClientConnection {
   readonly unsentBytes: number;
   /** Whether commands are currently being read from the client. */
   readonly isReading: boolean;
+  /** Whether CLIENT PAUSE is holding back the next command. */
+  readonly waitsForPause: boolean;
+  /** Whether the node is closing the connection, and has nothing left to send. */
+  readonly isFinished: boolean;
   /** The blocking command in progress. */
   readonly blocking: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
   /** Closes the connection now. */

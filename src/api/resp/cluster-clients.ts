@@ -159,7 +159,8 @@ export class ClusterClients {
     // Iterate over a copy, so that clients that reconnect after being killed aren't killed again.
     for (const connection of [...this.deps.clients()]) {
       const isCaller = connection.id === callerId;
-      const isMatch = !connection.client.isClosed && !(kills && isCaller) && matches(connection);
+      const isGone = connection.client.isClosed || connection.isFinished;
+      const isMatch = !isGone && !(kills && isCaller) && matches(connection);
       if (isMatch) {
         count++;
         if (kills) connection.destroy();

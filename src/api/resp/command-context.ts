@@ -78,7 +78,7 @@ export interface CommandServer {
   readonly shardScripts: ShardScripts;
   /** The cluster version in effect, according to this node. */
   clusterVersion(): number;
-  readonly limits: { readonly connectionsMax: number };
+  readonly limits: { readonly connectionsMax: number; readonly commandBytesMax: number };
   readonly node: NodeOperations;
   /** 40 hexadecimal digits that identify this run of the server. */
   readonly runId: string;
@@ -204,6 +204,8 @@ export interface NodeCommand extends Partial<CommandDocs> {
   readonly returnsValues?: true;
   /** The command may write, although its flags don't indicate that (EVAL). */
   readonly mayWrite?: true;
+  /** For a command with `mayWrite`: whether the script that it names declares that it doesn't write. */
+  readonly writesNothing?: (c: CommandContext) => boolean;
   /** The command runs immediately between MULTI and EXEC, instead of being queued. */
   readonly runsInTransaction?: true;
   /**

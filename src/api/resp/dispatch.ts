@@ -77,6 +77,13 @@ function isLogin({ name }: CommandSpec, args: Arguments): boolean {
   return name === 'auth';
 }
 
+/** Whether CLIENT PAUSE WRITE holds back a valid command. As in Redis, that includes PUBLISH and PFCOUNT. */
+export function isPausedAsWrite(c: CommandContext, { node }: CommandSpec, command: Command): boolean {
+  if (node?.runsCommands) return c.client.transaction.isPausedAsWrite;
+  if (node?.mayWrite) return node.writesNothing?.(c) !== true;
+  return command.isWrite || node?.publishes === true || command.name === 'pfcount';
+}
+
 /** Runs a command. `command` is `spec.command`, or the subcommand given in the arguments. */
 export function dispatch(c: CommandContext, spec: CommandSpec, command: Command): void {
   const run = spec.node === undefined ? undefined : spec.functionOf(command);

@@ -362,7 +362,7 @@ class Server implements RespServer, ConnectionDeps {
       const isIdle = connection.pendingCount === 0 && nowMs - connection.activeMs > idleMsMax;
       // As in Redis, clients that are waiting for messages are allowed to be idle.
       const waitsForMessages = connection.client.isMonitor || clientTypeOf(connection.client) === 'pubsub';
-      if (isIdle && !waitsForMessages) connection.destroy();
+      if (isIdle && !waitsForMessages && !connection.waitsForPause) connection.destroy();
     }
   }
 
@@ -373,12 +373,21 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   private totals(): Totals {
-    const { hits, misses } = this.metrics;
+    const { hits, misses, reads, writes, evictedClients, slowClients } = this.metrics;
+    const denied = this.access.aclLog.counts;
     const { expiredKeys, evictedKeys } = this.node.facts();
     return {
       ...this.traffic(),
       hits: hits.value,
       misses: misses.value,
+      reads,
+      writes,
+      evictedClients,
+      slowClients,
+      deniedLogins: denied.auth,
+      deniedCommands: denied.command,
+      deniedKeys: denied.key,
+      deniedChannels: denied.channel,
       connections: this.connectionsAccepted,
       rejectedConnections: this.connectionsRejected,
       expiredKeys,

@@ -75,9 +75,20 @@ export class Grant {
     return hasAllCommands && this.allowsAllKeys(KeyUse.both) && this.hasAllChannels;
   }
 
-  allowsAction({ name, categories }: Action): boolean {
+  allowsAction(action: Action): boolean {
+    return this.commandRules[this.lastRuleFor(action)]?.startsWith('+') ?? false;
+  }
+
+  /** The first arguments with which an otherwise denied command is allowed, by rules such as `+select|0`. */
+  firstArgumentsOf(action: Action): string[] {
+    const prefix = `+${action.name}|`;
+    const later = this.commandRules.slice(this.lastRuleFor(action) + 1);
+    return later.filter((rule) => rule.startsWith(prefix)).map((rule) => rule.slice(prefix.length));
+  }
+
+  private lastRuleFor({ name, categories }: Action): number {
     const names = ['@all', name, name.split('|')[0], ...categories.map((category) => `@${category}`)];
-    return this.commandRules.findLast((rule) => names.includes(rule.slice(1)))?.startsWith('+') ?? false;
+    return this.commandRules.findLastIndex((rule) => names.includes(rule.slice(1)));
   }
 
   allowsKey(uses: number, bytes: Uint8Array, start: number, end: number, budget: MatchBudget): boolean {
@@ -139,6 +150,12 @@ function keyPatternOf(rule: string): KeyPattern {
   return { uses, glob: new Glob(encodeUtf8(pattern)), prefix: /^([^*?[\\]*)\*$/.exec(pattern)?.[1] };
 }
 
+/** A grant that allows a command, either with any arguments (null) or only with one first argument, in lowercase. */
+interface CommandGrant {
+  readonly grant: Grant;
+  readonly firstArgument: string | null;
+}
+
 /** All of a user's grants. A command may run if a single grant allows both the command and all of its keys. */
 export class Permissions {
   readonly allowsEverything: boolean;
@@ -147,6 +164,7 @@ export class Permissions {
   readonly encodedText: Uint8Array;
   private readonly grants: readonly Grant[];
   private readonly grantsByAction = new Map<string, readonly Grant[]>();
+  private readonly grantsByCommand = new Map<string, readonly CommandGrant[]>();
   private owner: LinkOwner | null = null;
 
   constructor(ruleLists: readonly (readonly string[])[]) {
@@ -170,6 +188,11 @@ export class Permissions {
     return this.grantsByAction.get(action.name) ?? this.findGrants(action);
   }
 
+  /** Like `grantsFor`, but includes the grants that depend on the first argument. */
+  commandGrantsFor(action: Action): readonly CommandGrant[] {
+    return this.grantsByCommand.get(action.name) ?? this.findCommandGrants(action);
+  }
+
   allows(action: Action): boolean {
     return this.grantsFor(action).length > 0;
   }
@@ -185,6 +208,17 @@ export class Permissions {
     for (const grant of this.grantsFor(action))
       if (grant.allowsKey(uses, bytes, start, end, budget)) return true;
     return false;
+  }
+
+  private findCommandGrants(action: Action): readonly CommandGrant[] {
+    const grants = this.grants.flatMap((grant) =>
+      (grant.allowsAction(action) ? [null] : grant.firstArgumentsOf(action)).map((firstArgument) => ({
+        grant,
+        firstArgument,
+      })),
+    );
+    this.grantsByCommand.set(action.name, grants);
+    return grants;
   }
 
   private findGrants(action: Action): readonly Grant[] {

@@ -448,7 +448,8 @@ export class Command implements Action {
   check(permissions: Permissions, args: Arguments, budget = resetBudget()): number {
     if (permissions.allowsEverything || !this.needsLogin) return Verdict.allowed;
     let verdict: number = Verdict.commandDenied;
-    for (const grant of permissions.grantsFor(this)) {
+    for (const { grant, firstArgument } of permissions.commandGrantsFor(this)) {
+      if (firstArgument !== null && !(args.count > 1 && isWord(args, 1, firstArgument))) continue;
       verdict = this.checkAccess?.(grant, args, budget) ?? this.checkKeys(grant, args, budget);
       if (verdict === Verdict.allowed) break;
       if (budget.isSpent) return Verdict.tooMuchWork;

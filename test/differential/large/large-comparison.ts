@@ -142,6 +142,7 @@ async function checkCoverage(
   const inRedis = [...(await ask(redis, readSyntax)).keys()];
   const served = (await ask(quorate, (client) => client.call('COMMAND', 'LIST'))) as string[];
   const names = served.flatMap((name) => {
+    if (name.includes('|')) return [];
     const subcommands = inRedis.filter((other) => other.startsWith(`${name}|`));
     return subcommands.length > 0 ? subcommands : name;
   });

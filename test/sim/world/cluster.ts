@@ -54,6 +54,7 @@ const SIMULATED_PROCESS: ProcessStats = {
   residentBytes: 0,
   residentBytesMax: 0,
   allocatedBytes: 0,
+  executable: '',
   machineMemoryBytes: 0,
 };
 

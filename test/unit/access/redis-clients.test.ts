@@ -161,6 +161,19 @@ describe('rights', () => {
     for (const command of denied.split(',')) expect(server.say(client, command), command).toMatch(/^-NOPERM/);
   });
 
+  it('a first-argument rule allows only that argument, until a later rule denies the command', () => {
+    const server = new Server();
+    const client = server.app('~a ~b +eval +get|a +get|c +ping|x');
+    expect(server.say(client, 'GET a', 'GET c', 'PING X')).toBe(`$-1\r\n${NO_KEY}$1\r\nX\r\n`);
+    for (const command of ['GET b', 'PING', 'PING xx'])
+      expect(server.say(client, command)).toMatch(/^-NOPERM .* command/);
+    expect(server.say(client, "EVAL return(redis.call('get','a')) 1 a")).toBe('$-1\r\n');
+    expect(server.say(client, "EVAL return(redis.call('get','b')) 1 b")).toContain("can't run");
+    expect(server.access.principal('app')?.permissions.allows(commandNamed('get'))).toBe(false);
+    server.say(server.admin, 'ACL SETUSER app -@read');
+    expect(server.say(client, 'GET a')).toMatch(/^-NOPERM/);
+  });
+
   it('one selector has to allow the command together with its keys', () => {
     const server = new Server();
     const client = server.app('+get ~a (+set ~b)');
@@ -207,6 +220,7 @@ describe('rights', () => {
     server.say(server.admin, 'ACL SETUSER app resetkeys resetchannels &a', 'PUBLISH b news');
     expect(server.say(queuing, 'EXEC')).toMatch(/^-EXECABORT/);
     expect([kept.ended, lost.ended, lost.text.includes('news')]).toEqual([false, true, false]);
+    expect(server.say(server.admin, 'CLIENT LIST TYPE pubsub').match(/^id=/gm)).toHaveLength(1);
   });
 
   it.each([
@@ -301,8 +315,38 @@ describe('ACL', () => {
   });
 
   it.each([
+    ['%W~a ~b %R~a %R~b', '~a ~b resetchannels -@all'],
+    ['%R~* ~a %W~* &a &*', '~* &* -@all'],
+    ['+config|get +select|1 +config -select', 'resetchannels -@all +config -select'],
+    ['+@all +get -@hash +hget', 'resetchannels +@all -@hash +hget'],
+    ['(+get &c ~a)', 'resetchannels -@all (~a resetchannels &c -@all +get)'],
+  ])('lists %s as %s, which defines the same user', (rules, listed) => {
+    const server = new Server();
+    const list = server.say(server.admin, `ACL SETUSER a ${rules}`, `ACL SETUSER b ${listed}`, 'ACL LIST');
+    for (const name of ['a', 'b']) expect(list).toContain(`user ${name} off ${listed}\r\n`);
+  });
+
+  it('the log keeps acllog-max-len entries, and INFO counts all denials', () => {
+    const server = new Server();
+    server.say(server.admin, 'CONFIG SET acllog-max-len 1', 'HELLO 3');
+    server.say(server.app('+get'), 'GET a', 'GET b', 'GET b');
+    expect(server.say(server.admin, 'ACL LOG')).toMatch(
+      /^\*1\r\n%10\r\n.*age-seconds\r\n,\d.* cmd=get user=app .*entry-id\r\n:1\r\n/s,
+    );
+    expect(server.say(server.admin, 'INFO stats')).toContain('acl_access_denied_key:3');
+  });
+
+  it.each([
     ['app on +foo', "modifier '+foo': Unknown command or category name in ACL"],
     ['app on bla', "modifier 'bla': Syntax error"],
+    ['app ~* %R~a', "Try 'resetkeys'"],
+    ['app &* &a', "Try 'resetchannels'"],
+    ['app -select|0', 'Unknown command'],
+    ['app +client|nosuch', 'Unknown command'],
+    ['app +@read|a', 'Unknown command'],
+    ['app +select|', 'Syntax error'],
+    ['app +client|kill|id', 'first-arg of a subcommand'],
+    ['a\0b', "Usernames can't contain"],
     ['app #12', 'must be exactly 64 characters'],
     ['app <never', 'does not exist'],
     ['app role=boss', 'no such role'],

@@ -54,8 +54,8 @@ export function matcherOf(
 }
 
 /**
- * Formats one line in the style of Redis 7.0, without the newline. Redis' per-client buffers don't exist here, so their
- * sizes are 0. The client library's name and version, which newer Redis versions show, come last.
+ * Formats one line in the style of Redis 7.2, without the newline. Redis' per-client buffers don't exist here, so their
+ * sizes are 0.
  */
 export function describeClient(connection: ClientConnection, lastCommand: string, nowMs: MonoMs): string {
   const { client, inputBytes, unsentBytes, pendingCount } = connection;
@@ -90,23 +90,24 @@ export function describeClient(connection: ClientConnection, lastCommand: string
     ['user', client.userName],
     ['redir', client.tracking === null ? -1 : (client.tracking.options.redirect?.id ?? 0)],
     ['resp', client.version],
+    ['lib-name', client.libraryName],
+    ['lib-ver', client.libraryVersion],
   ];
-  if (client.libraryName !== '') fields.push(['lib-name', client.libraryName]);
-  if (client.libraryVersion !== '') fields.push(['lib-ver', client.libraryVersion]);
   return fields.map(([name, value]) => `${name}=${value}`).join(' ');
 }
 
-function flagsOf({ client, blocking }: ClientConnection): string {
+function flagsOf({ client, blocking, waitsForPause }: ClientConnection): string {
   const isSubscriber = clientTypeOf(client) === 'pubsub';
   const { tracking } = client;
   const flags = [
     client.isMonitor ? 'O' : '',
     isSubscriber ? 'P' : '',
     client.transaction.isOpen ? 'x' : '',
-    blocking?.isBlocked === true ? 'b' : '',
+    blocking?.isBlocked === true || waitsForPause ? 'b' : '',
     tracking === null ? '' : 't',
     tracking?.isRedirectBroken === true ? 'R' : '',
     tracking?.options.isBroadcast === true ? 'B' : '',
+    client.readOnly ? 'r' : '',
   ].join('');
   return flags === '' ? 'N' : flags;
 }

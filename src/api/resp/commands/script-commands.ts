@@ -25,6 +25,7 @@ import {
   ScriptError,
   scriptOfCall,
 } from '../../script-calls.js';
+import { declaresNoWrites } from '../../script-store.js';
 import { ANY_SHARD } from '../client-state.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
 
@@ -156,6 +157,7 @@ export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
     ...EVAL,
     name: 'eval',
     mayWrite: true,
+    writesNothing: ({ args }) => declaresNoWrites(args.bytes, args.start(1), args.end(1)),
     summary: 'Run a Lua script atomically',
     run: runnerOf('eval'),
   },
@@ -170,6 +172,7 @@ export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
     ...EVALSHA,
     name: 'evalsha',
     mayWrite: true,
+    writesNothing: ({ server, args }) => server.scripts.findAt(args, 1)?.writesNothing === true,
     summary: 'Run a cached Lua script atomically, by its SHA-1 digest',
     run: runnerOf('evalsha'),
   },

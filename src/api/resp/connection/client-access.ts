@@ -6,7 +6,6 @@
  */
 import {
   KeyUse,
-  type AccessControl,
   type Client,
   type Credentials,
   type Denial,
@@ -19,7 +18,8 @@ import { MatchBudget, type MonoMs } from '../../../base/index.js';
 import { commandNamed, textOf, Verdict, type Arguments, type Command } from '../../../kv/index.js';
 import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../../command-checks.js';
 import type { ClientState } from '../client-state.js';
-import type { ConnectionLogin } from '../command-context.js';
+import type { CommandServer, ConnectionLogin } from '../command-context.js';
+import { describeClient } from '../commands/client-list.js';
 import type { RespParser } from './parser.js';
 import { bytesOfName } from '../pubsub/subscriptions.js';
 import { CommandAudit, isAdministrative } from './command-observer.js';
@@ -32,9 +32,7 @@ const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disa
  */
 const EXEMPT_FROM_QUOTAS: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
 
-export interface ClientAccessDeps {
-  readonly access: AccessControl;
-}
+export type ClientAccessDeps = Pick<CommandServer, 'access' | 'client' | 'clock'>;
 
 export interface AccessOwner {
   readonly id: number;
@@ -206,7 +204,11 @@ export class ClientAccess implements Client, ConnectionLogin {
   private logDenial(reason: Denial['reason'], object: string, user: string): void {
     const { id, client } = this.owner;
     const context = client.transaction.isOpen ? 'multi' : 'toplevel';
-    const clientInfo = `id=${id} addr=${this.address} name=${client.name.slice(0, 128)} db=${client.database} user=${user}`;
+    const connection = this.deps.client(id);
+    const clientInfo =
+      connection === undefined
+        ? `id=${id} addr=${this.address}`
+        : describeClient(connection, connection.lastCommand, this.deps.clock.monoMs());
     this.deps.access.aclLog.add({ reason, context, object, user, clientInfo });
   }
 }

@@ -56,7 +56,7 @@ import { ClientAccess } from './client-access.js';
 import { ANY_SHARD, ClientState } from '../client-state.js';
 import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from '../command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
-import { contextErrorOf, dispatch, monitorErrorOf } from '../dispatch.js';
+import { contextErrorOf, dispatch, isPausedAsWrite, monitorErrorOf } from '../dispatch.js';
 import { ENCODING_SLACK_BYTES } from '../limits.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { MonitoringClient } from '../stats/monitor-feed.js';
@@ -259,6 +259,10 @@ export class CommandRunner
     return waitingFor !== 'pause' || this.server.pause.isActive;
   }
 
+  get waitsForPause(): boolean {
+    return this.waitingFor === 'pause';
+  }
+
   /** Whether the next write or EXEC has to wait for the replies to earlier commands. */
   private get mustWait(): boolean {
     const { replies, client } = this;
@@ -306,11 +310,6 @@ export class CommandRunner
     if (node?.managesSession) return this.runSessionCommand(spec as CommandSpec);
     if (resumable !== null && !this.beginNumbered(resumable, spec)) return;
     if (this.followsSwap && !this.hasSwapFinished()) return;
-    if (
-      server.pause.isActive &&
-      server.pause.holds(node?.runsCommands ? client.transaction.mayWrite : spec?.isWrite === true)
-    )
-      return this.retryAfter('pause');
     if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownCommandText(args));
     const command = spec.command.resolve(args);
     const monitorError = monitorErrorOf(spec, client);
@@ -318,6 +317,8 @@ export class CommandRunner
     const error = validateCommand(command, args, this);
     if (error?.check === 'size' || error?.check === 'permission') return this.deny(spec, error.text);
     if (error !== null) return this.reject(error.text);
+    if (server.pause.isActive && server.pause.holds(isPausedAsWrite(this, spec, command)))
+      return this.retryAfter('pause');
     const isChecked = this.login.isNeededFor(command);
     this.flags = readFlags(Consistency.linearizable);
     if (this.routing.mode === 'moved') {
@@ -517,7 +518,8 @@ export class CommandRunner
   }
 
   /** Queues the command for EXEC. */
-  private enqueue({ access }: CommandSpec, command: Command): void {
+  private enqueue(spec: CommandSpec, command: Command): void {
+    const { access } = spec;
     const { server, client, args, commandIndex } = this;
     const { transaction } = client;
     // A command that is too large fails the whole transaction, because later commands may delete the data's only copy.
@@ -529,6 +531,7 @@ export class CommandRunner
     if (rejection !== '') return this.reject(rejection);
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
+    transaction.isPausedAsWrite ||= isPausedAsWrite(this, spec, command);
     this.login.audit.onQueued();
     // Queuing a command reads no keys, so it counts no hits or misses.
     server.encoder.values = server.encoder.nulls = 0;

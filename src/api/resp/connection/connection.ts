@@ -148,6 +148,14 @@ export class Connection
     return this.flow.isReading;
   }
 
+  get waitsForPause(): boolean {
+    return this.runner.waitsForPause;
+  }
+
+  get isFinished(): boolean {
+    return this.phase !== 'open' && this.pendingCount === 0 && this.unsentBytes === 0;
+  }
+
   get client(): ClientState {
     return this.runner.client;
   }
@@ -173,6 +181,7 @@ export class Connection
   onData(bytes: Uint8Array): void {
     if (this.phase !== 'open') return this.discard(bytes.length);
     this.deps.metrics.bytesIn.inc(bytes.length);
+    this.deps.metrics.reads++;
     this.receivedBytes += bytes.length;
     const { replies, queue } = this.runner;
     const wasIdle = replies.count === 0 && replies.output.length === 0;
@@ -487,6 +496,7 @@ export class Connection
   private write(bytes: Uint8Array): boolean {
     const { output, count, pops } = this.runner.replies;
     this.deps.metrics.bytesOut.inc(bytes.length);
+    this.deps.metrics.writes++;
     this.runner.login.chargeReply(bytes.length, count === 0 && output.length === 0);
     this.flow.write(bytes);
     if (pops === null || this.stream.isLost !== true) return true;

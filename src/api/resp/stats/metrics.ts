@@ -11,6 +11,11 @@ const PROTOCOL = 'resp';
 
 export class RespMetrics extends FrontEndMetrics {
   readonly crossShardTransactions: Counter;
+  // These counts are only for INFO (see `Totals`).
+  reads = 0;
+  writes = 0;
+  evictedClients = 0;
+  slowClients = 0;
 
   constructor(
     registry: MetricsRegistry,
@@ -75,6 +80,8 @@ export class RespMetrics extends FrontEndMetrics {
       | 'client_memory'
       | 'resumable',
   ): void {
+    if (reason === 'client_memory') this.evictedClients++;
+    if (reason === 'output_limit' || reason === 'output_soft_limit') this.slowClients++;
     this.registry
       .counter('connections_cut_off_total', 'Client connections closed by the node', { reason })
       .inc();

@@ -9,6 +9,16 @@ import type { RuntimeSettings } from '../node-operations.js';
 export interface Totals extends TrafficTotals {
   readonly hits: number;
   readonly misses: number;
+  /** Reads from and writes to clients' sockets. */
+  readonly reads: number;
+  readonly writes: number;
+  /** Clients that were disconnected to free memory, and for exceeding an output limit. */
+  readonly evictedClients: number;
+  readonly slowClients: number;
+  readonly deniedLogins: number;
+  readonly deniedCommands: number;
+  readonly deniedKeys: number;
+  readonly deniedChannels: number;
   readonly connections: number;
   readonly rejectedConnections: number;
   readonly expiredKeys: number;
@@ -92,18 +102,9 @@ export class ServerStatistics {
     const now = this.sinceStart.all();
     const { baseline } = this;
     if (baseline === null) return now;
-    const since = (name: keyof Totals): number => now[name] - baseline[name];
-    return {
-      commands: since('commands'),
-      bytesIn: since('bytesIn'),
-      bytesOut: since('bytesOut'),
-      hits: since('hits'),
-      misses: since('misses'),
-      connections: since('connections'),
-      rejectedConnections: since('rejectedConnections'),
-      expiredKeys: since('expiredKeys'),
-      evictedKeys: since('evictedKeys'),
-    };
+    const since = { ...now };
+    for (const name of Object.keys(now) as (keyof Totals)[]) since[name] -= baseline[name];
+    return since;
   }
 
   reset(): void {

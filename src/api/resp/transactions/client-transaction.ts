@@ -37,8 +37,10 @@ export class ClientTransaction implements KeptInput {
    * connection's earlier commands have their replies.
    */
   hasLateCommands = false;
-  /** True if a queued command is a write, or a read that names no keys. CLIENT PAUSE then treats EXEC as a write. */
+  /** True if a queued command is a write, or a read that names no keys. */
   mayWrite = false;
+  /** True if CLIENT PAUSE WRITE holds back a queued command, and therefore EXEC. */
+  isPausedAsWrite = false;
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;
   private queue: QueuedCommands | null = null;
@@ -144,6 +146,7 @@ export class ClientTransaction implements KeptInput {
   /** Clears the transaction, including the watched keys. */
   end(): void {
     this.isOpen = this.isFailed = this.isRunning = this.hasLateCommands = this.mayWrite = false;
+    this.isPausedAsWrite = false;
     this.failureText = FAILED;
     this.queue?.clear(IDLE_BUFFER_BYTES_MAX);
     this.unwatch();

@@ -65,10 +65,22 @@ describe('about the server', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const count = Number(harness.ask(client, 'COMMAND COUNT\r\n').slice(1));
-    for (const command of ['COMMAND', 'COMMAND INFO', 'COMMAND LIST']) {
+    for (const command of ['COMMAND', 'COMMAND INFO']) {
       expect(harness.ask(client, `${command}\r\n`).startsWith(`*${count}\r\n`)).toBe(true);
     }
     expect(harness.ask(client, 'COMMAND DOCS\r\n').startsWith(`*${count * 2}\r\n`)).toBe(true);
+    const list = harness.ask(client, 'COMMAND LIST\r\n');
+    expect(list.match(/^[a-z][^|\r]*$/gm)).toHaveLength(count);
+    expect(list).toContain('client|list');
+    expect(harness.ask(client, 'COMMAND DOCS xinfo\r\n')).toMatch(/subcommands.*xinfo\|stream/s);
+    expect(harness.ask(client, 'COMMAND DOCS client|id get|x\r\n')).toMatch(/^\*2\r\n\$9\r\nclient\|id/);
+  });
+
+  it('COMMAND GETKEYS rejects a wrong number of keys', () => {
+    const harness = new RespHarness();
+    expect(harness.ask(harness.connect(), 'COMMAND GETKEYS ZUNION 3 a\r\n')).toBe(
+      '-ERR Invalid arguments specified for command\r\n',
+    );
   });
 });
 

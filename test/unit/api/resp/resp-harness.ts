@@ -211,6 +211,7 @@ export class FakeNode implements NodeOperations {
         residentBytes: 300_000_000,
         residentBytesMax: 310_000_000,
         allocatedBytes: 200_000_000,
+        executable: '/usr/bin/node',
         machineMemoryBytes: 8 * 1024 ** 3,
       },
       memory: {

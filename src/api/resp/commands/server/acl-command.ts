@@ -21,7 +21,6 @@ import {
   NOT_AN_INTEGER,
   Outcome,
   parseInteger,
-  SYNTAX_ERROR,
   textOf,
   Verdict,
   writeArray,
@@ -44,7 +43,8 @@ import {
 
 const WORD_BYTES_MAX = 4096;
 const PASSWORD_BITS_MAX = 4096;
-const NO_FILE = 'ERR users are stored in the cluster, not in a file; change them with ACL SETUSER';
+const NO_FILE =
+  'ERR This Redis instance is not configured to use an ACL file. Users are stored in the cluster; change them with ACL SETUSER';
 
 function writeTexts(w: ByteWriter, texts: readonly string[]): void {
   writeArray(w, texts.length);
@@ -59,6 +59,12 @@ function replyTexts(c: CommandContext, texts: readonly string[]): void {
 function replyText(c: CommandContext, text: string): void {
   writeBulkBytes(c.beginReply(), text);
   c.endReply(Outcome.ok);
+}
+
+function replyTooManyArguments(c: CommandContext): void {
+  c.replyError(
+    `ERR unknown subcommand or wrong number of arguments for '${textOf(c.args, 1)}'. Try ACL HELP.`,
+  );
 }
 
 /**
@@ -86,6 +92,8 @@ function runSetUser(c: CommandContext): void {
       `ERR Error in ACL SETUSER: a rule must be valid UTF-8 of at most ${WORD_BYTES_MAX} bytes`,
     );
   const change = { action: 'setUser', name: textOf(c.args, 2), rules } as const;
+  if (change.name.includes(' ') || change.name.includes('\0'))
+    return c.replyError("ERR Usernames can't contain spaces or null characters");
   const reply = c.replyOnceDone();
   c.server.node.changeUsers(change, (error) =>
     reply((w) => {
@@ -160,7 +168,7 @@ function writeRules(w: ByteWriter, rules: readonly string[]): void {
 
 function runCategories(c: CommandContext): void {
   if (c.args.count === 2) return replyTexts(c, CATEGORIES);
-  if (c.args.count > 3) return c.replyError(SYNTAX_ERROR);
+  if (c.args.count > 3) return replyTooManyArguments(c);
   const category = textOf(c.args, 2).toLowerCase();
   if (!CATEGORIES.includes(category)) return c.replyErrorBytes(`ERR Unknown category '${textOf(c.args, 2)}'`);
   const all = c.server.commands.flatMap(({ command, subcommands }) => [command, ...subcommands]);
@@ -193,6 +201,7 @@ function numberOr({ args }: CommandContext, otherwise: number): number {
 }
 
 function runGeneratePassword(c: CommandContext): void {
+  if (c.args.count > 3) return replyTooManyArguments(c);
   const bits = numberOr(c, 256);
   if (Number.isNaN(bits)) return c.replyError(NOT_AN_INTEGER);
   if (bits < 1 || bits > PASSWORD_BITS_MAX) {
@@ -204,6 +213,7 @@ function runGeneratePassword(c: CommandContext): void {
 }
 
 function runLog(c: CommandContext): void {
+  if (c.args.count > 3) return replyTooManyArguments(c);
   const { clock } = c.server;
   const { aclLog } = c.server.access;
   if (c.args.count > 2 && isWord(c.args, 2, 'reset')) {
@@ -215,20 +225,37 @@ function runLog(c: CommandContext): void {
   const entries = aclLog.newest(Math.max(0, wanted));
   const w = c.beginReply();
   writeArray(w, entries.length);
-  for (const { count, reason, context, object, user, atMs, clientInfo } of entries) {
-    const age = ((clock.monoMs() - atMs) / 1000).toFixed(3);
+  for (const {
+    count,
+    reason,
+    context,
+    object,
+    user,
+    atMs,
+    clientInfo,
+    id,
+    createdMs,
+    updatedMs,
+  } of entries) {
     const fields = Object.entries({
+      count,
       reason,
       context,
       object,
       username: user,
-      'age-seconds': age,
+      'age-seconds': ((clock.monoMs() - atMs) / 1000).toFixed(3),
       'client-info': clientInfo,
+      'entry-id': id,
+      'timestamp-created': createdMs,
+      'timestamp-last-updated': updatedMs,
     });
-    writeMap(w, c.client.version, fields.length + 1);
-    writeBulkText(w, 'count');
-    writeInt(w, count);
-    for (const text of fields.flat()) writeBulkBytes(w, text);
+    writeMap(w, c.client.version, fields.length);
+    for (const [name, value] of fields) {
+      writeBulkText(w, name);
+      if (typeof value === 'number') writeInt(w, value);
+      else if (name === 'age-seconds' && c.client.version === 3) w.utf8(`,${value}\r\n`);
+      else writeBulkBytes(w, value);
+    }
   }
   c.endReply(Outcome.ok);
 }

@@ -81,17 +81,15 @@ function runCount(c: CommandContext): void {
 
 function runList(c: CommandContext): void {
   const { args } = c;
-  const { commands } = c.server;
-  let names = commands.map(({ name }) => name);
+  let all = c.server.commands.flatMap(({ command, subcommands }) => [command, ...subcommands]);
   if (args.count > 2) {
     const filter = args.count === 5 && isWord(args, 2, 'filterby') ? filterOf(args) : null;
     if (filter === null) return c.replyError(SYNTAX_ERROR);
-    const all = commands.flatMap(({ command, subcommands }) => [command, ...subcommands]);
-    names = all.filter(filter).map(({ name }) => name);
+    all = all.filter(filter);
   }
   const w = c.beginReply();
-  writeArray(w, names.length);
-  for (const name of names) writeBulkText(w, name);
+  writeArray(w, all.length);
+  for (const { name } of all) writeBulkText(w, name);
   c.endReply(Outcome.ok);
 }
 
@@ -105,34 +103,36 @@ function filterOf(args: Arguments): ((command: Command) => boolean) | null {
 
 // Descriptions.
 
-/** COMMAND and COMMAND INFO describe the commands listed from argument 2 onward, or all commands. */
-function runInfo(c: CommandContext): void {
-  const { version } = c.client;
-  const commands = c.server.commands;
-  const w = c.beginReply();
-  if (c.args.count <= 2) {
-    writeArray(w, commands.length);
-    for (const { command, subcommands } of commands) writeInfo(w, version, command, subcommands);
-  } else {
-    writeArray(w, c.args.count - 2);
-    for (let at = 2; at < c.args.count; at++)
-      writeNamedInfo(w, version, textOf(c.args, at).toLowerCase(), commands);
-  }
-  c.endReply(Outcome.ok);
+type Described = Pick<CommandSpec, 'command' | 'subcommands' | 'docs'>;
+
+/** The commands and subcommands that are named from argument 2 onward, or all commands. Unknown ones are undefined. */
+function namedCommands({ args, server }: CommandContext): readonly (Described | undefined)[] {
+  if (args.count <= 2) return server.commands;
+  return Array.from({ length: args.count - 2 }, (_, i) => {
+    const name = textOf(args, i + 2).toLowerCase();
+    const [container] = name.split('|');
+    const spec = server.commands.find((candidate) => candidate.name === container);
+    return spec === undefined || spec.name === name
+      ? spec
+      : subcommandsOf(spec).find(({ command }) => command.name === name);
+  });
 }
 
-function writeNamedInfo(
-  w: ByteWriter,
-  version: RespVersion,
-  name: string,
-  commands: readonly CommandSpec[],
-): void {
-  const [container] = name.split('|');
-  const spec = commands.find((candidate) => candidate.name === container);
-  const subcommand = spec?.subcommands.find((each) => each.name === name);
-  if (subcommand !== undefined) writeInfo(w, version, subcommand, []);
-  else if (spec?.name === name) writeInfo(w, version, spec.command, spec.subcommands);
-  else writeNull(w, version);
+/** A subcommand that a node runs itself shares the docs of its container. */
+function subcommandsOf({ subcommands, docs }: Described): Described[] {
+  return subcommands.map((command) => ({ command, subcommands: [], docs: command.definition ?? docs }));
+}
+
+function runInfo(c: CommandContext): void {
+  const { version } = c.client;
+  const commands = namedCommands(c);
+  const w = c.beginReply();
+  writeArray(w, commands.length);
+  for (const each of commands) {
+    if (each === undefined) writeNull(w, version);
+    else writeInfo(w, version, each.command, each.subcommands);
+  }
+  c.endReply(Outcome.ok);
 }
 
 /** Returns the first key, last key and step that older clients use, or zeros if there are no keys. */
@@ -220,22 +220,24 @@ function writeSearch(
 }
 
 function runDocs(c: CommandContext): void {
-  const { args, server } = c;
-  const named = Array.from(
-    { length: args.count - 2 },
-    (_, i) => server.commands[findCommandIndex(args, i + 2)],
-  );
-  const commands = args.count > 2 ? named.filter((spec) => spec !== undefined) : server.commands;
-  const w = c.beginReply();
-  writeMap(w, c.client.version, commands.length);
-  for (const { name, docs } of commands) {
-    const { summary = '', since = '', group = '', complexity = 'O(1)' } = docs;
-    writeBulkText(w, name);
-    writeMap(w, c.client.version, 4);
-    for (const field of Object.entries({ summary, since, group, complexity }))
-      for (const text of field) writeBulkText(w, text);
-  }
+  const commands = namedCommands(c).filter((each) => each !== undefined);
+  writeDocs(c.beginReply(), c.client.version, [...new Set(commands)]);
   c.endReply(Outcome.ok);
+}
+
+function writeDocs(w: ByteWriter, version: RespVersion, commands: readonly Described[]): void {
+  writeMap(w, version, commands.length);
+  for (const each of commands) {
+    const { summary = '', since = '', group = '', complexity = 'O(1)' } = each.docs;
+    const fields = Object.entries({ summary, since, group, complexity });
+    const hasSubcommands = each.subcommands.length > 0;
+    writeBulkText(w, each.command.name);
+    writeMap(w, version, fields.length + (hasSubcommands ? 1 : 0));
+    for (const text of fields.flat()) writeBulkText(w, text);
+    if (!hasSubcommands) continue;
+    writeBulkText(w, 'subcommands');
+    writeDocs(w, version, subcommandsOf(each));
+  }
 }
 
 // Keys.
@@ -250,6 +252,8 @@ function runGetKeys(c: CommandContext, withFlags: boolean): void {
   const found = command.keySpecs.flatMap((spec) =>
     keysOf(args, spec).map((at) => ({ at, flags: command.keyFlags?.(args) ?? spec.flags })),
   );
+  if (found.length === 0 && !command.flags.includes('no_mandatory_keys'))
+    return c.replyError('ERR Invalid arguments specified for command');
   const w = c.beginReply();
   writeArray(w, found.length);
   for (const { at, flags } of found) {

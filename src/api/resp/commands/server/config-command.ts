@@ -16,12 +16,11 @@ import {
 import {
   helpSubcommand,
   type CommandContext,
-  type CommandServer,
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
 import type { ConfigRow } from '../../node-operations.js';
-import { PARAMETERS, type Change, type Parameter } from './config-parameters.js';
+import { fixedRows, HIDDEN_ROWS, PARAMETERS, type Change, type Parameter } from './config-parameters.js';
 
 const VALUE_BYTES_MAX = 4096;
 const TOO_MUCH_WORK = 'ERR matching these patterns takes too much work; send fewer or simpler patterns';
@@ -31,15 +30,15 @@ export function matchesGlob(pattern: string, text: string): boolean {
   return new Glob(encodeUtf8(pattern), 0, undefined, true).matches(encodeUtf8(text));
 }
 
-function allRows(server: CommandServer): readonly ConfigRow[] {
+function allRows(c: CommandContext): readonly ConfigRow[] {
   const own = PARAMETERS.flatMap(({ name, read }): ConfigRow[] =>
-    read === null ? [] : [[name, read(server)]],
+    read === null ? [] : [[name, read(c.server)]],
   );
-  return [...server.node.config(), ...own];
+  return [...fixedRows(c), ...own];
 }
 
 function runGet(c: CommandContext): void {
-  const rows = allRows(c.server);
+  const rows = allRows(c);
   const found = new Map<string, ConfigRow>();
   const names = rows.map(([name]) => encodeUtf8(name));
   const budget = new MatchBudget();
@@ -48,6 +47,7 @@ function runGet(c: CommandContext): void {
     const glob = new Glob(encodeUtf8(pattern), 0, undefined, true);
     for (const [at, [name, value]] of rows.entries()) {
       if (found.has(name) || !budget.matches(glob, names[at] as Uint8Array)) continue;
+      if (pattern.toLowerCase() !== name && HIDDEN_ROWS.some(([hidden]) => hidden === name)) continue;
       // Redis repeats a name as the client wrote it.
       found.set(name, [pattern.toLowerCase() === name ? pattern : name, value]);
     }
@@ -77,7 +77,7 @@ function runSet(c: CommandContext): void {
         `NOPERM this user has no permissions to run the '${ACTIONS.changeAccess.name}' command`,
       );
     }
-    const problem = values.has(name) ? 'duplicate parameter' : problemOfName(server, name, value);
+    const problem = values.has(name) ? 'duplicate parameter' : problemOfName(c, name, value);
     if (problem === null) {
       return c.replyErrorBytes(
         `ERR Unknown option or number of arguments for CONFIG SET - '${textOf(args, i)}'`,
@@ -103,9 +103,9 @@ function parameterOf(name: string): Parameter | undefined {
  * Returns the reason why the setting can't be changed. Returns '' if it can be changed or already has this value, and
  * null if there is no such setting.
  */
-function problemOfName(server: CommandServer, name: string, value: string): string | null {
+function problemOfName(c: CommandContext, name: string, value: string): string | null {
   if (parameterOf(name) !== undefined) return '';
-  const fixed = server.node.config().find(([fixedName]) => fixedName === name);
+  const fixed = fixedRows(c).find(([fixedName]) => fixedName === name);
   if (fixed === undefined) return null;
   return fixed[1] === value ? '' : "can't set immutable config";
 }

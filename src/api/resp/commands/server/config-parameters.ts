@@ -9,11 +9,13 @@
  */
 import { DEFAULT_USER } from '../../../../access/index.js';
 import { readKeyspaceEvents } from '../../../../settings/index.js';
-import type { CommandServer } from '../../command-context.js';
-import type { OperationDone } from '../../node-operations.js';
+import type { CommandContext, CommandServer } from '../../command-context.js';
+import type { ConfigRow, OperationDone } from '../../node-operations.js';
+import { listenerOf } from './info-command.js';
 
 const INT32_MAX = 2 ** 31 - 1;
 const SLOW_LOG_ENTRIES_MAX = 100_000;
+const ACL_LOG_ENTRIES_MAX = 1_024;
 const NOT_AN_INTEGER = "argument couldn't be parsed into an integer";
 const NOT_A_SIZE = 'argument must be a memory value';
 /** Redis' size units, where `k` is 1000 and `kb` is 1024. */
@@ -151,25 +153,88 @@ const WITHOUT_EFFECT = `
   stop-writes-on-bgsave-error=yes stream-node-max-bytes=4096 stream-node-max-entries=100 tcp-keepalive=300
   zset-max-listpack-entries=128 zset-max-listpack-value=64 zset-max-ziplist-entries=128
   zset-max-ziplist-value=64
+  auto-aof-rewrite-percentage=100 loglevel=notice repl-backlog-size=1048576
 `
   .trim()
   .split(/\s+/);
 
-function withoutEffect(entry: string): Parameter {
+/** `problemOf` returns why a value is invalid, or ''. */
+function withoutEffect(
+  entry: string,
+  problemOf?: (text: string, server: CommandServer) => string,
+): Parameter {
   const [name = '', value = ''] = entry.split('=');
+  // An old name shares its value with the new one.
+  const key = name.replace('ziplist', 'listpack').replace('lua-time-limit', 'busy-reply-threshold');
   return {
     name,
-    read: ({ settings }) => settings.withoutEffect.get(name) ?? value,
-    prepare:
-      ({ settings }, text) =>
-      (done) => {
-        settings.withoutEffect.set(name, text);
+    read: ({ settings }) => settings.withoutEffect.get(key) ?? value,
+    prepare: (server, text) =>
+      problemOf?.(text, server) ||
+      ((done) => {
+        server.settings.withoutEffect.set(key, text);
         done('');
-      },
+      }),
   };
 }
 
+/** A node with a disk already saves every write, which satisfies any schedule. */
+const SAVE = withoutEffect('save=', (text, { node }) => {
+  if (text === '') return '';
+  if (!/^\d+ \d+( \d+ \d+)*$/.test(text)) return 'Invalid save parameters';
+  return node.facts().isInMemory === true ? 'this node keeps nothing on disk' : '';
+});
+
+const MAX_MEMORY_CLIENTS = withoutEffect('maxmemory-clients=0', (text) => {
+  if (/^\d+%$/.test(text))
+    return Number(text.slice(0, -1)) > 100 ? 'percentage argument must be less or equal to 100' : '';
+  return parseSize(text) === null ? 'argument must be a memory or percent value' : '';
+});
+
+const QUERY_BUFFER_LIMIT: Parameter = {
+  name: 'client-query-buffer-limit',
+  read: ({ limits }) => String(limits.commandBytesMax),
+  prepare: ({ limits }, text) =>
+    parseSize(text) === limits.commandBytesMax
+      ? (done) => done('')
+      : 'restart the node with another limits.commandBytesMax to change it',
+};
+
+/** Redis' debugging parameters, which CONFIG GET finds only by their exact names. */
+export const HIDDEN_ROWS: readonly ConfigRow[] = [
+  ['key-load-delay', '0'],
+  ['rdb-key-save-delay', '0'],
+];
+
+/** The rows of CONFIG GET that `PARAMETERS` can't read. They are immutable, unless `PARAMETERS` has their name. */
+export function fixedRows(c: CommandContext): readonly ConfigRow[] {
+  const { host, port } = listenerOf(c);
+  return [
+    ...c.server.node.config(),
+    ['bind', host],
+    ['port', port],
+    ['cluster-enabled', c.routing.mode === 'moved' ? 'yes' : 'no'],
+    ['cluster-require-full-coverage', 'no'],
+    ['acl-pubsub-default', 'resetchannels'],
+    ['aclfile', ''],
+    ['daemonize', 'no'],
+    ['enable-debug-command', 'no'],
+    ['enable-module-command', 'no'],
+    ['io-threads', '1'],
+    ['replicaof', ''],
+    ['slaveof', ''],
+    ...HIDDEN_ROWS,
+  ];
+}
+
 export const PARAMETERS: readonly Parameter[] = [
+  integer(
+    'acllog-max-len',
+    0,
+    ACL_LOG_ENTRIES_MAX,
+    ({ access }) => access.aclLog.entriesMax,
+    ({ access }, entries) => (access.aclLog.entriesMax = entries),
+  ),
   integer(
     'latency-monitor-threshold',
     0,
@@ -210,7 +275,10 @@ export const PARAMETERS: readonly Parameter[] = [
   MAX_MEMORY_POLICY,
   NOTIFY_KEYSPACE_EVENTS,
   REQUIREPASS,
-  ...WITHOUT_EFFECT.map(withoutEffect),
+  SAVE,
+  MAX_MEMORY_CLIENTS,
+  QUERY_BUFFER_LIMIT,
+  ...WITHOUT_EFFECT.map((entry) => withoutEffect(entry)),
 ];
 
 function parseSize(text: string): number | null {

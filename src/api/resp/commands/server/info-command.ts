@@ -7,15 +7,18 @@ import { Outcome, REDIS_VERSION, textOf, writeVerbatim } from '../../../../kv/in
 import type { CommandContext, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
 import { percentileMicros, type Totals } from '../../stats/statistics.js';
+import { clientTypeOf } from '../client-list.js';
 
 // The sections of INFO. A field has its Redis name if the node has an equivalent value. Quorate has no forks, no Redis
-// allocator and no master-replica replication. Fields about these features are omitted, or have the values that Redis
+// allocator and no master-replica replication. Fields about these features have the values that Redis
 // shows when the feature is unused.
 //
 // `used_memory` is the memory of the tables, which `maxmemory` limits. The process uses more, as `used_memory_rss`
 // shows.
 
 const SECONDS_A_DAY = 86_400;
+/** Redis' LRU clock counts seconds in 24 bits. */
+const LRU_CLOCK_SECONDS = 2 ** 24;
 const KIB = 1024;
 const SIZE_UNITS = ['K', 'M', 'G', 'T'];
 const PERCENTILES = [50, 99, 99.9];
@@ -60,6 +63,7 @@ const INFO_SECTIONS: readonly InfoSectionSpec[] = [
 
 function serverRows({ c, facts }: InfoSource): readonly InfoRow[] {
   const { clock, runId } = c.server;
+  const { host, port } = listenerOf(c);
   return [
     ['redis_version', REDIS_VERSION],
     ['redis_git_sha1', '00000000'],
@@ -71,28 +75,48 @@ function serverRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['quorate_cluster_id', facts.clusterId],
     ['os', facts.processStats.operatingSystem],
     ['arch_bits', 64],
+    ['monotonic_clock', 'libuv'],
+    ['multiplexing_api', 'libuv'],
+    ['atomicvar_api', 'none'],
+    ['gcc_version', '0.0.0'],
     ['process_id', facts.processStats.processId],
+    ['process_supervised', 'no'],
     ['run_id', runId],
-    ['tcp_port', portOf(c)],
+    ['tcp_port', port],
     ['server_time_usec', Math.floor(clock.wallMs() * 1000)],
     ['uptime_in_seconds', Math.floor(facts.uptimeSeconds)],
     ['uptime_in_days', Math.floor(facts.uptimeSeconds / SECONDS_A_DAY)],
     ['hz', 10],
     ['configured_hz', 10],
+    ['lru_clock', Math.floor(clock.wallMs() / 1000) % LRU_CLOCK_SECONDS],
+    ['executable', facts.processStats.executable],
     ['config_file', ''],
+    ['io_threads_active', 0],
+    ['listener0', `name=tcp,bind=${host},port=${port}`],
   ];
 }
 
-/** The port that the client connected to. */
-function portOf(c: CommandContext): string {
-  const address = c.server.client(c.id)?.localAddress ?? '0';
-  return address.slice(address.lastIndexOf(':') + 1);
+/** The address that the client connected to. */
+export function listenerOf(c: CommandContext): { readonly host: string; readonly port: string } {
+  const address = c.server.client(c.id)?.localAddress ?? ':0';
+  const at = address.lastIndexOf(':');
+  return { host: address.slice(0, at), port: address.slice(at + 1) };
+}
+
+/** Fields that count something that Quorate doesn't have or doesn't measure. */
+function zeros(...names: string[]): InfoRow[] {
+  return names.map((name) => [name, 0]);
 }
 
 function clientRows({ c }: InfoSource): readonly InfoRow[] {
   let inputBytesMax = 0;
   let unsentBytesMax = 0;
-  for (const { inputBytes, unsentBytes } of c.server.clients()) {
+  let [paused, subscribers, watching, watchedKeys] = [0, 0, 0, 0];
+  for (const { inputBytes, unsentBytes, waitsForPause, client } of c.server.clients()) {
+    if (waitsForPause) paused++;
+    if (clientTypeOf(client) === 'pubsub') subscribers++;
+    if (client.transaction.watched !== null) watching++;
+    watchedKeys += client.transaction.watched?.count ?? 0;
     inputBytesMax = Math.max(inputBytesMax, inputBytes);
     unsentBytesMax = Math.max(unsentBytesMax, unsentBytes);
   }
@@ -102,9 +126,12 @@ function clientRows({ c }: InfoSource): readonly InfoRow[] {
     ['maxclients', c.server.settings.connectionsMax],
     ['client_recent_max_input_buffer', inputBytesMax],
     ['client_recent_max_output_buffer', unsentBytesMax],
-    ['blocked_clients', c.server.gateway.blockedCount],
+    ['blocked_clients', c.server.gateway.blockedCount + paused],
     ['tracking_clients', c.server.tracking.counts.clients],
+    ['pubsub_clients', subscribers],
+    ['watching_clients', watching],
     ['clients_in_timeout_table', c.server.gateway.timedBlockedCount],
+    ['total_watched_keys', watchedKeys],
   ];
 }
 
@@ -132,6 +159,11 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['allocator_resident', figures.residentBytes],
     ['total_system_memory', figures.machineMemoryBytes],
     ['total_system_memory_human', describeBytes(figures.machineMemoryBytes)],
+    // Only a running script has a Lua heap.
+    ...zeros('used_memory_lua', 'used_memory_vm_eval', 'used_memory_vm_functions', 'used_memory_vm_total'),
+    ['used_memory_lua_human', '0B'],
+    ['used_memory_vm_total_human', '0B'],
+    ['used_memory_functions', 0],
     ['used_memory_scripts_eval', scripts.bytes],
     ['number_of_cached_scripts', scripts.count],
     ['number_of_functions', 0],
@@ -141,10 +173,17 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['maxmemory', memory.bytesMax],
     ['maxmemory_human', describeBytes(memory.bytesMax)],
     ['maxmemory_policy', memory.policy],
+    ['allocator_frag_ratio', '1.00'],
+    ['allocator_frag_bytes', 0],
+    ['allocator_rss_ratio', fragmentation.toFixed(2)],
+    ['allocator_rss_bytes', figures.residentBytes - figures.allocatedBytes],
+    ['rss_overhead_ratio', '1.00'],
+    ['rss_overhead_bytes', 0],
     ['mem_fragmentation_ratio', fragmentation.toFixed(2)],
     ['mem_fragmentation_bytes', figures.residentBytes - figures.allocatedBytes],
     ['mem_not_counted_for_evict', 0],
     ['mem_replication_backlog', 0],
+    ...zeros('mem_total_replication_buffers', 'mem_cluster_links'),
     ['mem_clients_slaves', 0],
     ['mem_clients_normal', clientBytes],
     ['mem_aof_buffer', 0],
@@ -164,6 +203,9 @@ function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
   return [
     ['loading', isLoading ? 1 : 0],
     ['async_loading', 0],
+    ...zeros('current_cow_peak', 'current_cow_size', 'current_cow_size_age'),
+    ['current_fork_perc', '0.00'],
+    ...zeros('current_save_keys_processed', 'current_save_keys_total'),
     ['rdb_changes_since_last_save', newerEntries],
     ['rdb_bgsave_in_progress', isWriting ? 1 : 0],
     ['rdb_last_save_time', Math.floor(lastAtMs / 1000)],
@@ -171,6 +213,7 @@ function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
     ['rdb_last_bgsave_time_sec', -1],
     ['rdb_current_bgsave_time_sec', -1],
     ['rdb_saves', written],
+    ...zeros('rdb_last_cow_size', 'rdb_last_load_keys_expired', 'rdb_last_load_keys_loaded'),
     ['aof_enabled', facts.isInMemory === true ? 0 : 1],
     ['aof_rewrite_in_progress', 0],
     ['aof_rewrite_scheduled', 0],
@@ -178,6 +221,8 @@ function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
     ['aof_current_rewrite_time_sec', -1],
     ['aof_last_bgrewrite_status', 'ok'],
     ['aof_last_write_status', 'ok'],
+    ...zeros('aof_rewrites', 'aof_rewrites_consecutive_failures', 'aof_last_cow_size'),
+    ...zeros('module_fork_in_progress', 'module_fork_last_cow_size'),
   ];
 }
 
@@ -204,7 +249,10 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
     ['sync_partial_err', 0],
     ['expired_keys', totals.expiredKeys],
     ['evicted_keys', totals.evictedKeys],
-    ['evicted_clients', 0],
+    ['expired_stale_perc', '0.00'],
+    ...zeros('expired_time_cap_reached_count', 'expire_cycle_cpu_milliseconds'),
+    ...zeros('total_eviction_exceeded_time', 'current_eviction_exceeded_time'),
+    ['evicted_clients', totals.evictedClients],
     ['keyspace_hits', totals.hits],
     ['keyspace_misses', totals.misses],
     ['pubsub_channels', countOf(subscriptions.names('channel'))],
@@ -213,11 +261,28 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
     ['latest_fork_usec', 0],
     ['total_forks', 0],
     ['migrate_cached_sockets', 0],
+    ['slave_expires_tracked_keys', 0],
+    ...zeros(
+      'active_defrag_hits',
+      'active_defrag_misses',
+      'active_defrag_key_hits',
+      'active_defrag_key_misses',
+    ),
+    ...zeros('total_active_defrag_time', 'current_active_defrag_time'),
     ['tracking_total_keys', tracking.keys],
     ['tracking_total_items', tracking.pairs],
     ['tracking_total_prefixes', tracking.prefixes],
     ['unexpected_error_replies', 0],
     ['total_error_replies', errors.total],
+    ['total_reads_processed', totals.reads],
+    ['total_writes_processed', totals.writes],
+    ...zeros('io_threaded_reads_processed', 'io_threaded_writes_processed'),
+    ...zeros('dump_payload_sanitizations', 'reply_buffer_shrinks', 'reply_buffer_expands'),
+    ['client_output_buffer_limit_disconnections', totals.slowClients],
+    ['acl_access_denied_auth', totals.deniedLogins],
+    ['acl_access_denied_cmd', totals.deniedCommands],
+    ['acl_access_denied_key', totals.deniedKeys],
+    ['acl_access_denied_channel', totals.deniedChannels],
   ];
 }
 

@@ -24,10 +24,10 @@ describe('CLIENT LIST and INFO', () => {
     expect(lines).toEqual([
       'id=1 addr=127.0.0.1:50000 laddr=127.0.0.1:6379 fd=-1 name=me age=3 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 ' +
         'multi=-1 qbuf=26 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=26 events=r ' +
-        'cmd=client|list user=default redir=-1 resp=2',
+        'cmd=client|list user=default redir=-1 resp=2 lib-name= lib-ver=',
       'id=2 addr=127.0.0.1:50001 laddr=127.0.0.1:6379 fd=-1 name= age=3 idle=3 flags=N db=0 sub=0 psub=0 ssub=0 ' +
         'multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r ' +
-        'cmd=NULL user=default redir=-1 resp=2',
+        'cmd=NULL user=default redir=-1 resp=2 lib-name= lib-ver=',
     ]);
     expect(bulkText(harness.ask(client, 'CLIENT INFO\r\n'))).toMatch(/^id=1 .* cmd=client\|info .*\n$/);
   });
@@ -121,6 +121,34 @@ describe('CLIENT PAUSE', () => {
     expect(harness.ask(other, 'GET k\r\nINCR n\r\nGET n\r\n')).toBe('$1\r\nv\r\n');
     expect(harness.ask(client, 'GET k\r\nCLIENT UNPAUSE\r\n')).toBe('$1\r\nv\r\n+OK\r\n');
     expect(other.text).toBe('$1\r\nv\r\n:1\r\n$1\r\n1\r\n');
+  });
+
+  it.each([
+    ['PUBLISH c m', true],
+    ['EVAL "return 1" 0', true],
+    ['EVAL "#!lua\\nreturn 1" 0', true],
+    ['EVAL "#!lua flags=no-writes\\nreturn 1" 0', false],
+    ['EVAL_RO "return 1" 0', false],
+    ['DBSIZE', false],
+    ['SET k', false],
+  ])('WRITE counts the sender of %s as blocked, also in a transaction: %s', (command, isHeld) => {
+    const { harness, client } = connected();
+    const queuing = harness.connect();
+    harness.ask(queuing, `MULTI\r\n${command}\r\n`);
+    harness.ask(client, 'CLIENT PAUSE 100000 WRITE\r\n');
+    expect(harness.ask(harness.connect(), `${command}\r\n`) === '').toBe(isHeld);
+    expect(harness.ask(queuing, 'EXEC\r\n') === '').toBe(isHeld);
+    expect(harness.ask(client, 'INFO clients\r\n')).toContain(`blocked_clients:${isHeld ? 2 : 0}`);
+    expect(harness.ask(client, 'CLIENT LIST\r\n').includes('flags=b')).toBe(isHeld);
+    harness.ask(client, 'CLIENT UNPAUSE\r\n');
+    expect(harness.ask(client, 'INFO clients\r\n')).toContain('blocked_clients:0');
+  });
+
+  it('a paused client is not disconnected as idle', () => {
+    const { harness, client } = connected();
+    harness.ask(client, 'CONFIG SET timeout 1\r\nCLIENT PAUSE 100000\r\nPING\r\n');
+    for (let second = 0; second < 3; second++) harness.time.advance(1_000);
+    expect(client.destroyed).toBe(false);
   });
 
   it('a shorter or less restrictive pause changes nothing', () => {

@@ -38,6 +38,21 @@ describe('INFO', () => {
     expect(sectionsOf(harness, ' nosuch')).toEqual([]);
   });
 
+  it('counts subscribers, watched keys and socket reads, and has fields for features that Quorate lacks', () => {
+    const harness = new RespHarness();
+    harness.ask(harness.connect(), 'SUBSCRIBE c\r\n');
+    harness.ask(harness.connect(), 'WATCH a b\r\n');
+    expect(rowsOf(harness, 'default')).toMatchObject({
+      pubsub_clients: '1',
+      watching_clients: '1',
+      total_watched_keys: '2',
+      total_reads_processed: '3',
+      multiplexing_api: 'libuv',
+      used_memory_lua: '0',
+      expired_stale_perc: '0.00',
+    });
+  });
+
   it('separates sections by an empty line', () => {
     const harness = new RespHarness();
     expect(bulkText(harness.ask(harness.connect(), 'INFO modules cluster keyspace\r\n'))).toBe(

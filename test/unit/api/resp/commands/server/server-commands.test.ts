@@ -70,6 +70,12 @@ describe('CONFIG SET', () => {
     ],
     ['timeout x', "failed 'timeout' - argument couldn't be parsed into an integer"],
     ['timeout -1', "failed 'timeout' - argument must be between 0 and 2147483647 inclusive"],
+    ['daemonize yes', "failed 'daemonize' - can't set immutable config"],
+    ['save 60', "failed 'save' - Invalid save parameters"],
+    [
+      'maxmemory 1 maxmemory-clients 101%',
+      "failed 'maxmemory-clients' - percentage argument must be less or equal to 100",
+    ],
     ['appendonly no', "failed 'appendonly' - can't set immutable config"],
     [
       'maxmemory-policy mru',
@@ -101,6 +107,12 @@ describe('CONFIG SET', () => {
     expect(harness.ask(harness.connect(), `CONFIG SET ${name} 60\r\nCONFIG GET ${name}\r\n`)).toBe(
       `+OK\r\n*2\r\n$${name.length}\r\n${name}\r\n$2\r\n60\r\n`,
     );
+  });
+
+  it('an old name shares its value with the new one', () => {
+    const harness = new RespHarness();
+    const commands = 'CONFIG SET zset-max-ziplist-value 7\r\nCONFIG GET zset-max-listpack-value\r\n';
+    expect(harness.ask(harness.connect(), commands)).toMatch(/\n7\r\n$/);
   });
 
   it('setting a fixed setting to its current value is accepted', () => {
