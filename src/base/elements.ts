@@ -3,7 +3,8 @@
  * (docs/decisions/0075-large-values-in-copies.md). It is a sequence of elements, each consisting of a few byte strings.
  * Numbers and stream IDs are decimal text.
  *
- *   list: value        set: member        hash: field, value        zset: member, score
+ *   list: value        set: member        zset: member, score
+ *   hash: field, value, and the field's expiry in milliseconds since the epoch if it has one
  *   stream, where a group comes before its consumers, and a consumer before its pending entries:
  *     "entry", id, field, value…
  *     "stream", last id, entries added, highest deleted id
@@ -146,4 +147,26 @@ export function parseScore(string: Uint8Array | undefined): number {
   const text = wordOf(string);
   if (/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(text)) return Number(text);
   return /^[+-]?inf(inity)?$/i.test(text) ? (text.startsWith('-') ? -Infinity : Infinity) : NaN;
+}
+
+/** The expiry of a hash's element. It is 0 if there is none, and NaN if it is malformed. */
+export function fieldExpiryOf(element: Element): number {
+  if (element.length < 3) return 0;
+  const text = wordOf(element[2]);
+  return element.length === 3 && /^[1-9]\d*$/.test(text) ? Number(text) : NaN;
+}
+
+/** Moves the expiry of a hash's element, if it has one, but not to before `earliestMs`. */
+export function shiftFieldExpiry(element: Element, shiftMs: number, earliestMs = 1): Element {
+  const expiryMs = fieldExpiryOf(element);
+  const shiftedMs = Math.min(Math.max(earliestMs, Math.round(expiryMs + shiftMs)), Number.MAX_SAFE_INTEGER);
+  return expiryMs > 0 && shiftedMs !== expiryMs ? [...element.slice(0, 2), printScore(shiftedMs)] : element;
+}
+
+/** Converts the field expiries in a piece of any type to a clock that is `shiftMs` ahead. */
+export function shiftPiece(piece: Uint8Array, shiftMs: number): Uint8Array {
+  if (shiftMs === 0 || typeOfPiece(piece) !== 'hash') return piece;
+  const writer = new PieceWriter('hash');
+  for (const element of elementsOfPiece(piece)) writer.add(shiftFieldExpiry(element, shiftMs));
+  return writer.take(true).value;
 }

@@ -126,6 +126,7 @@ export { encodeSetWorkLimits, type ShardWorkLimits } from './state/work-limits.j
 export { databaseOfCursor, firstCursorOf, type DatabaseStats } from './state/databases.js';
 export { SnapshotReader } from './state/snapshot.js';
 export { Item, STRING_TYPE } from './table/item.js';
+export { endMsOf } from './table/field-expiry.js';
 export { typeNameOf } from './types/value-types.js';
 export { bytesOnlyHeldBy } from './table/tree.js';
 export { SlicedEncoder } from './resp/sliced-encoder.js';

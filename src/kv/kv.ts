@@ -45,6 +45,7 @@ import { KvSnapshotLoader, keepSnapshotShapes, KvSnapshotSource } from './state/
 import type { DatabaseStats, Databases } from './state/databases.js';
 import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher.js';
 import type { ReadOnlyMode } from './state/read-only.js';
+import { endMsOf, isDue } from './table/field-expiry.js';
 import type { ShardWorkLimits } from './state/work-limits.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
 import type { SessionPops } from './state/unacknowledged-pops.js';
@@ -423,7 +424,7 @@ class ShardKv implements Kv, LocalState {
     // Expired keys aren't reaped while they belong to another shard, are sealed for a slot migration, or are locked.
     const item = new Item();
     const mayReap = (database: number): boolean =>
-      item.expiryMs !== 0 && item.expiryMs <= nowMs && state.mayChange(database, item);
+      isDue(item, nowMs) && state.mayChange(database, item);
     return databases
       .dueInTurn(nowMs)
       .filter(({ hash, version }) => databases.findVersion(hash, version, item, mayReap) >= 0)
@@ -622,7 +623,7 @@ class ShardKv implements Kv, LocalState {
     const mayEvict = (item: Item): boolean =>
       (!state.placements.isQueue(state.databases.sweptDatabase) &&
         state.mayChange(state.databases.sweptDatabase, item) &&
-        state.rules.mayEvict(item, evictsByDefault && (!needsExpiry || item.expiryMs !== 0))) ||
+        state.rules.mayEvict(item, evictsByDefault && (!needsExpiry || endMsOf(item) !== 0))) ||
       state.rules.mayDemote(item);
     const { bytesMax, itemsMax } = state.budget;
     if (policy === 'none' || (bytesMax === 0 && itemsMax === 0)) state.evictor = null;

@@ -5,7 +5,7 @@
  * This module doesn't detect duplicate members or inconsistent streams. The collection that receives the elements does.
  */
 import type { ByteReader, ByteWriter } from '../bytes.js';
-import { parseScore, printScore, wordOf, type CollectionType, type Element } from '../elements.js';
+import { fieldExpiryOf, parseScore, printScore, wordOf, type CollectionType, type Element } from '../elements.js';
 import {
   LENGTH,
   skipped,
@@ -26,7 +26,7 @@ import {
   type PackedItems,
 } from './rdb-packed.js';
 import { putStream, streamLayout } from './rdb-streams.js';
-import { beginCount, MalformedRdb, putString, readSigned } from './rdb-strings.js';
+import { beginCount, MalformedRdb, putExactLength, putLittleEndian, putString, readSigned } from './rdb-strings.js';
 
 /** Redis and Valkey use some of the same numbers for different things. */
 export type Dialect = 'redis' | 'valkey';
@@ -35,11 +35,10 @@ export const STRING_TYPE = 0;
 export const MODULE_TYPE = 7;
 /** Valkey's own RDB versions start at this number. */
 const VALKEY_VERSION_MIN = 80;
-/**
- * Hashes with field expiration times aren't copied. A copy would lose those times, so fields that are meant to expire
- * would be kept forever.
- */
-const FIELD_EXPIRIES = 'a hash with field expiries';
+/** The types that are written for a hash with field expiry. Redis 7.4 (RDB 12) and Valkey 9 (RDB 80) introduced them. */
+export const EXPIRING_HASH_TYPES: Readonly<Record<Dialect, number>> = { redis: 24, valkey: 22 };
+/** Redis can't load a later field expiry. It is in the year 10889. */
+const REDIS_FIELD_EXPIRY_MS_MAX = 2 ** 48 - 1;
 
 const BYTES_8 = skipped(8);
 /** A text score starts with its length. The three highest lengths stand for these special scores instead. */
@@ -85,11 +84,15 @@ function* single(value: ValueState): Layout {
   yield [value.string];
 }
 
-function* pair(value: ValueState): Layout {
+function* twoStrings(value: ValueState): Layout<Element> {
   yield WHOLE_STRING;
   const field = value.string;
   yield WHOLE_STRING;
-  yield [field, value.string];
+  return [field, value.string];
+}
+
+function* pair(value: ValueState): Layout {
+  yield yield* twoStrings(value);
 }
 
 function scored(readScore: (reader: ByteReader) => Uint8Array): ValueLayout {
@@ -99,14 +102,26 @@ function scored(readScore: (reader: ByteReader) => Uint8Array): ValueLayout {
   };
 }
 
-function* expiryAndPair(value: ValueState): Layout {
-  if ((yield LENGTH) !== 0) value.problem = FIELD_EXPIRIES;
-  yield* pair(value);
+const TIME: Step = { read: (reader) => Number(readSigned(reader, 8)) };
+
+/** A field whose expiry comes first, and counts from `baseMs`. */
+function expiryAndPair(baseMs: number): ValueLayout {
+  return function* (value) {
+    const offsetMs = yield LENGTH;
+    const strings = yield* twoStrings(value);
+    yield offsetMs === 0 ? strings : [...strings, printScore(baseMs + offsetMs)];
+  };
+}
+
+/** The earliest expiry precedes the fields, which store it as 1. */
+function* relativeExpiries(value: ValueState): Layout {
+  yield* counted(expiryAndPair((yield TIME) - 1))(value);
 }
 
 function* pairAndExpiry(value: ValueState): Layout {
-  yield* pair(value);
-  if ((yield* take((reader) => readSigned(reader, 8))) !== -1) value.problem = FIELD_EXPIRIES;
+  const strings = yield* twoStrings(value);
+  const expiryMs = yield TIME;
+  yield expiryMs === -1 ? strings : [...strings, printScore(expiryMs || 1)];
 }
 
 /**
@@ -120,7 +135,7 @@ function packed(itemsOf: (bytes: Uint8Array) => PackedItems, width: 1 | 2 | 3): 
     let element: Uint8Array[] = [];
     for (const item of itemsOf(value.string)) {
       if (element.push(stringOf(item)) < width) continue;
-      if (width === 3 && wordOf(element.pop()) !== '0') value.problem = FIELD_EXPIRIES;
+      if (width === 3 && wordOf(element[2]) === '0') element.pop();
       yield element;
       element = [];
     }
@@ -185,9 +200,9 @@ const COMMON_TYPES: Readonly<Record<number, ValueType>> = {
 const TYPES: Readonly<Record<Dialect, Readonly<Record<number, ValueType>>>> = {
   redis: {
     ...COMMON_TYPES,
-    22: ['hash', counted(expiryAndPair)],
+    22: ['hash', counted(expiryAndPair(0))],
     23: ['hash', packed(listpackItems, 3)],
-    24: ['hash', afterExpiry(counted(expiryAndPair))],
+    24: ['hash', relativeExpiries],
     25: ['hash', afterExpiry(packed(listpackItems, 3))],
     26: stream(4),
     27: stream(5),
@@ -226,7 +241,9 @@ export function* putCollection(
   w: ByteWriter,
   type: CollectionType,
   elements: Generator<Element, void>,
+  dialect: Dialect = 'redis',
 ): Generator<undefined, void> {
+  if (type === 'hash') return yield* putHash(w, elements, dialect);
   w.u8(WRITTEN_TYPES[type]);
   if (type === 'stream') return yield* putStream(w, elements);
   const countAt = beginCount(w);
@@ -241,4 +258,25 @@ export function* putCollection(
     yield;
   }
   w.putU32(countAt, count);
+}
+
+/** A stored hash starts with the field that expires first, so that field decides the encoding. */
+function* putHash(w: ByteWriter, elements: Iterable<Element>, dialect: Dialect): Generator<undefined, void> {
+  const isRedis = dialect === 'redis';
+  let [count, countAt, firstMs] = [0, 0, 0];
+  for (const element of elements) {
+    const expiryMs = Math.min(fieldExpiryOf(element), isRedis ? REDIS_FIELD_EXPIRY_MS_MAX : Infinity);
+    if (count++ === 0) {
+      firstMs = expiryMs;
+      w.u8(firstMs === 0 ? WRITTEN_TYPES.hash : EXPIRING_HASH_TYPES[dialect]);
+      if (firstMs !== 0 && isRedis) putLittleEndian(w, firstMs, 8);
+      countAt = beginCount(w);
+    }
+    if (firstMs !== 0 && isRedis) putExactLength(w, BigInt(expiryMs && expiryMs - firstMs + 1));
+    putString(w, element[0] as Uint8Array);
+    putString(w, element[1] as Uint8Array);
+    if (firstMs !== 0 && !isRedis) putLittleEndian(w, expiryMs || -1, 8);
+    yield;
+  }
+  if (count > 0) w.putU32(countAt, count);
 }

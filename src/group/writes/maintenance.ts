@@ -3,7 +3,7 @@
  * items from disk back into memory, and undoing pop commands whose replies may have been lost.
  */
 import { ByteReader, ByteWriter, type Counter, type LogIndex, type MonoMs } from '../../base/index.js';
-import { encodePromote, encodeRedeliver, needsCommand, Tag, type Rule } from '../../kv/index.js';
+import { ARRAY_HEAD_BYTES, encodePromote, encodeRedeliver, needsCommand, Tag, type Rule } from '../../kv/index.js';
 import { NO_REPLY, type CommandSink } from '../commands.js';
 import type { ReplicaContext } from '../replica-context.js';
 
@@ -53,12 +53,13 @@ export class ExpiryReaper implements CommandSink {
     this.submit(out);
   }
 
-  /** The result is the number of items removed, or an error. */
+  /** The result is the number of items removed, or an error. An array around it means that hash fields are left. */
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
     this.inFlight = false;
-    this.result.reset(bytes, start, end);
+    const isUnfinished = bytes[start] === Tag.array;
+    this.result.reset(bytes, isUnfinished ? start + ARRAY_HEAD_BYTES : start, end);
     if (this.result.u8() === Tag.int) this.expired.inc(this.result.u64());
-    if (this.namedCount >= REAP_AGAIN_COUNT) this.poll();
+    if (isUnfinished || this.namedCount >= REAP_AGAIN_COUNT) this.poll();
   }
 
   onRejected(): void {

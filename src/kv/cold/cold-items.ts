@@ -10,6 +10,7 @@ import type { ColdStore } from '../../ports/index.js';
 import { Digest } from '../table/hashing.js';
 import type { Item } from '../table/item.js';
 import type { FrozenItems, ItemRef } from '../table/table.js';
+import { isDue } from '../table/field-expiry.js';
 import { compareRecord } from '../table/tree.js';
 import { ColdRecords, NO_ITEMS } from './cold-records.js';
 import { END_OF_HASHES } from './cuckoo-filter.js';
@@ -150,7 +151,7 @@ export class ColdItems {
   private expiredAmong(hashes: readonly number[], nowMs: number): ItemRef[] {
     return hashes
       .flatMap((hash) => this.records.read(hash))
-      .filter(({ expiryMs }) => expiryMs !== 0 && expiryMs <= nowMs)
+      .filter((item) => isDue(item, nowMs))
       .map(({ hash, version }) => ({ hash, version }));
   }
 

@@ -16,6 +16,7 @@
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
 import type { ColdSpace } from '../../ports/index.js';
 import { Item } from '../table/item.js';
+import { dueMsOf, EXPIRING_HASH_TYPE } from '../table/field-expiry.js';
 import { CuckooFilter, END_OF_HASHES, STAMP_MAX } from './cuckoo-filter.js';
 
 const SHORT_VALUE_BYTES_MAX = 2048;
@@ -61,7 +62,7 @@ export class ColdRecords {
       const valueLength = reader.u32();
       item.setKey(bytes, reader.position, reader.position + keyLength);
       reader.skip(keyLength);
-      if (valueLength > SHORT_VALUE_BYTES_MAX) {
+      if (isLong(type, valueLength)) {
         item.setValue(EMPTY_BYTES, 0, valueLength);
         item.valueId = reader.u64();
       } else {
@@ -98,7 +99,7 @@ export class ColdRecords {
       writer.bytes(item.keyBytes, item.keyStart, item.keyEnd);
       if (!hasLongValue(item)) writer.bytes(item.valueBytes, item.valueStart, item.valueEnd);
       else writer.u64(added.includes(item) ? this.addValue(item) : (item as ColdItem).valueId);
-      dueMs = Math.min(dueMs, item.expiryMs || Infinity);
+      dueMs = Math.min(dueMs, dueMsOf(item) || Infinity);
     }
     this.space.put(hash, writer.view());
     this.filter.set(hash, stamp, dueMs);
@@ -125,6 +126,11 @@ export class ColdRecords {
   }
 }
 
-function hasLongValue({ valueStart, valueEnd }: Item): boolean {
-  return valueEnd - valueStart > SHORT_VALUE_BYTES_MAX;
+/** A hash's field expiries decide whether its key exists, so they are always read. Such a value has at most 4 KiB. */
+function isLong(type: number, valueLength: number): boolean {
+  return valueLength > SHORT_VALUE_BYTES_MAX && type !== EXPIRING_HASH_TYPE;
+}
+
+function hasLongValue({ type, valueStart, valueEnd }: Item): boolean {
+  return isLong(type, valueEnd - valueStart);
 }

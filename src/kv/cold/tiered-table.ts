@@ -6,7 +6,7 @@
  * selected by `Item.isCold`.
  */
 import { Item } from '../table/item.js';
-import type { FrozenItems, ItemRef, Table } from '../table/table.js';
+import { ANY_VERSION, type FrozenItems, type ItemRef, type Table } from '../table/table.js';
 import type { Forest } from '../table/tree.js';
 import { ColdItems } from './cold-items.js';
 import type { ColdTier } from './cold-tier.js';
@@ -100,7 +100,7 @@ export class TieredTable implements Table {
     if (this.hot.findVersion(hash, version, into, isWanted)) return true;
     if (hash >= END_OF_HASHES) return false;
     for (const item of this.cold.withHash(hash)) {
-      if (item.version !== version) continue;
+      if (item.version !== version && version !== ANY_VERSION) continue;
       into.show(item);
       if (isWanted?.() === false) continue;
       into.show(this.cold.withValue(item));

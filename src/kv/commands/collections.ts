@@ -380,7 +380,6 @@ export function* runRandomMembers<M extends Members>(
 // Scans.
 
 const CURSOR_DIGITS_MAX = 20;
-const END_OF_CURSORS = 2 ** 32;
 /** A page ends once it exceeds this size. Members with the same hash stay on one page, because the cursor is a hash. */
 const PAGE_BYTES_MAX = 1024 * 1024;
 
@@ -409,15 +408,15 @@ export function* runMemberScan<M extends Members>(
     else pattern = isWord(args, at, 'match') ? patternAt(args, at + 1) : reject(SYNTAX_ERROR);
   }
   const glob = pattern === null ? null : new Glob(pattern);
-  const { isOrdered, size } = members;
-  const first = isOrdered ? 0 : cursor < END_OF_CURSORS ? members.rankOfHash(cursor) : size;
+  const { isOrdered } = members;
+  const count = members.beginScan(cursor);
   const mark = out.length;
   let matched = 0;
   let nextCursor = 0;
-  for (let rank = first, lastHash = 0; rank < size; rank++) {
-    members.readInOrder(rank);
+  for (let visited = 0, lastHash = 0; visited < count; visited++) {
+    const isLive = members.scanNext();
     const { bytes, memberStart, memberEnd, memberHash } = members;
-    const isFull = rank - first >= countMax || out.length - mark > PAGE_BYTES_MAX;
+    const isFull = visited >= countMax || out.length - mark > PAGE_BYTES_MAX;
     if (!isOrdered && isFull && memberHash !== lastHash) {
       nextCursor = memberHash;
       break;
@@ -428,7 +427,7 @@ export function* runMemberScan<M extends Members>(
     if (pattern !== null && (memberEnd - memberStart) * (pattern.length >>> 5) > MATCH_STEPS_MAX)
       throw new LimitError('ERR the pattern is too long for a member of this size');
     const stepsBefore = glob?.steps ?? 0;
-    const isMatch = glob?.matches(bytes, memberStart, memberEnd) ?? true;
+    const isMatch = isLive && (glob?.matches(bytes, memberStart, memberEnd) ?? true);
     work.spend((glob?.steps ?? 0) - stepsBefore);
     if (isMatch) {
       put(c, members);

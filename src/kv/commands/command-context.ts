@@ -33,6 +33,8 @@ import type { ResultStreamer } from '../result-streamer.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import { seedOf, type RequestClock } from '../state/request-clock.js';
+import { EXPIRING_HASH_TYPE } from '../table/field-expiry.js';
+import { baseTypeOf } from '../types/value-types.js';
 import type { ShardState } from '../state/shard-state.js';
 import { STRING_TYPE } from '../table/item.js';
 import type { Forest } from '../table/tree.js';
@@ -539,7 +541,7 @@ export class CommandContext implements CollectionHost {
    */
   openFound<C extends Collection>(keyAt: number, type: ValueType<C>): C {
     const { found, work } = this.state;
-    if (found.type !== type.code) throw WRONG_TYPE;
+    if (found.type !== type.code && baseTypeOf(found.type) !== type.code) throw WRONG_TYPE;
     if (this.opened.length >= FREE_COLLECTIONS)
       work.spendHeap(COLLECTION_BYTES + (found.forest === null ? this.foundLength : 0));
     const collection = takeCollection(type, this, found);
@@ -585,7 +587,8 @@ export class CommandContext implements CollectionHost {
       draft.setKey(args.bytes, args.start(collection.keyAt), args.end(collection.keyAt));
       collection.show(draft);
       draft.expiryMs = collection.expiryMs;
-      if (draft.forest !== null && (state.rules.hasTier || !exists || found.forest === null))
+      const hasNewTrees = !exists || found.forest === null || found.type !== draft.type;
+      if (draft.forest !== null && (state.rules.hasTier || hasNewTrees))
         this.checkMemoryOfTrees(draft.valueEnd - (exists && !found.isCold ? this.foundLength : 0));
       state.putDraft(null, event);
       this.storedVersion = state.lastVersion;
@@ -620,6 +623,10 @@ export class CommandContext implements CollectionHost {
 
   get work(): WorkBudget {
     return this.state.work;
+  }
+
+  get timestampMs(): number {
+    return this.state.timestampMs;
   }
 
   hash(bytes: Uint8Array, start: number, end: number): number {
@@ -658,7 +665,9 @@ export class CommandContext implements CollectionHost {
     const { args } = this;
     const { keyAt } = collection;
     this.lookedUp = collection;
-    collection.exists = this.state.find(args.bytes, args.start(keyAt), args.end(keyAt), this.nowMs);
+    const isLive = this.state.find(args.bytes, args.start(keyAt), args.end(keyAt), this.nowMs);
+    // A hash that is edited in place looks expired once the command has removed its last live field.
+    if (collection.type.code !== EXPIRING_HASH_TYPE) collection.exists = isLive;
     return collection.exists;
   }
 

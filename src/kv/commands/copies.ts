@@ -9,6 +9,8 @@ import {
   bytesOfElement,
   COLLECTION_TYPES,
   elementsOfPiece,
+  shiftFieldExpiry,
+  shiftPiece,
   ShortBytesError,
   STAGING_LOST,
   STAGING_TTL_MS,
@@ -23,7 +25,7 @@ import { putArray, putBytes, putInt, putNil } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { STRING_TYPE, type StoredItem } from '../table/item.js';
 import type { Collection, ValueType } from '../types/collection.js';
-import { readPiece } from '../types/kept-collections.js';
+import { hostForReading, readPiece } from '../types/kept-collections.js';
 import { valueTypeNamed } from '../types/value-types.js';
 import type { Pausable } from '../work-budget.js';
 import { EXPIRY_MS_MAX, type CommandContext } from './command-context.js';
@@ -93,8 +95,10 @@ function runReadRange(c: CommandContext): void {
   );
   if (kept === undefined && !exists) return putNil(out);
   const item: StoredItem = kept ?? state.found;
-  const { bytes, nextIndex, size } =
-    item.type === STRING_TYPE ? { bytes: c.foundValue, nextIndex: 0, size: -1 } : readPiece(item, index, c);
+  // A version's pieces must be the same at any time, so they include the hash fields that have expired.
+  const piece = item.type === STRING_TYPE ? null : readPiece(item, index, hostForReading(c.work));
+  const bytes = piece === null ? c.foundValue : shiftPiece(piece.bytes, -c.aheadOfWallMs);
+  const { nextIndex = 0, size = -1 } = piece ?? {};
   const range = bytes.subarray(offset, offset + length);
   c.chargeBytes(size < 0 ? range.length : 8 * bytes.length);
   putArray(out, 5);
@@ -154,13 +158,14 @@ export function encodeLoadPiece(
 
 /**
  * Adds an element to a collection that is being built. The collection is stored only afterward, so a rejected command
- * leaves nothing behind. Returns false if the element is invalid.
+ * leaves nothing behind. Returns false if the element is invalid. A hash field expires no earlier than `earliestMs`.
  * @throws BudgetExceededError
  */
-export function addElement({ work }: CommandContext, collection: Collection, element: Element): boolean {
+export function addElement({ work, aheadOfWallMs }: CommandContext, collection: Collection, element: Element, earliestMs = 1): boolean {
   work.charge(stepsForElement(element));
-  work.allocate(bytesOfElement(element) * collection.type.trees.length);
-  return collection.addElement(element);
+  const isHash = collection.type.name === 'hash';
+  work.allocate(bytesOfElement(element) * (isHash ? Math.max(1, element.length - 1) : collection.type.trees.length));
+  return collection.addElement(isHash ? shiftFieldExpiry(element, aheadOfWallMs, earliestMs) : element);
 }
 
 /**
@@ -169,6 +174,7 @@ export function addElement({ work }: CommandContext, collection: Collection, ele
 export function publish(c: CommandContext, collection: Collection, expiryMs: number): void {
   if (expiryMs < 0 || expiryMs > c.state.timestampMs) {
     collection.expiryMs = Math.max(0, expiryMs);
+    collection.onComplete();
     c.saveAs(collection, 1, EventName.restore);
   } else if (c.find(1)) c.deleteFound();
 }

@@ -11,6 +11,7 @@ import {
   bytesOfElement,
   equalBytes,
   isCollectionType,
+  shiftFieldExpiry,
   ShortBytesError,
   type ByteWriter,
   type Element,
@@ -19,6 +20,7 @@ import {
   Crc64,
   decompressLzfInPieces,
   dialectOfPayload,
+  EXPIRING_HASH_TYPES,
   isElement,
   MalformedRdb,
   putCollection,
@@ -61,6 +63,8 @@ import { checkReplyBytes } from './streamed-result.js';
 import { appendInPieces } from '../long-values.js';
 
 const RDB_VERSION = 10;
+/** A hash with field expiry needs the format of Redis 7.4. */
+const FIELD_EXPIRY_RDB_VERSION = 12;
 const FOOTER_BYTES = 10;
 const CRC_BYTES = 8;
 /** The longest text of a 32-bit integer. */
@@ -117,16 +121,16 @@ function* runDump(c: CommandContext): Pausable<void> {
       if (c.shouldPause()) yield;
     }
   }
-  out.u8(RDB_VERSION);
+  out.u8(out.buffer[start] === EXPIRING_HASH_TYPES.redis ? FIELD_EXPIRY_RDB_VERSION : RDB_VERSION);
   out.u8(0);
   out.bytes(yield* checksumOf(c, out.buffer, start, out.length));
   out.putU32(start - 4, out.length - start);
 }
 
-function* chargedElements({ work }: CommandContext, collection: Collection): Generator<Element, void> {
+function* chargedElements({ work, aheadOfWallMs }: CommandContext, collection: Collection): Generator<Element, void> {
   for (const element of collection.elementsFrom(0)) {
     work.charge(stepsForElement(element) + stepsForBytes(bytesOfElement(element)));
-    yield element;
+    yield collection.type.name === 'hash' ? shiftFieldExpiry(element, -aheadOfWallMs) : element;
   }
 }
 

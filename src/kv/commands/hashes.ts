@@ -44,7 +44,7 @@ import { parseDecimal, SUM_TEXT_BYTES_MAX } from './decimal.js';
 import { putOrStream, type PutElement } from './streamed-result.js';
 import { addFloat, addInt64 } from './strings.js';
 
-function putValue(c: ReplyContext, { bytes, valueStart, valueEnd }: Hash): void {
+export function putValue(c: ReplyContext, { bytes, valueStart, valueEnd }: Hash): void {
   putElement(c, bytes, valueStart, valueEnd);
 }
 
@@ -109,7 +109,7 @@ function runHstrlen(c: CommandContext): void {
 }
 
 /** Sets the field named by argument `at`. `rank` is the result of the `findArgument` call that just looked it up. */
-function setField(
+export function setField(
   { args }: CommandContext,
   hash: Hash,
   rank: number,
@@ -117,8 +117,9 @@ function setField(
   value: Uint8Array,
   start: number,
   end: number,
+  expiryMs = 0,
 ): void {
-  hash.set(rank, args.bytes, args.start(at), args.end(at), value, start, end);
+  hash.set(rank, args.bytes, args.start(at), args.end(at), value, start, end, expiryMs);
 }
 
 /** Sets the field in argument `2 * pair`, and counts it if it is new. */
@@ -169,7 +170,7 @@ function runHincrby(c: CommandContext): void {
   if (present === null) return putErrorText(c.out, 'ERR hash value is not an integer');
   const sum = addInt64(present, delta);
   if (sum === null) return putError(c.out, KvError.overflow);
-  setField(c, hash, rank, 2, digits, printInteger(sum, digits), digits.length);
+  setField(c, hash, rank, 2, digits, printInteger(sum, digits), digits.length, hash.fieldExpiryMs);
   c.save(hash, EventName.hincrby);
   putInt(c.out, sum);
 }
@@ -184,7 +185,7 @@ function runHincrbyfloat(c: CommandContext): void {
   const text = addFloat(c, rank === ABSENT ? null : hash.bytes.subarray(hash.valueStart, hash.valueEnd), 3);
   if (text === KvError.notFloat) return putErrorText(out, 'ERR hash value is not a float');
   if (typeof text === 'number') return putError(out, text);
-  setField(c, hash, rank, 2, text, 0, text.length);
+  setField(c, hash, rank, 2, text, 0, text.length, hash.fieldExpiryMs);
   c.save(hash, EventName.hincrbyfloat);
   putBytes(out, text);
 }

@@ -11,6 +11,7 @@ import {
   ByteReader,
   ByteWriter,
   elementsOfPiece,
+  shiftPiece,
   typeOfPiece,
   type CollectionType,
 } from '../../base/index.js';
@@ -87,7 +88,7 @@ export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = tru
   for (let index = 0; ;) {
     const { bytes, nextIndex } = readPiece(found, index, c);
     c.chargeBytes(PIECE_COST_FACTOR * bytes.length);
-    putValue(w, bytes);
+    putValue(w, shiftPiece(bytes, -c.aheadOfWallMs));
     if ((index = nextIndex) === 0) return w.view();
     if (!c.shouldPause()) continue;
     yield;
@@ -142,10 +143,11 @@ function* collectionOf(c: CommandContext, image: ByteReader): Pausable<Collectio
     if (typeOfPiece(piece) !== (name ??= typeOfPiece(piece))) throw malformed('pieces of two types');
     collection ??= c.create(valueTypeNamed(name));
     for (const element of elementsOfPiece(piece)) {
-      if (!addElement(c, collection, element)) throw malformed('element of an image');
+      if (!addElement(c, collection, element, c.timestampMs + 1)) throw malformed('element of an image');
       if (c.shouldPause()) yield;
     }
   } while (image.remaining > 0);
+  collection.onComplete();
   return collection;
 }
 

@@ -27,6 +27,7 @@ import {
 import { chargeOfItem } from '../eviction/budget.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
 import { Item } from '../table/item.js';
+import { watchedVersionOf } from '../table/field-expiry.js';
 import { typeNameOf, valueTypeWithCode } from '../types/value-types.js';
 import { stepsForWrite, type RemainingWork } from '../work-budget.js';
 import { EXPIRY_MS_MAX, invalidExpireText, KeysApartError, type CommandContext } from './command-context.js';
@@ -307,7 +308,7 @@ function inspect(put: (c: CommandContext) => void, keyAt = 2): (c: CommandContex
 function runKeyVersion(c: CommandContext): void {
   const { state, out } = c;
   state.countReads(false);
-  if (c.find(1, false)) return putInt(out, state.found.version);
+  if (c.find(1, false)) return putInt(out, watchedVersionOf(state.found, state.timestampMs));
   putArray(out, 1);
   putInt(out, state.lastVersion);
 }

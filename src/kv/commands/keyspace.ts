@@ -45,7 +45,7 @@ import {
 } from '../encoding/result.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import { linkOfDatabases } from '../state/used-keys.js';
-import { typeCodeOf } from '../types/value-types.js';
+import { baseTypeOf, typeCodeOf } from '../types/value-types.js';
 import type { Pausable } from '../work-budget.js';
 import { KeysApartError, WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
@@ -205,7 +205,7 @@ function* scanPage(
     }
     visited++;
     const matches = glob === null || glob.matches(found.keyBytes, found.keyStart, found.keyEnd);
-    const isWanted = matches && (type === ANY_TYPE || type === found.type);
+    const isWanted = matches && (type === ANY_TYPE || type === baseTypeOf(found.type));
     if (isWanted && !state.isOrphaned(database, found) && isInBounds() && state.isLive(c.nowMs)) {
       putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
       c.count++;

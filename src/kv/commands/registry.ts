@@ -40,6 +40,7 @@ import { DUMP_COMMANDS } from './dump.js';
 import { mayGrow, PrefixPlan } from './growth.js';
 import { KEY_COMMANDS } from './keys.js';
 import { KEYSPACE_COMMANDS } from './keyspace.js';
+import { HASH_EXPIRY_COMMANDS } from './hash-expiry.js';
 import { HASH_COMMANDS } from './hashes.js';
 import { LCS_COMMAND } from './lcs.js';
 import { LIST_COMMANDS } from './lists.js';
@@ -65,6 +66,7 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...BITFIELD_COMMANDS,
   ...LIST_COMMANDS,
   ...HASH_COMMANDS,
+  ...HASH_EXPIRY_COMMANDS,
   ...SET_COMMANDS,
   ...SORTED_SET_COMMANDS,
   ...ALGEBRA_COMMANDS,

@@ -8,7 +8,7 @@ import { REPLY_TOO_LARGE } from '../encoding/result.js';
 import type { ElementRun, ResultStreamer } from '../result-streamer.js';
 import { Item } from '../table/item.js';
 import type { Forest } from '../table/tree.js';
-import { takeCollection, type Collection, type ValueType } from '../types/collection.js';
+import { takeCollection, type Collection, type CollectionHost, type ValueType } from '../types/collection.js';
 import { hostForReading } from '../types/kept-collections.js';
 import { WorkBudget, type Pausable } from '../work-budget.js';
 import type { CommandContext, ReplyContext } from './command-context.js';
@@ -82,7 +82,8 @@ function* putRest<C extends Collection>(
     if (streams?.shouldOmit(headEnd, sizeOf(c, collection, count, headEnd)) === true) {
       c.out.length = headEnd;
       c.work.shortenSlice(CLONE_STEPS);
-      return streams.omit(new ClonedElements(collection, count, put), c.builtBytes);
+      const host = hostForReading(work, c.timestampMs);
+      return streams.omit(new ClonedElements(collection, count, put, host), c.builtBytes);
     }
     put(c, collection, position);
   }
@@ -91,7 +92,6 @@ function* putRest<C extends Collection>(
 /** More than any slice uses. */
 const SLICE_STEPS_MAX = 1_000_000_000;
 const work = new WorkBudget();
-const HOST = hostForReading(work);
 const NO_WRITER = new ByteWriter(0);
 
 class ClonedElements<C extends Collection> implements ElementRun, ReplyContext {
@@ -110,6 +110,7 @@ class ClonedElements<C extends Collection> implements ElementRun, ReplyContext {
     collection: C,
     readonly count: number,
     private readonly put: PutElement<C>,
+    private readonly host: CollectionHost,
   ) {
     this.type = collection.type as ValueType<C>;
     collection.show(this.item);
@@ -121,7 +122,7 @@ class ClonedElements<C extends Collection> implements ElementRun, ReplyContext {
     work.reset(SLICE_STEPS_MAX);
     this.out = out;
     this.replyElements = 0;
-    const collection = takeCollection(this.type, HOST, this.item);
+    const collection = takeCollection(this.type, this.host, this.item);
     let position = first;
     while (position < this.count && (position === first || (out.length < endBytes && !work.shouldPause)))
       this.put(this, collection, position++);

@@ -3,7 +3,7 @@
  *
  * - `reap` removes expired items, and `evict` removes items that the eviction policy chose. Both identify items in
  *   any database by hash and version. An item that was rewritten after the leader made the list has a new version,
- *   so it is kept.
+ *   so it is kept. `reap` also removes a hash's expired fields, whatever its version.
  * - `evictForRules` is `evict` for prefixes that exceed their limits, and removes no more items than necessary.
  *   If the rules for an item's key prefix allow more data on disk, both eviction commands move the item there instead
  *   of removing it.
@@ -25,6 +25,7 @@
  *   missing those writes.
  */
 import {
+  copyBytes,
   equalBytes,
   knowsVersion,
   putLinks,
@@ -38,18 +39,26 @@ import {
 import { PROMOTE_COUNT_MAX } from '../cold/cold-tier.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { beginCommand, DATABASE_COUNT, expectEnd, malformed, Op } from '../encoding/command-encoding.js';
-import { putInt, putOk } from '../encoding/result.js';
+import { putArray, putInt, putOk } from '../encoding/result.js';
 import { chargeOfItem, type Budget } from '../eviction/budget.js';
-import { EventKind } from '../feed/feed-events.js';
+import { EventKind, EventName } from '../feed/feed-events.js';
 import { readReadOnlyMode } from '../state/read-only.js';
+import { expiredFieldCount } from '../table/field-expiry.js';
 import { readWorkLimits } from '../state/work-limits.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { StoredItem } from '../table/item.js';
-import type { ItemRef } from '../table/table.js';
+import { ANY_VERSION, type ItemRef } from '../table/table.js';
+import { HASH } from '../types/members.js';
+import { stepsForLookup } from '../work-budget.js';
 import type { ShardState } from '../state/shard-state.js';
 
 /** u64 hash | u64 version */
 const ITEM_REF_BYTES = 16;
+/**
+ * One `reap` command spends this many steps on hash fields, which removes about 1,300 short ones. This affects the state,
+ * so changing it needs a new cluster version.
+ */
+const REAPED_FIELD_STEPS_MAX = 200_000;
 /**
  * A recovery invalidates all sessions granted up to the log's current time plus this margin. The margin is needed
  * because a session's grant time comes from a node's clock, and clocks may differ by half of this margin. It may also
@@ -96,7 +105,8 @@ export function encodeRecovered(w: ByteWriter): void {
 /**
  * Removes the listed items that still have the listed version. `reap` only removes expired items. If two items match a
  * hash and version, the first removable one is chosen. The list doesn't name databases, so that a SWAPDB in flight
- * doesn't invalidate it.
+ * doesn't invalidate it. The result is the number of removed items. It is wrapped in an array if expired hash fields may
+ * be left.
  */
 export function runRemoveItems(
   context: CommandContext,
@@ -118,11 +128,22 @@ export function runRemoveItems(
   };
   const isWanted = (database: number): boolean =>
     !state.transactions.isLocked(found.hash) && (goesToDisk() || mayRemove(database));
+  const hasExpiredFields = (database: number): boolean =>
+    expiredFieldCount(found, timestampMs) > 0 && state.mayChange(database, found);
   let removed = 0;
+  let fieldStepsLeft = REAPED_FIELD_STEPS_MAX;
   for (let i = 0; i < count; i++) {
     const hash = reader.u64();
     const version = reader.u64();
-    if (!state.findVersion(hash, version, isWanted)) continue;
+    if (!state.findVersion(hash, version, isWanted)) {
+      // The version of a constantly written hash is always out of date.
+      if (kind !== 'reap' || !state.findVersion(hash, ANY_VERSION, hasExpiredFields)) continue;
+      if (!state.isLive(timestampMs)) {
+        state.removeFound(EventKind.deleted, EventName.hexpired);
+        removed++;
+      } else if (fieldStepsLeft > 0) fieldStepsLeft -= reapFields(context, fieldStepsLeft);
+      continue;
+    }
     if (goesToDisk()) {
       state.moveFound();
       continue;
@@ -130,7 +151,27 @@ export function runRemoveItems(
     state.removeFound(kind === 'reap' ? EventKind.expired : EventKind.evicted);
     removed++;
   }
+  if (fieldStepsLeft <= 0) putArray(context.out, 1);
   putInt(context.out, removed);
+}
+
+/** Removes expired fields from the hash that was found, which also has a live one. Returns the steps that it used. */
+function reapFields(c: CommandContext, stepsMax: number): number {
+  const { state, work } = c;
+  const { found, draft } = state;
+  const { stepsLeft } = work;
+  const key = copyBytes(found.keyBytes, found.keyStart, found.keyEnd);
+  work.spend(stepsForLookup(key.length, found.isCold));
+  state.find(key, 0, key.length, state.timestampMs);
+  const hash = c.openFound(0, HASH);
+  do hash.removeExpired();
+  while (hash.expiredCount > 0 && stepsLeft - work.stepsLeft < stepsMax);
+  draft.setKey(key, 0, key.length);
+  hash.show(draft);
+  draft.expiryMs = hash.expiryMs;
+  state.putDraft(null, EventName.hexpired);
+  c.closeCollections();
+  return stepsLeft - work.stepsLeft;
 }
 
 /** The result is the current budget's version. */

@@ -11,6 +11,7 @@ import { PREFIX_FULL } from '../encoding/result.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import type { EvictionPolicy } from '../eviction/evictor.js';
 import { Digest } from '../table/hashing.js';
+import { endMsOf } from '../table/field-expiry.js';
 import { Item, type StoredItem } from '../table/item.js';
 import type { Table } from '../table/table.js';
 import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
@@ -150,13 +151,13 @@ export class ShardRules {
 
   /** Whether the item may be evicted. Returns `byDefault` if no rule decides. */
   mayEvict(item: StoredItem, byDefault: boolean): boolean {
-    return this.ruleOf(item)?.mayEvict(item.expiryMs, byDefault) ?? byDefault;
+    return this.ruleOf(item)?.mayEvict(endMsOf(item), byDefault) ?? byDefault;
   }
 
   /** Whether the item may be evicted, and one of its rules needs to evict items from the item's tier. */
   isExcess(item: StoredItem): boolean {
     let rule = this.ruleOf(item);
-    if (rule?.mayEvict(item.expiryMs, false) !== true) return false;
+    if (rule?.mayEvict(endMsOf(item), false) !== true) return false;
     while (rule !== null && (item.isCold ? rule.coldExcessBytes : rule.excessBytes) === 0) rule = rule.parent;
     return rule !== null;
   }
@@ -284,7 +285,7 @@ export function outlives(rule: Pick<Rule, 'ttlMs'>, item: StoredItem, nowMs: num
 
 function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
   if (outlives(longest, item, nowMs)) item.expiryMs = nowMs + longest.ttlMs;
-  if (longest.hasTier || longest.mayEvict(item.expiryMs, false)) longest.searchAgain();
+  if (longest.hasTier || longest.mayEvict(endMsOf(item), false)) longest.searchAgain();
 }
 
 /**

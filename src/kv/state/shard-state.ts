@@ -52,6 +52,7 @@ import { RESULT_BYTES_MAX, SLICED_RESULT_BYTES_MAX } from '../encoding/result.js
 import { LONG_REPLY_BYTES_MAX, Sessions } from '../sessions.js';
 import type { Table } from '../table/table.js';
 import type { Forest } from '../table/tree.js';
+import { endMsOf, EXPIRING_HASH_TYPE, nextExpiryMsOf } from '../table/field-expiry.js';
 import { KeptVersions } from '../types/kept-collections.js';
 import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
@@ -537,10 +538,18 @@ export class ShardState {
 
   /** Whether the item in `found` is not expired, by the same rule as in `find`. */
   isLive(nowMs: number): boolean {
-    const { expiryMs } = this.found;
+    const { expiryMs, type } = this.found;
+    if (type === EXPIRING_HASH_TYPE && !this.hasLiveField(nowMs)) return false;
     if (expiryMs === 0) return true;
     if (expiryMs <= this.timestampMs) return false;
     if (expiryMs <= nowMs) this.needsTime = true;
+    return true;
+  }
+
+  private hasLiveField(nowMs: number): boolean {
+    const { found, timestampMs } = this;
+    if ((endMsOf(found) || Infinity) <= timestampMs) return false;
+    this.needsTime ||= nowMs > timestampMs && (nextExpiryMsOf(found, timestampMs) || Infinity) <= nowMs;
     return true;
   }
 

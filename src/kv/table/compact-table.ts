@@ -23,6 +23,7 @@ import {
   type LargeItem,
 } from './large-items.js';
 import { compareRecord, forgetPages, type Forest } from './tree.js';
+import { dueMsOf } from './field-expiry.js';
 import { reclaimPages } from './pages.js';
 import { DuePages, PageIndex } from './page-index.js';
 import {
@@ -33,7 +34,7 @@ import {
   type FrozenSegments,
   type Segment,
 } from './segment-store.js';
-import type { FrozenItems, ItemRef, Table } from './table.js';
+import { ANY_VERSION, type FrozenItems, type ItemRef, type Table } from './table.js';
 
 /** The exclusive upper bound for hashes. */
 const HASH_COUNT = 2 ** 32;
@@ -159,7 +160,7 @@ export class CompactTable implements Table {
     index.open(hash);
     for (let slot = index.match(hash, 0); slot >= 0; slot = index.match(hash, slot + 1)) {
       const position = index.positionAt(slot);
-      if (store.versionOf(position) !== version) continue;
+      if (store.versionOf(position) !== version && version !== ANY_VERSION) continue;
       store.view(position, into);
       if (this.hashAt(position, into) !== hash) continue;
       into.hash = hash;
@@ -195,6 +196,7 @@ export class CompactTable implements Table {
   putAtLookup(item: Item): void {
     const { index, store, digest, scratch, lookupSlot } = this;
     const { expiryMs } = item;
+    const dueMs = dueMsOf(item);
     assert(lookupSlot !== NO_LOOKUP, 'put without a lookup before it');
     this.lookupSlot = NO_LOOKUP;
     const isBorrowed = isWorthBorrowing(item);
@@ -224,9 +226,9 @@ export class CompactTable implements Table {
     this.itemCount++;
     this.contentBytes += contentBytesOf(item);
     if (!isBorrowed) this.count(digest);
-    if (expiryMs !== 0) {
-      this.countExpiry(expiryMs, 1);
-      this.duePages.lower(index.page, expiryMs);
+    if (dueMs !== 0) {
+      if (expiryMs !== 0) this.countExpiry(expiryMs, 1);
+      this.duePages.lower(index.page, dueMs);
     }
     if (index.wantsSplit) this.split();
     this.afterWrite();
@@ -342,10 +344,9 @@ export class CompactTable implements Table {
     this.count(digest);
     this.itemCount++;
     this.contentBytes += contentBytesOf(item);
-    if (expiryMs !== 0) {
-      this.countExpiry(expiryMs, 1);
-      this.duePages.lower(index.directory.pageOf(hash), expiryMs);
-    }
+    if (expiryMs !== 0) this.countExpiry(expiryMs, 1);
+    const dueMs = dueMsOf(item);
+    if (dueMs !== 0) this.duePages.lower(index.directory.pageOf(hash), dueMs);
     unindexed.hashes[unindexed.count] = hash;
     const position =
       buffer === undefined
@@ -541,10 +542,8 @@ export class CompactTable implements Table {
       const hash = hasher.hash32(scratch.keyBytes, scratch.keyStart, scratch.keyEnd) >>> 0;
       assert((hash & 0xff) === tag, `tag ${tag} is not that of hash ${hash}`);
       assert(index.directory.pageOf(hash) === page, `hash ${hash} stands in page ${page}`);
-      if (scratch.expiryMs !== 0) {
-        expiring++;
-        this.duePages.check(page, scratch.expiryMs);
-      }
+      if (scratch.expiryMs !== 0) expiring++;
+      if (dueMsOf(scratch) !== 0) this.duePages.check(page, dueMsOf(scratch));
       digest.ofItem(scratch);
       contentBytes += contentBytesOf(scratch);
       sumA = (sumA + digest.a) >>> 0;
@@ -674,7 +673,7 @@ export class CompactTable implements Table {
     index.openPage(page);
     let earliest = Infinity;
     for (let slot = 0; slot < index.count; slot++) {
-      const expiryMs = store.expiryMsOf(index.positionAt(slot));
+      const expiryMs = store.dueMsAt(index.positionAt(slot), this.scratch);
       if (expiryMs !== 0 && expiryMs < earliest) earliest = expiryMs;
     }
     return earliest;
@@ -690,7 +689,7 @@ export class CompactTable implements Table {
     let earliest = Infinity;
     for (let slot = 0; slot < index.count; slot++) {
       const position = index.positionAt(slot);
-      const expiryMs = store.expiryMsOf(position);
+      const expiryMs = store.dueMsAt(position, scratch);
       if (expiryMs === 0) continue;
       if (expiryMs < earliest) earliest = expiryMs;
       if (expiryMs > nowMs || found.length >= countMax) continue;

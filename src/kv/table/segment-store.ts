@@ -14,6 +14,7 @@ import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
 import type { Digest } from './hashing.js';
 import { copyValue, STRING_TYPE, type Item } from './item.js';
+import { dueMsOf, EXPIRING_HASH_TYPE } from './field-expiry.js';
 import { LargeItems, viewLarge } from './large-items.js';
 import { copyWords } from './word-copy.js';
 
@@ -167,11 +168,14 @@ export class SegmentStore {
     return (this.segments[position >>> SEGMENT_BITS] as Segment).versionAt(position & OFFSET_MASK);
   }
 
-  expiryMsOf(position: number): number {
-    if (position >= LARGE_FROM) return this.large.at(position - LARGE_FROM).expiryMs;
-    const segment = this.segments[position >>> SEGMENT_BITS] as Segment;
-    this.layout.read(segment, position & OFFSET_MASK);
-    return this.layout.expiryMs(segment);
+  dueMsAt(position: number, scratch: Item): number {
+    if (position < LARGE_FROM) {
+      const segment = this.segments[position >>> SEGMENT_BITS] as Segment;
+      this.layout.read(segment, position & OFFSET_MASK);
+      if (this.layout.type !== EXPIRING_HASH_TYPE) return this.layout.expiryMs(segment);
+    }
+    this.view(position, scratch);
+    return dueMsOf(scratch);
   }
 
   /** Fills all fields of `into` except the hash. */

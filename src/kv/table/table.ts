@@ -14,6 +14,9 @@ export interface ItemRef {
   readonly version: number;
 }
 
+/** Makes `findVersion` consider all items with the hash. */
+export const ANY_VERSION = -1;
+
 /** A point-in-time view of a table. */
 export interface FrozenItems {
   /** Fills `into` with the next item; false at the end. */
@@ -155,14 +158,14 @@ export interface Table {
   /** A view of the current items, in no particular order, that stays valid while the table changes. Cheap to create. */
   freeze(): FrozenItems;
 
-  /** Returns up to `countMax` items that expire at or before `nowMs`. The work is bounded, so some may be left out. */
+  /** Returns up to `countMax` items that are due (`dueMsOf`) at `nowMs`. The work is bounded, so some may be left out. */
   due(nowMs: number, countMax: number): ItemRef[];
   /**
    * Returns some expired items, resuming where the last call stopped. Unlike `due`, it moves past items that the caller
    * doesn't remove.
    */
   dueInTurn(nowMs: number): ItemRef[];
-  /** A lower bound for the next expiry. Infinity if no item has an expiry. */
+  /** A lower bound for the next expiry of an item or a hash field. Infinity if there is none. */
   readonly nextDueMs: number;
 
   /**

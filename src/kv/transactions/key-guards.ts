@@ -7,6 +7,7 @@ import { copyBytes, EMPTY_BYTES } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { KvError, Rejection } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
+import { nextExpiryMsOf } from '../table/field-expiry.js';
 import type { PreparedPart } from '../state/shard-transactions.js';
 import { LOCK_CONFLICT, LOCKED_KEY_NAME_BYTES_MAX, lockOf } from '../lock-table.js';
 
@@ -58,7 +59,7 @@ export class LockCollector implements KeyGuard {
 /**
  * The guard for a read that takes no locks. It also records the earliest expiry time of the keys that are read. That
  * time is needed to validate the read later: the change feed shows whether a key was written, but has no event for the
- * moment when a key expires.
+ * moment when a key or a hash field expires.
  */
 export class ReadCollector extends LockCollector {
   untilMs = Number.MAX_SAFE_INTEGER;
@@ -71,7 +72,8 @@ export class ReadCollector extends LockCollector {
     const { state } = this;
     super.onKey(bytes, start, end);
     if (!state.findStored(state.database, state.hash(bytes, start, end), bytes, start, end)) return;
-    if (state.found.expiryMs > state.timestampMs) this.untilMs = Math.min(this.untilMs, state.found.expiryMs);
+    const expiryMs = nextExpiryMsOf(state.found, state.timestampMs);
+    if (expiryMs > state.timestampMs) this.untilMs = Math.min(this.untilMs, expiryMs);
   }
 }
 

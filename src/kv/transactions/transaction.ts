@@ -25,6 +25,7 @@ import {
   hasRequestFields,
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
+import { watchedVersionOf } from '../table/field-expiry.js';
 import {
   KvError,
   putArray,
@@ -219,7 +220,7 @@ function hasWatchedVersion(c: CommandContext): boolean {
   state.select(database, true);
   const expected = reader.u64();
   const exists = c.findKey(reader.buffer, readKey(reader), reader.position);
-  return (exists ? state.found.version : ABSENT) === expected;
+  return (exists ? watchedVersionOf(state.found, state.timestampMs) : ABSENT) === expected;
 }
 
 /** Checks a nested call's keys. The reader must be positioned at the call's operands. */

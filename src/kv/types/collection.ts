@@ -32,6 +32,8 @@ export interface ValueType<C extends Collection = Collection> {
 /** The context in which a collection is used. `CommandContext` implements it. */
 export interface CollectionHost {
   readonly work: WorkBudget;
+  /** Hash fields that expire at or before this time are hidden. */
+  readonly timestampMs: number;
   /** A hash from 0 to 2^32 - 1 that is the same on all replicas but that clients can't predict. */
   hash(bytes: Uint8Array, start: number, end: number): number;
   /** Called before a collection's first change. Returns its stored trees if they may be changed in place, else null. */
@@ -89,7 +91,7 @@ export abstract class Collection implements RecordsOwner {
   /** The packed records, or the first tree's records. */
   protected readonly records: Records;
   /** The records of each tree. */
-  protected readonly parts: readonly Records[];
+  protected readonly parts: Records[];
   private forest: Forest | null = null;
   /** Whether the trees are new or cloned, which means that the shard's hash table doesn't hold them. */
   private ownsForest = false;
@@ -97,7 +99,11 @@ export abstract class Collection implements RecordsOwner {
   /** The tree that `retain` is building. It must be released even if the command never continues. */
   private unfinished: Tree | null = null;
 
-  constructor(readonly type: ValueType) {
+  /** A hash changes its type when a field first gets an expiry. */
+  type: ValueType;
+
+  constructor(protected readonly initialType: ValueType) {
+    const type = (this.type = initialType);
     this.parts = type.trees.map(() => new Records(this));
     this.records = this.parts[0] as Records;
   }
@@ -117,6 +123,11 @@ export abstract class Collection implements RecordsOwner {
    * inconsistent with the earlier elements.
    */
   abstract addElement(element: Element): boolean;
+
+  /** Call it after the last `addElement`, before the collection is stored under its final key. */
+  onComplete(): void {
+    // Only a hash has something to do.
+  }
 
   /** The number of elements. */
   get size(): number {
@@ -153,7 +164,7 @@ export abstract class Collection implements RecordsOwner {
     if (this.forest !== null) this.closeTrees();
     this.host = null;
     this.records.close();
-    const list = (spare[this.type.code] ??= []);
+    const list = (spare[this.initialType.code] ??= []);
     if (list.length < SPARE_COLLECTIONS_MAX) list.push(this);
   }
 
@@ -243,6 +254,18 @@ export abstract class Collection implements RecordsOwner {
     part.useTree(tree);
   }
 
+  /** Switches to a type that has more trees, in constant time. The stored trees must not have been edited in place. */
+  protected extendTo(type: ValueType): void {
+    const { forest } = this;
+    this.type = type;
+    if (forest === null) return;
+    (this.host as CollectionHost).beginEdit(this, false);
+    this.work.spend(CLONE_STEPS);
+    this.useForest(new Forest(type.trees.map((isSorted, i) => forest.trees[i]?.clone() ?? new Tree(isSorted))));
+    if (this.ownsForest) forest.release();
+    this.isChanged = this.isEditable = this.ownsForest = true;
+  }
+
   private createForest(): void {
     this.ownsForest = true;
     this.useForest(new Forest(this.type.trees.map((isSorted) => new Tree(isSorted))));
@@ -250,6 +273,6 @@ export abstract class Collection implements RecordsOwner {
 
   private useForest(forest: Forest): void {
     this.forest = forest;
-    for (let i = 0; i < this.parts.length; i++) (this.parts[i] as Records).useTree(forest.trees[i] as Tree);
+    for (let i = 0; i < forest.trees.length; i++) (this.parts[i] ??= new Records(this)).useTree(forest.trees[i] as Tree);
   }
 }

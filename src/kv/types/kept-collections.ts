@@ -19,9 +19,9 @@ function onlyReads(): never {
   throw new Error('a collection outside of a command can only be read in order');
 }
 
-/** The host for reading a collection in order, outside a command. */
-export function hostForReading(work: WorkBudget): CollectionHost {
-  return { work, hash: onlyReads, beginEdit: onlyReads, shouldPause: () => false };
+/** The host for reading a collection in order, outside a command. By default, expired hash fields are included. */
+export function hostForReading(work: WorkBudget, timestampMs = 0): CollectionHost {
+  return { work, timestampMs, hash: onlyReads, beginEdit: onlyReads, shouldPause: () => false };
 }
 
 const OUTSIDE = hostForReading(new WorkBudget());

@@ -5,6 +5,7 @@ import {
   copyBytes,
   encodeUtf8,
   equalBytes,
+  shiftPiece,
   SLOT_COUNT,
   type GroupId,
   type KeyPlacements,
@@ -20,7 +21,7 @@ import {
   type KeyView,
   type ValueView,
 } from '../../codec/index.js';
-import { Item, keepItem, KEY_BYTES_MAX, readPiece, releaseKept, STRING_TYPE } from '../../kv/index.js';
+import { endMsOf, Item, keepItem, KEY_BYTES_MAX, readPiece, releaseKept, STRING_TYPE } from '../../kv/index.js';
 import type { ControlMethods } from '../../ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
@@ -37,6 +38,8 @@ export type RecordSink = (
   ms: number,
   key: KeyView,
   value: ValueView,
+  /** What to add to the expiries of a hash's fields. */
+  shiftMs?: number,
 ) => void;
 
 export class KeySelection {
@@ -73,18 +76,20 @@ export class KeySelection {
     const { prefix, isRebased } = this;
     const prefixEnd = item.keyStart + prefix.length;
     if (prefixEnd > item.keyEnd || !equalBytes(item.keyBytes, prefix, item.keyStart, prefixEnd)) return;
-    if (expiryMs !== 0 && expiryMs <= (isRebased ? cutMs : Math.max(cutMs, this.nowMs))) {
+    const endMs = item instanceof Item && item.type !== STRING_TYPE ? endMsOf(item) : expiryMs;
+    if (endMs !== 0 && endMs <= (isRebased ? cutMs : Math.max(cutMs, this.nowMs))) {
       this.expiredKeys++;
       return;
     }
     const key = this.nameOf(item, prefixEnd);
     this.keys++;
     this.bytes += key.keyEnd - key.keyStart + item.valueEnd - item.valueStart;
-    if (expiryMs === 0) this.persistentKeys++;
-    else (this.lifetimes[Math.floor(Math.log2(expiryMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
+    if (endMs === 0) this.persistentKeys++;
+    else (this.lifetimes[Math.floor(Math.log2(endMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
+    const shiftMs = isRebased ? this.nowMs - cutMs : 0;
     if (expiryMs !== 0 && isRebased)
-      this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item);
-    else this.sink(KeyRecordKind.put, database, expiryMs, key, item);
+      this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item, shiftMs);
+    else this.sink(KeyRecordKind.put, database, expiryMs, key, item, shiftMs);
   }
 
   /** A lower bound on how many of the keys with a TTL are still alive `elapsedMs` after `nowMs`. */
@@ -131,6 +136,7 @@ interface LargeCollection {
   readonly kind: KeyRecordKind;
   readonly database: number;
   readonly ms: number;
+  readonly shiftMs: number;
   /** The collection, with the key under which it will be restored. */
   readonly item: Item;
 }
@@ -163,14 +169,14 @@ export class BatchWriter {
       this.shardOfSlot.fill(id, firstSlot, lastSlot + 1);
   }
 
-  readonly add: RecordSink = (kind, database, ms, key, value) => {
+  readonly add: RecordSink = (kind, database, ms, key, value, shiftMs = 0) => {
     const slot = this.placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd);
     if (value instanceof Item && value.type !== STRING_TYPE) {
       const first = readPiece(value, 0);
-      if (first.nextIndex === 0) return this.add(kind, database, ms, key, viewOfPiece(first.bytes));
+      if (first.nextIndex === 0) return this.add(kind, database, ms, key, viewOfPiece(shiftPiece(first.bytes, shiftMs)));
       const item = keepItem(value);
       item.setKey(copyBytes(key.keyBytes, key.keyStart, key.keyEnd), 0, key.keyEnd - key.keyStart);
-      return void this.large.push({ slot, kind, database, ms, item });
+      return void this.large.push({ slot, kind, database, ms, shiftMs, item });
     }
     const shard = this.shardOfSlot[slot] as GroupId;
     const bytes = KEY_RECORD_HEAD_BYTES + key.keyEnd - key.keyStart + value.valueEnd - value.valueStart;
@@ -262,12 +268,12 @@ export class BatchWriter {
    * The staging key's name depends only on the slot. If an earlier restore was killed while it built this collection,
    * the first piece therefore overwrites what it left behind.
    */
-  private async writePieces({ slot, kind, database, ms, item }: LargeCollection): Promise<boolean> {
+  private async writePieces({ slot, kind, database, ms, shiftMs, item }: LargeCollection): Promise<boolean> {
     const key = encodeUtf8(`${hashTagOf(slot)}quorate-restore`);
     for (let [index, version] = [0, 0]; ;) {
       const { bytes, nextIndex } = readPiece(item, index);
       const record = new ByteWriter(KEY_RECORD_HEAD_BYTES + item.keyEnd + bytes.length);
-      putKeyRecord(record, kind, database, ms, item, viewOfPiece(bytes));
+      putKeyRecord(record, kind, database, ms, item, viewOfPiece(shiftPiece(bytes, shiftMs)));
       const staging = { key, version, isLast: nextIndex === 0 };
       const { stagedVersion = 0, isStagingLost = false } = await this.writeWhole(
         this.shardOfSlot[slot] as GroupId,

@@ -4,6 +4,7 @@
 import {
   elementsOfPiece,
   encodeUtf8,
+  fieldExpiryOf,
   hashBytes,
   parseScore,
   printScore,
@@ -22,6 +23,7 @@ const KEYS_MAX = 10_000;
 const EXPIRY_MARGIN_MS = 10_000;
 
 interface Written {
+  /** When the key or its first hash field expires, or Infinity. */
   readonly expiresAtMs: number;
   readonly digest: Digest;
   /** The key's version when its contents were last found to match. */
@@ -58,7 +60,7 @@ export class KeySample {
     const digest = (piece?.isFirst === false && this.unfinished.get(key)) || new Digest();
     digest.add(state);
     if (piece?.isLast === false) return void this.unfinished.set(key, digest);
-    this.written.set(id, { expiresAtMs, digest, verifiedVersion: null });
+    this.written.set(id, { expiresAtMs: Math.min(expiresAtMs || Infinity, digest.fieldExpiryMs), digest, verifiedVersion: null });
     if (this.written.size <= KEYS_MAX) return;
     this.stride *= 2;
     for (const [i, dropped] of [...this.written.keys()].entries())
@@ -87,7 +89,7 @@ export class KeySample {
         if (this.written.get(id) !== entry) continue;
         if (entry.digest.matches(digests.get(key) as Digest))
           entry.verifiedVersion = versions.get(key) ?? null;
-        else if (entry.expiresAtMs === 0 || entry.expiresAtMs > bulk.clusterMs + EXPIRY_MARGIN_MS) lost++;
+        else if (entry.expiresAtMs > bulk.clusterMs + EXPIRY_MARGIN_MS) lost++;
       }
     }
     return { checked: sample.length, lost };
@@ -99,6 +101,8 @@ export class KeySample {
  * elements unless it is a list, because both differ between the source and the cluster.
  */
 class Digest {
+  /** The earliest expiry of a hash's fields. */
+  fieldExpiryMs = Infinity;
   private type: CollectionType | 'string' | null = null;
   private count = 0;
   private sum = 0;
@@ -109,6 +113,7 @@ class Digest {
     if (value === null) return;
     const type = (this.type = piece === undefined ? 'string' : typeOfPiece(value));
     for (const element of type === 'string' ? [[value]] : elementsOfPiece(value)) {
+      if (type === 'hash') this.fieldExpiryMs = Math.min(this.fieldExpiryMs, fieldExpiryOf(element) || Infinity);
       let hash = type === 'list' ? this.count : 0;
       for (const string of canonicalOf(type, element)) hash = mix(mix(hash) ^ hashBytes(string));
       if (type === 'stream' && wordOf(element[0]) === 'stream') this.counters = hash;
@@ -146,6 +151,8 @@ const NUMBER_POSITIONS = new Map([
 /** A source may spell a number differently than the cluster does, such as `1.0` for a score or `5` for the ID `5-0`. */
 function canonicalOf(type: CollectionType | 'string', element: Element): Element {
   if (type === 'zset') return element.map((string, i) => (i === 1 ? printScore(parseScore(string)) : string));
+  // Like a key's expiry, a field's isn't compared.
+  if (type === 'hash') return element.slice(0, 2);
   if (type !== 'stream') return element;
   const positions = NUMBER_POSITIONS.get(wordOf(element[0]));
   return element.map((string, i) => {

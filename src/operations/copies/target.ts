@@ -1,5 +1,5 @@
 /** The destination of a copy. Filters out keys that Quorate can't store, writes the rest, and counts both. */
-import { ALL_SLOTS, slotOfKey, type SlotRange } from '../../base/index.js';
+import { ALL_SLOTS, shiftPiece, slotOfKey, type SlotRange } from '../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
 import { DATABASE_COUNT, EXPIRY_MS_MAX, KEY_BYTES_MAX } from '../../kv/index.js';
 import type { KeySample } from './key-sample.js';
@@ -164,7 +164,9 @@ export class Target {
 /** Converts expiry times from a source's clock, which is `aheadMs` ahead of the target's. */
 export function onTargetClock<T extends KeyState>(entries: T[], aheadMs: number): T[] {
   if (aheadMs === 0) return entries;
-  return entries.map((entry) =>
-    entry.expiresAtMs === 0 ? entry : { ...entry, expiresAtMs: Math.max(1, entry.expiresAtMs - aheadMs) },
-  );
+  return entries.map((entry) => ({
+    ...entry,
+    value: entry.piece && entry.value ? shiftPiece(entry.value, -aheadMs) : entry.value,
+    expiresAtMs: entry.expiresAtMs && Math.max(1, entry.expiresAtMs - aheadMs),
+  }));
 }
