@@ -94,21 +94,26 @@ function drawOrderedHash(prng: Prng): Command[] {
  * between shards emits only one event per key. So with several shards, events are compared only in streams without
  * scripts or transactions.
  */
-export function collectionStreamsOf(names: ReadonlySet<string>, shards: number): fc.Arbitrary<Stream>[] {
-  if (shards === 1) return streamsByType(names, true, true);
-  const plain = streamsByType(names, false, true);
-  return streamsByType(names, true, false).map((nesting, i) =>
+export function collectionStreamsOf(
+  names: ReadonlySet<string>,
+  shards: number,
+  isNewer: boolean,
+): fc.Arbitrary<Stream>[] {
+  if (shards === 1) return streamsByType(names, isNewer, true, true);
+  const plain = streamsByType(names, isNewer, false, true);
+  return streamsByType(names, isNewer, true, false).map((nesting, i) =>
     fc.oneof(nesting, plain[i] as fc.Arbitrary<Stream>),
   );
 }
 
 function streamsByType(
   names: ReadonlySet<string>,
+  isNewer: boolean,
   nests: boolean,
   comparesEvents: boolean,
 ): fc.Arbitrary<Stream>[] {
   return TYPE_NAMES.flatMap((type) => {
-    const generators = [...generatorsOf(type)].filter(([name]) => names.has(name));
+    const generators = [...generatorsOf(type, isNewer)].filter(([name]) => names.has(name));
     if (generators.length === 0) return [];
     const one = drawn((prng) =>
       prng.chance(0.06) ? drawKeyCommand(prng, type) : prng.pick(generators)[1](prng),

@@ -92,6 +92,18 @@ export async function readSyntax(redis: RespClient): Promise<ReadonlyMap<string,
   return found;
 }
 
+/** Returns each top-level command's group, and the version that added it. */
+export async function readVersions(
+  redis: RespClient,
+): Promise<Map<string, { group: string; since: string }>> {
+  return new Map(
+    Object.entries(toRecord(await redis.call('COMMAND', 'DOCS'))).map(([name, doc]) => {
+      const { group, since } = toRecord(doc);
+      return [name, { group: String(group), since: String(since) }];
+    }),
+  );
+}
+
 function commandOf(name: string, args: readonly Argument[]): Words {
   return joined([fc.constant(name.split('|')), ...args.map(wordsOf)]);
 }

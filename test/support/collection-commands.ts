@@ -59,6 +59,15 @@ const SYNTAX = {
 export type TypeName = keyof typeof SYNTAX;
 export const TYPE_NAMES = Object.keys(SYNTAX) as readonly TypeName[];
 
+/**
+ * What is compared with Redis 8.8: commands and options that 7.0 lacks. A line replaces the same command's line in
+ * `SYNTAX`, and a bare name adds an older command to the mix.
+ */
+const NEWER_SYNTAX: Readonly<Partial<Record<TypeName, string>>> = {
+  hash: `
+    HSET; HDEL; HGET; HLEN; HINCRBY`,
+};
+
 /** Commands that replace, copy or reject a collection. `key` is a key of the type under test. */
 const ON_KEYS = `(DEL key | RENAME key key | RENAMENX key key | COPY key key [REPLACE] | TYPE key | EXISTS key key
   | EXPIRE key 1000000 | PERSIST key | SET key V [(GET | NX)] | GET key | MGET key key | APPEND key V)`;
@@ -180,15 +189,23 @@ function expand(prng: Prng, tokens: readonly string[]): string[] {
  * Returns a generator of random calls for each of a type's commands, by command name (`container|name` for a
  * subcommand).
  */
-export function generatorsOf(type: TypeName): Map<string, (prng: Prng) => Words> {
-  const lines = SYNTAX[type].trim().split(/[;\n]/).map(tokensOf);
+export function generatorsOf(type: TypeName, isNewer = true): Map<string, (prng: Prng) => Words> {
+  const newer = linesOf(isNewer ? NEWER_SYNTAX[type] : '').filter(
+    (tokens) => tokens.join('|').toLowerCase() !== nameOf(tokens),
+  );
   return new Map(
-    lines.map((tokens) => {
-      const name = tokens.slice(0, /^X(GROUP|INFO)$/.test(tokens[0] ?? '') ? 2 : 1).join('|');
-      return [name.toLowerCase(), (prng) => expand(prng, tokens)];
-    }),
+    [...linesOf(SYNTAX[type]), ...newer].map((tokens) => [nameOf(tokens), (prng) => expand(prng, tokens)]),
   );
 }
+
+const linesOf = (syntax = ''): string[][] => syntax.trim().split(/[;\n]/).map(tokensOf);
+const nameOf = (tokens: readonly string[]): string =>
+  tokens
+    .slice(0, /^X(GROUP|INFO)$/.test(tokens[0] ?? '') ? 2 : 1)
+    .join('|')
+    .toLowerCase();
+
+export const NEWER_NAMES = Object.values(NEWER_SYNTAX).flatMap((syntax) => linesOf(syntax).map(nameOf));
 
 export function drawKeyCommand(prng: Prng, type: TypeName): Words {
   return expand(prng, tokensOf(ON_KEYS.replaceAll('key', type)));

@@ -14,12 +14,8 @@ export const ELEMENTS_MIN = 1000;
 
 /** The supported commands that have no step, besides those that are documented as not compared, and the reasons. */
 export const WITHOUT_STEP: Readonly<Record<string, string>> = {
-  delex: "Redis 7.0 doesn't have it",
-  delifeq: "Redis 7.0 doesn't have it",
-  digest: "Redis 7.0 doesn't have it",
-  msetex: "Redis 7.0 doesn't have it",
+  delifeq: 'only Valkey has it, and it is another name for DELEX with IFEQ',
   session: 'only Quorate has it',
-  waitaof: "Redis 7.0 doesn't have it",
   'script|kill': 'it fails unless a script is running',
 };
 
@@ -80,7 +76,10 @@ function argumentsFor(all: number) {
 }
 type Arguments = ReturnType<typeof argumentsFor>;
 
-/** Each line is one step, and semicolons separate its commands. Steps depend on the data that earlier ones left. */
+/**
+ * Each line is one step, and semicolons separate its commands. Steps depend on the data that earlier ones left. A step
+ * that Redis 7.0 rejects is compared only with Redis 8.8, and should read back what it has changed.
+ */
 export function stepsFor(elements: number): Step[] {
   const values = argumentsFor(elements);
   return [
@@ -147,6 +146,7 @@ const strings = ({ all, half, value }: Arguments): string => `
   BITOP XOR b a string; BITOP NOT c b; BITOP AND d c string; BITOP OR d d b; GET d
   SETBIT zeros ${all * 64} 1; BITPOS zeros 1
   MSET a ${value.slice(0, 800)} b ${value.slice(-800)}; LCS a b IDX
+  MSETEX 2 a ${value} b ${value} EX 100000; DIGEST a; DELEX a IFEQ ${value}; SET b x IFNE y; MGET a b
   INCR n; INCRBY n 5; DECR n; DECRBY n 2; INCRBYFLOAT n 0.5; DEL a b c d n zeros`;
 
 const lists = ({ all, half, tenth, middle, last, many }: Arguments): string => `
