@@ -423,8 +423,7 @@ class ShardKv implements Kv, LocalState {
     if (!state.slotMigration.isActive && !state.transactions.hasLocks) return databases.due(nowMs, countMax);
     // Expired keys aren't reaped while they belong to another shard, are sealed for a slot migration, or are locked.
     const item = new Item();
-    const mayReap = (database: number): boolean =>
-      isDue(item, nowMs) && state.mayChange(database, item);
+    const mayReap = (database: number): boolean => isDue(item, nowMs) && state.mayChange(database, item);
     return databases
       .dueInTurn(nowMs)
       .filter(({ hash, version }) => databases.findVersion(hash, version, item, mayReap) >= 0)

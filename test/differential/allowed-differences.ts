@@ -216,8 +216,15 @@ function bothSucceed({ redis, quorate }: Exchange): boolean {
 
 /** Negative replies aren't times. They mean that the key is missing or has no TTL. */
 function sameTime({ command, redis, quorate, elapsedMs }: Exchange): boolean {
+  if (isAggregate(redis) && headOf(redis) === headOf(quorate)) {
+    const others = elementsOf(quorate);
+    return elementsOf(redis).every(
+      (each, i) =>
+        each === others[i] || sameTime({ command, redis: each, quorate: others[i] ?? '', elapsedMs }),
+    );
+  }
   const timeOf = (reply: string): number => (/^:\d/.test(reply) ? Number(reply.slice(1)) : NaN);
-  const unitMs = /^p/i.test(command[0] ?? '') ? 1 : 1000;
+  const unitMs = /^h?p/i.test(command[0] ?? '') ? 1 : 1000;
   return Math.abs(timeOf(redis) - timeOf(quorate)) * unitMs <= elapsedMs + ROUNDING_MS;
 }
 

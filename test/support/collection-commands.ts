@@ -65,6 +65,11 @@ export const TYPE_NAMES = Object.keys(SYNTAX) as readonly TypeName[];
  */
 const NEWER_SYNTAX: Readonly<Partial<Record<TypeName, string>>> = {
   hash: `
+    HEXPIRE hash (0 | 1000000) [(NX | XX)] fields; HPEXPIRE hash (0 | 1000000000) fields [(NX | XX)]
+    HEXPIREAT hash seconds [(NX | XX | GT | LT)] fields; HPEXPIREAT hash (1 | milliseconds | milliseconds) [(GT | LT)] fields
+    HTTL hash fields; HPTTL hash fields; HEXPIRETIME hash fields; HPEXPIRETIME hash fields; HPERSIST hash fields
+    HGETEX hash [(lifetime | PERSIST | PXAT 1)] fields; HGETDEL hash fields; HGETALL
+    HSETEX hash ([(FNX | FXX)] [(lifetime | KEEPTTL)] | lifetime | FXX PX 0) FIELDS (1 | 2 element element) element element
     HSET; HDEL; HGET; HLEN; HINCRBY`,
 };
 
@@ -74,6 +79,10 @@ const ON_KEYS = `(DEL key | RENAME key key | RENAMENX key key | COPY key key [RE
 
 /** Parts of the syntax that several commands share. */
 const PHRASES: Readonly<Record<string, string>> = {
+  fields: 'FIELDS (1 | 2 element | 5 element element element element) element',
+  seconds: '(4000000000 | 4000000010 | 4100000000)',
+  milliseconds: '(4000000000000 | 4000000005001 | 4200000000000)',
+  lifetime: '(EX 1000000 | PX 1000000000 | EXAT seconds | PXAT milliseconds)',
   side: '(LEFT | RIGHT)',
   limit: '[LIMIT (few | signed) signed]',
   source: '(zset | zset | set)',

@@ -6,4 +6,11 @@ export { decompressLzfInPieces } from './lzf.js';
 export { isElement, ValueState, WHOLE_STRING } from './rdb-layout.js';
 export { RdbReader, type RdbEntry } from './rdb-reader.js';
 export { MalformedRdb, putLength, readLength, readString, StringEncoding } from './rdb-strings.js';
-export { dialectOfPayload, EXPIRING_HASH_TYPES, putCollection, STRING_TYPE, valueTypeOf, type ValueLayout } from './rdb-values.js';
+export {
+  dialectOfPayload,
+  EXPIRING_HASH_TYPES,
+  putCollection,
+  STRING_TYPE,
+  valueTypeOf,
+  type ValueLayout,
+} from './rdb-values.js';

@@ -5,7 +5,14 @@
  * This module doesn't detect duplicate members or inconsistent streams. The collection that receives the elements does.
  */
 import type { ByteReader, ByteWriter } from '../bytes.js';
-import { fieldExpiryOf, parseScore, printScore, wordOf, type CollectionType, type Element } from '../elements.js';
+import {
+  fieldExpiryOf,
+  parseScore,
+  printScore,
+  wordOf,
+  type CollectionType,
+  type Element,
+} from '../elements.js';
 import {
   LENGTH,
   skipped,
@@ -26,7 +33,14 @@ import {
   type PackedItems,
 } from './rdb-packed.js';
 import { putStream, streamLayout } from './rdb-streams.js';
-import { beginCount, MalformedRdb, putExactLength, putLittleEndian, putString, readSigned } from './rdb-strings.js';
+import {
+  beginCount,
+  MalformedRdb,
+  putExactLength,
+  putLittleEndian,
+  putString,
+  readSigned,
+} from './rdb-strings.js';
 
 /** Redis and Valkey use some of the same numbers for different things. */
 export type Dialect = 'redis' | 'valkey';

@@ -1,6 +1,9 @@
 /** `cache.hash(key)`: the methods for a Redis hash. */
+import { parseDuration, type Duration } from '../arguments.js';
+import type { CommandArgument } from '../keys/command-calls.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
 import {
+  ignore,
   isPositive,
   itemsOf,
   nonEmpty,
@@ -60,7 +63,10 @@ export class HashMethods<T> {
     });
   }
 
-  /** HSET. Sets these fields atomically, and leaves other fields unchanged. Returns the number of new fields. */
+  /**
+   * HSET. Sets these fields atomically, and leaves other fields unchanged. Returns the number of new fields.
+   * The fields that it sets lose their TTLs.
+   */
   set(fields: Readonly<Record<string, T>>, options?: CallOptions): Promise<number> {
     const { at } = this;
     return at.write({
@@ -68,6 +74,67 @@ export class HashMethods<T> {
       options,
       words: () => ['HSET', at.key, ...at.encodeFields(fields)],
       result: numberOf,
+    });
+  }
+
+  /** HSETEX. Sets these fields atomically. They expire after `ttl`, and the key is deleted with its last field. */
+  setWithTtl(fields: Readonly<Record<string, T>>, ttl: Duration, options?: CallOptions): Promise<void> {
+    const { at } = this;
+    return at.write({
+      method: 'hash.setWithTtl',
+      options,
+      words() {
+        const pairs = at.encodeFields(fields);
+        return ['HSETEX', at.key, 'PX', parseDuration('ttl', ttl), 'FIELDS', pairs.length / 2, ...pairs];
+      },
+      result: ignore,
+    });
+  }
+
+  /** HPEXPIRE. Gives these fields a new TTL. Returns how many of them exist. */
+  expire(fields: readonly string[], ttl: Duration, options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'hash.expire',
+      options,
+      words: () => ['HPEXPIRE', at.key, parseDuration('ttl', ttl), ...fieldList(fields)],
+      result: (reply) => itemsOf(reply).filter(isPositive).length,
+    });
+  }
+
+  /** HPERSIST. Removes the TTLs of these fields. Returns how many of them had one. */
+  persist(fields: readonly string[], options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'hash.persist',
+      options,
+      words: () => ['HPERSIST', at.key, ...fieldList(fields)],
+      result: (reply) => itemsOf(reply).filter(isPositive).length,
+    });
+  }
+
+  /** HPTTL. Returns the field's TTL in milliseconds, Infinity if it doesn't expire, or undefined if it is missing. */
+  ttl(field: string, options?: ReadOptions): Promise<number | undefined> {
+    const { at } = this;
+    return at.read({
+      method: 'hash.ttl',
+      options,
+      words: () => ['HPTTL', at.key, ...fieldList([field])],
+      result(reply) {
+        const [ttlMs] = itemsOf(reply).map(numberOf);
+        return ttlMs === -2 ? undefined : ttlMs === -1 ? Infinity : ttlMs;
+      },
+    });
+  }
+
+  /** HGETDEL. Removes these fields, and returns their values in the same order. */
+  take(fields: readonly string[], options?: CallOptions): Promise<(T | undefined)[]> {
+    const { at } = this;
+    return at.write({
+      method: 'hash.take',
+      options,
+      words: () => ['HGETDEL', at.key, ...fieldList(fields)],
+      result: (reply) => itemsOf(reply).map(at.elementOrMissing),
     });
   }
 
@@ -117,4 +184,8 @@ export class HashMethods<T> {
   scan(options?: ElementScanOptions): AsyncIterable<[field: string, value: T]> {
     return this.at.scan('hash.scan', 'HSCAN', options, this.at.fieldsOf);
   }
+}
+
+function fieldList(fields: readonly string[]): CommandArgument[] {
+  return ['FIELDS', nonEmpty('fields', fields).length, ...fields];
 }

@@ -161,10 +161,17 @@ export function encodeLoadPiece(
  * leaves nothing behind. Returns false if the element is invalid. A hash field expires no earlier than `earliestMs`.
  * @throws BudgetExceededError
  */
-export function addElement({ work, aheadOfWallMs }: CommandContext, collection: Collection, element: Element, earliestMs = 1): boolean {
+export function addElement(
+  { work, aheadOfWallMs }: CommandContext,
+  collection: Collection,
+  element: Element,
+  earliestMs = 1,
+): boolean {
   work.charge(stepsForElement(element));
   const isHash = collection.type.name === 'hash';
-  work.allocate(bytesOfElement(element) * (isHash ? Math.max(1, element.length - 1) : collection.type.trees.length));
+  work.allocate(
+    bytesOfElement(element) * (isHash ? Math.max(1, element.length - 1) : collection.type.trees.length),
+  );
   return collection.addElement(isHash ? shiftFieldExpiry(element, aheadOfWallMs, earliestMs) : element);
 }
 

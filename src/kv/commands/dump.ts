@@ -127,7 +127,10 @@ function* runDump(c: CommandContext): Pausable<void> {
   out.putU32(start - 4, out.length - start);
 }
 
-function* chargedElements({ work, aheadOfWallMs }: CommandContext, collection: Collection): Generator<Element, void> {
+function* chargedElements(
+  { work, aheadOfWallMs }: CommandContext,
+  collection: Collection,
+): Generator<Element, void> {
   for (const element of collection.elementsFrom(0)) {
     work.charge(stepsForElement(element) + stepsForBytes(bytesOfElement(element)));
     yield collection.type.name === 'hash' ? shiftFieldExpiry(element, -aheadOfWallMs) : element;

@@ -41,7 +41,8 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 export const EventName = {
   ofKind: 0, silent: 1, rename_from: 2, rename_to: 3, move_from: 4, move_to: 5, copy_to: 6, restore: 7, lease: 8,
   lpush: 10, rpush: 11, lpop: 12, rpop: 13, linsert: 14, lset: 15, lrem: 16, ltrim: 17,
-  hset: 20, hincrby: 21, hincrbyfloat: 22, hdel: 23,
+  hset: 20, hincrby: 21, hincrbyfloat: 22, hdel: 23, hexpire: 24, hexpired: 25, hpersist: 26, 'hset hexpire': 27,
+  'hset hdel': 28,
   sadd: 30, srem: 31, spop: 32, sinterstore: 33, sunionstore: 34, sdiffstore: 35,
   zadd: 40, zincr: 41, zrem: 42, zremrangebyscore: 43, zremrangebyrank: 44, zremrangebylex: 45, zpopmin: 46, zpopmax: 47,
   zinterstore: 50, zunionstore: 51, zdiffstore: 52, zrangestore: 53,

@@ -36,7 +36,10 @@ function expiryAt(tree: Tree | undefined, rank: number): number {
 }
 
 /** Finds the first field that outlives `timeMs`. */
-function seek({ type, forest, valueBytes, valueStart, valueEnd }: StoredItem, timeMs: number): typeof position {
+function seek(
+  { type, forest, valueBytes, valueStart, valueEnd }: StoredItem,
+  timeMs: number,
+): typeof position {
   position.expiredCount = position.nextMs = 0;
   if (type !== EXPIRING_HASH_TYPE) return position;
   if (forest !== null) {

@@ -168,6 +168,7 @@ export class SegmentStore {
     return (this.segments[position >>> SEGMENT_BITS] as Segment).versionAt(position & OFFSET_MASK);
   }
 
+  /** The item's `dueMsOf`. It may overwrite `scratch`. */
   dueMsAt(position: number, scratch: Item): number {
     if (position < LARGE_FROM) {
       const segment = this.segments[position >>> SEGMENT_BITS] as Segment;

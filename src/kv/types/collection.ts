@@ -261,7 +261,9 @@ export abstract class Collection implements RecordsOwner {
     if (forest === null) return;
     (this.host as CollectionHost).beginEdit(this, false);
     this.work.spend(CLONE_STEPS);
-    this.useForest(new Forest(type.trees.map((isSorted, i) => forest.trees[i]?.clone() ?? new Tree(isSorted))));
+    this.useForest(
+      new Forest(type.trees.map((isSorted, i) => forest.trees[i]?.clone() ?? new Tree(isSorted))),
+    );
     if (this.ownsForest) forest.release();
     this.isChanged = this.isEditable = this.ownsForest = true;
   }
@@ -273,6 +275,7 @@ export abstract class Collection implements RecordsOwner {
 
   private useForest(forest: Forest): void {
     this.forest = forest;
-    for (let i = 0; i < forest.trees.length; i++) (this.parts[i] ??= new Records(this)).useTree(forest.trees[i] as Tree);
+    for (let i = 0; i < forest.trees.length; i++)
+      (this.parts[i] ??= new Records(this)).useTree(forest.trees[i] as Tree);
   }
 }

@@ -21,11 +21,24 @@
  *   byField:     u32 hash | length | field | u64 expiry            the two trees of the other fields
  *   byTime:      u64 expiry | u32 hash | length | field | value
  */
-import { EMPTY_BYTES, fieldExpiryOf, printScore, readU32, type ByteWriter, type Element } from '../../base/index.js';
+import {
+  EMPTY_BYTES,
+  fieldExpiryOf,
+  printScore,
+  readU32,
+  type ByteWriter,
+  type Element,
+} from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, parseInt64 } from '../encoding/arguments.js';
 import type { StoredItem } from '../table/item.js';
 import type { RecordView } from '../table/pages.js';
-import { expiredFieldCount, EXPIRING_HASH_TYPE, EXPIRY_BYTES, FieldTree, readExpiry } from '../table/field-expiry.js';
+import {
+  expiredFieldCount,
+  EXPIRING_HASH_TYPE,
+  EXPIRY_BYTES,
+  FieldTree,
+  readExpiry,
+} from '../table/field-expiry.js';
 import { stepsForBytes } from '../work-budget.js';
 import { beginRecord, Collection, type CollectionHost, type ValueType } from './collection.js';
 import { PACKED_BYTES_MAX, type Records } from './records.js';
@@ -220,13 +233,19 @@ export class Hash extends Members {
   }
 
   override get size(): number {
-    if (this.hasExpiries) return this.records.count + (this.isPacked ? 0 : this.byTime.count) - this.expiredCount;
+    if (this.hasExpiries)
+      return this.records.count + (this.isPacked ? 0 : this.byTime.count) - this.expiredCount;
     return this.records.count - (this.isNumbered ? 1 : 0);
   }
 
   override open(host: CollectionHost, item: StoredItem | null): void {
     const code = item?.type;
-    this.type = code === EXPIRING_HASH_TYPE ? EXPIRING_HASH : code === STAGED_HASH.code ? STAGED_HASH : this.initialType;
+    this.type =
+      code === EXPIRING_HASH_TYPE
+        ? EXPIRING_HASH
+        : code === STAGED_HASH.code
+          ? STAGED_HASH
+          : this.initialType;
     this.hasExpiries = this.type.trees.length > 1;
     this.expiredCount = this.hasExpiries && item !== null ? expiredFieldCount(item, host.timestampMs) : 0;
     this.fieldExpiryMs = 0;
@@ -268,9 +287,10 @@ export class Hash extends Members {
   override *elementsFrom(index: number): Generator<Element, void> {
     for (let position = index; position < this.size; position++) {
       this.readInOrder(position);
-      const element = this.type === SET
-        ? [this.member]
-        : [this.member, this.bytes.subarray(this.valueStart, this.valueEnd)];
+      const element =
+        this.type === SET
+          ? [this.member]
+          : [this.member, this.bytes.subarray(this.valueStart, this.valueEnd)];
       if (this.fieldExpiryMs !== 0) element.push(printScore(this.fieldExpiryMs));
       yield element;
     }
@@ -279,7 +299,8 @@ export class Hash extends Members {
   override addElement(element: Element): boolean {
     const [field = EMPTY_BYTES, value = EMPTY_BYTES] = element;
     const expiryMs = fieldExpiryOf(element);
-    const isValid = this.type === SET ? element.length === 1 : element.length >= 2 && Number.isSafeInteger(expiryMs);
+    const isValid =
+      this.type === SET ? element.length === 1 : element.length >= 2 && Number.isSafeInteger(expiryMs);
     if (!isValid || this.expiredCount > 0 || this.find(field, 0, field.length) !== ABSENT) return false;
     this.set(ABSENT, field, 0, field.length, value, 0, value.length, expiryMs);
     if (this.hasExpiries) this.type = STAGED_HASH;
@@ -304,7 +325,8 @@ export class Hash extends Members {
     valueEnd: number,
     expiryMs = 0,
   ): void {
-    if (this.hasExpiries || expiryMs !== 0) return this.setWithExpiry(bytes, start, end, value, valueStart, valueEnd, expiryMs);
+    if (this.hasExpiries || expiryMs !== 0)
+      return this.setWithExpiry(bytes, start, end, value, valueStart, valueEnd, expiryMs);
     const isShort = Math.max(end - start, valueEnd - valueStart) <= NUMBERED_STRING_BYTES_MAX;
     if (this.isPacked) {
       this.isNumbered = isShort && this.type === HASH;
@@ -367,7 +389,15 @@ export class Hash extends Members {
     if (this.hasExpiries) {
       const valueEnd = end - EXPIRY_BYTES;
       this.foundIndex = ABSENT;
-      return this.setWithExpiry(bytes, memberStart, memberEnd, bytes, memberEnd, valueEnd, readExpiry(bytes, valueEnd));
+      return this.setWithExpiry(
+        bytes,
+        memberStart,
+        memberEnd,
+        bytes,
+        memberEnd,
+        valueEnd,
+        readExpiry(bytes, valueEnd),
+      );
     }
     const w = this.beginEntry(bytes, memberStart, memberEnd);
     w.bytes(bytes, memberEnd, end);
@@ -510,7 +540,8 @@ export class Hash extends Members {
     if (this.hasExpiries) return;
     const { records } = this;
     // A record's length may need another byte too.
-    if (records.packedBytes + (EXPIRY_BYTES + 1) * records.count > PACKED_BYTES_MAX) this.makeRoom(PACKED_BYTES_MAX);
+    if (records.packedBytes + (EXPIRY_BYTES + 1) * records.count > PACKED_BYTES_MAX)
+      this.makeRoom(PACKED_BYTES_MAX);
     this.extendTo(EXPIRING_HASH);
     if (this.isNumbered) this.renumber(false);
     for (let rank = 0; this.isPacked && rank < records.count; rank++) {
@@ -524,7 +555,15 @@ export class Hash extends Members {
   }
 
   /** Like `set`. If `hasExpiries` is already set, the value may point into this hash. */
-  private setWithExpiry(bytes: Uint8Array, start: number, end: number, value: Uint8Array, valueStart: number, valueEnd: number, expiryMs: number): void {
+  private setWithExpiry(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    value: Uint8Array,
+    valueStart: number,
+    valueEnd: number,
+    expiryMs: number,
+  ): void {
     this.allowExpiries(bytes, start, end);
     if (this.isPacked) {
       const length = (end - start < LONG_LENGTH ? 1 : 5) + end - start + valueEnd - valueStart;
@@ -560,7 +599,12 @@ export class Hash extends Members {
 }
 
 /** Inserts the bytes of `w` from `start` on. The bytes before `sortedEnd` decide their rank. */
-function insertSorted(records: Records, { buffer, length }: ByteWriter, start: number, sortedEnd: number): void {
+function insertSorted(
+  records: Records,
+  { buffer, length }: ByteWriter,
+  start: number,
+  sortedEnd: number,
+): void {
   records.insert(records.rankOf(buffer, start, sortedEnd), buffer, start, length);
 }
 

@@ -21,7 +21,15 @@ import {
   type KeyView,
   type ValueView,
 } from '../../codec/index.js';
-import { endMsOf, Item, keepItem, KEY_BYTES_MAX, readPiece, releaseKept, STRING_TYPE } from '../../kv/index.js';
+import {
+  endMsOf,
+  Item,
+  keepItem,
+  KEY_BYTES_MAX,
+  readPiece,
+  releaseKept,
+  STRING_TYPE,
+} from '../../kv/index.js';
 import type { ControlMethods } from '../../ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
@@ -173,7 +181,8 @@ export class BatchWriter {
     const slot = this.placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd);
     if (value instanceof Item && value.type !== STRING_TYPE) {
       const first = readPiece(value, 0);
-      if (first.nextIndex === 0) return this.add(kind, database, ms, key, viewOfPiece(shiftPiece(first.bytes, shiftMs)));
+      if (first.nextIndex === 0)
+        return this.add(kind, database, ms, key, viewOfPiece(shiftPiece(first.bytes, shiftMs)));
       const item = keepItem(value);
       item.setKey(copyBytes(key.keyBytes, key.keyStart, key.keyEnd), 0, key.keyEnd - key.keyStart);
       return void this.large.push({ slot, kind, database, ms, shiftMs, item });

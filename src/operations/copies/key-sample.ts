@@ -60,7 +60,11 @@ export class KeySample {
     const digest = (piece?.isFirst === false && this.unfinished.get(key)) || new Digest();
     digest.add(state);
     if (piece?.isLast === false) return void this.unfinished.set(key, digest);
-    this.written.set(id, { expiresAtMs: Math.min(expiresAtMs || Infinity, digest.fieldExpiryMs), digest, verifiedVersion: null });
+    this.written.set(id, {
+      expiresAtMs: Math.min(expiresAtMs || Infinity, digest.fieldExpiryMs),
+      digest,
+      verifiedVersion: null,
+    });
     if (this.written.size <= KEYS_MAX) return;
     this.stride *= 2;
     for (const [i, dropped] of [...this.written.keys()].entries())
@@ -113,7 +117,8 @@ class Digest {
     if (value === null) return;
     const type = (this.type = piece === undefined ? 'string' : typeOfPiece(value));
     for (const element of type === 'string' ? [[value]] : elementsOfPiece(value)) {
-      if (type === 'hash') this.fieldExpiryMs = Math.min(this.fieldExpiryMs, fieldExpiryOf(element) || Infinity);
+      if (type === 'hash')
+        this.fieldExpiryMs = Math.min(this.fieldExpiryMs, fieldExpiryOf(element) || Infinity);
       let hash = type === 'list' ? this.count : 0;
       for (const string of canonicalOf(type, element)) hash = mix(mix(hash) ^ hashBytes(string));
       if (type === 'stream' && wordOf(element[0]) === 'stream') this.counters = hash;

@@ -69,6 +69,7 @@ function argumentsFor(all: number) {
     middle: element(half),
     last: element(all - 1),
     many: numbers.map(element).join(' '),
+    manyCount: numbers.length,
     manyPairs: numbers.map((i) => `${-i - 1} ${element(i)}`).join(' '),
     manyIds: numbers.map((i) => `${i + 1}-0`).join(' '),
     value: range(0, Math.min(all, VALUE_ELEMENTS_MAX)).map(element).join(''),
@@ -88,6 +89,7 @@ export function stepsFor(elements: number): Step[] {
     keys,
     strings,
     lists,
+    fieldExpiry,
     hashes,
     algebra,
     nameRanges,
@@ -158,6 +160,17 @@ const lists = ({ all, half, tenth, middle, last, many }: Arguments): string => `
   LMOVE list list LEFT RIGHT; BLMOVE list list RIGHT LEFT 1; RPOPLPUSH list list; BRPOPLPUSH list list 1
   BLPOP list 1; BRPOP list 1; LPOP list ${tenth}; LMPOP 1 list RIGHT COUNT ${tenth}; BLMPOP 1 1 list LEFT COUNT ${tenth}
   LTRIM list ${half} -${tenth}; LRANGE list 0 -1`;
+
+const fieldExpiry = (
+  { many, manyCount, manyPairs }: Arguments,
+  fields = `FIELDS ${manyCount} ${many}`,
+): string => `
+  COPY hash copy; HEXPIRE copy 100000 ${fields}; HTTL copy ${fields}
+  HPEXPIRE copy 200000000 GT ${fields}; HPTTL copy ${fields}; HPERSIST copy ${fields}
+  HEXPIREAT copy ${YEAR_2100_SECONDS} ${fields}; HEXPIRETIME copy ${fields}
+  HPEXPIREAT copy ${YEAR_2100_SECONDS}001 ${fields}; HPEXPIRETIME copy ${fields}
+  HSETEX copy FNX EX 100000 FIELDS ${manyCount} ${manyPairs}; HGETEX copy EX 100000 ${fields}
+  HGETDEL copy ${fields}; HGETALL copy; DEL copy`;
 
 const hashes = ({ all, half, middle, last, many, manyPairs }: Arguments): string => `
   HLEN hash; HGET hash ${last}; HEXISTS hash ${middle}; HSTRLEN hash ${last}; HMGET hash ${many}

@@ -243,6 +243,7 @@ test('collections are followed while a large one never stops changing, and are e
     await source.call('ZADD', 'scores', ...numbers);
     // This element is read in several ranges.
     await source.call('HSET', 'hash', 'long', 'abcdefg'.repeat(100_000), 'short', 1);
+    await source.call('HPEXPIREAT', 'hash', YEAR_2100_MS, 'FIELDS', 1, 'short');
     await source.call('XADD', 'stream', '1-1', 'f', 'v');
     await source.call('XGROUP', 'CREATE', 'stream', 'g', 0);
     let isStopped = false;

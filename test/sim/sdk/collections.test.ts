@@ -50,6 +50,18 @@ test(
 );
 
 test(
+  'hash fields have their own TTLs',
+  playing(async (cache) => {
+    const hash = cache.hash('h');
+    await hash.setWithTtl({ a: '1', b: '2' }, '1h');
+    expect([await hash.expire(['a', 'z'], '100s'), await hash.persist(['b', 'z'])]).toEqual([1, 1]);
+    expect(await hash.ttl('a')).toBeCloseTo(100_000, -4);
+    expect([await hash.ttl('b'), await hash.ttl('z')]).toEqual([Infinity, undefined]);
+    expect([await hash.take(['a', 'z']), await hash.getAll()]).toEqual([['1', undefined], { b: '2' }]);
+  }),
+);
+
+test(
   'hashes and sets can be read all at once or page by page',
   playing(async (cache) => {
     const hash = cache.hash('h');

@@ -81,7 +81,7 @@ describe('searching for expired items', () => {
     for (let n = 0; n < COUNT; n++) numbers.set(n, n % 2 === 0 ? 1000 : 9000);
     // Every page's expiry bound is now too early, and `due` has to discover that.
     for (let n = 0; n < COUNT; n += 2) numbers.remove(n);
-    countCalls(SegmentStore.prototype, 'expiryMsOf', (looked) => {
+    countCalls(SegmentStore.prototype, 'dueMsAt', (looked) => {
       let calls = 0;
       for (; numbers.table.nextDueMs <= 1000; calls++) {
         const before = looked();
@@ -97,7 +97,7 @@ describe('searching for expired items', () => {
     const numbers = new Numbers();
     for (let n = 0; n < COUNT; n++) numbers.set(n, n % 40 === 0 ? 1000 : 9000);
     let reaped = 0;
-    countCalls(SegmentStore.prototype, 'expiryMsOf', (looked) => {
+    countCalls(SegmentStore.prototype, 'dueMsAt', (looked) => {
       while (numbers.table.nextDueMs <= 1000) {
         const before = looked();
         const names = numbers.table.due(1000, 256);

@@ -259,7 +259,7 @@ export class KvDriver {
     for (let left = countMax; left > 0 && this.kv.nextDueMs() <= this.nowMs;) {
       w.reset();
       const named = this.kv.encodeReap(this.nowMs, left, w);
-      if (named > 0) dropped += this.run(w.take()) as bigint;
+      if (named > 0) dropped += [this.run(w.take())].flat()[0] as bigint;
       left -= named;
     }
     return dropped;

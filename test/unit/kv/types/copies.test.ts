@@ -134,11 +134,7 @@ describe('RESTORE', () => {
       BAD_FORMAT,
     ],
     ['a stream whose length is wrong', [15, 0, 1, 0, 0, 0], BAD_FORMAT],
-    [
-      'a field with an expiry',
-      [22, 1, 5, 1, 97, 1, 98],
-      '-ERR the payload cannot be restored: a hash with field expiries',
-    ],
+    ['a field that is repeated with an expiry', [22, 2, 5, 1, 97, 1, 98, 0, 1, 97, 1, 98], BAD_FORMAT],
   ])('rejects %s, and leaves the key as it was', (_, body, error) => {
     const d = newDriver();
     d.do('rpush k old');

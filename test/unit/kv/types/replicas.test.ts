@@ -32,6 +32,8 @@ const TEMPLATES = `
   zrangestore Z Z 1 -2; zrange Z 0 -1 withscores; rpush L * m; sadd S * m; zadd Z * n m; hset H * m m
   xadd X 1-* m m; xadd X maxlen n 1-* m m; xgroup create X g 0 mkstream; xreadgroup group g m count n streams X X > >
   xadd X 1-* * m m; xack X g 1-2 1-5; xautoclaim X g m 5 0; xdel X 1-1 1-4; xgroup delconsumer X g m; xinfo stream X full
+  hsetex H px n fields 2 m m m m; hsetex H ex 1 fields 1 1 m; hpexpire H n fields 3 m m m; hexpire H 1 lt fields 2 m m
+  hgetex H px n fields 2 m 1; hgetdel H fields 2 m m; hpersist H fields 2 m 1; hpttl H fields 2 m 1
   copy L L replace; rename Z Z; move S 1; del K; pexpire K 300; persist K; set K m`
   .trim()
   .split(/\s*[;\n]\s*/);

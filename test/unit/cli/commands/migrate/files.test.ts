@@ -49,6 +49,11 @@ const KEYS_OF_7_0 = {
   '0 hash:expiring:small': 'hash a=1',
   '0 hash:expiring:large': `hash a=${LONG} b=2`,
 };
+const NEWER_KEYS = {
+  ...KEYS_OF_7_0,
+  '0 hash:expiring:small': 'hash a=1=4102444800000',
+  '0 hash:expiring:large': `hash a=${LONG}=4102444800000 b=2`,
+};
 const COMMON = { string: 10, list: 1, set: 3, zset: 2, hash: 4, stream: 1 };
 const SAMPLES = [
   ['redis-7.0', COMMON],
@@ -101,11 +106,7 @@ describe('an RDB file', () => {
     'of %s gives its values, and the types of those that Quorate cannot hold, in pieces of any size',
     async (name, types) => {
       const entries = await read(sample(name));
-      const hasFieldExpiries = name !== 'redis-7.0';
-      expect(describeKeys(entries)).toEqual(hasFieldExpiries ? { ...STRINGS, ...COLLECTIONS } : KEYS_OF_7_0);
-      expect(entries.filter(({ problem }) => problem === 'a hash with field expiries')).toHaveLength(
-        hasFieldExpiries ? 2 : 0,
-      );
+      expect(describeKeys(entries)).toEqual(name === 'redis-7.0' ? KEYS_OF_7_0 : NEWER_KEYS);
       expect(typesOf(entries)).toEqual(types);
       expect(await read(...[...sample(name)].map((byte) => Uint8Array.of(byte)))).toEqual(entries);
     },
