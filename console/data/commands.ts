@@ -16,7 +16,7 @@ const DESTRUCTIVE = new Set(
    set setex psetex getset mset msetex bitop sunionstore sinterstore sdiffstore zunionstore zinterstore zdiffstore zrangestore
    lpop rpop lmpop lmove rpoplpush blpop brpop blmpop blmove brpoplpush lrem ltrim hdel srem spop smove
    zrem zremrangebyrank zremrangebyscore zremrangebylex zpopmin zpopmax zmpop bzpopmin bzpopmax bzmpop
-   xdel xtrim xack xgroup flushall flushdb swapdb`.split(/\s+/),
+   xdel xdelex xackdel xtrim xack xgroup flushall flushdb swapdb`.split(/\s+/),
 );
 
 /** `words` starts with the command's name. */

@@ -10,6 +10,9 @@
  *     "group", name, last delivered id, entries read or -1
  *     "consumer", group, name, time last seen
  *     "pending", group, consumer, id, time of delivery, deliveries
+ *     "nacked", group, id, position in the order of release, deliveries     (among the pending entries)
+ *     "idmp-id", producer, message name, id                                 (after all groups)
+ *     "idmp", seconds, messages per producer, messages added, duplicates    (last, if idempotent XADD was used)
  *
  * Elements are transferred in pieces of bounded size:
  *
@@ -25,6 +28,9 @@ export const COLLECTION_TYPES = ['list', 'hash', 'set', 'zset', 'stream'] as con
 export type CollectionType = (typeof COLLECTION_TYPES)[number];
 
 export type Element = readonly Uint8Array[];
+
+/** Redis' default for both settings in a stream's `idmp` element. */
+export const IDEMPOTENCE_DEFAULT = 100;
 
 /** A piece's position in its collection. */
 export interface PiecePosition {

@@ -44,8 +44,11 @@ const COMPARISONS = {
     ((NOTHING.test(redis) || redis.startsWith('-BUSYKEY ')) && isError(quorate)) ||
     (redis.startsWith('-WRONGTYPE ') && INVALID_ARGUMENT.test(quorate)),
   'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
-  'unless both fail in a script': ({ redis, quorate }: Exchange) =>
-    isError(redis) && quorate.includes('with BLOCK option from scripts'),
+  'ignoring idle times and two errors': sameStreamRead,
+  'unless the condition is invalid': ({ redis, quorate }: Exchange) =>
+    (NOTHING.test(redis) || isError(redis)) && /^-(ERR syntax error|WRONGTYPE)/.test(quorate),
+  'until floats differ': (exchange: Exchange) =>
+    exchange.command.includes('BYFLOAT') && bothSucceed(exchange) && /\d{16}/.test(exchange.redis),
   'ignoring the descriptions': ({ redis, quorate }: Exchange) =>
     withoutHelpDescriptions(redis) === withoutHelpDescriptions(quorate),
   'errors only': bothSucceed,
@@ -80,6 +83,7 @@ type Rejection = keyof typeof REJECTIONS;
 /** After these differences the servers may have different data. */
 const ENDING: readonly Comparison[] = [
   'until they differ',
+  'until floats differ',
   'by their length, until they differ',
   'unless only Redis aborts',
 ];
@@ -257,7 +261,9 @@ function sameScan(exchange: Exchange): boolean {
         ? `${Number(element.split('\r\n')[1]?.replace('inf', 'Infinity'))} `
         : element,
     );
-    return cursor === '$1\r\n0\r\n' ? sortedGroups(elements, name === 'sscan' ? 1 : 2) : null;
+    return cursor === '$1\r\n0\r\n'
+      ? sortedGroups(elements, name === 'sscan' || exchange.command.includes('NOVALUES') ? 1 : 2)
+      : null;
   });
   // Only cursor 0 has the same meaning on both servers.
   return redis === null || quorate === null || redis === quorate || exchange.command[2] !== '0';
@@ -267,9 +273,32 @@ function withoutNegativeZero(reply: string): string {
   return reply.replaceAll('$2\r\n-0\r\n', '$1\r\n0\r\n').replaceAll(',-0\r\n', ',0\r\n');
 }
 
+/** In Redis, XNACK SILENT lowers the highest delivery count too. */
+const withSaturatedCounts = (reply: string): string =>
+  reply.replace(/\n:92233720368547\d{5}\r/g, '\n:9223372036854775807\r');
+
+function sameStreamRead({ redis, quorate }: Exchange): boolean {
+  const masked = (reply: string): string =>
+    withSaturatedCounts(reply)
+      .replace(/\r\n:\d+(?=\r\n:)/g, '')
+      .replace(/^-ERR Unbalanced .*/, '');
+  return (
+    masked(redis) === masked(quorate) ||
+    (isError(redis) && quorate.includes('with BLOCK option from scripts'))
+  );
+}
+
+/** Removes the fields that Redis 7.0 lacks, unless they show that a newer feature was used, and the sizes of their maps. */
+function withoutNewerFields(reply: string): string {
+  return reply
+    .replace(/\$\d+\r\n((inactive|active-time)\r\n:-?\d+|nacked-count\r\n:0)\r\n/g, '')
+    .replace(/\$\d+\r\n(idmp-\w+\r\n:100|[pi]ids-\w+\r\n:0)\r\n/g, '')
+    .replace(/([*%])\d+(?=\r\n\$\d\r\n(name|length)\r)/g, '$1');
+}
+
 function sameStreamFacts({ command, redis, quorate }: Exchange): boolean {
   const masked = (reply: string): string =>
-    reply
+    withoutNewerFields(withSaturatedCounts(reply))
       .replace(/(\n(?:radix-tree-keys|radix-tree-nodes|idle|seen-time)\r\n):\d+/g, '$1')
       // The time of a pending entry comes before its number of deliveries.
       .replace(

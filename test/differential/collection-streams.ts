@@ -5,6 +5,7 @@ import { Prng } from '../../src/base/index.js';
 import {
   drawFill,
   drawKeyCommand,
+  FUTURE_KEY,
   generatorsOf,
   KEY_PREFIX,
   keysOf,
@@ -46,6 +47,12 @@ const READS_WHOLE: Readonly<Record<TypeName, (key: string) => Command[]>> = {
   ],
   stream: (key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
 };
+
+const readsOfNewerStream = (key: string): Command[] => [
+  ...['g1', 'g2'].map((group) => ['XPENDING', key, group, '-', '+', '1000']),
+  ['XRANGE', key, '-', '+'],
+  ['XINFO', 'STREAM', FUTURE_KEY],
+];
 
 /**
  * The prefixes of the keys whose events are compared, and of all other keys. They have no hash tag, so the keys are
@@ -126,9 +133,13 @@ function streamsByType(
       { weight: 1, arbitrary: refill },
     );
     const lists = fc.noBias(fc.array(list, { maxLength: 4 * generators.length + 20, size: 'max' }));
-    const last = keysOf(type).flatMap((key) => [...READS_WHOLE[type](key), ['TTL', key]]);
+    // Since Redis 7.2, an empty read creates its consumer and emits an event, and lag is estimated differently.
+    const isNewerStream = isNewer && type === 'stream';
+    const hasEvents = comparesEvents && !isNewerStream;
+    const readsWhole = isNewerStream ? readsOfNewerStream : READS_WHOLE[type];
+    const last = keysOf(type).flatMap((key) => [...readsWhole(key), ['TTL', key]]);
     const [first = ''] = keysOf(type);
-    last.push(['EVAL', DUMP_AND_RESTORE, '1', first], ...READS_WHOLE[type](first).slice(0, 1));
+    last.push(['EVAL', DUMP_AND_RESTORE, '1', first], ...readsWhole(first).slice(0, 1));
     const commands = fc
       .tuple(
         fc.array(others, { maxLength: 1 }),
@@ -140,9 +151,9 @@ function streamsByType(
     return fc.record({
       version: fc.constantFrom(2, 3),
       batches: commands.map((all) => [
-        { commands: withPrefix(all, comparesEvents ? EVENTS_PREFIX : QUIET_PREFIX), ending: [] },
+        { commands: withPrefix(all, hasEvents ? EVENTS_PREFIX : QUIET_PREFIX), ending: [] },
       ]),
-      comparesEvents: fc.constant(comparesEvents),
+      comparesEvents: fc.constant(hasEvents),
     });
   });
 

@@ -37,6 +37,7 @@ const INTEGERS = [
 ];
 const NO_INTEGERS = ['9223372036854775808', '01', '+1', ' 1', '1.0', '', 'x'];
 const NUMBERS = ['0', '1.5', '-2.25', '1e3', '100', '.5', 'inf', 'nan', 'x'];
+const BOUNDS = [...INTEGERS, '1.5', 'x'];
 const STRINGS = ['', '0', '10', '-5', '1.5', 'text', 'hello world', '\xff\r\n', 'x'.repeat(100)];
 /** Not used in arguments that errors quote, because Redis truncates them at a zero byte. */
 const BINARY = '\x00\x01\x80';
@@ -58,6 +59,8 @@ const BY_NAME: Readonly<Record<string, readonly string[]>> = {
   index: ['0', '1', '2', '15', '16', '-1', 'x'],
   'destination-db': ['0', '1', '2', '16', 'x'],
   db: ['0', '1', '2', '16', 'x'],
+  lowerbound: BOUNDS,
+  upperbound: BOUNDS,
   bit: ['0', '1', '2'],
   cursor: ['0', 'x'],
   value: [...STRINGS, BINARY],

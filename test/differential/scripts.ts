@@ -45,7 +45,7 @@ export const SCRIPTS: readonly string[] = [
   "return struct.pack('>I2<i4s', 513, -2, 'x')",
   "return {struct.unpack('>I2B', '\\1\\2\\3')}",
   'return {bit.band(255, 15), bit.bor(1, 2), bit.bxor(5, 1), bit.lshift(1, 31), bit.tohex(255), bit.bnot(0)}',
-  'return {redis.LOG_WARNING, redis.REDIS_VERSION_NUM, redis.REDIS_VERSION}',
+  'return {redis.LOG_WARNING, type(redis.REDIS_VERSION_NUM), type(redis.REDIS_VERSION)}',
   'return {math.floor(2.7), math.max(1, 5), math.huge > 1, 7 % 3, -7 % 3}',
   "#!lua flags=no-writes\nreturn redis.call('SET', 'a', 'x')",
   '#!lua\nreturn #ARGV',

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 
 import { ByteWriter } from '../../src/base/index.js';
 import * as kv from '../../src/kv/index.js';
-import { LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
+import { FUTURE_KEY, LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
 import type { Command } from './raw-client.js';
 import { ANY_WORD, KEYS } from './redis-syntax.js';
 
@@ -32,6 +32,8 @@ const LATE = '9223372036854775807';
 const LATER = '1000000';
 /** The valid TTLs. */
 const FAR = /^[15]000000$/;
+
+const DIGEST_OF_EMPTY = '2d06800538d394c2';
 
 /** Timeouts that Redis rejects. */
 const NO_TIMEOUT = /^(-[1-9]|[a-z{]|$)/i;
@@ -130,9 +132,15 @@ function withFirmEnds(words: Command): Command {
 /** Replaces arguments that would make the reply depend on the time, or on behavior that Redis leaves undefined. */
 function withFirmReply(given: Command): Command {
   const [name = ''] = given;
+  // Redis 7.0 has no optional argument here, and so has another error.
+  if (/^z(rev)?rank$/i.test(name) && given.length > 3 && !given.includes('WITHSCORE'))
+    return withFirmReply(given.slice(0, 3));
   const isLex = /lex/i.test(name) || given.includes('BYLEX');
   return withShortTimeout(withFirmEnds(given), NO_TIMEOUT).map((word, i, words) => {
     if (isLex && i === (/store/i.test(name) ? 2 : 1)) return LEX_KEY;
+    // Redis 8.8 may send two replies for a malformed digest, and accepts NX and XX only after a comparison.
+    if (/^IFD/.test(words[i - 1] ?? '')) return word.length > 1 ? DIGEST_OF_EMPTY : '0'.repeat(16);
+    if (/^[NX]X$/.test(word) && words.some((other) => /^IFD?(EQ|NE)$/.test(other))) return 'GET';
     // That key may hold only a sorted set with equal scores.
     if (word === LEX_KEY) return 'a';
     return /^x/i.test(name) ? firmStreamWord(words, i) : word;
@@ -145,6 +153,9 @@ function firmStreamWord(words: Command, at: number): string {
   const before = words[at - 1] ?? '';
   const isIdleMs = /^(IDLE|TIME)$/.test(before) || (at === 4 && /claim/i.test(name));
   if (isIdleMs && /^[1-9]\d{0,4}$/.test(word)) return before === 'IDLE' && /claim/i.test(name) ? '0' : LATER;
+  // The order of entries that were delivered at almost the same time depends on the clock.
+  if (before === 'CLAIM' && /^\d{1,5}$/.test(word)) return LATER;
+  if (word === '*' && words[1] === FUTURE_KEY && words[2] === 'NOMKSTREAM') return word;
   // Quorate's counters are limited to 2^53 - 1.
   if (word === LATE && /^(ENTRIESADDED|ENTRIESREAD|RETRYCOUNT)$/.test(before)) return LATER;
   // Redis trims whole nodes with `~`, and takes an id from its clock for `*`.

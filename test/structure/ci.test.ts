@@ -125,7 +125,7 @@ describe('CI fails', () => {
   it.for([
     ['npm', 3],
     ['apt_install', 3],
-    ['conda_install', 3],
+    ['conda_install', 6],
     ['nothing', 0],
   ] as const)('if and only if an installer keeps failing: %s', ([broken, attempts], context) => {
     skipWithout('a Unix shell', context);
@@ -139,7 +139,7 @@ describe('CI fails', () => {
       install_tools ci; printenv QUORATE_TEST_SKIPS`;
     const TMPDIR = temporaryDirectory();
     writeFileSync(path.join(TMPDIR, 'apt-get'), '', { mode: 0o755 });
-    const env = { ...ENVIRONMENT, TMPDIR };
+    const env = { ...ENVIRONMENT, TMPDIR, QUORATE_TEST_NEWER_REDIS: '' };
     const { status, stdout, stderr } = spawnSync('sh', ['-c', script], { encoding: 'utf8', env });
     expect(stderr.match(/attempt \d of 3 failed/g) ?? [], stderr).toHaveLength(attempts);
     expect([status, stdout]).toEqual(attempts === 0 ? [0, 'fail\n'] : [1, '']);

@@ -64,7 +64,18 @@ export const TYPE_NAMES = Object.keys(SYNTAX) as readonly TypeName[];
  * `SYNTAX`, and a bare name adds an older command to the mix.
  */
 const NEWER_SYNTAX: Readonly<Partial<Record<TypeName, string>>> = {
+  zset: `
+    ZRANK zset element [WITHSCORE]; ZREVRANK zset element [WITHSCORE]; ZUNION counted WITHSCORES; ZINTER counted WITHSCORES
+    ZUNIONSTORE zset counted; ZINTERSTORE zset counted`,
+  stream: `
+    XADD (stream [policy] [trim] newid | future NOMKSTREAM (IDMP consumer few | IDMPAUTO consumer) *) few few [few few]
+    XTRIM stream trim [policy]; XDELEX stream [policy] ids; XACKDEL stream group [policy] ids; XACK; XPENDING
+    XNACK stream group (SILENT | FAIL | FATAL) ids [RETRYCOUNT few] [FORCE]; XREAD [COUNT count] STREAMS stream stream + (+ | id)
+    XREADGROUP GROUP group consumer [COUNT count] [CLAIM 1000000] [NOACK] STREAMS (stream > | stream stream > id)
+    XGROUP CREATE stream g2 id; XCFGSET future [IDMP-DURATION (100 | 1000)] [IDMP-MAXSIZE few]
+    XIDMPRECORD future consumer few 9000000000000-0`,
   hash: `
+    HSCAN hash 0 [NOVALUES] [MATCH pattern] [COUNT count]
     HSET; HDEL; HGET; HLEN; HINCRBY`,
 };
 
@@ -80,6 +91,9 @@ const PHRASES: Readonly<Record<string, string>> = {
   sources: '(1 source | 2 source source | 3 source source source)',
   weighted: '(sources | 2 source source WEIGHTS score score) [AGGREGATE (SUM | MIN | MAX)]',
   trim: '(MAXLEN [=] (count | 100 | 300) | MINID [=] id)',
+  counted: '(sources | 2 source source WEIGHTS few signed) AGGREGATE COUNT',
+  policy: '(KEEPREF | DELREF | ACKED)',
+  ids: 'IDS (1 id | 2 id id | 5 id id id id id)',
   from: '(- | id | id | after)',
   to: '(+ | + | id | after)',
 };
@@ -88,6 +102,8 @@ const PHRASES: Readonly<Record<string, string>> = {
 export const KEY_PREFIX = '{c}';
 /** A sorted set whose scores are all 0, because lexicographical ranges are undefined if scores differ. */
 export const LEX_KEY = `${KEY_PREFIX}lex`;
+/** A stream whose last ID is in the future, so that `XADD *` gives the same ID on every server. */
+export const FUTURE_KEY = `${KEY_PREFIX}future`;
 /** Short enough that a blocking command with nothing to return barely waits. */
 const SHORT_TIMEOUT_S = '0.002';
 
@@ -130,6 +146,7 @@ const drawId = (prng: Prng): string => `${drawNumber(prng)}${prng.pick(['', '-0'
 const WORDS: Readonly<Record<string, (prng: Prng) => string>> = {
   ...Object.fromEntries(TYPE_NAMES.map((type) => [type, (prng: Prng) => drawKey(prng, type)])),
   lex: () => LEX_KEY,
+  future: () => FUTURE_KEY,
   element: drawElement,
   score: drawScore,
   signed: drawSigned,
@@ -239,6 +256,7 @@ export function drawFill(prng: Prng, type: TypeName): Words[] {
     ];
   };
   const own = keysOf(type).filter((_, i) => prng.chance(0.9 - 0.3 * i));
+  if (type === 'stream') return [...own.flatMap(fill), ['XADD', FUTURE_KEY, '9000000000000-0', 'f', 'v']];
   return type === 'zset' ? [...[...own, LEX_KEY].flatMap(fill), ...drawFill(prng, 'set')] : own.flatMap(fill);
 }
 

@@ -5,7 +5,8 @@
  * that has the field.
  *
  *   stream: n | (string raw id | string block)… | n entries | id last | ² id first | ² id highest deleted | ² n added
- *              | n | group… | ⁴ idempotent producers
+ *              | n | group… | ⁴ producers
+ *   producers: n seconds | n messages each | n | (string producer | n | (string name | id)…)… | n added | n duplicates
  *   id:        n milliseconds | n sequence
  *   group:     string name | id | ² n entries read | n | (raw id | time delivered | n deliveries)… | n | consumer…
  *              | ⁵ n | raw id without a consumer…
@@ -13,17 +14,19 @@
  *   block:     a listpack of  live count | deleted count | field count | shared field… | 0 | entry…
  *   entry:     flags | milliseconds | sequence | (value… or count | (field | value)…) | items in this entry
  *
- * An entry's ID is relative to its block's ID. Quorate implements the commands of Redis 7.0, which has neither consumer
- * active times nor idempotent producers, so both are dropped.
+ * An entry's ID is relative to its block's ID. Quorate keeps one time for each consumer, so the active time is dropped.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES, encodeUtf8, equalBytes } from '../bytes.js';
-import { bytesOfElement, ELEMENT_STRINGS_MAX, wordOf, type Element } from '../elements.js';
+import {
+  bytesOfElement,
+  ELEMENT_STRINGS_MAX,
+  IDEMPOTENCE_DEFAULT,
+  wordOf,
+  type Element,
+} from '../elements.js';
 import {
   LENGTH,
-  repeated,
-  sequence,
   skipped,
-  STRING,
   take,
   TICK,
   TOO_LARGE,
@@ -55,6 +58,12 @@ const STREAM = encodeUtf8('stream');
 const GROUP = encodeUtf8('group');
 const CONSUMER = encodeUtf8('consumer');
 const PENDING = encodeUtf8('pending');
+const NACKED = encodeUtf8('nacked');
+const MESSAGE = encodeUtf8('idmp-id');
+const PRODUCERS = encodeUtf8('idmp');
+/** The RDB type numbers of versions 4 and 5. */
+const NewerType = { withProducers: 26, withNacked: 27 } as const;
+const INT64_MAX = 2n ** 63n - 1n;
 
 type Id = readonly [ms: bigint, sequence: bigint];
 
@@ -86,12 +95,20 @@ export function* streamLayout(value: ValueState, version: number): Layout {
   yield [STREAM, printId(lastId), stringOf(added), printId(deletedId)];
   for (let groups = yield LENGTH; groups > 0; groups--) yield* groupLayout(value, version);
   if (version < 4) return;
-  yield* sequence(LENGTH, LENGTH);
+  const [seconds, messagesMax] = [yield LENGTH, yield LENGTH];
+  let isUsed = seconds !== IDEMPOTENCE_DEFAULT || messagesMax !== IDEMPOTENCE_DEFAULT;
   for (let producers = yield LENGTH; producers > 0; producers--) {
-    yield STRING;
-    yield* repeated(STRING, LENGTH, LENGTH);
+    isUsed = true;
+    yield WHOLE_STRING;
+    const producer = value.string;
+    for (let messages = yield LENGTH; messages > 0; messages--) {
+      yield WHOLE_STRING;
+      yield [MESSAGE, producer, value.string, printId(yield* take(readId))];
+    }
   }
-  yield* sequence(LENGTH, LENGTH);
+  const [messagesAdded, duplicates] = [yield LENGTH, yield LENGTH];
+  if (isUsed || messagesAdded > 0)
+    yield [PRODUCERS, ...[seconds, messagesMax, messagesAdded, duplicates].map(stringOf)];
 }
 
 /** Returns the number of live entries. */
@@ -147,32 +164,23 @@ function* groupLayout(value: ValueState, version: number): Layout {
     deliveries.i64(yield* take(readExactLength));
   }
   let unowned = deliveries.length / DELIVERY_BYTES;
-  function* pendingLayout(consumer: Uint8Array, count: number): Layout {
-    for (let left = count; left > 0; left--, unowned--) {
+  function* pendingLayout(consumer: Uint8Array | null, count: number): Layout {
+    for (let i = 0; i < count; i++, unowned--) {
       const found = findDelivery(deliveries, yield* take((reader) => reader.bytes(RAW_ID_BYTES)));
-      yield [
-        PENDING,
-        group,
-        consumer,
-        printId(readRawId(found)),
-        stringOf(found.i64()),
-        stringOf(found.i64()),
-      ];
+      const [id, time, times] = [printId(readRawId(found)), stringOf(found.i64()), stringOf(found.i64())];
+      yield consumer === null
+        ? [NACKED, group, id, stringOf(i), times]
+        : [PENDING, group, consumer, id, time, times];
     }
   }
-  let hasNameless = false;
   for (let consumers = yield LENGTH; consumers > 0; consumers--) {
     yield WHOLE_STRING;
     const name = value.string;
-    hasNameless ||= name.length === 0;
     yield [CONSUMER, group, name, stringOf(yield* take((reader) => readSigned(reader, 8)))];
     if (version >= 3) yield skipped(8);
     yield* pendingLayout(name, yield LENGTH);
   }
-  // Entries released by XNACK go to a consumer with an empty name, from which any other consumer can claim them.
-  const givenBack = version >= 5 ? yield LENGTH : 0;
-  if (givenBack > 0 && !hasNameless) yield [CONSUMER, group, EMPTY_BYTES, stringOf(0)];
-  yield* pendingLayout(EMPTY_BYTES, givenBack);
+  if (version >= 5) yield* pendingLayout(null, yield LENGTH);
   if (unowned !== 0) corrupt('the list of pending entries');
 }
 
@@ -190,7 +198,7 @@ function findDelivery({ buffer, length }: ByteWriter, id: Uint8Array): ByteReade
   return corrupt('the list of pending entries');
 }
 
-// Encoding, which always uses version 2.
+// Encoding, which uses version 2 unless the stream has something that only a later version can hold.
 
 function putId(w: ByteWriter, id: Id): void {
   for (const half of id) putExactLength(w, half);
@@ -204,9 +212,10 @@ const integerOf = (string: Uint8Array | undefined): bigint => BigInt(wordOf(stri
 
 /**
  * Writes a stream in RDB form, yielding after each element. The elements must come from a stored stream, so that each
- * group's pending entries are in order.
+ * group's pending entries are in order. The last byte in `w` must be the type, which is replaced if necessary.
  */
 export function* putStream(w: ByteWriter, elements: Iterator<Element, void>): Generator<undefined, void> {
+  const typeAt = w.length - 1;
   let element = elements.next().value ?? [];
   const isAt = (tag: Uint8Array): boolean => equalBytes(element[0] ?? EMPTY_BYTES, tag);
   const advance = (): void => void (element = elements.next().value ?? []);
@@ -234,6 +243,8 @@ export function* putStream(w: ByteWriter, elements: Iterator<Element, void>): Ge
   putExactLength(w, integerOf(element[2]));
   advance();
 
+  const laterFields: LaterField[] = [];
+  let hasNacked = false;
   const groupsAt = beginCount(w);
   for (let groups = 1; isAt(GROUP); groups++) {
     w.putU32(groupsAt, groups);
@@ -253,23 +264,105 @@ export function* putStream(w: ByteWriter, elements: Iterator<Element, void>): Ge
       yield;
     }
     const pendingAt = beginCount(w);
-    for (let pending = 1; isAt(PENDING); pending++, advance()) {
-      const id = parseId(element[3]);
+    // Each released entry's position, and where its raw id is in `w`.
+    const nacked = new ByteWriter(8);
+    for (let pending = 1; isAt(PENDING) || isAt(NACKED); pending++, advance()) {
+      const [id, time, times] = [
+        parseId(element.at(-3)),
+        integerOf(element.at(-2)),
+        integerOf(element.at(-1)),
+      ];
+      const isNacked = isAt(NACKED);
+      if (isNacked) for (const number of [Number(time), w.length]) nacked.u32(number);
+      else putRawId(consumers.get(nameOf(element[2] as Uint8Array))?.ids as ByteWriter, id);
       w.putU32(pendingAt, pending);
       putRawId(w, id);
-      putLittleEndian(w, integerOf(element[4]), 8);
-      putExactLength(w, integerOf(element[5]));
-      putRawId(consumers.get(nameOf(element[2] as Uint8Array))?.ids as ByteWriter, id);
+      putLittleEndian(w, isNacked ? 0n : time, 8);
+      putExactLength(w, times >= Number.MAX_SAFE_INTEGER ? INT64_MAX : times);
       yield;
     }
     putLength(w, consumers.size);
     for (const { head, ids } of consumers.values()) {
       w.bytes(head);
+      laterFields.push({ at: w.length, version: 3, bytes: head.subarray(-8) });
       putLength(w, ids.length / RAW_ID_BYTES);
       w.bytes(ids.view());
       yield;
     }
+    hasNacked ||= nacked.length > 0;
+    laterFields.push({ at: w.length, version: 5, bytes: yield* encodeNacked(w, nacked.view()) });
   }
+  if (!hasNacked && element.length === 0) return;
+  w.buffer[typeAt] = hasNacked ? NewerType.withNacked : NewerType.withProducers;
+  yield* insertFields(
+    w,
+    laterFields.filter(({ version }) => hasNacked || version < 5),
+  );
+  yield* putProducers(w, element, elements);
+}
+
+/** A field that version 2 lacks, and where it belongs. The version isn't known until all groups have been written. */
+interface LaterField {
+  readonly at: number;
+  readonly version: number;
+  readonly bytes: Uint8Array;
+}
+
+function* insertFields(w: ByteWriter, fields: readonly LaterField[]): Generator<undefined, void> {
+  let shift = fields.reduce((sum, { bytes }) => sum + bytes.length, 0);
+  let end = w.length;
+  w.reserve(shift);
+  w.length += shift;
+  for (const { at, bytes } of fields.toReversed()) {
+    w.buffer.copyWithin(at + shift, at, end);
+    shift -= bytes.length;
+    w.buffer.set(bytes, at + shift);
+    end = at;
+    yield;
+  }
+}
+
+/** Returns the list of a group's released entries, in the order of their release. */
+function* encodeNacked(w: ByteWriter, places: Uint8Array): Generator<undefined, Uint8Array> {
+  const count = places.length / 8;
+  const list = new ByteWriter(8);
+  putLength(list, count);
+  list.reserve(count * RAW_ID_BYTES);
+  for (const reader = new ByteReader(places); reader.remaining > 0; yield) {
+    const [position, at] = [reader.u32(), reader.u32()];
+    list.buffer.set(w.buffer.subarray(at, at + RAW_ID_BYTES), list.length + position * RAW_ID_BYTES);
+  }
+  list.length += count * RAW_ID_BYTES;
+  return list.view();
+}
+
+function* putProducers(
+  w: ByteWriter,
+  first: Element,
+  rest: Iterator<Element, void>,
+): Generator<undefined, void> {
+  const [secondsAt, messagesMaxAt, producersAt] = [beginCount(w), beginCount(w), beginCount(w)];
+  let element = first;
+  const isAtMessage = (): boolean => equalBytes(element[0] ?? EMPTY_BYTES, MESSAGE);
+  for (let producers = 1; isAtMessage(); producers++) {
+    const producer = copyBytes(element[1] as Uint8Array);
+    w.putU32(producersAt, producers);
+    putString(w, producer);
+    const messagesAt = beginCount(w);
+    for (let messages = 1; isAtMessage() && equalBytes(element[1] as Uint8Array, producer); messages++) {
+      w.putU32(messagesAt, messages);
+      putString(w, element[2] as Uint8Array);
+      putId(w, parseId(element[3]));
+      yield;
+      element = rest.next().value ?? [];
+    }
+  }
+  const [seconds = IDEMPOTENCE_DEFAULT, messagesMax = IDEMPOTENCE_DEFAULT, added = 0n, duplicates = 0n] =
+    element.slice(1).map(integerOf);
+  w.putU32(secondsAt, Number(seconds));
+  w.putU32(messagesMaxAt, Number(messagesMax));
+  putExactLength(w, added);
+  putExactLength(w, duplicates);
 }
 
 /** Converts bytes to a string that can be used as a Map key. */

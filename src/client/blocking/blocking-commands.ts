@@ -11,7 +11,7 @@ export interface BlockingCommand {
   readonly keys: readonly Uint8Array[];
   /** Infinity for no limit. */
   readonly timeoutMs: number;
-  /** False for XREAD with the ID `$`. Sending it again would skip the entries that were added in between. */
+  /** False for XREAD with the ID `$` or `+`. Sending it again would skip the entries that were added in between. */
   readonly mayResume: boolean;
   /** Returns the encoded `CallOperation`, with this timeout. */
   encode(timeoutMs: number): Uint8Array;
@@ -31,7 +31,7 @@ const MILLISECONDS = /^\d+$/;
 /** No option or number is longer than this. */
 const WORD_BYTES_MAX = 64;
 /** How many arguments each option of XREAD and XREADGROUP takes, including its name. */
-const OPTION_LENGTHS = new Map(Object.entries({ group: 3, count: 2, block: 2, noack: 1 }));
+const OPTION_LENGTHS = new Map(Object.entries({ group: 3, count: 2, block: 2, claim: 2, noack: 1 }));
 
 /** Returns null if the command doesn't block, or has no valid timeout. */
 export function blockingCommandOf(command: string, given: readonly Uint8Array[]): BlockingCommand | null {
@@ -49,7 +49,7 @@ export function blockingCommandOf(command: string, given: readonly Uint8Array[])
     effect,
     keys,
     timeoutMs: Number(timeout) * unitMs || Infinity,
-    mayResume: effect !== 'read' || !args.slice(keysEnd).some((id) => wordOf(id) === '$'),
+    mayResume: effect !== 'read' || !args.slice(keysEnd).some((id) => ['$', '+'].includes(wordOf(id))),
     encode(timeoutMs) {
       const text = encodeUtf8(
         timeoutMs === Infinity ? '0' : String(Math.max(1, Math.ceil(timeoutMs)) / unitMs),

@@ -83,6 +83,7 @@ const HEAD_BYTES = 5;
 const SEPARATE_SLICES_MAX = 32;
 const TOKENS_MAX = 2 ** 29;
 const DOLLAR = 0x24;
+const PLUS = 0x2b;
 
 const TIMED_OUT = Uint8Array.of(Tag.nullArray);
 const UNBLOCKED = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
@@ -446,24 +447,25 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return this.resolvedIds?.get(keyAt) ?? this.argument(keyAt + endAt - firstAt);
   }
 
-  /** Whether any ID is still `$`. */
+  /** Whether any ID is still `$` or `+`. */
   private get needsIds(): boolean {
-    const isDollar = (id: Uint8Array | null): boolean => id?.length === 1 && id[0] === DOLLAR;
+    const isRelative = (id: Uint8Array | null): boolean =>
+      id?.length === 1 && (id[0] === DOLLAR || id[0] === PLUS);
     return (
       this.wait.condition === 'stream' &&
-      this.parts.some(({ keys }) => keys.some((at) => isDollar(this.idOf(at))))
+      this.parts.some(({ keys }) => keys.some((at) => isRelative(this.idOf(at))))
     );
   }
 
   private readinessCheckOf(part: Part): Uint8Array {
     if (part.check.length > 0) return part.check;
-    const { condition, groupAt } = this.wait;
+    const { condition, groupAt, claimMs } = this.wait;
     const w = new ByteWriter(64);
     beginReadiness(w);
     putDatabase(w.buffer, 0, this.database);
     for (const at of part.keys) {
       putValue(w, this.argument(at));
-      putWord(w, condition);
+      putWord(w, String(claimMs ?? condition));
       putValue(w, groupAt === undefined ? (this.idOf(at) ?? EMPTY_BYTES) : this.argument(groupAt));
     }
     return (part.check = w.view());
@@ -504,6 +506,11 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     return this.parts.every(({ waiter }) => waiter.isParked);
   }
 
+  /** Pending entries become idle without any change that would wake a waiter, so the client has to poll too. */
+  private get waitsForIdleEntries(): boolean {
+    return this.wait.claimMs !== undefined;
+  }
+
   private get timeoutAtMs(): MonoMs {
     if (this.round?.readsSeveral === true) return Infinity;
     return this.hasSeenNothing ? this.endMs : Math.max(this.endMs, this.startMs + FIRST_REPLY_MS);
@@ -528,7 +535,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
       // A command that gets no response counts as blocked.
       if (isSlow && this.isPlanCurrent) this.onChecked(round);
       else this.block(true);
-    } else if (!this.isParked) {
+    } else if (!this.isParked || this.waitsForIdleEntries) {
       if (this.park(true)) this.check();
     } else if (!isRenewal || this.park(true)) this.setTimer(true);
   }
@@ -738,7 +745,7 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
           // If the waiter is parked, don't try yet. The leader wakes it after the clients that have waited longer.
           if (
             new ByteReader(result, start + 1, r.position).u64() > 0 &&
-            !part.waiter.isParked &&
+            (!part.waiter.isParked || this.waitsForIdleEntries) &&
             !this.isFollowingKeys
           )
             ready.push(keyAt);

@@ -199,7 +199,7 @@ function findBit(bytes: Uint8Array, start: number, from: number, to: number, isS
 
 // BITOP.
 
-const OPERATIONS = ['and', 'or', 'xor', 'not'] as const;
+const OPERATIONS = ['and', 'or', 'xor', 'not', 'one', 'diff', 'diff1', 'andor'] as const;
 const TARGET_AT = 2;
 /** A value is combined in pieces of this size, and the command can pause between them. */
 const PIECE_BYTES = 512 * 1024;
@@ -209,32 +209,40 @@ function* runBitop(c: CommandContext): Pausable<void> {
   const operation = wordAt(args, 1, OPERATIONS) ?? reject(SYNTAX_ERROR);
   if (operation === 'not' && args.count !== 4)
     reject('ERR BITOP NOT must be called with a single source key.');
+  // These compare the first source with the union of the others, so they take it last.
+  const takesFirstLast = operation === 'diff' || operation === 'diff1' || operation === 'andor';
+  const sourceCount = args.count - TARGET_AT - 1;
+  if (takesFirstLast && sourceCount < 2)
+    reject(`ERR BITOP ${operation.toUpperCase()} must be called with at least two source keys.`);
   let length = 0;
   let shortest = Infinity;
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
     const sourceLength = c.findString(keyAt) ? c.foundLength : 0;
     length = Math.max(length, sourceLength);
-    shortest = Math.min(shortest, sourceLength);
+    if (!takesFirstLast || keyAt === TARGET_AT + 1) shortest = Math.min(shortest, sourceLength);
     if (c.shouldPause()) yield;
   }
   if (!c.hasMemoryFor(length)) return putError(out, c.lackOfMemory().error);
 
   const value = c.scratch(length);
-  c.state.work.spendHeap(length);
-  for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
+  const seen = operation === 'one' ? new Uint8Array(length) : EMPTY_BYTES;
+  c.state.work.spendHeap(length + seen.length);
+  for (let i = 0; i < sourceCount; i++) {
+    const keyAt = takesFirstLast ? args.count - 1 - i : TARGET_AT + 1 + i;
     // It is safe to keep `source` across a pause. Only a value larger than `PIECE_BYTES` is read again after a pause,
     // and such a value has its own buffer, which stays valid.
     const source = c.findString(keyAt) ? c.foundValue : EMPTY_BYTES;
-    const step = keyAt === TARGET_AT + 1 && operation !== 'not' ? 'or' : operation;
+    const step = (takesFirstLast ? i < sourceCount - 1 : i === 0 && operation === 'and') ? 'or' : operation;
     let at = 0;
     do {
       const end = Math.min(source.length, at + PIECE_BYTES);
       c.chargeBytes(2 * (end - at));
-      combine(value, source, at, end, step);
+      if (step === 'one') keepUnique(value, seen, source, at, end);
+      else combine(value, source, at, end, step);
       if (c.state.work.shouldPause) yield;
     } while ((at += PIECE_BYTES) < source.length);
   }
-  if (operation === 'and') value.fill(0, shortest, length);
+  if (operation === 'and' || operation === 'andor' || operation === 'diff') value.fill(0, shortest, length);
   const exists = c.find(TARGET_AT);
   if (length > 0) c.store(exists, NO_EXPIRY, value, 0, length);
   else if (exists) c.deleteFound();
@@ -242,14 +250,33 @@ function* runBitop(c: CommandContext): Pausable<void> {
 }
 
 function combine(value: Uint8Array, source: Uint8Array, start: number, end: number, operation: string): void {
-  if (operation === 'and') {
+  if (operation === 'and' || operation === 'andor') {
     for (let i = start; i < end; i++) value[i] = (value[i] as number) & (source[i] as number);
   } else if (operation === 'or') {
     for (let i = start; i < end; i++) value[i] = (value[i] as number) | (source[i] as number);
   } else if (operation === 'xor') {
     for (let i = start; i < end; i++) value[i] = (value[i] as number) ^ (source[i] as number);
+  } else if (operation === 'diff') {
+    for (let i = start; i < end; i++) value[i] = ~(value[i] as number) & (source[i] as number);
+  } else if (operation === 'diff1') {
+    for (let i = start; i < end; i++) value[i] = (value[i] as number) & ~(source[i] as number);
   } else {
     for (let i = start; i < end; i++) value[i] = ~(source[i] as number);
+  }
+}
+
+/** `value` has the bits that exactly one source has set so far, and `seen` those that any has set. */
+function keepUnique(
+  value: Uint8Array,
+  seen: Uint8Array,
+  source: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  for (let i = start; i < end; i++) {
+    const byte = source[i] as number;
+    value[i] = ((value[i] as number) & ~byte) | (byte & ~(seen[i] as number));
+    seen[i] = (seen[i] as number) | byte;
   }
 }
 

@@ -403,10 +403,16 @@ export function* runMemberScan<M extends Members>(
   const members = c.open(1, type);
   let countMax = SCAN_COUNT_DEFAULT;
   let pattern: Uint8Array | null = null;
-  for (let at = 3; at < args.count && members.exists; at += 2) {
-    if (at + 1 === args.count) reject(SYNTAX_ERROR);
-    if (isWord(args, at, 'count')) countMax = countAt(args, at + 1);
-    else pattern = isWord(args, at, 'match') ? patternAt(args, at + 1) : reject(SYNTAX_ERROR);
+  for (let at = 3; at < args.count && members.exists; at++) {
+    const flag = wordAt(args, at, ['novalues', 'noscores']);
+    if (flag !== undefined) {
+      const owner = flag === 'novalues' ? 'hscan' : 'zscan';
+      if (c.name !== owner)
+        reject(`ERR ${flag.toUpperCase()} option can only be used in ${owner.toUpperCase()}`);
+      [width, put] = [1, putMember];
+    } else if (at + 1 === args.count) reject(SYNTAX_ERROR);
+    else if (isWord(args, at, 'count')) countMax = countAt(args, ++at);
+    else pattern = isWord(args, at, 'match') ? patternAt(args, ++at) : reject(SYNTAX_ERROR);
   }
   const glob = pattern === null ? null : new Glob(pattern);
   const { isOrdered, size } = members;

@@ -129,6 +129,8 @@ export interface Wait {
   /** How many elements the command takes at most. */
   readonly count: number;
   readonly groupAt?: number;
+  /** If set, a group's pending entries count too, once they have been idle for this long. */
+  readonly claimMs?: number | undefined;
 }
 
 export type Push = 'lpush' | 'rpush' | 'sadd' | 'zadd';

@@ -64,11 +64,16 @@ export function parseDecimal(bytes: Uint8Array, start: number, end: number): Dec
 
 /** The rounded sum as text; null when it is too large. */
 export function addDecimals(a: Decimal, b: Decimal): string | null {
-  const exponent = Math.min(a.exponent, b.exponent);
-  const sum = scaled(a, exponent) + scaled(b, exponent);
+  const { coefficient: sum, exponent } = exactSum(a, b);
   const excess = Math.max(digitsOf(sum) - SIGNIFICANT_DIGITS, -exponent - FRACTION_DIGITS_MAX, 0);
   const text = print(roundedTo(sum, excess), exponent + excess);
   return integerDigits(text) > INTEGER_DIGITS_MAX ? null : text;
+}
+
+/** The exact sum of `a` and `sign` times `b`. */
+export function exactSum(a: Decimal, b: Decimal, sign: 1n | -1n = 1n): Decimal {
+  const exponent = Math.min(a.exponent, b.exponent);
+  return { coefficient: scaled(a, exponent) + sign * scaled(b, exponent), exponent };
 }
 
 function scaled({ coefficient, exponent }: Decimal, to: number): bigint {

@@ -4,8 +4,8 @@
  * Changing the names therefore needs a new cluster version.
  */
 
-/** The Redis version whose replies Quorate matches. HELLO and INFO report it. */
-export const REDIS_VERSION = '7.0.15';
+/** The latest Redis version whose data commands Quorate has (docs/decisions/0148-newer-commands.md). */
+export const REDIS_VERSION = '8.6.2';
 
 const NAMES = `
   acl append asking auth bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos blmove blmpop

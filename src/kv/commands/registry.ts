@@ -41,6 +41,7 @@ import { mayGrow, PrefixPlan } from './growth.js';
 import { KEY_COMMANDS } from './keys.js';
 import { KEYSPACE_COMMANDS } from './keyspace.js';
 import { HASH_COMMANDS } from './hashes.js';
+import { INCREX_COMMAND } from './increx.js';
 import { LCS_COMMAND } from './lcs.js';
 import { LIST_COMMANDS } from './lists.js';
 import { ALGEBRA_COMMANDS } from './set-algebra.js';
@@ -52,7 +53,9 @@ import { POP_RANGE_COMMANDS } from './pop-ranges.js';
 import { PUBLISH_WITH_COMMAND } from './publishing.js';
 import { isRedisCommand, isUnservedAclName } from './redis-names.js';
 import { STREAM_GROUP_COMMANDS } from './stream-groups.js';
+import { STREAM_IDEMPOTENCE_COMMANDS } from './stream-idempotence.js';
 import { STREAM_INFO_COMMANDS } from './stream-info.js';
+import { STREAM_REFERENCE_COMMANDS } from './stream-references.js';
 import { STREAM_COMMANDS } from './streams.js';
 import { STRING_COMMANDS } from './strings.js';
 import { READINESS_COMMAND } from './waiting.js';
@@ -60,6 +63,7 @@ import { KEY_IMAGE_COMMANDS } from './key-images.js';
 
 const DEFINITIONS: readonly CommandDefinition[] = [
   ...STRING_COMMANDS,
+  INCREX_COMMAND,
   LCS_COMMAND,
   ...BITMAP_COMMANDS,
   ...BITFIELD_COMMANDS,
@@ -69,6 +73,8 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...SORTED_SET_COMMANDS,
   ...ALGEBRA_COMMANDS,
   ...STREAM_COMMANDS,
+  ...STREAM_REFERENCE_COMMANDS,
+  ...STREAM_IDEMPOTENCE_COMMANDS,
   ...STREAM_GROUP_COMMANDS,
   ...STREAM_INFO_COMMANDS,
   ...KEY_COMMANDS,

@@ -17,7 +17,7 @@ import { putMembers } from './sets.js';
 import { putRange } from './sorted-sets.js';
 
 type Operation = 'union' | 'inter' | 'diff';
-type Aggregate = 'sum' | 'min' | 'max';
+type Aggregate = 'sum' | 'min' | 'max' | 'count';
 
 interface Source {
   readonly members: Members;
@@ -50,12 +50,12 @@ function* openSources(
 }
 
 /** The weighted score of the source's current member. NaN for infinity times 0. */
-function scoreIn({ members, weight }: Source): number {
-  return weight * (members instanceof SortedSet ? members.score : 1);
+function scoreIn({ members, weight }: Source, aggregate: Aggregate): number {
+  return weight * (members instanceof SortedSet && aggregate !== 'count' ? members.score : 1);
 }
 
 function aggregateOf(aggregate: Aggregate, a: number, b: number): number {
-  if (aggregate === 'sum') return a + b || 0;
+  if (aggregate === 'sum' || aggregate === 'count') return a + b || 0;
   return (aggregate === 'min' ? b < a : b > a) ? b : a;
 }
 
@@ -94,12 +94,12 @@ function* combine(
     const excluded = operation === 'diff' ? yield* sharedRanks(c, members, sources.slice(1)) : null;
     for (let rank = 0; rank < members.size; rank++) {
       members.read(rank);
-      let score = scoreIn(source) || 0;
+      let score = scoreIn(source, aggregate) || 0;
       let isInResult = excluded === null || !excluded.has(rank);
       for (let i = 0; i < others.length && isInResult; i++) {
         const other = others[i] as Source;
         isInResult = other.members.find(members.bytes, members.memberStart, members.memberEnd) !== ABSENT;
-        if (isInResult) score = aggregateOf(aggregate, score, scoreIn(other));
+        if (isInResult) score = aggregateOf(aggregate, score, scoreIn(other, aggregate));
         if (c.shouldPause()) yield;
         // A pause may invalidate the current member, so read it again. Do so even without a pause, because the work
         // charged to the command must not depend on where a replica pauses.
@@ -168,7 +168,7 @@ function* runSortedSets(
         if (c.shouldPause()) yield;
       }
     } else if (hasWeights && left >= 1 && isWord(args, at, 'aggregate'))
-      aggregate = wordAt(args, ++at, ['sum', 'min', 'max'] as const) ?? reject(SYNTAX_ERROR);
+      aggregate = wordAt(args, ++at, ['sum', 'min', 'max', 'count'] as const) ?? reject(SYNTAX_ERROR);
     else if (output === 'reply' && isWord(args, at, 'withscores')) hasScores = true;
     else if (output === 'count' && left >= 1 && isWord(args, at, 'limit'))
       limit = integerFrom(args, ++at, 0, NEGATIVE_LIMIT);

@@ -9,6 +9,7 @@ import {
   reject,
   SYNTAX_ERROR,
   wordAt,
+  wrongArityText,
   type Arguments,
 } from '../encoding/arguments.js';
 import {
@@ -18,6 +19,7 @@ import {
   putErrorText,
   putInt,
   putNil,
+  putNullArray,
   putPairs,
   putString,
 } from '../encoding/result.js';
@@ -224,10 +226,15 @@ function runZmscore(c: CommandContext): RemainingWork {
 
 function runZrank(c: CommandContext, isReversed: boolean): void {
   const { args, out } = c;
+  if (args.count > 4) reject(wrongArityText(c.name));
+  const hasScore = args.count === 4 && (isWord(args, 3, 'withscore') || reject(SYNTAX_ERROR));
   const zset = c.open(1, SORTED_SET);
-  if (findArgument(c, zset, 2) === ABSENT) return putNil(out);
-  const index = zset.indexOf(zset.score, args.bytes, args.start(2), args.end(2));
+  if (findArgument(c, zset, 2) === ABSENT) return hasScore ? putNullArray(out) : putNil(out);
+  const { score } = zset;
+  const index = zset.indexOf(score, args.bytes, args.start(2), args.end(2));
+  if (hasScore) putArray(out, 2);
   putInt(out, isReversed ? zset.size - 1 - index : index);
+  if (hasScore) putScore(c, score);
 }
 
 // Ranges.
@@ -576,6 +583,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     ...LOOKUP,
     id: 306,
     name: 'zrank',
+    arity: -3,
     summary: 'Get the index of a member, from the lowest score',
     run: (c) => runZrank(c, false),
   },
@@ -583,6 +591,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     ...LOOKUP,
     id: 307,
     name: 'zrevrank',
+    arity: -3,
     summary: 'Get the index of a member, from the highest score',
     run: (c) => runZrank(c, true),
   },

@@ -1,5 +1,6 @@
 /** Helpers shared by the stream commands: parsing IDs and XREAD options, and writing IDs and entries to replies. */
 import {
+  INT64_MAX,
   integerAt,
   isWord,
   lengthOf,
@@ -8,7 +9,7 @@ import {
   textOf,
   type Arguments,
 } from '../encoding/arguments.js';
-import { putArray } from '../encoding/result.js';
+import { putArray, putInt } from '../encoding/result.js';
 import { PAGE_BYTES } from '../table/pages.js';
 import { ID_TEXT_BYTES_MAX, StreamId } from '../types/stream-id.js';
 import { STREAM, type Stream } from '../types/stream.js';
@@ -74,10 +75,10 @@ export function boundAt(args: Arguments, at: number, side: 'start' | 'end'): Str
   return id;
 }
 
-/** Checks that all arguments from `firstAt` on are IDs. */
-export function* checkIds(c: CommandContext, firstAt: number): Pausable<void> {
+/** Checks that all arguments in `[firstAt, endAt)` are IDs. */
+export function* checkIds(c: CommandContext, firstAt: number, endAt = c.args.count): Pausable<void> {
   const id = new StreamId();
-  for (let at = firstAt; at < c.args.count; at++) {
+  for (let at = firstAt; at < endAt; at++) {
     idAt(c.args, at, id);
     c.work.spend(lengthOf(c.args, at));
     if (c.shouldPause()) yield;
@@ -91,7 +92,7 @@ export function* checkIds(c: CommandContext, firstAt: number): Pausable<void> {
  * as one.
  */
 function optionLengthAt(args: Arguments, at: number): number {
-  const isPair = isWord(args, at, 'count') || isWord(args, at, 'block');
+  const isPair = isWord(args, at, 'count') || isWord(args, at, 'block') || isWord(args, at, 'claim');
   const length = isPair ? 2 : isWord(args, at, 'group') ? 3 : isWord(args, at, 'noack') ? 1 : 0;
   return at + length <= args.count ? length : 0;
 }
@@ -125,6 +126,8 @@ export interface ReadOptions {
   /** The argument with the group name, which is followed by the consumer name. 0 for XREAD. */
   groupAt: number;
   isNoAck: boolean;
+  /** The argument of CLAIM: the idle time from which pending entries are delivered again. Null without that option. */
+  claimMs: number | null;
 }
 
 /**
@@ -136,6 +139,7 @@ export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
   let timeoutMs: number | null = null;
   let groupAt = 0;
   let isNoAck = false;
+  let claimMs: number | null = null;
   let at = 1;
   for (let length = 0; (length = optionLengthAt(args, at)) > 0; at += length) {
     if (isWord(args, at, 'count')) countMax = Math.max(0, integerAt(args, at + 1)) || Infinity;
@@ -145,6 +149,10 @@ export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
     } else if (!hasGroup) {
       const option = textOf(args, at).toUpperCase();
       reject(`ERR The ${option} option is only supported by XREADGROUP. You called XREAD instead.`);
+    } else if (isWord(args, at, 'claim')) {
+      claimMs = integerAt(args, at + 1, 'ERR min-idle-time is not an integer or out of range');
+      if (claimMs < 0) reject('ERR min-idle-time must be a positive integer');
+      claimMs = Math.min(claimMs, Number.MAX_SAFE_INTEGER);
     } else if (isWord(args, at, 'group')) groupAt = at + 1;
     else isNoAck = true;
   }
@@ -153,7 +161,7 @@ export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
   if (left % 2 !== 0)
     reject("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
   if (hasGroup && groupAt === 0) reject('ERR Missing GROUP option for XREADGROUP');
-  return { firstAt: at + 1, keyCount: left / 2, countMax, timeoutMs, groupAt, isNoAck };
+  return { firstAt: at + 1, keyCount: left / 2, countMax, timeoutMs, groupAt, isNoAck, claimMs };
 }
 
 /**
@@ -166,17 +174,25 @@ export function waitOfXread(args: Arguments): Wait {
   const id = new StreamId();
   let blocks = timeoutMs !== null;
   for (let at = endAt; blocks && at < args.count; at++)
-    blocks = isWord(args, at, '$') || parseId(args, at, id);
+    blocks = isWord(args, at, '$') || isWord(args, at, '+') || parseId(args, at, id);
   return { timeoutMs: blocks ? timeoutMs : null, condition: 'stream', firstAt, endAt, count: 1 };
 }
 
 /** The same for XREADGROUP. A read of a consumer's pending entries never blocks. */
 export function waitOfXreadgroup(args: Arguments): Wait | null {
-  const { firstAt, keyCount, timeoutMs, countMax, groupAt } = readOptionsOf(args, true);
+  const { firstAt, keyCount, timeoutMs, countMax, groupAt, claimMs } = readOptionsOf(args, true);
   if (timeoutMs === null) return null;
   const endAt = firstAt + keyCount;
   for (let at = endAt; at < args.count; at++) if (!isWord(args, at, '>')) return null;
-  return { timeoutMs, condition: 'group', firstAt, endAt, count: countMax, groupAt };
+  return {
+    timeoutMs,
+    condition: 'group',
+    firstAt,
+    endAt,
+    count: countMax,
+    groupAt,
+    claimMs: claimMs ?? undefined,
+  };
 }
 
 /** `CommandDefinition.scriptError` of XREAD and XREADGROUP. */
@@ -200,6 +216,11 @@ export function putId(c: ReplyContext, id: StreamId): void {
   putElement(c, idText, id.print(idText), idText.length);
 }
 
+/** The highest count stands for Redis' highest, by which clients recognize an entry that XNACK marked as FATAL. */
+export function putDeliveries({ out }: ReplyContext, deliveries: number): void {
+  putInt(out, deliveries === Number.MAX_SAFE_INTEGER ? INT64_MAX : deliveries);
+}
+
 /** Starts an array (or the type that `put` writes), and returns the position to pass to `setCount`. */
 export function beginCounted({ out }: ReplyContext, put = putArray): number {
   put(out, 0);
@@ -212,6 +233,10 @@ export function setCount({ out }: ReplyContext, begunAt: number, count: number):
 
 export function putEntry(c: ReplyContext, stream: Stream, index: number): void {
   putArray(c.out, 2);
+  putIdAndFields(c, stream, index);
+}
+
+export function putIdAndFields(c: ReplyContext, stream: Stream, index: number): void {
   putId(c, stream.at(index));
   const begunAt = beginCounted(c);
   let count = 0;
@@ -237,7 +262,7 @@ export function* putEntries(
 }
 
 /**
- * Parses the ID after which XREAD starts. Returns null for `$`.
+ * Parses the ID after which XREAD starts. Returns null for `$` and `+`.
  * @throws ArgumentError
  */
 export function xreadIdAt(args: Arguments, at: number): StreamId | null {
@@ -245,5 +270,5 @@ export function xreadIdAt(args: Arguments, at: number): StreamId | null {
     reject(
       'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
     );
-  return isWord(args, at, '$') ? null : idAt(args, at);
+  return isWord(args, at, '$') || isWord(args, at, '+') ? null : idAt(args, at);
 }

@@ -13,6 +13,7 @@ import {
   rejectOverLimit,
   SYNTAX_ERROR,
   textOf,
+  wordAt,
   type Arguments,
 } from '../encoding/arguments.js';
 import {
@@ -28,7 +29,13 @@ import { EventName } from '../feed/feed-events.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { INLINE_BYTES_MAX } from '../table/pages.js';
 import { chargeOfRecord } from '../table/tree.js';
-import { NAME_BYTES_MAX, type Consumer, type Group, type Pending } from '../types/stream-groups.js';
+import {
+  isReleased,
+  NAME_BYTES_MAX,
+  type Consumer,
+  type Group,
+  type Pending,
+} from '../types/stream-groups.js';
 import { StreamId } from '../types/stream-id.js';
 import { STREAM, type Stream } from '../types/stream.js';
 import type { Pausable, RemainingWork } from '../work-budget.js';
@@ -45,8 +52,10 @@ import {
   idAt,
   idOrExtremeAt,
   parseId,
+  putDeliveries,
   putEntry,
   putId,
+  putIdAndFields,
   readOptionsOf,
   setCount,
   STREAM_DOCS,
@@ -116,7 +125,7 @@ export function rejectSubcommand(args: Arguments, container: string): never {
  * Runs `work`, and rolls back its changes if it throws. Use it for work that may exceed the reply, step or memory limit
  * after it has changed something.
  */
-function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable<void> {
+export function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable<void> {
   const savepoint = c.state.savepoint();
   try {
     yield* work;
@@ -172,19 +181,25 @@ class Delivery {
   }
 
   save(): void {
-    const { c, stream } = this;
-    const addedBytes = stream.charge - this.chargeBefore;
-    if (addedBytes > 0) {
-      if (!c.hasMemoryFor(addedBytes - DRAIN_OVERDRAFT_BYTES)) throw c.lackOfMemory();
-      c.beginDraining();
-    }
-    c.save(stream, this.event);
+    saveDraining(this.c, this.stream, this.chargeBefore, this.event);
   }
 }
 
-/** The time since the entry was delivered. It is never negative, even if the clock has gone back since then. */
-export function idleMsOf({ deliveredMs }: Pending, nowMs: number): number {
-  return Math.max(0, nowMs - deliveredMs);
+function saveDraining(c: CommandContext, stream: Stream, chargeBefore: number, event: EventName): void {
+  const addedBytes = stream.charge - chargeBefore;
+  if (addedBytes > 0) {
+    if (!c.hasMemoryFor(addedBytes - DRAIN_OVERDRAFT_BYTES)) throw c.lackOfMemory();
+    c.beginDraining();
+  }
+  c.save(stream, event);
+}
+
+/**
+ * The time since the entry was delivered, or infinity if it was released. It is never negative, even if the clock has
+ * gone back since then.
+ */
+export function idleMsOf(group: Group, pending: Pending, nowMs: number): number {
+  return isReleased(group, pending) ? Infinity : Math.max(0, nowMs - pending.deliveredMs);
 }
 
 // XREADGROUP and XACK.
@@ -196,22 +211,95 @@ const DOLLAR_IN_GROUP =
 /** The ID after which XREADGROUP reads the consumer's pending entries; null if it reads new entries. */
 export function historyIdAt(args: Arguments, at: number): StreamId | null {
   if (isWord(args, at, '$')) reject(DOLLAR_IN_GROUP);
+  if (isWord(args, at, '+')) reject(DOLLAR_IN_GROUP.replaceAll('$', '+'));
   const id = isWord(args, at, '>') ? null : idAt(args, at);
   return id === null || id.isMax ? null : id;
+}
+
+/**
+ * Returns how many pending entries CLAIM delivers. They are then the first ones in the group's index by time, which is
+ * built here if it is missing.
+ */
+function* countIdle(
+  c: CommandContext,
+  { stream, group, nowMs }: Delivery,
+  claimMs: number,
+  countMax: number,
+): Pausable<number> {
+  const { groups } = stream;
+  if (!group.hasTimeIndex) {
+    const [first, end] = groups.pendingRanks(group);
+    if (first === end) return 0;
+    for (let rank = first; rank < end; rank++) {
+      const { deliveredMs, id } = groups.pendingAt(group, rank);
+      groups.addToTimeIndex(group, deliveredMs, id);
+      if (c.shouldPause()) yield;
+    }
+    group.hasTimeIndex = true;
+    groups.putGroup(group);
+  }
+  const [from, to] = groups.ranksDeliveredBy(group, nowMs - claimMs);
+  let count = 0;
+  for (let left = to - from; left > 0 && count < countMax; left--) {
+    const { deliveredMs, id } = groups.pendingAt(group, from + count);
+    if (stream.find(id) >= 0) count++;
+    else groups.removeFromTimeIndex(group, deliveredMs, id);
+    if (c.shouldPause()) yield;
+  }
+  return count;
+}
+
+function putClaimed(
+  c: CommandContext,
+  stream: Stream,
+  index: number,
+  idleMs: number,
+  deliveries: number,
+): void {
+  putArray(c.out, 4);
+  putIdAndFields(c, stream, index);
+  putInt(c.out, idleMs);
+  putDeliveries(c, deliveries);
+}
+
+function* deliverIdle(c: CommandContext, delivery: Delivery, count: number): Pausable<void> {
+  const { stream, group, nowMs } = delivery;
+  const { groups } = stream;
+  const [from] = groups.ranksDeliveredBy(group, nowMs);
+  for (let rank = from; rank < from + count; rank++) {
+    const pending = groups.pendingAt(group, rank);
+    putClaimed(
+      c,
+      stream,
+      stream.find(pending.id),
+      Math.min(nowMs, idleMsOf(group, pending, nowMs)),
+      pending.deliveries,
+    );
+    if (c.shouldPause()) yield;
+  }
+  // An assigned entry can only move to a higher rank, so going backward visits each entry once.
+  for (let rank = from + count - 1; rank >= from; rank--) {
+    const { id, deliveries } = groups.pendingAt(group, rank);
+    delivery.assign(id, deliveries + 1);
+    if (c.shouldPause()) yield;
+  }
 }
 
 function* deliverNew(
   c: CommandContext,
   delivery: Delivery,
-  { countMax, isNoAck }: ReadOptions,
+  { countMax, isNoAck, claimMs }: ReadOptions,
+  idleCount: number,
 ): Pausable<void> {
   const { stream, group } = delivery;
   const from = stream.indexOf(group.lastId, true);
-  const to = Math.min(stream.size, from + countMax);
+  const to = Math.min(stream.size, from + countMax - idleCount);
   delivery.consumer();
-  putArray(c.out, to - from);
+  putArray(c.out, idleCount + to - from);
+  if (idleCount > 0) yield* deliverIdle(c, delivery, idleCount);
   for (let index = from; index < to; index++) {
-    putEntry(c, stream, index);
+    if (claimMs === null) putEntry(c, stream, index);
+    else putClaimed(c, stream, index, 0, 0);
     stream.advance(group, stream.shownId);
     if (!isNoAck) delivery.assign(group.lastId, 1);
     if (c.shouldPause()) yield;
@@ -248,7 +336,7 @@ function* deliverAgain(
 function* runXreadgroup(c: CommandContext): Pausable<void> {
   const { args, out } = c;
   const options = readOptionsOf(args, true);
-  const { firstAt, keyCount, groupAt } = options;
+  const { firstAt, keyCount, groupAt, claimMs } = options;
   const name = newNameAt(args, groupAt + 1);
   for (let at = firstAt; at < firstAt + keyCount; at++) {
     if (findGroup(c, at, groupAt) === null)
@@ -263,14 +351,16 @@ function* runXreadgroup(c: CommandContext): Pausable<void> {
     // A key may be given twice, so each stream is opened only after the previous stream has been saved.
     const delivery = new Delivery(c, findGroup(c, at, groupAt) as OpenGroup, name);
     const after = historyIdAt(args, at + keyCount);
-    if (after !== null || delivery.stream.hasEntriesAfter(delivery.group.lastId)) {
+    const idleCount =
+      after === null && claimMs !== null ? yield* countIdle(c, delivery, claimMs, options.countMax) : 0;
+    if (after !== null || idleCount > 0 || delivery.stream.hasEntriesAfter(delivery.group.lastId)) {
       putArgument(c, at);
       yield* after === null
-        ? deliverNew(c, delivery, options)
+        ? deliverNew(c, delivery, options, idleCount)
         : deliverAgain(c, delivery, after, options.countMax);
-      delivery.save();
       served++;
     }
+    delivery.save();
     c.closeCollections();
     if (c.shouldPause()) yield;
   }
@@ -293,6 +383,50 @@ function* runXack(c: CommandContext): Pausable<void> {
   }
   c.save(stream, EventName.silent);
   putInt(c.out, acknowledged);
+}
+
+// XNACK.
+
+const NACK_MODES = ['silent', 'fail', 'fatal'] as const;
+
+function* runXnack(c: CommandContext): Pausable<void> {
+  const { args } = c;
+  const found = findGroup(c, 1, 2);
+  if (found === null) return putNoKeyOrGroup(c, 1, 2);
+  const mode = wordAt(args, 3, NACK_MODES) ?? reject('ERR mode must be SILENT, FAIL, or FATAL');
+  let [firstAt, endAt] = [0, 0];
+  let isForced = false;
+  let deliveries = mode === 'fatal' ? Number.MAX_SAFE_INTEGER : null;
+  for (let at = 4; at < args.count; at++) {
+    const hasValue = at + 1 < args.count;
+    if (isWord(args, at, 'force')) isForced = true;
+    else if (hasValue && isWord(args, at, 'ids')) {
+      firstAt = at + 2;
+      endAt = firstAt + integerFrom(args, at + 1, 1, 'ERR numids must be a positive integer');
+      if (endAt > args.count) reject("ERR number of IDs doesn't match numids");
+      at = endAt - 1;
+    } else if (hasValue && isWord(args, at, 'retrycount')) {
+      if ((deliveries = integerAt(args, ++at)) < 0) reject('ERR Invalid RETRYCOUNT value, must be >= 0');
+    } else reject(`ERR Unrecognized XNACK option '${quoted(args, at)}'`);
+  }
+  if (firstAt === 0) reject('ERR syntax error, expected IDS keyword');
+  yield* checkIds(c, firstAt, endAt);
+  const { stream, group } = found;
+  const { groups, charge } = stream;
+  let released = 0;
+  for (let at = firstAt; at < endAt; at++) {
+    const id = idAt(args, at);
+    const pending = groups.findPending(group, id);
+    if (pending !== null || (isForced && stream.find(id) >= 0)) {
+      const counted = pending?.deliveries ?? 0;
+      const isUncounted = mode === 'silent' && counted > 0 && counted < Number.MAX_SAFE_INTEGER;
+      groups.release(group, id, deliveries ?? (isUncounted ? counted - 1 : counted));
+      released++;
+    }
+    if (c.shouldPause()) yield;
+  }
+  saveDraining(c, stream, charge, EventName.silent);
+  putInt(c.out, released);
 }
 
 // Claiming.
@@ -351,7 +485,7 @@ function* runXclaim(c: CommandContext): Pausable<void> {
     const index = stream.find(idAt(args, at, id));
     const pending = stream.groups.findPending(group, id);
     if (index < 0) stream.groups.removePending(group, id);
-    else if (pending === null ? isForced : idleMsOf(pending, nowMs) >= idleMsMin) {
+    else if (pending === null ? isForced : idleMsOf(group, pending, nowMs) >= idleMsMin) {
       const counted = (pending?.deliveries ?? 1) + (isJustId ? 0 : 1);
       delivery.assign(id, deliveries < 0 ? counted : deliveries, deliveredMs);
       if (isJustId) putId(c, id);
@@ -396,7 +530,7 @@ function* runXautoclaim(c: CommandContext): Pausable<void> {
   for (; rank < to && claimed + deleted < countMax; rank++) {
     const pending = groups.pendingAt(group, rank);
     if (stream.find(pending.id) < 0) deleted++;
-    else if (idleMsOf(pending, nowMs) >= idleMsMin) claimed++;
+    else if (idleMsOf(group, pending, nowMs) >= idleMsMin) claimed++;
     if (c.shouldPause()) yield;
   }
   putArray(out, 3);
@@ -407,7 +541,7 @@ function* runXautoclaim(c: CommandContext): Pausable<void> {
   putArray(out, claimed);
   for (rank = firstRank; claimed > 0; rank++) {
     const pending = groups.pendingAt(group, rank);
-    const index = idleMsOf(pending, nowMs) >= idleMsMin ? stream.find(pending.id) : -1;
+    const index = idleMsOf(group, pending, nowMs) >= idleMsMin ? stream.find(pending.id) : -1;
     if (index >= 0) {
       delivery.assign(pending.id, pending.deliveries + (isJustId ? 0 : 1));
       if (isJustId) putId(c, pending.id);
@@ -656,6 +790,16 @@ export const STREAM_GROUP_COMMANDS: readonly CommandDefinition[] = [
     complexity: 'O(log N) for each pending entry of the consumer',
     summary: 'Remove a consumer and its pending entries from a group',
     run: (c) => withGroup(c, (stream, group) => allOrNothing(c, deleteConsumer(c, stream, group))),
+  },
+  {
+    ...UPDATES,
+    id: 693,
+    name: 'xnack',
+    arity: -7,
+    since: '8.8.0',
+    complexity: 'O(log N) for each ID',
+    summary: 'Release pending entries, so that any consumer can claim them at once',
+    run: (c) => allOrNothing(c, runXnack(c)),
   },
   helpOf(367, 'xgroup', [
     'CREATE <key> <groupname> <id|$> [option]',

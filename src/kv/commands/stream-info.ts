@@ -11,7 +11,7 @@ import {
   putNullArray,
   putString,
 } from '../encoding/result.js';
-import type { Consumer, Group, Ranks } from '../types/stream-groups.js';
+import { isReleased, type Consumer, type Group, type Ranks } from '../types/stream-groups.js';
 import type { Stream } from '../types/stream.js';
 import type { Pausable, RemainingWork } from '../work-budget.js';
 import { putElement, RANDOM, READS } from './collections.js';
@@ -21,6 +21,7 @@ import {
   beginCounted,
   boundAt,
   findStream,
+  putDeliveries,
   putEntries,
   putEntry,
   putId,
@@ -129,12 +130,12 @@ function* runPendingRange(c: CommandContext): Pausable<void> {
   for (let rank = from; rank < to && listed < countMax; rank++) {
     const pending = groups.pendingAt(group, rank);
     if (pending.id.compare(last) > 0) break;
-    if (idleMsOf(pending, nowMs) >= idleMsMin) {
+    if (idleMsOf(group, pending, nowMs) >= idleMsMin) {
       putArray(out, 4);
       putId(c, pending.id);
       putName(c, consumer?.name ?? groups.nameOf(group, pending.consumer));
-      putInt(out, idleMsOf(pending, nowMs));
-      putInt(out, pending.deliveries);
+      putInt(out, isReleased(group, pending) ? -1 : idleMsOf(group, pending, nowMs));
+      putDeliveries(c, pending.deliveries);
       listed++;
     }
     if (c.shouldPause()) yield;
@@ -171,9 +172,9 @@ function describeConsumers(c: CommandContext, { groups }: Stream): RemainingWork
   const nowMs = streamTimeMs(c);
   return putRanks(c, groups.consumerRanks(group), (rank) => {
     const consumer = groups.consumerAt(rank);
-    beginNamed(c, 3, consumer.name);
+    beginNamed(c, 4, consumer.name);
     putFigure(c.out, 'pending', countOf(groups.pendingRanks(group, consumer)));
-    putFigure(c.out, 'idle', Math.max(0, nowMs - consumer.seenMs));
+    for (const label of ['idle', 'inactive']) putFigure(c.out, label, Math.max(0, nowMs - consumer.seenMs));
   });
 }
 
@@ -195,34 +196,51 @@ function putPendingList(
   group: Group,
   consumer: Consumer | null,
   countMax: number,
+  releasedCount = 0,
 ): Pausable<void> {
   const { out } = c;
   const ranks = groups.pendingRanks(group, consumer);
   putFigure(out, 'pel-count', countOf(ranks));
+  if (releasedCount > 0) putFigure(out, 'nacked-count', releasedCount);
   putString(out, 'pending');
   const put = (rank: number): void => {
     const pending = groups.pendingAt(group, rank);
     putArray(out, consumer === null ? 4 : 3);
     putId(c, pending.id);
     if (consumer === null) putName(c, groups.nameOf(group, pending.consumer));
-    putInt(out, pending.deliveredMs);
-    putInt(out, pending.deliveries);
+    putInt(out, isReleased(group, pending) ? 0 : pending.deliveredMs);
+    putDeliveries(c, pending.deliveries);
   };
   return putRanks(c, ranks, put, countMax);
 }
 
 function* putFullGroup(c: CommandContext, stream: Stream, group: Group, countMax: number): Pausable<void> {
   const { groups } = stream;
-  beginNamed(c, 7, group.name);
+  const releasedCount = countOf(groups.releasedRanks(group));
+  beginNamed(c, releasedCount > 0 ? 8 : 7, group.name);
   putProgress(c, stream, group);
-  yield* putPendingList(c, stream, group, null, countMax);
+  yield* putPendingList(c, stream, group, null, countMax, releasedCount);
   putString(c.out, 'consumers');
   yield* putRanks(c, groups.consumerRanks(group), (rank) => {
     const consumer = groups.consumerAt(rank);
-    beginNamed(c, 4, consumer.name);
-    putFigure(c.out, 'seen-time', consumer.seenMs);
+    beginNamed(c, 5, consumer.name);
+    for (const label of ['seen-time', 'active-time']) putFigure(c.out, label, consumer.seenMs);
     return putPendingList(c, stream, group, consumer, countMax);
   });
+}
+
+/** A stream that never used idempotent XADD keeps the reply of Valkey and older Redis, which all clients can parse. */
+function producerFiguresOf({ producers }: Stream): Record<string, number> {
+  if (!producers.isUsed) return {};
+  const state = producers.readState();
+  return {
+    'idmp-duration': state.seconds,
+    'idmp-maxsize': state.messagesMax,
+    'pids-tracked': state.producers,
+    'iids-tracked': countOf(producers.messageRanks()),
+    'iids-added': state.added,
+    'iids-duplicates': state.duplicates,
+  };
 }
 
 function* describeStream(c: CommandContext, stream: Stream): Pausable<void> {
@@ -233,7 +251,8 @@ function* describeStream(c: CommandContext, stream: Stream): Pausable<void> {
   if (isFull && !(isWord(args, 3, 'full') && (args.count === 4 || hasCount))) rejectSubcommand(args, 'XINFO');
   const given = hasCount ? integerAt(args, 5) : -1;
   const countMax = given < 0 ? FULL_COUNT_DEFAULT : given || Infinity;
-  putMap(out, isFull ? 9 : 10);
+  const producerFigures = Object.entries(producerFiguresOf(stream));
+  putMap(out, (isFull ? 9 : 10) + producerFigures.length);
   putFigure(out, 'length', size);
   // There is no radix tree. These values approximate what Redis would report.
   putFigure(out, 'radix-tree-keys', Math.ceil(size / TRIM_UNIT));
@@ -245,6 +264,7 @@ function* describeStream(c: CommandContext, stream: Stream): Pausable<void> {
   putFigure(out, 'entries-added', stream.entriesAdded);
   putString(out, 'recorded-first-entry-id');
   putId(c, stream.firstId);
+  for (const [label, value] of producerFigures) putFigure(out, label, value);
   if (isFull) {
     putString(out, 'entries');
     yield* putEntries(c, stream, 0, Math.min(size, countMax));

@@ -6,6 +6,7 @@ import {
   reject,
   rejectOverLimit,
   SYNTAX_ERROR,
+  wordAt,
   wrongArityText,
   type Arguments,
 } from '../encoding/arguments.js';
@@ -25,7 +26,7 @@ import { EventName } from '../feed/feed-events.js';
 import { chargeOfRecord } from '../table/tree.js';
 import { NUMBER_BYTES_MAX, StreamId } from '../types/stream-id.js';
 import { STREAM, type Stream } from '../types/stream.js';
-import type { Pausable } from '../work-budget.js';
+import type { Pausable, RemainingWork } from '../work-budget.js';
 import { INSPECTS, putArgument, RANDOM, READS, REMOVES } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
@@ -49,6 +50,9 @@ import {
   waitOfXread,
   xreadIdAt,
 } from './stream-arguments.js';
+import { allOrNothing, nameAt } from './stream-groups.js';
+import { chargeOfMessage, checkName, digestOfFields, MESSAGE_STEPS } from './stream-idempotence.js';
+import { POLICIES, trimAcknowledged, trimWithReferences, type Policy } from './stream-references.js';
 
 /** Trimming with `~` removes multiples of this many entries: Redis' default for `stream-node-max-entries`. */
 export const TRIM_UNIT = 100;
@@ -64,7 +68,7 @@ const DASH = 0x2d;
 
 // Adding and trimming.
 
-/** The arguments of XADD and XTRIM. Neither command pauses, so all calls can share one object. */
+/** The arguments of XADD and XTRIM. All calls that don't pause share one object. */
 class AddOptions {
   strategy: 'none' | 'maxlen' | 'minid' = 'none';
   lengthMax = 0;
@@ -76,6 +80,14 @@ class AddOptions {
   /** Which parts of `id` the client specified. */
   given: 'nothing' | 'ms' | 'all' = 'nothing';
   readonly id = new StreamId();
+  policy: Policy | undefined = undefined;
+  /** The arguments of IDMP, or 0. IDMPAUTO has only a producer. */
+  producerAt = 0;
+  messageAt = 0;
+
+  get consultsGroups(): boolean {
+    return this.policy === 'delref' || this.policy === 'acked';
+  }
 
   /**
    * Parses the arguments, and returns the index of XADD's first field.
@@ -86,18 +98,27 @@ class AddOptions {
     this.isApproximate = false;
     this.limit = -1;
     this.createsStream = true;
+    this.policy = undefined;
+    this.producerAt = this.messageAt = 0;
     let at = 2;
     for (; at < args.count; at++) {
+      if (isAdd && lengthOf(args, at) === 1) break;
       const hasValue = at + 1 < args.count;
       if (hasValue && isWord(args, at, 'maxlen')) at = this.readThreshold(args, at + 1, 'maxlen');
       else if (hasValue && isWord(args, at, 'minid')) at = this.readThreshold(args, at + 1, 'minid');
       else if (hasValue && isWord(args, at, 'limit')) {
         if ((this.limit = integerAt(args, ++at)) < 0) reject('ERR The LIMIT argument must be >= 0.');
-      } else if (!isAdd) reject(SYNTAX_ERROR);
+      } else if (this.policy === undefined && (this.policy = wordAt(args, at, POLICIES)) !== undefined)
+        continue;
+      else if (!isAdd) reject(SYNTAX_ERROR);
       else if (isWord(args, at, 'nomkstream')) this.createsStream = false;
+      else if (hasValue && isWord(args, at, 'idmpauto')) at = this.readProducer(args, at + 1, 'IDMPAUTO');
+      else if (at + 2 < args.count && isWord(args, at, 'idmp')) at = this.readProducer(args, at + 1, 'IDMP');
       else break;
     }
     if (at < args.count) this.readId(args, at);
+    if (at < args.count && this.producerAt !== 0 && this.given !== 'nothing')
+      reject('ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs');
     if (this.strategy === 'none' && this.limit > 0)
       reject('ERR syntax error, LIMIT cannot be used without specifying a trimming strategy');
     if (this.strategy === 'none' && !isAdd)
@@ -115,7 +136,19 @@ class AddOptions {
       this.strategy === 'minid' ? stream.indexOf(this.minId) : Math.max(0, size - this.lengthMax);
     if (!this.isApproximate) return excess;
     const allowed = Math.min(excess, this.limit < 0 ? TRIM_LIMIT_DEFAULT : this.limit || excess);
-    return allowed === size ? size : allowed - (allowed % TRIM_UNIT);
+    return allowed === size || this.consultsGroups ? allowed : allowed - (allowed % TRIM_UNIT);
+  }
+
+  /** Parses the arguments of IDMP or IDMPAUTO, and returns the index of the last one. */
+  private readProducer(args: Arguments, at: number, option: 'IDMP' | 'IDMPAUTO'): number {
+    if (this.producerAt !== 0) reject('ERR syntax error, IDMP/IDMPAUTO specified multiple times');
+    this.producerAt = checkName(args, at, `ERR syntax error, ${option} requires a non-empty producer ID`);
+    if (option === 'IDMPAUTO') return at;
+    return (this.messageAt = checkName(
+      args,
+      at + 1,
+      'ERR syntax error, IDMP requires a non-empty idempotent ID',
+    ));
   }
 
   /** Parses the arguments of MAXLEN or MINID, and returns the index of the last one. */
@@ -160,32 +193,93 @@ function completeId(c: CommandContext, { id, given }: AddOptions, lastId: Stream
   return given === 'nothing' ? id.copy(lastId).step(1) : order === 0 && id.copy(lastId).sequence.step(1);
 }
 
-function runXadd(c: CommandContext): void {
-  const { args, out } = c;
+function runXadd(c: CommandContext): RemainingWork {
+  const { args } = c;
   const fieldsAt = options.read(args, true);
   if (fieldsAt >= args.count || (args.count - fieldsAt) % 2 !== 0) reject(wrongArityText('xadd'));
   if (options.given === 'all' && options.id.isZero)
     reject('ERR The ID specified in XADD must be greater than 0-0');
   if (args.end(args.count - 1) - args.start(fieldsAt) > ENTRY_BYTES_MAX)
     rejectOverLimit('ERR Elements are too large to be stored');
+  if (options.consultsGroups) return allOrNothing(c, addPausing(c));
+  if (options.producerAt !== 0) return addPausing(c);
   const stream = c.open(1, STREAM);
-  if (!stream.exists && !options.createsStream) return putNil(out);
-  if (stream.lastId.isMax)
-    return putErrorText(out, 'ERR The stream has exhausted the last possible ID, unable to add more items');
-  if (!completeId(c, options, stream.lastId))
-    return putErrorText(
-      out,
-      'ERR The ID specified in XADD is equal or smaller than the target stream top item',
-    );
-  putId(c, options.id);
-  stream.appendArguments(options.id, args, fieldsAt);
+  if (!append(c, options, stream, fieldsAt)) return;
   const excess = options.excessOf(stream);
   stream.trim(excess);
   c.save(stream, excess > 0 ? EventName['xadd xtrim'] : EventName.xadd);
 }
 
-function runXtrim(c: CommandContext): void {
+/** Writes XADD's reply, and returns whether the entry was added. */
+function append(c: CommandContext, given: AddOptions, stream: Stream, fieldsAt: number): boolean {
+  const { args, out } = c;
+  if (!stream.exists && !given.createsStream) putNil(out);
+  else if (stream.lastId.isMax)
+    putErrorText(out, 'ERR The stream has exhausted the last possible ID, unable to add more items');
+  else if (!completeId(c, given, stream.lastId))
+    putErrorText(out, 'ERR The ID specified in XADD is equal or smaller than the target stream top item');
+  else {
+    putId(c, given.id);
+    stream.appendArguments(given.id, args, fieldsAt);
+    return true;
+  }
+  return false;
+}
+
+function* addPausing(c: CommandContext): Pausable<void> {
+  const { args } = c;
+  const own = new AddOptions();
+  const fieldsAt = own.read(args, true);
+  const producer = nameAt(args, own.producerAt);
+  let name: Uint8Array | null = null;
+  if (own.producerAt !== 0) {
+    c.work.charge(MESSAGE_STEPS);
+    name = own.messageAt === 0 ? yield* digestOfFields(c, fieldsAt) : nameAt(args, own.messageAt);
+  }
+  const stream = c.open(1, STREAM);
+  const { producers } = stream;
+  const known = name && producers.findUnexpired(producer, name, streamTimeMs(c));
+  if (known !== null) {
+    putId(c, known);
+    const state = producers.readState();
+    producers.putState({ ...state, duplicates: state.duplicates + 1 });
+    return c.save(stream, EventName.silent);
+  }
+  if (!append(c, own, stream, fieldsAt)) return;
+  if (name !== null) producers.remember({ producer, name, id: own.id }, streamTimeMs(c));
+  c.save(stream, (yield* trim(c, own, stream)) > 0 ? EventName['xadd xtrim'] : EventName.xadd);
+}
+
+/** What XADD's IDMP or IDMPAUTO may add to the stream. */
+function chargeOfProducer(args: Arguments): number {
+  options.read(args, true);
+  const { producerAt, messageAt } = options;
+  return producerAt === 0 ? 0 : chargeOfMessage(args.end(messageAt || producerAt) - args.start(producerAt));
+}
+
+/** Returns the number of removed entries. */
+function* trim(c: CommandContext, own: AddOptions, stream: Stream): Pausable<number> {
+  const { size } = stream;
+  const excess = own.excessOf(stream);
+  if (excess === 0 || !own.consultsGroups) stream.trim(excess);
+  else if (own.policy === 'delref') yield* trimWithReferences(c, stream, excess);
+  else
+    yield* trimAcknowledged(c, stream, excess, own.strategy === 'minid' ? stream.indexOf(own.minId) : size);
+  return size - stream.size;
+}
+
+function* trimPausing(c: CommandContext): Pausable<void> {
+  const own = new AddOptions();
+  own.read(c.args, false);
+  const stream = findStream(c, 1);
+  if (stream === null) return putInt(c.out, 0);
+  putInt(c.out, yield* trim(c, own, stream));
+  c.save(stream, EventName.xtrim);
+}
+
+function runXtrim(c: CommandContext): RemainingWork {
   options.read(c.args, false);
+  if (options.consultsGroups) return allOrNothing(c, trimPausing(c));
   const stream = findStream(c, 1);
   if (stream === null) return putInt(c.out, 0);
   const excess = options.excessOf(stream);
@@ -268,8 +362,9 @@ function* runXread(c: CommandContext): Pausable<void> {
   for (let at = firstAt; at < firstAt + keyCount; at++) {
     const stream = findStream(c, at);
     const after = xreadIdAt(args, at + keyCount);
-    if (after !== null && stream?.hasEntriesAfter(after) === true) {
-      const from = stream.indexOf(after, true);
+    const readsLast = isWord(args, at + keyCount, '+');
+    if (stream !== null && (after === null ? readsLast && stream.size > 0 : stream.hasEntriesAfter(after))) {
+      const from = after === null ? stream.size - 1 : stream.indexOf(after, true);
       setCount(c, begunAt, ++served);
       putArgument(c, at);
       yield* putEntries(c, stream, from, Math.min(countMax, stream.size - from));
@@ -295,11 +390,11 @@ export const STREAM_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'denyoom', 'fast'],
     keys: [key(1, 'RW update')],
     tips: RANDOM,
-    complexity: 'O(log N), with or without trimming',
+    complexity: 'O(log N). With DELREF or ACKED, also for each inspected entry and group',
     summary: 'Append an entry to a stream',
     growth(growth, args, keyAt) {
       const bytes = 2 * NUMBER_BYTES_MAX + args.end(args.count - 1) - args.end(2) + 4 * args.count;
-      addToStream(growth, keyAt, chargeOfRecord(bytes, false));
+      addToStream(growth, keyAt, chargeOfRecord(bytes, false) + chargeOfProducer(args));
     },
     run: runXadd,
   },
@@ -344,7 +439,7 @@ export const STREAM_COMMANDS: readonly CommandDefinition[] = [
     name: 'xtrim',
     arity: -4,
     tips: RANDOM,
-    complexity: 'O(log N)',
+    complexity: 'O(log N). With DELREF or ACKED, also for each inspected entry and group',
     summary: 'Remove the oldest entries of a stream',
     run: runXtrim,
   },

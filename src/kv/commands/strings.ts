@@ -49,7 +49,7 @@ import { forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
 
 // Options of SET and related commands.
 
-const UNITS = ['ex', 'px', 'exat', 'pxat'] as const;
+export const UNITS = ['ex', 'px', 'exat', 'pxat'] as const;
 const COMPARISONS = ['ifeq', 'ifne', 'ifdeq', 'ifdne'] as const;
 const CONDITIONS = ['nx', 'xx', ...COMPARISONS] as const;
 const EXPIRY_OPTIONS = [...UNITS, 'keepttl'] as const;
@@ -108,7 +108,7 @@ function isOneOf(option: Option, list: readonly Option[]): boolean {
   return list.includes(option);
 }
 
-function expiryAt(c: CommandContext, at: number, unit: Option): number {
+export function expiryAt(c: CommandContext, at: number, unit: Option): number {
   const timeMs = integerAt(c.args, at) * (unit === 'ex' || unit === 'exat' ? 1000 : 1);
   if (timeMs <= 0 || timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.name));
   return c.expiryOf(timeMs, unit === 'exat' || unit === 'pxat');
@@ -429,10 +429,10 @@ function runDecrby(c: CommandContext): void {
   incrementBy(c, delta === INT64_MIN ? reject('ERR decrement would overflow') : -delta);
 }
 
-const ZERO: Decimal = { coefficient: 0n, exponent: 0 };
+export const ZERO: Decimal = { coefficient: 0n, exponent: 0 };
 /** The cost of exact arithmetic with several hundred digits. */
-const DECIMAL_STEPS = 200;
-const STEPS_PER_DIGIT = 8;
+export const DECIMAL_STEPS = 200;
+export const STEPS_PER_DIGIT = 8;
 
 /**
  * Returns the sum of `present` and the number in argument `amountAt` as text, or an error. A null `present` counts as

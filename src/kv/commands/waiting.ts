@@ -5,15 +5,17 @@
  *
  *   readiness (key condition operand)…
  *
+ * The condition of XREADGROUP with CLAIM is the minimum idle time instead of the word `group`.
+ *
  * The result is an array with one element for each key:
  *
  *   int     how many elements a waiter could take now
  *   nil     the key has the wrong type: a command that has just arrived fails, but a blocked one keeps waiting
- *   bytes   for the operand `$`: the stream's last ID, which the waiter uses instead of `$` from now on
+ *   bytes   for the operand `$`, or `+` on an empty stream: the last ID, which the waiter uses instead from now on
  *   error   the reply for a blocked client whose stream or group was deleted
  */
 import type { ByteWriter } from '../../base/index.js';
-import { isWord, reject, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
+import { integerAt, isWord, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
 import { beginCall, putValue } from '../encoding/command-encoding.js';
 import { putArray, putErrorText, putInt, putNil, putString } from '../encoding/result.js';
 import type { ValueType } from '../types/collection.js';
@@ -23,7 +25,7 @@ import { STREAM } from '../types/stream.js';
 import type { RemainingWork } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
 import { keysFrom, type Command, type CommandDefinition, type Wait } from './command.js';
-import { findStream, idAt } from './stream-arguments.js';
+import { findStream, streamTimeMs, xreadIdAt } from './stream-arguments.js';
 import { findGroup } from './stream-groups.js';
 
 const CONDITIONS: readonly Wait['condition'][] = ['list', 'zset', 'stream', 'group'];
@@ -75,23 +77,38 @@ function putSize(c: CommandContext, keyAt: number, type: ValueType): void {
 }
 
 function putStreamReadiness(c: CommandContext, keyAt: number, operandAt: number): void {
-  const after = isWord(c.args, operandAt, '$') ? null : idAt(c.args, operandAt);
+  const after = xreadIdAt(c.args, operandAt);
   if (c.find(keyAt) && c.state.found.type !== STREAM.code) return putNil(c.out);
   const stream = findStream(c, keyAt);
-  if (after === null) putString(c.out, stream === null ? '0-0' : String(stream.lastId));
+  if (isWord(c.args, operandAt, '+') && stream !== null && stream.size > 0) putInt(c.out, ALL_READERS);
+  else if (after === null) putString(c.out, stream === null ? '0-0' : String(stream.lastId));
   else putInt(c.out, stream?.hasEntriesAfter(after) === true ? ALL_READERS : 0);
 }
 
-function putGroupReadiness(c: CommandContext, keyAt: number, operandAt: number): void {
+function putGroupReadiness(
+  c: CommandContext,
+  keyAt: number,
+  operandAt: number,
+  claimMs: number | null = null,
+): void {
   if (!c.find(keyAt) || c.state.found.type !== STREAM.code) return putErrorText(c.out, STREAM_IS_GONE);
   const found = findGroup(c, keyAt, operandAt);
   if (found === null) return putErrorText(c.out, GROUP_IS_GONE);
-  putInt(c.out, found.stream.size - found.stream.indexOf(found.group.lastId, true));
+  const { stream, group } = found;
+  const unread = stream.size - stream.indexOf(group.lastId, true);
+  if (claimMs === null) return putInt(c.out, unread);
+  // The count may be too high. The command then builds or cleans up the index, which makes the next count exact.
+  const [from, to] = group.hasTimeIndex
+    ? stream.groups.ranksDeliveredBy(group, streamTimeMs(c) - claimMs)
+    : stream.groups.pendingRanks(group);
+  putInt(c.out, unread + to - from);
 }
 
 function putReadiness(c: CommandContext, keyAt: number): void {
-  const condition = wordAt(c.args, keyAt + 1, CONDITIONS) ?? reject(SYNTAX_ERROR);
-  if (condition === 'stream') putStreamReadiness(c, keyAt, keyAt + 2);
+  const condition = wordAt(c.args, keyAt + 1, CONDITIONS);
+  if (condition === undefined)
+    putGroupReadiness(c, keyAt, keyAt + 2, integerAt(c.args, keyAt + 1, SYNTAX_ERROR));
+  else if (condition === 'stream') putStreamReadiness(c, keyAt, keyAt + 2);
   else if (condition === 'group') putGroupReadiness(c, keyAt, keyAt + 2);
   else putSize(c, keyAt, condition === 'list' ? LIST : SORTED_SET);
   c.closeCollections();

@@ -4,18 +4,21 @@
  * position in the tree, so the number of consumers or pending entries is the difference between two ranks and isn't
  * stored. Fields marked as wide use nine bytes per number (stream-id.ts).
  *
- *   group:     u8 1 | name | group | last delivered ID (wide) | entries read + 1, or 0 if unknown (wide)
+ *   group:     u8 1 | name | group | last delivered ID (wide) | entries read + 1, or 0 if unknown (wide) | [u8 1]
  *   consumer:  u8 2 | group | u8 0 | name | consumer | time last seen (wide)
  *   its name:  u8 2 | group | u8 1 | consumer | name
  *   pending:   u8 2 | group | u8 2 | ID | consumer | time of delivery | number of deliveries
  *   owned:     u8 2 | group | u8 3 | consumer | ID
+ *   released:  u8 2 | group | u8 3 | group | position | ID
+ *   by time:   u8 2 | group | u8 4 | time of delivery | ID
  *
  * The fields `group` and `consumer` hold those numbers. An "its name" record maps a consumer's number back to its name,
- * and the "owned" records index the pending entries by consumer.
+ * and the "owned" records index the pending entries by consumer. An entry that XNACK has released has a "released"
+ * record instead. Only a group whose record ends with the optional byte has "by time" records.
  *
  * In a name, each zero byte is followed by 1, and two zeros mark the end. This makes names sort as they do in Redis.
  */
-import type { ByteWriter } from '../../base/index.js';
+import { EMPTY_BYTES, type ByteWriter } from '../../base/index.js';
 import { KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import type { WorkBudget } from '../work-budget.js';
 import { beginRecord } from './collection.js';
@@ -27,7 +30,7 @@ export const NAME_BYTES_MAX = KEY_BYTES_MAX;
 
 const GROUP_TAG = 1;
 const CONTENT_TAG = 2;
-const Section = { consumers: 0, names: 1, pending: 2, owned: 3, end: 4 } as const;
+const Section = { consumers: 0, names: 1, pending: 2, owned: 3, byTime: 4, end: 5 } as const;
 /** The stream's head record has rank 0, and the groups follow it. */
 const FIRST_GROUP_RANK = 1;
 /** The cost of creating the objects for one record, in steps of the request's `WorkBudget`. */
@@ -43,6 +46,8 @@ export interface Group {
   readonly lastId: StreamId;
   /** The number of entries that the group has read, or null if it is unknown. */
   entriesRead: number | null;
+  /** Whether its pending entries are indexed by time. Only groups that are read with CLAIM pay for that. */
+  hasTimeIndex: boolean;
 }
 
 export interface Consumer {
@@ -54,10 +59,15 @@ export interface Consumer {
 /** An entry that was delivered and not yet acknowledged. The stream may no longer have it. */
 export interface Pending {
   readonly id: StreamId;
-  /** The number of its consumer. */
+  /** The number of its consumer, or of its group if XNACK has released it. */
   readonly consumer: number;
+  /** For a released entry, this is its position in the order of release, which sorts before all real times. */
   readonly deliveredMs: number;
   readonly deliveries: number;
+}
+
+export function isReleased(group: Group, { consumer }: Pending): boolean {
+  return consumer === group.number;
 }
 
 /** The ranks in `[from, to)`. They are valid until a record is added or removed. */
@@ -92,17 +102,24 @@ export class StreamGroups {
 
   /** No group with this name may exist yet. */
   addGroup(name: Uint8Array, lastId: StreamId, entriesRead: number | null): Group {
-    const group = { number: this.owner.takeNumber(), name, lastId: lastId.clone(), entriesRead };
+    const group = {
+      number: this.owner.takeNumber(),
+      name,
+      lastId: lastId.clone(),
+      entriesRead,
+      hasTimeIndex: false,
+    };
     this.putGroup(group);
     return group;
   }
 
-  putGroup({ number, name, lastId, entriesRead }: Group): void {
+  putGroup({ number, name, lastId, entriesRead, hasTimeIndex }: Group): void {
     const w = groupKey(name);
     const keyBytes = w.length;
     writeNumber(w, number);
     lastId.write(w, true);
     writeNumber(w, entriesRead === null ? 0 : entriesRead + 1, true);
+    if (hasTimeIndex) w.u8(1);
     this.put(w, keyBytes);
   }
 
@@ -129,8 +146,9 @@ export class StreamGroups {
     return { name, number: this.cursor.number(), seenMs: this.cursor.number() };
   }
 
-  /** The name of the consumer with this number, which must exist. */
+  /** The name of the consumer with this number, which must exist. It is empty for a released entry. */
   nameOf(group: Group, consumer: number): Uint8Array {
+    if (consumer === group.number) return EMPTY_BYTES;
     this.seek(numberedKey(group, Section.names, consumer));
     return this.readName();
   }
@@ -194,10 +212,15 @@ export class StreamGroups {
     writeNumber(w, deliveries);
     const rank = this.seek(w, keyBytes);
     const previous = rank < 0 ? -1 : this.cursor.number();
+    const previousMs = rank < 0 ? 0 : this.cursor.number();
     this.putAt(rank, w);
-    if (previous === consumer) return;
-    if (previous >= 0) this.remove(ownedKey(group, previous, id));
-    this.put(ownedKey(group, consumer, id));
+    if (group.hasTimeIndex) {
+      if (previous >= 0) this.removeFromTimeIndex(group, previousMs, id);
+      this.addToTimeIndex(group, deliveredMs, id);
+    }
+    if (previous === consumer && consumer !== group.number) return;
+    if (previous >= 0) this.remove(ownedKey(group, previous, previousMs, id));
+    this.put(ownedKey(group, consumer, deliveredMs, id));
   }
 
   /** Removes a pending entry. Returns false if the entry wasn't pending. */
@@ -205,9 +228,48 @@ export class StreamGroups {
     const rank = this.seek(pendingKey(group, id));
     if (rank < 0) return false;
     const consumer = this.cursor.number();
+    const deliveredMs = this.cursor.number();
     this.records.remove(rank, rank + 1);
-    this.remove(ownedKey(group, consumer, id));
+    this.remove(ownedKey(group, consumer, deliveredMs, id));
+    if (group.hasTimeIndex) this.removeFromTimeIndex(group, deliveredMs, id);
     return true;
+  }
+
+  // Released entries.
+
+  releasedRanks(group: Group): Ranks {
+    const from = this.rankOf(numberedKey(group, Section.owned, group.number));
+    return [from, this.rankOf(numberedKey(group, Section.owned, group.number + 1))];
+  }
+
+  /** The number of released entries that come before this one. */
+  countReleasedBefore(group: Group, { id, deliveredMs }: Pending): number {
+    return this.rankOf(ownedKey(group, group.number, deliveredMs, id)) - this.releasedRanks(group)[0];
+  }
+
+  /** Makes an entry pending without a consumer, behind the other released entries. */
+  release(group: Group, id: StreamId, deliveries: number): void {
+    const [from, to] = this.releasedRanks(group);
+    if (from < to) this.readContent(to - 1).number();
+    const position = from < to ? this.cursor.number() + 1 : 0;
+    this.putPending(group, { id, consumer: group.number, deliveredMs: position, deliveries });
+  }
+
+  // The index by time. It may omit pending entries that the stream no longer has.
+
+  /** The ranks to pass to `pendingAt` for the entries that were delivered at `timeMs` or earlier, oldest first. */
+  ranksDeliveredBy(group: Group, timeMs: number): Ranks {
+    const from = this.rankOf(keyOf(group, Section.byTime));
+    return [from, this.rankOf(numberedKey(group, Section.byTime, Math.max(0, timeMs + 1)))];
+  }
+
+  addToTimeIndex(group: Group, deliveredMs: number, id: StreamId): void {
+    this.put(timeKey(group, deliveredMs, id));
+  }
+
+  removeFromTimeIndex(group: Group, deliveredMs: number, id: StreamId): void {
+    const rank = this.seek(timeKey(group, deliveredMs, id));
+    if (rank >= 0) this.records.remove(rank, rank + 1);
   }
 
   // Records. A record's key is the leading bytes that identify it. No key is a prefix of another key.
@@ -261,7 +323,13 @@ export class StreamGroups {
 
   private readGroup(cursor: RecordCursor, name: Uint8Array): Group {
     const [number, lastId, stored] = [cursor.number(), cursor.id(), cursor.number()];
-    return { number, name, lastId, entriesRead: stored === 0 ? null : stored - 1 };
+    return {
+      number,
+      name,
+      lastId,
+      entriesRead: stored === 0 ? null : stored - 1,
+      hasTimeIndex: cursor.at < cursor.end,
+    };
   }
 
   private readPending(id: StreamId): Pending {
@@ -322,8 +390,15 @@ function pendingKey(group: Group, id: StreamId): ByteWriter {
   return w;
 }
 
-function ownedKey(group: Group, consumer: number, id: StreamId): ByteWriter {
+function timeKey(group: Group, deliveredMs: number, id: StreamId): ByteWriter {
+  const w = numberedKey(group, Section.byTime, deliveredMs);
+  id.write(w);
+  return w;
+}
+
+function ownedKey(group: Group, consumer: number, deliveredMs: number, id: StreamId): ByteWriter {
   const w = numberedKey(group, Section.owned, consumer);
+  if (consumer === group.number) writeNumber(w, deliveredMs);
   id.write(w);
   return w;
 }

@@ -1,7 +1,8 @@
 /**
  * Streams (docs/decisions/0109-streams.md). A stream is stored in two trees. The first holds the entries in ID order.
  * The second is a sorted tree that holds a metadata record called the head, followed by the consumer groups
- * (stream-groups.ts). See stream-id.ts for how numbers and IDs are encoded.
+ * (stream-groups.ts) and the idempotent producers (stream-producers.ts). See stream-id.ts for
+ * how numbers and IDs are encoded.
  *
  *   entry:  ID | (length | field | length | value)…
  *   head:   u8 0 | last ID | highest deleted ID | entries added minus length | next group or consumer number
@@ -21,8 +22,9 @@ import type { Arguments } from '../encoding/arguments.js';
 import type { StoredItem } from '../table/item.js';
 import { beginRecord, Collection, type CollectionHost, type ValueType } from './collection.js';
 import type { Records } from './records.js';
-import { NAME_BYTES_MAX, StreamGroups, type Group, type Ranks } from './stream-groups.js';
+import { isReleased, NAME_BYTES_MAX, StreamGroups, type Group, type Ranks } from './stream-groups.js';
 import { ID_TEXT_BYTES_MAX, RecordCursor, StreamId, writeNumber } from './stream-id.js';
+import { PRODUCER_LIMITS, StreamProducers } from './stream-producers.js';
 
 export const STREAM: ValueType<Stream> = {
   code: 5,
@@ -35,6 +37,7 @@ export const STREAM: ValueType<Stream> = {
 };
 
 const HEAD_TAG = 0;
+const RELEASED_POSITION_MAX = 2 ** 32;
 const ZERO_ID = new StreamId();
 
 /** In this class, `index` means an entry's position in the stream, from 0 to `size`. */
@@ -51,6 +54,7 @@ export class Stream extends Collection {
   readonly shown = new RecordCursor();
   private readonly tagged = this.parts[1] as Records;
   readonly groups = new StreamGroups(this.tagged, this.shown, this);
+  readonly producers = new StreamProducers(this.tagged, this.shown);
   private removedCount = 0;
   private nextNumber = 0;
   /** Whether the stored head omits the last ID, which then comes from the last entry. */
@@ -161,9 +165,9 @@ export class Stream extends Collection {
     this.appendRecord(id, w);
   }
 
-  /** Removes the oldest entries, in about the same time for any number of them. */
-  trim(count: number): void {
-    if (count > 0) this.remove(0, count);
+  /** Removes consecutive entries, by default the oldest, in about the same time for any number of them. */
+  trim(count: number, from = 0): void {
+    if (count > 0) this.remove(from, from + count);
   }
 
   /** Removes one entry, as XDEL does. */
@@ -190,7 +194,7 @@ export class Stream extends Collection {
   // Conversion to and from the portable form in which collections are copied (base/elements.ts).
 
   override *elementsFrom(index: number): Generator<Element, void> {
-    const { groups, size } = this;
+    const { groups, producers, size } = this;
     for (let i = index; i < size; i++) {
       const { id, strings } = this.entryAt(i);
       yield elementOf('entry', id).concat(strings);
@@ -213,15 +217,26 @@ export class Stream extends Collection {
         yield elementOf('consumer', group.name, name, seenMs);
       }
       for (const rank of afterSkipped(groups.pendingRanks(group))) {
-        const { id, consumer, deliveredMs, deliveries } = groups.pendingAt(group, rank);
-        yield elementOf('pending', group.name, groups.nameOf(group, consumer), id, deliveredMs, deliveries);
+        const pending = groups.pendingAt(group, rank);
+        const { id, consumer, deliveredMs, deliveries } = pending;
+        yield isReleased(group, pending)
+          ? elementOf('nacked', group.name, id, groups.countReleasedBefore(group, pending), deliveries)
+          : elementOf('pending', group.name, groups.nameOf(group, consumer), id, deliveredMs, deliveries);
       }
     }
+    if (!producers.isUsed) return;
+    for (const rank of afterSkipped(producers.messageRanks())) {
+      const { producer, name, id } = producers.messageAt(rank);
+      yield elementOf('idmp-id', producer, name, id);
+    }
+    const { seconds, messagesMax, added, duplicates } = producers.readState();
+    if (skipped === 0) yield elementOf('idmp', seconds, messagesMax, added, duplicates);
   }
 
   override addElement(element: Element): boolean {
     const { length } = element;
     const kind = wordOf(element[0]);
+    if (kind === 'idmp' || kind === 'idmp-id') return this.addProducerElement(kind, element);
     if (kind !== 'entry' && kind !== 'stream') return this.addGroupElement(kind, element);
     const id = idOf(element[1]);
     if (id === null) return false;
@@ -234,6 +249,25 @@ export class Stream extends Collection {
     if (length !== 4 || maxDeletedId === null || entriesAdded < this.size || this.hasEntriesAfter(id))
       return false;
     this.setCounters(id, maxDeletedId, entriesAdded);
+    return true;
+  }
+
+  private addProducerElement(kind: string, element: Element): boolean {
+    const { producers } = this;
+    // The head must stay the first record.
+    if (this.tagged.count === 0 || element.length !== (kind === 'idmp' ? 5 : 4)) return false;
+    if (kind === 'idmp') {
+      const [, seconds = 0, messagesMax = 0, added = 0, duplicates = 0] = element.map(numberOf);
+      if (seconds < 1 || messagesMax < 1 || added < 0 || duplicates < 0) return false;
+      if (seconds > PRODUCER_LIMITS.seconds || messagesMax > PRODUCER_LIMITS.messagesMax) return false;
+      producers.putState({ ...producers.readState(), seconds, messagesMax, added, duplicates });
+      return true;
+    }
+    const [, producer = EMPTY_BYTES, name = EMPTY_BYTES] = element;
+    const id = idOf(element[3]);
+    if (id === null || Math.max(producer.length, name.length) > NAME_BYTES_MAX) return false;
+    if (producers.find(producer, name) !== null) return false;
+    producers.add({ producer, name, id });
     return true;
   }
 
@@ -257,10 +291,16 @@ export class Stream extends Collection {
       groups.addConsumer(group, name, seenMs);
       return true;
     }
-    const [id, deliveredMs, deliveries] = [idOf(element[3]), numberOf(element[4]), numberOf(element[5])];
-    if (kind !== 'pending' || element.length !== 6 || consumer === null || id === null) return false;
+    const [id, deliveredMs, deliveries] = [
+      idOf(element.at(-3)),
+      numberOf(element.at(-2)),
+      numberOf(element.at(-1)),
+    ];
+    const isNacked = kind === 'nacked' && element.length === 5 && deliveredMs <= RELEASED_POSITION_MAX;
+    const owner = isNacked ? group : kind === 'pending' && element.length === 6 ? consumer : null;
+    if (owner === null || id === null) return false;
     if (deliveredMs < 0 || deliveries < 0 || groups.findPending(group, id) !== null) return false;
-    groups.putPending(group, { id, consumer: consumer.number, deliveredMs, deliveries });
+    groups.putPending(group, { id, consumer: owner.number, deliveredMs, deliveries });
     return true;
   }
 

@@ -141,6 +141,9 @@ const NUMBER_POSITIONS = new Map([
   ['group', [2, 3]],
   ['consumer', [3]],
   ['pending', [3, 4, 5]],
+  ['nacked', [2, 3, 4]],
+  ['idmp-id', [3]],
+  ['idmp', [1, 2, 3, 4]],
 ]);
 
 /** A source may spell a number differently than the cluster does, such as `1.0` for a score or `5` for the ID `5-0`. */

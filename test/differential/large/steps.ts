@@ -70,6 +70,7 @@ function argumentsFor(all: number) {
     last: element(all - 1),
     many: numbers.map(element).join(' '),
     manyPairs: numbers.map((i) => `${-i - 1} ${element(i)}`).join(' '),
+    manyCount: numbers.length,
     manyIds: numbers.map((i) => `${i + 1}-0`).join(' '),
     value: range(0, Math.min(all, VALUE_ELEMENTS_MAX)).map(element).join(''),
   };
@@ -93,6 +94,7 @@ export function stepsFor(elements: number): Step[] {
     nameRanges,
     sets,
     sortedSets,
+    newerStreams,
     streams,
     server,
   ]
@@ -110,6 +112,7 @@ const wholeReads = (): string => `
   XRANGE stream - +
   HELLO 3; HGETALL hash; SMEMBERS set; ZRANGE zset 0 -1 WITHSCORES; XREAD STREAMS stream 0; HELLO 2
   HSCAN hash 0 COUNT 10000
+  HSCAN hash 0 COUNT 10000 NOVALUES
   SSCAN set 0 COUNT 10000
   ZSCAN zset 0 COUNT 10000`;
 
@@ -144,6 +147,7 @@ const strings = ({ all, half, value }: Arguments): string => `
   SETBIT a ${all * 64} 1; GETBIT a ${all * 64}; BITCOUNT a; BITCOUNT a 3 -3 BIT
   BITFIELD a INCRBY u16 #${all} 7 GET i64 ${all}; BITFIELD_RO a GET u16 #${all}
   BITOP XOR b a string; BITOP NOT c b; BITOP AND d c string; BITOP OR d d b; GET d
+  BITOP DIFF e a string c; BITOP DIFF1 f e a; BITOP ANDOR e a f; BITOP ONE f a e c; MGET e f; INCREX g UBOUND 5; DEL e f g
   SETBIT zeros ${all * 64} 1; BITPOS zeros 1
   MSET a ${value.slice(0, 800)} b ${value.slice(-800)}; LCS a b IDX
   MSETEX 2 a ${value} b ${value} EX 100000; DIGEST a; DELEX a IFEQ ${value}; SET b x IFNE y; MGET a b
@@ -174,6 +178,7 @@ const algebra = (): string => `
   SUNIONSTORE copy copy evens; SINTERCARD 2 copy set
   ZUNION 2 zset evens WITHSCORES
   ZINTER 2 zset evens AGGREGATE MAX WITHSCORES; ZINTERCARD 2 zset set
+  ZUNION 2 zset evens AGGREGATE COUNT WITHSCORES; ZREVRANK zset ${element(1)} WITHSCORE
   ZDIFF 2 zset evens WITHSCORES
   ZINTERSTORE sorted 2 zset evens WEIGHTS 2 3; ZRANGE sorted 0 -1 WITHSCORES
   ZDIFFSTORE sorted 2 zset evens; ZRANGE sorted 0 -1 WITHSCORES
@@ -202,6 +207,15 @@ const sortedSets = ({ all, half, tenth, middle, last, many, manyPairs }: Argumen
   ZADD zset CH ${manyPairs}; ZINCRBY zset 0.5 ${last}; ZREM zset ${many}
   BZPOPMIN zset 1; BZPOPMAX zset 1; ZPOPMAX zset ${tenth}; ZMPOP 1 zset MIN COUNT ${tenth}; BZMPOP 1 1 zset MAX COUNT ${tenth}
   ZREMRANGEBYSCORE zset ${3 * tenth} ${half}; ZREMRANGEBYRANK zset 1 ${tenth}; ZRANGE zset 0 -1 WITHSCORES`;
+
+const newerStreams = ({ all, half, tenth, manyCount, manyIds }: Arguments): string => `
+  COPY stream jobs; XGROUP CREATE jobs group 0; XREADGROUP GROUP group first COUNT ${half} STREAMS jobs >
+  XNACK jobs group FAIL IDS ${manyCount} ${manyIds}; XPENDING jobs group; XREAD STREAMS jobs +
+  XREADGROUP GROUP group second CLAIM 0 NOACK STREAMS jobs >
+  XDELEX jobs ACKED IDS ${manyCount} ${manyIds}; XACKDEL jobs group DELREF IDS ${manyCount} ${manyIds}
+  XTRIM jobs MINID ${all} ACKED; XTRIM jobs MAXLEN ${tenth} DELREF; XPENDING jobs group; XRANGE jobs - +
+  XADD jobs 9000000000000 f v; XCFGSET jobs IDMP-MAXSIZE 5; XIDMPRECORD jobs p m 9000000000000; XADD jobs IDMP p m * f v
+  XADD jobs IDMPAUTO p * ${manyIds} ${manyIds}; XINFO STREAM jobs; DEL jobs`;
 
 const streams = ({ all, half, tenth, manyIds }: Arguments): string => `
   XLEN stream; XREVRANGE stream + -

@@ -40,7 +40,8 @@ const COMMANDS = `
   SADD S * m; SADD S2 * m; SREM S * m; SPOP S n; SMOVE S S2 m; SINTER S S2; SUNIONSTORE S S S2; SMEMBERS S; DEL S2
   ZADD Z * i m; ZADD Z * i m; ZINCRBY Z i m; ZREM Z * m; ZPOPMIN Z n; ZREMRANGEBYSCORE Z i i; ZRANK Z m
   ZRANGE Z 0 -1 WITHSCORES; COPY Z Z2 REPLACE; ZPOPMIN Z2 n
-  XADD X auto m m; XADD X auto m m; XADD X auto m m; XADD X auto m m; XADD X auto m m; XDEL X id; XTRIM X MAXLEN n
+  XADD X auto m m; XADD X auto m m; XADD X auto m m; XADD X auto m m; XADD X IDMP p n auto m m; XDEL X id; XTRIM X MAXLEN n
+  XDELEX X DELREF IDS 1 id; XACKDEL X g IDS 1 id; XNACK X g FAIL IDS 1 id; XCFGSET X IDMP-MAXSIZE n; INCREX X2 UBOUND n
   XREADGROUP GROUP g m COUNT 3 STREAMS X >; XACK X g id; XPENDING X g; XRANGE X - +`
   .trim()
   .split(/\s*[;\n]\s*/);

@@ -65,6 +65,10 @@ export class CollectionModel {
       else if (exists) this.values.set(args[0] as string, structuredClone(this.values.get(key)));
       return Number(exists);
     }
+    if (name === 'INCREX') {
+      const counter = this.valueOf(key, { value: 0 });
+      return counter.value < Number(args[1]) ? [++counter.value, 1] : [counter.value, 0];
+    }
     if (name.startsWith('H')) return this.onHash(name, key, args);
     if (name.startsWith('S')) return this.onSet(name, key, args, actual);
     if (name.startsWith('Z')) return this.onSortedSet(name, key, args);
@@ -206,8 +210,15 @@ export class CollectionModel {
     });
     const { entries, pending } = stream;
     const [name, , a = '', b = '', , count] = words;
+    const last = words.at(-1) as string;
     switch (name) {
       case 'XADD': {
+        if (a === 'IDMP') {
+          // The server may have forgotten the message, but otherwise it must return the ID that the message got last.
+          const ids = this.valueOf('messages', new Map<string | undefined, Reply>());
+          if (ids.get(words[4]) !== actual) ids.set(words[4], this.onStream(words.toSpliced(2, 3), actual));
+          return ids.get(words[4]) as Reply;
+        }
         const [ms = 0, sequence = 0] = stream.lastId.split('-').map(Number);
         const isChosen = a === '*' && typeof actual === 'string' && isAfter(actual, stream.lastId);
         stream.lastId = isChosen ? actual : `${ms}-${sequence + 1}`;
@@ -217,6 +228,16 @@ export class CollectionModel {
       case 'XDEL':
         stream.entries = entries.filter(([id]) => id !== a);
         return entries.length - stream.entries.length;
+      case 'XDELEX':
+      case 'XACKDEL':
+        if (!pending.delete(last) && name === 'XACKDEL') return [-1];
+        stream.entries = entries.filter(([id]) => id !== last);
+        return [name === 'XACKDEL' || stream.entries.length < entries.length ? 1 : -1];
+      case 'XNACK':
+        if (pending.has(last)) pending.set(last, '');
+        return Number(pending.has(last));
+      case 'XCFGSET':
+        return 'OK';
       case 'XTRIM':
         return entries.splice(0, entries.length - Number(b)).length;
       case 'XREADGROUP': {
@@ -227,7 +248,7 @@ export class CollectionModel {
       case 'XACK':
         return Number(pending.delete(b));
       case 'XPENDING': {
-        const [ids, consumers] = [[...pending.keys()], [...pending.values()]];
+        const [ids, consumers] = [[...pending.keys()], [...pending.values()].filter((one) => one !== '')];
         const counts = [...new Set(consumers)]
           .sort()
           .map((one) => [one, String(consumers.filter((each) => each === one).length)]);

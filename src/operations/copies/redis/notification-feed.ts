@@ -22,8 +22,18 @@ const KEYSPACE_COMMANDS = [
  * and CONFIG RESETSTAT may have hidden a call of the other commands.
  */
 const HIDING_COMMANDS = ['debug', 'config|set', 'config|resetstat'];
-/** Commands that can change a stream's consumer groups without a notification. */
-const GROUP_COMMANDS = ['xreadgroup', 'xack', 'xclaim', 'xautoclaim', 'xackdel', 'xdelex', 'xnack'];
+/** Commands that can change a stream's consumer groups or idempotent producers without a notification. */
+const GROUP_COMMANDS = [
+  'xreadgroup',
+  'xack',
+  'xclaim',
+  'xautoclaim',
+  'xackdel',
+  'xdelex',
+  'xnack',
+  'xcfgset',
+  'xidmprecord',
+];
 /**
  * If notifications may be incomplete, the keys are scanned again periodically. These scans are at least this far apart,
  * and take at most a tenth of the time.

@@ -417,3 +417,33 @@ test.each([
     `+OK\r\n${pair(name, value)}`,
   );
 });
+
+test('XREAD with + returns the last entry, or waits for all that an empty stream gets', () => {
+  const h = new Harness();
+  const client = h.client('XREAD BLOCK 0 STREAMS a b + +');
+  h.call('MULTI', 'XADD a 1 f v', 'XADD a 2 f v', 'EXEC');
+  expect(client.text.match(/\d-0/g)).toEqual(['1-0', '2-0']);
+  expect(h.call('XREAD BLOCK 0 STREAMS a b + +').match(/\d-0/g)).toEqual(['2-0']);
+});
+
+test('XREADGROUP with CLAIM waits until an entry is released or has become idle', () => {
+  const h = new Harness();
+  h.call(
+    'XADD s 1 f v',
+    'XADD s 2 f v',
+    'XGROUP CREATE s g 0',
+    'XREADGROUP GROUP g a STREAMS s >',
+    'XDEL s 1',
+  );
+  const read = 'XREADGROUP GROUP g b BLOCK 0 CLAIM 2000 STREAMS s >';
+  const first = h.client(read);
+  expect(h.blocked).toBe(1);
+  h.call('XNACK s g FAIL IDS 2 1 2');
+  expect(first.text.match(/\d-0/g)).toEqual(['2-0']);
+  const second = h.client(read);
+  h.pass(1000);
+  expect(second.text).toBe('');
+  h.gateway.nowMs += 2000;
+  h.pass(300);
+  expect(second.text.match(/\d-0/g)).toEqual(['2-0']);
+});

@@ -87,7 +87,7 @@ export const GARBAGE: readonly string[] = [
  * overdraw the budget instead of declaring its growth.
  */
 export function isDraining({ name }: Command): boolean {
-  return /^(b?lmove|b?rpoplpush|smove|xreadgroup|xclaim|xautoclaim)$/.test(name);
+  return /^(b?lmove|b?rpoplpush|smove|xreadgroup|xclaim|xautoclaim|xnack)$/.test(name);
 }
 
 /** Whether the command can't declare how much it adds, and checks the memory when it runs (hostile-collections.test.ts). */

@@ -1,5 +1,6 @@
 /** Reads test/data/resp: requests, and the bytes of Redis' reply to each. */
 import { readdirSync, readFileSync } from 'node:fs';
+import { REDIS_VERSION } from '../../../../src/kv/index.js';
 import { multibulk } from './resp-harness.js';
 
 export interface Exchange {
@@ -41,9 +42,25 @@ function parse(text: string): Recording[] {
     const request = isRaw ? unescapeText(line.slice(3)) : multibulk(...args);
     recordings
       .at(-1)
-      ?.exchanges.push({ line, request, words: args, reply: unescapeText(reply.slice(2)), closes });
+      ?.exchanges.push({
+        line,
+        request,
+        words: args,
+        reply: withOwnVersion(unescapeText(reply.slice(2))),
+        closes,
+      });
   }
   return recordings;
+}
+
+/** HELLO reports the version of the recorded server, and the module that is built into Redis 8. */
+function withOwnVersion(reply: string): string {
+  return reply
+    .replace(
+      /(?<=\nredis\r\n\$7\r\nversion\r\n\$)\d+\r\n[\d.]+/,
+      `${REDIS_VERSION.length}\r\n${REDIS_VERSION}`,
+    )
+    .replace(/(?<=\nmodules\r\n)\*1\r\n.*vectorset.*/s, '*0\r\n');
 }
 
 /** Splits at spaces. Quoted words may contain spaces and escapes. */

@@ -88,7 +88,12 @@ test.each([
   'xreadgroup group g c streams stream 0',
   `xautoclaim stream g other 0 0 count ${COUNT}`,
   'xgroup delconsumer stream g c',
+  'xreadgroup group g other claim 0 streams stream >',
 ])('E332 %s', (text) => expectToFinish(command(text), JOURNAL_BYTES));
+
+test.each(['delref', 'acked'])('E332 xtrim with %s', (policy) =>
+  expectToFinish(command(`xtrim stream maxlen 0 ${policy}`), JOURNAL_BYTES + 1000),
+);
 
 test.each(['sdiff set', 'sdiff long', 'zdiffstore d 151 zset', 'sunion set', 'sinter set'])(
   'E333 %s with many small sets',

@@ -30,6 +30,8 @@ const TEMPLATES = `
   sadd S * m; srem S m m; spop S; spop S n; smove S S m; sunionstore S S S; sinterstore S S S; sdiff S S; srandmember S n
   zadd Z * n m; zincrby Z n m; zrem Z * m; zpopmin Z; zpopmax Z n; zremrangebyscore Z n n; zunionstore Z 2 Z S; zinter 2 Z Z
   zrangestore Z Z 1 -2; zrange Z 0 -1 withscores; rpush L * m; sadd S * m; zadd Z * n m; hset H * m m
+  xnack X g fail ids 2 1-3 1-0 force; xreadgroup group g m count n claim n streams X >; xackdel X g acked ids 2 1-0 1-2
+  xdelex X delref ids 1 1-3; xtrim X maxlen 2 acked; xidmprecord X m m 1-0; xcfgset X idmp-maxsize n; increx K ubound n px 9
   xadd X 1-* m m; xadd X maxlen n 1-* m m; xgroup create X g 0 mkstream; xreadgroup group g m count n streams X X > >
   xadd X 1-* * m m; xack X g 1-2 1-5; xautoclaim X g m 5 0; xdel X 1-1 1-4; xgroup delconsumer X g m; xinfo stream X full
   copy L L replace; rename Z Z; move S 1; del K; pexpire K 300; persist K; set K m`

@@ -144,8 +144,8 @@ describe('consumer groups', () => {
       ['$2-0', '$a', 57n, 1n],
     ]);
     expect(d.do('xinfo consumers s g')).toEqual([
-      ['$name', '$a', '$pending', 1n, '$idle', 57n],
-      ['$name', '$b', '$pending', 1n, '$idle', 7n],
+      ['$name', '$a', '$pending', 1n, '$idle', 57n, '$inactive', 57n],
+      ['$name', '$b', '$pending', 1n, '$idle', 7n, '$inactive', 7n],
     ]);
     d.kv.aheadOfWallMs = 1000;
     expect(d.do('xpending s g - + 1')).toEqual([['$1-0', '$b', 0n, 2n]]);
@@ -236,4 +236,40 @@ test('the bytes of streams match test/golden/kv-streams-v1.json', () => {
   const golden = JSON.parse(readFileSync('test/golden/kv-streams-v1.json', 'utf8')) as typeof made;
   expect(made).toEqual(golden);
   expect(loadedFrom(golden['kv snapshot'].map(fromHex)).stateHash()).toBe(golden['kv state hash']);
+});
+
+test('CLAIM delivers released entries in order, then the longest idle ones, then new ones', () => {
+  const d = withStreams(['s'], 6);
+  const claim = (options: string): string =>
+    String(String(d.do(`xreadgroup group g b ${options} streams s >`)).match(/\d(?=-0)/g));
+  d.do('xreadgroup group g a count 5 streams s >');
+  d.nowMs += 100;
+  d.do('xclaim s g a 0 1');
+  d.do('xnack s g fail ids 2 5 3');
+  d.do('xdel s 2');
+  expect(claim('claim 0')).toBe('5,3,4,1,6');
+  const counts = (d.do('xpending s g - + 9') as Shown[][]).map((pending) => pending[3]);
+  expect(counts).toEqual([3n, 1n, 2n, 2n, 2n, 1n]);
+  d.do('xack s g 2 3');
+  d.nowMs += 49;
+  expect(claim('claim 50')).toBe('null');
+  d.nowMs += 1;
+  expect([claim('claim 50 count 3'), claim('claim 50')]).toEqual(['1,4,5', '6']);
+});
+
+test('an idempotent message expires, and producers that have left take no memory', () => {
+  const d = new TypesDriver();
+  const add = (producer: number): Shown => d.do(`xadd s maxlen 0 idmp ${producer} m * f v`);
+  const id = add(1000);
+  const { charge } = d.kv;
+  d.nowMs += 100_000;
+  expect(add(1000)).toBe(id);
+  d.nowMs += 1;
+  expect(add(1000)).not.toBe(id);
+  for (let producer = 1001; producer < 1050; producer++) {
+    d.nowMs += 100_001;
+    add(producer);
+  }
+  expect(d.kv.charge).toBeLessThan(charge + 20);
+  expect(String(d.do('xinfo stream s'))).toContain('$pids-tracked,1,$iids-tracked,1,');
 });

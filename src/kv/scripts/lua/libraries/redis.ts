@@ -355,6 +355,6 @@ export const REDIS_LIBRARY = defineLibrary({
   ['REPL_SLAVE']: 2, // Redis' older name for REPL_REPLICA.
   REPL_REPLICA: 2,
   REPL_ALL,
-  REDIS_VERSION: '7.0.15',
-  REDIS_VERSION_NUM: 0x07000f,
+  REDIS_VERSION: '8.6.2',
+  REDIS_VERSION_NUM: 0x080602,
 });

@@ -238,7 +238,7 @@ it.each([
   ["'OBJECT', 'REFCOUNT', KEYS[1]", ':1\r\n'],
   ["'MEMORY', 'USAGE', KEYS[1]", ':19\r\n'],
   ["'INFO', 'replication', 'memory'", '$28\r\n# Replication\r\nrole:master\r\n\r\n'],
-  ["'INFO'", 'redis_version:7.0.15\r\n'],
+  ["'INFO'", 'redis_version:8.6.2\r\n'],
   ["'MEMORY', 'STATS'", '-ERR This Redis command is not allowed from script'],
   ["'MEMORY', 'DOCTOR'", '-ERR This Redis command is not allowed from script'],
   ["'OBJECT', 'ENCODING'", '-ERR Wrong number of args calling Redis command from script'],

@@ -59,7 +59,7 @@ describe('INFO', () => {
   it("shows the node's memory, checkpoint and CPU figures", () => {
     const harness = new RespHarness();
     expect(rowsOf(harness, 'server')).toMatchObject({
-      redis_version: '7.0.15',
+      redis_version: '8.6.2',
       process_id: '77',
       tcp_port: '6379',
     });
