@@ -261,5 +261,6 @@ test('collections are followed while a large one never stops changing, and are e
     expect(await world.keysOf(target)).toEqual(await world.keysOf(source));
     expect(await target.call('LRANGE', 'queue', 0, -1)).toEqual(await source.call('LRANGE', 'queue', 0, -1));
     expect(await target.call('HSTRLEN', 'hash', 'long')).toBe(700_000);
+    expect(await target.call('HPEXPIRETIME', 'hash', 'FIELDS', 1, 'short')).toEqual([YEAR_2100_MS]);
   });
 });

@@ -128,13 +128,13 @@ const STATE_MUTANTS: readonly Mutant[] = [
       swarm: { nodes: 3, replicas: 3, memory: { bytesMax: 0, itemsMax: 8 } },
     },
     file: 'src/kv/requests/internal-commands.ts',
-    find: '    if (!state.findVersion(hash, version, isWanted)) continue;\n',
+    find: '    if (!state.findVersion(hash, version, isWanted)) {\n',
     replace: `    let isThere = state.findVersion(hash, version, isWanted);
     if (!isThere && kind !== 'reap') state.table.scan(hash, found, () => {
       isThere = isWanted(state.database);
       return false;
     });
-    if (!isThere) continue;
+    if (!isThere) {
 `,
   },
 ];
@@ -145,8 +145,8 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: 'a transaction runs nothing when a watched key has changed',
     arena: { kind: 'node', faults: ['transfer'], swarm: { nodes: 3, replicas: 3, memory: null } },
     file: 'src/kv/transactions/transaction.ts',
-    find: 'state.found.version : ABSENT) === expected;',
-    replace: 'state.found.version : ABSENT) >= 0;',
+    find: ' : ABSENT) === expected;',
+    replace: ' : ABSENT) >= 0;',
   },
   {
     name: 'half-a-transaction',
