@@ -69,7 +69,6 @@ function argumentsFor(all: number) {
     middle: element(half),
     last: element(all - 1),
     many: numbers.map(element).join(' '),
-    manyCount: numbers.length,
     manyPairs: numbers.map((i) => `${-i - 1} ${element(i)}`).join(' '),
     manyCount: numbers.length,
     manyIds: numbers.map((i) => `${i + 1}-0`).join(' '),
