@@ -59,18 +59,50 @@ const SYNTAX = {
 export type TypeName = keyof typeof SYNTAX;
 export const TYPE_NAMES = Object.keys(SYNTAX) as readonly TypeName[];
 
+/**
+ * What is compared with Redis 8.8: commands and options that 7.0 lacks. A line replaces the same command's line in
+ * `SYNTAX`, and a bare name adds an older command to the mix.
+ */
+const NEWER_SYNTAX: Readonly<Partial<Record<TypeName, string>>> = {
+  zset: `
+    ZRANK zset element [WITHSCORE]; ZREVRANK zset element [WITHSCORE]; ZUNION counted WITHSCORES; ZINTER counted WITHSCORES
+    ZUNIONSTORE zset counted; ZINTERSTORE zset counted`,
+  stream: `
+    XADD (stream [policy] [trim] newid | future NOMKSTREAM (IDMP consumer few | IDMPAUTO consumer) *) few few [few few]
+    XTRIM stream trim [policy]; XDELEX stream [policy] ids; XACKDEL stream group [policy] ids; XACK; XPENDING
+    XNACK stream group (SILENT | FAIL | FATAL) ids [RETRYCOUNT few] [FORCE]; XREAD [COUNT count] STREAMS stream stream + (+ | id)
+    XREADGROUP GROUP group consumer [COUNT count] [CLAIM 1000000] [NOACK] STREAMS (stream > | stream stream > id)
+    XGROUP CREATE stream g2 id; XCFGSET future [IDMP-DURATION (100 | 1000)] [IDMP-MAXSIZE few]
+    XIDMPRECORD future consumer few 9000000000000-0`,
+  hash: `
+    HEXPIRE hash (0 | 1000000) [(NX | XX)] fields; HPEXPIRE hash (0 | 1000000000) fields [(NX | XX)]
+    HEXPIREAT hash seconds [(NX | XX | GT | LT)] fields; HPEXPIREAT hash (1 | milliseconds | milliseconds) [(GT | LT)] fields
+    HTTL hash fields; HPTTL hash fields; HEXPIRETIME hash fields; HPEXPIRETIME hash fields; HPERSIST hash fields
+    HGETEX hash [(lifetime | PERSIST | PXAT 1)] fields; HGETDEL hash fields; HGETALL
+    HSETEX hash ([(FNX | FXX)] [(lifetime | KEEPTTL)] | lifetime | FXX PX 0) FIELDS (1 | 2 element element) element element
+    HSCAN hash 0 [NOVALUES] [MATCH pattern] [COUNT count]
+    HSET; HDEL; HGET; HLEN; HINCRBY`,
+};
+
 /** Commands that replace, copy or reject a collection. `key` is a key of the type under test. */
 const ON_KEYS = `(DEL key | RENAME key key | RENAMENX key key | COPY key key [REPLACE] | TYPE key | EXISTS key key
   | EXPIRE key 1000000 | PERSIST key | SET key V [(GET | NX)] | GET key | MGET key key | APPEND key V)`;
 
 /** Parts of the syntax that several commands share. */
 const PHRASES: Readonly<Record<string, string>> = {
+  fields: 'FIELDS (1 | 2 element | 5 element element element element) element',
+  seconds: '(4000000000 | 4000000010 | 4100000000)',
+  milliseconds: '(4000000000000 | 4000000005001 | 4200000000000)',
+  lifetime: '(EX 1000000 | PX 1000000000 | EXAT seconds | PXAT milliseconds)',
   side: '(LEFT | RIGHT)',
   limit: '[LIMIT (few | signed) signed]',
   source: '(zset | zset | set)',
   sources: '(1 source | 2 source source | 3 source source source)',
   weighted: '(sources | 2 source source WEIGHTS score score) [AGGREGATE (SUM | MIN | MAX)]',
   trim: '(MAXLEN [=] (count | 100 | 300) | MINID [=] id)',
+  counted: '(sources | 2 source source WEIGHTS few signed) AGGREGATE COUNT',
+  policy: '(KEEPREF | DELREF | ACKED)',
+  ids: 'IDS (1 id | 2 id id | 5 id id id id id)',
   from: '(- | id | id | after)',
   to: '(+ | + | id | after)',
 };
@@ -79,6 +111,8 @@ const PHRASES: Readonly<Record<string, string>> = {
 export const KEY_PREFIX = '{c}';
 /** A sorted set whose scores are all 0, because lexicographical ranges are undefined if scores differ. */
 export const LEX_KEY = `${KEY_PREFIX}lex`;
+/** A stream whose last ID is in the future, so that `XADD *` gives the same ID on every server. */
+export const FUTURE_KEY = `${KEY_PREFIX}future`;
 /** Short enough that a blocking command with nothing to return barely waits. */
 const SHORT_TIMEOUT_S = '0.002';
 
@@ -121,6 +155,7 @@ const drawId = (prng: Prng): string => `${drawNumber(prng)}${prng.pick(['', '-0'
 const WORDS: Readonly<Record<string, (prng: Prng) => string>> = {
   ...Object.fromEntries(TYPE_NAMES.map((type) => [type, (prng: Prng) => drawKey(prng, type)])),
   lex: () => LEX_KEY,
+  future: () => FUTURE_KEY,
   element: drawElement,
   score: drawScore,
   signed: drawSigned,
@@ -180,15 +215,23 @@ function expand(prng: Prng, tokens: readonly string[]): string[] {
  * Returns a generator of random calls for each of a type's commands, by command name (`container|name` for a
  * subcommand).
  */
-export function generatorsOf(type: TypeName): Map<string, (prng: Prng) => Words> {
-  const lines = SYNTAX[type].trim().split(/[;\n]/).map(tokensOf);
+export function generatorsOf(type: TypeName, isNewer = true): Map<string, (prng: Prng) => Words> {
+  const newer = linesOf(isNewer ? NEWER_SYNTAX[type] : '').filter(
+    (tokens) => tokens.join('|').toLowerCase() !== nameOf(tokens),
+  );
   return new Map(
-    lines.map((tokens) => {
-      const name = tokens.slice(0, /^X(GROUP|INFO)$/.test(tokens[0] ?? '') ? 2 : 1).join('|');
-      return [name.toLowerCase(), (prng) => expand(prng, tokens)];
-    }),
+    [...linesOf(SYNTAX[type]), ...newer].map((tokens) => [nameOf(tokens), (prng) => expand(prng, tokens)]),
   );
 }
+
+const linesOf = (syntax = ''): string[][] => syntax.trim().split(/[;\n]/).map(tokensOf);
+const nameOf = (tokens: readonly string[]): string =>
+  tokens
+    .slice(0, /^X(GROUP|INFO)$/.test(tokens[0] ?? '') ? 2 : 1)
+    .join('|')
+    .toLowerCase();
+
+export const NEWER_NAMES = Object.values(NEWER_SYNTAX).flatMap((syntax) => linesOf(syntax).map(nameOf));
 
 export function drawKeyCommand(prng: Prng, type: TypeName): Words {
   return expand(prng, tokensOf(ON_KEYS.replaceAll('key', type)));
@@ -222,6 +265,7 @@ export function drawFill(prng: Prng, type: TypeName): Words[] {
     ];
   };
   const own = keysOf(type).filter((_, i) => prng.chance(0.9 - 0.3 * i));
+  if (type === 'stream') return [...own.flatMap(fill), ['XADD', FUTURE_KEY, '9000000000000-0', 'f', 'v']];
   return type === 'zset' ? [...[...own, LEX_KEY].flatMap(fill), ...drawFill(prng, 'set')] : own.flatMap(fill);
 }
 

@@ -243,6 +243,7 @@ test('collections are followed while a large one never stops changing, and are e
     await source.call('ZADD', 'scores', ...numbers);
     // This element is read in several ranges.
     await source.call('HSET', 'hash', 'long', 'abcdefg'.repeat(100_000), 'short', 1);
+    await source.call('HPEXPIREAT', 'hash', YEAR_2100_MS, 'FIELDS', 1, 'short');
     await source.call('XADD', 'stream', '1-1', 'f', 'v');
     await source.call('XGROUP', 'CREATE', 'stream', 'g', 0);
     let isStopped = false;
@@ -260,5 +261,6 @@ test('collections are followed while a large one never stops changing, and are e
     expect(await world.keysOf(target)).toEqual(await world.keysOf(source));
     expect(await target.call('LRANGE', 'queue', 0, -1)).toEqual(await source.call('LRANGE', 'queue', 0, -1));
     expect(await target.call('HSTRLEN', 'hash', 'long')).toBe(700_000);
+    expect(await target.call('HPEXPIRETIME', 'hash', 'FIELDS', 1, 'short')).toEqual([YEAR_2100_MS]);
   });
 });
