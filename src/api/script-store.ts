@@ -35,6 +35,7 @@ import {
   type Arguments,
 } from '../kv/index.js';
 import type { Clock, CreateSha1 } from '../ports/index.js';
+import { needsOf, type ScriptNeeds } from './script-needs.js';
 
 /** Beyond these limits, the least recently used scripts are evicted. */
 const SCRIPTS_MAX = 10_000;
@@ -55,6 +56,7 @@ export interface StoredScript extends Script {
   readonly mayWrite: boolean;
   /** True if the text has the string `TIME`, so the script probably calls that command. */
   readonly namesTime: boolean;
+  readonly needs: ScriptNeeds;
 }
 
 export interface ScriptStoreDeps {
@@ -126,6 +128,15 @@ export class ScriptStore implements BusListener {
     if (!this.scripts.has(script.name)) this.sendToAll(BusTopic.script, script.text);
     this.add(script, hash);
     return script;
+  }
+
+  /** The needs of the script in argument `at`. Unlike `learn`, it doesn't store the script. */
+  needsOfText(args: Arguments, at: number): ScriptNeeds | undefined {
+    const start = args.start(at);
+    const end = args.end(at);
+    if (end - start > SCRIPT_BYTES_MAX) return undefined;
+    const known = this.byHash.get(hashBytes(args.bytes, start, end));
+    return known?.text.length === end - start ? known.needs : needsOf(decodeUtf8(args.bytes, start, end));
   }
 
   /** Whether there are other nodes to query. */
@@ -230,8 +241,17 @@ function scriptOf(text: Uint8Array, createSha1: CreateSha1): StoredScript {
   const { writesNothing, isDeclared } = readScriptOptions(firstLineOf(text));
   const name = createSha1().update(text).digest('hex');
   const digest = String.fromCharCode(...fromHex(name));
-  const namesTime = TIME_STRING.test(decodeUtf8(text, 0, text.length));
-  return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing, namesTime };
+  const source = decodeUtf8(text, 0, text.length);
+  const namesTime = TIME_STRING.test(source);
+  return {
+    name,
+    digest,
+    text,
+    writesNothing,
+    mayWrite: isDeclared && !writesNothing,
+    namesTime,
+    needs: needsOf(source),
+  };
 }
 
 /** Returns the first line, including its newline. */

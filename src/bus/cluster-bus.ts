@@ -37,12 +37,17 @@ export const BusTopic = {
   // api/resp/pubsub/cluster-messages.ts
   publish: 3,
   subscriptionsQuery: 5,
+  subscriberFacts: 42,
   // shard-messages.ts
   shardMessages: 29,
   shardMessagesSync: 30,
   // key-changes.ts
   keyChangesFrom: 7,
   keyChanges: 8,
+  // api/resp/pubsub/keyspace-notifications.ts
+  keyMisses: 43,
+  // api/resp/pubsub/script-keys.ts
+  scriptKey: 41,
   // admin/database-survey.ts
   databasesQuery: 9,
   // api/resp/cluster-clients.ts

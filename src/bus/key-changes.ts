@@ -4,7 +4,14 @@
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, hasSlots, type GroupId, type NodeId } from '../base/index.js';
 import type { FeedReader, Replica } from '../group/index.js';
-import { EventKind, FeedEvents, type EventName, type FeedPosition } from '../kv/index.js';
+import {
+  EventKind,
+  FeedEvents,
+  type EventName,
+  type FeedPosition,
+  isMoveTarget,
+  type Prior,
+} from '../kv/index.js';
 import type { CancelTimer, Timers } from '../ports/index.js';
 import type { ClusterDirectory } from '../topology/index.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
@@ -22,6 +29,8 @@ export interface KeyChangeListener {
     start: number,
     end: number,
     name: EventName,
+    prior: Prior,
+    version: number,
   ): void;
   /** Marks the end of one shard's batch of changes. `isLedHere` is true if the shard's leader is on this node. */
   onKeyChangesEnd?(shard: GroupId, isLedHere: boolean): void;
@@ -43,7 +52,7 @@ export interface KeyChangesDeps {
  * sends them (`KeyChangeStreams`) for as long as this node is interested.
  *
  *   keyChangesFrom   u32 shard | u64 from | u64 newest    starts a stream: the changes after version `from` follow
- *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 database | u16 length | key)…
+ *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 `Prior` and database | u16 length | key)…
  *
  * A shard's changes have consecutive versions that are the same on every replica. A change that arrives from two
  * leaders is therefore reported only once, and a missing change is detected. In that case `onChangesLost` is called,
@@ -63,6 +72,11 @@ export class KeyChanges implements BusListener {
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private cancelCheck: CancelTimer | null = null;
   private idleChecks = 0;
+  /**
+   * Reports the latest changes of the shards that this node leads now, instead of in the next turn. A client may already
+   * know that their writes have succeeded. `KeyChangeStreams` sets it.
+   */
+  catchUp: () => void = () => undefined;
 
   constructor(private readonly deps: KeyChangesDeps) {
     deps.bus.listen([BusTopic.keyChangesFrom, BusTopic.keyChanges], this);
@@ -131,7 +145,7 @@ export class KeyChanges implements BusListener {
     while (r.remaining > 0) {
       const kind = r.u8() as EventKind;
       const name = r.u8() as EventName;
-      const database = r.u8();
+      const packed = r.u8();
       const length = r.u16();
       const start = r.position;
       r.skip(length);
@@ -139,7 +153,16 @@ export class KeyChanges implements BusListener {
       version = isSlotMigration ? new ByteReader(r.buffer, start, start + length).u64() : version + 1;
       if (isSlotMigration || version <= last) continue;
       for (const listener of this.listeners) {
-        listener.onKeyChange(kind, database, r.buffer, start, start + length, name);
+        listener.onKeyChange(
+          kind,
+          packed & 0xf,
+          r.buffer,
+          start,
+          start + length,
+          name,
+          (packed >>> 4) as Prior,
+          version,
+        );
       }
     }
     if (version > last) this.versions.set(shard, version);
@@ -191,7 +214,7 @@ export interface KeyChangeStreamsDeps {
   readonly interests: Interests;
   readonly timers: Timers;
   /** Receives the changes locally if this node is interested in them too. */
-  readonly changes: Pick<KeyChanges, 'take'>;
+  readonly changes: Pick<KeyChanges, 'take' | 'catchUp'>;
   readonly replicas: () => Iterable<Pick<Replica, 'group' | 'serves' | 'feed'>>;
 }
 
@@ -217,12 +240,17 @@ export class KeyChangeStreams {
   private receivers = new Set<NodeId>();
   private isScheduled = false;
   private isStopped = false;
+  /** Whether a shard has changed since the streams were last read. */
+  private hasNews = false;
   private readonly events = new FeedEvents();
   private readonly read = new ByteWriter(1024);
   private readonly w = new ByteWriter(1024);
 
   constructor(private readonly deps: KeyChangeStreamsDeps) {
     deps.interests.onChange(() => this.update());
+    deps.changes.catchUp = () => {
+      if (this.hasNews) this.sendDue();
+    };
   }
 
   /** The number of shards whose changes are being read. */
@@ -287,7 +315,7 @@ export class KeyChangeStreams {
   private onMore(group: GroupId): void {
     const stream = this.streams.get(group);
     if (stream === undefined) return;
-    stream.isDue = true;
+    stream.isDue = this.hasNews = true;
     this.schedule();
   }
 
@@ -296,8 +324,13 @@ export class KeyChangeStreams {
     this.isScheduled = true;
     this.deps.timers.soon(() => {
       this.isScheduled = false;
-      for (const stream of this.streams.values()) if (stream.isDue) this.sendNext(stream);
+      this.sendDue();
     });
+  }
+
+  private sendDue(): void {
+    this.hasNews = false;
+    for (const stream of this.streams.values()) if (stream.isDue) this.sendNext(stream);
   }
 
   private sendNext(stream: Stream): void {
@@ -310,8 +343,10 @@ export class KeyChangeStreams {
       case 'changes':
         stream.position = reply.next;
         stream.isDue = true;
+        // A reader is notified only after it has reached the end, so more changes may come unannounced.
+        this.hasNews ||= reply.next.version === reply.newest.version;
         this.schedule();
-        return this.sendChanges(stream.group, from);
+        return this.sendChanges(stream, from);
       case 'end':
         stream.position = reply.next;
         return;
@@ -336,16 +371,29 @@ export class KeyChangeStreams {
     this.send(BusTopic.keyChangesFrom, nodes);
   }
 
-  private sendChanges(group: GroupId, from: number): void {
+  private sendChanges(stream: Stream, from: number): void {
     const { w, read } = this;
     w.reset();
-    w.u32(group);
+    w.u32(stream.group);
     w.u64(from);
+    this.appendEvents();
+    // Both events of a RENAME go into one message, because its notifications have another order.
+    if (isMoveTarget(this.events.name)) {
+      read.reset();
+      const reply = stream.reader.read(stream.position, 1, read);
+      if (reply.kind === 'changes') stream.position = reply.next;
+      this.appendEvents();
+    }
+    this.send(BusTopic.keyChanges, this.receivers);
+  }
+
+  private appendEvents(): void {
+    const { w, read } = this;
     const events = this.events.reset(read.buffer, 0, read.length);
     while (events.next()) {
       w.u8(events.kind);
       w.u8(events.name);
-      w.u8(events.database);
+      w.u8((events.prior << 4) | events.database);
       if (events.kind === EventKind.slotMigration) {
         w.u16(VERSION_BYTES);
         w.u64(events.version);
@@ -354,7 +402,6 @@ export class KeyChangeStreams {
       w.u16(events.keyEnd - events.keyStart);
       w.bytes(events.keyBytes, events.keyStart, events.keyEnd);
     }
-    this.send(BusTopic.keyChanges, this.receivers);
   }
 
   private send(topic: BusTopic, nodes: Iterable<NodeId>): void {

@@ -20,6 +20,7 @@ import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
+import type { KeyObservers } from './state/key-observers.js';
 
 export interface KvOptions {
   /**
@@ -52,6 +53,7 @@ export interface KvOptions {
   readonly readSalt?: number;
   /** Takes over the long results of reads with `HeaderFlag.sliced`. Default: they are returned whole. */
   readonly streams?: StreamOpener;
+  readonly observers?: KeyObservers;
   /** Where cold items are kept; not part of the state. Default: in memory. */
   readonly cold?: ColdTierDeps;
   /**

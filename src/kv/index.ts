@@ -88,7 +88,9 @@ export {
   type ChangesFilter,
   type WatchedSlotMigration,
 } from './feed/changes-encoding.js';
-export { EVENT_CLASSES, EventKind, EventName, FeedEvents } from './feed/feed-events.js';
+export { EVENT_CLASSES, EventKind, EventName, FeedEvents, isMoveTarget, Prior } from './feed/feed-events.js';
+export { KeyObservers, type ScriptKeyUse } from './state/key-observers.js';
+export { Fact, putFact } from './scripts/script-facts.js';
 export {
   FEED_START,
   NO_FEED,

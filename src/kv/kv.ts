@@ -142,6 +142,7 @@ class ShardKv implements Kv, LocalState {
     this.state = new ShardState({ hashSeed, firstSlot, lastSlot }, options.cold, limits);
     this.state.clusterVersion = initialClusterVersion;
     this.state.feed = this.feed;
+    if (options.observers !== undefined) this.state.observers = options.observers;
     const createRunner = (local: LocalState | null): RequestRunner =>
       new RequestRunner(
         new CommandContext(this.state, local, valueBytesMax),
@@ -203,6 +204,7 @@ class ShardKv implements Kv, LocalState {
     const { state, writes } = this;
     this.cancelRead();
     writes.context.index = index;
+    if (term !== this.feed.term) state.idleTimes.restart();
     this.feed.advance(index, term);
     const isReadable = data.length > 0 && this.readFrame(data);
     if (isReadable && historyOfTerm(term) > state.history) {
@@ -441,8 +443,14 @@ class ShardKv implements Kv, LocalState {
   }
 
   get memoryBytes(): number {
-    const { databases, evictor, rules, scripts } = this.state;
-    return databases.memoryBytes + (evictor?.memoryBytes ?? 0) + rules.memoryBytes + scripts.bytes;
+    const { databases, evictor, rules, scripts, idleTimes } = this.state;
+    return (
+      databases.memoryBytes +
+      (evictor?.memoryBytes ?? 0) +
+      rules.memoryBytes +
+      scripts.bytes +
+      idleTimes.memoryBytes
+    );
   }
 
   get heldBytes(): number {
@@ -710,6 +718,7 @@ class ShardKv implements Kv, LocalState {
     this.replaced = this.replaced.filter((databases) => databases.pinnedBytes > 0);
     this.replaced.push(this.state.databases);
     state.sessions.duplicates = this.state.sessions.duplicates;
+    state.observers = this.state.observers;
     this.state = state;
   }
 

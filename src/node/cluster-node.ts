@@ -22,7 +22,7 @@ import {
 import { createGateway, ResultSources, type Dispatcher, type ForwardServer } from '../gateway/index.js';
 import { createBus, type ShardMessages } from '../bus/index.js';
 import { Host } from '../host/index.js';
-import type { CompiledScripts } from '../kv/index.js';
+import { type CompiledScripts, KeyObservers } from '../kv/index.js';
 import {
   groupOn,
   knowsStart,
@@ -179,10 +179,12 @@ export class ClusterNode {
       now: () => clock.monoMs(),
       timers,
     });
+    const observers = new KeyObservers();
     const replicas = (this.replicas = createReplicas(context, {
       options,
       streams: sources,
       served: this.served,
+      observers,
       onClusterLost: options.onClusterLost,
       shutdown: () => this.shutdown,
       isStopped: () => this.isStopped,
@@ -266,6 +268,7 @@ export class ClusterNode {
       shardMessages,
       entropy,
       input: ports.input,
+      observers,
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       access: access.control,
       node: admin.redisOperations,

@@ -1,7 +1,7 @@
 /** Creates the components that load, check, repair and remove a cluster member's replicas. */
 import { JANITOR_HELP, type VersionRange } from '../base/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
-import type { ColdTierDeps, createKv, ScriptRunner, StreamOpener } from '../kv/index.js';
+import type { ColdTierDeps, createKv, ScriptRunner, StreamOpener, KeyObservers } from '../kv/index.js';
 import {
   logLostHistory,
   type CallHandlers,
@@ -44,6 +44,7 @@ export interface ReplicasDeps
     Pick<ClusterLossDeps, 'served' | 'onClusterLost'> {
   readonly options: ReplicaOptions;
   readonly streams: StreamOpener;
+  readonly observers: KeyObservers;
   readonly shutdown: () => ClusterLossDeps['shutdown'] & { readonly isInProgress: boolean };
   readonly isStopped: () => boolean;
   /** A shard accepted no writes for this long while its leadership was moved for balance. */
@@ -73,7 +74,8 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     versions,
     logger: ports.logger,
     checkpoints: checkpointStore,
-    createKv: (shard) => createKv({ ...shard, cold, scripts, streams: deps.streams }),
+    createKv: (shard) =>
+      createKv({ ...shard, cold, scripts, streams: deps.streams, observers: deps.observers }),
     deleteRetired: (group) => lifecycle.delete(group),
     haltOf: (found) => halted.haltOf(found),
   });

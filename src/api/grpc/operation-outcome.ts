@@ -95,7 +95,7 @@ export const KV_REJECTIONS: Readonly<Record<KvError, Rejection>> = {
   },
   [KvError.idleTimeNotMeasured]: {
     reason: 'INVALID_ARGUMENT',
-    message: 'the idle time of keys is not tracked',
+    message: 'idle times are not available in a request that may write',
   },
   [KvError.frequencyNotCounted]: {
     reason: 'INVALID_ARGUMENT',

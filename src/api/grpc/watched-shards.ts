@@ -41,6 +41,7 @@ import {
   type ChangesFilter,
   type FeedPosition,
   type WatchedSlotMigration,
+  EVENT_CLASSES,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 
@@ -386,10 +387,13 @@ function sum(numbers: readonly number[]): number {
 
 /**
  * The event names, by number. If a command sends two keyspace notifications, its event is named after the first.
- * Changes to consumer groups get a name even if Redis has no notification for them.
+ * Changes to consumer groups get a name even if Redis has no notification for them. String commands get none.
  */
 const EVENT_NAMES = new Map<number, string>([
-  ...Object.entries(EventName).map(([names, number]) => [number, names.split(' ')[0] as string] as const),
+  ...Object.entries(EventName)
+    .filter(([, number]) => EVENT_CLASSES.charAt(number / 10) !== '$')
+    .map(([names, number]) => [number, names.split(' ')[0] as string] as const),
   [EventName.ofKind, ''],
+  [EventName.persist, ''],
   [EventName.silent, 'xgroup-update'],
 ]);

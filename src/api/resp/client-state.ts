@@ -50,6 +50,8 @@ export class ClientState {
   libraryVersion = '';
   /** Set by MONITOR. The client then receives all clients' commands, and may not access keys. */
   isMonitor = false;
+  /** Set by CLIENT NO-TOUCH. */
+  isNoTouch = false;
   /** Null until the first SUBSCRIBE. */
   subscriptions: ClientSubscriptions | null = null;
   /**
@@ -158,6 +160,8 @@ export interface ClientConnection {
   readonly unsentBytes: number;
   /** Whether commands are currently being read from the client. */
   readonly isReading: boolean;
+  /** True once nothing more is sent to the client, even if the socket is still open. */
+  readonly hasEnded: boolean;
   /** The blocking command in progress. */
   readonly blocking: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
   /** Closes the connection now. */

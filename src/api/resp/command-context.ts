@@ -125,6 +125,8 @@ export interface CommandContext {
   submit(slot: Slot, keys: number, script?: string): void;
   /** Makes the command that is submitted next go through its shard's log, even if it only reads. */
   sendThroughLog?(): void;
+  /** The command's position in its transaction, if it is in one. */
+  readonly queuedIndex?: number;
   /** Runs a command that sends one query after another until its reply is complete. */
   startScan(scan: QueryingCommand): void;
   /**
@@ -224,8 +226,14 @@ export interface NodeCommand extends Partial<CommandDocs> {
   /**
    * Prepares a command that may have to query other nodes before it runs. Returns true if the command can run now.
    * Otherwise the command and all later commands wait until `done` is called, which never happens inside this call.
+   * With `mustRepeat`, the command is prepared again.
    */
-  readonly prepare?: (server: CommandServer, args: Arguments, done: () => void) => boolean;
+  readonly prepare?: (
+    server: CommandServer,
+    args: Arguments,
+    done: (mustRepeat?: boolean) => void,
+    c: CommandContext,
+  ) => boolean;
 }
 
 export interface Subcommand {

@@ -26,7 +26,7 @@ import { Sentinel } from './discovery/sentinel.js';
 import { ListenerRouting } from './listener-routing.js';
 import { RuntimeSettings, type NodeOperations } from './node-operations.js';
 import { RespMetrics } from './stats/metrics.js';
-import { RequestClock, ResultEncoder, type ScriptObserver } from '../../kv/index.js';
+import { RequestClock, ResultEncoder, type ScriptObserver, type KeyObservers } from '../../kv/index.js';
 import { createScriptObserver } from './connection/command-observer.js';
 import { ShardScripts, type ScriptStore } from '../script-store.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
@@ -38,6 +38,7 @@ import { Redirects } from './pubsub/redirects.js';
 import { type Subscriptions } from './pubsub/subscriptions.js';
 import { KeysMemory } from './scans/all-keys-scan.js';
 import { Tracking } from './pubsub/tracking.js';
+import { forwardScriptKeys } from './pubsub/script-keys.js';
 
 export interface RespLimits {
   readonly valueBytesMax: number;
@@ -72,6 +73,8 @@ export interface RespServerDeps {
   readonly interests: Interests;
   /** Reports key changes from the whole cluster. */
   readonly changes: KeyChanges;
+  /** The server sets its functions. */
+  readonly observers: KeyObservers;
   readonly shardMessages: ShardMessages;
   /** The `notify.keyspaceEvents` setting. */
   readonly keyspaceEvents: () => string;
@@ -175,7 +178,7 @@ class Server implements RespServer, ConnectionDeps {
   private connectionsRejected = 0;
 
   constructor(private readonly deps: RespServerDeps) {
-    const { gateway, directory, timers, clock, bus, interests, changes, keyspaceEvents } = deps;
+    const { gateway, directory, timers, clock, bus, interests, changes } = deps;
     this.access = deps.access;
     this.gateway = gateway;
     this.directory = directory;
@@ -203,7 +206,7 @@ class Server implements RespServer, ConnectionDeps {
     this.monitors = new MonitorFeed(clock, timers, bus, interests);
     this.scriptObserver = createScriptObserver(this.monitors, directory);
     const createNotifications = (subscriptions: Subscriptions): KeyspaceNotifications =>
-      new KeyspaceNotifications(changes, subscriptions, keyspaceEvents, timers);
+      new KeyspaceNotifications(deps, subscriptions);
     this.messages = new ClusterMessages(bus, interests, timers, createNotifications, deps.metrics);
     this.shardScripts = new ShardScripts({ gateway, directory, clock });
     this.encoder.onScriptMissing = () => this.shardScripts.forgetAll();
@@ -227,6 +230,10 @@ class Server implements RespServer, ConnectionDeps {
       client: (id) => this.client(id),
     });
     this.redirects = new Redirects({ bus, timers, connections });
+    deps.observers.onScriptKey = forwardScriptKeys(bus, nodeId, (id, use) => {
+      const client = connections.get(id)?.client.tracking ?? null;
+      if (client !== null) this.tracking.onScriptKey(client, use);
+    });
     this.health = new NodeHealth(deps.health, directory, bus);
     this.sentinel = new Sentinel({
       ...deps,
@@ -325,6 +332,7 @@ class Server implements RespServer, ConnectionDeps {
   };
 
   onEnded(connection: Connection): void {
+    this.redirects.onClosed(connection.id);
     this.deps.timers.after(DISCARD_MS, () => connection.closeIfFlushed());
     this.deps.timers.after(LINGER_MS, () => connection.destroy());
   }

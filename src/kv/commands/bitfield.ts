@@ -23,6 +23,7 @@ import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 import { copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 import type { Pausable, RemainingWork } from '../work-budget.js';
+import { EventName } from '../feed/feed-events.js';
 
 /** The maximum number of actions (GET, SET or INCRBY) in one command. It bounds the time that the command takes. */
 export const ACTIONS_MAX = 10_000;
@@ -135,7 +136,7 @@ function* copyAndWrite(c: CommandContext, part: Uint8Array, accessed: Uint8Array
 function writeActions(c: CommandContext, exists: boolean, part: Uint8Array, length: number): RemainingWork {
   const { from, writtenFrom, writtenTo } = span;
   if (runActions(c, part, from, length) > 0 || !exists || writtenTo > c.foundLength)
-    return c.storePart(exists, writtenFrom, part, writtenFrom - from, writtenTo - from);
+    return c.storePart(exists, writtenFrom, part, writtenFrom - from, writtenTo - from, EventName.setbit);
 }
 
 /**

@@ -21,6 +21,7 @@ import { NO_EXPIRY, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { toOffset } from './strings.js';
 import { forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
+import { EventName } from '../feed/feed-events.js';
 
 const NOT_FOUND = -1;
 /** The number of valid bit offsets, since Redis limits values to 512 MB. */
@@ -66,7 +67,8 @@ function runSetbit(c: CommandContext): RemainingWork {
   const mask = 0x80 >>> (offset & 7);
   changedByte[0] = bit === 1 ? old | mask : old & ~mask;
   putInt(c.out, (old & mask) === 0 ? 0 : 1);
-  if (changedByte[0] !== present) return c.storePart(exists, offset >>> 3, changedByte, 0, 1);
+  if (changedByte[0] !== present)
+    return c.storePart(exists, offset >>> 3, changedByte, 0, 1, EventName.setbit);
 }
 
 // BITCOUNT and BITPOS.

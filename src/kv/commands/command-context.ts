@@ -34,7 +34,7 @@ import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import { seedOf, type RequestClock } from '../state/request-clock.js';
 import type { ShardState } from '../state/shard-state.js';
-import { STRING_TYPE } from '../table/item.js';
+import { STRING_TYPE, type StoredItem } from '../table/item.js';
 import type { Forest } from '../table/tree.js';
 import { takeCollection, type Collection, type CollectionHost, type ValueType } from '../types/collection.js';
 import {
@@ -185,7 +185,11 @@ export class CommandContext implements CollectionHost {
   keyStart = 0;
   keyEnd = 0;
   /** The running script, or null. */
-  script: { readonly canCatchOutOfMemory: boolean; placementHint(): PlacementHint } | null = null;
+  script: {
+    readonly canCatchOutOfMemory: boolean;
+    readonly facts: { idleSecondsOf(item: StoredItem): number | undefined } | null;
+    placementHint(): PlacementHint;
+  } | null = null;
   /** The script that finished last. The next one takes over its buffer. It also serves as a sample (scripts/lua/samples.ts). */
   lastScript: { readonly result: ByteWriter } | null = null;
   /** Not replicated. When it rises, the leader asks for a larger budget. */
@@ -202,6 +206,12 @@ export class CommandContext implements CollectionHost {
   builtBytes = 0;
   /** Whether the request has `HeaderFlag.sliced`. */
   isSliced = false;
+  /** Whether the running command or script has `HeaderFlag.noTouch`. */
+  isNoTouch = false;
+  /** Whether lookups reset the idle times of existing keys. */
+  touchesKeys = false;
+  /** The last argument whose key the running command has reported as missing. */
+  missedAt = 0;
   /** Whether the whole request is one command on one key. */
   hasOneKey = false;
   /** Set if the running command is a read whose result may be streamed. The command may clear it. */
@@ -244,7 +254,7 @@ export class CommandContext implements CollectionHost {
     this.out = out;
     this.versionBefore = this.state.lastVersion;
     this.script = this.streams = null;
-    this.isSliced = this.hasOneKey = false;
+    this.isSliced = this.hasOneKey = this.touchesKeys = false;
     this.largeScratch = null;
     this.state.isDraining = false;
     // The replica's own ticks may coincide with the shard's, so they need another salt.
@@ -274,7 +284,11 @@ export class CommandContext implements CollectionHost {
    */
   find(keyAt: number, isSampled = true): boolean {
     const { args } = this;
-    return this.findKey(args.bytes, args.start(keyAt), args.end(keyAt), isSampled);
+    if (this.findKey(args.bytes, args.start(keyAt), args.end(keyAt), isSampled)) return true;
+    // A command may look up its keys twice, and a committed part has run before.
+    if (isSampled && keyAt > this.missedAt && !this.ignoresLimits)
+      this.state.reportMiss(this.name, args, (this.missedAt = keyAt));
+    return false;
   }
 
   /**
@@ -297,6 +311,8 @@ export class CommandContext implements CollectionHost {
     const { state } = this;
     const isThere = state.find(bytes, start, end, this.nowMs);
     state.work.spend(stepsForLookup(end - start, state.lookupWasCold));
+    // A write may be about to create a missing key.
+    if (isThere ? this.touchesKeys : this.isWrite) state.touch(this);
     if (isThere) this.earnForFound();
     if (isThere && state.lookupWasCold) this.loadFound();
     if (isSampled) state.onLookup(this, isThere);
@@ -476,9 +492,15 @@ export class CommandContext implements CollectionHost {
   }
 
   /** Like `store`, with the value in argument `valueAt`. */
-  storeArgument(exists: boolean, expiryMs: number, valueAt: number): boolean {
+  storeArgument(
+    exists: boolean,
+    expiryMs: number,
+    valueAt: number,
+    eventWithExpiry: EventName = EventName['set expire'],
+  ): boolean {
     const { args } = this;
-    return this.store(exists, expiryMs, args.bytes, args.start(valueAt), args.end(valueAt));
+    const event = expiryMs < 0 ? EventName.ofKind : eventWithExpiry;
+    return this.store(exists, expiryMs, args.bytes, args.start(valueAt), args.end(valueAt), event);
   }
 
   /**
@@ -486,16 +508,23 @@ export class CommandContext implements CollectionHost {
    * and a short value is padded with zeros. For a large value, the cost depends only on the size of the part.
    * @throws PREFIX_FULL, BudgetExceededError
    */
-  storePart(exists: boolean, offset: number, part: Uint8Array, start: number, end: number): RemainingWork {
-    if (exists && this.state.canEditFound) return this.state.editFound(offset, part, start, end);
+  storePart(
+    exists: boolean,
+    offset: number,
+    part: Uint8Array,
+    start: number,
+    end: number,
+    event: EventName = EventName.ofKind,
+  ): RemainingWork {
+    if (exists && this.state.canEditFound) return this.state.editFound(offset, part, start, end, event);
     const length = Math.max(exists ? this.foundLength : 0, offset + end - start);
     this.chargeBytes(length);
     const value = this.scratch(length);
     if (exists) value.set(this.foundValue);
     if (end - start > LONG_VALUE_BYTES)
-      return this.storeLongPart(exists, value, offset, part.subarray(start, end));
+      return this.storeLongPart(exists, value, offset, part.subarray(start, end), event);
     value.set(part.subarray(start, end), offset);
-    this.store(exists, KEEP_EXPIRY, value, 0, length);
+    this.store(exists, KEEP_EXPIRY, value, 0, length, event);
   }
 
   private *storeLongPart(
@@ -503,10 +532,11 @@ export class CommandContext implements CollectionHost {
     value: Uint8Array,
     offset: number,
     part: Uint8Array,
+    event: EventName,
   ): Pausable<void> {
     yield* copyInPieces(this.work, value, offset, part);
     this.findAgain();
-    this.store(exists, KEEP_EXPIRY, value, 0, value.length);
+    this.store(exists, KEEP_EXPIRY, value, 0, value.length, event);
   }
 
   /** A buffer to build a new value in, whose first `count` bytes are zeros. Valid until the next call. */

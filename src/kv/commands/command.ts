@@ -287,6 +287,10 @@ export const NAMES_BYTES_MAX = 4 * 1024 * 1024;
 export const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 
+/** The commands that don't reset their keys' idle times. Nor do internal reads, except those that serve a client's read. */
+const INSPECTIONS = ['exists', 'type', 'ttl', 'pttl', 'expiretime', 'pexpiretime', 'object', 'memory'];
+const INTERNAL_USES = ['get-with-meta', 'export-key'];
+
 /** Gives all definitions the same fields in the same order. V8 otherwise has to search for a field on every access. */
 function blankDefinition(): object {
   return {
@@ -356,6 +360,8 @@ export class Command implements Action {
   /** The definition's `run`, and whether its `growth` is null. These copies save two cache misses per call. */
   readonly run: CommandDefinition['run'] | undefined;
   readonly needsNoMemory: boolean;
+  /** Whether the command resets the idle times of its keys. */
+  readonly touchesKeys: boolean;
   readonly keyFlags: CommandFacts['keyFlags'];
   readonly waitOf: CommandDefinition['waitOf'];
   private readonly checkAccess: AccessCheck | undefined;
@@ -393,6 +399,10 @@ export class Command implements Action {
     this.isWrite = flags.includes('write');
     this.run = definition?.run;
     this.needsNoMemory = definition?.growth === null;
+    this.touchesKeys =
+      definition?.isInternal === true
+        ? this.isWrite || INTERNAL_USES.includes(name)
+        : !INSPECTIONS.includes(this.container);
     this.needsLogin = !flags.includes('no_auth');
     this.isDeleting = definition?.isDeleting ?? first?.flags.includes('delete') ?? false;
     const readsAndDeletes =

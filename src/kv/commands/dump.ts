@@ -239,13 +239,14 @@ function* readPayload(c: CommandContext): Pausable<Uint8Array | Collection> {
 }
 
 /**
- * The arguments are the key, its TTL (0 for none) and the payload. IDLETIME and FREQ are validated but have no effect.
+ * The arguments are the key, its TTL (0 for none) and the payload. FREQ is validated but has no effect.
  */
 function* runRestore(c: CommandContext): Pausable<void> {
   const { args, out } = c;
   let replaces = false;
   let isAbsolute = false;
   let statistic: string | undefined;
+  let idleSeconds = 0;
   for (let at = PAYLOAD_AT + 1; at < args.count; at++) {
     if (isWord(args, at, 'replace')) replaces = true;
     else if (isWord(args, at, 'absttl')) isAbsolute = true;
@@ -254,6 +255,7 @@ function* runRestore(c: CommandContext): Pausable<void> {
       if (word === undefined || ++at === args.count || (statistic ??= word) !== word) reject(SYNTAX_ERROR);
       const number = integerAt(args, at);
       if (word === 'idletime' && number < 0) reject('ERR Invalid IDLETIME value, must be >= 0');
+      if (word === 'idletime') idleSeconds = number;
       if (word === 'freq' && (number < 0 || number > FREQUENCY_MAX))
         reject(`ERR Invalid FREQ value, must be >= 0 and <= ${FREQUENCY_MAX}`);
     }
@@ -266,6 +268,7 @@ function* runRestore(c: CommandContext): Pausable<void> {
   const expiryMs = timeMs === 0 ? NO_EXPIRY : c.expiryOf(timeMs, isAbsolute);
   if ('addElement' in value) publish(c, value, expiryMs);
   else c.store(c.find(1), expiryMs, value, 0, value.length, EventName.restore);
+  if (idleSeconds > 0) c.state.setIdleSeconds(idleSeconds);
   putOk(out);
 }
 

@@ -356,6 +356,16 @@ function putFrequency({ state, local, out }: CommandContext): void {
   else putInt(out, local.state.evictor?.frequencyOf(state.found.hash) ?? 0);
 }
 
+/** Idle times differ between replicas too, so a request that may write knows only those that came with its script. */
+function putIdleTime({ state, local, script, out, nowMs }: CommandContext): void {
+  const seconds =
+    local === null
+      ? script?.facts?.idleSecondsOf(state.found)
+      : local.state.idleTimes.secondsOf(state.lookupHash, nowMs, local.state.databases.itemCount);
+  if (seconds === undefined) putError(out, KvError.idleTimeNotMeasured);
+  else putInt(out, seconds);
+}
+
 const putMemoryUsage = inspect((c) => putInt(c.out, chargeOfItem(c.state.found)));
 
 /** SAMPLES has no effect, because the bytes that a key counts against the memory limit are known exactly. */
@@ -375,7 +385,7 @@ const OBJECT_HELP = [
   'FREQ <key>',
   '    Get a counter from 0 to 15 that shows how often the key is used. Requires the lfu eviction policy.',
   'IDLETIME <key>',
-  '    Not available, because Quorate does not record when a key was last used.',
+  '    Get the number of seconds since the key was last used. It may be too low.',
   'REFCOUNT <key>',
   '    Always 1 for an existing key, because keys never share a value.',
   'HELP',
@@ -438,7 +448,13 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
   { ...DEL, id: 100, name: 'del', flags: ['write'], summary: 'Delete keys' },
   { ...DEL, id: 101, name: 'unlink', flags: ['write', 'fast'], since: '4.0.0', summary: 'The same as DEL' },
   { ...EXISTS, id: 102, name: 'exists', summary: 'Count the keys that exist' },
-  { ...EXISTS, id: 103, name: 'touch', since: '3.2.1', summary: 'The same as EXISTS' },
+  {
+    ...EXISTS,
+    id: 103,
+    name: 'touch',
+    since: '3.2.1',
+    summary: 'Count the keys that exist, and reset their idle times',
+  },
   {
     ...EXPIRE,
     id: 104,
@@ -582,8 +598,8 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     ...OBJECT,
     id: 120,
     name: 'object|idletime',
-    summary: 'Always fails, because idle times are not tracked',
-    run: inspect((c) => putError(c.out, KvError.idleTimeNotMeasured)),
+    summary: 'Get the number of seconds since a key was last used',
+    run: inspect(putIdleTime),
   },
   {
     ...OBJECT,

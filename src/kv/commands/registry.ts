@@ -195,7 +195,9 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
   c.closeCollections();
   c.name = command.name;
   c.args = args;
-  c.count = c.replyElements = 0;
+  c.count = c.replyElements = c.missedAt = 0;
+  c.touchesKeys = c.isNoTouch ? command.name === 'touch' : command.touchesKeys;
+  if (c.isNoTouch && !c.touchesKeys) state.countReads(false);
   c.needsNoMemory = command.needsNoMemory;
   c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);

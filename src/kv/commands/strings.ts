@@ -46,6 +46,7 @@ import { expireFound, int32At, persistFound, ttlMsOfFound } from './keys.js';
 import { runMget } from './mget.js';
 import { xxh3, xxh3InPieces } from './xxh3.js';
 import { forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
+import { EventName } from '../feed/feed-events.js';
 
 // Options of SET and related commands.
 
@@ -335,7 +336,7 @@ function* setAll(
     if (c.shouldPause()) yield;
   }
   for (let at = first; at < end; at += 2) {
-    c.storeArgument(c.find(at), expiryMs, at + 1);
+    c.storeArgument(c.find(at), expiryMs, at + 1, EventName['expire set']);
     if (c.shouldPause()) yield;
   }
   putInt(c.out, 1);
@@ -360,7 +361,7 @@ function runGetrange(c: CommandContext): RemainingWork {
 
 function runAppend(c: CommandContext): RemainingWork {
   const exists = c.findString(1);
-  return splice(c, exists, exists ? c.foundLength : 0, 2);
+  return splice(c, exists, exists ? c.foundLength : 0, 2, EventName.append);
 }
 
 function offsetOf(args: Arguments): number {
@@ -373,7 +374,7 @@ function runSetrange(c: CommandContext): RemainingWork {
   const offset = offsetOf(c.args);
   const exists = c.findString(1);
   if (lengthOf(c.args, 3) === 0) return putInt(c.out, exists ? c.foundLength : 0);
-  return splice(c, exists, offset, 3);
+  return splice(c, exists, offset, 3, EventName.setrange);
 }
 
 function growthOfSetrange(growth: Growth, args: Arguments): void {
@@ -386,7 +387,13 @@ function growthOfSetrange(growth: Growth, args: Arguments): void {
 const REDIS_STRING_BYTES_MAX = 512 * 1024 * 1024;
 
 /** Writes argument `partAt` over the value at `offset`, and returns the new length. */
-function splice(c: CommandContext, exists: boolean, offset: number, partAt: number): RemainingWork {
+function splice(
+  c: CommandContext,
+  exists: boolean,
+  offset: number,
+  partAt: number,
+  event: EventName,
+): RemainingWork {
   const { args } = c;
   const oldLength = exists ? c.foundLength : 0;
   const end = offset + lengthOf(args, partAt);
@@ -394,7 +401,7 @@ function splice(c: CommandContext, exists: boolean, offset: number, partAt: numb
     if (end <= REDIS_STRING_BYTES_MAX && c.state.canRollBack) rejectOverLimit(STRING_TOO_LONG);
     return putError(c.out, KvError.stringTooLong);
   }
-  const rest = c.storePart(exists, offset, args.bytes, args.start(partAt), args.end(partAt));
+  const rest = c.storePart(exists, offset, args.bytes, args.start(partAt), args.end(partAt), event);
   putInt(c.out, Math.max(oldLength, end));
   return rest;
 }
@@ -410,7 +417,7 @@ function incrementBy(c: CommandContext, delta: number | bigint): void {
   if (present === null) return putError(c.out, KvError.notInteger);
   const sum = addInt64(present, delta);
   if (sum === null) return putError(c.out, KvError.overflow);
-  c.store(exists, KEEP_EXPIRY, digits, printInteger(sum, digits), digits.length);
+  c.store(exists, KEEP_EXPIRY, digits, printInteger(sum, digits), digits.length, EventName.incrby);
   putInt(c.out, sum);
 }
 
@@ -462,7 +469,7 @@ function runIncrbyfloat(c: CommandContext): void {
   const exists = c.findString(1);
   const text = addFloat(c, exists ? c.foundValue : null, 2);
   if (typeof text === 'number') return putError(c.out, text);
-  c.store(exists, KEEP_EXPIRY, text, 0, text.length);
+  c.store(exists, KEEP_EXPIRY, text, 0, text.length, EventName.incrbyfloat);
   putBytes(c.out, text);
 }
 

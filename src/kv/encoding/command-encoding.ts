@@ -9,7 +9,8 @@
  *   call, callRead:     u16 id of the command (commands/registry.ts) | value argument…
  *   transaction, readTransaction:
  *                       u32 watchCount | (u8 database | u64 version | key)… | u32 count | (u32 length | request)…
- *   eval, evalRead:     script | u32 keyCount | u32 argumentCount | value key… | value argument… | [value ACL rules]
+ *   eval, evalRead:     script | u32 keyCount | u32 argumentCount | value key… | value argument…
+ *                       | [value ACL rules | [value facts (scripts/script-facts.ts)]]
  *   storeScript:        script
  *     script:           20 bytes SHA-1 digest | u8 hasText | [value text]
  *   changes:            feed/changes-encoding.ts
@@ -175,8 +176,9 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
 // The header.
 
 /**
- * The header's flag bits. Any other bit makes the request malformed.
+ * The header's flag bits.
  *
+ * - `noTouch`: the command or script doesn't count as a use of its keys (CLIENT NO-TOUCH). A nested command may have it.
  * - `withVersion`: for a single-key command, turns the result into `array(2) [result, int version]`, with version 0 for
  *   a missing key. Errors are returned unchanged.
  * - `nodeSession`: the session belongs to a node, not to an SDK client. A node acknowledges its pops
@@ -191,6 +193,7 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  * - `connectionSession`: the session belongs to a resumable connection, and has other fields (connection-encoding.ts).
  */
 export const HeaderFlag = {
+  noTouch: 1,
   withVersion: 2,
   session: 4,
   nodeSession: 8,
@@ -199,7 +202,6 @@ export const HeaderFlag = {
   streamed: 64,
   connectionSession: 128,
 } as const;
-const HEADER_FLAGS = Object.values(HeaderFlag).reduce((all: number, flag) => all | flag, 0);
 const SESSION_KINDS = HeaderFlag.nodeSession | HeaderFlag.connectionSession;
 /** The length of a header without session fields. */
 export const COMMAND_HEADER_BYTES = 4;
@@ -244,6 +246,15 @@ export function isStreamed(bytes: Uint8Array, commandStart: number): boolean {
   return ((bytes[commandStart + 1] as number) & HeaderFlag.streamed) !== 0;
 }
 
+/** Sets `HeaderFlag.noTouch`. */
+export function markAsNoTouch(request: Uint8Array): void {
+  (request[1] as number) |= HeaderFlag.noTouch;
+}
+
+export function isNoTouch(bytes: Uint8Array, commandStart: number): boolean {
+  return ((bytes[commandStart + 1] as number) & HeaderFlag.noTouch) !== 0;
+}
+
 /** Sets `HeaderFlag.batch`. */
 export function markAsBatch(request: Uint8Array): void {
   (request[1] as number) |= HeaderFlag.batch;
@@ -269,7 +280,7 @@ export function slicedLike(original: Uint8Array, request: Uint8Array): Uint8Arra
 /** Whether the header of a command in a transaction has flags or a routing epoch, which only a request may have. */
 export function hasRequestFields(bytes: Uint8Array, commandStart: number, allowedFlags = 0): boolean {
   return (
-    ((bytes[commandStart + 1] as number) & ~(HeaderFlag.sliced | allowedFlags)) !== 0 ||
+    ((bytes[commandStart + 1] as number) & ~(HeaderFlag.sliced | HeaderFlag.noTouch | allowedFlags)) !== 0 ||
     routingEpochOf(bytes, commandStart) !== 0
   );
 }
@@ -300,7 +311,6 @@ export function operandsAt(bytes: Uint8Array, start: number): number {
 export function readOp(reader: ByteReader): number {
   const op = reader.u8();
   const flags = reader.u8();
-  if ((flags & ~HEADER_FLAGS) !== 0) throw malformed(`flags ${flags}`);
   if ((flags & SESSION_KINDS) !== 0 && (flags & HeaderFlag.session) === 0) throw malformed('no session');
   if (reader.u8() >= DATABASE_COUNT) throw malformed('database');
   reader.u8(); // any routing epoch is valid

@@ -1,7 +1,7 @@
 /**
  * The encoding of change feed events:
  *
- *   u8 kind | u8 name | u8 database | u64 version | u32 hash | u16 length | key
+ *   u8 kind | u8 name | 4 bits `Prior`, 4 bits database | u64 version | u32 hash | u16 length | key
  *
  * `version` is the event's number. Except for `slotMigration`, it is one more than the previous event's. For `set` and
  * `expiry` it is also the version of the new item, which can be found by hash and version (`Kv.itemOf`). This encoding
@@ -32,7 +32,7 @@ export const EventKind = {
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
- * What a command did to a key, for keyspace notifications. With `ofKind`, which string commands use, the notification's
+ * What a command did to a key, for keyspace notifications. With `ofKind`, which SET and DEL use, the notification's
  * name is derived from the event kind. With `silent`, no notification is sent. The tens digit of each value below is an
  * index into `EVENT_CLASSES`. For example, `lpush` (10) has index 1, so its class letter in `notify-keyspace-events` is
  * `l`.
@@ -40,6 +40,7 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 // oxfmt-ignore
 export const EventName = {
   ofKind: 0, silent: 1, rename_from: 2, rename_to: 3, move_from: 4, move_to: 5, copy_to: 6, restore: 7, lease: 8,
+  persist: 9,
   lpush: 10, rpush: 11, lpop: 12, rpop: 13, linsert: 14, lset: 15, lrem: 16, ltrim: 17,
   hset: 20, hincrby: 21, hincrbyfloat: 22, hdel: 23,
   sadd: 30, srem: 31, spop: 32, sinterstore: 33, sunionstore: 34, sdiffstore: 35,
@@ -47,9 +48,19 @@ export const EventName = {
   zinterstore: 50, zunionstore: 51, zdiffstore: 52, zrangestore: 53,
   xadd: 60, 'xadd xtrim': 61, xtrim: 62, xdel: 63, xsetid: 64, 'xgroup-create': 65, 'xgroup-createconsumer': 66,
   'xgroup-delconsumer': 67, 'xgroup-destroy': 68, 'xgroup-setid': 69,
+  'set expire': 70, 'expire set': 71, incrby: 72, incrbyfloat: 73, append: 74, setrange: 75, setbit: 76,
 } as const;
 export type EventName = (typeof EventName)[keyof typeof EventName];
-export const EVENT_CLASSES = 'glhszzt';
+export const EVENT_CLASSES = 'glhszzt$';
+
+/** What the key of a `set` event held before. `expired` is a value that had expired, but hadn't been reaped. */
+export const Prior = { sameType: 0, nothing: 1, otherType: 2, expired: 3 } as const;
+export type Prior = (typeof Prior)[keyof typeof Prior];
+
+/** Whether the event is the first of a RENAME or MOVE. If the source is in the same shard, its removal comes next. */
+export function isMoveTarget(name: number): boolean {
+  return name === EventName.rename_to || name === EventName.move_to;
+}
 
 /**
  * Whether this value is the placeholder that the SDK stores while it loads a missing key's real value
@@ -73,6 +84,7 @@ export const EVENT_HEAD_BYTES = 17;
 export class FeedEvents {
   kind: EventKind = EventKind.flushed;
   name: EventName = EventName.ofKind;
+  prior: Prior = Prior.sameType;
   database = 0;
   version = 0;
   hash = 0;
@@ -94,7 +106,9 @@ export class FeedEvents {
     if (reader.remaining === 0) return false;
     this.kind = reader.u8() as EventKind;
     this.name = reader.u8() as EventName;
-    this.database = reader.u8();
+    const packed = reader.u8();
+    this.prior = (packed >>> 4) as Prior;
+    this.database = packed & 0xf;
     this.version = reader.u64();
     this.hash = reader.u32();
     const length = reader.u16();

@@ -19,7 +19,7 @@ import {
   type Term,
 } from '../../base/index.js';
 import { Item } from '../table/item.js';
-import { EVENT_HEAD_BYTES, EventKind, EventName } from './feed-events.js';
+import { EVENT_HEAD_BYTES, EventKind, EventName, Prior } from './feed-events.js';
 import { lockOf } from '../lock-table.js';
 
 /**
@@ -138,10 +138,11 @@ export class ChangeFeed {
     database: number,
     item: Item,
     name: EventName = EventName.ofKind,
+    prior: Prior = Prior.sameType,
   ): void {
     if (version !== this.version + 1) assert(false, `event ${version} after ${this.version}`);
     this.version = version;
-    this.window.push((name << 8) | (database << KIND_BITS) | kind, this.index, item);
+    this.window.push((name << 8) | (database << KIND_BITS) | kind, this.index, item, prior);
   }
 
   /** Records that the current entry changes which keys the shard owns. `version` may skip ahead. */
@@ -155,7 +156,7 @@ export class ChangeFeed {
     assert(version > this.version, `slot migration ${version} after ${this.version}`);
     recordedSlotMigrations.push({ ...change, version, skipped: version - this.version - 1 });
     this.version = version;
-    window.push(EventKind.slotMigration, this.index, NO_ITEM);
+    window.push(EventKind.slotMigration, this.index, NO_ITEM, Prior.sameType);
   }
 
   /** The slot migrations whose events are kept, the oldest first. */
@@ -350,13 +351,16 @@ export interface FeedLimits {
 }
 
 /**
- * The number of 32-bit words per event. They hold, in order: the key's hash; the key's position in the `keys` ring; the
- * event's name, database, kind and key length; and the entry's index modulo 2^32.
+ * The number of 32-bit words per event. They hold, in order: the key's hash; the key's position in the `keys` ring,
+ * and the `Prior`; the event's name, database, kind and key length; and the entry's index modulo 2^32.
  */
 const SLOT_WORDS = 4;
 const SLOT_BYTES = 4 * SLOT_WORDS;
 const KEY_LENGTH_BITS = 16;
 const KIND_BITS = 4;
+const PRIOR_BITS = 2;
+const PRIOR_MASK = 3;
+const KEY_RING_BYTES_MAX = 2 ** (32 - PRIOR_BITS);
 const SLOTS_MIN = 64;
 const KEY_BYTES_MIN = 1024;
 
@@ -416,7 +420,8 @@ class FeedWindow {
 
   resize({ bytesMax, eventsMax }: FeedLimits): void {
     this.slotsMax = Math.min(eventsMax, Math.floor(bytesMax / 2 / SLOT_BYTES));
-    this.keyBytesMax = this.slotsMax === 0 ? 0 : bytesMax - this.slotsMax * SLOT_BYTES;
+    this.keyBytesMax =
+      this.slotsMax === 0 ? 0 : Math.min(KEY_RING_BYTES_MAX, bytesMax - this.slotsMax * SLOT_BYTES);
     while (this.count > this.slotsMax || this.keyBytes > this.keyBytesMax) this.dropOldest();
     if (this.slotCount > this.slotsMax) this.moveSlots(this.slotsMax);
     if (this.keys.length > this.keyBytesMax) this.moveKeys(this.keyBytesMax);
@@ -436,7 +441,7 @@ class FeedWindow {
    * Adds an event for the entry `index`. `head` has 8 bits for the name, 4 for the database and 4 for the kind. An
    * event that is too large to fit empties the window, which then starts after that event.
    */
-  push(head: number, index: LogIndex, { hash, keyBytes, keyStart, keyEnd }: Item): void {
+  push(head: number, index: LogIndex, { hash, keyBytes, keyStart, keyEnd }: Item, prior: Prior): void {
     const length = keyEnd - keyStart;
     if (length > this.keyBytesMax || this.slotsMax === 0) {
       this.clear(index);
@@ -449,7 +454,7 @@ class FeedWindow {
     if (keyAt >= keys.length) keyAt -= keys.length;
     const slot = this.slotAt(this.count++);
     slots[slot] = hash;
-    slots[slot + 1] = keyAt;
+    slots[slot + 1] = (keyAt << PRIOR_BITS) | prior;
     slots[slot + 2] = (head << KEY_LENGTH_BITS) | length;
     slots[slot + 3] = index >>> 0;
     this.keyBytes += length;
@@ -473,7 +478,7 @@ class FeedWindow {
   }
 
   firstKeyByteAt(n: number): number {
-    return this.keys[this.slots[this.slotAt(n) + 1] as number] as number;
+    return this.keys[(this.slots[this.slotAt(n) + 1] as number) >>> PRIOR_BITS] as number;
   }
 
   /** Number of bytes that `write` appends for the n-th event. */
@@ -486,11 +491,12 @@ class FeedWindow {
     const { slots, keys } = this;
     const slot = this.slotAt(n);
     const length = this.keyLengthAt(slot);
-    const keyAt = slots[slot + 1] as number;
+    const keyAt = (slots[slot + 1] as number) >>> PRIOR_BITS;
+    const prior = (slots[slot + 1] as number) & PRIOR_MASK;
     const head = (slots[slot + 2] as number) >>> KEY_LENGTH_BITS;
     out.u8(head & 0xf);
     out.u8(head >>> 8);
-    out.u8((head >>> KIND_BITS) & 0xf);
+    out.u8((prior << 4) | ((head >>> KIND_BITS) & 0xf));
     out.u64(version);
     out.u32(slots[slot] as number);
     out.u16(length);
@@ -575,8 +581,9 @@ class FeedWindow {
     unwrapRing(keys, keysAt, this.keyBytes, this.keys);
     for (let n = 0; n < this.count; n++) {
       const at = this.slotAt(n) + 1;
-      const moved = (this.slots[at] as number) - keysAt;
-      this.slots[at] = moved < 0 ? moved + keys.length : moved;
+      const word = this.slots[at] as number;
+      const moved = (word >>> PRIOR_BITS) - keysAt;
+      this.slots[at] = ((moved < 0 ? moved + keys.length : moved) << PRIOR_BITS) | (word & PRIOR_MASK);
     }
     this.keysAt = 0;
   }

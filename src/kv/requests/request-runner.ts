@@ -30,6 +30,7 @@ import {
   Op,
   readOp,
   routingEpochOf,
+  isNoTouch,
 } from '../encoding/command-encoding.js';
 import {
   ARRAY_HEAD_BYTES,
@@ -286,6 +287,7 @@ export class RequestRunner {
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
     context.isSliced = isSliced(bytes, start);
+    context.isNoTouch = isNoTouch(bytes, start);
     if (isCall(op)) return this.call(op, wantsVersion);
     if (wantsVersion) throw malformed(`op ${op} with a version`);
     switch (op) {

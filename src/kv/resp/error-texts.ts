@@ -133,7 +133,8 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,
   [KvError.skipped]:
     'ERR the command hit a bug in the server and was skipped by an operator; nothing was applied',
-  [KvError.idleTimeNotMeasured]: 'ERR Quorate does not track when keys were last used',
+  [KvError.idleTimeNotMeasured]:
+    'ERR in a request that may write, only the declared keys of a script have idle times',
   [KvError.frequencyNotCounted]:
     'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
     'between policies at runtime LRU and LFU data will take some time to adjust.',

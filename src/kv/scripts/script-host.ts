@@ -5,7 +5,14 @@
  * be identical on all replicas, even when an old log is replayed. Read docs/decisions/0041-scripts.md before you change
  * either.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, MatchBudget, PlacementHint } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  MatchBudget,
+  PlacementHint,
+  encodeUtf8,
+} from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
 import type { Permissions } from '../acl/index.js';
 import { KeysApartError, type CommandContext } from '../commands/command-context.js';
@@ -44,6 +51,8 @@ import { stepsForBytes, type RemainingWork } from '../work-budget.js';
 import type { ScriptHost, ScriptInput } from './lua/host.js';
 import { seedOf } from '../state/request-clock.js';
 import { ANY_SLOT } from '../state/used-keys.js';
+import type { ScriptFacts } from './script-facts.js';
+import type { ScriptTracker } from './script-tracker.js';
 
 /** The maximum total size of the messages that a script publishes. A node must be able to queue them all. */
 export const MESSAGES_BYTES_MAX = 64 * 1024 * 1024;
@@ -107,6 +116,8 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   /** The batches of messages that the script has published, or null if there are none. */
   messages: ByteWriter[] | null = null;
   messageBytes = 0;
+  facts: ScriptFacts | null = null;
+  tracker: ScriptTracker | null = null;
   /** Whether the script has called a command that works in Redis' scripts, but not here. */
   hasCalledUnsupported = false;
   /** The number of write commands that the script has called, including the one that is running. */
@@ -151,7 +162,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     if (result.buffer.length > KEPT_RESULT_BYTES_MAX) result.buffer = EMPTY_BYTES;
     result.reset();
     this.inputBytes = EMPTY_BYTES;
-    this.messages = this.hint = this.args = null;
+    this.messages = this.hint = this.args = this.facts = this.tracker = null;
     context.lastScript = this;
   }
 
@@ -302,6 +313,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     const command = this.command as Command;
     const args = this.args as Arguments;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
+    this.tracker?.onCommand(command, args);
     if (command.isWrite) this.writeCount++;
     this.isDraining ||= c.state.isDraining;
     if (this.exceedsMemory(command, args)) return putError(c.out, c.lackOfMemory().error);
@@ -383,24 +395,31 @@ const select: NodeCommand = ({ out }, args, host) => {
   putOk(out);
 };
 
-const INFO_SECTIONS: readonly (readonly [name: string, text: string])[] = [
+/** What INFO shows if the request has no sections. */
+const INFO_SECTIONS: readonly (readonly [name: string, text: string, isDefault?: boolean])[] = [
   ['server', `# Server\r\nredis_version:${REDIS_VERSION}\r\nredis_mode:standalone\r\narch_bits:64\r\n`],
   ['replication', '# Replication\r\nrole:master\r\n'],
   ['cluster', '# Cluster\r\ncluster_enabled:0\r\n'],
 ];
 
-const info: NodeCommand = ({ out }, args) => {
-  const wantsAll = args.count === 1 || hasWord(args, 1, ['default', 'all', 'everything']);
-  const texts = INFO_SECTIONS.filter(([name]) => wantsAll || hasWord(args, 1, [name])).map(
-    ([, text]) => text,
-  );
+const info: NodeCommand = ({ out }, args, { facts }) => {
+  const wantsAll = hasWord(args, 1, ['all', 'everything']);
+  const wantsDefault = args.count === 1 || hasWord(args, 1, ['default']);
+  const sent = facts?.infoSections() ?? [];
+  const texts = (sent.length > 0 ? sent : INFO_SECTIONS)
+    .filter(
+      ([name, , isDefault = true]) => wantsAll || (wantsDefault && isDefault) || hasWord(args, 1, [name]),
+    )
+    .map(([, text]) => text);
+  const text = encodeUtf8(texts.join('\r\n')).subarray(0, 0xffff);
   out.u8(Tag.verbatim);
-  out.string16(texts.join('\r\n'));
+  out.u16(text.length);
+  out.bytes(text);
 };
 
 /**
  * Only records the message, which the shard's leader sends after the request has succeeded. The number of receivers isn't
- * known yet, so the command returns 0.
+ * known yet, so the command returns the number of subscribers that came with the request.
  */
 function publisher(toShardChannel: boolean): NodeCommand {
   return ({ out, state }, args, host) => {
@@ -413,7 +432,10 @@ function publisher(toShardChannel: boolean): NodeCommand {
     if (batch === undefined || batch.length >= MESSAGE_BATCH_BYTES)
       (host.messages ??= []).push((batch = new ByteWriter(64)));
     putMessage(batch, toShardChannel, args);
-    putInt(out, 0);
+    putInt(
+      out,
+      host.facts?.subscribersOf(args.bytes.subarray(args.start(1), args.end(1)), toShardChannel) ?? 0,
+    );
   };
 }
 

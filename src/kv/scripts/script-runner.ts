@@ -22,6 +22,8 @@ import type { Pausable, WorkBudget } from '../work-budget.js';
 import type { CompiledScripts } from './compiled-scripts.js';
 import { errorOfReply, isCompileLimit, runScript, type CompiledScript } from './lua/engine.js';
 import { ShardScriptHost, type ScriptObserver } from './script-host.js';
+import { ScriptFacts } from './script-facts.js';
+import { ScriptTracker } from './script-tracker.js';
 
 /** The cost of looking up a script and starting the interpreter. */
 const START_STEPS = 300;
@@ -157,6 +159,8 @@ export function* runEval(
     if (work.shouldPause) yield;
   }
   const rulesStart = reader.remaining > 0 ? readValue(reader) : end;
+  const rulesEnd = reader.position;
+  const facts = reader.remaining > 0 ? new ScriptFacts(reader.view(reader.u32()), work) : null;
   expectEnd(reader);
   if (runner === null) throw malformed('a script, and no engine to run it');
   work.charge(START_STEPS + end - rulesStart);
@@ -168,7 +172,7 @@ export function* runEval(
     writeErrorBytes(out, compiled);
     return endReply(out, begunAt);
   }
-  const permissions = rulesStart === end ? null : runner.permissionsOf(bytes, rulesStart, end);
+  const permissions = rulesStart === rulesEnd ? null : runner.permissionsOf(bytes, rulesStart, rulesEnd);
   const input = { bytes, argumentsStart, budget: work };
   const host = new ShardScriptHost(
     c,
@@ -179,6 +183,8 @@ export function* runEval(
     runner.compiled.createSha1,
     runner,
   );
+  host.facts = facts;
+  const tracker = (host.tracker = facts && new ScriptTracker(state, facts, input));
   c.script = host;
   c.usedKeys.runScript(state.placements, state.database, permissions?.linkOwner);
   const savepoint = isRead ? null : state.savepoint();
@@ -196,5 +202,6 @@ export function* runEval(
   c.usedKeys.endScript(succeeded, state.links, c.nowMs);
   if (savepoint !== null && succeeded) state.releaseSavepoint(savepoint);
   else if (savepoint !== null) yield* state.rollBack(savepoint);
+  if (succeeded && transaction === null && c.guard === null) tracker?.reportWrites();
   if (succeeded && messages !== null) for (const batch of messages) state.messages.push(batch.view());
 }

@@ -91,6 +91,10 @@ type Request =
   | 'releaseSavepoint'
   | 'rollBack'
   | 'countReads'
+  | 'touch'
+  | 'setIdleSeconds'
+  | 'reportMiss'
+  | 'reportScriptKey'
   | 'onLookup';
 
 export interface ReplicatedState extends Pick<

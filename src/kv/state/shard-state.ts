@@ -40,7 +40,7 @@ import {
   type Budget,
 } from '../eviction/budget.js';
 import type { Evictor } from '../eviction/evictor.js';
-import { EventKind, EventName, isLoadLease } from '../feed/feed-events.js';
+import { EventKind, EventName, isLoadLease, Prior } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
@@ -83,6 +83,10 @@ import { ShardTransactions } from './shard-transactions.js';
 import { forEachPiece, LONG_VALUE_BYTES, shouldPauseAfter } from '../long-values.js';
 import { PIECE_BYTES } from '../table/large-items.js';
 import { ConnectionSessions, USER_SESSIONS_MAX } from '../connection-sessions.js';
+import { IdleTimes } from './idle-times.js';
+import { KeyObservers, type ScriptKeyUse } from './key-observers.js';
+import type { Arguments } from '../encoding/arguments.js';
+import { typeNameOf } from '../types/value-types.js';
 
 /** The initial parameters of a shard's state. */
 export interface StateSeed extends SlotRange {
@@ -102,6 +106,10 @@ export const SHARD_LIMITS = {
 export type ShardLimits = Readonly<typeof SHARD_LIMITS>;
 
 const NO_ITEM = new Item();
+/** Values of `lookupType` that are no type's code. */
+const NOT_STORED = -1;
+const EXPIRED = -2;
+const NO_OBSERVERS = new KeyObservers();
 /** Stands for all of the shard's keys in `WorkBudget.onFound`. */
 const ALL_KEYS_HASH = -1;
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
@@ -178,6 +186,10 @@ export class ShardState {
   readonly messages: Uint8Array[] = [];
   /** Samples key usage. Null while sampling is off. Not replicated. */
   sampler: KeySampler | null = null;
+  /** Not replicated. */
+  observers = NO_OBSERVERS;
+  /** Not replicated. */
+  readonly idleTimes = new IdleTimes();
   /** Keeps one version of each collection that is being copied from this replica. Not replicated. */
   readonly keptVersions = new KeptVersions();
   /**
@@ -206,6 +218,8 @@ export class ShardState {
   lookupHash = 0;
   /** Whether the last `find` read a record of the cold tier, even if the item had expired. */
   lookupWasCold = false;
+  /** The type of the item that the last `find` found. */
+  private lookupType = NOT_STORED;
 
   readonly prefetcher: KeyPrefetcher;
 
@@ -383,6 +397,7 @@ export class ShardState {
     if (former.next !== null)
       for (const { ttlMs, usage } of this.rules.list) if (ttlMs !== Infinity) usage.scanAgain();
     if (!gainsKeys && !losesKeys) return;
+    if (gainsKeys) this.idleTimes.restart();
     const { epoch } = ownership;
     const attempt = former.next === null ? epoch - 1 : former.epoch;
     this.feed.recordSlotMigration(++this.lastVersion, { attempt, epoch, before: former, after: ownership });
@@ -462,6 +477,7 @@ export class ShardState {
     const isStored = this.table.find(signedHash, bytes, start, end, found, false);
     this.lookupWasCold = isStored && found.isCold;
     const isThere = isStored && this.isLive(nowMs);
+    this.lookupType = isThere ? found.type : isStored ? EXPIRED : NOT_STORED;
     if (this.isReading && (evictor !== null || rules.hasEvictors)) {
       evictor?.onRead(hash, isThere);
       if (rules.hasEvictors) rules.onRead(hash, bytes, start, end, isThere);
@@ -481,6 +497,24 @@ export class ShardState {
   /** Called after a command has called `find`. */
   onLookup(lookup: KeyLookup, isThere: boolean): void {
     if (this.hasCaller) this.sampler?.onLookup(lookup, isThere);
+  }
+
+  /** Resets the idle time of the key of the last `find`. */
+  touch(clock: { readonly nowMs: number }): void {
+    this.idleTimes.touch(this, clock);
+  }
+
+  /** Sets the idle time of the key of the last `find`. */
+  setIdleSeconds(seconds: number): void {
+    this.idleTimes.setSeconds(this.lookupHash, seconds, this.timestampMs, this.databases.itemCount);
+  }
+
+  reportMiss(commandName: string, args: Arguments, keyAt: number): void {
+    if (this.hasCaller) this.observers.onMiss?.(commandName, args, keyAt, this.database);
+  }
+
+  reportScriptKey(client: number, use: ScriptKeyUse): void {
+    this.observers.onScriptKey?.(client, use);
   }
 
   /** Sets whether the next lookups count as reads for eviction. */
@@ -554,13 +588,22 @@ export class ShardState {
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
     draft.version = ++this.lastVersion;
     const isLease =
-      name === EventName.ofKind && isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
-    this.onChange(EventKind.set, draft, isLease ? EventName.lease : name);
+      (name === EventName.ofKind || name === EventName['set expire']) &&
+      isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
+    this.onChange(EventKind.set, draft, isLease ? EventName.lease : name, this.priorOfDraft);
     const before = table.itemCount;
     if (draft.valueBytes === this.entryData) draft.isValueRetainable = true;
     this.work.spend(stepsForWrite(draft));
     table.putAtLookup(draft);
     if (evictor !== null) evictor.onWrite(draft.hash, table.itemCount > before);
+  }
+
+  private get priorOfDraft(): Prior {
+    const { lookupType } = this;
+    if (lookupType === this.draft.type) return Prior.sameType;
+    if (lookupType < 0) return lookupType === EXPIRED ? Prior.expired : Prior.nothing;
+    // A type may have several codes.
+    return typeNameOf(lookupType) === typeNameOf(this.draft.type) ? Prior.sameType : Prior.otherType;
   }
 
   /** Whether the found item is a large string in memory, which has its own buffer. */
@@ -572,7 +615,7 @@ export class ShardState {
    * Overwrites part of the found value, starting at `offset`, under a new version. It requires `canEditFound`. Throws
    * `PREFIX_FULL` or `BudgetExceededError` before it changes anything.
    */
-  editFound(offset: number, bytes: Uint8Array, start: number, end: number): RemainingWork {
+  editFound(offset: number, bytes: Uint8Array, start: number, end: number, name: EventName): RemainingWork {
     const { found, evictor, table, work, journal } = this;
     const oldLength = found.valueEnd - found.valueStart;
     const length = Math.max(oldLength, offset + end - start);
@@ -580,8 +623,8 @@ export class ShardState {
     if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, length - oldLength);
     this.lastVersion++;
     this.sender?.onChange(this.database, found, false);
-    if (journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found);
-    const saving = journal?.saveEdit(EventKind.set, found, offset, end - start);
+    if (journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found, name);
+    const saving = journal?.saveEdit(name, found, offset, end - start);
     if (evictor !== null) evictor.onWrite(found.hash, false);
     // Whether the value has to be copied differs between replicas, so only its length may decide about a generator.
     if (length > LONG_VALUE_BYTES) {
@@ -641,7 +684,7 @@ export class ShardState {
     found.expiryMs = expiryMs;
     if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
     found.version = ++this.lastVersion;
-    this.onChange(EventKind.expiry, found, EventName.ofKind);
+    this.onChange(EventKind.expiry, found, found.expiryMs === 0 ? EventName.persist : EventName.ofKind);
     // The table may keep a reference to a large value instead of copying it. The value has its own buffer, which is
     // never written to after the item is replaced.
     found.isValueRetainable = this.table.canEdit(found);
@@ -673,11 +716,11 @@ export class ShardState {
   }
 
   /** Call before each change to an item. The change gets the version `lastVersion`. */
-  private onChange(kind: EventKind, item: Item, name: EventName): void {
+  private onChange(kind: EventKind, item: Item, name: EventName, prior: Prior = Prior.sameType): void {
     this.sampler?.onChange(kind, item, this);
     this.sender?.onChange(this.database, item, kind !== EventKind.set && kind !== EventKind.expiry);
-    if (this.journal === null) this.feed.record(kind, this.lastVersion, this.database, item, name);
-    else this.journal.saveItem(kind, name, item);
+    if (this.journal === null) this.feed.record(kind, this.lastVersion, this.database, item, name, prior);
+    else this.journal.saveItem(kind, name, item, prior);
   }
 
   /** Like `Databases.findVersion`, but puts the item in `found` and selects its database, so that it can be removed. */

@@ -5,14 +5,14 @@
  * commit, since readers must not see changes that are later undone. Undo and commit process one change at a time, so
  * the caller can pause.
  *
- *   u8 event kind | u8 event name | u16 database | u64 version | u32 hash | key | u8 `Undo` | data for that undo
+ *   u8 event kind | u8 event name | u8 `Prior` | u8 database | u64 version | u32 hash | key | u8 `Undo` | data for that undo
  *
  * The journal isn't replicated state. However, its memory is charged to the request's budget, which can make the
  * request fail, so the charge must be the same on every replica. An item that is older than the request and is removed
  * only moves from the table to the journal. It is charged only if the request fills the table's space again.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../base/index.js';
-import { EventKind, EventName } from '../feed/feed-events.js';
+import { EventKind, EventName, Prior } from '../feed/feed-events.js';
 import type { ChangeFeed } from '../feed/feed.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import { ForestHistory } from '../table/forest-history.js';
@@ -123,6 +123,7 @@ export class UndoJournal {
   /** The database and the event name of the record that was read last. */
   private database = 0;
   private name: EventName = EventName.ofKind;
+  private prior: Prior = Prior.sameType;
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private readonly item = new Item();
   private readonly present = new Item();
@@ -141,7 +142,14 @@ export class UndoJournal {
   saveTrees(found: Item, forest: Forest): void {
     if (this.hasSaved(found)) return;
     const { state } = this;
-    this.beginRecord(NO_EVENT, state.database, found, EventName.ofKind, state.lastVersion + 1);
+    this.beginRecord(
+      NO_EVENT,
+      state.database,
+      found,
+      EventName.ofKind,
+      Prior.sameType,
+      state.lastVersion + 1,
+    );
     this.saveForest(found, forest);
     this.edited = forest;
     this.editedBytes = found.valueEnd;
@@ -152,7 +160,7 @@ export class UndoJournal {
    * Call before an item is stored or removed. `changed` supplies the key and its hash. The change's version is
    * `lastVersion`.
    */
-  saveItem(kind: EventKind, name: EventName, changed: Item): void {
+  saveItem(kind: EventKind, name: EventName, changed: Item, prior: Prior): void {
     const { item, state } = this;
     const { hash, keyBytes, keyStart, keyEnd } = changed;
     const recordBytes = RECORD_BYTES + keyEnd - keyStart;
@@ -163,7 +171,7 @@ export class UndoJournal {
       const isMoved = isRemoval && this.editedVersion <= this.versionBefore;
       return this.charge(recordBytes + this.bytesOfNewestForest(isRemoval), isMoved);
     }
-    const page = this.beginRecord(kind, state.database, changed, name);
+    const page = this.beginRecord(kind, state.database, changed, name, prior);
     const exists = isRemoval
       ? state.table.find(hash | 0, keyBytes, keyStart, keyEnd, item)
       : state.table.findAtLookup(changed, item);
@@ -276,8 +284,8 @@ export class UndoJournal {
    * Call before `count` bytes of `found`'s value are overwritten at `offset`. The change's version is `lastVersion`.
    * The remaining work has to finish before the value changes.
    */
-  saveEdit(kind: EventKind, found: Item, offset: number, count: number): RemainingWork {
-    const page = this.beginRecord(kind, this.state.database, found);
+  saveEdit(name: EventName, found: Item, offset: number, count: number): RemainingWork {
+    const page = this.beginRecord(EventKind.set, this.state.database, found, name);
     const length = found.valueEnd - found.valueStart;
     const from = Math.min(offset, length);
     page.u8(Undo.edit);
@@ -384,7 +392,7 @@ export class UndoJournal {
     }
     const kind = this.readRecord(this.starts[this.committedCount++] as number);
     if (kind !== NO_EVENT)
-      this.state.feed.record(kind, this.item.version, this.database, this.item, this.name);
+      this.state.feed.record(kind, this.item.version, this.database, this.item, this.name, this.prior);
     this.state.work.shortenSlice(CHANGE_STEPS / 2);
     return true;
   }
@@ -394,6 +402,7 @@ export class UndoJournal {
     database: number,
     changed: Item,
     name: EventName = EventName.ofKind,
+    prior: Prior = Prior.sameType,
     version = this.state.lastVersion,
   ): ByteWriter {
     const { pages, starts, state } = this;
@@ -403,7 +412,7 @@ export class UndoJournal {
     const { page } = this;
     const keyLength = changed.keyEnd - changed.keyStart;
     starts[this.length++] = (pages.length - 1) * PAGE_BYTES + page.length;
-    page.u32((kind << 24) | (name << 16) | database);
+    page.u32((kind << 24) | (name << 16) | (prior << 8) | database);
     page.u64(version);
     page.u32(changed.hash | 0);
     page.u32(keyLength);
@@ -429,7 +438,8 @@ export class UndoJournal {
     const reader = this.reader.reset(page.buffer, start % PAGE_BYTES, page.length);
     const kind = reader.u8() as EventKind;
     this.name = reader.u8() as EventName;
-    this.database = reader.u16();
+    this.prior = reader.u8() as Prior;
+    this.database = reader.u8();
     item.version = reader.u64();
     item.hash = reader.u32();
     const length = reader.u32();

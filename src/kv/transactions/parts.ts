@@ -33,6 +33,7 @@ import {
   readFlag,
   readOp,
   hasRequestFields,
+  isNoTouch,
 } from '../encoding/command-encoding.js';
 import {
   KvError,
@@ -416,6 +417,7 @@ export class PartRunner {
       throw malformed('flags in a part');
     if (isWrite && !c.isWrite) throw malformed('a write in a transaction of reads');
     if (state.readOnly.isOn && !c.ignoresLimits && isClientWrite(buffer, start, end)) throw READ_ONLY;
+    c.isNoTouch = isNoTouch(buffer, start);
     beginNested(c, databaseOf(buffer, start), isWrite);
     c.resetRandom();
     const streams = isCall(op) || isTransaction(op) ? (this.streams?.begin(c.out) ?? null) : null;

@@ -130,6 +130,9 @@ export function* runWithRemoteKeys(
   const inner = new CommandContext(scratch, null, c.valueBytesMax);
   const keys = new ScratchKeys(inner);
   scratch.feed = keys;
+  scratch.observers = state.observers;
+  scratch.hasCaller = state.hasCaller && !c.ignoresLimits;
+  c.touchesKeys = true;
   scratch.clusterVersion = state.clusterVersion;
   scratch.timestampMs = Math.max(state.timestampMs, c.nowMs);
   scratch.lastVersion = scratch.timestampMs % 2 ** 32;

@@ -24,6 +24,7 @@ import {
   readOp,
   hasRequestFields,
   WRITER_DATABASE,
+  isNoTouch,
 } from '../encoding/command-encoding.js';
 import {
   KvError,
@@ -104,6 +105,7 @@ export function* runTransaction(
     const op = readOp(reader);
     if (hasRequestFields(buffer, start)) throw malformed('flags of a nested command');
     if (isRead && isWriteOp(op)) throw malformed('a write in a transaction of reads');
+    c.isNoTouch = isNoTouch(buffer, start);
     beginNested(c, databaseOf(buffer, start), isWriteOp(op));
     if (mode === 'locks') return lockOtherKeys(c, op);
     if (mode === 'piece') commandStreams = streams?.begin(out) ?? null;

@@ -163,7 +163,14 @@ function runSetInfo(c: CommandContext): void {
   c.replyOk();
 }
 
-/** NO-EVICT and NO-TOUCH have no effect. Clients are never evicted, and reads always count for key eviction. */
+function runNoTouch(c: CommandContext): void {
+  const isOn = isWord(c.args, 2, 'on');
+  if (!isOn && !isWord(c.args, 2, 'off')) return c.replyError(SYNTAX_ERROR);
+  c.client.isNoTouch = isOn;
+  c.replyOk();
+}
+
+/** NO-EVICT has no effect, because clients are never evicted. */
 function runSwitch(c: CommandContext): void {
   if (isWord(c.args, 2, 'on') || isWord(c.args, 2, 'off')) return c.replyOk();
   c.replyError(SYNTAX_ERROR);
@@ -252,7 +259,7 @@ const SERVED: readonly Subcommand[] = [
   { name: 'unpause', run: runUnpause },
   { name: 'reply', run: runReply },
   { name: 'no-evict', run: runSwitch },
-  { name: 'no-touch', run: runSwitch },
+  { name: 'no-touch', run: runNoTouch },
   { name: 'unblock', run: runUnblock },
   helpSubcommand('client', [
     'CACHING (YES|NO)',
@@ -296,7 +303,7 @@ const SERVED: readonly Subcommand[] = [
     'NO-EVICT (ON|OFF)',
     '    Accepted, but has no effect.',
     'NO-TOUCH (ON|OFF)',
-    '    Accepted, but has no effect.',
+    "    Keep this connection's commands, except TOUCH, from counting as uses of their keys.",
   ]),
 ];
 

@@ -107,6 +107,7 @@ function flagsOf({ client, blocking }: ClientConnection): string {
     tracking === null ? '' : 't',
     tracking?.isRedirectBroken === true ? 'R' : '',
     tracking?.options.isBroadcast === true ? 'B' : '',
+    client.isNoTouch ? 'T' : '',
   ].join('');
   return flags === '' ? 'N' : flags;
 }

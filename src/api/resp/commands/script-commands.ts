@@ -27,6 +27,7 @@ import {
 } from '../../script-calls.js';
 import { ANY_SHARD } from '../client-state.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
+import { appendFacts, prepareFacts } from './script-facts.js';
 
 const DIGEST_LENGTH = 40;
 
@@ -46,10 +47,15 @@ function submitScript(c: CommandContext, command: Command): void {
   const slot = server.gateway.locate(database, command, args);
   if (slot === ACROSS_SHARDS && !c.routing.isAtomic)
     return c.replyLimitError(severalShardsText(command, args, database));
+  if (c.client.tracking !== null && script.needs.mayRead)
+    server.tracking.onRead(c.client.tracking, command, args);
+  // Tracking can send invalidations, which may exceed the client's output limit.
+  if (c.client.isClosed) return;
   // A cross-shard script always includes its text, because it isn't known yet which shard will run it.
   const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(script, slot, c.nowMs);
   const isKnown = isStored || c.sharesScript?.(slot, script) === true;
   encodeScript(server.scratch, script, args, user.permissions, runsAsRead(command, script), !isKnown);
+  appendFacts(c, script.needs);
   // Only the log can put a read-only script's time in order with the times of other scripts.
   if (script.namesTime) c.sendThroughLog?.();
   if (!isReadOnly(command)) {
@@ -145,22 +151,36 @@ const EVAL = {
   since: '2.6.0',
   complexity: 'Depends on the script that is run',
 } as const;
+const EVAL_TEXT = {
+  ...EVAL,
+  prepare: ({ scripts }: CommandServer, args: Arguments, done: () => void, c: CommandContext): boolean =>
+    prepareFacts(c, scripts.needsOfText(args, 1), done),
+} as const;
 const EVALSHA = {
   ...EVAL,
-  prepare: (server: CommandServer, args: Arguments, done: () => void): boolean =>
-    findScripts(server, args, 1, 1, done),
+  prepare(
+    server: CommandServer,
+    args: Arguments,
+    done: (mustRepeat?: boolean) => void,
+    c: CommandContext,
+  ): boolean {
+    const script = server.scripts.findAt(args, 1);
+    if (script !== undefined) return prepareFacts(c, script.needs, done);
+    const digest = textOf(args, 1);
+    return findScripts(server, args, 1, 1, () => done(server.scripts.find(digest) !== undefined));
+  },
 } as const;
 
 export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
   {
-    ...EVAL,
+    ...EVAL_TEXT,
     name: 'eval',
     mayWrite: true,
     summary: 'Run a Lua script atomically',
     run: runnerOf('eval'),
   },
   {
-    ...EVAL,
+    ...EVAL_TEXT,
     name: 'eval_ro',
     since: '7.0.0',
     summary: 'Run a read-only Lua script',

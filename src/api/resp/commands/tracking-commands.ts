@@ -36,12 +36,15 @@ function runTracking(c: CommandContext): void {
     const problem = problemOf(options, before?.options ?? null);
     if (problem !== '') return c.replyErrorBytes(`ERR ${problem}`);
   }
-  if (before !== null) server.tracking.remove(before);
-  client.tracking = null;
-  if (!isOn) return c.replyOk();
+  if (!isOn) {
+    if (before !== null) server.tracking.remove(before);
+    client.tracking = null;
+    return c.replyOk();
+  }
   const prefixes = [...(before?.options.prefixes ?? []), ...options.prefixes];
   const all = options.isBroadcast && prefixes.length === 0 ? [''] : prefixes;
-  const tracking = new TrackingClient({ ...options, prefixes: all }, client, c.receiver);
+  before?.configure({ ...options, prefixes: all });
+  const tracking = before ?? new TrackingClient({ ...options, prefixes: all }, client, c.receiver);
   client.tracking = tracking;
   // The client relies on invalidations as soon as it gets the reply, so wait until all shard leaders are sending
   // changes.

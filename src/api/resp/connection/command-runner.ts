@@ -48,6 +48,7 @@ import {
   type Command,
   type CommandCaller,
   type Script,
+  markAsNoTouch,
 } from '../../../kv/index.js';
 import type { Timers, Tracer } from '../../../ports/index.js';
 import { countKeys, unknownCommandText } from '../../command-checks.js';
@@ -430,12 +431,12 @@ export class CommandRunner
 
   /** Returns whether the command can run now. If not, it is requeued until it can. */
   private prepare(node: NodeCommand): boolean {
-    const done = (): void => {
+    const done = (mustRepeat?: boolean): void => {
       this.waitingFor = 'nothing';
-      this.isPrepared = true;
+      this.isPrepared = mustRepeat !== true;
       if (!this.isClosed) this.source.onReply();
     };
-    if (node.prepare?.(this.server, this.args, done)) return true;
+    if (node.prepare?.(this.server, this.args, done, this)) return true;
     this.retryAfter('otherNodes');
     return false;
   }
@@ -777,13 +778,14 @@ export class CommandRunner
     const { scratch } = this.server;
     putDatabase(scratch.buffer, 0, this.client.database);
     allowSlices(scratch.buffer, 0);
+    if (this.client.isNoTouch) markAsNoTouch(scratch.buffer);
     const sequence = this.addCommand(keys, scratch.length);
     this.followsSwap = slot === ACROSS_SHARDS && keys === 0;
     if (script !== undefined) this.observer.onScriptSent(sequence, script);
     this.replies.keepCommand(sequence, slot, scratch);
     const { tracking } = this.client;
     const spec = this.server.commands[this.commandIndex];
-    if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.name, this.args);
+    if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.command, this.args);
     this.submitCommand(this.requestOf(scratch, sequence).toSlot(slot));
   }
 
@@ -857,7 +859,7 @@ export class CommandRunner
     if (pop === undefined) this.replies.onResult(token, bytes, start, end, nowMs);
     else this.replies.onPopResult(token, bytes, start, end, nowMs, pop);
     const { tracking } = this.client;
-    if (tracking !== null) this.server.tracking.onResult(tracking, token, bytes[start]);
+    if (tracking !== null) this.server.tracking.onResult(tracking, token, bytes, start);
     if (this.deferred.length > 0) this.startDeferred();
     this.source.onResult();
   }

@@ -144,6 +144,10 @@ export class Connection
     return this.parser.buffered;
   }
 
+  get hasEnded(): boolean {
+    return this.phase === 'ended' || this.phase === 'closed';
+  }
+
   get isReading(): boolean {
     return this.flow.isReading;
   }

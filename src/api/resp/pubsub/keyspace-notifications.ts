@@ -8,12 +8,41 @@
  * All shard leaders send their changes to a node, which turns them into notifications for its own clients. A listener
  * with `routing=moved` serves Redis Cluster clients, which subscribe on every node. To avoid duplicates, those clients
  * get only the notifications of the shards that this node leads.
+ *
+ * A missing key is no change, so the node that looked it up sends it: `keyMisses` has (u8 database | u16 length | key)…
  */
-import { ByteReader, ByteWriter, encodeUtf8, type GroupId } from '../../../base/index.js';
-import { EVENT_CLASSES, EventKind, EventName } from '../../../kv/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  encodeUtf8,
+  type GroupId,
+  equalBytes,
+  type NodeId,
+} from '../../../base/index.js';
+import {
+  EVENT_CLASSES,
+  EventKind,
+  EventName,
+  commandNamed,
+  firstKeyAt,
+  hasWord,
+  isMoveTarget,
+  lastKeyAt,
+  Prior,
+  type Arguments,
+  type KeyObservers,
+} from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { wantsKeyspaceEvents } from '../../../settings/index.js';
-import type { KeyChangeListener, KeyChanges } from '../../../bus/index.js';
+import {
+  type KeyChangeListener,
+  type KeyChanges,
+  BusTopic,
+  Interest,
+  type BusListener,
+  type Interests,
+  type MessageBus,
+} from '../../../bus/index.js';
 import { JobQueue, type Job } from './sliced-work.js';
 import type { Subscriptions } from './subscriptions.js';
 
@@ -22,6 +51,10 @@ import type { Subscriptions } from './subscriptions.js';
  * key.
  */
 const CHANGE_UNITS = 1024;
+/** Further misses in one turn are dropped, so that they can't fill the links. */
+const MISSES_BYTES_MAX = 256 * 1024;
+/** Stands for an event kind in a batch. */
+const MISS = 0;
 
 interface Notification {
   readonly name: Uint8Array;
@@ -32,54 +65,141 @@ const notification = (name: string, eventClass: string): Notification => ({
   name: encodeUtf8(name),
   eventClass,
 });
-const DEL = notification('del', 'g');
 
-/**
- * The notifications by kind of change, used if a change has no event name of its own. As in Redis, a flush has no
- * notification.
- */
-const BY_KIND: ReadonlyMap<number, readonly Notification[]> = new Map([
-  [EventKind.set, [notification('set', '$')]],
-  [EventKind.expiry, [notification('expire', 'g')]],
-  [EventKind.deleted, [DEL]],
-  [EventKind.expired, [notification('expired', 'x')]],
-  [EventKind.evicted, [notification('evicted', 'e')]],
+/** The events whose class doesn't depend on the command that causes them. */
+const OWN_CLASSES: Readonly<Record<string, string>> = {
+  set: '$',
+  del: 'g',
+  expire: 'g',
+  persist: 'g',
+  expired: 'x',
+  evicted: 'e',
+  keymiss: 'm',
+  new: 'n',
+  overwritten: 'o',
+  type_changed: 'c',
+};
+
+/** The names of changes that have none of their own. As in Redis, a flush has no notification. */
+const BY_KIND: Readonly<Record<number, string>> = {
+  [MISS]: 'keymiss',
+  [EventKind.set]: 'set',
+  [EventKind.expiry]: 'expire',
+  [EventKind.deleted]: 'del',
+  [EventKind.expired]: 'expired',
+  [EventKind.evicted]: 'evicted',
+};
+
+const BY_NAME = new Map<number, string | undefined>([
+  ...Object.entries(EventName).map(([names, number]) => [number, names] as const),
+  [EventName.ofKind, undefined],
+  [EventName.lease, 'set expire'],
 ]);
 
-const BY_NAME: ReadonlyMap<number, readonly Notification[]> = new Map(
-  Object.entries(EventName).map(([names, number]) => [
-    number,
-    number === EventName.silent
-      ? []
-      : names.split(' ').map((name) => notification(name, EVENT_CLASSES.charAt(number / 10))),
-  ]),
-);
-
-/**
- * Returns a change's notifications. A command that removes a collection's last element deletes the key, so it also gets
- * a `del` notification.
- */
-function notificationsOf(kind: number, name: number): readonly Notification[] {
-  if (name === EventName.ofKind || name === EventName.lease) return BY_KIND.get(kind) ?? [];
-  const named = BY_NAME.get(name) ?? [];
-  return kind === EventKind.deleted && named[0]?.eventClass !== 'g' ? [...named, DEL] : named;
+/** The names of a change's notifications, in Redis' order. */
+function namesOf(kind: number, name: number, prior: number): string[] {
+  const names = (BY_NAME.get(name) ?? BY_KIND[kind])?.split(' ');
+  if (names === undefined || name === EventName.silent) return [];
+  const isGeneric = name !== EventName.lease && EVENT_CLASSES.charAt(name / 10) === 'g';
+  // A command that removes a collection's last element deletes the key.
+  if (kind === EventKind.deleted && !isGeneric) return [...names, 'del'];
+  if (kind !== EventKind.set) return names;
+  if (prior === Prior.nothing) return ['new', ...names];
+  if (prior === Prior.expired) return ['expired', 'new', ...names];
+  const replaced = prior === Prior.otherType ? ['overwritten', 'type_changed'] : ['overwritten'];
+  // To Redis, the target of RENAME, COPY or RESTORE is always a new key.
+  if (isGeneric && name !== EventName.ofKind) return ['new', ...names, ...replaced];
+  return names.some((each) => each === 'set' || each.endsWith('store')) ? [...replaced, ...names] : names;
 }
 
-export class KeyspaceNotifications implements KeyChangeListener {
+const known = new Map<number, readonly Notification[]>();
+
+function notificationsOf(kind: number, name: number, prior: number): readonly Notification[] {
+  const id = (kind << 16) | (name << 8) | prior;
+  let list = known.get(id);
+  if (list === undefined) {
+    list = namesOf(kind, name, prior).map((each) =>
+      notification(each, OWN_CLASSES[each] ?? EVENT_CLASSES.charAt(name / 10)),
+    );
+    known.set(id, list);
+  }
+  return list;
+}
+
+/** The writes for which Redis reports a miss of the key that they change. */
+const READING_WRITES = new Set([
+  'getset',
+  'getdel',
+  'getex',
+  'pfmerge',
+  'xack',
+  'xackdel',
+  'xautoclaim',
+  'xclaim',
+  'xreadgroup',
+]);
+
+function isReportedMiss(name: string, args: Arguments, keyAt: number): boolean {
+  const { definition, isWrite, keys } = commandNamed(name);
+  if (definition?.isInternal === true) return false;
+  if (!isWrite || READING_WRITES.has(name)) return true;
+  if (name === 'set') return hasWord(args, 3, ['get']);
+  if (name === 'delex') return args.count > 2;
+  if (name === 'bitfield') return !hasWord(args, 2, ['set', 'incrby']);
+  return keys.some(
+    (spec) => spec.flags.includes('RO') && firstKeyAt(spec, args) <= keyAt && keyAt <= lastKeyAt(spec, args),
+  );
+}
+
+interface Change {
+  readonly kind: number;
+  readonly name: number;
+  readonly prior: number;
+  readonly database: number;
+  readonly key: Uint8Array;
+}
+
+function readChange(r: ByteReader): Change {
+  return { kind: r.u8(), name: r.u8(), prior: r.u8(), database: r.u8(), key: r.view(r.u16()) };
+}
+
+/** Reads the next change only if it removes the source of the RENAME or MOVE that wrote `target`. */
+function readSource(r: ByteReader, target: Change): Change | null {
+  if (!isMoveTarget(target.name) || r.remaining === 0) return null;
+  const { position } = r;
+  const next = readChange(r);
+  const isSource =
+    next.name === (target.name === EventName.move_to ? EventName.move_from : EventName.rename_from);
+  if (isSource && (next.database !== target.database || !equalBytes(next.key, target.key))) return next;
+  r.position = position;
+  return null;
+}
+
+export interface KeyspaceNotificationsDeps {
+  readonly changes: KeyChanges;
+  readonly bus: MessageBus;
+  readonly interests: Interests;
+  readonly observers: KeyObservers;
+  readonly timers: Timers;
+  /** The setting's value. */
+  readonly keyspaceEvents: () => string;
+}
+
+export class KeyspaceNotifications implements KeyChangeListener, BusListener {
   private readonly w = new ByteWriter(64);
-  /** The current batch of changes: (u8 kind | u8 name | u8 database | u16 length | key)… */
+  /** The current batch of changes. See `readChange`. */
   private readonly batch = new ByteWriter(64);
+  private readonly misses = new ByteWriter(64);
   private readonly batches: JobQueue;
 
   constructor(
-    private readonly changes: KeyChanges,
+    private readonly deps: KeyspaceNotificationsDeps,
     private readonly subscriptions: Subscriptions,
-    /** The setting's value. */
-    private readonly events: () => string,
-    timers: Timers,
   ) {
-    this.batches = new JobQueue(timers);
-    changes.listen(this);
+    this.batches = new JobQueue(deps.timers);
+    deps.changes.listen(this);
+    deps.bus.listen([BusTopic.keyMisses], this);
+    deps.interests.onChange(() => this.observeMisses());
   }
 
   /**
@@ -88,27 +208,70 @@ export class KeyspaceNotifications implements KeyChangeListener {
    * `done` is called once they have.
    */
   update(done: () => void = () => undefined): boolean {
-    if (this.subscriptions.keyspaceCount > 0 && /[KE]/.test(this.events()))
-      return this.changes.want(this, done);
-    this.changes.release(this);
+    const { changes, keyspaceEvents } = this.deps;
+    this.observeMisses();
+    if (this.subscriptions.keyspaceCount > 0 && /[KE]/.test(keyspaceEvents()))
+      return changes.want(this, done);
+    changes.release(this);
     return true;
   }
 
+  private observeMisses(): void {
+    const { observers, interests, keyspaceEvents } = this.deps;
+    const isWanted =
+      interests.has(Interest.keyChanges) || interests.nodesWanting(Interest.keyChanges).length > 0;
+    observers.onMiss = isWanted && wantsKeyspaceEvents(keyspaceEvents(), 'm') ? this.onMiss : null;
+  }
+
+  private readonly onMiss = (name: string, args: Arguments, keyAt: number, database: number): void => {
+    const { misses } = this;
+    if (!isReportedMiss(name, args, keyAt)) return;
+    if (misses.length > MISSES_BYTES_MAX) return this.subscriptions.lost.inc();
+    if (misses.length === 0) this.deps.timers.soon(() => this.sendMisses());
+    misses.u8(database);
+    misses.u16(args.end(keyAt) - args.start(keyAt));
+    misses.bytes(args.bytes, args.start(keyAt), args.end(keyAt));
+  };
+
+  private sendMisses(): void {
+    const { bus, interests } = this.deps;
+    const misses = this.misses.take();
+    this.misses.reset();
+    for (const node of interests.nodesWanting(Interest.keyChanges))
+      bus.send(node, BusTopic.keyMisses, misses);
+    this.takeMisses(new ByteReader(misses), true);
+  }
+
+  onMessage(_from: NodeId, _topic: number, bytes: Uint8Array, start: number, end: number): void {
+    this.takeMisses(new ByteReader(bytes, start, end), false);
+  }
+
+  private takeMisses(r: ByteReader, areFromHere: boolean): void {
+    while (r.remaining > 0) {
+      const database = r.u8();
+      const key = r.view(r.u16());
+      this.onKeyChange(MISS, database, key, 0, key.length, EventName.ofKind, Prior.nothing);
+    }
+    this.onKeyChangesEnd(0, areFromHere);
+  }
+
   onKeyChange(
-    kind: EventKind,
+    kind: EventKind | typeof MISS,
     database: number,
     bytes: Uint8Array,
     start: number,
     end: number,
     name: EventName,
+    prior: Prior,
   ): void {
     if (this.subscriptions.keyspaceCount === 0) return;
-    const events = this.events();
-    if (!notificationsOf(kind, name).some(({ eventClass }) => wantsKeyspaceEvents(events, eventClass)))
+    const events = this.deps.keyspaceEvents();
+    if (!notificationsOf(kind, name, prior).some(({ eventClass }) => wantsKeyspaceEvents(events, eventClass)))
       return;
     if (this.batches.isFull) return this.subscriptions.lost.inc();
     this.batch.u8(kind);
     this.batch.u8(name);
+    this.batch.u8(prior);
     this.batch.u8(database);
     this.batch.u16(end - start);
     this.batch.bytes(bytes, start, end);
@@ -118,22 +281,26 @@ export class KeyspaceNotifications implements KeyChangeListener {
     if (this.batch.length === 0) return;
     const changes = this.batch.take();
     this.batch.reset();
-    this.batches.add(this.notify(changes, this.events(), isLedHere), changes.length);
+    this.batches.add(this.notify(changes, this.deps.keyspaceEvents(), isLedHere), changes.length);
   }
 
   private *notify(changes: Uint8Array, events: string, isLedHere: boolean): Job {
     const deliver = (channel: Uint8Array, message: Uint8Array): void =>
       void this.subscriptions.deliver('channel', channel, message, null, !isLedHere);
-    for (const r = new ByteReader(changes); r.remaining > 0;) {
-      const notifications = notificationsOf(r.u8(), r.u8());
-      const database = r.u8();
-      const key = r.view(r.u16());
-      for (const { name, eventClass } of notifications) {
+    const send = (change: Change, source: Change | null): void => {
+      const { database, key } = change;
+      for (const { name, eventClass } of notificationsOf(change.kind, change.name, change.prior)) {
         if (!wantsKeyspaceEvents(events, eventClass)) continue;
+        // A shard stores the target first, because that may fail. Redis names the source first.
+        if (source !== null && eventClass === 'g') send(source, null);
         if (events.includes('K')) deliver(this.channel('keyspace', database, key), name);
         if (events.includes('E')) deliver(this.channel('keyevent', database, name), key);
       }
-      if (this.batches.budget.charge(CHANGE_UNITS + key.length)) yield;
+    };
+    for (const r = new ByteReader(changes); r.remaining > 0;) {
+      const change = readChange(r);
+      send(change, readSource(r, change));
+      if (this.batches.budget.charge(CHANGE_UNITS + change.key.length)) yield;
     }
   }
 

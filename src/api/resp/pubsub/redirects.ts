@@ -40,7 +40,7 @@ export class Redirects implements BusListener {
     deps.bus.listen([BusTopic.redirectClosed, BusTopic.invalidation], this);
     deps.bus.handle(BusTopic.redirectQuery, (r, reply, from) => {
       const id = r.u64();
-      const isConnected = deps.connections.has(id);
+      const isConnected = deps.connections.get(id)?.hasEnded === false;
       if (isConnected) this.sources.set(id, (this.sources.get(id) ?? new Set<NodeId>()).add(from));
       reply((w) => w.u8(isConnected ? 1 : 0));
     });
@@ -65,7 +65,7 @@ export class Redirects implements BusListener {
     return {
       id,
       get isClosed() {
-        return client.isClosed;
+        return client.isClosed || connection.hasEnded;
       },
       invalidate: (w, keys) => pushInvalidation(w, client, receiver, keys),
     };

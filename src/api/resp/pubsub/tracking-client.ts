@@ -86,24 +86,31 @@ export function pushInvalidation(
 export class TrackingClient {
   /** The CLIENT CACHING choice for the next command. */
   caching: 'yes' | 'no' | null = null;
-  /** True if the tracking table has keys that the client has read. */
-  hasKeys = false;
+  /** `Tracking.lossCount` when the client began to cache values, or Infinity if its cache is empty. */
+  cachesSince = Infinity;
   /** True once all leaders are sending their changes to this node. Nothing is guaranteed before that. */
   isReady = false;
   /** True if the redirect target has closed and the client has been notified. */
   isRedirectBroken = false;
 
   /** Null unless NOLOOP is on. */
-  readonly ownWrites: OwnWrites | null;
+  ownWrites: OwnWrites | null = null;
   /** With NOLOOP, the keys that match this client's prefixes and that other clients have just changed. */
   readonly changedByOthers = new Set<string>();
 
   constructor(
-    readonly options: TrackingOptions,
+    public options: TrackingOptions,
     private readonly client: InvalidationTarget,
     private readonly receiver: PushReceiver,
   ) {
-    this.ownWrites = options.noLoop ? new OwnWrites() : null;
+    this.configure(options);
+  }
+
+  /** The keys that the client has read stay tracked. */
+  configure(options: TrackingOptions): void {
+    this.options = options;
+    this.isRedirectBroken = false;
+    this.ownWrites = options.noLoop ? (this.ownWrites ?? new OwnWrites()) : null;
   }
 
   /** Whether the next command's reads are tracked. */
@@ -124,7 +131,6 @@ export class TrackingClient {
   }
 
   private reportBrokenRedirect(w: ByteWriter, id: number): void {
-    if (this.isRedirectBroken) return;
     this.isRedirectBroken = true;
     if (this.client.version !== 3) return;
     w.reset();
@@ -135,14 +141,27 @@ export class TrackingClient {
   }
 }
 
+/** Stands for the tag of an integer result above 0. */
+export const POSITIVE = -1;
+
 /** The single-key writes that NOLOOP recognizes, each with the result that means that the key changed. */
-const CHANGES: ReadonlyMap<string, Tag> = new Map([
-  ['set', Tag.ok],
-  ['setex', Tag.ok],
-  ['psetex', Tag.ok],
-  ['incr', Tag.int],
-  ['decr', Tag.int],
-]);
+const CHANGES: ReadonlyMap<string, number> = new Map(
+  (
+    [
+      [Tag.ok, 'set setex psetex hmset lset'],
+      [Tag.int, 'incr decr incrby decrby hset hincrby lpush rpush'],
+      [Tag.bytes, 'incrbyfloat hincrbyfloat getset lpop rpop spop xadd'],
+      [
+        POSITIVE,
+        'del unlink setnx expire pexpire expireat pexpireat persist hsetnx hdel lrem sadd srem zadd zrem',
+      ],
+    ] as const
+  ).flatMap(([tag, names]) => names.split(' ').map((name) => [name, tag] as const)),
+);
+
+/** How many keys written by scripts are remembered, and how long each may be. */
+const SCRIPT_WRITES_MAX = 64;
+const SCRIPT_KEY_BYTES_MAX = 1024;
 
 interface KeyCounts {
   /** The number of writes in flight. */
@@ -161,13 +180,34 @@ interface KeyCounts {
  *
  * A change doesn't identify its writer, and can arrive before or after the write's reply. Changes are therefore matched
  * to writes by counting, since each successful write in `CHANGES` makes exactly one change. If a write fails after a
- * change was attributed to it, the client gets the invalidation after all. Other writes aren't recognized, so the
- * client gets invalidations for them.
+ * change was attributed to it, the client gets the invalidation after all. A script's shard reports its versions.
+ * Other writes aren't recognized, so the client gets invalidations for them.
  */
 export class OwnWrites {
   /** The writes in flight, by the command's sequence number on its connection. */
-  private readonly writes = new Map<number, { readonly key: string; readonly changedTag: Tag }>();
+  private readonly writes = new Map<number, { readonly key: string; readonly changedTag: number }>();
   private readonly counts = new Map<string, KeyCounts>();
+  private scriptWrites: { key: string; afterVersion: number; lastVersion: number }[] = [];
+
+  /** Whether the client may have made a change to the key after this version. */
+  isAwaiting(key: string, version: number): boolean {
+    return (
+      this.counts.has(key) || this.scriptWrites.some((each) => each.lastVersion > version && each.key === key)
+    );
+  }
+
+  /** See `ScriptKeyUse`. */
+  addScriptWrite(key: string, afterVersion: number, lastVersion: number): void {
+    const { scriptWrites } = this;
+    if (key.length > SCRIPT_KEY_BYTES_MAX || this.isByScript(key, lastVersion)) return;
+    if (scriptWrites.push({ key, afterVersion, lastVersion }) > SCRIPT_WRITES_MAX) scriptWrites.shift();
+  }
+
+  private isByScript(key: string, version: number): boolean {
+    for (const each of this.scriptWrites)
+      if (each.afterVersion < version && version <= each.lastVersion && each.key === key) return true;
+    return false;
+  }
 
   begin(sequence: number, command: string, key: string): void {
     const changedTag = CHANGES.get(command);
@@ -191,7 +231,7 @@ export class OwnWrites {
     this.writes.delete(sequence);
     counts.inFlight--;
     let mustInvalidate = false;
-    if (tag === write.changedTag) {
+    if (tag === write.changedTag || (tag === POSITIVE && write.changedTag === Tag.int)) {
       if (counts.held > 0) counts.held--;
       else counts.expected++;
     } else if (counts.held > counts.inFlight) {
@@ -202,8 +242,9 @@ export class OwnWrites {
     return mustInvalidate ? write.key : null;
   }
 
-  /** Whether a change appears to be one of the client's own. */
-  isOwn(key: string): boolean {
+  /** Whether a change appears to be one of the client's own. Call it exactly once for each change. */
+  isOwn(key: string, version = 0): boolean {
+    if (this.isByScript(key, version)) return true;
     const counts = this.counts.get(key);
     if (counts === undefined) return false;
     if (counts.expected > 0) {
@@ -223,5 +264,6 @@ export class OwnWrites {
   clear(): void {
     this.writes.clear();
     this.counts.clear();
+    this.scriptWrites = [];
   }
 }

@@ -7,19 +7,31 @@
  * may have been missed, clients get an invalidation of all keys. The same happens if sending individual invalidations
  * would take too much work in one event loop turn.
  */
-import { ByteWriter, countLimitHit, type MetricsRegistry } from '../../../base/index.js';
+import { ByteWriter, countLimitHit, type MetricsRegistry, readU32 } from '../../../base/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../bus/index.js';
-import { EventKind, firstKeyAt, lastKeyAt, type Arguments, type Command } from '../../../kv/index.js';
+import {
+  EventKind,
+  firstKeyAt,
+  lastKeyAt,
+  type Arguments,
+  type Command,
+  hasWord,
+  Tag,
+  type ScriptKeyUse,
+} from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { MAPPED_NAME_BYTES_MAX, TRACKED_KEYS_BYTES_MAX } from '../limits.js';
 import { TurnBudget, unitsToSend } from './sliced-work.js';
 import { nameOfBytes } from './subscriptions.js';
-import { encodeKeys, type TrackingClient } from './tracking-client.js';
+import { encodeKeys, type TrackingClient, POSITIVE } from './tracking-client.js';
 
 /** FLUSHALL empties the shards one by one. This delay lets clients get a single invalidation for all of them. */
 const FLUSH_DELAY_MS = 20;
 /** The base cost of looking up a key or adding it to a set, in units of work (sliced-work.ts). */
 const KEY_UNITS = 32;
+const WRITTEN_KEYS_BYTES_MAX = 1024 * 1024;
+const NOBODY: ReadonlySet<TrackingClient> = new Set();
+const ABSOLUTE_EXPIRIES = ['exat', 'pxat'];
 
 /** The clients that track one prefix, and the keys with that prefix that have just changed. */
 interface PrefixAudience {
@@ -36,6 +48,13 @@ export class Tracking implements KeyChangeListener {
   /** The audiences that have changed keys. */
   private readonly changedAudiences = new Set<PrefixAudience>();
   private isFlushScheduled = false;
+  private isTrimScheduled = false;
+  /** Counts the reasons to invalidate all keys. What a client has read after the last one is still valid. */
+  private lossCount = 0;
+  /** A full `writers` table is swept once it has rejected as many entries as it has. */
+  private rejectedWriters = 0;
+  /** For each key, the NOLOOP clients that have written it recently. */
+  private readonly writers = new TrackedKeys(WRITTEN_KEYS_BYTES_MAX);
   private readonly w = new ByteWriter(256);
   /** Buffers for encoding keys. One is for all clients of a prefix, and the other is for a single client. */
   private readonly ofAudience = new ByteWriter(256);
@@ -68,14 +87,17 @@ export class Tracking implements KeyChangeListener {
    * invalidation from now on. Otherwise returns false, and calls `done` when the client becomes ready.
    */
   add(client: TrackingClient, done: () => void): boolean {
+    if (!this.clients.has(client)) this.changes.catchUp();
     this.clients.add(client);
     const { isBroadcast, prefixes } = client.options;
     if (isBroadcast) for (const prefix of prefixes) this.audienceOf(prefix).clients.add(client);
     const ready = (): void => {
       client.isReady = true;
+      if (isBroadcast) this.onCaching(client);
       done();
     };
     client.isReady = this.changes.want(this, ready);
+    if (isBroadcast && client.isReady) this.onCaching(client);
     return client.isReady;
   }
 
@@ -92,19 +114,85 @@ export class Tracking implements KeyChangeListener {
     }
     if (this.clients.size > 0) return;
     this.keys.clear();
+    this.writers.clear();
     this.changes.release(this);
   }
 
   /** Call this before the client runs a command, either by itself or in a transaction. */
-  onCommand(client: TrackingClient, { keys, readsKeys }: Command, args: Arguments): void {
-    if (!readsKeys || !client.remembersReads) return;
+  onCommand(client: TrackingClient, command: Command, args: Arguments): void {
+    this.changes.catchUp();
+    // Whether a script reads depends on its text (commands/script-commands.ts).
+    if (command.readsKeys && !command.name.startsWith('eval')) this.onRead(client, command, args);
+  }
+
+  /** Tracks the keys in a command's arguments. */
+  onRead(client: TrackingClient, { keys, id }: Command, args: Arguments): void {
+    if (!client.remembersReads) return;
+    if (id === 0 && keys.length > 0) this.onCaching(client);
     for (const spec of keys) {
       for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
         this.keys.add(trackedNameOf(args.bytes, args.start(at), args.end(at)), client);
-        client.hasKeys = true;
+        this.onCaching(client);
       }
     }
     this.trim();
+  }
+
+  private onCaching(client: TrackingClient): void {
+    client.cachesSince = Math.min(client.cachesSince, this.lossCount);
+  }
+
+  /** It may be called while a shard runs a request, so it sends nothing to clients. */
+  onScriptKey(client: TrackingClient, use: ScriptKeyUse): void {
+    if (use.kind === 'wrote') {
+      const key = trackedNameOf(use.key, 0, use.key.length);
+      if (this.addWriter(key, client))
+        client.ownWrites?.addScriptWrite(key, use.afterVersion, use.lastVersion);
+    } else if (use.kind === 'readMany') {
+      client.cachesSince = -1;
+      this.flushSoon();
+    } else {
+      this.keys.add(trackedNameOf(use.key, 0, use.key.length), client);
+      this.onCaching(client);
+      if (this.isTrimScheduled || !this.mustTrim) return;
+      this.isTrimScheduled = true;
+      this.timers.soon(() => {
+        this.isTrimScheduled = false;
+        this.trim();
+      });
+    }
+  }
+
+  /** Returns false if there is no room. The client then gets an invalidation for its own write. */
+  private addWriter(key: string, client: TrackingClient): boolean {
+    const { writers } = this;
+    if (writers.isFull && ++this.rejectedWriters >= writers.count) {
+      this.rejectedWriters = 0;
+      for (const old of [...writers.oldestFirst()])
+        this.visitWriters(old, (each) => each.ownWrites?.isAwaiting(old, Infinity) === true);
+    }
+    if (writers.isFull || key.length >= MAPPED_NAME_BYTES_MAX) return false;
+    writers.add(key, client);
+    return true;
+  }
+
+  /** Keeps the writers of the key for which `visit` returns true. */
+  private visitWriters(key: string, visit: (client: TrackingClient) => boolean): void {
+    this.writers.take(key, (client) => {
+      if (this.clients.has(client) && visit(client)) this.writers.add(key, client);
+    });
+  }
+
+  /** The clients that take this change for their own. They must see it even if they don't track the key. */
+  private authorsOf(key: string, version: number): ReadonlySet<TrackingClient> {
+    if (this.writers.count === 0) return NOBODY;
+    const authors = new Set<TrackingClient>();
+    this.visitWriters(key, (client) => {
+      this.budget.charge(KEY_UNITS);
+      if (client.ownWrites?.isOwn(key, version) === true) authors.add(client);
+      return client.ownWrites?.isAwaiting(key, version) === true;
+    });
+    return authors;
   }
 
   /** Sets `keysMax`. */
@@ -133,24 +221,44 @@ export class Tracking implements KeyChangeListener {
   }
 
   /** Called just before a client's command is sent to its shard. `sequence` is the command's sequence number. */
-  onSent({ ownWrites }: TrackingClient, sequence: number, name: string, args: Arguments): void {
-    if (ownWrites === null || args.count < 2) return;
-    ownWrites.begin(sequence, name, nameOfBytes(args.bytes, args.start(1), args.end(1)));
+  onSent(client: TrackingClient, sequence: number, command: Command, args: Arguments): void {
+    const { ownWrites, isReady } = client;
+    if (ownWrites === null || !isReady || !command.isWrite || command.firstKeyIn(args) !== 1) return;
+    // The results of these commands don't show whether their first key has changed.
+    if (
+      command.onlyKeyAt === 0 ? args.count > 2 : command.name === 'set' && hasWord(args, 3, ABSOLUTE_EXPIRIES)
+    )
+      return;
+    const key = trackedNameOf(args.bytes, args.start(1), args.end(1));
+    if (!this.addWriter(key, client)) return;
+    ownWrites.begin(sequence, command.name, key);
+    this.onCaching(client);
   }
 
-  /** Called when the command's result arrives. `tag` is the result's first byte, which gives its type. */
-  onResult(client: TrackingClient, sequence: number, tag: number | undefined): void {
-    const key = client.ownWrites?.end(sequence, tag) ?? null;
+  /** Called when the command's result, which begins at `start`, arrives. */
+  onResult(client: TrackingClient, sequence: number, bytes: Uint8Array, start: number): void {
+    const isPositive = bytes[start] === Tag.int && bytes[start + 1] === 0 && readU32(bytes, start + 5) !== 0;
+    const key = client.ownWrites?.end(sequence, isPositive ? POSITIVE : bytes[start]) ?? null;
     if (key !== null) client.invalidate(this.w, encodeKeys(this.ofOneClient, [key]));
   }
 
-  onKeyChange(kind: EventKind, _database: number, bytes: Uint8Array, start: number, end: number): void {
+  onKeyChange(
+    kind: EventKind,
+    _database: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    _name: number,
+    _prior: number,
+    version: number,
+  ): void {
     if (this.clients.size === 0) return;
     const { budget } = this;
     if (kind >= EventKind.flushed || budget.isSpent) return this.scheduleFlush();
     const key = nameOfBytes(bytes, start, end);
     budget.charge(KEY_UNITS + key.length);
-    this.invalidate(key.slice(0, MAPPED_NAME_BYTES_MAX));
+    const authors = this.authorsOf(key, version);
+    this.invalidate(key.slice(0, MAPPED_NAME_BYTES_MAX), authors);
     for (const [prefix, audience] of this.prefixes) {
       if (budget.charge(2 + (Math.min(prefix.length, key.length) >>> 2))) return this.scheduleFlush();
       if (!key.startsWith(prefix)) continue;
@@ -159,7 +267,7 @@ export class Tracking implements KeyChangeListener {
       this.changedAudiences.add(audience);
       budget.charge(KEY_UNITS + clients.size);
       for (const client of clients) {
-        if (client.ownWrites?.isOwn(key) !== false) continue;
+        if (client.ownWrites === null || authors.has(client)) continue;
         client.changedByOthers.add(key);
         budget.charge(KEY_UNITS);
       }
@@ -201,10 +309,12 @@ export class Tracking implements KeyChangeListener {
   }
 
   /** As in Redis, tracking doesn't distinguish between databases. */
-  private invalidate(key: string): void {
+  private invalidate(key: string, authors = NOBODY): void {
     const isCut = key.length >= MAPPED_NAME_BYTES_MAX;
     this.keys.take(key, (client) => {
-      if (!this.clients.has(client) || (!isCut && client.ownWrites?.isOwn(key) === true)) return;
+      if (!this.clients.has(client)) return;
+      // The client may have read the key again since its write.
+      if (authors.has(client)) return this.keys.add(key, client);
       if (isCut) client.invalidate(this.w, null);
       else client.invalidate(this.w, encodeKeys(this.ofOneClient, [key]));
       this.budget.charge(KEY_UNITS + unitsToSend(key.length));
@@ -217,13 +327,19 @@ export class Tracking implements KeyChangeListener {
    * were removed from the table, the client would never get an invalidation for it.
    */
   private scheduleFlush(): void {
+    this.lossCount++;
+    this.flushSoon();
+  }
+
+  private flushSoon(): void {
     if (this.isFlushScheduled || this.clients.size === 0) return;
     this.isFlushScheduled = true;
     this.timers.after(FLUSH_DELAY_MS, () => {
       this.isFlushScheduled = false;
       for (const client of this.clients) {
-        if (client.options.isBroadcast ? client.isReady : client.hasKeys) client.invalidate(this.w, null);
-        client.hasKeys = false;
+        if (client.cachesSince >= this.lossCount) continue;
+        client.invalidate(this.w, null);
+        client.cachesSince = client.options.isBroadcast ? this.lossCount : Infinity;
         client.ownWrites?.clear();
       }
     });

@@ -41,6 +41,8 @@ export class ClientTransaction implements KeptInput {
   mayWrite = false;
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;
+  /** The facts for the queued scripts, or for the next script outside a transaction (commands/script-facts.ts). */
+  scriptFacts: { readonly byIndex: Map<number, Uint8Array>; latest: Uint8Array; bytes: number } | null = null;
   private queue: QueuedCommands | null = null;
   /** The budget that the watched keys count toward, or null if they are too small to count. */
   private input: InputBudget | null = null;
@@ -145,6 +147,7 @@ export class ClientTransaction implements KeptInput {
   end(): void {
     this.isOpen = this.isFailed = this.isRunning = this.hasLateCommands = this.mayWrite = false;
     this.failureText = FAILED;
+    this.scriptFacts = null;
     this.queue?.clear(IDLE_BUFFER_BYTES_MAX);
     this.unwatch();
   }

@@ -28,6 +28,7 @@ import {
   putDatabase,
   SCRIPTS_DISABLED,
   type Script,
+  markAsNoTouch,
 } from '../../../kv/index.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from '../command-context.js';
 import { dispatch, targetsOtherDatabase } from '../dispatch.js';
@@ -290,6 +291,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       );
   }
 
+  get queuedIndex(): number {
+    return this.args.length - this.commandsLeft;
+  }
+
   sendThroughLog(): void {
     this.needsLog = true;
   }
@@ -339,6 +344,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private add(slot: Slot, keys: number): void {
     const { scratch, limits } = this.server;
     putDatabase(scratch.buffer, 0, this.client.database);
+    if (this.client.isNoTouch) markAsNoTouch(scratch.buffer);
     if (keys > 0 && this.routing.mode === 'moved') {
       if (this.firstKeySlot === NO_SLOT) this.firstKeySlot = slot;
       else if (this.firstKeySlot !== slot) this.rejection = SEVERAL_SLOTS;

@@ -36,6 +36,7 @@ import {
   type KvOptions,
   type MessageListener,
   readKeysApart,
+  KeyObservers,
 } from '../../../../src/kv/index.js';
 import { EMPTY_SHARD_MAP, ShardMap, slotRanges, type NodeEntry } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
@@ -82,6 +83,7 @@ export class KvGateway implements ShardDispatcher {
   readonly messageListeners: ((shard: number, ...published: Parameters<MessageListener>) => void)[] = [];
 
   private readonly ranges: readonly ShardRange[];
+  readonly observers = new KeyObservers();
   private readonly machines: Kv[];
   private readonly indexes: number[];
   private readonly feeds: ChangeSubscriptions[];
@@ -115,6 +117,7 @@ export class KvGateway implements ShardDispatcher {
         limits,
         scripts: scriptRunner,
         streams: this.opener,
+        observers: this.observers,
       }),
     );
     this.indexes = this.machines.map(() => 0);

@@ -6,7 +6,7 @@ import {
   Prng,
   type Counter,
 } from '../../../../src/base/index.js';
-import { isRedisName } from '../../../../src/kv/index.js';
+import { isRedisName, KeyObservers } from '../../../../src/kv/index.js';
 import {
   COPIED_WRITE_BYTES,
   type ByteStream,
@@ -348,6 +348,8 @@ export class RespHarness {
       interests,
       changes: this.changes,
       shardMessages,
+      // The shards belong to the first server that uses the gateway.
+      observers: gateway.observers.onScriptKey === null ? gateway.observers : new KeyObservers(),
       keyspaceEvents: () => this.keyspaceEvents,
       scriptsEnabled: () => this.scriptsEnabled,
       limits: { ...LIMITS, ...limits },

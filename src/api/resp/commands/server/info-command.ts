@@ -336,7 +336,7 @@ function runInfo(c: CommandContext): void {
   const reply = c.replyOnceDone();
 }
 
-function describe(
+export function describe(
   c: CommandContext,
   databases: readonly DatabaseFacts[],
   isWanted: (name: string, isShownByDefault: boolean) => boolean,

@@ -82,10 +82,28 @@ describe('keyspace notifications', () => {
     const [w, [news]] = subscribed('Eg');
     w.ask(1, w.connect(1), 'SET {t}a 1\r\nRENAME {t}a {t}b\r\nCOPY {t}b {t}c\r\nMOVE {t}c 1\r\n');
     expect(news?.()).toBe(
-      keyEvents('rename_to {t}b, rename_from {t}a, copy_to {t}c') +
-        push('__keyevent@1__:move_to', '{t}c') +
-        keyEvents('move_from {t}c'),
+      keyEvents('rename_from {t}a, rename_to {t}b, copy_to {t}c, move_from {t}c') +
+        push('__keyevent@1__:move_to', '{t}c'),
     );
+  });
+
+  it('report misses and new keys on every node, but not in the class A', () => {
+    for (const [events, expected] of [
+      ['EAmn', 'keymiss k, new k, set k'],
+      ['EA', 'set k'],
+    ] as const) {
+      const [w, news] = subscribed(events);
+      w.ask(1, w.connect(1), 'GETSET k 1\r\n');
+      for (const read of news) expect(read()).toBe(keyEvents(expected));
+    }
+  });
+
+  it('report the expiry of a key that is written before it is reaped', () => {
+    const [w, [news]] = subscribed('Exn');
+    w.ask(1, w.connect(1), 'SET k 1 PX 5\r\n');
+    w.node(1).gateway.nowMs += 10;
+    w.ask(1, w.connect(1), 'MULTI\r\nINCR k\r\nEXEC\r\n');
+    expect(news?.()).toBe(keyEvents('new k, expired k, new k'));
   });
 
   it('cost nothing while nobody is subscribed to them, or the setting is empty', () => {
@@ -113,11 +131,11 @@ it.each([
   ['KEx', 'xKE'],
   ['g$lshzxetdKE', 'AKE'],
   ['g$lshzxetKE', 'g$lshzxetKE'],
-  ['AKEmn', 'AKEm'],
+  ['AKEmn', 'AnKEm'],
   ['Ex$d', '$xdE'],
   ['', ''],
-  ['AocKE', 'AKE'],
+  ['AocSKE', 'AocKE'],
   ['foo', null],
-])('the letters %s are shown as %s, as in Redis', (text, shown) => {
+])('the letters %s are stored as %s', (text, shown) => {
   expect(readKeyspaceEvents(text)).toBe(shown);
 });

@@ -194,3 +194,74 @@ it('tracking-table-max-keys invalidates the oldest keys beyond it', () => {
   expect(news()).toBe(invalidate('a'));
   expect(w.ask(2, client, 'GET d\r\n')).toContain(invalidate('b'));
 });
+
+describe('tracking of scripts', () => {
+  it.each([
+    ["return redis.call('GET', '{t}other')", invalidate('{t}declared') + invalidate('{t}other')],
+    ["return redis.call('INCR', KEYS[1])", ''],
+  ])('covers what %s can read', (script, expected) => {
+    const { w, client, writer } = tracking();
+    w.ask(2, client, multibulk('EVAL', script, '1', '{t}declared'));
+    const news = newsOf(client);
+    w.ask(1, writer, 'MSET {t}declared 1 {t}other 1 {t}unread 1\r\n');
+    w.advance(100);
+    expect(news()).toBe(expected);
+  });
+
+  it('invalidates everything after too many undeclared keys', () => {
+    const { w, client } = tracking();
+    w.ask(
+      2,
+      client,
+      multibulk('EVAL', "for i = 1, 200 do redis.call('GET', KEYS[1]:rep(300) .. i) end", '1', '{t}'),
+    );
+    const news = newsOf(client);
+    w.advance(100);
+    expect(news()).toBe(ALL);
+  });
+});
+
+it.each([
+  'SET k 1\r\n',
+  'HSET k f v\r\n',
+  'SADD k a\r\n',
+  multibulk('EVAL', "redis.call('INCR', KEYS[1]) redis.call('INCR', KEYS[1])", '1', 'k'),
+])("NOLOOP hides %j, but not another client's next write", (write) => {
+  for (const commands of [
+    [write, 'TYPE k\r\n'],
+    ['TYPE k\r\n', write],
+  ]) {
+    const { w, client, writer } = tracking('NOLOOP');
+    for (const command of commands) expect(w.ask(2, client, command)).not.toContain('invalidate');
+    const news = newsOf(client);
+    w.ask(1, writer, 'DEL k\r\n');
+    expect(news()).toBe(invalidate('k'));
+  }
+});
+
+it('keys stay tracked when CLIENT TRACKING ON is repeated', () => {
+  const { w, client, writer } = tracking();
+  w.ask(2, client, 'GET k\r\nCLIENT TRACKING on NOLOOP\r\n');
+  const news = newsOf(client);
+  w.ask(1, writer, 'SET k 1\r\n');
+  expect(news()).toBe(invalidate('k'));
+});
+
+it.each([1, 2])('a redirect to node %i breaks at QUIT, before the socket closes', (node) => {
+  const { w, client, writer } = tracking();
+  const target = w.node(node).connect(false);
+  w.ask(2, client, `CLIENT TRACKING on REDIRECT ${w.node(node).clientId(target)}\r\nGET k\r\n`);
+  w.ask(node, target, 'QUIT\r\n');
+  const news = newsOf(client);
+  w.ask(1, writer, 'SET k 1\r\n');
+  expect(news()).toContain('tracking-redir-broken');
+});
+
+it("on the leader's node, a finished write is reported before the reply to the next command", () => {
+  const node = new HarnessCluster(1).node(1);
+  const client = node.connect();
+  node.ask(client, 'HELLO 3\r\nCLIENT TRACKING on\r\nGET k\r\n');
+  node.send(node.connect(), 'SET k 1\r\n');
+  node.gateway.deliverAll();
+  expect(node.ask(client, 'PING\r\n')).toBe(`${invalidate('k')}+PONG\r\n`);
+});

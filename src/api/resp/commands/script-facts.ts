@@ -1,0 +1,163 @@
+/**
+ * Collects the facts that a script needs, and appends them to its request
+ * (docs/decisions/0149-facts-outside-the-state.md). The arguments are those of EVAL.
+ */
+import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES, encodeUtf8 } from '../../../base/index.js';
+import { internalClient, Request } from '../../../gateway/port.js';
+import {
+  beginCall,
+  commandNamed,
+  Fact,
+  hasWord,
+  HeaderFlag,
+  lengthOf,
+  putDatabase,
+  putFact,
+  putValue,
+  putWord,
+  Tag,
+  type Arguments,
+} from '../../../kv/index.js';
+import { keyCountOf } from '../../script-calls.js';
+import type { ScriptNeeds } from '../../script-needs.js';
+import type { CommandContext } from '../command-context.js';
+import type { DatabaseFacts } from '../node-operations.js';
+import { nameOfBytes } from '../pubsub/subscriptions.js';
+import { describe } from './server/info-command.js';
+
+const FIRST_KEY = 3;
+const PUBLISHING = ['publish', 'spublish'];
+/** The limits on the keys or channels that are looked up for one script. */
+const NAMES_MAX = 128;
+const NAME_BYTES_MAX = 512;
+/** The limit for one script. A transaction's later scripts share their facts once it has this much. */
+const FACTS_BYTES_MAX = 128 * 1024;
+const ENTRY_BYTES = 128;
+const IDLE_TIME_MS_MAX = 2000;
+const IDLE_TIME = commandNamed('object|idletime');
+
+function needsSubscribers({ subscribers }: ScriptNeeds, args: Arguments): boolean {
+  return subscribers === 'ifNamed' ? hasWord(args, FIRST_KEY, PUBLISHING) : subscribers;
+}
+
+function needsFacts(needs: ScriptNeeds, args: Arguments): boolean {
+  return needs.idleTimes || needs.infoSections.length > 0 || needsSubscribers(needs, args);
+}
+
+/** Implements `NodeCommand.prepare`. */
+export function prepareFacts(c: CommandContext, needs: ScriptNeeds | undefined, done: () => void): boolean {
+  return needs === undefined || !needsFacts(needs, c.args) || collect(c, needs, done);
+}
+
+function collect(c: CommandContext, needs: ScriptNeeds, done: () => void): boolean {
+  const { args, server } = c;
+  const w = new ByteWriter(64);
+  let missing = 1;
+  const expect = (): (() => void) => {
+    missing++;
+    return () => {
+      if (--missing > 0) return;
+      keep(c, w.take());
+      done();
+    };
+  };
+  if (needs.infoSections.length > 0) putInfo(c, needs.infoSections, w, expect());
+  const keysEnd = needs.idleTimes
+    ? Math.min(args.count, FIRST_KEY + Math.min(keyCountOf(args), NAMES_MAX))
+    : 0;
+  for (let at = FIRST_KEY; at < keysEnd; at++)
+    if (lengthOf(args, at) <= NAME_BYTES_MAX)
+      putIdleTime(c, copyBytes(args.bytes, args.start(at), args.end(at)), w, expect());
+  if (needsSubscribers(needs, args)) {
+    const add = (facts: Uint8Array): void => {
+      if (w.length + facts.length <= FACTS_BYTES_MAX) w.bytes(facts);
+    };
+    server.messages.collectFacts(likelyChannels(needs, args), add, expect());
+  }
+  if (--missing === 0) keep(c, w.take());
+  return missing === 0;
+}
+
+function keep({ client: { transaction } }: CommandContext, facts: Uint8Array): void {
+  const kept = (transaction.scriptFacts ??= {
+    byIndex: new Map<number, Uint8Array>(),
+    latest: facts,
+    bytes: 0,
+  });
+  kept.latest = facts;
+  if (!transaction.isOpen || kept.bytes > FACTS_BYTES_MAX) return;
+  kept.byIndex.set(transaction.queuedCount, facts);
+  kept.bytes += ENTRY_BYTES + facts.length;
+}
+
+/** The script's keys, arguments and strings, and then each string joined to a key or argument. */
+function likelyChannels({ strings }: ScriptNeeds, args: Arguments): Set<string> {
+  const words: string[] = [];
+  for (let at = FIRST_KEY; at < Math.min(args.count, NAMES_MAX); at++)
+    if (lengthOf(args, at) <= NAME_BYTES_MAX)
+      words.push(nameOfBytes(args.bytes, args.start(at), args.end(at)));
+  const names = new Set([...words, ...strings]);
+  for (const word of words)
+    for (const text of strings) if (names.size < NAMES_MAX) names.add(text + word).add(word + text);
+  return names;
+}
+
+function putInfo(c: CommandContext, words: readonly string[], w: ByteWriter, done: () => void): void {
+  const isWanted = (name: string, isDefault: boolean): boolean =>
+    words.some(
+      (word) => ['all', 'everything', name.toLowerCase()].includes(word) || (isDefault && word === 'default'),
+    );
+  const put = (databases: readonly DatabaseFacts[]): void => {
+    const areDefault: boolean[] = [];
+    const text = describe(
+      c,
+      databases,
+      (name, isDefault) => isWanted(name, isDefault) && areDefault.push(isDefault) > 0,
+    );
+    for (const [i, section] of text.split(/\r\n(?=# )/).entries())
+      putFact(w, Fact.infoSection, areDefault[i] === true ? 1 : 0, encodeUtf8(section));
+    done();
+  };
+  const databases = isWanted('keyspace', true) ? c.server.node.countKeys(put) : [];
+  if (databases !== null) put(databases);
+}
+
+/** If the key is missing or the read fails, the idle time is 0. */
+function putIdleTime(
+  { server, client }: CommandContext,
+  key: Uint8Array,
+  w: ByteWriter,
+  done: () => void,
+): void {
+  const { gateway, clock } = server;
+  const call = new ByteWriter(64);
+  beginCall(call, IDLE_TIME, HeaderFlag.withVersion);
+  putDatabase(call.buffer, 0, client.database);
+  putWord(call, IDLE_TIME.word);
+  putValue(call, key);
+  const onResult = (_token: number, bytes: Uint8Array, start: number, end: number): void => {
+    const r = new ByteReader(bytes, start, end);
+    const isKnown = r.u8() === Tag.array && r.u32() === 2 && r.u8() === Tag.int;
+    const [seconds, , version] = isKnown ? [r.u64(), r.u8(), r.u64()] : [0, 0, 0];
+    putFact(w, Fact.idleTime, seconds, key, version);
+    done();
+  };
+  const request = Request.of(call.view(), clock.monoMs() + IDLE_TIME_MS_MAX);
+  gateway.submit(internalClient(onResult), request.toSlot(gateway.placements.slotOf(client.database, key)));
+}
+
+/** Appends the facts, if any, to the script that was just encoded in `scratch`. */
+export function appendFacts(c: CommandContext, needs: ScriptNeeds): void {
+  const { client, server, args } = c;
+  const { tracking, transaction } = client;
+  const kept = transaction.scriptFacts;
+  if (kept === null && tracking === null) return;
+  const w = new ByteWriter(64);
+  if (kept !== null && needsFacts(needs, args)) w.bytes(kept.byIndex.get(c.queuedIndex ?? -1) ?? kept.latest);
+  if (c.queuedIndex === undefined) transaction.scriptFacts = null;
+  if (tracking?.remembersReads === true && needs.mayRead) putFact(w, Fact.readsTracked, c.id, EMPTY_BYTES);
+  if (tracking?.options.noLoop === true) putFact(w, Fact.writesTracked, c.id, EMPTY_BYTES);
+  if (w.length === 0) return;
+  if (client.user?.permissions.allowsEverything === true) putValue(server.scratch, EMPTY_BYTES);
+  putValue(server.scratch, w.view());
+}

@@ -1,0 +1,72 @@
+/**
+ * Guesses from a script's text which facts it needs (kv/scripts/script-facts.ts), so that other scripts don't pay for
+ * them. A wrong guess can't make replicas differ.
+ */
+import { COMMANDS } from '../kv/index.js';
+
+export interface ScriptNeeds {
+  /** Whether it uses the result of PUBLISH. `ifNamed` means only if one of its arguments names that command. */
+  readonly subscribers: boolean | 'ifNamed';
+  /** Its short strings, which may be channels or parts of them. Empty unless it may need subscriber counts. */
+  readonly strings: readonly string[];
+  /** The sections that it passes to INFO. */
+  readonly infoSections: readonly string[];
+  readonly idleTimes: boolean;
+  /** False if it certainly calls no read-only command. */
+  readonly mayRead: boolean;
+}
+
+const STRINGS_MAX = 32;
+/** A call of `redis.call`, `redis.pcall` or an alias such as `rcall`, with the command if that is a literal. */
+const CALL = /call\s{0,80}\(\s{0,80}(?:['"](\w{1,32})['"])?/gi;
+const INFO_CALL = /call\s{0,80}\(\s{0,80}['"]info['"] ?(?:(\))|, ?['"](\w{1,32})['"] ?\))?/gi;
+/** Every way to reach `redis.call`, with the command if it is a plain call. */
+const LIBRARY_USE =
+  /\b(?:redis|server|_G|load|loadstring)\b(?:\.p?call\( ?['"](\w{1,32})['"] ?[,)]|(\.(?!p?call)\w))?/g;
+const BEFORE_EXPRESSION = /(?:[-=(,{[<>+*/%^]|\.\.|\b(?:return|if|elseif|while|until|and|or|not))$/;
+const NOT_READS = new Set(
+  COMMANDS.filter(({ flags, subcommands }) => !flags.includes('readonly') && subcommands.length === 0).map(
+    ({ name }) => name,
+  ),
+);
+
+export function needsOf(text: string): ScriptNeeds {
+  const subscribers = subscriberNeedOf(text);
+  const strings =
+    subscribers === false
+      ? []
+      : Array.from(text.matchAll(/'[^'\n]{0,128}'|"[^"\n]{0,128}"/g), ([all]) => all.slice(1, -1));
+  const sections = Array.from(text.matchAll(INFO_CALL), ([, end, section]) =>
+    end === undefined ? (section?.toLowerCase() ?? 'everything') : 'default',
+  );
+  return {
+    subscribers,
+    strings: [...new Set(strings)].filter((each) => !NOT_READS.has(each.toLowerCase())).slice(0, STRINGS_MAX),
+    infoSections: [...new Set(sections)].slice(0, STRINGS_MAX),
+    idleTimes: /['"]idletime['"]/i.test(text),
+    mayRead: mayRead(text),
+  };
+}
+
+function mayRead(text: string): boolean {
+  for (const [, command = '', otherField] of text.matchAll(LIBRARY_USE))
+    if (otherField === undefined && !NOT_READS.has(command.toLowerCase())) return true;
+  return false;
+}
+
+function subscriberNeedOf(text: string): ScriptNeeds['subscribers'] {
+  let unexplained = text.match(/['"]s?publish['"]/gi)?.length ?? 0;
+  let usesUnknownCall = false;
+  for (const { 1: command, index } of text.matchAll(CALL)) {
+    if (command === undefined) usesUnknownCall ||= isInExpression(text, index);
+    else if (/^s?publish$/i.test(command) && !isInExpression(text, index)) unexplained--;
+  }
+  return unexplained > 0 || (usesUnknownCall && 'ifNamed');
+}
+
+/** Whether the call whose function name includes position `at` is anything but a statement. */
+function isInExpression(text: string, at: number): boolean {
+  while (/[\w.]/.test(text.charAt(at - 1)) && !text.endsWith('..', at)) at--;
+  while (/\s/.test(text.charAt(at - 1))) at--;
+  return BEFORE_EXPRESSION.test(text.slice(Math.max(0, at - 8), at));
+}

@@ -1,0 +1,94 @@
+/**
+ * What a script needs to know that isn't in the shard's state. The client's node puts these facts into the request, so
+ * every replica reads the same ones (docs/decisions/0149-facts-outside-the-state.md).
+ *
+ *   (u8 kind | u64 number | u64 version | value name)…
+ */
+import { ByteReader, decodeUtf8, equalBytes, Glob, type ByteWriter } from '../../base/index.js';
+import { malformed, putValue } from '../encoding/command-encoding.js';
+import type { StoredItem } from '../table/item.js';
+import { stepsForBytes, type WorkBudget } from '../work-budget.js';
+
+export const Fact = {
+  /** For these three, the number counts the name's subscribers on one node. */
+  channel: 0,
+  pattern: 1,
+  shardChannel: 2,
+  /** The name is the text of one section of INFO. The number is 1 if INFO shows it by default. */
+  infoSection: 3,
+  /** The number is the idle time, in seconds, of the key with this name and version. */
+  idleTime: 4,
+  /** For these two, the number is the ID of a client that wants to know which keys the script reads, or writes. */
+  readsTracked: 5,
+  writesTracked: 6,
+} as const;
+export type Fact = (typeof Fact)[keyof typeof Fact];
+
+const FACTS_BYTES_MAX = 1024 * 1024;
+/** A match can't pause, so a longer channel is taken to match no pattern. */
+const MATCHED_CHANNEL_BYTES_MAX = 1024;
+
+export function putFact(w: ByteWriter, kind: Fact, number: number, name: Uint8Array, version = 0): void {
+  w.u8(kind);
+  w.u64(number);
+  w.u64(version);
+  putValue(w, name);
+}
+
+interface Entry {
+  readonly kind: number;
+  readonly number: number;
+  readonly version: number;
+  readonly name: Uint8Array;
+}
+
+export class ScriptFacts {
+  private readonly entries: Entry[] = [];
+  private readonly searchSteps: number;
+
+  /** @throws ShortBytesError */
+  constructor(
+    bytes: Uint8Array,
+    private readonly work: WorkBudget,
+  ) {
+    if (bytes.length > FACTS_BYTES_MAX) throw malformed('too many facts');
+    for (const r = new ByteReader(bytes); r.remaining > 0;)
+      this.entries.push({ kind: r.u8(), number: r.u64(), version: r.u64(), name: r.view(r.u32()) });
+    this.searchSteps = this.entries.length + stepsForBytes(bytes.length);
+  }
+
+  subscribersOf(channel: Uint8Array, isShardChannel: boolean): number {
+    let count = 0;
+    for (const { name, number } of this.ofKind(isShardChannel ? Fact.shardChannel : Fact.channel))
+      if (equalBytes(name, channel)) count += number >>> 0;
+    if (isShardChannel || channel.length > MATCHED_CHANNEL_BYTES_MAX) return count;
+    for (const { name, number } of this.ofKind(Fact.pattern)) {
+      const glob = new Glob(name);
+      if (glob.matches(channel)) count += number >>> 0;
+      this.work.charge(glob.steps);
+    }
+    return count;
+  }
+
+  infoSections(): (readonly [name: string, text: string, isDefault: boolean])[] {
+    return this.ofKind(Fact.infoSection).map(({ name, number }) => {
+      const text = decodeUtf8(name, 0, name.length);
+      return [/\w+/.exec(text)?.[0].toLowerCase() ?? '', text, number === 1];
+    });
+  }
+
+  /** A key with another version has been written since its idle time was read. */
+  idleSecondsOf({ keyBytes, keyStart, keyEnd, version }: StoredItem): number | undefined {
+    const entry = this.ofKind(Fact.idleTime).find(({ name }) => equalBytes(keyBytes, name, keyStart, keyEnd));
+    return entry && (entry.version === version ? entry.number : 0);
+  }
+
+  numberOf(kind: Fact): number | undefined {
+    return this.ofKind(kind)[0]?.number;
+  }
+
+  private ofKind(kind: Fact): Entry[] {
+    this.work.charge(this.searchSteps);
+    return this.entries.filter((entry) => entry.kind === kind);
+  }
+}
