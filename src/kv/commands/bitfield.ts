@@ -141,7 +141,7 @@ function writeActions(c: CommandContext, exists: boolean, part: Uint8Array, leng
 
 /**
  * Runs the actions on `part[0, length)`, which starts at byte `from` of the value and is treated as zero-padded.
- * Appends the command's result to `out`, and returns the number of fields that were written.
+ * Appends the command's result to `out`, and returns the number of fields that have changed.
  */
 function runActions({ args, out }: CommandContext, part: Uint8Array, from: number, length: number): number {
   let writes = 0;
@@ -162,7 +162,7 @@ function runActions({ args, out }: CommandContext, part: Uint8Array, from: numbe
     }
     writeField(part, fitting);
     putInt(out, kind === 'set' ? old : fitting);
-    writes++;
+    if (fitting !== old) writes++;
   }
   return writes;
 }

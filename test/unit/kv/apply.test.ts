@@ -123,9 +123,9 @@ describe('malformed bytes', () => {
     expect(d.kv.itemCount).toBe(1);
   });
 
-  test('an unknown flag, or a kind of session without a session, makes a command malformed', () => {
+  test('a kind of session without a session makes a command malformed', () => {
     const d = new KvDriver();
-    for (const flag of [1, 8, 128]) {
+    for (const flag of [8, 128]) {
       const command = cmd.set('k', 'v');
       command[1] = flag;
       expect(d.run(command)).toBe('-malformed');

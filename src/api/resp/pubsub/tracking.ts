@@ -122,7 +122,7 @@ export class Tracking implements KeyChangeListener {
   onCommand(client: TrackingClient, command: Command, args: Arguments): void {
     this.changes.catchUp();
     // Whether a script reads depends on its text (commands/script-commands.ts).
-    if (command.readsKeys && !command.name.startsWith('eval')) this.onRead(client, command, args);
+    if (command.readsKeys && !command.categories.includes('scripting')) this.onRead(client, command, args);
   }
 
   /** Tracks the keys in a command's arguments. */

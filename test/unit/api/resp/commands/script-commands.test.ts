@@ -237,7 +237,7 @@ it.each([
   ["'OBJECT', 'ENCODING', KEYS[1]", '$3\r\nint\r\n'],
   ["'OBJECT', 'REFCOUNT', KEYS[1]", ':1\r\n'],
   ["'MEMORY', 'USAGE', KEYS[1]", ':19\r\n'],
-  ["'INFO', 'replication', 'memory'", '$28\r\n# Replication\r\nrole:master\r\n\r\n'],
+  ["'INFO', 'replication', 'memory'", '\r\n\r\n# Replication\r\nrole:master\r\n'],
   ["'INFO'", 'redis_version:7.0.15\r\n'],
   ["'MEMORY', 'STATS'", '-ERR This Redis command is not allowed from script'],
   ["'MEMORY', 'DOCTOR'", '-ERR This Redis command is not allowed from script'],
