@@ -47,7 +47,7 @@ const TEMPLATES = linesOf(`
   pfadd @s a; pfmerge missing other; sort @l store @l; geoadd @z 1 1 a; georadius z 0 0 30000 km store @z
   georadiusbymember z a 1 km store @z; geosearchstore @z z frommember a byradius 1 km
   hexpire @h 100 fields 1 a; hpexpire @h 0 fields 1 a; hexpireat @h 1 fields 1 b; hpexpireat @h 9999999999999 fields 1 a
-  hpersist @h fields 1 a; hgetdel @h fields 1 a; hgetex @h ex 100 fields 1 a; hsetex @h ex 100 fields 1 a
+  hpersist @h fields 1 a; hgetdel @h fields 1 a; hgetex @h ex 100 fields 1 a; hsetex @h ex 100 fields 1 a 2
   xdelex @x ids 1 2; xackdel @x g ids 1 1; xnack @x g fail ids 1 1; xcfgset @x idmp-maxsize 5; xidmprecord @x p i 1-0
   increx @s; increx @s ex 100; increx @s byfloat 1.5
   get @s; mget @s @s; exists @s; ttl @s; type @s; object encoding @s; lrange @l 0 1; hget @h a; sinter @t @t; zscore @z a`);
