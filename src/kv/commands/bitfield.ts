@@ -23,6 +23,7 @@ import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 import { copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 import type { Pausable, RemainingWork } from '../work-budget.js';
+import { EventName } from '../feed/feed-events.js';
 
 /** The maximum number of actions (GET, SET or INCRBY) in one command. It bounds the time that the command takes. */
 export const ACTIONS_MAX = 10_000;
@@ -135,12 +136,12 @@ function* copyAndWrite(c: CommandContext, part: Uint8Array, accessed: Uint8Array
 function writeActions(c: CommandContext, exists: boolean, part: Uint8Array, length: number): RemainingWork {
   const { from, writtenFrom, writtenTo } = span;
   if (runActions(c, part, from, length) > 0 || !exists || writtenTo > c.foundLength)
-    return c.storePart(exists, writtenFrom, part, writtenFrom - from, writtenTo - from);
+    return c.storePart(exists, writtenFrom, part, writtenFrom - from, writtenTo - from, EventName.setbit);
 }
 
 /**
  * Runs the actions on `part[0, length)`, which starts at byte `from` of the value and is treated as zero-padded.
- * Appends the command's result to `out`, and returns the number of fields that were written.
+ * Appends the command's result to `out`, and returns the number of fields that have changed.
  */
 function runActions({ args, out }: CommandContext, part: Uint8Array, from: number, length: number): number {
   let writes = 0;
@@ -161,7 +162,7 @@ function runActions({ args, out }: CommandContext, part: Uint8Array, from: numbe
     }
     writeField(part, fitting);
     putInt(out, kind === 'set' ? old : fitting);
-    writes++;
+    if (fitting !== old) writes++;
   }
   return writes;
 }

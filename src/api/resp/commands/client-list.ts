@@ -108,6 +108,7 @@ function flagsOf({ client, blocking, waitsForPause }: ClientConnection): string 
     tracking?.isRedirectBroken === true ? 'R' : '',
     tracking?.options.isBroadcast === true ? 'B' : '',
     client.readOnly ? 'r' : '',
+    client.isNoTouch ? 'T' : '',
   ].join('');
   return flags === '' ? 'N' : flags;
 }
