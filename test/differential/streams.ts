@@ -141,6 +141,8 @@ function withFirmReply(given: Command): Command {
     // Redis 8.8 may send two replies for a malformed digest, and accepts NX and XX only after a comparison.
     if (/^IFD/.test(words[i - 1] ?? '')) return word.length > 1 ? DIGEST_OF_EMPTY : '0'.repeat(16);
     if (/^[NX]X$/.test(word) && words.some((other) => /^IFD?(EQ|NE)$/.test(other))) return 'GET';
+    // Redis 7.0 reads an empty cursor as 0, and 8.8 rejects it.
+    if (i === 2 && word === '' && /^hscan$/i.test(name)) return '0';
     // That key may hold only a sorted set with equal scores.
     if (word === LEX_KEY) return 'a';
     return /^x/i.test(name) ? firmStreamWord(words, i) : word;

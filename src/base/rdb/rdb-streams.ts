@@ -72,6 +72,8 @@ const readId = (reader: ByteReader): Id => [readExactLength(reader), readExactLe
 const readRawId = (reader: ByteReader): Id => [reader.i64(), reader.i64()];
 const printId = ([ms, sequence]: Id): Uint8Array =>
   encodeUtf8(`${BigInt.asUintN(64, ms)}-${BigInt.asUintN(64, sequence)}`);
+const orderOf = ([ms, sequence]: Id): bigint =>
+  (BigInt.asUintN(64, ms) << 64n) + BigInt.asUintN(64, sequence);
 const parseId = (string: Uint8Array | undefined): Id =>
   wordOf(string).split('-').map(BigInt) as [bigint, bigint];
 
@@ -79,13 +81,14 @@ const parseId = (string: Uint8Array | undefined): Id =>
 
 export function* streamLayout(value: ValueState, version: number): Layout {
   let entries = 0;
+  const first = { id: ZERO_ID };
   for (let blocks = yield LENGTH; blocks > 0; blocks--) {
     yield WHOLE_STRING;
     const base = value.string;
     yield WHOLE_STRING;
     if (value.problem !== null) continue;
     if (base.length !== RAW_ID_BYTES) corrupt("the id of a stream's block");
-    entries += yield* blockLayout(value, readRawId(new ByteReader(base)));
+    entries += yield* blockLayout(value, readRawId(new ByteReader(base)), first);
   }
   if ((yield LENGTH) !== entries && value.problem === null) corrupt('the length of a stream');
   const lastId = yield* take(readId);
@@ -93,7 +96,13 @@ export function* streamLayout(value: ValueState, version: number): Layout {
   const deletedId = version >= 2 ? yield* take(readId) : ZERO_ID;
   const added = version >= 2 ? yield* take(readExactLength) : entries;
   yield [STREAM, printId(lastId), stringOf(added), printId(deletedId)];
-  for (let groups = yield LENGTH; groups > 0; groups--) yield* groupLayout(value, version);
+  // Version 1 doesn't count the entries that a group has read, but the count is known at either end of the stream.
+  const entriesUpTo = (id: Id): number => {
+    const [at, from, to] = [orderOf(id), orderOf(first.id), orderOf(lastId)];
+    if (entries === 0 || at === to) return entries;
+    return at < from ? 0 : at === from ? 1 : -1;
+  };
+  for (let groups = yield LENGTH; groups > 0; groups--) yield* groupLayout(value, version, entriesUpTo);
   if (version < 4) return;
   const [seconds, messagesMax] = [yield LENGTH, yield LENGTH];
   let isUsed = seconds !== IDEMPOTENCE_DEFAULT || messagesMax !== IDEMPOTENCE_DEFAULT;
@@ -111,8 +120,8 @@ export function* streamLayout(value: ValueState, version: number): Layout {
     yield [PRODUCERS, ...[seconds, messagesMax, messagesAdded, duplicates].map(stringOf)];
 }
 
-/** Returns the number of live entries. */
-function* blockLayout(value: ValueState, [baseMs, baseSequence]: Id): Layout<number> {
+/** Returns the number of live entries. Sets `first` when it finds the stream's first one. */
+function* blockLayout(value: ValueState, [baseMs, baseSequence]: Id, first: { id: Id }): Layout<number> {
   const items = listpackItems(value.string);
   const next = (): PackedItem => items.next().value ?? corrupt("a stream's block");
   const nextInteger = (): bigint => {
@@ -143,17 +152,18 @@ function* blockLayout(value: ValueState, [baseMs, baseSequence]: Id): Layout<num
       element.push(isShared ? (shared[i] as Uint8Array) : stringOf(next()), stringOf(next()));
     next();
     if ((flags & Flag.deleted) !== 0) continue;
+    if (first.id === ZERO_ID) first.id = parseId(element[1]);
     found++;
     yield element;
   }
   return found === live && items.next().done === true ? live : corrupt("a stream's block");
 }
 
-function* groupLayout(value: ValueState, version: number): Layout {
+function* groupLayout(value: ValueState, version: number, entriesUpTo: (id: Id) => number): Layout {
   yield WHOLE_STRING;
   const group = value.string;
   const lastId = yield* take(readId);
-  const entriesRead = version >= 2 ? BigInt.asIntN(64, yield* take(readExactLength)) : -1;
+  const entriesRead = version >= 2 ? BigInt.asIntN(64, yield* take(readExactLength)) : entriesUpTo(lastId);
   yield [GROUP, group, printId(lastId), stringOf(entriesRead)];
   // RDB lists a group's deliveries (its pending entries) first. Each consumer then lists the ids that it owns, so the
   // deliveries are buffered until then.

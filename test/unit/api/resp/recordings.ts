@@ -40,15 +40,13 @@ function parse(text: string): Recording[] {
     const isRaw = line.startsWith('>> ');
     const args = isRaw ? [] : words(line.slice(2));
     const request = isRaw ? unescapeText(line.slice(3)) : multibulk(...args);
-    recordings
-      .at(-1)
-      ?.exchanges.push({
-        line,
-        request,
-        words: args,
-        reply: withOwnVersion(unescapeText(reply.slice(2))),
-        closes,
-      });
+    recordings.at(-1)?.exchanges.push({
+      line,
+      request,
+      words: args,
+      reply: withOwnVersion(unescapeText(reply.slice(2))),
+      closes,
+    });
   }
   return recordings;
 }

@@ -142,7 +142,7 @@ describe('an RDB file', () => {
       '0 G': 'list p 7',
       '0 H': 'zset p=1 q=inf',
       '0 I': 'list p 7',
-      '0 J': 'stream stream=0-0=0=0-0 group=g=0-0=-1 consumer=g=c=0',
+      '0 J': 'stream stream=0-0=0=0-0 group=g=0-0=0 consumer=g=c=0',
       '0 K': 'hash p=p',
       '0 k': 'v until 4102444800000',
     });
