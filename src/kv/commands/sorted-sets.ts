@@ -25,6 +25,7 @@ import {
 } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { ABSENT } from '../types/members.js';
+import { PACKED_BYTES_MAX } from '../types/records.js';
 import { SORTED_SET, type SortedSet } from '../types/sorted-set.js';
 import type { Pausable, RemainingWork } from '../work-budget.js';
 import {
@@ -271,19 +272,23 @@ function checkLexBound(args: Arguments, at: number): void {
   if (mark !== EXCLUSIVE && mark !== INCLUSIVE) reject('ERR min or max not valid string range item');
 }
 
-/** As in Redis, lexicographical ranges make sense only if all scores are equal. */
+/**
+ * As in Redis, lexicographical ranges are defined only if all scores are equal. In a small set they also work if the
+ * scores rise with the members.
+ */
 function indexOfLexBound(zset: SortedSet, args: Arguments, at: number, isMax: boolean): number {
   const mark = markAt(args, at);
   if (mark === MINUS) return 0;
   if (mark === PLUS) return zset.size;
-  zset.at(0);
-  return zset.indexOf(
-    zset.score,
-    args.bytes,
-    args.start(at) + 1,
-    args.end(at),
-    isMax === (mark === INCLUSIVE),
-  );
+  const start = args.start(at) + 1;
+  // No packed member is this long, so the rest of the bound can't matter.
+  const end = zset.isPacked ? Math.min(args.end(at), start + PACKED_BYTES_MAX) : args.end(at);
+  for (let index = 0; ;) {
+    zset.at(index);
+    const { score } = zset;
+    index = zset.indexOf(score, args.bytes, start, end, isMax === (mark === INCLUSIVE));
+    if (!zset.isPacked || index === zset.size || index < zset.indexOfScore(score, true)) return index;
+  }
 }
 
 /** The arguments of a range command. They are used before the command can pause, so all calls share one object. */
