@@ -5,6 +5,7 @@
 export { LimitHits } from './limit-hits.js';
 export { ScriptStore } from './script-store.js';
 export { OUTPUT_SOFT_MS } from './stream-flow-control.js';
+export { SUPPORT } from './support.js';
 export * from './grpc/index.js';
 export * from './http/index.js';
 export * from './resp/index.js';

@@ -15,7 +15,7 @@ export interface ExportOptions {
   readonly prefix?: string;
   readonly database?: number;
   /** Consumes the export. The signal fires if the user cancels, for example with Ctrl-C. */
-  write(chunks: AsyncIterable<Buffer>, signal: AbortSignal): Promise<void>;
+  write(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void>;
 }
 
 export function exportKeys(

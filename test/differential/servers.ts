@@ -28,7 +28,7 @@ export function hasRedis(): boolean {
 }
 
 /** The reference for the commands and options that Redis 7.0 lacks. */
-const NEWER_PROGRAM = process.env.QUORATE_TEST_NEWER_REDIS ?? 'redis-server';
+export const NEWER_PROGRAM = process.env.QUORATE_TEST_NEWER_REDIS ?? 'redis-server';
 export const NO_NEWER_REDIS =
   "Redis 8.8 is not installed (set QUORATE_TEST_NEWER_REDIS to the path of conda-forge's redis-server)";
 /** Older commands that are sent to the newer Redis too. They have new options, or show what new commands have done. */

@@ -89,7 +89,7 @@ function keepOption(): Option {
   ).argParser(countBetween(1, 100_000));
 }
 
-function maxPauseOption(): Option {
+export function maxPauseOption(): Option {
   return new Option(
     '--max-pause <DURATION>',
     'how long writes may be paused to get a consistent point across all shards; raise it if nodes are far apart',
@@ -99,7 +99,7 @@ function maxPauseOption(): Option {
 }
 
 /** The parsed value is in bytes per second. */
-function rateOption(fallback: string): Option {
+export function rateOption(fallback: string): Option {
   return new Option('--rate <SIZE>', 'maximum bytes of keys and values per second, or off')
     .argParser(bytesPerSecond)
     .default(bytesPerSecond(fallback), fallback);

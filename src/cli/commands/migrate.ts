@@ -11,6 +11,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { open, rename, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { Option, type Command } from 'commander';
 
@@ -32,7 +33,9 @@ import {
   type Method,
   type RedisServer,
 } from '../../operations/import.js';
-import { bytesText, count, durationText, keysText } from '../../operations/text.js';
+import { BACKUP_RATE, type OnProgress } from '../../operations/progress.js';
+import type { RdbExportOptions } from '../../operations/rdb-export.js';
+import { bytesText, count, durationText, keysText, timeText } from '../../operations/text.js';
 import type { LoginOptions } from '../../ports/index.js';
 import { alignColumns, indent } from '../output/tables.js';
 import { countBetween, tlsFilesOf, type LoginFlags } from '../runtime/arguments.js';
@@ -43,6 +46,7 @@ import { addressesOf, contextNamed, readContexts } from '../runtime/contexts.js'
 import { EXIT } from '../runtime/exit-codes.js';
 import { progressPrinter } from '../runtime/progress.js';
 import { readSecret } from '../runtime/secrets.js';
+import { maxPauseOption, rateOption } from './backup.js';
 
 const CALL_TIMEOUT = { timeoutMs: TIMEOUTS_MS.copy, timeoutHelp: 'how long to wait for each response' };
 
@@ -215,14 +219,25 @@ function openSkippedFile(file: string | undefined): number | null {
 }
 
 const EXPORT_HELP = `
-Each line has database, key, value and expiresAtMs. Data that isn't valid UTF-8 goes in keyBase64 and valueBase64.
+With --format jsonl, each line has database, key, value and expiresAtMs.
+Data that isn't valid UTF-8 goes in keyBase64 and valueBase64.
 A header line and a trailer line let \`quorate import\` detect a truncated or corrupt file.
-Keys are read page by page while clients keep writing, so the export is not a point-in-time snapshot.`;
+Keys are read page by page while clients keep writing, so the export is not a point-in-time snapshot.
 
-/** `quorate export`: writes keys, values and expiry times as JSON Lines, which `quorate import` can read back. */
+With --format rdb, the file has one consistent moment of the cluster, including function libraries. It is converted from
+a temporary backup, so --rate, --max-pause and the permissions are those of \`quorate backup create\`. If the format
+can't represent a key, nothing is written. See docs/guides/migration.md.`;
+
+interface ExportFlags extends Pick<RdbExportOptions, 'prefix' | 'database' | 'rate' | 'maxPause'> {
+  readonly format: 'jsonl' | 'rdb';
+  readonly for?: RdbExportOptions['dialect'];
+}
+
+/** `quorate export`: writes keys, values and expiry times as JSON Lines or RDB. `quorate import` reads both. */
 export function defineExport(command: Command, { cluster }: CommandSetup): void {
   const examples = [
     'quorate export keys.jsonl',
+    'quorate export dump.rdb --format rdb --for redis',
     'quorate export --prefix session: | gzip > sessions.jsonl.gz',
     "quorate export | jq -r 'select(.key) | .key'",
   ];
@@ -231,15 +246,28 @@ export function defineExport(command: Command, { cluster }: CommandSetup): void 
     .argument('[FILE]', 'the file to write (default: standard output)')
     .option('--prefix <PREFIX>', 'only keys with this prefix')
     .option('--database <N>', 'only this database (default: all)', countBetween(0, DATABASES.length - 1))
+    .addOption(new Option('--format <FORMAT>', "the file's format").choices(['jsonl', 'rdb']).default('jsonl'))
+    .addOption(new Option('--for <SERVER>', 'the server that will load the RDB file').choices(['redis', 'valkey']))
+    .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))
+    .addOption(maxPauseOption())
+    .hook('preAction', () => {
+      const given = ['for', 'rate', 'maxPause'].some((name) => command.getOptionValueSource(name) === 'cli');
+      if (given && command.getOptionValue('format') !== 'rdb')
+        throw usageError('--for, --rate and --max-pause apply only to RDB files', 'add --format rdb');
+    })
     .addHelpText('after', EXPORT_HELP);
 }
 
 async function runExport(
   run: CommandRun,
   file: string | undefined,
-  flags: Omit<ExportOptions, 'write'>,
+  flags: ExportFlags,
 ): Promise<void> {
   const isToFile = file !== undefined && file !== '-';
+  if (flags.format === 'rdb' && flags.for === undefined)
+    throw usageError('Redis and Valkey have different RDB formats', 'add --for redis or --for valkey');
+  if (flags.format === 'rdb' && !isToFile && run.deps.tty.width !== 0)
+    throw usageError("an RDB file can't be written to a terminal", 'specify a file, or redirect standard output');
   if (isToFile && existsSync(file)) {
     if (!statSync(file).isFile())
       throw usageError(`${file} is not a regular file`, 'specify a file, or redirect standard output');
@@ -248,26 +276,40 @@ async function runExport(
   if (!isToFile) {
     // On a terminal, the progress line would be mixed in with the exported lines.
     const onProgress = run.deps.tty.width === 0 ? progressPrinter(run.deps) : () => undefined;
-    await exportKeys(run, { ...flags, write: (chunks) => toOutput(run, chunks) }, onProgress);
+    const scratchPrefix = path.join(tmpdir(), 'quorate-export-');
+    await exportAs(run, { ...flags, scratchPrefix, write: (chunks) => toOutput(run, chunks) }, onProgress);
     return;
   }
   let writing = Promise.resolve();
   const write: ExportOptions['write'] = (chunks, signal) => (writing = toFile(chunks, file, signal));
   try {
-    const result = await exportKeys(run, { ...flags, write }, progressPrinter(run.deps));
-    run.print({ file, ...result }, [`exported ${keysText(result)} to ${file}`]);
+    const scratchPrefix = path.resolve(`${file}.partial-`);
+    const { result, details } = await exportAs(run, { ...flags, scratchPrefix, write }, progressPrinter(run.deps));
+    run.print({ file, ...result }, [`exported ${keysText(result)} to ${file}`, ...details]);
   } finally {
     // After Ctrl-C the partial file still has to be removed.
     await writing.catch(() => undefined);
   }
 }
 
-async function toOutput(run: CommandRun, chunks: AsyncIterable<Buffer>): Promise<void> {
+async function exportAs(run: CommandRun, options: ExportFlags & Pick<RdbExportOptions, 'scratchPrefix' | 'write'>, onProgress: OnProgress): Promise<{ result: { keys: number; bytes: number }; details: string[] }> {
+  if (options.for === undefined) return { result: await exportKeys(run, options, onProgress), details: [] };
+  const { exportRdb } = await import('../../operations/rdb-export.js');
+  const adapters = await run.deps.loadBackupAdapters();
+  const result = await exportRdb(run, { ...options, dialect: options.for, adapters }, onProgress);
+  const details = [
+    `it has the data as of ${timeText(result.cutMs)}, and ${count(result.libraries, 'function library', 'function libraries')}`,
+    `${result.oldestServer} or later can load it (RDB version ${result.rdbVersion})`,
+  ];
+  return { result, details };
+}
+
+async function toOutput(run: CommandRun, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   for await (const chunk of chunks) if (!(await writeOut(run, chunk))) return;
 }
 
 /** Writes to a temporary file that only its owner can read, and renames the file once it is complete. */
-async function toFile(chunks: AsyncIterable<Buffer>, file: string, signal: AbortSignal): Promise<void> {
+async function toFile(chunks: AsyncIterable<Uint8Array>, file: string, signal: AbortSignal): Promise<void> {
   const partial = `${file}.partial`;
   try {
     const handle = await open(partial, 'w', 0o600);
@@ -389,7 +431,7 @@ async function runPromote(run: CommandRun, flags: { readonly force?: boolean }):
   return summary.problems === null ? EXIT.done : EXIT.failed;
 }
 
-/** How `import` and `follow` connect to their source. The target's credentials are never sent to the source. */
+/** How `assess`, `import` and `follow` connect to their source. The target's credentials are never sent to the source. */
 export interface SourceOptions {
   readonly sourceUser?: string;
   readonly sourcePasswordFile?: string;
@@ -401,7 +443,7 @@ export interface SourceOptions {
   readonly stateFile?: string;
 }
 
-function withSourceOptions(command: Command): Command {
+export function withSourceLogin(command: Command): Command {
   return command
     .option('--source-user <NAME>', 'log in to the source as this user')
     .option(
@@ -411,8 +453,11 @@ function withSourceOptions(command: Command): Command {
     .option('--source-tls', 'connect to the source with TLS, trusting the system CAs')
     .option('--source-tls-ca <FILE>', 'connect to the source with TLS, trusting the CA in this file')
     .option('--source-tls-cert <FILE>', 'client certificate to present to the source')
-    .option('--source-tls-key <FILE>', 'private key for --source-tls-cert')
-    .addOption(
+    .option('--source-tls-key <FILE>', 'private key for --source-tls-cert');
+}
+
+function withSourceOptions(command: Command): Command {
+  return withSourceLogin(command).addOption(
       new Option(
         '--state-file <FILE>',
         'where to save the position for resuming (default: next to the contexts file)',
@@ -459,9 +504,9 @@ function isRedisUrl(text: string): boolean {
 }
 
 /** Throws INVALID_ARGUMENT. The error doesn't quote the URL, which may contain a password. */
-function readRedisUrl(text: string, options: SourceOptions): RedisUrl {
-  const url = URL.canParse(text) ? new URL(text) : null;
-  if (url === null || url.hostname === '' || url.search !== '' || !/^\/?\d{0,9}$/.test(url.pathname))
+export function readRedisUrl(text: string, options: SourceOptions): RedisUrl {
+  const url = isRedisUrl(text) && URL.canParse(text) ? new URL(text) : null;
+  if (url === null || url.hostname === '' || url.search + url.hash !== '' || !/^\/?\d{0,9}$/.test(url.pathname))
     throw usageError('the source URL is not valid', FORM);
   if (url.password !== '') {
     throw usageError(

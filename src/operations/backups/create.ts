@@ -25,7 +25,7 @@ import { forEachFile, missingFiles, unfinishedIds, type Target } from './target.
 
 /** The cluster stores the target's name only for display, and has little space for it. */
 export const TARGET_LENGTH_MAX = 400;
-const ID_SUFFIX_BYTES = 4;
+export const ID_SUFFIX_BYTES = 4;
 /** A backup that has no manifest and is younger than this may still be in progress in another command. */
 const WRITING_MS_MAX = 24 * 3_600_000;
 

@@ -20,8 +20,6 @@ import {
   readEntryRecordHead,
   readSectionHead,
   SECTION_HEAD_BYTES,
-  type KeyView,
-  type ValueView,
 } from '../../codec/index.js';
 import {
   APPLY_VALUE_BYTES_MAX,
@@ -32,6 +30,7 @@ import {
   ScriptRunner,
   SLICE_STEPS,
   SnapshotReader,
+  type Item,
   type Kv,
 } from '../../kv/index.js';
 import type { SnapshotLoader } from '../../ports/index.js';
@@ -43,7 +42,7 @@ import { requestAhead, type BackupAdapters, type Target } from './target.js';
 
 export interface KeyVisitor {
   /** `expiryMs` is 0 for a key that never expires. The views are valid only during the call. */
-  onKey(database: number, expiryMs: number, item: KeyView & ValueView): void;
+  onKey(database: number, expiryMs: number, item: Item): void;
   /** Called every few milliseconds. Reading pauses until it resolves. */
   onPause(): Promise<void> | void;
 }

@@ -5,6 +5,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { must } from '../../../src/base/index.js';
+import { RdbReader } from '../../../src/base/rdb/index.js';
 import { TransactionResolver } from '../../../src/gateway/transactions/resolver.js';
 import { Target, verifyBackup } from '../../../src/operations/backup.js';
 import type { Manifest } from '../../../src/operations/backups/manifest.js';
@@ -91,6 +92,24 @@ test('E236 H1 a cut that includes a write also includes earlier acknowledged wri
     const { '{b}cause': cause = NaN, '{a}effect': effect = NaN } = await numbersIn(world, id);
     expect([Math.abs(cause - effect), pauseMs <= 50]).toEqual([1, true]);
   }
+});
+
+test('an RDB export is one moment of all shards, and is not recorded as a backup', async () => {
+  const world = new BackupWorld(2, 1);
+  const reader = new RdbReader(100);
+  const numbers: number[] = [];
+  const write = (chunk: Uint8Array | string): Promise<null> => {
+    for (const { value } of [...reader.push(Buffer.from(chunk))].flat()) numbers.push(Number(Buffer.from(value ?? []).toString()));
+    return Promise.resolve(null);
+  };
+  world.deps = { ...world.deps, write };
+  world.beforeCall = (method) => expect(method).not.toBe('backupDone');
+  const writes = keepWriting(world, world.three[0], (n) => ['SET', n % 2 === 0 ? '{b}' : '{a}', String(n)]);
+  world.stepUntil('both keys exist', 10_000, () => writes() > 1);
+  const before = writes();
+  expect(await world.quorate('export --format rdb --for redis')).toMatchObject({ code: 0 });
+  const [first = NaN, second = NaN] = numbers;
+  expect([reader.hasChecksum, Math.abs(first - second), first > before]).toEqual([true, 1, true]);
 });
 
 test('E237 H13 if the node taking a cut dies between rounds, reads continue and writes resume within 200 ms', () => {

@@ -134,7 +134,8 @@ export class RedisConnection {
 
   /** Builds the error for a command that the server rejected. */
   rejection(command: string, { text }: ErrorReply): QuorateError {
-    const message = `${this.address} rejected ${command}: ${lineOf(text)}`;
+    // The error for an unknown command quotes its arguments, which may include the password.
+    const message = `${this.address} rejected ${command}: ${lineOf(text.replace(/, with args beginning.*/s, ''))}`;
     if (command === 'AUTH' || text.startsWith('NOAUTH')) {
       return new QuorateError('UNAUTHENTICATED', message, {
         next: "pass the source's credentials with --source-password-file FILE, and --source-user NAME if it has users",

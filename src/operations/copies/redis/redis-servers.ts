@@ -293,7 +293,7 @@ const NO_SUCH_DATABASE = /^ERR .*(out of range|invalid DB index|not allowed in c
  * Runs commands in a database, or returns null if the server has no such database. The connection is shared, so each
  * call switches back to database 0.
  */
-async function inDatabase(
+export async function inDatabase(
   connection: RedisConnection,
   database: number,
   commands: readonly RedisCommand[],
@@ -333,14 +333,22 @@ export async function* scanKeys(connection: RedisConnection, target: Target): As
   }
 }
 
-/**
- * The databases that are to be copied and may have keys. Some services leave INFO keyspace empty, so each database is
- * also probed with DBSIZE.
- */
+/** The databases that are to be copied and may have keys. */
 async function databasesOf(connection: RedisConnection, target: Target): Promise<number[]> {
-  const listed = [...(await connection.info('keyspace')).keys()].filter((name) => /^db\d+$/.test(name));
-  const databases = new Set([0, ...listed.map((name) => Number(name.slice(2)))]);
-  let doubt: string | null = null;
+  const { sizes, isComplete } = await databaseSizesOf(connection);
+  const doubt = `${connection.address} rejects SELECT and lists no databases, so only database 0 was read`;
+  target.counts.setWarning(`databases of ${connection.address}`, !isComplete && target.wants(1) ? doubt : null);
+  return [...sizes.keys()].filter((database) => target.wants(database));
+}
+
+/**
+ * The number of keys in database 0 and in each other database that may have keys, or NaN if the server hides it. Some
+ * services leave INFO keyspace empty, so each database is also probed with DBSIZE.
+ */
+export async function databaseSizesOf(connection: RedisConnection): Promise<{ sizes: Map<number, number>; isComplete: boolean }> {
+  const listed = [...(await connection.info('keyspace'))].filter(([name]) => /^db\d+$/.test(name));
+  const sizes = new Map([[0, listed.length > 0 ? 0 : Number(await connection.callIfAllowed('DBSIZE'))]]);
+  for (const [name, figures] of listed) sizes.set(Number(name.slice(2)), Number(/^keys=(\d+)/.exec(figures)?.[1]));
   for (let database = 1; database < PROBED_DATABASES_MAX; database++) {
     const [selected, size] = await connection.pipeline([
       ['SELECT', String(database)],
@@ -349,14 +357,11 @@ async function databasesOf(connection: RedisConnection, target: Target): Promise
     ]);
     if (selected instanceof ErrorReply) {
       if (TRANSIENT.test(selected.text)) throw connection.rejection('SELECT', selected);
-      if (!NO_SUCH_DATABASE.test(selected.text) && listed.length === 0 && target.wants(database))
-        doubt = `${connection.address} rejects SELECT and lists no databases, so only database 0 was read`;
-      break;
+      return { sizes, isComplete: NO_SUCH_DATABASE.test(selected.text) || listed.length > 0 };
     }
-    if (size !== 0) databases.add(database);
+    if (size !== 0 && !sizes.has(database)) sizes.set(database, typeof size === 'number' ? size : NaN);
   }
-  target.counts.setWarning(`databases of ${connection.address}`, doubt);
-  return [...databases].filter((database) => target.wants(database));
+  return { sizes, isComplete: true };
 }
 
 interface Census {

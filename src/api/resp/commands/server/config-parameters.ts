@@ -32,7 +32,7 @@ const UNIT_BYTES: Readonly<Record<string, number>> = {
  * The closest Quorate policy for each Redis eviction policy. The Quorate policy never evicts keys that the Redis policy
  * protects.
  */
-const POLICIES: ReadonlyMap<string, string> = new Map([
+export const POLICIES: ReadonlyMap<string, string> = new Map([
   ...['lru', 'lfu', 'random', 'ttl', 'lrm'].map((order) => [`volatile-${order}`, 'volatile'] as const),
   ['allkeys-lru', 'lru'],
   ['allkeys-lfu', 'lfu'],

@@ -1,0 +1,125 @@
+/** Checks the types and sizes of a sample of a Redis server's keys. It reads no values. */
+import { isCollectionType, type CollectionType } from '../../base/index.js';
+import {
+  chargeOf,
+  GROWN_VALUE_BYTES_MAX,
+  ITEM_CHARGE_BYTES,
+  KEY_BYTES_MAX,
+  REPLY_ELEMENTS_MAX,
+  RESULT_BYTES_MAX,
+  SHARD_BYTES_MAX,
+} from '../../kv/index.js';
+import { lineOf } from '../bytes-text.js';
+import { listOf, textOf, type RedisConnection } from '../copies/redis/redis-connection.js';
+import { databaseSizesOf, inDatabase } from '../copies/redis/redis-servers.js';
+import { DATABASES } from '../copies/target.js';
+import { DEFAULT_LIMITS, type Concerns } from './concerns.js';
+
+/** Small pages keep the delay for the server's other clients short. */
+const PAGE_KEYS = 100;
+/** A sparse table returns short pages, so a scan gets this many more calls than full pages would need. */
+const EXTRA_PAGES = 100;
+const NAME_BYTES_SHOWN_MAX = 60;
+const LENGTH_COMMANDS: Readonly<Record<CollectionType | 'string', string>> = {
+  string: 'STRLEN',
+  list: 'LLEN',
+  hash: 'HLEN',
+  set: 'SCARD',
+  zset: 'ZCARD',
+  stream: 'XLEN',
+};
+
+export interface SampledKey {
+  readonly database: number;
+  readonly key: Uint8Array;
+  readonly type: string;
+  /** A string's bytes or a collection's elements. This and `bytes` are NaN if the server doesn't show them. */
+  readonly length: number;
+  /** The memory for the key. For a collection, it is what Redis uses. */
+  readonly bytes: number;
+}
+
+export interface KeyCensus {
+  keys: number;
+  sampledKeys: number;
+  /** The estimated memory for one replica of all keys. */
+  dataBytes: number;
+  /** The number of sampled keys of each type. */
+  readonly types: Map<string, number>;
+}
+
+/** Adds one server to the census. Its databases share `keysMax` in proportion to their sizes. */
+export async function assessKeys(connection: RedisConnection, keysMax: number, census: KeyCensus, concerns: Concerns): Promise<void> {
+  const { address } = connection;
+  const { sizes, isComplete } = await databaseSizesOf(connection);
+  if (!isComplete) concerns.add('unchecked', 'databases other than 0, because SELECT is rejected', address);
+  if ([...sizes.values()].includes(NaN)) concerns.add('unchecked', 'the number of keys, because DBSIZE is rejected', address);
+  const keys = [...sizes.values()].reduce((sum, size) => sum + (size || 0), 0);
+  let [sampled, bytes] = [0, 0];
+  for (const [database, size] of sizes) {
+    if (size > 0 && database >= DATABASES.length)
+      concerns.add('blocker', `keys in databases above ${DATABASES.length - 1}`, `database ${database}`, { count: size });
+    const share = Number.isNaN(size) ? 1 / sizes.size : size / Math.max(1, keys);
+    for await (const key of sampleOf(connection, database, Math.ceil(keysMax * share), concerns)) {
+      sampled++;
+      bytes += key.bytes;
+      census.types.set(key.type, (census.types.get(key.type) ?? 0) + 1);
+      checkKey(key, concerns);
+    }
+  }
+  if (Number.isNaN(bytes)) concerns.add('unchecked', 'the sizes of keys, because MEMORY USAGE or STRLEN is rejected', address);
+  // A sample would miss the few large keys that often hold most of the data, so the server's own total is preferred.
+  if (sampled < keys || Number.isNaN(bytes)) {
+    const used = Number((await connection.info('memory')).get('used_memory_dataset'));
+    bytes = used > 0 && Number.isSafeInteger(used) ? used + keys * ITEM_CHARGE_BYTES : (bytes * keys) / sampled || 0;
+  }
+  census.keys += keys;
+  census.sampledKeys += sampled;
+  census.dataBytes += Math.round(bytes);
+}
+
+/** SCAN returns keys in the order of their hashes, so its first pages are a fair sample. */
+async function* sampleOf(connection: RedisConnection, database: number, keysMax: number, concerns: Concerns): AsyncGenerator<SampledKey> {
+  let [cursor, left] = ['0', keysMax];
+  for (let pages = keysMax / PAGE_KEYS + EXTRA_PAGES; pages > 0 && left > 0; pages--) {
+    const [reply] = (await inDatabase(connection, database, [['SCAN', cursor, 'COUNT', `${PAGE_KEYS}`]])) ?? [];
+    const [next, page] = listOf(reply);
+    const keys = listOf(page).filter((key) => Buffer.isBuffer(key)).slice(0, left);
+    const types = ((await inDatabase(connection, database, keys.map((key) => ['TYPE', key]))) ?? []).map(textOf);
+    cursor = textOf(next);
+    if (cursor === '' || types.includes(''))
+      concerns.add('unchecked', 'keys for which SCAN or TYPE is rejected', connection.address);
+    const found = keys.map((key, i) => ({ key, type: types[i] || 'none' })).filter(({ type }) => type !== 'none');
+    const commands = found.flatMap(({ key, type }) => [
+      [isSupported(type) ? LENGTH_COMMANDS[type] : 'TYPE', key],
+      ['MEMORY', 'USAGE', key],
+    ]);
+    // A key that has just been deleted has no memory usage.
+    const numbers = ((await inDatabase(connection, database, commands)) ?? []).map((each) => typeof each === 'number' ? each : each === null ? 0 : NaN);
+    for (const [i, { key, type }] of found.entries()) {
+      const [length = NaN, used = NaN] = numbers.slice(2 * i, 2 * i + 2);
+      yield { database, key, type, length, bytes: type === 'string' ? chargeOf(key.length, length) : used };
+    }
+    left = cursor === '0' || cursor === '' ? 0 : left - keys.length;
+  }
+}
+
+function isSupported(type: string): type is keyof typeof LENGTH_COMMANDS {
+  return type === 'string' || isCollectionType(type);
+}
+
+export function checkKey({ database, key, type, length, bytes }: SampledKey, concerns: Concerns): void {
+  const shown = lineOf(key.subarray(0, NAME_BYTES_SHOWN_MAX)) + (key.length > NAME_BYTES_SHOWN_MAX ? '…' : '');
+  const name = database === 0 ? shown : `${shown} in database ${database}`;
+  const { valueBytesMax } = DEFAULT_LIMITS;
+  if (key.length > KEY_BYTES_MAX) concerns.add('blocker', 'key names that are too long', name, { limit: 'key_bytes' });
+  if (!isSupported(type)) concerns.add('blocker', `keys of the unsupported type ${lineOf(type)}`, name);
+  else if (type === 'string') {
+    if (length > GROWN_VALUE_BYTES_MAX) concerns.add('blocker', 'strings that are too long to store', name, { limit: 'grown_value_bytes' });
+    else if (length > valueBytesMax) concerns.add('blocker', 'strings that are too long for one write', name, { limit: 'value_bytes' });
+  } else if (bytes > SHARD_BYTES_MAX) concerns.add('blocker', "collections that don't fit in a shard", name, { limit: 'shard_bytes' });
+  else if (length > 0 && bytes / length > valueBytesMax)
+    concerns.add('warning', 'collections whose elements may be too long', name, { limit: 'value_bytes' });
+  else if (bytes > RESULT_BYTES_MAX || length > REPLY_ELEMENTS_MAX)
+    concerns.add('warning', 'collections that may be too large for one pop, or one call in a script', name, { limit: 'reply_bytes' });
+}
