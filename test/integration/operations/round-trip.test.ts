@@ -17,7 +17,7 @@ import { TestAuthority } from '../../support/certificates.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { SAMPLE_COMMANDS } from '../../support/clients/sample-collections.js';
 
-const VALKEY = process.env.QUORATE_TEST_VALKEY ?? 'valkey-server';
+const VALKEY = process.env['QUORATE_TEST_VALKEY'] ?? 'valkey-server';
 const hasValkey = (): boolean => spawnSync(VALKEY, ['--version'], { encoding: 'utf8' }).stdout?.includes('v=9.') ?? false;
 const NO_VALKEY = "Valkey 9 is not installed (set QUORATE_TEST_VALKEY to the path of conda-forge's valkey-server)";
 const NO_REDIS = 'Redis 7.0 is not installed (Debian: redis-tools)';
