@@ -53,7 +53,7 @@ export function permissionsOf(table: UserTable, user: User): Permissions {
 /** Commands that client libraries send on their own, regardless of what the application does. */
 const CONNECTION = '+@connection +info +time +cluster +acl|whoami';
 const READ =
-  '+@read +@transaction +eval_ro +evalsha_ro +script|load +script|exists +@pubsub -publish -spublish';
+  '+@read +@transaction +eval_ro +evalsha_ro +script|load +script|exists +fcall_ro +function|list +function|dump +function|stats +@pubsub -publish -spublish';
 const MONITOR =
   `${CONNECTION} -@admin +quorate|status +quorate|metrics +quorate|events +config|get +client|list +dbsize ` +
   '+role +lastsave +memory +latency -latency|reset +slowlog|len';
@@ -62,9 +62,10 @@ const OPERATE =
 
 /**
  * The commands that a typical application needs. The user's key patterns determine which keys it can read and write.
+ * It can't change function libraries, because their code runs with the permissions of other users.
  */
 export const DATA_COMMANDS =
-  `${CONNECTION} +@read +@write +@transaction +@scripting +@pubsub -@admin -flushall -flushdb -swapdb -script|flush`.split(
+  `${CONNECTION} +@read +@write +@transaction +@scripting +@pubsub -@admin -flushall -flushdb -swapdb -script|flush -function|load -function|restore -function|delete -function|flush`.split(
     ' ',
   );
 
@@ -72,7 +73,7 @@ export const DATA_COMMANDS =
 export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
   ['admin', ['~*', '&*', '+@all']],
   ['operator', `${MONITOR} ${OPERATE}`.split(' ')],
-  ['writer', ['~*', '&*', ...DATA_COMMANDS]],
+  ['writer', ['~*', '&*', ...DATA_COMMANDS, '+function|load', '+function|restore', '+function|delete']],
   ['reader', `%R~* &* ${CONNECTION} ${READ} -@admin`.split(' ')],
   ['monitor', MONITOR.split(' ')],
 ]);

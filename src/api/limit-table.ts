@@ -21,6 +21,7 @@ import {
 } from './grpc/limits.js';
 import * as resp from './resp/limits.js';
 import { WAITING_BYTES_MAX as QUEUED_MESSAGES_BYTES_MAX } from './resp/pubsub/sliced-work.js';
+import { FUNCTION_TABLE_BYTES_MAX } from '../meta/index.js';
 
 interface LimitDescription {
   readonly name: string;
@@ -240,6 +241,23 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
     value: { fixed: `${kv.SCRIPT_BYTES_MAX} bytes`, why: ONE_TURN },
     redis: BULK,
     errors: ['script is longer than', 'script is too complex', 'a name is longer than'],
+  },
+  {
+    name: 'function_bytes',
+    what: 'All function libraries together',
+    value: {
+      fixed: `${FUNCTION_TABLE_BYTES_MAX} bytes`,
+      why: 'They are part of the cluster state, which every node stores',
+    },
+    redis: BULK,
+    errors: ['function libraries are limited to'],
+  },
+  {
+    name: 'function_load_steps',
+    what: "The work of a function library's top-level code",
+    value: { fixed: `${kv.LOAD_STEPS_MAX} steps`, why: ONE_TURN },
+    redis: '500 ms',
+    errors: ['FUNCTION LOAD timeout'],
   },
   {
     name: 'script_stack',

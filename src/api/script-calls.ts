@@ -1,11 +1,12 @@
 /**
  * Checks and encodes the commands that run a script, for Redis clients and generic calls. Their arguments are
- * `EVAL script numkeys key… argument…`.
+ * `EVAL script numkeys key… argument…`. FCALL has a function's name in place of the script.
  */
 import type { Permissions } from '../access/index.js';
 import type { ByteWriter } from '../base/index.js';
 import {
   beginScript,
+  failureText,
   isCompileLimit,
   KEY_BYTES_MAX,
   KEY_TOO_LONG,
@@ -18,7 +19,9 @@ import {
   type Arguments,
   type Command,
 } from '../kv/index.js';
-import type { ScriptStore, StoredScript } from './script-store.js';
+import type { ScriptStore } from './script-store.js';
+import type { StoredScript } from './stored-script.js';
+import { NO_LEASE } from './function-store.js';
 
 const FIRST_KEY = 3;
 
@@ -31,19 +34,30 @@ export class ScriptError {
   ) {}
 }
 
-/** Returns the script that EVAL, EVALSHA or one of their read-only forms runs, or why the command is invalid. */
+/**
+ * Returns the script that EVAL, EVALSHA, FCALL or one of their read-only forms runs, or why the command is invalid. For
+ * a function, first wait for the `FunctionLease`.
+ */
 export function scriptOfCall(
   scripts: ScriptStore,
   command: Command,
   args: Arguments,
 ): StoredScript | ScriptError {
   const keyCount = keyCountOf(args);
+  let script: StoredScript | undefined;
+  if (callsFunction(command)) {
+    if (scripts.functions.lease.isLost)
+      return new ScriptError(failureText(NO_LEASE.code, NO_LEASE.message), true);
+    script = scripts.functions.findAt(args, 1);
+    if (script === undefined) return new ScriptError('ERR Function not found');
+    if (Number.isNaN(keyCount)) return new ScriptError('ERR Bad number of keys provided');
+  }
   if (Number.isNaN(keyCount)) return new ScriptError(NOT_AN_INTEGER);
   if (keyCount < 0) return new ScriptError("ERR Number of keys can't be negative");
   if (keyCount > args.count - FIRST_KEY)
     return new ScriptError("ERR Number of keys can't be greater than number of args");
   const hasDigest = command.name.startsWith('evalsha');
-  const script = hasDigest ? scripts.findAt(args, 1) : scripts.learn(args.bytes, args.start(1), args.end(1));
+  script ??= hasDigest ? scripts.findAt(args, 1) : scripts.learn(args.bytes, args.start(1), args.end(1));
   if (script === undefined) {
     if (hasDigest) return new ScriptError(NO_SCRIPT);
     return new ScriptError(
@@ -61,6 +75,10 @@ export function scriptOfCall(
 /** Whether the script runs as a read, and not through the log. */
 export function runsAsRead(command: Command, script: StoredScript): boolean {
   return script.writesNothing || isReadOnly(command);
+}
+
+export function callsFunction({ name }: Command): boolean {
+  return name === 'fcall' || name === 'fcall_ro';
 }
 
 export function isReadOnly({ flags }: Command): boolean {

@@ -12,8 +12,6 @@ import {
   ByteWriter,
   copyBytes,
   EMPTY_BYTES,
-  decodeUtf8,
-  fromHex,
   hashBytes,
   RecentTexts,
   type GroupId,
@@ -28,6 +26,7 @@ import { type ClusterDirectory } from '../topology/index.js';
 import {
   encodeStoreScript,
   SCRIPT_BYTES_MAX,
+  SCRIPT_FLAGS,
   SCRIPT_KEPT_MS,
   Tag,
   type CompiledScripts,
@@ -35,6 +34,8 @@ import {
   type Arguments,
 } from '../kv/index.js';
 import type { Clock, CreateSha1 } from '../ports/index.js';
+import type { FunctionStore } from './function-store.js';
+import { describeScript, type StoredScript } from './stored-script.js';
 
 /** Beyond these limits, the least recently used scripts are evicted. */
 const SCRIPTS_MAX = 10_000;
@@ -44,22 +45,11 @@ const SHARED_BYTES_MAX = 1024 * 1024;
 /** How long to wait for other nodes to respond. */
 const REPLY_MS = 300;
 const DIGEST_LENGTH = 40;
-const TIME_STRING = /['"]time['"]/i;
-
-export interface StoredScript extends Script {
-  /** The digest as clients write it: 40 hexadecimal digits. */
-  readonly name: string;
-  /** True if the script declares that it doesn't write, so it may run as a read. */
-  readonly writesNothing: boolean;
-  /** True if the script declares that it may write. */
-  readonly mayWrite: boolean;
-  /** True if the text has the string `TIME`, so the script probably calls that command. */
-  readonly namesTime: boolean;
-}
 
 export interface ScriptStoreDeps {
   readonly compiled: CompiledScripts;
   readonly bus: MessageBus;
+  readonly functions: FunctionStore;
 }
 
 export class ScriptStore implements BusListener {
@@ -86,6 +76,10 @@ export class ScriptStore implements BusListener {
     });
   }
 
+  get functions(): FunctionStore {
+    return this.deps.functions;
+  }
+
   /** For INFO. */
   get figures(): { readonly count: number; readonly bytes: number } {
     return { count: this.scripts.size, bytes: this.bytes };
@@ -104,9 +98,12 @@ export class ScriptStore implements BusListener {
     return this.find(this.recentDigests.decode(args.bytes, start));
   }
 
-  /** Like `find`, but takes a `Script.digest`. */
-  findByDigest(digest: string): StoredScript | undefined {
-    return this.find(Array.from(digest, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(''));
+  /** Like `find`, but takes a `Script.digest`, and also finds function libraries. */
+  findByDigest(digest: string): Script | undefined {
+    return (
+      this.functions.findByDigest(digest) ??
+      this.find(Array.from(digest, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(''))
+    );
   }
 
   /**
@@ -228,10 +225,7 @@ export class ScriptStore implements BusListener {
 
 function scriptOf(text: Uint8Array, createSha1: CreateSha1): StoredScript {
   const { writesNothing, isDeclared } = readScriptOptions(firstLineOf(text));
-  const name = createSha1().update(text).digest('hex');
-  const digest = String.fromCharCode(...fromHex(name));
-  const namesTime = TIME_STRING.test(decodeUtf8(text, 0, text.length));
-  return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing, namesTime };
+  return describeScript(text, createSha1, writesNothing, isDeclared && !writesNothing);
 }
 
 /** Returns the first line, including its newline. */
@@ -248,9 +242,6 @@ function isEqual(text: Uint8Array, bytes: Uint8Array, start: number, end: number
 }
 
 // A script's first line can declare options, as in `#!lua flags=no-writes`.
-
-/** The flags that Redis accepts. Only `no-writes` has an effect here. */
-const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];
 
 export interface ScriptOptions {
   /** Empty if the options are valid. */
@@ -275,7 +266,7 @@ function readScriptOptions(text: string): ScriptOptions {
   for (const option of options) {
     if (!option.startsWith('flags=')) return reject(`ERR Unknown lua shebang option: ${option}`);
     for (const flag of option.slice('flags='.length).split(',')) {
-      if (!FLAGS.includes(flag)) return reject(`ERR Unexpected flag in script shebang: ${flag}`);
+      if (!SCRIPT_FLAGS.includes(flag)) return reject(`ERR Unexpected flag in script shebang: ${flag}`);
       writesNothing ||= flag === 'no-writes';
     }
   }

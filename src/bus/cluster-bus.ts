@@ -34,6 +34,8 @@ export const BusTopic = {
   script: 16,
   scriptQuery: 12,
   scriptsFlushed: 19,
+  // api/function-lease.ts
+  functionsChanged: 40,
   // api/resp/pubsub/cluster-messages.ts
   publish: 3,
   subscriptionsQuery: 5,

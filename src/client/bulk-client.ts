@@ -41,7 +41,7 @@ import { ConnectedClient, type CacheClient } from './cache-client.js';
 import { Call, type ReplyReader } from './calls/call.js';
 import type { ClientDeps } from './client-deps.js';
 import { inAllShards } from './keys/all-shards.js';
-import { commandCall } from './keys/command-calls.js';
+import { commandCall, knownCall } from './keys/command-calls.js';
 import { scanPages } from './keys/scan-pages.js';
 import { hashTagOf } from './keys-and-values.js';
 import { scanCall } from './keys/operations.js';
@@ -219,6 +219,14 @@ export class BulkClient {
       return { key, memoryBytes: weight * bytes };
     };
     return Promise.all(keys.map(sample));
+  }
+
+  /** Returns the payload of FUNCTION DUMP. */
+  async dumpFunctions(): Promise<Uint8Array> {
+    const call = knownCall(EMPTY_BYTES, 'function', [encodeUtf8('dump')]);
+    call.isReadCommand = true;
+    const reply = await this.run(call);
+    return reply.type === 'string' ? reply.bytes : EMPTY_BYTES;
   }
 
   /**

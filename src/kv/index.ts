@@ -156,6 +156,12 @@ export { ResultEncoder } from './resp/reply-writer.js';
 export { CompiledScripts } from './scripts/compiled-scripts.js';
 export {
   compileScript,
+  functionsOfLibrary,
+  INVALID_NAME,
+  LOAD_STEPS_MAX,
+  SCRIPT_FLAGS,
+  VALID_NAME,
+  type FunctionInfo,
   isCompileLimit,
   runScript,
   SCRIPT_BYTES_MAX,

@@ -27,14 +27,16 @@ import {
   encodeReport,
   encodeSetting,
   encodeShares,
+  encodeStoreFunctions,
   encodeStoreUsers,
   historyOf,
   MetaMachine,
   readMetaState,
+  type FunctionsChange,
   type GroupMembers,
   type MetaState,
   type NewShare,
-  type StoredUsers,
+  type StoredTable,
 } from '../meta/index.js';
 import type { ControlClient, ControlFailure, ControlMethods, Instance, Logger } from '../ports/index.js';
 import type { ClusterView } from './cluster-view.js';
@@ -51,7 +53,7 @@ export interface MetaResult {
 
 type Done = (failure: ControlFailure | null, outcome: MetaResult | null) => void;
 type Fallback = (() => string) | null;
-type ChangeMethod = 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers';
+type ChangeMethod = 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers' | 'storeFunctions';
 
 export interface MetaClientDeps {
   readonly host: Pick<Host, 'replica'>;
@@ -115,8 +117,14 @@ export class MetaClient {
   }
 
   /** Replaces the user table. Fails with `STALE_MAP` unless `version` is the version of the table being replaced. */
-  storeUsers({ version, table }: StoredUsers, done: Done): void {
+  storeUsers({ version, table }: StoredTable, done: Done): void {
     this.change(encodeStoreUsers({ version, table }), 'storeUsers', { version, table }, done);
+  }
+
+  /** Like `storeUsers`, for the function libraries. It also fails if the `readOnly` setting has changed. */
+  storeFunctions({ version, table, readOnly }: FunctionsChange, done: Done): void {
+    const change = { version, table, readOnly };
+    this.change(encodeStoreFunctions(change), 'storeFunctions', change, done);
   }
 
   /** Raises the cluster version, if every node supports the new version. */

@@ -60,6 +60,7 @@ const FORWARDABLE: ReadonlySet<ControlMethod> = new Set([
   'place',
   'upgrade',
   'storeUsers',
+  'storeFunctions',
   'cluster',
   'manage',
 ]);

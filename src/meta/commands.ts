@@ -54,18 +54,20 @@ import {
   decodeMembers,
   decodeMetaState,
   decodeSkipped,
-  decodeUsers,
+  decodeTable,
+  FUNCTION_TABLE_BYTES_MAX,
+  USER_TABLE_BYTES_MAX,
   encodeMembers,
   encodeMetaState,
   encodeSkipped,
-  encodeUsers,
+  encodeTable,
   isSkipped,
   membersOf,
   SKIPPED_REQUESTS_MAX,
   type GroupMembers,
   type MetaState,
   type SkippedRequest,
-  type StoredUsers,
+  type StoredTable,
 } from './state.js';
 
 export function encodeBootstrap(state: MetaState): Uint8Array {
@@ -113,11 +115,28 @@ export function encodeShares(seen: MapVersion, shares: readonly NewShare[]): Uin
 }
 
 /** `users.version` is the version of the existing table that the new table was derived from. */
-export function encodeStoreUsers(users: StoredUsers): Uint8Array {
+export function encodeStoreUsers(users: StoredTable): Uint8Array {
   const w = new ByteWriter(1024);
   w.u8(CommandKind.storeUsers);
-  encodeUsers(w, users);
+  encodeTable(w, users);
   return w.take();
+}
+
+/** `version` and `readOnly` are from the state that the new table was derived from. */
+export interface FunctionsChange extends StoredTable {
+  readonly readOnly: string;
+}
+
+export function encodeStoreFunctions(change: FunctionsChange): Uint8Array {
+  const w = new ByteWriter(1024);
+  w.u8(CommandKind.storeFunctions);
+  encodeTable(w, change);
+  w.string16(change.readOnly);
+  return w.take();
+}
+
+export function readOnlyValueOf({ settings }: MetaState): string {
+  return settings.find(({ name }) => name === 'readOnly')?.value ?? '';
 }
 
 /**
@@ -185,7 +204,9 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
     case CommandKind.confirmOwnership:
       return applyConfirmOwnership(state, r);
     case CommandKind.storeUsers:
-      return storeUsers(state, decodeUsers(r));
+      return storeUsers(state, decodeTable(r, USER_TABLE_BYTES_MAX));
+    case CommandKind.storeFunctions:
+      return storeFunctions(state, decodeTable(r, FUNCTION_TABLE_BYTES_MAX), r.string16());
     case CommandKind.skipRequest:
       return skipRequest(state, r.u64(), decodeSkipped(r));
     case CommandKind.place:
@@ -201,11 +222,18 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
   }
 }
 
-function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutcome {
+function storeUsers(state: MetaState, { version, table }: StoredTable): MetaOutcome {
   if (version !== (state.users?.version ?? 0))
     return rejected(state, 'STALE_MAP', 'the users were changed concurrently');
   const mapVersion = state.mapVersion + 1;
   return { state: { ...state, mapVersion, users: { version: mapVersion, table } }, nodeId: 0 };
+}
+
+function storeFunctions(state: MetaState, { version, table }: StoredTable, readOnly: string): MetaOutcome {
+  if (version !== (state.functions?.version ?? 0) || readOnly !== readOnlyValueOf(state))
+    return rejected(state, 'STALE_MAP', 'the function libraries were changed concurrently');
+  const mapVersion = state.mapVersion + 1;
+  return { state: { ...state, mapVersion, functions: { version: mapVersion, table } }, nodeId: 0 };
 }
 
 function skipRequest(state: MetaState, seen: MapVersion, request: SkippedRequest): MetaOutcome {

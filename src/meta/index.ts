@@ -65,7 +65,13 @@ export {
   type ReplicaPlacement,
   type WantedSlotMigration,
 } from './plans.js';
-export { isSkipped, USER_TABLE_BYTES_MAX, type SkippedRequest, type StoredUsers } from './state.js';
+export {
+  FUNCTION_TABLE_BYTES_MAX,
+  isSkipped,
+  USER_TABLE_BYTES_MAX,
+  type SkippedRequest,
+  type StoredTable,
+} from './state.js';
 export { joinRejection, upgradeTarget } from './node-states.js';
 export { SETTING_VALUE_MAX } from './settings-and-shares.js';
 export * from './ownership.js';

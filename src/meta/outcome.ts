@@ -26,6 +26,7 @@ export const CommandKind = {
   retire: 29,
   adoptShards: 34,
   confirmOwnership: 35,
+  storeFunctions: 36,
 } as const;
 
 export interface MetaOutcome {

@@ -6,7 +6,7 @@
  *
  *   state: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
  *          | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans
- *          | u8 has users | [users] | skipped requests | u32 nextShardId | u64 routingVersion
+ *          | u8 flags | [users] | [functions] | skipped requests | u32 nextShardId | u64 routingVersion
  *          | placements (base/key-placements.ts)
  *          | [u32 routingChanges | u32 placementChanges], unless routingVersion is 0
  *   shard: u32 id | slots | u32 initialClusterVersion | members | u64 epoch | u8 flags | [initial slots]
@@ -105,7 +105,9 @@ export interface MetaState extends MemoryState, CoordinationState {
   /** The meta group's members. */
   readonly metaGroup: GroupMembers;
   /** Absent until the first user or role is stored. */
-  readonly users?: StoredUsers;
+  readonly users?: StoredTable;
+  /** Absent until the first function library is stored. */
+  readonly functions?: StoredTable;
   /** Absent until the first request is skipped. */
   readonly skipped?: readonly SkippedRequest[];
   /** The prefixes and databases whose keys are kept together in one shard. May be absent if there are none. */
@@ -142,6 +144,9 @@ export const EMPTY_META: MetaState = {
 const LAYOUT = 10;
 /** Limits what a malformed count can allocate. */
 const COUNT_MAX = 65_536;
+/** State flags. */
+const HAS_USERS = 1;
+const HAS_FUNCTIONS = 2;
 /** Shard flags. */
 const HAS_INITIAL_SLOTS = 1;
 const IS_AUTOMATIC = 2;
@@ -179,8 +184,9 @@ export function encodeMetaState(state: MetaState): Uint8Array {
   encodeMembers(w, state.metaGroup);
   encodeMemory(w, state);
   encodeCoordination(w, state);
-  w.u8(state.users === undefined ? 0 : 1);
-  if (state.users !== undefined) encodeUsers(w, state.users);
+  w.u8((state.users === undefined ? 0 : HAS_USERS) | (state.functions === undefined ? 0 : HAS_FUNCTIONS));
+  if (state.users !== undefined) encodeTable(w, state.users);
+  if (state.functions !== undefined) encodeTable(w, state.functions);
   const { skipped = [] } = state;
   w.u32(skipped.length);
   for (const request of skipped) encodeSkipped(w, request);
@@ -231,7 +237,9 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   const metaGroup = decodeMembers(r);
   const { settings, shares } = decodeMemory(r);
   const coordination = decodeCoordination(r);
-  const users = r.u8() !== 0 ? { users: decodeUsers(r) } : {};
+  const tables = r.u8();
+  const users = (tables & HAS_USERS) !== 0 && { users: decodeTable(r, USER_TABLE_BYTES_MAX) };
+  const functions = (tables & HAS_FUNCTIONS) !== 0 && { functions: decodeTable(r, FUNCTION_TABLE_BYTES_MAX) };
   const skipped = list(r, () => decodeSkipped(r));
   const [nextShardId, routingVersion, placements] = [r.u32(), r.u64(), readPlacements(r)];
   const [routingChanges, placementChanges] = routingVersion > 0 ? [r.u32(), r.u32()] : [0, 0];
@@ -249,6 +257,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     shares,
     ...coordination,
     ...users,
+    ...functions,
     ...(skipped.length > 0 && { skipped }),
     ...(nextShardId > 0 && { nextShardId }),
     ...(routingVersion > 0 && { routingVersion }),
@@ -390,32 +399,36 @@ export function decodeProfile(r: ByteReader): StartProfile {
   return { weight, bootNumber, nonce, labels: listOf(r, LABELS_MAX, () => r.string16()) };
 }
 
-// ---- users ------------------------------------------------------------------------------------------------------
+// ---- users and functions ----------------------------------------------------------------------------------------
 //
-// The user table, which the meta group stores as opaque bytes (docs/decisions/0045-users.md).
+// The tables of users and of function libraries, which the meta group stores as opaque bytes
+// (docs/decisions/0045-users.md and 0146-functions.md).
 //
 //   in the state:  u64 version | u32 length | table
 //   storeUsers:    u8 18 | u64 version of the table that was changed, 0 for none | u32 length | new table
+//   storeFunctions: u8 36 | the same operands | string16 expected value of the `readOnly` setting
 
 /** The size is limited because the table is included whenever a node stores or sends the meta state. */
 export const USER_TABLE_BYTES_MAX = 256 * 1024;
+export const FUNCTION_TABLE_BYTES_MAX = 1024 * 1024;
 
-export interface StoredUsers {
+export interface StoredTable {
   /** The map version at which the table was stored. */
   readonly version: MapVersion;
   readonly table: Uint8Array;
 }
 
-export function encodeUsers(w: ByteWriter, { version, table }: StoredUsers): void {
+export function encodeTable(w: ByteWriter, { version, table }: StoredTable): void {
   w.u64(version);
   w.u32(table.length);
   w.bytes(table);
 }
 
-export function decodeUsers(r: ByteReader): StoredUsers {
+export function decodeTable(r: ByteReader, bytesMax: number): StoredTable {
   const version = r.u64();
   const length = r.u32();
-  if (length > USER_TABLE_BYTES_MAX) throw new RangeError(`the user table is too large: ${length} bytes`);
+  if (length > bytesMax)
+    throw new RangeError(`the meta state has a table that is too large: ${length} bytes`);
   return { version, table: r.bytes(length) };
 }
 

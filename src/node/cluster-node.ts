@@ -15,6 +15,7 @@ import {
 import {
   createCacheServer,
   createRespServer,
+  FunctionStore,
   LimitHits,
   ScriptStore,
   type CacheServer,
@@ -243,6 +244,12 @@ export class ClusterNode {
 
     // ---- clients
     this.limitHits = new LimitHits(metrics, clock);
+    const functions = new FunctionStore({
+      ...context,
+      bus,
+      clockDriftRatio: settings.raft.clockDriftRatio,
+      createSha1: options.compiledScripts.createSha1,
+    });
     /** Dependencies shared by the Redis and gRPC servers. */
     const frontEnd = {
       gateway,
@@ -256,7 +263,7 @@ export class ClusterNode {
       clusterVersion: (): number => view.state.clusterVersion,
       limits: settings.limits,
       limitHits: this.limitHits,
-      scripts: new ScriptStore({ compiled: options.compiledScripts, bus }),
+      scripts: new ScriptStore({ compiled: options.compiledScripts, bus, functions }),
       scriptsEnabled: (): boolean => clusterSettingsOf(view.state).scriptsEnabled,
     };
     const resp = createRespServer({
@@ -325,6 +332,7 @@ export class ClusterNode {
       ...membership.handlers,
       ...replicas.handlers,
       ...admin.handlers,
+      ...functions.handlers,
       ...monitoring.handlers,
     };
     this.services = [
@@ -339,6 +347,7 @@ export class ClusterNode {
       ...routing.services,
       ...messaging.services,
       ...membership.publishers,
+      functions.lease,
       this.catchUp,
       this.readiness,
       resp.sentinel,

@@ -10,6 +10,7 @@ import { CopyCounts } from './copies/copy-counts.js';
 import { DATABASES } from './copies/target.js';
 import { untilPopsAreAcknowledged } from './copies/unacknowledged-pops.js';
 import { reporting, type OnProgress, type Status } from './progress.js';
+import { librariesIfAllowed, skippedLibrariesText } from './copies/libraries.js';
 
 export interface ExportOptions {
   readonly prefix?: string;
@@ -26,7 +27,7 @@ export function exportKeys(
   return withCache(admin, async (cache) => {
     await rejectIfUnfinished(admin);
     const counts = new CopyCounts();
-    const chunks = exportChunks(new BulkClient(cache), admin.ports.sleep, options, counts);
+    const chunks = exportChunks(new BulkClient(cache), admin.ports.sleep, options, counts, onProgress);
     const status = (): Status => ({ kind: 'exported', keys: counts.keys, bytes: counts.bytes });
     if (await reporting(admin.ports, onProgress, status, (signal) => options.write(chunks, signal)))
       return { keys: counts.keys, bytes: counts.bytes };
@@ -60,6 +61,7 @@ async function* exportChunks(
   sleep: (ms: number) => Promise<void>,
   { prefix = '', database }: ExportOptions,
   counts: CopyCounts,
+  onProgress: OnProgress,
 ): AsyncGenerator<Buffer> {
   const writer = new ExportWriter();
   const head = [writer.head(bulk.clusterId, bulk.wallMs)];
@@ -74,5 +76,8 @@ async function* exportChunks(
     }
   }
   yield* head;
+  const libraries = prefix === '' && database === undefined ? await librariesIfAllowed(bulk) : [];
+  if (typeof libraries === 'string') onProgress({ kind: 'note', text: skippedLibrariesText(libraries) });
+  else for (const code of libraries) yield writer.library(code);
   yield writer.end();
 }

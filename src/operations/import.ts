@@ -8,13 +8,14 @@ import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
 import { chargeOf, ITEM_CHARGE_BYTES } from '../kv/index.js';
 import type { AdminClient } from './cluster.js';
 import { Claim, claimOptionsOf, Promoted, withBulk, type CopyOptions } from './copies/claim.js';
-import { entriesOf, reportTo, type Report } from './copies/file-entries.js';
+import { entriesOf, reportTo } from './copies/file-entries.js';
 import { Mirror, runMirror } from './copies/mirror.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
 import { CopyCounts, type CopySummary, type SourceEntry } from './copies/copy-counts.js';
 import { Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 import { dataBySlot, splitAhead, type ExpectedData } from './split-ahead.js';
+import type { SourceLibraries } from './copies/libraries.js';
 
 export type { CopyOptions } from './copies/claim.js';
 export type { Method, RedisServer } from './copies/redis/redis-source.js';
@@ -155,18 +156,27 @@ function inputOf(
       },
     };
   }
-  const read = (report: Report): ReturnType<typeof entriesOf> => entriesOf(from.name, from.read(), report);
   return {
     name: from.name,
     verify: async (choice, store) =>
       from.isRereadable
         ? checkEntries(
-            read(() => undefined),
+            entriesOf(from.name, from.read(), () => undefined),
             choice,
             store,
           )
         : [],
-    copyTo: (target, signal) => copyEntries(read(reportTo(note, target.counts)), target, signal),
+    async copyTo(target, signal) {
+      let libraries: SourceLibraries = [];
+      const entries = entriesOf(
+        from.name,
+        from.read(),
+        reportTo(note, target.counts),
+        (found) => (libraries = found),
+      );
+      await copyEntries(entries, target, signal);
+      await target.writeLibraries(libraries);
+    },
   };
 }
 

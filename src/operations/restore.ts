@@ -121,6 +121,8 @@ interface Job {
   readonly former: RestoreState | null;
   readonly settings: SettingsPlan;
   readonly users: Uint8Array;
+  /** The source code of the function libraries. */
+  readonly libraries: readonly Uint8Array[];
   /** Each placement keeps a prefix or database in one shard. Placements are restored only if settings are too. */
   readonly placements: MetaBackup['placements'];
 }
@@ -188,6 +190,7 @@ async function prepare(
     former,
     settings,
     users,
+    libraries: isWhole ? (meta.libraries ?? []) : [],
     placements: isWhole && options.settings ? meta.placements : [],
   };
 }
@@ -311,6 +314,7 @@ async function readKeys(job: Job, selection: KeySelection): Promise<Pace> {
 }
 
 async function restore(job: Job): Promise<RestoreResult> {
+  if (job.former === null) await restoreLibraries(job);
   // The restore puts slot migrations on hold. Adding a placement is itself a slot migration,
   // so placements must be restored first.
   if (job.former === null) await restorePlacements(job);
@@ -353,6 +357,12 @@ async function restoreHeld(job: Job, hold: SlotMigrationHold): Promise<RestoreRe
   }
   if (options.into !== undefined && job.former === null) requireMatch(job, selection);
   return resultOf(job, selection, writer.writtenKeys, pace);
+}
+
+/** This comes first, so that nothing has changed if the libraries conflict with the new cluster's own. */
+async function restoreLibraries({ calls, libraries }: Job): Promise<void> {
+  const request = { libraries, removesOthers: false, writer: 0, isRestore: true };
+  if (libraries.length > 0) await calls.persist(() => calls.admin.call('loadFunctions', request));
 }
 
 /**

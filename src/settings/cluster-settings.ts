@@ -342,7 +342,7 @@ export const CLUSTER_SETTINGS = {
     read: wordOr(OFF, parseMetricsPrefixes),
   },
   'scripts.enabled': {
-    help: 'whether clients may run Lua scripts (EVAL, EVALSHA, their _RO forms, SCRIPT LOAD)',
+    help: 'whether clients may run Lua scripts (EVAL, EVALSHA, FCALL, their _RO forms, SCRIPT LOAD, FUNCTION LOAD and RESTORE)',
     fallback: 'true',
     ...oneOf(['true', 'false']),
   },

@@ -64,6 +64,11 @@ const REJECTIONS = {
     needsScript: false,
     needsShards: true,
   },
+  'in transactions': {
+    error: /^-ERR a transaction can't call a function after/,
+    needsScript: false,
+    needsShards: false,
+  },
   'in scripts': {
     error: /^-ERR This Redis command is not allowed from script/,
     needsScript: true,

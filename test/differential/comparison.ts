@@ -73,7 +73,12 @@ export class Comparison {
     try {
       const ask = async (commands: readonly Command[]): Promise<string[][]> =>
         Promise.all(clients.map((client) => client.ask(commands)));
-      let first: readonly Command[] = [['FLUSHALL'], ['SCRIPT', 'FLUSH'], ['HELLO', String(stream.version)]];
+      let first: readonly Command[] = [
+        ['FLUSHALL'],
+        ['SCRIPT', 'FLUSH'],
+        ['FUNCTION', 'FLUSH'],
+        ['HELLO', String(stream.version)],
+      ];
       for (const { commands, ending } of stream.batches) {
         const [redis = [], quorate = []] = (await ask([...first, ...commands])).map((replies) =>
           replies.slice(first.length),

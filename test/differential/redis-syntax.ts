@@ -43,6 +43,13 @@ const BINARY = '\x00\x01\x80';
 const PATTERNS = ['*', 'a*', '?', '[a-c]', '\\*', '{t}*', '[^a]'];
 /** Only a few scripts, so that a script is often loaded before it is called by its hash. */
 const KNOWN_SCRIPTS = SCRIPTS.slice(0, 5);
+/** Each has one function, because Redis lists a library's functions in any order. */
+const LIBRARIES = [
+  "#!lua name=a\nredis.register_function('write', function(k, a) return k[1] ~= '' and redis.call('APPEND', k[1], #a) end)",
+  "#!lua name=a\nredis.register_function('read', function(k, a) return {k, a} end)",
+  "#!lua name=b\nredis.register_function{function_name = 'read', flags = {'no-writes'}, callback = function(k) return #k end}",
+  '#!lua name=b\n',
+];
 /** Expiry times are either in the past or so far away that the key still exists on both servers. */
 const ENDS_IN = ['1000000', '5000000', '0', '-1', '9223372036854775808', 'x'];
 const ENDS_AT = ['4102444800', '4102444800000', '0', '-1', '9223372036854775808', 'x'];
@@ -62,6 +69,9 @@ const BY_NAME: Readonly<Record<string, readonly string[]>> = {
   cursor: ['0', 'x'],
   value: [...STRINGS, BINARY],
   script: [...SCRIPTS, ...KNOWN_SCRIPTS, ...KNOWN_SCRIPTS, ...KNOWN_SCRIPTS],
+  function: ['read', 'READ', 'write', 'x'],
+  'function-code': LIBRARIES,
+  'library-name': ['a', 'b', 'x'],
   sha1: [...KNOWN_SCRIPTS.map(sha1Of), 'x'],
   numkeys: ['0', '0', '1', '2', '-1', 'x'],
 };

@@ -100,6 +100,9 @@ const PERMISSIONS: {
   fence: nodeOnly,
   writeCheckpoint: nodeOnly,
   storeUsers: nodeOnly,
+  storeFunctions: nodeOnly,
+  loadFunctions: ({ isRestore }) =>
+    toChange(isRestore === true ? ACTIONS.restore : commandNamed('function|restore')),
 };
 
 export function permissionFor<M extends ControlMethod>(

@@ -45,6 +45,7 @@ import {
 } from '../../membership/index.js';
 import { ARCHIVE_ENTRY, LAST_BACKUP_ENTRY, RESTORE_ENTRY } from './stored-state.js';
 import type { WritePauses } from './write-pauses.js';
+import { decodeLibraries } from '../../api/index.js';
 
 /** Timeout for one step, excluding the pause. */
 const STEP_MS = 2000;
@@ -263,6 +264,7 @@ function contentOf(state: MetaState): MetaBackup {
       ({ name }) => !NOT_SETTINGS.includes(name) && !name.startsWith(HOLD_PREFIX),
     ),
     users: state.users?.table ?? EMPTY_BYTES,
+    ...(state.functions && { libraries: decodeLibraries(state.functions.table)?.map(({ code }) => code) }),
     // A restored cluster makes its own automatic placements.
     placements: placementsOf(state).list.filter(({ automatic }) => automatic === undefined),
   };

@@ -54,8 +54,9 @@ import {
 } from '../../kv/index.js';
 import { argumentBytesMaxOf, countKeys, unknownCommandText } from '../command-checks.js';
 import type { CacheUse } from '../front-end-metrics.js';
-import { encodeScript, runsAsRead, ScriptError, scriptOfCall } from '../script-calls.js';
-import type { StoredScript } from '../script-store.js';
+import { NO_LEASE } from '../function-store.js';
+import { callsFunction, encodeScript, runsAsRead, ScriptError, scriptOfCall } from '../script-calls.js';
+import type { StoredScript } from '../stored-script.js';
 import type { CallDeps } from './call-deps.js';
 import type { CallCounts } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
@@ -71,6 +72,11 @@ const BLOCKS_IN_SESSION = invalid('a blocking command cannot use a session: send
 const SCRIPT_ELSEWHERE = invalid(
   'ERR the script must run in another shard than its request was sent to: make its first key a key that it uses',
 );
+
+/** The call must wait for the `FunctionLease`, and then be encoded again with `hasWaited`. */
+export const NEEDS_LEASE: Rejection = { reason: NO_LEASE.code, message: NO_LEASE.message };
+/** Exports and standbys read the libraries with this command. The node answers it itself. */
+const DUMP = 'function|dump';
 
 const REASONS: Readonly<Record<CommandError['check'], ErrorReason>> = {
   arity: 'INVALID_ARGUMENT',
@@ -112,6 +118,10 @@ export class CommandCall implements CallCounts, CommandCaller {
   misses = 0;
   /** The rejection behind the last error that `denialOf` returned, or null. */
   denial: Rejection | null = null;
+  /** See `NEEDS_LEASE`. */
+  hasWaited = false;
+  /** If set, this is the call's `Reply`, and nothing must be submitted. */
+  localReply: Uint8Array | null = null;
   private script: StoredScript | null = null;
   /** True if the client has chosen the shard, by the call's first key. */
   private hasShard = false;
@@ -135,7 +145,8 @@ export class CommandCall implements CallCounts, CommandCaller {
       const call = CALL_OPERATION.decode(op.bytes.subarray(op.valueStart, op.valueEnd));
       const routedBy = isRouted ? op.bytes.subarray(op.keyStart, op.keyEnd) : null;
       const rejection = this.encodeCommand(w, call, headerFlags, nowMs, routedBy);
-      this.acceptsParts = call.acceptsParts && rejection === null && !this.isMisrouted;
+      this.acceptsParts =
+        call.acceptsParts && rejection === null && this.localReply === null && !this.isMisrouted;
       if (this.acceptsParts) allowSlices(w.buffer, 0);
       return rejection;
     } catch (error) {
@@ -176,7 +187,7 @@ export class CommandCall implements CallCounts, CommandCaller {
     // A script without keys stays in the shard that its client chose. The keys that it uses are moved there.
     const isPinned = this.hasShard || headerFlags !== 0;
     const located =
-      this.checksShards && !(isPinned && this.keyAt === 0)
+      this.checksShards && command.name !== DUMP && !(isPinned && this.keyAt === 0)
         ? deps.gateway.locate(call.database, command, args)
         : this.slot;
     // Only a script can run apart from its first key, if that key is empty or missing.
@@ -200,6 +211,10 @@ export class CommandCall implements CallCounts, CommandCaller {
     this.isWrite = isWrite;
     this.use = command.definition?.metric ?? 'none';
     this.keyCount = countKeys(command, args);
+    if (command.name === DUMP) {
+      this.localReply = replyOfBytes(deps.scripts.functions.dump);
+      return null;
+    }
     // A script always includes its text, so that a retry doesn't depend on which scripts the shard still stores.
     if (this.script === null) encodeCall(w, command, args, flags);
     else encodeScript(w, this.script, args, guard.login.principal.permissions, !isWrite, true, flags);
@@ -217,9 +232,14 @@ export class CommandCall implements CallCounts, CommandCaller {
     const { deps } = this;
     const error =
       validateCommand(command, args, this) ??
-      (isScript(command) ? null : validateData(command, args, deps.limits.valueBytesMax));
+      (command.id === 0 ? null : validateData(command, args, deps.limits.valueBytesMax));
     if (error !== null)
       return this.denial ?? { reason: REASONS[error.check], message: fromByteText(error.text) };
+    if (callsFunction(command) || command.name === DUMP) {
+      const { lease } = deps.scripts.functions;
+      if (!this.hasWaited && lease.mustWait()) return NEEDS_LEASE;
+      if (lease.isLost) return { reason: NO_LEASE.code, message: NO_LEASE.message };
+    }
     if (!isScript(command)) return null;
     const script = scriptOfCall(deps.scripts, command, args);
     if (script instanceof ScriptError)
@@ -243,7 +263,9 @@ export class CommandCall implements CallCounts, CommandCaller {
   }
 
   contextErrorOf(command: Command): string {
-    return (command.id !== 0 && command.keys.length > 0) || isScript(command) ? '' : notCallableText(command);
+    return (command.id !== 0 && command.keys.length > 0) || isScript(command) || command.name === DUMP
+      ? ''
+      : notCallableText(command);
   }
 
   denialOf(command: Command, args: Arguments): string {
@@ -401,13 +423,21 @@ function argumentsOf({ command, args }: NamedCommand, bytes: number): Arguments 
   return argumentsFrom(new EncodedArguments().read(w.buffer, 0, w.length), 1);
 }
 
+function replyOfBytes(bytes: Uint8Array): Uint8Array {
+  const w = new WireWriter(bytes.length + 8);
+  w.u8(ReplyTag.value);
+  w.uint32(bytes.length);
+  w.bytes(bytes, 0, bytes.length);
+  return w.view();
+}
+
 function tooLarge(message: string): Rejection {
   return { reason: 'TOO_LARGE', message };
 }
 
 /** EVALSHA isn't included, because it may have to wait while the node fetches the script from other nodes. */
-function isScript({ name }: Command): boolean {
-  return name === 'eval' || name === 'eval_ro';
+function isScript(command: Command): boolean {
+  return command.name === 'eval' || command.name === 'eval_ro' || callsFunction(command);
 }
 
 function notCallableText({ name, id, categories }: Command): string {
@@ -417,7 +447,7 @@ function notCallableText({ name, id, categories }: Command): string {
       : categories.includes('transaction')
         ? 'use the transaction operation, or a Redis client'
         : 'use a Redis client';
-  return `ERR the generic call runs only EVAL, EVAL_RO and data commands with keys; for '${name}' ${alternative}`;
+  return `ERR the generic call runs only EVAL, FCALL, their _RO forms, FUNCTION DUMP and data commands with keys; for '${name}' ${alternative}`;
 }
 
 /**

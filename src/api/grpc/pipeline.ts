@@ -63,7 +63,7 @@ import {
 } from '../stream-flow-control.js';
 import { BlockingCall, type BlockingCallOwner } from './blocking-call.js';
 import { askedMsOf, deadlineOf, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
-import { CommandCall } from './command-call.js';
+import { CommandCall, NEEDS_LEASE } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
 import { NO_SHARD, SEQUENCE_REUSED } from './operation-outcome.js';
@@ -172,6 +172,8 @@ export class Pipeline
   private inbox: Uint8Array[] = [];
   /** True if reading stopped only because this event loop turn's work budget was used up. */
   private waitsForTurn = false;
+  /** Whether the current operation waits, or has waited, for the `FunctionLease`. Later operations stay behind it. */
+  private leaseWait: 'none' | 'waiting' | 'over' = 'none';
   private isInMessage = false;
   private nowMs: MonoMs = 0;
   /** Operations that the audit trail records once they have their results, by token. */
@@ -331,6 +333,7 @@ export class Pipeline
     turns.startTiming();
     let quickCount = 0;
     while (this.phase === 'open') {
+      if (this.leaseWait === 'waiting') return this.flow.pause();
       if (this.flow.mustPause(this.operations.count, this.pendingBytes, this.responses.byteLength)) {
         return this.flow.pause();
       }
@@ -344,7 +347,7 @@ export class Pipeline
           if (message === undefined) return this.flow.resume();
           this.beginMessage(message);
         }
-        this.isInMessage = this.reader.next();
+        if (this.leaseWait === 'none') this.isInMessage = this.reader.next();
       } catch (error) {
         if (!(error instanceof MalformedMessage)) throw error;
         return this.fail('INVALID_ARGUMENT', `malformed message: ${error.message}`);
@@ -370,7 +373,10 @@ export class Pipeline
   }
 
   private mayReadAgain(): boolean {
-    return this.flow.mayResume(this.operations.count, this.pendingBytes, this.responses.byteLength);
+    return (
+      this.leaseWait !== 'waiting' &&
+      this.flow.mayResume(this.operations.count, this.pendingBytes, this.responses.byteLength)
+    );
   }
 
   private beginMessage(message: Uint8Array): void {
@@ -405,6 +411,14 @@ export class Pipeline
     gateway.submit(internalClient(), Request.of(scratch.view(), this.deadline).toShard(releaseShard));
   }
 
+  private waitForLease(): void {
+    this.leaseWait = 'waiting';
+    this.deps.scripts.functions.lease.wait(() => {
+      this.leaseWait = 'over';
+      if (this.phase === 'open') this.deps.turns.schedule(this);
+    });
+  }
+
   /** Submits the current operation to its shard, or rejects it. */
   private runOperation(): void {
     const { reader, deps } = this;
@@ -415,6 +429,10 @@ export class Pipeline
     this.knownId = '';
     const call =
       reader.kind === OperationKind.call ? new CommandCall(deps, this.guard, this, this.hasSameRoute) : null;
+    if (call !== null) {
+      call.hasWaited = this.leaseWait === 'over';
+      this.leaseWait = 'none';
+    }
     const ofShard =
       call ??
       (isShardKind(reader.kind)
@@ -426,11 +444,19 @@ export class Pipeline
       (call?.blocks === true ? this.blocking.rejectionOf(reader.id, reader.header.confirmsPops) : null) ??
       this.shardRejection(ofShard);
     if (rejection !== null) {
+      if (rejection === NEEDS_LEASE) return this.waitForLease();
       span?.endWithReply(rejection.reason);
       outcome.reject(rejection);
       this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs, null, call);
       if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
       return;
+    }
+    if (call?.localReply) {
+      span?.endWithReply(null);
+      this.guard.chargeReply(call.localReply.length);
+      outcome.succeed(false, call.localReply);
+      this.reply(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs, null, call);
+      return this.flush();
     }
     if (call?.isMisrouted === true) {
       span?.endWithReply(null);

@@ -26,7 +26,7 @@ import type { CacheFailure, CacheUnaryMethod, Span, WriteListener } from '../../
 import { ACROSS_SHARDS, ClientQueue, type GatewayClient, type Pop } from '../../gateway/port.js';
 import { BlockingCall, deliveryOf, type BlockingCallOwner } from './blocking-call.js';
 import { askedMsOf, deadlineOf, type CallDeps } from './call-deps.js';
-import { CommandCall, type NamedCommand } from './command-call.js';
+import { CommandCall, type NamedCommand, NEEDS_LEASE } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
 import {
@@ -224,6 +224,12 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
       clusterRejection(header.clusterId, this.deps.directory) ?? rejectionOfHeader(header, false);
     if (headerRejection !== null) return this.fail(headerRejection.reason, headerRejection.message);
     if (callMs <= 0) return this.fail('DEADLINE_EXCEEDED', 'the call arrived after its deadline');
+    this.submit(request, callMs, false);
+  }
+
+  private submit(request: SingleRequest, callMs: number, hasWaited: boolean): void {
+    const { deps } = this;
+    const { header, command } = request;
     if (!deps.gateway.hasRoom) {
       deps.metrics.rejectedForRoom(1);
       return this.fail('OVERLOADED', 'the node has too many pending commands');
@@ -231,8 +237,13 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     const { scratch } = deps;
     scratch.reset();
     const rejection =
-      command === undefined ? this.encodeOperation(request) : this.encodeCommand(header, command);
+      command === undefined ? this.encodeOperation(request) : this.encodeCommand(header, command, hasWaited);
+    if (rejection === NEEDS_LEASE) return this.waitForLease(request, callMs);
     if (rejection !== null) return this.fail(rejection.reason, rejection.message);
+    if (this.call?.localReply) {
+      deps.outcome.succeed(false, this.call.localReply);
+      return this.respond(this.call.localReply.length);
+    }
     if (hasSession(scratch.buffer, 0)) {
       const ended = routingRejection(header, deps.directory);
       if (ended !== null) return this.fail(ended.reason, ended.message);
@@ -257,6 +268,12 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     deps.gateway.submit(this, deps.request.with(this.call?.flagsOf(flags) ?? flags, this.span));
   }
 
+  private waitForLease(request: SingleRequest, callMs: number): void {
+    this.deps.scripts.functions.lease.wait(() => {
+      if (!this.isOver) this.submit(request, callMs, true);
+    });
+  }
+
   get linkOwner(): GatewayClient['linkOwner'] {
     return this.guard.login.principal.permissions.linkOwner;
   }
@@ -271,8 +288,13 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     return rejection;
   }
 
-  private encodeCommand({ session }: RequestHeader, command: NamedCommand): Rejection | null {
+  private encodeCommand(
+    { session }: RequestHeader,
+    command: NamedCommand,
+    hasWaited: boolean,
+  ): Rejection | null {
     const call = (this.call = new CommandCall(this.deps, this.guard, this));
+    call.hasWaited = hasWaited;
     const flags = session === 0 ? 0 : HeaderFlag.session;
     const rejection = call.encodeCommand(this.deps.scratch, command, flags, this.startedMs);
     this.key = call.key;
@@ -304,8 +326,15 @@ export class SingleCall implements GatewayClient, BlockingCallOwner {
     const { outcome } = deps;
     if (call === null) outcome.read(this.kind, this.flags, bytes, start, end);
     else call.readResult(bytes, start, end);
+    this.respond(end - start, pop);
+  }
+
+  /** Sends `deps.outcome`. */
+  private respond(resultBytes: number, pop?: Pop): void {
+    const { deps, call } = this;
+    const { outcome } = deps;
     this.guard.record(this.audited, outcome.failure ?? call?.error ?? null);
-    this.guard.chargeReply(end - start);
+    this.guard.chargeReply(resultBytes);
     if (outcome.failure !== null) return this.fail(outcome.failure, outcome.message, outcome.suggestedLeader);
     const { output } = this.guard;
     const valueBytes = outcome.valueEnd - outcome.valueStart;

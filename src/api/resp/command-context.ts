@@ -202,8 +202,10 @@ export interface NodeCommand extends Partial<CommandDocs> {
   readonly subcommands?: readonly Subcommand[];
   /** The reply contains values of keys, and so may be large. */
   readonly returnsValues?: true;
-  /** The command may write, although its flags don't indicate that (EVAL). */
-  readonly mayWrite?: true;
+  /** Whether the command may write to shards, if its flags indicate otherwise (EVAL, FUNCTION). */
+  readonly mayWrite?: boolean;
+  /** The command reads the function libraries, so it waits for the `FunctionLease`. */
+  readonly usesFunctions?: true;
   /** The command runs immediately between MULTI and EXEC, instead of being queued. */
   readonly runsInTransaction?: true;
   /**

@@ -19,10 +19,14 @@ import { countKeys } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from './command-context.js';
 import { AllShardsCommand } from './scans/all-shards-command.js';
+import { callsFunction } from '../script-calls.js';
 
 /** The error for a MONITOR client that accesses keys. It says "Replica" because Redis treats such a client like one. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";
 const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
+/** FUNCTION is a late command (transactions/late-commands.ts), so the call would use the old libraries. */
+const CALL_AFTER_CHANGE =
+  "ERR a transaction can't call a function after it changes the libraries; change them before MULTI";
 const NOT_REPEATED =
   'OUTCOMEUNKNOWN the connection was interrupted, and this command may have run on another node';
 /** The commands whose effects have no receipt, and must not happen twice or on a second node. */
@@ -34,6 +38,10 @@ const UNREPEATABLE: ReadonlySet<string> = new Set([
   'client|unblock',
   'config|set',
   'debug',
+  'function|delete',
+  'function|flush',
+  'function|load',
+  'function|restore',
   'script|flush',
   'shutdown',
 ]);
@@ -52,6 +60,7 @@ export function contextErrorOf(
 ): string {
   if (client.transaction.isOpen && (spec.flags.includes('no_multi') || isLogin(spec, args)))
     return NOT_IN_TRANSACTION;
+  if (client.transaction.changesFunctions && callsFunction(command)) return CALL_AFTER_CHANGE;
   if (command !== spec.command && !spec.subcommands.includes(command)) return notServedText(command.name);
   return client.subscriptions === null ? '' : subscriberRejectionOf(spec, client);
 }

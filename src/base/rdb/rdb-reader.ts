@@ -41,12 +41,13 @@ import {
   valueTypeOf,
   type Dialect,
 } from './rdb-values.js';
+import { LIBRARY_OPCODE } from './rdb-libraries.js';
 
 const Opcode = {
   /** In Redis, module metadata for a key. In Valkey, slots that are being imported. */
   keyMetaOrSlotImport: 243,
   slotInfo: 244,
-  functions: 245,
+  functions: LIBRARY_OPCODE,
   moduleAux: 247,
   idleTime: 248,
   frequency: 249,
@@ -96,8 +97,9 @@ export class RdbReader {
   isDone = false;
   /** False if the file was written without a checksum. Valid once `isDone` is true. */
   hasChecksum = false;
-  /** The number of function libraries in the file. They aren't returned as entries. */
-  functionLibraries = 0;
+  /** The source code of the file's function libraries. Null if it exceeds `stringBytesMax` in total. */
+  libraries: Uint8Array[] | null = [];
+  private libraryBytes = 0;
   /** Whether the file has records that only a Redis Cluster node writes. */
   isFromCluster = false;
   /** Whether the file is the base of an append-only file, in which case later writes are stored elsewhere. */
@@ -288,8 +290,13 @@ export class RdbReader {
       this.isFromCluster = true;
       yield* sequence(LENGTH, LENGTH, LENGTH);
     } else if (opcode === Opcode.functions) {
-      this.functionLibraries++;
-      yield STRING;
+      yield { read: (reader) => this.readWholeString(reader, this.stringBytesMax - this.libraryBytes) };
+      this.libraryBytes += this.string?.length ?? 0;
+      if (this.string !== null) this.libraries?.push(this.string);
+      else {
+        this.libraries = null;
+        yield STRING;
+      }
     } else if (opcode === Opcode.moduleAux) {
       yield LENGTH; // the module's id
       yield* moduleData();

@@ -3,8 +3,15 @@
  * has run in the meantime (docs/decisions/0136-automatic-placement.md). So a script's first runs on a node are *trials*:
  * the client's later requests wait for their results. After that, the script is pipelined like any other command.
  */
-import { readU32, type KeyPlacements, type Slot } from '../../base/index.js';
-import { COMMAND_HEADER_BYTES, firstScriptAt, isScript, isTransaction } from '../../kv/index.js';
+import { hashBytes, readU32, type KeyPlacements, type Slot } from '../../base/index.js';
+import {
+  COMMAND_HEADER_BYTES,
+  firstScriptAt,
+  isScript,
+  isTransaction,
+  endOfScriptAt,
+  keyCountOfScriptAt,
+} from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 
 /** With two shards, an undeclared key is in the script's shard half of the time, so one trial would prove little. */
@@ -64,7 +71,10 @@ export class ScriptTrials {
   }
 }
 
-/** A small integer made from the script's digest. */
+/** A small integer made from the script's digest, and from the function's name if it has one. */
 function idOf(bytes: Uint8Array, at: number, isPlaced: boolean): number {
-  return (readU32(bytes, at + COMMAND_HEADER_BYTES) & 0x3ffffffe) | Number(isPlaced);
+  const digestAt = at + COMMAND_HEADER_BYTES;
+  const nameEnd = Math.min(keyCountOfScriptAt(bytes, digestAt, bytes.length), bytes.length);
+  const nameHash = hashBytes(bytes, Math.min(endOfScriptAt(bytes, digestAt, bytes.length), nameEnd), nameEnd);
+  return ((readU32(bytes, digestAt) ^ nameHash) & 0x3ffffffe) | Number(isPlaced);
 }

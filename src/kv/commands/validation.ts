@@ -64,9 +64,11 @@ export function validateData(command: Command, args: Arguments, valueBytesMax: n
   return errorOf('size', limitErrorOf(command, args, valueBytesMax));
 }
 
+const RUNS_LUA = /^(?:eval|fcall|script\|load|function\|(?:load|restore))/;
+
 /** Whether the command loads or runs a script. */
 export function needsScripts({ id, name }: Command): boolean {
-  return id === 0 && (name.startsWith('eval') || name === 'script|load');
+  return id === 0 && RUNS_LUA.test(name);
 }
 
 function errorOf(check: CommandError['check'], text: string): CommandError | null {

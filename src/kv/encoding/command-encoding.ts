@@ -9,7 +9,8 @@
  *   call, callRead:     u16 id of the command (commands/registry.ts) | value argument…
  *   transaction, readTransaction:
  *                       u32 watchCount | (u8 database | u64 version | key)… | u32 count | (u32 length | request)…
- *   eval, evalRead:     script | u32 keyCount | u32 argumentCount | value key… | value argument… | [value ACL rules]
+ *   eval, evalRead:     script | [u32 2^32 - 1 | value function name] | u32 keyCount | u32 argumentCount
+ *                       | value key… | value argument… | [value ACL rules]
  *   storeScript:        script
  *     script:           20 bytes SHA-1 digest | u8 hasText | [value text]
  *   changes:            feed/changes-encoding.ts
@@ -43,6 +44,7 @@ import {
   ShortBytesError,
   type ByteReader,
   type ByteWriter,
+  decodeLatin1,
 } from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from './arguments.js';
 
@@ -579,6 +581,8 @@ export function nestedCommandsOf(bytes: Uint8Array, start: number, end: number):
 // permissions.
 
 const DIGEST_BYTES = 20;
+/** Precedes a function's name. No number of keys can be this high. */
+const FUNCTION_MARK = 0xffffffff;
 
 export interface Script {
   /**
@@ -586,6 +590,8 @@ export interface Script {
    */
   readonly digest: string;
   readonly text: Uint8Array;
+  /** If set, the text is a library, and a request calls this function of it. */
+  readonly functionName?: Uint8Array;
 }
 
 /** Begins a script. `putValue` follows for each key, and then for each argument. */
@@ -600,6 +606,10 @@ export function beginScript(
 ): void {
   beginCommand(w, isRead ? Op.evalRead : Op.eval, headerFlags);
   putScript(w, script, withText);
+  if (script.functionName !== undefined) {
+    w.u32(FUNCTION_MARK);
+    putValue(w, script.functionName);
+  }
   w.u32(keyCount);
   w.u32(argumentCount);
 }
@@ -633,6 +643,23 @@ let recentDigests: RecentTexts | undefined;
 
 /** The position of `keyCount` in a script whose operands are `bytes[at, end)`. It may be past `end` if they are malformed. */
 export function keyCountOfScriptAt(bytes: Uint8Array, at: number, end: number): number {
+  const markAt = endOfScriptAt(bytes, at, end);
+  return hasFunctionAt(bytes, markAt, end) ? markAt + 8 + readU32(bytes, markAt + 4) : markAt;
+}
+
+/** Reads the name of the function that may follow a script. */
+export function readFunctionName(reader: ByteReader): string | undefined {
+  if (!hasFunctionAt(reader.buffer, reader.position, reader.end)) return undefined;
+  reader.skip(4);
+  return decodeLatin1(reader.buffer, readValue(reader), reader.position);
+}
+
+function hasFunctionAt(bytes: Uint8Array, at: number, end: number): boolean {
+  return at + 8 <= end && readU32(bytes, at) === FUNCTION_MARK;
+}
+
+/** Like `keyCountOfScriptAt`, but returns the position after the digest and the text. */
+export function endOfScriptAt(bytes: Uint8Array, at: number, end: number): number {
   const textAt = at + DIGEST_BYTES + 1;
   if (textAt + 4 > end || bytes[textAt - 1] === 0) return textAt;
   return textAt + 4 + readU32(bytes, textAt);

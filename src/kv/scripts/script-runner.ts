@@ -13,6 +13,7 @@ import {
   malformed,
   readDigest,
   readFlag,
+  readFunctionName,
   readValue,
   type Script,
 } from '../encoding/command-encoding.js';
@@ -144,6 +145,7 @@ export function* runEval(
   const stored = c.guard === null ? state.scripts : null;
   const script = text === null ? (transaction?.sent.get(digest) ?? stored?.get(digest)) : { digest, text };
   if (script === undefined) throw new MissingScriptError();
+  const functionName = readFunctionName(reader);
   const argumentsStart = reader.position;
   const keyCount = reader.u32();
   const count = keyCount + reader.u32();
@@ -169,7 +171,7 @@ export function* runEval(
     return endReply(out, begunAt);
   }
   const permissions = rulesStart === end ? null : runner.permissionsOf(bytes, rulesStart, end);
-  const input = { bytes, argumentsStart, budget: work };
+  const input = { bytes, argumentsStart, functionName, budget: work };
   const host = new ShardScriptHost(
     c,
     input,

@@ -56,7 +56,14 @@ const HANDLERS: { readonly [M in ControlMethod]?: Handler<M> } = {
  * The calls that only the meta group's leader can handle. Any member forwards them to that leader. They are forwarded
  * only once, because two nodes that each believe the other is the leader would otherwise forward them forever.
  */
-const META_LEADER_CALLS: readonly ControlMethod[] = ['join', 'report', 'config', 'upgrade', 'storeUsers'];
+const META_LEADER_CALLS: readonly ControlMethod[] = [
+  'join',
+  'report',
+  'config',
+  'upgrade',
+  'storeUsers',
+  'storeFunctions',
+];
 
 /** The calls that wait for an election of the meta group, as clients' requests wait for a shard's. */
 const OPERATOR_CALLS: readonly ControlMethod[] = ['config', 'upgrade', 'manage', 'place'];

@@ -199,9 +199,18 @@ export class Claim {
       ...options,
       writer: this.writer,
       isEmpty: this.isUnused,
+      loadLibraries: this.loadLibraries.bind(this, this.writer),
       // Don't sample keys when merging, because clients may delete them.
       sample: options.mode === 'merge' ? null : this.sample,
     }));
+  }
+
+  /** Libraries belong to no database, so only a copy that replaces or follows all databases removes any. */
+  private async loadLibraries(writer: number, libraries: readonly Uint8Array[]): Promise<void> {
+    const { mode, choice, follows } = this.options;
+    const removesOthers = writer !== 0 && choice === null && (mode === 'replace' || follows !== undefined);
+    if (removesOthers || libraries.length > 0)
+      await this.admin.call('loadFunctions', { libraries, removesOthers, writer });
   }
 
   /**

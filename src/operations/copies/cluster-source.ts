@@ -14,6 +14,7 @@ import type { SourceEntry } from './copy-counts.js';
 import { DATABASES, onTargetClock, type KeyPage } from './target.js';
 import type { Mirror, SourceProgress, Source } from './mirror.js';
 import { unacknowledgedAmong, untilPopsAreAcknowledged } from './unacknowledged-pops.js';
+import { librariesIfAllowed, type SourceLibraries } from './libraries.js';
 
 const PROBE_MS = 250;
 /** How many keys of each shard's database are sampled to estimate its size. */
@@ -160,6 +161,10 @@ export class ClusterSource implements Source {
       states.filter((state) => !unacknowledged.has(state)),
       this.aheadMs,
     );
+  }
+
+  libraries(): Promise<SourceLibraries> {
+    return librariesIfAllowed(this.deps.bulk);
   }
 
   progress(): SourceProgress | null {

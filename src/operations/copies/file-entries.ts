@@ -3,9 +3,9 @@ import { isError, QuorateError } from '../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../client/index.js';
 import { MalformedRdb, RdbReader } from '../../base/rdb/index.js';
-import { count } from '../text.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
 import { ExportReader, MalformedExport } from './json-lines.js';
+import type { SourceLibraries } from './libraries.js';
 
 /** Input is read in slices of this size, because decompression can expand it a hundredfold. */
 const SLICE_BYTES = 256 * 1024;
@@ -36,6 +36,7 @@ export async function* entriesOf(
   name: string,
   input: AsyncIterable<Uint8Array>,
   report: Report,
+  onLibraries?: (libraries: SourceLibraries) => void,
 ): AsyncGenerator<readonly SourceEntry[]> {
   let reader: RdbFile | ExportReader | null = null;
   try {
@@ -52,6 +53,7 @@ export async function* entriesOf(
     if (reader === null) throw new MalformedExport('it is empty');
     if (reader instanceof ExportReader) yield reader.finish();
     else reader.finish(report);
+    onLibraries?.(reader.libraries);
   } catch (error) {
     if (error instanceof MalformedRdb || error instanceof MalformedExport) {
       throw new QuorateError('INVALID_ARGUMENT', `${name} cannot be imported: ${error.message}`, {
@@ -66,14 +68,8 @@ export async function* entriesOf(
 }
 
 /** Reports on a snapshot that has been read completely. */
-export function reportSnapshot({ hasChecksum, functionLibraries }: RdbReader, report: Report): void {
+export function reportSnapshot({ hasChecksum }: RdbReader, report: Report): void {
   if (!hasChecksum) report("the snapshot has no checksum, so corruption can't be detected", false);
-  reportLibraries(functionLibraries, report);
-}
-
-/** Function libraries are never copied. */
-export function reportLibraries(libraries: number, report: Report): void {
-  if (libraries > 0) report(`${count(libraries, 'function library', 'function libraries')} skipped`, true);
 }
 
 function readerFor(firstByte: number): RdbFile | ExportReader {
@@ -92,6 +88,10 @@ function adviceFor(problem: string): string {
 class RdbFile {
   private readonly reader = new RdbReader(COPIED_VALUE_BYTES_MAX);
   private readonly usedSlots = new Set<number>();
+
+  get libraries(): SourceLibraries {
+    return this.reader.libraries ?? 'they are too large';
+  }
 
   *push(bytes: Uint8Array): Generator<SourceEntry[]> {
     const { reader } = this;

@@ -5,6 +5,7 @@
  *   {"database":0,"key":"greeting","value":"hello","expiresAtMs":…}    keyBase64, valueBase64 if not valid UTF-8
  *   {"database":0,"key":"jobs","type":"list","elements":["a",{"base64":"/w=="}],"more":true}
  *   {"database":0,"key":"jobs","type":"list","elements":["c"]}        a collection continues after a line with `more`
+ *   {"library":"#!lua name=…"}                                         libraryBase64 if not valid UTF-8
  *   {"end":true,"keys":1,"crc64":…}                                    the checksum covers all previous lines
  *
  * A file with only key lines can be imported too. A file that has the header line must also have the trailer line.
@@ -68,6 +69,10 @@ export class ExportWriter {
     return this.add(text);
   }
 
+  library(code: Uint8Array): Buffer {
+    return this.add(jsonLineOf(fieldOf('library', code)));
+  }
+
   end(): Buffer {
     return Buffer.from(jsonLineOf({ end: true, keys: this.keys, crc64: this.crc.toString() }));
   }
@@ -98,6 +103,8 @@ type KeyFields = Pick<KeyState, 'database' | 'key' | 'expiresAtMs'>;
 
 /** Parses an export that arrives in chunks of any size. Throws `MalformedExport`. */
 export class ExportReader {
+  /** The source code of the function libraries so far. */
+  readonly libraries: Uint8Array[] = [];
   private readonly crc = new Crc64();
   private partial: Uint8Array[] = [];
   private partialBytes = 0;
@@ -145,6 +152,8 @@ export class ExportReader {
       if ('elements' in fields) this.readElements(fields, states);
       else if (this.open !== null) this.reject(NOT_CONTINUED);
       else if ('format' in fields) this.readHead(fields);
+      else if ('library' in fields || 'libraryBase64' in fields)
+        this.libraries.push(this.fieldBytesOf(fields, 'library'));
       else if ('end' in fields) this.readEnd(fields);
       else {
         states.push({ ...this.keyOf(fields, STRING_FIELDS), value: this.fieldBytesOf(fields, 'value') });

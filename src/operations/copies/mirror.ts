@@ -14,6 +14,7 @@ import type { SlotRange } from '../../base/index.js';
 import { GroupStreams, nameOf } from './group-streams.js';
 import type { SourceEntry } from './copy-counts.js';
 import type { KeyPage, Target } from './target.js';
+import type { SourceLibraries } from './libraries.js';
 
 /** While this many changed keys are waiting to be copied, the source pauses reading its feed of changes. */
 const CHANGED_KEYS_MAX = 200_000;
@@ -45,6 +46,8 @@ export interface Source {
   feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never>;
   /** Returns the keys' current values, in any order. */
   read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]>;
+  /** Returns the current function libraries. */
+  libraries(): Promise<SourceLibraries>;
   /** The position up to which all changes have been reported to the mirror. Null while that is unknown. */
   progress(): SourceProgress | null;
   /**
@@ -81,6 +84,8 @@ export class Mirror {
   private hasRead = false;
   /** A key was deferred in this round, so the round doesn't count as progress. */
   private hasDeferred = false;
+  private isCopyingLibraries = false;
+  private librariesFailure: { readonly error: unknown } | null = null;
   private batchKeys = BATCH_KEYS_MIN;
   private lastWrite: Promise<void> = Promise.resolve();
 
@@ -154,6 +159,7 @@ export class Mirror {
   async run(signal: AbortSignal): Promise<never> {
     for (;;) {
       signal.throwIfAborted();
+      if (this.librariesFailure !== null) throw this.librariesFailure.error;
       const { changed, changedCount } = this;
       const progress = this.source.progress();
       this.changed = new Map();
@@ -180,8 +186,26 @@ export class Mirror {
       } else this.hasDeferred ||= this.areGroupsChanged;
       await this.advanceScans(changedCount);
       if (this.isScanning) continue;
-      if (!this.hasDeferred) this.applied = progress ?? this.applied;
+      if (!this.hasDeferred && progress !== null) void this.advanceTo(progress, signal);
       if (this.changedCount <= waiting) await this.sleep(IDLE_MS);
+    }
+  }
+
+  /** Call this when the keys have reached `progress`. It copies the libraries too, while the next rounds continue. */
+  private async advanceTo(progress: SourceProgress, signal: AbortSignal): Promise<void> {
+    if (this.isCopyingLibraries) return;
+    this.isCopyingLibraries = true;
+    try {
+      if (progress.completeAtMs !== this.applied?.completeAtMs) {
+        const libraries = await this.source.libraries();
+        signal.throwIfAborted();
+        await this.target.writeLibraries(libraries);
+      }
+      signal.throwIfAborted();
+      this.applied = progress;
+      this.isCopyingLibraries = false;
+    } catch (error) {
+      this.librariesFailure = { error };
     }
   }
 

@@ -1,9 +1,11 @@
 /** The destination of a copy. Filters out keys that Quorate can't store, writes the rest, and counts both. */
-import { ALL_SLOTS, slotOfKey, type SlotRange } from '../../base/index.js';
+import { ALL_SLOTS, equalBytes, QuorateError, slotOfKey, type SlotRange } from '../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
 import { DATABASE_COUNT, EXPIRY_MS_MAX, KEY_BYTES_MAX } from '../../kv/index.js';
 import type { KeySample } from './key-sample.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
+import { skippedLibrariesText, type SourceLibraries } from './libraries.js';
+import { FUNCTION_TABLE_BYTES_MAX } from '../../meta/index.js';
 
 export const DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 
@@ -35,11 +37,16 @@ export interface TargetOptions {
   readonly isEmpty: boolean;
   /** Receives the keys that are written. */
   readonly sample: KeySample | null;
+  /** Stores the source's function libraries. Absent in a dry run. */
+  readonly loadLibraries?: (libraries: readonly Uint8Array[]) => Promise<void>;
 }
 
 export class Target {
   /** True if the target has no keys and none have been sent to it. */
   isEmpty: boolean;
+
+  /** The libraries that were last written or rejected. */
+  private libraries: readonly Uint8Array[] | null = null;
 
   constructor(
     private readonly store: KeyStore,
@@ -97,6 +104,35 @@ export class Target {
       await this.send(
         rejected.map(({ state: { database, key } }) => ({ database, key, value: null, expiresAtMs: 0 })),
       );
+  }
+
+  /** Writes the libraries if they have changed. If they can't be read or stored, the copy gets a warning. */
+  async writeLibraries(source: SourceLibraries): Promise<void> {
+    const known = this.libraries;
+    const isRead = typeof source !== 'string';
+    if (
+      isRead &&
+      source.length === known?.length &&
+      source.every((code, i) => equalBytes(code, known[i] as Uint8Array))
+    )
+      return;
+    const problem = isRead ? await this.sendLibraries(source) : source;
+    this.libraries = isRead ? source : null;
+    this.counts.setWarning('libraries', problem === null ? null : skippedLibrariesText(problem));
+  }
+
+  /** Returns why the cluster rejects the libraries, or null. */
+  private async sendLibraries(libraries: readonly Uint8Array[]): Promise<string | null> {
+    if (libraries.reduce((sum, { length }) => sum + length, 0) > FUNCTION_TABLE_BYTES_MAX)
+      return `they are larger than ${FUNCTION_TABLE_BYTES_MAX} bytes`;
+    try {
+      await this.options.loadLibraries?.(libraries);
+      return null;
+    } catch (error) {
+      if (QuorateError.is(error) && ['INVALID_ARGUMENT', 'PERMISSION_DENIED'].includes(error.code))
+        return error.message;
+      throw error;
+    }
   }
 
   /** The target's keys in these hash slots, with their database numbers as in the source. */

@@ -942,6 +942,94 @@ export const STORE_USERS_RESPONSE: pb.JsonMessageType<StoreUsersResponse> = /* @
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { state: pb.SCALAR_SCHEMAS.bytes }, [], []),
 });
 
+export interface LoadFunctionsRequest {
+  /** The source code of each library. It replaces any library with the same name. */
+  readonly libraries: readonly Uint8Array[];
+  readonly removesOthers: boolean;
+  /** The writer token in the `readOnly` setting, or 0 if the cluster is writable. */
+  readonly writer: number;
+  /** The call needs the permission to restore backups, instead of that for FUNCTION RESTORE. */
+  readonly isRestore?: boolean | undefined;
+}
+export const LOAD_FUNCTIONS_REQUEST: pb.JsonMessageType<LoadFunctionsRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): LoadFunctionsRequest => ({ libraries: [], removesOthers: false, writer: 0, isRestore: undefined }),
+  readField(m: pb.Draft<LoadFunctionsRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.libraries = pb.append(m.libraries, r.expect(tag, 2).view()); return;
+      case 2: m.removesOthers = r.expect(tag, 0).bool(); return;
+      case 3: m.writer = r.expect(tag, 0).uint64(); return;
+      case 4: m.isRestore = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<LoadFunctionsRequest>) {
+    pb.writeBytesList(w, 1, m.libraries);
+    pb.writeBool(w, 2, m.removesOthers);
+    pb.writeUint64(w, 3, pb.clamp64(m.writer));
+    pb.writeBool(w, 4, m.isRestore);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { libraries: pb.listSchema(pb.SCALAR_SCHEMAS.bytes), removesOthers: pb.SCALAR_SCHEMAS.bool, writer: pb.SCALAR_SCHEMAS.uint64, isRestore: pb.SCALAR_SCHEMAS.bool }, [], ['isRestore']),
+});
+
+export interface LoadFunctionsResponse {
+}
+export const LOAD_FUNCTIONS_RESPONSE: pb.JsonMessageType<LoadFunctionsResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): LoadFunctionsResponse => ({}),
+  readField(_m: pb.Draft<LoadFunctionsResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      default: r.skip(tag);
+    }
+  },
+  writeFields() {
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, {}, [], []),
+});
+
+export interface StoreFunctionsRequest {
+  /** The version of the table that the change is based on, or 0 if there was no table. */
+  readonly version: number;
+  readonly table: Uint8Array;
+  /** The value that the `readOnly` setting must still have. Empty if it wasn't set. */
+  readonly readOnly: string;
+  readonly forwarded?: boolean | undefined;
+}
+export const STORE_FUNCTIONS_REQUEST: pb.JsonMessageType<StoreFunctionsRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): StoreFunctionsRequest => ({ version: 0, table: pb.EMPTY_BYTES, readOnly: '', forwarded: undefined }),
+  readField(m: pb.Draft<StoreFunctionsRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.version = r.expect(tag, 0).uint64(); return;
+      case 2: m.table = r.expect(tag, 2).view(); return;
+      case 3: m.readOnly = r.expect(tag, 2).text(); return;
+      case 4: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<StoreFunctionsRequest>) {
+    pb.writeUint64(w, 1, pb.clamp64(m.version));
+    pb.writeBytes(w, 2, m.table);
+    pb.writeString(w, 3, m.readOnly);
+    pb.writeBool(w, 4, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { version: pb.SCALAR_SCHEMAS.uint64, table: pb.SCALAR_SCHEMAS.bytes, readOnly: pb.SCALAR_SCHEMAS.string, forwarded: pb.SCALAR_SCHEMAS.bool }, [], ['forwarded']),
+});
+
+export interface StoreFunctionsResponse {
+  readonly state: Uint8Array;
+}
+export const STORE_FUNCTIONS_RESPONSE: pb.JsonMessageType<StoreFunctionsResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): StoreFunctionsResponse => ({ state: pb.EMPTY_BYTES }),
+  readField(m: pb.Draft<StoreFunctionsResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.state = r.expect(tag, 2).view(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<StoreFunctionsResponse>) {
+    pb.writeBytes(w, 1, m.state);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { state: pb.SCALAR_SCHEMAS.bytes }, [], []),
+});
+
 export interface StatusRequest {
 }
 export const STATUS_REQUEST: pb.JsonMessageType<StatusRequest> = /* @__PURE__ */ pb.messageType({
@@ -2045,14 +2133,17 @@ export interface MetaBackup {
   readonly users: Uint8Array;
   /** The key placements. */
   readonly placements: readonly BackupPlacement[];
+  /** The source code of each function library. */
+  readonly libraries?: readonly Uint8Array[] | undefined;
 }
 export const META_BACKUP: pb.JsonMessageType<MetaBackup> = /* @__PURE__ */ pb.messageType({
-  create: (): MetaBackup => ({ settings: [], users: pb.EMPTY_BYTES, placements: [] }),
+  create: (): MetaBackup => ({ settings: [], users: pb.EMPTY_BYTES, placements: [], libraries: undefined }),
   readField(m: pb.Draft<MetaBackup>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.settings = pb.append(m.settings, pb.readMessage(r, tag, META_BACKUP_SETTING)); return;
       case 2: m.users = r.expect(tag, 2).view(); return;
       case 3: m.placements = pb.append(m.placements, pb.readMessage(r, tag, BACKUP_PLACEMENT)); return;
+      case 4: m.libraries = pb.append(m.libraries, r.expect(tag, 2).view()); return;
       default: r.skip(tag);
     }
   },
@@ -2060,8 +2151,9 @@ export const META_BACKUP: pb.JsonMessageType<MetaBackup> = /* @__PURE__ */ pb.me
     pb.writeMessages(w, 1, META_BACKUP_SETTING, m.settings);
     pb.writeBytes(w, 2, m.users);
     pb.writeMessages(w, 3, BACKUP_PLACEMENT, m.placements);
+    pb.writeBytesList(w, 4, m.libraries);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { settings: pb.listSchema(META_BACKUP_SETTING.schema(use)), users: pb.SCALAR_SCHEMAS.bytes, placements: pb.listSchema(BACKUP_PLACEMENT.schema(use)) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { settings: pb.listSchema(META_BACKUP_SETTING.schema(use)), users: pb.SCALAR_SCHEMAS.bytes, placements: pb.listSchema(BACKUP_PLACEMENT.schema(use)), libraries: pb.listSchema(pb.SCALAR_SCHEMAS.bytes) }, [], ['libraries']),
 });
 
 export interface BackupPlacement {
@@ -4949,6 +5041,10 @@ export const CONTROL_SERVICE = {
   users: { path: '/quorate.v1.Control/Users', request: USERS_REQUEST, response: USERS_RESPONSE },
   /** Used between nodes. Stores a new user table, unless the stored table has changed since the caller read it. */
   storeUsers: { path: '/quorate.v1.Control/StoreUsers', request: STORE_USERS_REQUEST, response: STORE_USERS_RESPONSE },
+  /** Loads function libraries for an import or a restore. Either all of them are loaded, or none. */
+  loadFunctions: { path: '/quorate.v1.Control/LoadFunctions', request: LOAD_FUNCTIONS_REQUEST, response: LOAD_FUNCTIONS_RESPONSE },
+  /** Nodes only. Like StoreUsers, for the table of function libraries. */
+  storeFunctions: { path: '/quorate.v1.Control/StoreFunctions', request: STORE_FUNCTIONS_REQUEST, response: STORE_FUNCTIONS_RESPONSE },
   status: { path: '/quorate.v1.Control/Status', request: STATUS_REQUEST, response: STATUS_RESPONSE },
   /** Returns what this node knows about why a key is missing, such as recent requests to delete it. See docs/decisions/0050-who-deleted.md. */
   traceKey: { path: '/quorate.v1.Control/TraceKey', request: TRACE_KEY_REQUEST, response: TRACE_KEY_RESPONSE },

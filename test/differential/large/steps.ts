@@ -20,6 +20,7 @@ export const WITHOUT_STEP: Readonly<Record<string, string>> = {
   msetex: "Redis 7.0 doesn't have it",
   session: 'only Quorate has it',
   waitaof: "Redis 7.0 doesn't have it",
+  'function|kill': 'it fails unless a function is running',
   'script|kill': 'it fails unless a script is running',
 };
 
@@ -35,6 +36,10 @@ const COUNT_BYTES = lua(
   "local n = 0 for _, e in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do n = n + #e end return n",
 );
 const COUNT_BYTES_SHA = createHash('sha1').update(COUNT_BYTES).digest('hex');
+/** This argument stands for `LIBRARY_CODE`, which has a line break. */
+const LIBRARY = '(library)';
+const LIBRARY_CODE = `#!lua name=large
+redis.register_function{function_name = 'bytes', flags = {'no-writes'}, callback = function(KEYS) ${COUNT_BYTES} end}`;
 const READ_ALL = lua("return redis.call('ZRANGE', KEYS[1], 0, -1)");
 const REMOVE_EACH = lua(
   "local n = 0 for _, e in ipairs(redis.call('HKEYS', KEYS[1])) do n = n + redis.call('HDEL', KEYS[1], e) end return n",
@@ -98,7 +103,14 @@ export function stepsFor(elements: number): Step[] {
     server,
   ]
     .flatMap((linesOf) => linesOf(values).trim().split('\n'))
-    .map((line) => line.split(';').map((command) => command.trim().split(' ')));
+    .map((line) =>
+      line.split(';').map((command) =>
+        command
+          .trim()
+          .split(' ')
+          .map((word) => (word === LIBRARY ? LIBRARY_CODE : word)),
+      ),
+    );
 }
 
 const wholeReads = (): string => `
@@ -118,6 +130,9 @@ const scripts = (): string => `
   EVAL_RO ${READ_ALL} 1 zset
   SCRIPT LOAD ${COUNT_BYTES}; SCRIPT EXISTS ${COUNT_BYTES_SHA}; EVALSHA ${COUNT_BYTES_SHA} 1 list
   EVALSHA_RO ${COUNT_BYTES_SHA} 1 list; SCRIPT FLUSH; SCRIPT HELP
+  FUNCTION FLUSH; FUNCTION LOAD ${LIBRARY}; FUNCTION LIST; FUNCTION STATS; FUNCTION HELP
+  FUNCTION DUMP
+  FUNCTION RESTORE ${PAYLOAD} REPLACE; FCALL bytes 1 list; FCALL_RO bytes 1 list; FUNCTION DELETE large
   COPY hash copy
   EVAL ${REMOVE_EACH} 1 copy; EXISTS copy`;
 

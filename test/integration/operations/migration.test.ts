@@ -170,9 +170,11 @@ describe('files', () => {
     expect((await run(`import ${file} --replace --yes`)).code).toBe(0);
     expect(await keysOfCluster(bulk)).toEqual(describeKeys(states));
     expect(await run(`import ${SAMPLE} --merge --database 3 --to-database 0`)).toMatchObject({
-      code: 1,
-      out: has('1 function library skipped'),
+      code: 0,
     });
+    expect(await quorate.fcall('f', 0)).toBe(1);
+    expect((await run('export')).out).toContain('{"library":"#!lua name=library');
+    await quorate.function('FLUSH');
     expect(await keysOfCluster(bulk)).toEqual({ ...describeKeys(states), '0 text': 'in database 3' });
   });
 
@@ -366,7 +368,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     expect((await follower.ended).code).toBe(0);
   });
 
-  it('E265 with --merge has only its changed streams copied again, and a flush and a function library are reported', async () => {
+  it('E265 with --merge has only its changed streams copied again, a flush is reported, and a function library is copied', async () => {
     const { url, redis } = await startRedis('--notify-keyspace-events', 'EA');
     for (const key of ['idle', 'busy']) {
       await redis.xadd(key, 1, 'f', 'v');
@@ -383,7 +385,11 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     await redis.flushall();
     await untilNoted('may have deleted keys');
     await redis.call('FUNCTION', 'LOAD', "#!lua name=l\nredis.register_function('f', function() end)");
-    await untilNoted('1 function library skipped');
+    await until(
+      async () => (await quorate.function('LIST', 'LIBRARYNAME', 'l')).length === 1,
+      'the library is copied',
+    );
+    await quorate.function('FLUSH');
     follower.process.kill('SIGINT');
     expect(await follower.ended).toMatchObject({ code: 1, out: has('is incomplete') });
   });

@@ -23,7 +23,7 @@ const THINK_MS_MAX = 250;
 const REPLY_TIMEOUT_MS = 4_000;
 const RECONNECT_CHANCE = 0.1;
 /** Errors that guarantee that nothing was applied. */
-const REJECTED = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|NOSCRIPT) /;
+const REJECTED = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|NOSCRIPT) |^ERR Function not found/;
 
 interface SentRequest extends HostileRequest {
   readonly acknowledgedBefore: number;

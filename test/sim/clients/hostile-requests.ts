@@ -95,8 +95,18 @@ export function drawRequest(prng: Prng, keys: KeySet): HostileRequest {
     const spins = String(prng.pick([0, 30, 1000]));
     return [`EVAL${suffix}`, text, '5', first, second, large, poison, expiring, spins];
   };
+  const asFunction = (text: string, suffix: string): Command[] => {
+    const name = `hostile${suffix}`;
+    const fields = `function_name = '${name}', flags = {${suffix && "'no-writes'"}}, callback = function(KEYS, ARGV) ${text} end`;
+    return [
+      ['FUNCTION', 'LOAD', 'REPLACE', `#!lua name=${name}\nredis.register_function{${fields}}`],
+      [`FCALL${suffix}`, ...script(name).slice(1)],
+    ];
+  };
   const byDigest = (text: string, suffix = ''): Command[] => {
-    const variant = `${text} -- ${prng.below(SCRIPT_VARIANTS)}`;
+    const number = prng.below(SCRIPT_VARIANTS);
+    if (number === 0) return asFunction(text, suffix);
+    const variant = `${text} -- ${number}`;
     const digest = createHash('sha1').update(variant).digest('hex');
     return [
       ['SCRIPT', 'LOAD', variant],

@@ -127,6 +127,8 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
       tokenName: 'one',
       lifetimeMs: 60_000,
     })),
+    loadFunctions: [{ libraries: [state], removesOthers: true, writer: 0 }],
+    storeFunctions: [{ version: 0, table: state, readOnly: '' }],
     storeUsers: [{ version: 0, table: state }],
     cluster: [{ forwarded: false }],
     manage: [

@@ -51,7 +51,7 @@ export const callRoute = (): Route =>
     tag: 'Keys',
     summary: 'Run a Redis command',
     description:
-      "Atomically runs `EVAL`, `EVAL_RO` or any data command that has keys. A blocking command, such as `BLPOP`, waits until its timeout. An error reply is returned as an HTTP error, with the Redis error text as its message. A long reply is streamed, and the connection is closed if it can't be completed.",
+      "Atomically runs `EVAL`, `FCALL`, their `_RO` forms, or any data command that has keys. A blocking command, such as `BLPOP`, waits until its timeout. An error reply is returned as an HTTP error, with the Redis error text as its message. A long reply is streamed, and the connection is closed if it can't be completed.",
     body: object(
       { command: text("The command's name, such as `SETRANGE`.") },
       {

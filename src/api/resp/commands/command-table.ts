@@ -7,6 +7,7 @@ import { CommandSpec, type NodeCommand } from '../command-context.js';
 import { CLIENT_COMMAND } from './client-command.js';
 import { CLUSTER_COMMANDS } from './cluster-commands.js';
 import { CONNECTION_COMMANDS } from './connection-commands.js';
+import { FUNCTION_COMMAND } from './function-command.js';
 import { KEYSPACE_COMMANDS, SCAN_COMMAND } from './keyspace-commands.js';
 import { PUBSUB_COMMANDS } from './pubsub-commands.js';
 import { SCRIPT_COMMANDS } from './script-commands.js';
@@ -28,6 +29,7 @@ const NODE_COMMANDS: readonly NodeCommand[] = [
   ...CONNECTION_COMMANDS,
   ...TRANSACTION_COMMANDS,
   ...SCRIPT_COMMANDS,
+  FUNCTION_COMMAND,
   ...PUBSUB_COMMANDS,
   CLIENT_COMMAND,
   SESSION_COMMAND,

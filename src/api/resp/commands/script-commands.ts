@@ -1,5 +1,5 @@
 /**
- * The EVAL family of commands, and SCRIPT. A script is sent as one command to its keys' shard, which runs it when the
+ * The EVAL family of commands, FCALL and SCRIPT. A script is sent as one command to its keys' shard, which runs it when the
  * log entry is applied (docs/decisions/0041-scripts.md). If its declared keys are in multiple shards, it runs as a
  * cross-shard transaction.
  */
@@ -30,7 +30,7 @@ import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../
 
 const DIGEST_LENGTH = 40;
 
-/** Returns the `run` function of EVAL, EVALSHA or one of their read-only forms. */
+/** Returns the `run` function of EVAL, EVALSHA, FCALL or one of their read-only forms. */
 function runnerOf(name: string): (c: CommandContext) => void {
   const command = commandNamed(name);
   return (c) => submitScript(c, command);
@@ -46,9 +46,10 @@ function submitScript(c: CommandContext, command: Command): void {
   const slot = server.gateway.locate(database, command, args);
   if (slot === ACROSS_SHARDS && !c.routing.isAtomic)
     return c.replyLimitError(severalShardsText(command, args, database));
+  const source = script.library ?? script;
   // A cross-shard script always includes its text, because it isn't known yet which shard will run it.
-  const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(script, slot, c.nowMs);
-  const isKnown = isStored || c.sharesScript?.(slot, script) === true;
+  const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(source, slot, c.nowMs);
+  const isKnown = isStored || c.sharesScript?.(slot, source) === true;
   encodeScript(server.scratch, script, args, user.permissions, runsAsRead(command, script), !isKnown);
   // Only the log can put a read-only script's time in order with the times of other scripts.
   if (script.namesTime) c.sendThroughLog?.();
@@ -179,6 +180,23 @@ export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
     since: '7.0.0',
     summary: 'Run a cached read-only Lua script, by its SHA-1 digest',
     run: runnerOf('evalsha_ro'),
+  },
+  {
+    ...EVAL,
+    name: 'fcall',
+    since: '7.0.0',
+    mayWrite: true,
+    usesFunctions: true,
+    summary: 'Run a function of a loaded library atomically',
+    run: runnerOf('fcall'),
+  },
+  {
+    ...EVAL,
+    name: 'fcall_ro',
+    since: '7.0.0',
+    usesFunctions: true,
+    summary: 'Run a read-only function of a loaded library',
+    run: runnerOf('fcall_ro'),
   },
   {
     ...EVAL,

@@ -131,7 +131,7 @@ const CODE_BYTES_MAX = 20;
 const ADMINISTRATIVE: ReadonlySet<Command> = new Set(
   (
     'acl|setuser acl|deluser config|set config|resetstat client|kill client|pause client|unpause save bgsave bgrewriteaof ' +
-    'monitor script|flush slowlog|reset latency|reset acl|log'
+    'monitor function|load function|restore function|delete function|flush script|flush slowlog|reset latency|reset acl|log'
   )
     .split(' ')
     .map(commandNamed),

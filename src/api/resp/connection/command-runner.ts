@@ -329,6 +329,7 @@ export class CommandRunner
       if (redirect !== '') return this.reject(redirect);
     }
     if (node?.prepare !== undefined && !wasPrepared && !this.prepare(node)) return;
+    if (node !== undefined && !wasPrepared && !this.hasFunctions(node)) return;
     const isQueued = client.transaction.isOpen && !node?.runsInTransaction;
     if (node !== undefined && !this.keepsMessageOrder(node)) return;
     const mayBlock =
@@ -440,6 +441,20 @@ export class CommandRunner
     return false;
   }
 
+  /** Like `prepare`, for a command or transaction that may need current function libraries. */
+  private hasFunctions({ usesFunctions, runsCommands }: NodeCommand): boolean {
+    const { transaction } = this.client;
+    if (!(transaction.isOpen ? runsCommands && transaction.usesFunctions : usesFunctions)) return true;
+    const { lease } = this.server.scripts.functions;
+    if (!lease.mustWait()) return true;
+    lease.wait(() => {
+      this.isPrepared = true;
+      this.endWait();
+    });
+    this.retryAfter('otherNodes');
+    return false;
+  }
+
   /**
    * A script's messages are sent by its shard's leader, and those of PUBLISH by this node. To keep the connection's
    * messages in order, each kind waits until the other has arrived. Returns whether the command can run now. If not, it
@@ -517,7 +532,7 @@ export class CommandRunner
   }
 
   /** Queues the command for EXEC. */
-  private enqueue({ access }: CommandSpec, command: Command): void {
+  private enqueue({ access, node }: CommandSpec, command: Command): void {
     const { server, client, args, commandIndex } = this;
     const { transaction } = client;
     // A command that is too large fails the whole transaction, because later commands may delete the data's only copy.
@@ -530,6 +545,10 @@ export class CommandRunner
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
     this.login.audit.onQueued();
+    if (node?.usesFunctions) {
+      transaction.usesFunctions = true;
+      transaction.changesFunctions ||= command.isWrite;
+    }
     // Queuing a command reads no keys, so it counts no hits or misses.
     server.encoder.values = server.encoder.nulls = 0;
     writeSimple(this.beginReply(), 'QUEUED');

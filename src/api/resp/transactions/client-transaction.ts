@@ -39,6 +39,9 @@ export class ClientTransaction implements KeptInput {
   hasLateCommands = false;
   /** True if a queued command is a write, or a read that names no keys. CLIENT PAUSE then treats EXEC as a write. */
   mayWrite = false;
+  /** Whether a queued command uses the function libraries, and whether one changes them. */
+  usesFunctions = false;
+  changesFunctions = false;
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;
   private queue: QueuedCommands | null = null;
@@ -144,6 +147,7 @@ export class ClientTransaction implements KeptInput {
   /** Clears the transaction, including the watched keys. */
   end(): void {
     this.isOpen = this.isFailed = this.isRunning = this.hasLateCommands = this.mayWrite = false;
+    this.usesFunctions = this.changesFunctions = false;
     this.failureText = FAILED;
     this.queue?.clear(IDLE_BUFFER_BYTES_MAX);
     this.unwatch();

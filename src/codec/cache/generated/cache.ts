@@ -1338,7 +1338,7 @@ export const CACHE_SERVICE = {
   touch: { path: '/quorate.v1.Cache/Touch', request: TOUCH_REQUEST, response: TOUCH_RESPONSE },
   /** Removes a key's TTL, so that the key never expires. */
   persist: { path: '/quorate.v1.Cache/Persist', request: PERSIST_REQUEST, response: PERSIST_RESPONSE },
-  /** Runs EVAL, EVAL_RO or any Redis data command that has keys. The command is atomic, even if its keys are in different shards. A blocking command, such as BLPOP, waits until its timeout, and can't use a session. */
+  /** Runs a script, a function or any Redis data command that has keys. The command is atomic, even if its keys are in different shards. A blocking command, such as BLPOP, waits until its timeout, and can't use a session. */
   call: { path: '/quorate.v1.Cache/Call', request: CALL_REQUEST },
   /** Reads up to 4,096 keys. Keys in the same shard are read atomically, unless `with_meta` is set. Reads of different shards aren't atomic. */
   batchGet: { path: '/quorate.v1.Cache/BatchGet', request: BATCH_GET_REQUEST },

@@ -1,6 +1,6 @@
 /** Compiles and runs Redis scripts. This is the only file of the Lua engine that the rest of the state machine uses. */
 import { decodeLatin1, type ByteWriter } from '../../../base/index.js';
-import type { Pausable } from '../../work-budget.js';
+import { BudgetExceededError, WorkBudget, type Pausable } from '../../work-budget.js';
 import type { ScriptHost, ScriptInput } from './host.js';
 import { RespType } from './codecs/resp-types.js';
 import type { Chunk } from './compiler/bytecode.js';
@@ -12,10 +12,17 @@ import { STRING_BYTES_MAX } from './strings.js';
 import { LuaError } from './values.js';
 import { Interpreter } from './vm/interpreter.js';
 import { Machine } from './vm/machine.js';
+import { describeError, truncateError } from './codecs/resp-writer.js';
+import { getLibraryGlobal, Registration, type FunctionInfo } from './registration.js';
 
 export { isCompileLimit, SCRIPT_BYTES_MAX, STRING_BYTES_MAX };
+export { INVALID_NAME, SCRIPT_FLAGS, VALID_NAME, type FunctionInfo } from './registration.js';
 
-const CHUNK_NAME = 'user_script';
+/** Only a library has a name in its first line. */
+const LIBRARY_HEADER = /^#![^\n]*name=/i;
+/** The limits on a library's top-level code, which FUNCTION LOAD runs without a pause. */
+export const LOAD_STEPS_MAX = 2_000_000;
+const LOAD_MEMORY_BYTES_MAX = 16 * 1024 * 1024;
 /** The cost of setting up a run. */
 const RUN_STEPS = 50;
 
@@ -41,14 +48,38 @@ export function compileScript(text: Uint8Array, digest: string): CompiledScript 
   keepInterpreterShapes();
   // One byte beyond the limit is enough for the compiler to reject the text.
   let source = decodeLatin1(text, 0, Math.min(text.length, SCRIPT_BYTES_MAX + 1));
+  const isLibrary = LIBRARY_HEADER.test(source);
+  const chunkName = isLibrary ? 'user_function' : 'user_script';
   if (source.startsWith('#!') && text.length <= SCRIPT_BYTES_MAX) {
     const lineEnd = source.indexOf('\n');
     source = lineEnd < 0 ? '' : source.slice(lineEnd);
   }
-  const { result, steps, memoryBytes } = compile(source, CHUNK_NAME, 0);
+  const { result, steps, memoryBytes } = compile(source, chunkName, 0);
   if (typeof result !== 'string')
     return new CompiledScript(digest, result, memoryBytes + text.length - source.length, steps);
-  return `ERR Error compiling script (new function): ${CHUNK_NAME}${result.replace(/[\r\n]/g, ' ')}`;
+  return `ERR Error compiling ${isLibrary ? 'function' : 'script (new function)'}: ${chunkName}${result.replace(/[\r\n]/g, ' ')}`;
+}
+
+/** Runs a library's top-level code. Returns the functions that it registers, or the text of the error reply. */
+export function functionsOfLibrary(text: Uint8Array): FunctionInfo[] | string {
+  const script = compileScript(text, '');
+  if (typeof script === 'string') return script;
+  const budget = new WorkBudget(LOAD_STEPS_MAX, LOAD_MEMORY_BYTES_MAX);
+  const machine = new Machine(script.chunk, getLibraryGlobal, budget, {
+    randomSeed: () => 0,
+    onLimit: () => undefined,
+  });
+  const interpreter = new Interpreter(machine);
+  try {
+    while (!interpreter.run()) budget.beginSlice();
+    if (interpreter.error !== null)
+      return `ERR Error registering functions: ${truncateError(describeError(interpreter.error.value, budget))}`;
+  } catch (error) {
+    if (!(error instanceof BudgetExceededError)) throw error;
+    return 'ERR Error registering functions: ERR FUNCTION LOAD timeout';
+  }
+  const { functions } = machine.state(Registration);
+  return functions.size === 0 ? 'ERR No functions registered' : [...functions.values()];
 }
 
 /**
@@ -63,13 +94,27 @@ export function* runScript(
   reply: ByteWriter,
 ): Pausable<boolean> {
   input.budget.charge(RUN_STEPS);
-  const machine = new Machine(script.chunk, getGlobal, input.budget, host);
+  const { functionName } = input;
+  const machine = new Machine(
+    script.chunk,
+    functionName === undefined ? getGlobal : getLibraryGlobal,
+    input.budget,
+    host,
+  );
   const interpreter = new Interpreter(machine);
   machine.state(RedisSession).host = host;
   const replyStart = reply.length;
   let error: LuaError | null;
   try {
-    machine.inputs = yield* readArguments(machine, input);
+    if (functionName === undefined) machine.inputs = yield* readArguments(machine, input);
+    else {
+      const registration = machine.state(Registration);
+      registration.wanted = functionName;
+      while (!interpreter.run()) yield;
+      if (interpreter.error !== null) throw interpreter.error;
+      registration.isOpen = false;
+      machine.callCallback(yield* readArguments(machine, input));
+    }
     while (!interpreter.run()) yield;
     error = interpreter.error;
     if (error === null) yield* writeReply(machine, interpreter.result, reply);
@@ -79,7 +124,14 @@ export function* runScript(
   }
   if (error === null) return true;
   reply.length = replyStart;
-  writeErrorReply(machine, error.value, script.digest, interpreter.errorLine, reply);
+  writeErrorReply(
+    machine,
+    error.value,
+    functionName ?? script.digest,
+    script.chunk.name,
+    interpreter.errorLine,
+    reply,
+  );
   return false;
 }
 

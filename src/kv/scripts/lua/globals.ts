@@ -32,11 +32,11 @@ const SHARED_GLOBALS = new Map<string, LuaValue>([
   ['table', TABLE_LIBRARY],
 ]);
 
-function missingGlobal(runtime: Runtime, name: string): LuaError {
+export function missingGlobal(runtime: Runtime, name: string): LuaError {
   return runtime.error(`Script attempted to access nonexistent global variable '${name}'`);
 }
 
-const GLOBALS_METATABLE = defineLibrary({
+export const GLOBALS_METATABLE = defineLibrary({
   __index(runtime, args) {
     throw missingGlobal(runtime, checkString(runtime, args, 1));
   },

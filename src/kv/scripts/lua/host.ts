@@ -12,6 +12,8 @@ export interface ScriptInput {
    * number of arguments | u32 length and bytes of each`.
    */
   readonly argumentsStart: number;
+  /** If set, the script is a library, and this function of it is called. */
+  readonly functionName?: string | undefined;
   readonly budget: WorkBudget;
 }
 

@@ -19,6 +19,7 @@ import {
   type RedisCommand,
   type Reply,
 } from './redis-connection.js';
+import type { SourceLibraries } from '../libraries.js';
 
 const REDIRECT = /^(MOVED|ASK) \d+ (\S+)/;
 const REDIRECTS_MAX = 5;
@@ -32,8 +33,6 @@ export class RedisServers {
   primaries: readonly string[];
   /** The primary that the source replicates, as of the last `check`. Null if the source isn't a replica. */
   upstream: string | null = null;
-  /** The most function libraries that a `check` has found on any server. */
-  functionLibraries = 0;
   /**
    * Set this if the copy only scans and doesn't follow the source's changes. A scan alone misses keys that move between
    * servers.
@@ -42,6 +41,8 @@ export class RedisServers {
   private isCluster = false;
   /** How far each server's clock is ahead of the target's; null if the server doesn't show its clock. */
   private readonly clocks = new Map<string, number | null>();
+  /** The servers that have neither FUNCTION nor its fields in INFO, as before Redis 7. */
+  private readonly withoutFunctions = new Set<string>();
   private readonly addressOfSlot = new Array<string>(SLOT_COUNT);
   private readonly connections = new Map<string, Promise<RedisConnection>>();
   /**
@@ -137,11 +138,28 @@ export class RedisServers {
     return this.clocks.get(address) ?? null;
   }
 
+  /** The function libraries of all primaries, without duplicates. */
+  async libraries(): Promise<SourceLibraries> {
+    const codes = new Set<string>();
+    for (const address of this.primaries) {
+      const connection = await this.at(address);
+      const info = await connection.info('memory');
+      const count = info.get('number_of_libraries');
+      if (count === '0' || this.withoutFunctions.has(address)) continue;
+      const list = await connection.callIfAllowed('FUNCTION', 'LIST', 'WITHCODE');
+      if (list === undefined && count !== undefined) return `${address} rejects FUNCTION LIST`;
+      if (list === undefined) this.withoutFunctions.add(address);
+      for (const fields of listOf(list).map(listOf)) {
+        const code = fields.find((_, i) => i % 2 === 1 && textOf(fields[i - 1]) === 'library_code');
+        if (Buffer.isBuffer(code)) codes.add(code.toString('latin1'));
+      }
+    }
+    return [...codes].sort().map((code) => Buffer.from(code, 'latin1'));
+  }
+
   private async checkServer(address: string): Promise<void> {
     const connection = await this.at(address);
     await this.compareClocks(connection);
-    const libraries = Number((await connection.info('memory')).get('number_of_libraries')) || 0;
-    this.functionLibraries = Math.max(this.functionLibraries, libraries);
     const info = await connection.info('replication');
     const isReplica = info.get('role') === 'slave';
     if (isReplica && info.get('master_link_status') !== 'up')

@@ -8,7 +8,7 @@ import { setMaxListeners } from 'node:events';
 import { QuorateError } from '../../../base/errors/index.js';
 import { lineOf } from '../../bytes-text.js';
 import type { ExpectedData } from '../../split-ahead.js';
-import { reportLibraries, reportTo } from '../file-entries.js';
+import type { SourceLibraries } from '../libraries.js';
 import type { Mirror, SourceProgress, Source } from '../mirror.js';
 import type { SourceEntry } from '../copy-counts.js';
 import type { DatabaseChoice, KeyPage } from '../target.js';
@@ -83,7 +83,6 @@ export class RedisSource implements Source {
       const { upstream } = servers;
       const doubt = `the source is a replica of ${upstream} and may be missing the latest writes; follow the primary instead`;
       mirror.target.counts.setWarning('replica', upstream !== null && this.options.follows ? doubt : null);
-      reportLibraries(servers.functionLibraries, reportTo(this.deps.note, mirror.target.counts));
     };
     reportProblems();
     // Resume from `position` only if it lists the current primaries. A primary that has since disappeared may have had
@@ -104,6 +103,10 @@ export class RedisSource implements Source {
 
   read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
     return (this.servers as RedisServers).read(database, keys);
+  }
+
+  libraries(): Promise<SourceLibraries> {
+    return (this.servers as RedisServers).libraries();
   }
 
   recheck(): void {

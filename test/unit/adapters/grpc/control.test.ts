@@ -74,6 +74,14 @@ const SAMPLES: {
       token: 't',
     },
   },
+  loadFunctions: {
+    request: { libraries: [Uint8Array.of(1)], removesOthers: true, writer: 2 ** 41, isRestore: true },
+    response: {},
+  },
+  storeFunctions: {
+    request: { version: 7, table: Uint8Array.of(1), readOnly: 'on', forwarded: true },
+    response: { state: Uint8Array.of(2) },
+  },
   storeUsers: {
     request: { version: 7, table: Uint8Array.of(1), forwarded: true },
     response: { state: Uint8Array.of(2) },

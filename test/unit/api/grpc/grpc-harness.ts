@@ -7,7 +7,6 @@ import {
   type GrpcLimits,
 } from '../../../../src/api/grpc/index.js';
 import { LimitHits } from '../../../../src/api/limit-hits.js';
-import { ScriptStore } from '../../../../src/api/script-store.js';
 import {
   InputBudget,
   type Counter,
@@ -38,6 +37,7 @@ import { INPUT_BYTES_MAX, ManualTime } from '../resp/resp-harness.js';
 import type { AccessControl, Login } from '../../../../src/access/index.js';
 import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
 import { compiledScripts } from '../../../support/script-engine.js';
+import { createScriptStore } from '../script-store.js';
 
 export const LIMITS: GrpcLimits = {
   valueBytesMax: 8 * 1024 * 1024,
@@ -170,7 +170,7 @@ export class GrpcHarness {
     const { requestTimeoutMs, outputBytesMax } = { ...LIMITS, ...limits };
     const bus = new FakeBuses().bus(directory.nodeId).withTimers(this.time);
     this.server = createCacheServer({
-      scripts: new ScriptStore({ compiled: compiledScripts, bus }),
+      scripts: createScriptStore(compiledScripts, bus, this.time),
       scriptsEnabled: () => this.scriptsEnabled,
       slowLog: {
         isSlow: (durationMs) => {

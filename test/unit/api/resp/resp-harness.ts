@@ -33,13 +33,13 @@ import { KeyChanges, KeyChangeStreams } from '../../../../src/bus/key-changes.js
 import { ShardMessages } from '../../../../src/bus/shard-messages.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { LimitHits } from '../../../../src/api/limit-hits.js';
-import { ScriptStore } from '../../../../src/api/script-store.js';
 import { compiledScripts } from '../../../support/script-engine.js';
 import { FakeBuses, type FakeBus } from './fake-bus.js';
 import { FakeDirectory } from './fake-directory.js';
 import { KvGateway } from './kv-gateway.js';
 import { changeTable, type AccessControl } from '../../../../src/access/index.js';
 import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
+import { createScriptStore } from '../script-store.js';
 
 export class ManualTime implements Clock, Timers {
   mono = 5_000;
@@ -352,7 +352,7 @@ export class RespHarness {
       scriptsEnabled: () => this.scriptsEnabled,
       limits: { ...LIMITS, ...limits },
       limitHits: this.limitHits,
-      scripts: new ScriptStore({ compiled: compiledScripts, bus }),
+      scripts: createScriptStore(compiledScripts, bus, this.time),
       clusterVersion: () => this.clusterVersion,
       node: this.node,
       health: { whyNotReady: () => [], isAlive: () => true, isStopping: () => false },

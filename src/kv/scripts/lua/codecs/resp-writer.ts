@@ -55,18 +55,19 @@ export function isLineBreak(byte: number): boolean {
 export function writeErrorReply(
   runtime: Runtime,
   error: LuaValue,
-  digest: string,
+  name: string,
+  chunkName: string,
   line: number,
   out: ByteWriter,
 ): void {
   const message = truncateError(describeError(error, runtime.budget));
-  const text = `${message} script: ${digest}, on @user_script:${line}.`;
+  const text = `${message} script: ${name}, on @${chunkName}:${line}.`;
   out.u8(RespType.error);
   writeInLine(out, text, 0, text.length);
   endLine(out);
 }
 
-function describeError(error: LuaValue, budget: WorkBudget): string {
+export function describeError(error: LuaValue, budget: WorkBudget): string {
   const isTable = error instanceof LuaTable;
   const value = isTable ? error.get('err', budget) : error;
   const prefix = isTable ? '' : 'ERR ';

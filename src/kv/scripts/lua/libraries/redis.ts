@@ -328,7 +328,7 @@ function wrongArguments(runtime: Runtime): LuaTable {
   return errorTable(runtime, 'wrong number or type of arguments');
 }
 
-function fail(runtime: Runtime, message: string): never {
+export function fail(runtime: Runtime, message: string): never {
   throw new LuaError(errorTable(runtime, message));
 }
 

@@ -55,6 +55,7 @@ class Traversal {
     this.budget = machine.budget;
     this.mark = ++machine.lastMark;
     this.pending = [machine.inputs, [machine.thread]];
+    this.addValue(machine.callback);
   }
 
   /** Returns false, without finishing, if the values need more than `bytesMax`. */

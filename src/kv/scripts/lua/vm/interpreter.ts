@@ -215,7 +215,8 @@ function runInstructions(machine: Machine, frame: Frame, closure: Closure): void
         continue;
       }
       case 3 satisfies Ops['getGlobal']:
-        stack[base + a] = c >= 0 ? machine.inputs[c] : machine.getGlobal(machine, constants[b] as string);
+        stack[base + a] =
+          (c >= 0 ? machine.inputs[c] : undefined) ?? machine.getGlobal(machine, constants[b] as string);
         continue;
       case 4 satisfies Ops['setGlobal']:
         throw machine.error('Attempt to modify a readonly table');

@@ -213,8 +213,10 @@ export class Machine implements OperatorRuntime {
   /** The main thread's stack, which has the main function's registers from `MAIN_BASE` on. */
   readonly mainStack = MAIN_STACK.slice();
   private readonly main: Closure;
-  /** The values of `INPUT_NAMES`. */
+  /** The values of `INPUT_NAMES`. Empty in a function library. */
   inputs: LuaValue[] = [];
+  /** In a function library: the registered function to call after the main function. */
+  callback: LuaValue = undefined;
   /** The number of waiting tasks that don't say which values they refer to (`Call.kept`). */
   opaqueTasks = 0;
   /** The number of the last traversal (collector.ts). */
@@ -457,6 +459,13 @@ export class Machine implements OperatorRuntime {
       this.insertCallHandler(slot, count, operand);
       this.call(slot, count + 1, resultSlot, resultCount, isNested, operand);
     }
+  }
+
+  /** Calls `callback` once the main function has returned. Its registers are kept, because they hold the library's locals. */
+  callCallback(args: readonly LuaValue[]): void {
+    const slot = MAIN_BASE + this.main.prototype.registerCount + 1;
+    this.copyValues([this.callback, ...args], 0, 1 + args.length, slot, ALL);
+    this.call(slot, args.length, 0, 1, false, UNNAMED);
   }
 
   /** Calls a metamethod, or a function on behalf of a task, using the free slots starting at `slot`. */

@@ -1,0 +1,32 @@
+/** The script store of a lone node, whose meta group is a variable. */
+import { FunctionStore, ScriptStore } from '../../../src/api/index.js';
+import type { MessageBus } from '../../../src/bus/index.js';
+import type { CompiledScripts } from '../../../src/kv/index.js';
+import { applyMetaCommand, encodeStoreFunctions } from '../../../src/meta/commands.js';
+import { EMPTY_META } from '../../../src/meta/state.js';
+import type { Clock, Timers } from '../../../src/ports/index.js';
+
+export function createScriptStore(
+  compiled: CompiledScripts,
+  bus: MessageBus,
+  time: Clock & Timers,
+): ScriptStore {
+  const view = { state: EMPTY_META, update: () => true };
+  const functions = new FunctionStore({
+    nodeId: 1,
+    clockDriftRatio: 0.1,
+    view,
+    bus,
+    clock: time,
+    timers: time,
+    createSha1: compiled.createSha1,
+    meta: {
+      read: (done) => done(null, { id: 0, state: view.state }),
+      storeFunctions: (change, done) => {
+        view.state = applyMetaCommand(view.state, encodeStoreFunctions(change)).state;
+        done(null, { id: 0, state: view.state });
+      },
+    },
+  });
+  return new ScriptStore({ compiled, bus, functions });
+}
