@@ -168,7 +168,7 @@ export {
   SCRIPT_BYTES_MAX,
   type CompiledScript,
 } from './scripts/lua/engine.js';
-export type { ScriptObserver } from './scripts/script-host.js';
+export { scriptErrorOf, type ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
 export { BudgetExceededError, SLICE_STEPS, WORK_LIMITS, type Pausable } from './work-budget.js';
 export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';

@@ -67,19 +67,28 @@ export async function assess(options: AssessOptions): Promise<Assessment> {
   const ended = new AbortController();
   setMaxListeners(0, ended.signal);
   try {
-    return await assessServers(await RedisServers.find(options.address, options, ended.signal, Date.now), options, ended.signal);
+    return await assessServers(
+      await RedisServers.find(options.address, options, ended.signal, Date.now),
+      options,
+      ended.signal,
+    );
   } finally {
     ended.abort();
   }
 }
 
-async function assessServers(source: RedisServers, options: AssessOptions, ended: AbortSignal): Promise<Assessment> {
+async function assessServers(
+  source: RedisServers,
+  options: AssessOptions,
+  ended: AbortSignal,
+): Promise<Assessment> {
   const { primaries, upstream } = source;
   const concerns = new Concerns(options.support);
   const census: KeyCensus = { keys: 0, sampledKeys: 0, dataBytes: 0, types: new Map() };
   const commands = new Set<string>();
   const servers: ServerFacts[] = [];
-  if (upstream !== null) concerns.add('unchecked', "the primary's commands, because this server is a replica", lineOf(upstream));
+  if (upstream !== null)
+    concerns.add('unchecked', "the primary's commands, because this server is a replica", lineOf(upstream));
   for (const address of primaries) {
     const connection = await source.at(address);
     servers.push(await factsOf(connection));
@@ -90,11 +99,17 @@ async function assessServers(source: RedisServers, options: AssessOptions, ended
   }
   checkLibraries(await source.libraries(), concerns);
   const settings = await settingsOf(await source.at(options.address), concerns);
-  const monitored = options.monitorMs === 0 ? null : await Promise.all(primaries.map((address) => monitor(address, options, ended, concerns)));
+  const monitored =
+    options.monitorMs === 0
+      ? null
+      : await Promise.all(primaries.map((address) => monitor(address, options, ended, concerns)));
   const sizing = sizingOf(census.dataBytes, options.machineBytesMax);
   const connections = servers.reduce((sum, server) => sum + server.connections, 0);
   if (connections > (sizing.nodes - 1) * DEFAULT_LIMITS.connectionsMax)
-    concerns.add('warning', 'more connections than the nodes accept while one is down', options.address, { limit: 'connections', count: connections });
+    concerns.add('warning', 'more connections than the nodes accept while one is down', options.address, {
+      limit: 'connections',
+      count: connections,
+    });
   const worst = concerns.list()[0]?.severity;
   return {
     verdict: worst === 'blocker' ? 'needs changes' : worst === 'unchecked' ? 'unknown' : 'fits',
@@ -115,7 +130,9 @@ async function factsOf(connection: RedisConnection): Promise<ServerFacts> {
   const valkey = info.get('valkey_version');
   return {
     address: connection.address,
-    version: lineOf(valkey === undefined ? `Redis ${info.get('redis_version') ?? ''}`.trim() : `Valkey ${valkey}`),
+    version: lineOf(
+      valkey === undefined ? `Redis ${info.get('redis_version') ?? ''}`.trim() : `Valkey ${valkey}`,
+    ),
     uptimeSeconds: Number(info.get('uptime_in_seconds')) || 0,
     connections: Number(info.get('connected_clients')) || 0,
     commandsPerSecond: Number(info.get('instantaneous_ops_per_sec')) || 0,
@@ -125,11 +142,18 @@ async function factsOf(connection: RedisConnection): Promise<ServerFacts> {
 async function settingsOf(connection: RedisConnection, concerns: Concerns): Promise<Record<string, string>> {
   const memory = await connection.info('memory');
   // Without a memory limit, Redis never evicts, whatever its policy.
-  const policy = memory.get('maxmemory') === '0' ? undefined : concerns.support.evictionPolicies.get(memory.get('maxmemory_policy') ?? '');
+  const policy =
+    memory.get('maxmemory') === '0'
+      ? undefined
+      : concerns.support.evictionPolicies.get(memory.get('maxmemory_policy') ?? '');
   const [, classes] = listOf(await connection.callIfAllowed('CONFIG', 'GET', 'notify-keyspace-events'));
   const events = classes === undefined ? null : readKeyspaceEvents(textOf(classes));
   if (events === null)
-    concerns.add('warning', 'notify-keyspace-events is hidden or has unknown classes; if you use it, set notify.keyspaceEvents', connection.address);
+    concerns.add(
+      'warning',
+      'notify-keyspace-events is hidden or has unknown classes; if you use it, set notify.keyspaceEvents',
+      connection.address,
+    );
   return {
     ...(policy !== undefined && policy !== 'none' && { 'eviction.policy': policy }),
     ...(events !== null && events !== '' && { 'notify.keyspaceEvents': events }),
@@ -137,7 +161,12 @@ async function settingsOf(connection: RedisConnection, concerns: Concerns): Prom
 }
 
 /** Returns the number of commands seen. */
-async function monitor(address: string, options: AssessOptions, ended: AbortSignal, concerns: Concerns): Promise<number> {
+async function monitor(
+  address: string,
+  options: AssessOptions,
+  ended: AbortSignal,
+  concerns: Concerns,
+): Promise<number> {
   const done = new AbortController();
   const stop = (): void => done.abort();
   let timer: NodeJS.Timeout | undefined;

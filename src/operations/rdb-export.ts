@@ -7,7 +7,13 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { isError } from '../base/errors/index.js';
-import { elementsOfPiece, META_GROUP, QuorateError, type CollectionType, type Element } from '../base/index.js';
+import {
+  elementsOfPiece,
+  META_GROUP,
+  QuorateError,
+  type CollectionType,
+  type Element,
+} from '../base/index.js';
 import { Crc64, RdbWriter, UnrepresentableValue, type Dialect } from '../base/rdb/index.js';
 import { readPiece, STRING_TYPE, typeNameOf, type Item } from '../kv/index.js';
 import { BackupWriter } from './backups/backup-writer.js';
@@ -44,18 +50,28 @@ export interface RdbExportResult {
 }
 
 /** `options.write` is called only once all keys are converted, so a rejected export has no output. */
-export async function exportRdb(admin: AdminClient, options: RdbExportOptions, onProgress: OnProgress): Promise<RdbExportResult> {
+export async function exportRdb(
+  admin: AdminClient,
+  options: RdbExportOptions,
+  onProgress: OnProgress,
+): Promise<RdbExportResult> {
   const ended = new AbortController();
   const report: OnProgress = (progress) => {
     ended.signal.throwIfAborted();
     onProgress(progress);
   };
   const interrupted = (): QuorateError =>
-    new QuorateError('REJECTED', 'interrupted: the export is not complete', { next: 'run the command again' });
+    new QuorateError('REJECTED', 'interrupted: the export is not complete', {
+      next: 'run the command again',
+    });
   let directory: string | undefined;
   try {
     directory = await mkdtemp(options.scratchPrefix);
-    return await unlessInterrupted(admin.ports, exportThrough(directory, admin, options, report, ended.signal), interrupted);
+    return await unlessInterrupted(
+      admin.ports,
+      exportThrough(directory, admin, options, report, ended.signal),
+      interrupted,
+    );
   } catch (error) {
     if (!isError(error) || !('syscall' in error)) throw error;
     throw new QuorateError('INTERNAL', `the export's temporary files cannot be written: ${error.message}`, {
@@ -68,7 +84,13 @@ export async function exportRdb(admin: AdminClient, options: RdbExportOptions, o
   }
 }
 
-async function exportThrough(directory: string, admin: AdminClient, options: RdbExportOptions, onProgress: OnProgress, signal: AbortSignal): Promise<RdbExportResult> {
+async function exportThrough(
+  directory: string,
+  admin: AdminClient,
+  options: RdbExportOptions,
+  onProgress: OnProgress,
+  signal: AbortSignal,
+): Promise<RdbExportResult> {
   const { adapters } = options;
   const [backupPath, bodyPath] = [path.join(directory, 'backup'), path.join(directory, 'body')];
   const target = new Target(await adapters.openStore(backupPath), adapters);
@@ -76,7 +98,7 @@ async function exportThrough(directory: string, admin: AdminClient, options: Rdb
   const { libraries = [] } = await readMeta(target, manifest, null);
   const body = openSync(bodyPath, 'w', 0o600);
   const writer = new RdbWriter(options.dialect, (bytes, position) => {
-    for (let at = 0; at < bytes.length; ) at += writeSync(body, bytes, at, bytes.length - at, position + at);
+    for (let at = 0; at < bytes.length;) at += writeSync(body, bytes, at, bytes.length - at, position + at);
   });
   let format: ReturnType<RdbWriter['finish']>;
   try {
@@ -93,7 +115,10 @@ async function exportThrough(directory: string, admin: AdminClient, options: Rdb
   async function* chunks(): AsyncGenerator<Uint8Array> {
     const crc = new Crc64().add(header);
     yield header;
-    for await (const chunk of createReadStream(bodyPath, { highWaterMark: 256 * 1024, signal }) as AsyncIterable<Buffer>) {
+    for await (const chunk of createReadStream(bodyPath, {
+      highWaterMark: 256 * 1024,
+      signal,
+    }) as AsyncIterable<Buffer>) {
       crc.add(chunk);
       yield chunk;
     }
@@ -106,12 +131,26 @@ async function exportThrough(directory: string, admin: AdminClient, options: Rdb
 }
 
 /** The backup isn't recorded in the cluster, where it would hide that a real backup is overdue. */
-async function takeBackup(admin: AdminClient, target: Target, { rate, maxPause }: RdbExportOptions, onProgress: OnProgress): Promise<Manifest> {
+async function takeBackup(
+  admin: AdminClient,
+  target: Target,
+  { rate, maxPause }: RdbExportOptions,
+  onProgress: OnProgress,
+): Promise<Manifest> {
   const calls = await ClusterCalls.connect(admin);
   const { nowMs: beganMs } = await calls.askLeader(META_GROUP, 'backupBegin', {});
   const id = backupIdAt(beganMs, calls.randomId(ID_SUFFIX_BYTES));
   const pace = new Pace(admin.ports, onProgress, rate);
-  const writer = new BackupWriter({ calls, target, pace, key: null, id, beganMs, intervalMs: 0, pauseMsMax: maxPause });
+  const writer = new BackupWriter({
+    calls,
+    target,
+    pace,
+    key: null,
+    id,
+    beganMs,
+    intervalMs: 0,
+    pauseMsMax: maxPause,
+  });
   try {
     return (await pace.during(() => writer.addCut())).manifest;
   } finally {
@@ -119,24 +158,42 @@ async function takeBackup(admin: AdminClient, target: Target, { rate, maxPause }
   }
 }
 
-async function convert(target: Target, manifest: Manifest, writer: RdbWriter, options: RdbExportOptions, pace: Pace): Promise<void> {
+async function convert(
+  target: Target,
+  manifest: Manifest,
+  writer: RdbWriter,
+  options: RdbExportOptions,
+  pace: Pace,
+): Promise<void> {
   const prefix = Buffer.from(options.prefix ?? '');
   for (const [done, shard] of manifest.shards.entries()) {
     pace.step('converting', 'shard', done, manifest.shards.length);
     await readShard(target, shard, null, {
       onKey(database, expiresAtMs, item) {
         const key = item.keyBytes.subarray(item.keyStart, item.keyEnd);
-        const isWanted = database === (options.database ?? database) && prefix.equals(key.subarray(0, prefix.length));
+        const isWanted =
+          database === (options.database ?? database) && prefix.equals(key.subarray(0, prefix.length));
         if (!isWanted || (expiresAtMs !== 0 && expiresAtMs <= shard.timeMs)) return;
         const entry = { database, key, expiresAtMs };
         try {
-          if (item.type === STRING_TYPE) writer.addString(entry, item.valueBytes.subarray(item.valueStart, item.valueEnd));
-          else writer.addCollection(entry, typeNameOf(item.type) as CollectionType, elementsOf(item), shard.timeMs);
+          if (item.type === STRING_TYPE)
+            writer.addString(entry, item.valueBytes.subarray(item.valueStart, item.valueEnd));
+          else
+            writer.addCollection(
+              entry,
+              typeNameOf(item.type) as CollectionType,
+              elementsOf(item),
+              shard.timeMs,
+            );
         } catch (error) {
           if (!(error instanceof UnrepresentableValue)) throw error;
-          throw new QuorateError('REJECTED', `the key ${lineOf(key)} in database ${database} can't be exported: ${error.message}`, {
-            next: 'nothing was written; change or delete the key, then run the command again',
-          });
+          throw new QuorateError(
+            'REJECTED',
+            `the key ${lineOf(key)} in database ${database} can't be exported: ${error.message}`,
+            {
+              next: 'nothing was written; change or delete the key, then run the command again',
+            },
+          );
         }
       },
       onPause() {

@@ -13,5 +13,7 @@ export {
   putCollection,
   STRING_TYPE,
   valueTypeOf,
+  type Dialect,
   type ValueLayout,
 } from './rdb-values.js';
+export { RdbWriter, UnrepresentableValue } from './rdb-writer.js';

@@ -116,8 +116,11 @@ export function* zipmapItems(bytes: Uint8Array): PackedItems {
   if (reader.remaining > 0) corrupt('a zipmap');
 }
 
-/** Encodes the items as a listpack. Integers are stored modulo 2^64. */
-export function encodeListpack(items: readonly PackedItem[]): Uint8Array {
+/**
+ * Encodes the items as a listpack for Redis 7.0. Integers are stored modulo 2^64. With `onNewer`, it is for the newest
+ * servers instead, and the function is called if that makes a difference.
+ */
+export function encodeListpack(items: readonly PackedItem[], onNewer?: () => void): Uint8Array {
   const w = new ByteWriter();
   w.u32(0);
   putLittleEndian(w, Math.min(items.length, UNKNOWN_COUNT), 2);
@@ -126,9 +129,13 @@ export function encodeListpack(items: readonly PackedItem[]): Uint8Array {
     putListpackItem(w, item);
     const length = w.length - start;
     // The item's length follows in groups of 7 bits. For a length of 2^14 - 1, 2^21 - 1 and so on, Redis 7.0 uses an
-    // extra group, and later versions don't. No encoding works for both, so this follows Redis 7.0.
+    // extra group, and later versions don't. No encoding works for both.
     let groups = 1;
-    while (length >= 128 ** groups - (groups === 1 ? 0 : 1)) groups++;
+    while (length >= 128 ** groups) groups++;
+    if (groups > 1 && length === 128 ** groups - 1) {
+      if (onNewer === undefined) groups++;
+      else onNewer();
+    }
     for (let i = groups - 1; i >= 0; i--) w.u8(((length >>> (7 * i)) & 127) | (i === groups - 1 ? 0 : 128));
   }
   w.u8(END);

@@ -43,7 +43,7 @@ import {
 } from './rdb-values.js';
 import { LIBRARY_OPCODE } from './rdb-libraries.js';
 
-const Opcode = {
+export const Opcode = {
   /** In Redis, module metadata for a key. In Valkey, slots that are being imported. */
   keyMetaOrSlotImport: 243,
   slotInfo: 244,
@@ -71,7 +71,7 @@ const EXPIRY_SECONDS: Step = { read: (reader) => readLittleEndian(reader, 4) };
 /** A batch of entries is returned once it reaches this size, because a few bytes of input can expand enormously. */
 const BATCH_BYTES = 4 * 1024 * 1024;
 
-interface RdbKey {
+export interface RdbKey {
   readonly database: number;
   readonly key: Uint8Array;
   /** In milliseconds since the epoch, or 0 if the key never expires. */

@@ -214,7 +214,11 @@ const integerOf = (string: Uint8Array | undefined): bigint => BigInt(wordOf(stri
  * Writes a stream in RDB form, yielding after each element. The elements must come from a stored stream, so that each
  * group's pending entries are in order. The last byte in `w` must be the type, which is replaced if necessary.
  */
-export function* putStream(w: ByteWriter, elements: Iterator<Element, void>): Generator<undefined, void> {
+export function* putStream(
+  w: ByteWriter,
+  elements: Iterator<Element, void>,
+  onNewerListpack?: () => void,
+): Generator<undefined, void> {
   const typeAt = w.length - 1;
   let element = elements.next().value ?? [];
   const isAt = (tag: Uint8Array): boolean => equalBytes(element[0] ?? EMPTY_BYTES, tag);
@@ -234,7 +238,7 @@ export function* putStream(w: ByteWriter, elements: Iterator<Element, void>): Ge
       bytes += bytesOfElement(element);
       yield;
     }
-    putBlock(w, block);
+    putBlock(w, block, onNewerListpack);
     entries += block.length;
   }
   w.putU32(blocksAt, blocks);
@@ -373,7 +377,7 @@ function nameOf(bytes: Uint8Array): string {
   return name;
 }
 
-function putBlock(w: ByteWriter, entries: readonly Element[]): void {
+function putBlock(w: ByteWriter, entries: readonly Element[], onNewerListpack?: () => void): void {
   const fieldsOf = (entry: Element): Element => entry.filter((_, i) => i >= 2 && i % 2 === 0);
   const first = entries[0] as Element;
   const base = parseId(first[1]);
@@ -394,5 +398,5 @@ function putBlock(w: ByteWriter, entries: readonly Element[]): void {
   }
   putLength(w, RAW_ID_BYTES);
   putRawId(w, base);
-  putString(w, encodeListpack(items));
+  putString(w, encodeListpack(items, onNewerListpack));
 }

@@ -48,11 +48,11 @@ export type Dialect = 'redis' | 'valkey';
 export const STRING_TYPE = 0;
 export const MODULE_TYPE = 7;
 /** Valkey's own RDB versions start at this number. */
-const VALKEY_VERSION_MIN = 80;
+export const VALKEY_VERSION_MIN = 80;
 /** The types that are written for a hash with field expiry. Redis 7.4 (RDB 12) and Valkey 9 (RDB 80) introduced them. */
 export const EXPIRING_HASH_TYPES: Readonly<Record<Dialect, number>> = { redis: 24, valkey: 22 };
 /** Redis can't load a later field expiry. It is in the year 10889. */
-const REDIS_FIELD_EXPIRY_MS_MAX = 2 ** 48 - 1;
+export const REDIS_FIELD_EXPIRY_MS_MAX = 2 ** 48 - 1;
 
 const BYTES_8 = skipped(8);
 /** A text score starts with its length. The three highest lengths stand for these special scores instead. */
@@ -249,17 +249,18 @@ const WRITTEN_TYPES: Readonly<Record<CollectionType, number>> = {
 
 /**
  * Writes a stored collection's type and value. It yields after each element, and keeps no reference to an element's
- * bytes across a yield.
+ * bytes across a yield. `RdbWriter` relies on it to go back only to the type, the first count, and a stream's groups.
  */
 export function* putCollection(
   w: ByteWriter,
   type: CollectionType,
   elements: Generator<Element, void>,
   dialect: Dialect = 'redis',
+  onNewerListpack?: () => void,
 ): Generator<undefined, void> {
   if (type === 'hash') return yield* putHash(w, elements, dialect);
   w.u8(WRITTEN_TYPES[type]);
-  if (type === 'stream') return yield* putStream(w, elements);
+  if (type === 'stream') return yield* putStream(w, elements, onNewerListpack);
   const countAt = beginCount(w);
   let count = 0;
   for (const element of elements) {

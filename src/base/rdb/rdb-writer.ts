@@ -7,7 +7,13 @@ import { fieldExpiryOf, wordOf, type CollectionType, type Element } from '../ele
 import { putLibraries } from './rdb-libraries.js';
 import { Opcode, type RdbKey } from './rdb-reader.js';
 import { putLength, putLittleEndian, putString } from './rdb-strings.js';
-import { putCollection, REDIS_FIELD_EXPIRY_MS_MAX, STRING_TYPE, VALKEY_VERSION_MIN, type Dialect } from './rdb-values.js';
+import {
+  putCollection,
+  REDIS_FIELD_EXPIRY_MS_MAX,
+  STRING_TYPE,
+  VALKEY_VERSION_MIN,
+  type Dialect,
+} from './rdb-values.js';
 
 const BUFFER_BYTES = 256 * 1024;
 /** A collection's type and count are within this many bytes of its start. `putCollection` fills them in last. */
@@ -92,7 +98,12 @@ export class RdbWriter {
     return { header, rdbVersion, oldestServer };
   }
 
-  private *checked(type: CollectionType, elements: Iterable<Element>, nowMs: number, drain: () => void): Generator<Element, void> {
+  private *checked(
+    type: CollectionType,
+    elements: Iterable<Element>,
+    nowMs: number,
+    drain: () => void,
+  ): Generator<Element, void> {
     for (const element of elements) {
       const expiryMs = type === 'hash' ? fieldExpiryOf(element) : 0;
       if (expiryMs !== 0) {

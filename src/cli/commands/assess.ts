@@ -43,9 +43,21 @@ export function define(command: Command, { deps, setExitCode }: CommandSetup): v
   withSourceLogin(command)
     .argument('<SOURCE>', 'redis://[USER@]HOST[:PORT], or rediss://… for TLS')
     .option('--sample <COUNT>', 'how many keys to examine', countBetween(1, 1_000_000_000), 10_000)
-    .option('--monitor <DURATION>', 'also check live commands and scripts with MONITOR, which slows the server down', durationMs)
-    .addOption(new Option('--machine-memory <SIZE>', 'the memory of the largest machine to plan for').argParser(machineBytes).default(32 * GIB, '32gb'))
-    .addOption(new Option('--timeout <DURATION>', 'how long to wait for each response').argParser(durationMs).default(10_000, '10s'))
+    .option(
+      '--monitor <DURATION>',
+      'also check live commands and scripts with MONITOR, which slows the server down',
+      durationMs,
+    )
+    .addOption(
+      new Option('--machine-memory <SIZE>', 'the memory of the largest machine to plan for')
+        .argParser(machineBytes)
+        .default(32 * GIB, '32gb'),
+    )
+    .addOption(
+      new Option('--timeout <DURATION>', 'how long to wait for each response')
+        .argParser(durationMs)
+        .default(10_000, '10s'),
+    )
     .option('--json', 'print as JSON')
     .addHelpText('after', HELP)
     .action(async (url: string, flags: AssessFlags) => setExitCode(await runAssess(deps, url, flags)));
@@ -87,7 +99,9 @@ function nextCommands({ sizing, settings }: Assessment, url: string, flags: Sour
   };
   const source = [
     shellWord(url),
-    ...Object.entries(given).flatMap(([name, value]) => (value ? `--source-${name} ${shellWord(value)}` : [])),
+    ...Object.entries(given).flatMap(([name, value]) =>
+      value ? `--source-${name} ${shellWord(value)}` : [],
+    ),
     ...(flags.sourceTls === true ? ['--source-tls'] : []),
   ].join(' ');
   return [
@@ -99,7 +113,8 @@ function nextCommands({ sizing, settings }: Assessment, url: string, flags: Sour
 }
 
 function describe(assessment: Assessment, next: readonly string[]): string[] {
-  const { servers, keys, sampledKeys, sampledTypes, commands, monitoredCommands, concerns, sizing } = assessment;
+  const { servers, keys, sampledKeys, sampledTypes, commands, monitoredCommands, concerns, sizing } =
+    assessment;
   const types = Object.entries(sampledTypes).map(([type, found]) => `${found} ${lineOf(type)}`);
   return [
     ...servers.map(
@@ -108,14 +123,18 @@ function describe(assessment: Assessment, next: readonly string[]): string[] {
     ),
     `keys: examined ${sampledKeys} of ${keys}${types.length === 0 ? '' : ` (${types.join(', ')})`}`,
     `commands: ${count(commands.length, 'name')} in the statistics; ${
-      monitoredCommands === null ? 'add --monitor 10s to check their sizes and scripts' : `${count(monitoredCommands, 'call')} monitored`
+      monitoredCommands === null
+        ? 'add --monitor 10s to check their sizes and scripts'
+        : `${count(monitoredCommands, 'call')} monitored`
     }`,
     `memory: about ${bytesText(sizing.dataBytes)} for each of ${sizing.replicas} replicas`,
     `nodes: ${sizing.nodes}, on machines with ${bytesText(sizing.machineBytes)} of memory each`,
     '',
     ...concerns.flatMap(({ severity, what, count: seen, examples, limit, setting }) => [
       `! ${severity}: ${what} (${seen}): ${examples.join(', ')}`,
-      ...(limit === null ? [] : [`  see ${limit} in docs/reference/limits.md${setting === null ? '' : `, or raise ${setting}`}`]),
+      ...(limit === null
+        ? []
+        : [`  see ${limit} in docs/reference/limits.md${setting === null ? '' : `, or raise ${setting}`}`]),
     ]),
     VERDICTS[assessment.verdict],
     '',

@@ -246,8 +246,12 @@ export function defineExport(command: Command, { cluster }: CommandSetup): void 
     .argument('[FILE]', 'the file to write (default: standard output)')
     .option('--prefix <PREFIX>', 'only keys with this prefix')
     .option('--database <N>', 'only this database (default: all)', countBetween(0, DATABASES.length - 1))
-    .addOption(new Option('--format <FORMAT>', "the file's format").choices(['jsonl', 'rdb']).default('jsonl'))
-    .addOption(new Option('--for <SERVER>', 'the server that will load the RDB file').choices(['redis', 'valkey']))
+    .addOption(
+      new Option('--format <FORMAT>', "the file's format").choices(['jsonl', 'rdb']).default('jsonl'),
+    )
+    .addOption(
+      new Option('--for <SERVER>', 'the server that will load the RDB file').choices(['redis', 'valkey']),
+    )
     .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))
     .addOption(maxPauseOption())
     .hook('preAction', () => {
@@ -258,16 +262,15 @@ export function defineExport(command: Command, { cluster }: CommandSetup): void 
     .addHelpText('after', EXPORT_HELP);
 }
 
-async function runExport(
-  run: CommandRun,
-  file: string | undefined,
-  flags: ExportFlags,
-): Promise<void> {
+async function runExport(run: CommandRun, file: string | undefined, flags: ExportFlags): Promise<void> {
   const isToFile = file !== undefined && file !== '-';
   if (flags.format === 'rdb' && flags.for === undefined)
     throw usageError('Redis and Valkey have different RDB formats', 'add --for redis or --for valkey');
   if (flags.format === 'rdb' && !isToFile && run.deps.tty.width !== 0)
-    throw usageError("an RDB file can't be written to a terminal", 'specify a file, or redirect standard output');
+    throw usageError(
+      "an RDB file can't be written to a terminal",
+      'specify a file, or redirect standard output',
+    );
   if (isToFile && existsSync(file)) {
     if (!statSync(file).isFile())
       throw usageError(`${file} is not a regular file`, 'specify a file, or redirect standard output');
@@ -284,7 +287,11 @@ async function runExport(
   const write: ExportOptions['write'] = (chunks, signal) => (writing = toFile(chunks, file, signal));
   try {
     const scratchPrefix = path.resolve(`${file}.partial-`);
-    const { result, details } = await exportAs(run, { ...flags, scratchPrefix, write }, progressPrinter(run.deps));
+    const { result, details } = await exportAs(
+      run,
+      { ...flags, scratchPrefix, write },
+      progressPrinter(run.deps),
+    );
     run.print({ file, ...result }, [`exported ${keysText(result)} to ${file}`, ...details]);
   } finally {
     // After Ctrl-C the partial file still has to be removed.
@@ -292,7 +299,11 @@ async function runExport(
   }
 }
 
-async function exportAs(run: CommandRun, options: ExportFlags & Pick<RdbExportOptions, 'scratchPrefix' | 'write'>, onProgress: OnProgress): Promise<{ result: { keys: number; bytes: number }; details: string[] }> {
+async function exportAs(
+  run: CommandRun,
+  options: ExportFlags & Pick<RdbExportOptions, 'scratchPrefix' | 'write'>,
+  onProgress: OnProgress,
+): Promise<{ result: { keys: number; bytes: number }; details: string[] }> {
   if (options.for === undefined) return { result: await exportKeys(run, options, onProgress), details: [] };
   const { exportRdb } = await import('../../operations/rdb-export.js');
   const adapters = await run.deps.loadBackupAdapters();
@@ -458,11 +469,11 @@ export function withSourceLogin(command: Command): Command {
 
 function withSourceOptions(command: Command): Command {
   return withSourceLogin(command).addOption(
-      new Option(
-        '--state-file <FILE>',
-        'where to save the position for resuming (default: next to the contexts file)',
-      ).env('QUORATE_STATE_FILE'),
-    );
+    new Option(
+      '--state-file <FILE>',
+      'where to save the position for resuming (default: next to the contexts file)',
+    ).env('QUORATE_STATE_FILE'),
+  );
 }
 
 /**
@@ -506,7 +517,12 @@ function isRedisUrl(text: string): boolean {
 /** Throws INVALID_ARGUMENT. The error doesn't quote the URL, which may contain a password. */
 export function readRedisUrl(text: string, options: SourceOptions): RedisUrl {
   const url = isRedisUrl(text) && URL.canParse(text) ? new URL(text) : null;
-  if (url === null || url.hostname === '' || url.search + url.hash !== '' || !/^\/?\d{0,9}$/.test(url.pathname))
+  if (
+    url === null ||
+    url.hostname === '' ||
+    url.search + url.hash !== '' ||
+    !/^\/?\d{0,9}$/.test(url.pathname)
+  )
     throw usageError('the source URL is not valid', FORM);
   if (url.password !== '') {
     throw usageError(

@@ -246,11 +246,8 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     throw new KeysApartError(this.otherShardsText(command, args), this.context.usedKeys.scriptLink());
   }
 
-  contextErrorOf({ id, name, subcommands, flags, isWrite, keys }: Command): string {
-    if (id === 0 && !NODE_COMMANDS.has(name))
-      return subcommands.some((each) => each.id !== 0) ? UNKNOWN : NOT_ALLOWED;
-    // Redis allows FLUSHALL and SWAPDB, but here they would reach only one shard.
-    return flags.includes('noscript') || (isWrite && keys.length === 0) ? NOT_ALLOWED : '';
+  contextErrorOf(command: Command): string {
+    return scriptErrorOf(command);
   }
 
   denialOf(command: Command, args: Arguments): string {
@@ -420,3 +417,11 @@ function publisher(toShardChannel: boolean): NodeCommand {
 const NODE_COMMANDS: ReadonlyMap<string, NodeCommand> = new Map(
   Object.entries({ echo, ping, time, select, info, publish: publisher(false), spublish: publisher(true) }),
 );
+
+/** Why no script may call the command, or '' if one may. */
+export function scriptErrorOf({ id, name, subcommands, flags, isWrite, keys }: Command): string {
+  if (id === 0 && !NODE_COMMANDS.has(name))
+    return subcommands.some((each) => each.id !== 0) ? UNKNOWN : NOT_ALLOWED;
+  // Redis allows FLUSHALL and SWAPDB, but here they would reach only one shard.
+  return flags.includes('noscript') || (isWrite && keys.length === 0) ? NOT_ALLOWED : '';
+}

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 
 import { compileScript, functionsOfLibrary } from '../../kv/index.js';
+import { FUNCTION_TABLE_BYTES_MAX } from '../../meta/index.js';
 import { lineOf } from '../bytes-text.js';
 import { listOf, textOf, type RedisConnection, type Reply } from '../copies/redis/redis-connection.js';
 import type { SourceLibraries } from '../copies/libraries.js';
@@ -32,7 +33,8 @@ export async function assessCommands(connection: RedisConnection, concerns: Conc
 
   if (names.some((name) => SCRIPT_CALL.test(name))) {
     const log = await connection.callIfAllowed('SLOWLOG', 'GET', SLOW_LOG_ENTRIES);
-    if (log === undefined) concerns.add('warning', "slow scripts can't be found, because SLOWLOG is rejected", address);
+    if (log === undefined)
+      concerns.add('warning', "slow scripts can't be found, because SLOWLOG is rejected", address);
     for (const entry of listOf(log)) checkSlowCall(listOf(entry), concerns);
   }
   return names;
@@ -40,18 +42,27 @@ export async function assessCommands(connection: RedisConnection, concerns: Conc
 
 export function checkLibraries(libraries: SourceLibraries, concerns: Concerns): void {
   if (typeof libraries === 'string') return concerns.add('unchecked', 'function libraries', libraries);
+  const bytes = libraries.reduce((sum, { length }) => sum + length, 0);
+  if (bytes > FUNCTION_TABLE_BYTES_MAX)
+    concerns.add('blocker', 'function libraries that are too large in total', `${bytes} bytes`, {
+      limit: 'function_bytes',
+      count: libraries.length,
+    });
   for (const code of libraries) {
     const loaded = functionsOfLibrary(code);
     if (typeof loaded !== 'string') continue;
     const [, name = '?'] = /^#!.*?name=(\w+)/i.exec(Buffer.from(code).toString('latin1')) ?? [];
-    concerns.add('blocker', "function libraries that Quorate can't load", name, { limit: concerns.limitOf(loaded) ?? '' });
+    concerns.add('blocker', "function libraries that Quorate can't load", name, {
+      limit: concerns.limitOf(loaded) ?? '',
+    });
   }
 }
 
 export function checkName(name: string, count: number, concerns: Concerns): void {
   if (concerns.support.isServed(name) || REPLICATION.test(name)) return;
   const shown = lineOf(name.replace('|', ' ').toUpperCase());
-  if (ADMINISTRATION.test(name)) concerns.add('warning', 'calls of unsupported administrative commands', shown, { count });
+  if (ADMINISTRATION.test(name))
+    concerns.add('warning', 'calls of unsupported administrative commands', shown, { count });
   else concerns.add('blocker', 'calls of unsupported commands', shown, { count });
 }
 
@@ -61,7 +72,12 @@ function checkSlowCall([, , micros, words]: readonly Reply[], concerns: Concerns
   if (kind === undefined || Number(micros) < 1000 * SLOW_SCRIPT_MS) return;
   // The first argument of EVAL is source code, which may contain values.
   const name = kind === 'eval' ? 'EVAL' : `${kind.toUpperCase()} ${lineOf(first)}`;
-  concerns.add('warning', `scripts that ran for more than ${SLOW_SCRIPT_MS} ms, and may exceed the work budget`, name, { limit: 'work_steps' });
+  concerns.add(
+    'warning',
+    `scripts that ran for more than ${SLOW_SCRIPT_MS} ms, and may exceed the work budget`,
+    name,
+    { limit: 'work_steps' },
+  );
 }
 
 export function scriptNameOf(source: Uint8Array): string {
@@ -72,5 +88,7 @@ export function scriptNameOf(source: Uint8Array): string {
 export function checkScript(source: Uint8Array, name: string, concerns: Concerns): void {
   const compiled = compileScript(source, '');
   if (typeof compiled === 'string')
-    concerns.add('blocker', "scripts that Quorate can't compile", name, { limit: concerns.limitOf(compiled) ?? '' });
+    concerns.add('blocker', "scripts that Quorate can't compile", name, {
+      limit: concerns.limitOf(compiled) ?? '',
+    });
 }

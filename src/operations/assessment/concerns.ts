@@ -45,10 +45,18 @@ export class Concerns {
     const known = this.support.limits.find(({ name }) => name === limit);
     const setting = known !== undefined && 'setting' in known.value ? known.value.setting : null;
     const id = `${what} ${limit}`;
-    const concern = this.found.get(id) ?? { severity, what, limit: known?.name ?? null, setting, count: 0, examples: [] };
+    const concern = this.found.get(id) ?? {
+      severity,
+      what,
+      limit: known?.name ?? null,
+      setting,
+      count: 0,
+      examples: [],
+    };
     this.found.set(id, concern);
     concern.count += count;
-    if (concern.examples.length < EXAMPLES_MAX && !concern.examples.includes(example)) concern.examples.push(example);
+    if (concern.examples.length < EXAMPLES_MAX && !concern.examples.includes(example))
+      concern.examples.push(example);
   }
 
   /** The name of the limit that causes this error. */
@@ -58,6 +66,8 @@ export class Concerns {
 
   /** The most severe first. */
   list(): Concern[] {
-    return SEVERITIES.flatMap((severity) => [...this.found.values()].filter((each) => each.severity === severity));
+    return SEVERITIES.flatMap((severity) =>
+      [...this.found.values()].filter((each) => each.severity === severity),
+    );
   }
 }

@@ -49,16 +49,24 @@ export interface KeyCensus {
 }
 
 /** Adds one server to the census. Its databases share `keysMax` in proportion to their sizes. */
-export async function assessKeys(connection: RedisConnection, keysMax: number, census: KeyCensus, concerns: Concerns): Promise<void> {
+export async function assessKeys(
+  connection: RedisConnection,
+  keysMax: number,
+  census: KeyCensus,
+  concerns: Concerns,
+): Promise<void> {
   const { address } = connection;
   const { sizes, isComplete } = await databaseSizesOf(connection);
   if (!isComplete) concerns.add('unchecked', 'databases other than 0, because SELECT is rejected', address);
-  if ([...sizes.values()].includes(NaN)) concerns.add('unchecked', 'the number of keys, because DBSIZE is rejected', address);
+  if ([...sizes.values()].includes(NaN))
+    concerns.add('unchecked', 'the number of keys, because DBSIZE is rejected', address);
   const keys = [...sizes.values()].reduce((sum, size) => sum + (size || 0), 0);
   let [sampled, bytes] = [0, 0];
   for (const [database, size] of sizes) {
     if (size > 0 && database >= DATABASES.length)
-      concerns.add('blocker', `keys in databases above ${DATABASES.length - 1}`, `database ${database}`, { count: size });
+      concerns.add('blocker', `keys in databases above ${DATABASES.length - 1}`, `database ${database}`, {
+        count: size,
+      });
     const share = Number.isNaN(size) ? 1 / sizes.size : size / Math.max(1, keys);
     for await (const key of sampleOf(connection, database, Math.ceil(keysMax * share), concerns)) {
       sampled++;
@@ -67,11 +75,15 @@ export async function assessKeys(connection: RedisConnection, keysMax: number, c
       checkKey(key, concerns);
     }
   }
-  if (Number.isNaN(bytes)) concerns.add('unchecked', 'the sizes of keys, because MEMORY USAGE or STRLEN is rejected', address);
+  if (Number.isNaN(bytes))
+    concerns.add('unchecked', 'the sizes of keys, because MEMORY USAGE or STRLEN is rejected', address);
   // A sample would miss the few large keys that often hold most of the data, so the server's own total is preferred.
   if (sampled < keys || Number.isNaN(bytes)) {
     const used = Number((await connection.info('memory')).get('used_memory_dataset'));
-    bytes = used > 0 && Number.isSafeInteger(used) ? used + keys * ITEM_CHARGE_BYTES : (bytes * keys) / sampled || 0;
+    bytes =
+      used > 0 && Number.isSafeInteger(used)
+        ? used + keys * ITEM_CHARGE_BYTES
+        : (bytes * keys) / sampled || 0;
   }
   census.keys += keys;
   census.sampledKeys += sampled;
@@ -79,23 +91,41 @@ export async function assessKeys(connection: RedisConnection, keysMax: number, c
 }
 
 /** SCAN returns keys in the order of their hashes, so its first pages are a fair sample. */
-async function* sampleOf(connection: RedisConnection, database: number, keysMax: number, concerns: Concerns): AsyncGenerator<SampledKey> {
+async function* sampleOf(
+  connection: RedisConnection,
+  database: number,
+  keysMax: number,
+  concerns: Concerns,
+): AsyncGenerator<SampledKey> {
   let [cursor, left] = ['0', keysMax];
   for (let pages = keysMax / PAGE_KEYS + EXTRA_PAGES; pages > 0 && left > 0; pages--) {
-    const [reply] = (await inDatabase(connection, database, [['SCAN', cursor, 'COUNT', `${PAGE_KEYS}`]])) ?? [];
+    const [reply] =
+      (await inDatabase(connection, database, [['SCAN', cursor, 'COUNT', `${PAGE_KEYS}`]])) ?? [];
     const [next, page] = listOf(reply);
-    const keys = listOf(page).filter((key) => Buffer.isBuffer(key)).slice(0, left);
-    const types = ((await inDatabase(connection, database, keys.map((key) => ['TYPE', key]))) ?? []).map(textOf);
+    const keys = listOf(page)
+      .filter((key) => Buffer.isBuffer(key))
+      .slice(0, left);
+    const types = (
+      (await inDatabase(
+        connection,
+        database,
+        keys.map((key) => ['TYPE', key]),
+      )) ?? []
+    ).map(textOf);
     cursor = textOf(next);
     if (cursor === '' || types.includes(''))
       concerns.add('unchecked', 'keys for which SCAN or TYPE is rejected', connection.address);
-    const found = keys.map((key, i) => ({ key, type: types[i] || 'none' })).filter(({ type }) => type !== 'none');
+    const found = keys
+      .map((key, i) => ({ key, type: types[i] || 'none' }))
+      .filter(({ type }) => type !== 'none');
     const commands = found.flatMap(({ key, type }) => [
       [isSupported(type) ? LENGTH_COMMANDS[type] : 'TYPE', key],
       ['MEMORY', 'USAGE', key],
     ]);
     // A key that has just been deleted has no memory usage.
-    const numbers = ((await inDatabase(connection, database, commands)) ?? []).map((each) => typeof each === 'number' ? each : each === null ? 0 : NaN);
+    const numbers = ((await inDatabase(connection, database, commands)) ?? []).map((each) =>
+      typeof each === 'number' ? each : each === null ? 0 : NaN,
+    );
     for (const [i, { key, type }] of found.entries()) {
       const [length = NaN, used = NaN] = numbers.slice(2 * i, 2 * i + 2);
       yield { database, key, type, length, bytes: type === 'string' ? chargeOf(key.length, length) : used };
@@ -109,17 +139,24 @@ function isSupported(type: string): type is keyof typeof LENGTH_COMMANDS {
 }
 
 export function checkKey({ database, key, type, length, bytes }: SampledKey, concerns: Concerns): void {
-  const shown = lineOf(key.subarray(0, NAME_BYTES_SHOWN_MAX)) + (key.length > NAME_BYTES_SHOWN_MAX ? '…' : '');
+  const shown =
+    lineOf(key.subarray(0, NAME_BYTES_SHOWN_MAX)) + (key.length > NAME_BYTES_SHOWN_MAX ? '…' : '');
   const name = database === 0 ? shown : `${shown} in database ${database}`;
   const { valueBytesMax } = DEFAULT_LIMITS;
-  if (key.length > KEY_BYTES_MAX) concerns.add('blocker', 'key names that are too long', name, { limit: 'key_bytes' });
+  if (key.length > KEY_BYTES_MAX)
+    concerns.add('blocker', 'key names that are too long', name, { limit: 'key_bytes' });
   if (!isSupported(type)) concerns.add('blocker', `keys of the unsupported type ${lineOf(type)}`, name);
   else if (type === 'string') {
-    if (length > GROWN_VALUE_BYTES_MAX) concerns.add('blocker', 'strings that are too long to store', name, { limit: 'grown_value_bytes' });
-    else if (length > valueBytesMax) concerns.add('blocker', 'strings that are too long for one write', name, { limit: 'value_bytes' });
-  } else if (bytes > SHARD_BYTES_MAX) concerns.add('blocker', "collections that don't fit in a shard", name, { limit: 'shard_bytes' });
+    if (length > GROWN_VALUE_BYTES_MAX)
+      concerns.add('blocker', 'strings that are too long to store', name, { limit: 'grown_value_bytes' });
+    else if (length > valueBytesMax)
+      concerns.add('blocker', 'strings that are too long for one write', name, { limit: 'value_bytes' });
+  } else if (bytes > SHARD_BYTES_MAX)
+    concerns.add('blocker', "collections that don't fit in a shard", name, { limit: 'shard_bytes' });
   else if (length > 0 && bytes / length > valueBytesMax)
     concerns.add('warning', 'collections whose elements may be too long', name, { limit: 'value_bytes' });
   else if (bytes > RESULT_BYTES_MAX || length > REPLY_ELEMENTS_MAX)
-    concerns.add('warning', 'collections that may be too large for one pop, or one call in a script', name, { limit: 'reply_bytes' });
+    concerns.add('warning', 'collections that may be too large for one pop, or one call in a script', name, {
+      limit: 'reply_bytes',
+    });
 }

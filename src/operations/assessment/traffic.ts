@@ -1,6 +1,13 @@
 /** Watches a Redis server with MONITOR, and applies a node's own size checks to each command. */
 import { ByteWriter } from '../../base/index.js';
-import { ARGUMENTS_MAX, COMMANDS, EncodedArguments, isCallableInScripts, isRedisCommand, validateData } from '../../kv/index.js';
+import {
+  ARGUMENTS_MAX,
+  COMMANDS,
+  EncodedArguments,
+  isRedisCommand,
+  scriptErrorOf,
+  validateData,
+} from '../../kv/index.js';
 import type { RedisConnection } from '../copies/redis/redis-connection.js';
 import { checkName, checkScript, scriptNameOf } from './commands.js';
 import { DEFAULT_LIMITS, type Concerns } from './concerns.js';
@@ -14,12 +21,16 @@ const ESCAPES: Readonly<Record<string, number>> = { n: 10, r: 13, t: 9, a: 7, b:
 const BY_NAME = new Map(COMMANDS.map((command) => [command.name, command]));
 
 /** Watches until `ended` fires, which must also close the connection. Returns the number of commands seen. */
-export async function assessTraffic(connection: RedisConnection, ended: AbortSignal, concerns: Concerns): Promise<number> {
+export async function assessTraffic(
+  connection: RedisConnection,
+  ended: AbortSignal,
+  concerns: Concerns,
+): Promise<number> {
   const checker = new LineChecker(concerns);
   const parts: Buffer[] = [];
   let commands = 0;
   try {
-    for (let bytes = 0; commands < COMMANDS_MAX && bytes < BYTES_MAX; ) {
+    for (let bytes = 0; commands < COMMANDS_MAX && bytes < BYTES_MAX;) {
       let rest = await connection.bytes(BYTES_MAX);
       bytes += rest.length;
       for (let end = rest.indexOf(NEWLINE); end >= 0; end = rest.indexOf(NEWLINE), commands++) {
@@ -52,7 +63,8 @@ export class LineChecker {
     // An unknown name isn't reported, because it may be the secret name of a renamed command.
     if (container === undefined) return isRedisCommand(name) ? checkName(name, 1, concerns) : undefined;
     const overLimit = (limit: string | undefined): void => {
-      if (limit !== undefined) concerns.add('blocker', 'calls that exceed a limit', name.toUpperCase(), { limit });
+      if (limit !== undefined)
+        concerns.add('blocker', 'calls that exceed a limit', name.toUpperCase(), { limit });
     };
     const { count, longest, total } = encodeArguments(encoded, line, end + 1);
     if (count >= ARGUMENTS_MAX) return overLimit('command_arguments');
@@ -62,7 +74,8 @@ export class LineChecker {
     const { valueBytesMax, commandBytesMax } = DEFAULT_LIMITS;
     overLimit(concerns.limitOf(command.sizeErrorOf(args, false)));
     if (line.toString('latin1', 0, start).endsWith(' lua] ')) {
-      if (!isCallableInScripts(command)) concerns.add('blocker', "calls that a script can't make", name.toUpperCase());
+      if (scriptErrorOf(command) !== '')
+        concerns.add('blocker', "calls that a script can't make", name.toUpperCase());
     } else if (longest > valueBytesMax) overLimit('value_bytes');
     else if (total > commandBytesMax) overLimit('command_bytes');
     else overLimit(concerns.limitOf(validateData(command, args, valueBytesMax)?.text ?? ''));
@@ -77,7 +90,11 @@ export class LineChecker {
 }
 
 /** Converts the quoted arguments from position `from` on to the form that `EncodedArguments` reads. */
-function encodeArguments(w: ByteWriter, line: Buffer, from: number): { count: number; longest: number; total: number } {
+function encodeArguments(
+  w: ByteWriter,
+  line: Buffer,
+  from: number,
+): { count: number; longest: number; total: number } {
   const sizes = { count: 0, longest: 0, total: 0 };
   w.reset();
   for (let at = line.indexOf(QUOTE, from); at >= 0; at = line.indexOf(QUOTE, at + 1)) {

@@ -99,7 +99,8 @@ test('an RDB export is one moment of all shards, and is not recorded as a backup
   const reader = new RdbReader(100);
   const numbers: number[] = [];
   const write = (chunk: Uint8Array | string): Promise<null> => {
-    for (const { value } of [...reader.push(Buffer.from(chunk))].flat()) numbers.push(Number(Buffer.from(value ?? []).toString()));
+    for (const { value } of [...reader.push(Buffer.from(chunk))].flat())
+      numbers.push(Number(Buffer.from(value ?? []).toString()));
     return Promise.resolve(null);
   };
   world.deps = { ...world.deps, write };

@@ -355,7 +355,10 @@ export async function* scanKeys(connection: RedisConnection, target: Target): As
 async function databasesOf(connection: RedisConnection, target: Target): Promise<number[]> {
   const { sizes, isComplete } = await databaseSizesOf(connection);
   const doubt = `${connection.address} rejects SELECT and lists no databases, so only database 0 was read`;
-  target.counts.setWarning(`databases of ${connection.address}`, !isComplete && target.wants(1) ? doubt : null);
+  target.counts.setWarning(
+    `databases of ${connection.address}`,
+    !isComplete && target.wants(1) ? doubt : null,
+  );
   return [...sizes.keys()].filter((database) => target.wants(database));
 }
 
@@ -363,10 +366,13 @@ async function databasesOf(connection: RedisConnection, target: Target): Promise
  * The number of keys in database 0 and in each other database that may have keys, or NaN if the server hides it. Some
  * services leave INFO keyspace empty, so each database is also probed with DBSIZE.
  */
-export async function databaseSizesOf(connection: RedisConnection): Promise<{ sizes: Map<number, number>; isComplete: boolean }> {
+export async function databaseSizesOf(
+  connection: RedisConnection,
+): Promise<{ sizes: Map<number, number>; isComplete: boolean }> {
   const listed = [...(await connection.info('keyspace'))].filter(([name]) => /^db\d+$/.test(name));
   const sizes = new Map([[0, listed.length > 0 ? 0 : Number(await connection.callIfAllowed('DBSIZE'))]]);
-  for (const [name, figures] of listed) sizes.set(Number(name.slice(2)), Number(/^keys=(\d+)/.exec(figures)?.[1]));
+  for (const [name, figures] of listed)
+    sizes.set(Number(name.slice(2)), Number(/^keys=(\d+)/.exec(figures)?.[1]));
   for (let database = 1; database < PROBED_DATABASES_MAX; database++) {
     const [selected, size] = await connection.pipeline([
       ['SELECT', String(database)],

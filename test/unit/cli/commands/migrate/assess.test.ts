@@ -14,7 +14,10 @@ const GIB = 2 ** 30;
 
 function summaryOf(concerns: Concerns): string {
   expect(JSON.stringify(concerns.list())).not.toContain('sesame');
-  return concerns.list().map(({ severity, limit }) => `${severity} ${limit}`).join();
+  return concerns
+    .list()
+    .map(({ severity, limit }) => `${severity} ${limit}`)
+    .join();
 }
 
 it.each([
@@ -46,7 +49,10 @@ it.each([
 });
 
 it.each([
-  [{ cmdstat_eval: 'calls=1', cmdstat_psync: 'calls=1', 'cmdstat_json.get': 'calls=0' }, 'warning work_steps'],
+  [
+    { cmdstat_eval: 'calls=1', cmdstat_psync: 'calls=1', 'cmdstat_json.get': 'calls=0' },
+    'warning work_steps',
+  ],
   [{}, 'unchecked null'],
 ])('the statistics %j and a slow script give "%s"', async (statistics, expected) => {
   const concerns = new Concerns(SUPPORT);
@@ -60,5 +66,9 @@ it.each([
 
 it('machines grow before nodes are added', () => {
   const sizes = [0, 4, 100].map((data) => sizingOf(data * GIB, 32 * GIB));
-  expect(sizes.map(({ nodes, machineBytes }) => `${nodes} x ${machineBytes / GIB}`)).toEqual(['3 x 1', '3 x 12', '29 x 32']);
+  expect(sizes.map(({ nodes, machineBytes }) => `${nodes} x ${machineBytes / GIB}`)).toEqual([
+    '3 x 1',
+    '3 x 12',
+    '29 x 32',
+  ]);
 });

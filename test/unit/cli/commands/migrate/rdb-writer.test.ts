@@ -16,7 +16,12 @@ function roundTrip(dialect: Dialect, type: CollectionType, lines: readonly strin
   });
   const keyOf = (name: string) => ({ database: 0, key: Buffer.from(name), expiresAtMs: 0 });
   writer.addString(keyOf('before'), Buffer.of(1));
-  writer.addCollection(keyOf('key'), type, lines.map((line) => line.split(' ').map((word) => Buffer.from(word))), NOW_MS);
+  writer.addCollection(
+    keyOf('key'),
+    type,
+    lines.map((line) => line.split(' ').map((word) => Buffer.from(word))),
+    NOW_MS,
+  );
   writer.addString(keyOf('after'), Buffer.of(2));
   const { header, rdbVersion } = writer.finish();
   const reader = new RdbReader(2 ** 20);
@@ -28,8 +33,15 @@ function roundTrip(dialect: Dialect, type: CollectionType, lines: readonly strin
   return { read, rdbVersion, longestWrite, keys: writer.keys };
 }
 
-const many = (lineOf: (text: string, i: number) => string): string[] => Array.from({ length: 300 }, (_, i) => lineOf(`${i}`.padEnd(4000, 'x'), i + 1));
-const STREAM = [...many((text, i) => `entry ${i}-0 f ${text}`), 'stream 300-0 300 0-0', 'group g 2-0 2', 'consumer g c 5', 'pending g c 1-0 5 1'];
+const many = (lineOf: (text: string, i: number) => string): string[] =>
+  Array.from({ length: 300 }, (_, i) => lineOf(`${i}`.padEnd(4000, 'x'), i + 1));
+const STREAM = [
+  ...many((text, i) => `entry ${i}-0 f ${text}`),
+  'stream 300-0 300 0-0',
+  'group g 2-0 2',
+  'consumer g c 5',
+  'pending g c 1-0 5 1',
+];
 
 it.each<[Dialect, CollectionType, number, string[]]>([
   ['valkey', 'list', 10, many((text) => text)],
@@ -45,7 +57,10 @@ it.each<[Dialect, CollectionType, number, string[]]>([
 });
 
 it("expired fields are left out, and don't raise the version", () => {
-  expect(roundTrip('redis', 'hash', [`a 1 ${NOW_MS}`, 'b 2'])).toMatchObject({ read: ['b 2'], rdbVersion: 10 });
+  expect(roundTrip('redis', 'hash', [`a 1 ${NOW_MS}`, 'b 2'])).toMatchObject({
+    read: ['b 2'],
+    rdbVersion: 10,
+  });
   expect(roundTrip('redis', 'hash', [`a 1 ${NOW_MS}`])).toMatchObject({ read: [], keys: 2 });
 });
 
