@@ -6,6 +6,7 @@ import {
   EncodedArguments,
   isRedisCommand,
   scriptErrorOf,
+  textOf,
   validateData,
 } from '../../kv/index.js';
 import type { RedisConnection } from '../copies/redis/redis-connection.js';
@@ -78,6 +79,8 @@ export class LineChecker {
         concerns.add('blocker', "calls that a script can't make", name.toUpperCase());
     } else if (longest > valueBytesMax) overLimit('value_bytes');
     else if (total > commandBytesMax) overLimit('command_bytes');
+    // `validateData` leaves the largest offsets for the shard to reject.
+    else if (name === 'setbit' && Number(textOf(args, 2)) >= 8 * valueBytesMax) overLimit('bit_offset');
     else overLimit(concerns.limitOf(validateData(command, args, valueBytesMax)?.text ?? ''));
 
     const sourceAt = /^eval(_ro)?$/.test(name) ? 1 : command.name === 'script|load' ? 2 : 0;
