@@ -125,7 +125,7 @@ describe('CI fails', () => {
   it.for([
     ['npm', 3],
     ['apt_install', 3],
-    ['conda_install', 6],
+    ['conda_install', 9],
     ['nothing', 0],
   ] as const)('if and only if an installer keeps failing: %s', ([broken, attempts], context) => {
     skipWithout('a Unix shell', context);

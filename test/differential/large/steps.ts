@@ -76,7 +76,6 @@ function argumentsFor(all: number) {
     many: numbers.map(element).join(' '),
     manyCount: numbers.length,
     manyPairs: numbers.map((i) => `${-i - 1} ${element(i)}`).join(' '),
-    manyCount: numbers.length,
     manyIds: numbers.map((i) => `${i + 1}-0`).join(' '),
     value: range(0, Math.min(all, VALUE_ELEMENTS_MAX)).map(element).join(''),
   };
