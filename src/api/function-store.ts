@@ -166,7 +166,7 @@ export class FunctionStore {
       else done(outcome);
     };
     const begin = (): void => this.readLibraries(change, [], FUNCTION_TABLE_BYTES_MAX, finish);
-    if (changes.push(begin) === 1) this.deps.timers.soon(begin);
+    if (changes.push(begin) === 1) begin();
   }
 
   private get catalog(): Catalog {
@@ -189,7 +189,9 @@ export class FunctionStore {
     const library = known !== undefined && equalBytes(known.code, code) ? known : readLibrary(code);
     if (typeof library === 'string') return done(library);
     added.push(library);
-    this.deps.timers.soon(() => this.readLibraries(change, added, bytesLeft - storedBytesOf(library), done));
+    const next = (): void => this.readLibraries(change, added, bytesLeft - storedBytesOf(library), done);
+    if (added.length < change.codes.length) this.deps.timers.soon(next);
+    else next();
   }
 
   private store(change: LibraryChange, added: Library[], attemptsLeft: number, done: Done): void {

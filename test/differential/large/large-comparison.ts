@@ -90,7 +90,7 @@ class StepComparison {
     let queued: Command[] = [];
     const found = commands.flatMap((command, i) => {
       const [redis = 'closed', quorate = 'closed'] = [theirs[i], ours[i]];
-      if (command[0] === 'DUMP') this.payload = redis.slice(redis.indexOf('\n') + 1, -2);
+      if (command.slice(0, 2).includes('DUMP')) this.payload = redis.slice(redis.indexOf('\n') + 1, -2);
       if (command[0] === 'MULTI') queued = [];
       if (redis === '+QUEUED\r\n') queued.push(command);
       return this.problemOf(command, redis, quorate, queued) ?? [];
