@@ -75,12 +75,12 @@ const NEWER_SYNTAX: Readonly<Partial<Record<TypeName, string>>> = {
     XGROUP CREATE stream g2 id; XCFGSET future [IDMP-DURATION (100 | 1000)] [IDMP-MAXSIZE few]
     XIDMPRECORD future consumer few 9000000000000-0`,
   hash: `
-    HSCAN hash 0 [NOVALUES] [MATCH pattern] [COUNT count]
     HEXPIRE hash (0 | 1000000) [(NX | XX)] fields; HPEXPIRE hash (0 | 1000000000) fields [(NX | XX)]
     HEXPIREAT hash seconds [(NX | XX | GT | LT)] fields; HPEXPIREAT hash (1 | milliseconds | milliseconds) [(GT | LT)] fields
     HTTL hash fields; HPTTL hash fields; HEXPIRETIME hash fields; HPEXPIRETIME hash fields; HPERSIST hash fields
     HGETEX hash [(lifetime | PERSIST | PXAT 1)] fields; HGETDEL hash fields; HGETALL
     HSETEX hash ([(FNX | FXX)] [(lifetime | KEEPTTL)] | lifetime | FXX PX 0) FIELDS (1 | 2 element element) element element
+    HSCAN hash 0 [NOVALUES] [MATCH pattern] [COUNT count]
     HSET; HDEL; HGET; HLEN; HINCRBY`,
 };
 
