@@ -159,12 +159,18 @@ export { ResultEncoder } from './resp/reply-writer.js';
 export { CompiledScripts } from './scripts/compiled-scripts.js';
 export {
   compileScript,
+  functionsOfLibrary,
+  INVALID_NAME,
+  LOAD_STEPS_MAX,
+  SCRIPT_FLAGS,
+  VALID_NAME,
+  type FunctionInfo,
   isCompileLimit,
   runScript,
   SCRIPT_BYTES_MAX,
   type CompiledScript,
 } from './scripts/lua/engine.js';
-export type { ScriptObserver } from './scripts/script-host.js';
+export { scriptErrorOf, type ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
 export { BudgetExceededError, SLICE_STEPS, WORK_LIMITS, type Pausable } from './work-budget.js';
 export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';

@@ -204,8 +204,10 @@ export interface NodeCommand extends Partial<CommandDocs> {
   readonly subcommands?: readonly Subcommand[];
   /** The reply contains values of keys, and so may be large. */
   readonly returnsValues?: true;
-  /** The command may write, although its flags don't indicate that (EVAL). */
-  readonly mayWrite?: true;
+  /** Whether the command may write to shards, if its flags indicate otherwise (EVAL, FUNCTION). */
+  readonly mayWrite?: boolean;
+  /** The command reads the function libraries, so it waits for the `FunctionLease`. */
+  readonly usesFunctions?: true;
   /** For a command with `mayWrite`: whether the script that it names declares that it doesn't write. */
   readonly writesNothing?: (c: CommandContext) => boolean;
   /** The command runs immediately between MULTI and EXEC, instead of being queued. */

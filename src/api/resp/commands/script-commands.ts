@@ -1,5 +1,5 @@
 /**
- * The EVAL family of commands, and SCRIPT. A script is sent as one command to its keys' shard, which runs it when the
+ * The EVAL family of commands, FCALL and SCRIPT. A script is sent as one command to its keys' shard, which runs it when the
  * log entry is applied (docs/decisions/0041-scripts.md). If its declared keys are in multiple shards, it runs as a
  * cross-shard transaction.
  */
@@ -32,7 +32,7 @@ import { appendFacts, prepareFacts } from './script-facts.js';
 
 const DIGEST_LENGTH = 40;
 
-/** Returns the `run` function of EVAL, EVALSHA or one of their read-only forms. */
+/** Returns the `run` function of EVAL, EVALSHA, FCALL or one of their read-only forms. */
 function runnerOf(name: string): (c: CommandContext) => void {
   const command = commandNamed(name);
   return (c) => submitScript(c, command);
@@ -52,9 +52,10 @@ function submitScript(c: CommandContext, command: Command): void {
     server.tracking.onRead(c.client.tracking, command, args);
   // Tracking can send invalidations, which may exceed the client's output limit.
   if (c.client.isClosed) return;
+  const source = script.library ?? script;
   // A cross-shard script always includes its text, because it isn't known yet which shard will run it.
-  const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(script, slot, c.nowMs);
-  const isKnown = isStored || c.sharesScript?.(slot, script) === true;
+  const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(source, slot, c.nowMs);
+  const isKnown = isStored || c.sharesScript?.(slot, source) === true;
   encodeScript(server.scratch, script, args, user.permissions, runsAsRead(command, script), !isKnown);
   appendFacts(c, script.needs);
   // Only the log can put a read-only script's time in order with the times of other scripts.
@@ -202,6 +203,23 @@ export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
     since: '7.0.0',
     summary: 'Run a cached read-only Lua script, by its SHA-1 digest',
     run: runnerOf('evalsha_ro'),
+  },
+  {
+    ...EVAL,
+    name: 'fcall',
+    since: '7.0.0',
+    mayWrite: true,
+    usesFunctions: true,
+    summary: 'Run a function of a loaded library atomically',
+    run: runnerOf('fcall'),
+  },
+  {
+    ...EVAL,
+    name: 'fcall_ro',
+    since: '7.0.0',
+    usesFunctions: true,
+    summary: 'Run a read-only function of a loaded library',
+    run: runnerOf('fcall_ro'),
   },
   {
     ...EVAL,

@@ -41,6 +41,9 @@ export class ClientTransaction implements KeptInput {
   mayWrite = false;
   /** True if CLIENT PAUSE WRITE holds back a queued command, and therefore EXEC. */
   isPausedAsWrite = false;
+  /** Whether a queued command uses the function libraries, and whether one changes them. */
+  usesFunctions = false;
+  changesFunctions = false;
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;
   /** The facts for the queued scripts, or for the next script outside a transaction (commands/script-facts.ts). */
@@ -149,6 +152,7 @@ export class ClientTransaction implements KeptInput {
   end(): void {
     this.isOpen = this.isFailed = this.isRunning = this.hasLateCommands = this.mayWrite = false;
     this.isPausedAsWrite = false;
+    this.usesFunctions = this.changesFunctions = false;
     this.failureText = FAILED;
     this.scriptFacts = null;
     this.queue?.clear(IDLE_BUFFER_BYTES_MAX);

@@ -19,6 +19,7 @@ import {
   type RedisCommand,
   type Reply,
 } from './redis-connection.js';
+import type { SourceLibraries } from '../libraries.js';
 
 const REDIRECT = /^(MOVED|ASK) \d+ (\S+)/;
 const REDIRECTS_MAX = 5;
@@ -32,8 +33,6 @@ export class RedisServers {
   primaries: readonly string[];
   /** The primary that the source replicates, as of the last `check`. Null if the source isn't a replica. */
   upstream: string | null = null;
-  /** The most function libraries that a `check` has found on any server. */
-  functionLibraries = 0;
   /**
    * Set this if the copy only scans and doesn't follow the source's changes. A scan alone misses keys that move between
    * servers.
@@ -42,6 +41,8 @@ export class RedisServers {
   private isCluster = false;
   /** How far each server's clock is ahead of the target's; null if the server doesn't show its clock. */
   private readonly clocks = new Map<string, number | null>();
+  /** The servers that have neither FUNCTION nor its fields in INFO, as before Redis 7. */
+  private readonly withoutFunctions = new Set<string>();
   private readonly addressOfSlot = new Array<string>(SLOT_COUNT);
   private readonly connections = new Map<string, Promise<RedisConnection>>();
   /**
@@ -137,11 +138,28 @@ export class RedisServers {
     return this.clocks.get(address) ?? null;
   }
 
+  /** The function libraries of all primaries, without duplicates. */
+  async libraries(): Promise<SourceLibraries> {
+    const codes = new Set<string>();
+    for (const address of this.primaries) {
+      const connection = await this.at(address);
+      const info = await connection.info('memory');
+      const count = info.get('number_of_libraries');
+      if (count === '0' || this.withoutFunctions.has(address)) continue;
+      const list = await connection.callIfAllowed('FUNCTION', 'LIST', 'WITHCODE');
+      if (list === undefined && count !== undefined) return `${address} rejects FUNCTION LIST`;
+      if (list === undefined) this.withoutFunctions.add(address);
+      for (const fields of listOf(list).map(listOf)) {
+        const code = fields.find((_, i) => i % 2 === 1 && textOf(fields[i - 1]) === 'library_code');
+        if (Buffer.isBuffer(code)) codes.add(code.toString('latin1'));
+      }
+    }
+    return [...codes].sort().map((code) => Buffer.from(code, 'latin1'));
+  }
+
   private async checkServer(address: string): Promise<void> {
     const connection = await this.at(address);
     await this.compareClocks(connection);
-    const libraries = Number((await connection.info('memory')).get('number_of_libraries')) || 0;
-    this.functionLibraries = Math.max(this.functionLibraries, libraries);
     const info = await connection.info('replication');
     const isReplica = info.get('role') === 'slave';
     if (isReplica && info.get('master_link_status') !== 'up')
@@ -293,7 +311,7 @@ const NO_SUCH_DATABASE = /^ERR .*(out of range|invalid DB index|not allowed in c
  * Runs commands in a database, or returns null if the server has no such database. The connection is shared, so each
  * call switches back to database 0.
  */
-async function inDatabase(
+export async function inDatabase(
   connection: RedisConnection,
   database: number,
   commands: readonly RedisCommand[],
@@ -333,14 +351,28 @@ export async function* scanKeys(connection: RedisConnection, target: Target): As
   }
 }
 
-/**
- * The databases that are to be copied and may have keys. Some services leave INFO keyspace empty, so each database is
- * also probed with DBSIZE.
- */
+/** The databases that are to be copied and may have keys. */
 async function databasesOf(connection: RedisConnection, target: Target): Promise<number[]> {
-  const listed = [...(await connection.info('keyspace')).keys()].filter((name) => /^db\d+$/.test(name));
-  const databases = new Set([0, ...listed.map((name) => Number(name.slice(2)))]);
-  let doubt: string | null = null;
+  const { sizes, isComplete } = await databaseSizesOf(connection);
+  const doubt = `${connection.address} rejects SELECT and lists no databases, so only database 0 was read`;
+  target.counts.setWarning(
+    `databases of ${connection.address}`,
+    !isComplete && target.wants(1) ? doubt : null,
+  );
+  return [...sizes.keys()].filter((database) => target.wants(database));
+}
+
+/**
+ * The number of keys in database 0 and in each other database that may have keys, or NaN if the server hides it. Some
+ * services leave INFO keyspace empty, so each database is also probed with DBSIZE.
+ */
+export async function databaseSizesOf(
+  connection: RedisConnection,
+): Promise<{ sizes: Map<number, number>; isComplete: boolean }> {
+  const listed = [...(await connection.info('keyspace'))].filter(([name]) => /^db\d+$/.test(name));
+  const sizes = new Map([[0, listed.length > 0 ? 0 : Number(await connection.callIfAllowed('DBSIZE'))]]);
+  for (const [name, figures] of listed)
+    sizes.set(Number(name.slice(2)), Number(/^keys=(\d+)/.exec(figures)?.[1]));
   for (let database = 1; database < PROBED_DATABASES_MAX; database++) {
     const [selected, size] = await connection.pipeline([
       ['SELECT', String(database)],
@@ -349,14 +381,11 @@ async function databasesOf(connection: RedisConnection, target: Target): Promise
     ]);
     if (selected instanceof ErrorReply) {
       if (TRANSIENT.test(selected.text)) throw connection.rejection('SELECT', selected);
-      if (!NO_SUCH_DATABASE.test(selected.text) && listed.length === 0 && target.wants(database))
-        doubt = `${connection.address} rejects SELECT and lists no databases, so only database 0 was read`;
-      break;
+      return { sizes, isComplete: NO_SUCH_DATABASE.test(selected.text) || listed.length > 0 };
     }
-    if (size !== 0) databases.add(database);
+    if (size !== 0 && !sizes.has(database)) sizes.set(database, typeof size === 'number' ? size : NaN);
   }
-  target.counts.setWarning(`databases of ${connection.address}`, doubt);
-  return [...databases].filter((database) => target.wants(database));
+  return { sizes, isComplete: true };
 }
 
 interface Census {
