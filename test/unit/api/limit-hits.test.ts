@@ -153,6 +153,8 @@ const REDIS_CASES: readonly Case[] = [
   ofCommand('watched_bytes', ['watch', ...names(20).map((name) => name + text(60_000))]),
   ofCommand('cross_shard_bytes', ['sunion', ...names(50_000)]),
   ofCommand('script_bytes', ['eval', text(MIB + 1), '0']),
+  ofCommand('function_bytes', ['function', 'load', text(MIB + 1)]),
+  ofCommand('function_load_steps', ['function', 'load', `#!lua name=a\n${LOOP}`]),
   ofScript('script_stack', 'local function f() return 1 + f() end return f()'),
   ofScript('script_pattern_bytes', "return string.match('', string.rep('.', 300000))"),
   ofScript('script_call_bytes', "local s = string.rep('x', 2^25) return redis.call('MSET', 'a', s, 'a', s)"),
