@@ -55,6 +55,8 @@ export function unknownCommandText(args: Arguments): string {
 /** The error for a verdict of `Command.check` that denies a command, key or channel. */
 export function noPermissionText(command: Command, verdict: number): string {
   if (verdict === Verdict.otherKeysDenied) return OTHER_KEYS;
+  if (verdict === Verdict.sortByDenied || verdict === Verdict.sortGetDenied)
+    return `ERR ${verdict === Verdict.sortByDenied ? 'BY' : 'GET'} option of SORT denied due to insufficient ACL permissions.`;
   const reason = command.reasonOf(verdict);
   return reason === 'command'
     ? `NOPERM this user has no permissions to run the '${command.name}' command`

@@ -197,9 +197,10 @@ export {
   VALUES_MAX as LUA_VALUES_MAX,
 } from './scripts/lua/vm/machine.js';
 export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/script-host.js';
-export { linkOfDeclaredKeys } from './state/used-keys.js';
+export { linkOfDeclaredKeys, withKnownUser } from './state/used-keys.js';
 export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/parts.js';
-export { firstScriptAt } from './transactions/transaction.js';
+export { firstScriptAt, isLikeScript } from './transactions/transaction.js';
+export { passesHyperLogLogTest } from './types/hyperloglog.js';
 export { BUFFERED_RESULT_BYTES_MAX } from './result-streamer.js';
 export { CONNECTION_SESSIONS_MAX, USER_SESSIONS_MAX } from './connection-sessions.js';
 export {

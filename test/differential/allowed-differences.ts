@@ -34,6 +34,7 @@ const COMPARISONS = {
   'allowing for elapsed time': sameTime,
   'in any order': (exchange: Exchange) => sameElements(exchange, 1),
   'as pairs in any order': (exchange: Exchange) => sameElements(exchange, 2),
+  'in any order, unless sorted': sameSearch,
   'by their length': sameLength,
   'by their length, until they differ': sameLength,
   'in any order, if both scans finish': sameScan,
@@ -97,7 +98,7 @@ const CALL = /^return redis\.p?call\(unpack\(ARGV\)\)$/;
 const LOADS_SCRIPTS = /^(script|eval|eval_ro)$/i;
 /** The error for a script that used an undeclared key in another shard. */
 const KEY_OF_OTHER_SHARD =
-  /^-ERR (Script attempted to access a non local key|a script whose keys are in several shards)/;
+  /^-ERR (Script attempted to access a non local key|a script whose keys are in several shards|the keys that SORT reads)/;
 /** What such a script gets instead, once, if its keys are placed after later commands of its pipeline have run. */
 const OVERTAKEN = /^-TRYAGAIN .*nothing was applied .*had to be moved into one shard/;
 
@@ -194,6 +195,8 @@ export class AllowedDifferences {
 
 /** A script that runs the command in its arguments declares all its keys or none. An empty key doesn't count as declared. */
 function mayUseUndeclaredKeys([name = '', script = '', count, ...rest]: Command): boolean {
+  const words = [name, count ?? '', ...rest];
+  if (words.some((word) => /^sort/i.test(word)) && words.some((word) => word.includes('*'))) return true;
   return /^eval/i.test(name) && (!CALL.test(script) || count === '0' || rest.includes(''));
 }
 
@@ -242,6 +245,14 @@ function sameLength({ redis, quorate }: Exchange): boolean {
   return isAggregate(redis)
     ? headOf(redis) === headOf(quorate)
     : [redis, quorate].every((reply) => /^\$\d/.test(reply));
+}
+
+function sameSearch(exchange: Exchange): boolean {
+  const { command, redis, quorate } = exchange;
+  if (isError(redis))
+    return redis.replace(/GEOSEARCH\w*(?=\r| script)/, (name) => name.toLowerCase()) === quorate;
+  if (command.includes('ANY')) return sameLength(exchange);
+  return !command.some((word) => /^(ASC|DESC|COUNT)$/.test(word)) && sameElements(exchange, 1);
 }
 
 function sameScan(exchange: Exchange): boolean {

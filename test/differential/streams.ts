@@ -130,6 +130,9 @@ function withFirmEnds(words: Command): Command {
 /** Replaces arguments that would make the reply depend on the time, or on behavior that Redis leaves undefined. */
 function withFirmReply(given: Command): Command {
   const [name = ''] = given;
+  // Redis' PFCOUNT changes a value's bytes, so HyperLogLogs don't share the keys that GET reads.
+  if (/^pf/i.test(name)) return given.map((word) => (KEYS.includes(word) ? `${word}:hll` : word));
+  if (/^sort/i.test(name)) return withFirmOrder(given);
   const isLex = /lex/i.test(name) || given.includes('BYLEX');
   return withShortTimeout(withFirmEnds(given), NO_TIMEOUT).map((word, i, words) => {
     if (isLex && i === (/store/i.test(name) ? 2 : 1)) return LEX_KEY;
@@ -137,6 +140,17 @@ function withFirmReply(given: Command): Command {
     if (word === LEX_KEY) return 'a';
     return /^x/i.test(name) ? firmStreamWord(words, i) : word;
   });
+}
+
+/** The order is undefined for equal weights with ALPHA, and for a set that isn't sorted. */
+function withFirmOrder(words: Command): Command {
+  if (!words.includes('BY')) return words;
+  const isOrdered = /list|zset/.test(words[1] ?? '');
+  return words
+    .filter((word) => word !== 'ALPHA')
+    .map((word, at, kept) =>
+      kept[at - 1] === 'BY' && !isOrdered && !word.includes('*') ? `${word}*` : word,
+    );
 }
 
 function firmStreamWord(words: Command, at: number): string {

@@ -14,6 +14,7 @@ const SYNTAX = {
     RPOP list [count]; LLEN list; LINDEX list index; LRANGE list index index; LSET list index element
     LINSERT list (BEFORE | AFTER) element element; LREM list index element; LTRIM list (index index | few -1 | 0 -2)
     LPOS list element [RANK signed] [COUNT count] [MAXLEN count]; LMOVE list list side side; RPOPLPUSH list list
+    SORT list [DESC] limit [GET #] (ALPHA STORE list | BY NOSORT | [BY weights] [GET weights] [STORE list])
     LMPOP (1 list | 2 list list) side [COUNT count]; BLMPOP timeout (1 list | 2 list list) side [COUNT count]
     BLPOP {list} timeout; BRPOP {list} timeout; BLMOVE list list side side timeout; BRPOPLPUSH list list timeout`,
   hash: `
@@ -25,6 +26,7 @@ const SYNTAX = {
     SADD set {element}; SREM set {element}; SCARD set; SISMEMBER set element; SMISMEMBER set {element}; SMEMBERS set
     SPOP set (0 | 100000 | 100000 | [count]); SRANDMEMBER set [signed]; SMOVE set set element
     SSCAN set 0 [MATCH pattern] [COUNT count]; SUNION {set}; SINTER {set}; SDIFF {set}; SUNIONSTORE set {set}
+    PFADD hll [{element}]; PFCOUNT {hll}; PFMERGE {hll}; PFDEBUG (ENCODING | DECODE | TODENSE) hll
     SINTERSTORE set {set}; SDIFFSTORE set {set}; SINTERCARD (1 set | 2 set set) [LIMIT count]`,
   zset: `
     ZADD zset ([NX] | [XX] [(GT | LT)]) [CH] ({score element} | INCR score element); ZINCRBY zset score element
@@ -40,6 +42,11 @@ const SYNTAX = {
     BZMPOP timeout (1 zset | 2 zset zset) (MIN | MAX) [COUNT count]; ZRANDMEMBER zset [signed [WITHSCORES]]
     ZSCAN zset 0 [MATCH pattern] [COUNT count]; ZUNION weighted [WITHSCORES]; ZINTER weighted [WITHSCORES]
     ZDIFF sources [WITHSCORES]; ZUNIONSTORE zset weighted; ZINTERSTORE zset weighted; ZDIFFSTORE zset sources
+    GEOADD geo [(NX | XX)] [CH] {point element}; GEOPOS geo {element}; GEOHASH geo {element}; GEODIST geo element element [unit]
+    GEOSEARCH geo area details; GEOSEARCHSTORE (zset geo area nearest | distances geo area STOREDIST)
+    GEORADIUS geo point length unit (details | nearest STORE zset); GEORADIUS_RO geo point length unit details
+    GEORADIUSBYMEMBER geo element length unit (details | STOREDIST distances)
+    GEORADIUSBYMEMBER_RO geo element length unit details; SORT_RO source [BY (NOSORT | weights)] [DESC] limit
     ZINTERCARD sources [LIMIT count]`,
   stream: `
     XADD stream [NOMKSTREAM] [trim] newid {element element}; XLEN stream; XDEL stream {id}; XTRIM stream trim
@@ -75,6 +82,11 @@ const ON_KEYS = `(DEL key | RENAME key key | RENAMENX key key | COPY key key [RE
 /** Parts of the syntax that several commands share. */
 const PHRASES: Readonly<Record<string, string>> = {
   side: '(LEFT | RIGHT)',
+  point: 'degrees degrees',
+  unit: '(M | KM | KM | MI | FT)',
+  area: '(FROMMEMBER element | FROMLONLAT point) (BYRADIUS length | BYBOX length length) unit',
+  nearest: '[(ASC | DESC)] [COUNT count]',
+  details: '(nearest | nearest | COUNT few ANY) [WITHDIST] [WITHHASH] [WITHCOORD]',
   limit: '[LIMIT (few | signed) signed]',
   source: '(zset | zset | set)',
   sources: '(1 source | 2 source source | 3 source source source)',
@@ -88,6 +100,7 @@ const PHRASES: Readonly<Record<string, string>> = {
 export const KEY_PREFIX = '{c}';
 /** A sorted set whose scores are all 0, because lexicographical ranges are undefined if scores differ. */
 export const LEX_KEY = `${KEY_PREFIX}lex`;
+const GEO_KEY = `${KEY_PREFIX}geo`;
 /** Short enough that a blocking command with nothing to return barely waits. */
 const SHORT_TIMEOUT_S = '0.002';
 
@@ -125,11 +138,19 @@ const drawScore = (prng: Prng): string =>
   prng.chance(0.15) ? prng.pick(ODD_SCORES) : String(drawNumber(prng) / 2 - 1);
 const drawSigned = (prng: Prng): string =>
   String(prng.chance(0.3) ? -1 - drawNumber(prng) : drawNumber(prng));
+const drawDegrees = (prng: Prng): string => String((prng.below(2e6) - 1e6) / prng.pick([12_500, 1e6]));
 const drawId = (prng: Prng): string => `${drawNumber(prng)}${prng.pick(['', '-0', '-0', '-0', '-1'])}`;
 
 const WORDS: Readonly<Record<string, (prng: Prng) => string>> = {
   ...Object.fromEntries(TYPE_NAMES.map((type) => [type, (prng: Prng) => drawKey(prng, type)])),
   lex: () => LEX_KEY,
+  hll: (prng) => `${KEY_PREFIX}hll${prng.below(3)}`,
+  geo: () => GEO_KEY,
+  // This key is never read, because the last bits of its scores depend on Redis' math library.
+  distances: () => `${KEY_PREFIX}distances`,
+  degrees: drawDegrees,
+  length: (prng) => String(prng.below(prng.pick([1, 300, 3000, 30_000]))),
+  weights: (prng) => KEY_PREFIX + prng.pick(['weight*', 'hash*->0']),
   element: drawElement,
   score: drawScore,
   signed: drawSigned,
@@ -225,6 +246,10 @@ export function drawFill(prng: Prng, type: TypeName): Words[] {
       (i: number) => elementOf(i).padEnd(i % 9 === 8 ? 300 : 0, '.'),
     ]);
     const elements = Array.from({ length: size }, (_, i) => style(i));
+    if (key === GEO_KEY)
+      return [
+        ['GEOADD', key, ...elements.flatMap((member) => [drawDegrees(prng), drawDegrees(prng), member])],
+      ];
     if (type === 'list' || type === 'set') return [[type === 'list' ? 'RPUSH' : 'SADD', key, ...elements]];
     if (type === 'hash')
       return [['HSET', key, ...elements.flatMap((field, i) => [field, elementOf(i >> 1)])]];
@@ -239,7 +264,9 @@ export function drawFill(prng: Prng, type: TypeName): Words[] {
     ];
   };
   const own = keysOf(type).filter((_, i) => prng.chance(0.9 - 0.3 * i));
-  return type === 'zset' ? [...[...own, LEX_KEY].flatMap(fill), ...drawFill(prng, 'set')] : own.flatMap(fill);
+  return type === 'zset'
+    ? [...[...own, LEX_KEY, GEO_KEY].flatMap(fill), ...drawFill(prng, 'set')]
+    : own.flatMap(fill);
 }
 
 /** Gives a blocking command a short timeout, unless its existing timeout matches `kept`. */

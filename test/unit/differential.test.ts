@@ -86,10 +86,12 @@ it('GT never compares two equal TTLs', () => {
 });
 
 it('every command on a collection has a generator, and is compared', () => {
-  const groups = ['list', 'hash', 'set', 'sorted-set', 'stream'];
+  const groups = ['list', 'hash', 'set', 'sorted-set', 'stream', 'geo', 'hyperloglog'];
   const served = DATA_COMMAND_LIST.filter(
     ({ name, definition }) =>
-      groups.includes(definition?.group ?? '') && !definition?.isInternal && !name.endsWith('|help'),
+      (groups.includes(definition?.group ?? '') || name.startsWith('sort')) &&
+      !definition?.isInternal &&
+      !name.endsWith('|help'),
   ).map(({ name }) => name);
   const generated = TYPE_NAMES.flatMap((type) => [...generatorsOf(type).keys()]);
   expect(generated.filter((name) => new AllowedDifferences(1).isCompared(name)).sort()).toEqual(

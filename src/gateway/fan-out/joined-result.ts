@@ -65,6 +65,10 @@ export class JoinedResult implements GatewayClient {
     this.missing = division.pieces.length;
   }
 
+  get linkOwner(): GatewayClient['linkOwner'] {
+    return this.client.linkOwner;
+  }
+
   hasRoomForReply(): boolean {
     return this.client.hasRoomForReply?.(this.token) ?? true;
   }

@@ -57,6 +57,7 @@ import {
   KvError,
   putRoutingEpoch,
   readKeysApart,
+  withKnownUser,
   Tag,
   Taking,
   takingOf,
@@ -615,7 +616,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     table.unmark(pendingIndex, Mark.inDoubt);
     if (table.stateOf(pendingIndex) === PendingState.sent) this.router.onFinished(pendingIndex);
     this.sessionWrites.leaveSession(pendingIndex);
-    this.sequencer.onKeysApart(pendingIndex, apart);
+    const link = withKnownUser(apart.link, table.clientOf(pendingIndex).linkOwner);
+    this.sequencer.onKeysApart(pendingIndex, { ...apart, link });
     return true;
   }
 

@@ -19,6 +19,7 @@ import {
   readKeysApart,
   REMOTE_KEY_BYTES_MAX,
   Tag,
+  withKnownUser,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { HeldRequest } from '../client-queue.js';
@@ -190,7 +191,7 @@ export function needOfTransaction(
 ): Need | Uint8Array {
   const apart = readKeysApart(error, 0, error.length);
   if (apart === null && error[1] !== KvError.tooLargeAcrossShards) return error;
-  if (apart?.wasTogether === false) return apart;
+  if (apart?.wasTogether === false) return { ...apart, link: withKnownUser(apart.link, user) };
   // If a script's own keys are together, it is another command of its transaction that needs copies of remote keys.
   const { request, origin } = held;
   const map = held.map as ShardMap;

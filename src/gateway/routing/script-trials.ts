@@ -2,9 +2,10 @@
  * A script that needs keys of another shard runs again after they have moved, but only if no later request of its client
  * has run in the meantime (docs/decisions/0136-automatic-placement.md). So a script's first runs on a node are *trials*:
  * the client's later requests wait for their results. After that, the script is pipelined like any other command.
+ * SORT with a key pattern counts as a script here.
  */
 import { readU32, type KeyPlacements, type Slot } from '../../base/index.js';
-import { COMMAND_HEADER_BYTES, firstScriptAt, isScript, isTransaction } from '../../kv/index.js';
+import { COMMAND_HEADER_BYTES, firstScriptAt, isLikeScript, isTransaction } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 
 /** With two shards, an undeclared key is in the script's shard half of the time, so one trial would prove little. */
@@ -16,8 +17,8 @@ const SCRIPTS_MAX = 1024;
 
 /** Returns where the request's script, or the first script of its transaction, starts. Returns -1 if it has none. */
 export function scriptAt(bytes: Uint8Array, start: number, end: number): number {
-  const op = bytes[start] as number;
-  return isScript(op) ? start : isTransaction(op) ? firstScriptAt(bytes, start, end) : -1;
+  if (isTransaction(bytes[start] as number)) return firstScriptAt(bytes, start, end);
+  return isLikeScript(bytes, start, end) ? start : -1;
 }
 
 export class ScriptTrials {
@@ -64,7 +65,7 @@ export class ScriptTrials {
   }
 }
 
-/** A small integer made from the script's digest. */
+/** A small integer made from the script's digest, or from a call's command ID. */
 function idOf(bytes: Uint8Array, at: number, isPlaced: boolean): number {
   return (readU32(bytes, at + COMMAND_HEADER_BYTES) & 0x3ffffffe) | Number(isPlaced);
 }

@@ -634,6 +634,12 @@ export class CommandContext implements CollectionHost {
     return this.state.forestToEdit();
   }
 
+  /** Closes the collection that was opened last, which must be unchanged. */
+  closeLastCollection(): void {
+    this.opened.pop()?.close();
+    this.lookedUp = null;
+  }
+
   closeCollections(): void {
     const { opened } = this;
     if (opened.length === 0) return;

@@ -72,6 +72,8 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    * reply match, or 0 if there is no pattern.
    */
   readonly patternAt?: (args: Arguments) => number;
+  /** Whether the command may read keys that aren't among its arguments. It is then routed and locked like a script. */
+  readonly readsOtherKeys?: (args: Arguments) => boolean;
   /** Which cache metrics count the command. Default: none. */
   readonly metric?: 'get' | 'put' | 'delete';
   /** The reply contains values, so connections limit how many such commands are in flight. */
@@ -168,8 +170,9 @@ export interface KeySpec {
   /** The argument at `firstAt` is the number of keys that follow. */
   readonly isCounted: boolean;
   /**
-   * If set, the keys are the first half of the arguments after `word`, and `firstAt` is only used in COMMAND's reply.
-   * `firstKeyAt` must agree with the command's own parser, and returns `args.count` if there are no keys.
+   * If set, the keys are the first half of the arguments after `word`, or only the next one if `last` is 0.
+   * `firstAt` is then only used in COMMAND's reply. `firstKeyAt` must agree with the command's own parser, and
+   * returns `args.count` if there are no keys.
    */
   readonly keyword: { readonly word: string; readonly firstKeyAt: (args: Arguments) => number } | null;
   /** The `KeyUse` that an ACL pattern must allow. */
@@ -204,6 +207,16 @@ export function countedKeys(countAt: number, flags: string, step = 1): KeySpec {
   return Object.assign(key(countAt, flags), { step, isCounted: true });
 }
 
+/** The key of an option such as STORE, which may appear from argument `searchAt` on. See `KeySpec.keyword`. */
+export function keyAfter(
+  word: string,
+  searchAt: number,
+  flags: string,
+  keyAt: (args: Arguments) => number,
+): KeySpec {
+  return Object.assign(key(searchAt, flags), { keyword: { word, firstKeyAt: keyAt } });
+}
+
 export function firstKeyAt({ firstAt, isCounted, keyword }: KeySpec, args: Arguments): number {
   if (keyword !== null) return keyword.firstKeyAt(args);
   return isCounted ? firstAt + 1 : firstAt;
@@ -211,7 +224,10 @@ export function firstKeyAt({ firstAt, isCounted, keyword }: KeySpec, args: Argum
 
 /** The index of the last key. It is never past the last argument, and is below `firstKeyAt` if there are no keys. */
 export function lastKeyAt({ firstAt, last, step, isCounted, keyword }: KeySpec, args: Arguments): number {
-  if (keyword !== null) return ((keyword.firstKeyAt(args) + args.count) >>> 1) - 1;
+  if (keyword !== null) {
+    const at = keyword.firstKeyAt(args);
+    return last === 0 ? Math.min(at, args.count - 1) : ((at + args.count) >>> 1) - 1;
+  }
   if (last < 0) return args.count + last;
   if (!isCounted || firstAt >= args.count) return Math.min(firstAt + last, args.count - 1);
   const count = parseInteger(args.bytes, args.start(firstAt), args.end(firstAt)) || 0;
@@ -226,7 +242,14 @@ function usesOf(flags: readonly string[]): number {
 // Permissions.
 
 /** Results of `Command.check`. Any other result is the index of the key or channel that is not allowed. */
-export const Verdict = { allowed: -1, commandDenied: -2, otherKeysDenied: -3, tooMuchWork: -4 } as const;
+export const Verdict = {
+  allowed: -1,
+  commandDenied: -2,
+  otherKeysDenied: -3,
+  tooMuchWork: -4,
+  sortByDenied: -8,
+  sortGetDenied: -9,
+} as const;
 
 /** Returns a `Verdict`. It must not allocate. */
 export type AccessCheck = (grant: Grant, args: Arguments, budget: MatchBudget) => number;
@@ -311,6 +334,7 @@ function blankDefinition(): object {
     clusterModeError: undefined,
     scriptError: undefined,
     patternAt: undefined,
+    readsOtherKeys: undefined,
     metric: undefined,
     returnsValues: undefined,
     movesValues: undefined,
@@ -358,6 +382,7 @@ export class Command implements Action {
   readonly needsNoMemory: boolean;
   readonly keyFlags: CommandFacts['keyFlags'];
   readonly waitOf: CommandDefinition['waitOf'];
+  readonly readsOtherKeys: CommandDefinition['readsOtherKeys'];
   private readonly checkAccess: AccessCheck | undefined;
   /** The last key spec, if it reaches to the end of the command. */
   private readonly trailingKeys: KeySpec | undefined;
@@ -400,6 +425,7 @@ export class Command implements Action {
     this.isTaking = definition?.isTaking ?? (readsAndDeletes || definition?.requeue !== undefined);
     this.keyFlags = facts.keyFlags;
     this.waitOf = definition?.waitOf;
+    this.readsOtherKeys = definition?.readsOtherKeys;
     this.checkAccess = facts.checkAccess;
   }
 

@@ -82,6 +82,7 @@ client|unblock -3 admin,noscript,loading,stale connection - -
 client|unpause 2 admin,noscript,loading,stale connection - -
 echo 2 loading,stale,fast connection - -
 hello -1 noscript,loading,stale,fast,no_auth,allow_busy connection - -
+pfselftest 1 admin hyperloglog - -
 ping -1 fast connection request_policy:all_shards,response_policy:all_succeeded -
 quit -1 noscript,loading,stale,fast,no_auth,allow_busy connection - -
 reset 1 noscript,loading,stale,fast,no_auth,allow_busy connection - -

@@ -37,14 +37,17 @@ import { KeysApartError, WrongShardError, type CommandContext } from './command-
 import { CATEGORIES, Command, firstKeyAt, lastKeyAt, type CommandDefinition } from './command.js';
 import { COPY_COMMANDS } from './copies.js';
 import { DUMP_COMMANDS } from './dump.js';
+import { GEO_COMMANDS } from './geo.js';
 import { mayGrow, PrefixPlan } from './growth.js';
 import { KEY_COMMANDS } from './keys.js';
 import { KEYSPACE_COMMANDS } from './keyspace.js';
 import { HASH_COMMANDS } from './hashes.js';
+import { HYPERLOGLOG_COMMANDS } from './hyperloglogs.js';
 import { LCS_COMMAND } from './lcs.js';
 import { LIST_COMMANDS } from './lists.js';
 import { ALGEBRA_COMMANDS } from './set-algebra.js';
 import { SET_COMMANDS } from './sets.js';
+import { SORT_COMMANDS } from './sort.js';
 import { SORTED_SET_COMMANDS } from './sorted-sets.js';
 import { NODE_COMMANDS } from './node-commands.js';
 import { PLACEMENT_COMMANDS } from './placed-keys.js';
@@ -68,6 +71,9 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...SET_COMMANDS,
   ...SORTED_SET_COMMANDS,
   ...ALGEBRA_COMMANDS,
+  ...GEO_COMMANDS,
+  ...HYPERLOGLOG_COMMANDS,
+  ...SORT_COMMANDS,
   ...STREAM_COMMANDS,
   ...STREAM_GROUP_COMMANDS,
   ...STREAM_INFO_COMMANDS,

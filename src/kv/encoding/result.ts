@@ -213,6 +213,13 @@ export function putDouble(w: ByteWriter, value: number): void {
   w.utf8(text);
 }
 
+/** A double that the command has formatted itself. */
+export function putDoubleText(w: ByteWriter, text: string): void {
+  w.u8(Tag.double);
+  w.u8(text.length);
+  w.utf8(text);
+}
+
 /** Formats a double like Redis 7.0, which uses C's `%.17g`. */
 export function formatDouble(value: number): string {
   if (!Number.isFinite(value)) return value > 0 ? 'inf' : value < 0 ? '-inf' : 'nan';

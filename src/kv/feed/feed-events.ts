@@ -40,16 +40,17 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 // oxfmt-ignore
 export const EventName = {
   ofKind: 0, silent: 1, rename_from: 2, rename_to: 3, move_from: 4, move_to: 5, copy_to: 6, restore: 7, lease: 8,
-  lpush: 10, rpush: 11, lpop: 12, rpop: 13, linsert: 14, lset: 15, lrem: 16, ltrim: 17,
+  lpush: 10, rpush: 11, lpop: 12, rpop: 13, linsert: 14, lset: 15, lrem: 16, ltrim: 17, sortstore: 18,
   hset: 20, hincrby: 21, hincrbyfloat: 22, hdel: 23,
   sadd: 30, srem: 31, spop: 32, sinterstore: 33, sunionstore: 34, sdiffstore: 35,
   zadd: 40, zincr: 41, zrem: 42, zremrangebyscore: 43, zremrangebyrank: 44, zremrangebylex: 45, zpopmin: 46, zpopmax: 47,
-  zinterstore: 50, zunionstore: 51, zdiffstore: 52, zrangestore: 53,
+  zinterstore: 50, zunionstore: 51, zdiffstore: 52, zrangestore: 53, georadiusstore: 54, geosearchstore: 55,
   xadd: 60, 'xadd xtrim': 61, xtrim: 62, xdel: 63, xsetid: 64, 'xgroup-create': 65, 'xgroup-createconsumer': 66,
   'xgroup-delconsumer': 67, 'xgroup-destroy': 68, 'xgroup-setid': 69,
+  pfadd: 77,
 } as const;
 export type EventName = (typeof EventName)[keyof typeof EventName];
-export const EVENT_CLASSES = 'glhszzt';
+export const EVENT_CLASSES = 'glhszzt$';
 
 /**
  * Whether this value is the placeholder that the SDK stores while it loads a missing key's real value

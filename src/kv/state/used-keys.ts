@@ -34,6 +34,8 @@ const FILTER_BITS = 2048;
 const [COLON, OPEN_BRACE, CLOSE_BRACE] = [0x3a, 0x7b, 0x7d];
 const SEPARATORS = encodeUtf8('_-./');
 const ANY_USER: LinkOwner = { owner: 0, ownedPrefixes: [''] };
+/** A command such as SORT doesn't carry its user's rules, so the gateway completes its link (`withKnownUser`). */
+export const UNKNOWN_USER: LinkOwner = { owner: 1, ownedPrefixes: [] };
 
 /** The length of the longest start of a key that a link can name. */
 function namedLength(bytes: Uint8Array, start: number, end: number): number {
@@ -182,6 +184,11 @@ export function linkOfDeclaredKeys(
   return { ...linkOf(summary.databases, parts, user), isForSize: true };
 }
 
+export function withKnownUser(link: LinkedKeys, user = UNKNOWN_USER): LinkedKeys {
+  const isUnknown = link.owner === UNKNOWN_USER.owner && link.ownedPrefixes.length === 0;
+  return isUnknown ? linkOf(link.databases, link.parts, user) : link;
+}
+
 /** Returns the link for SWAPDB, which only a user who may write all keys can run. */
 export function linkOfDatabases(first: number, second: number): LinkedKeys {
   return linkOf((1 << first) | (1 << second), [ALL_KEYS], ANY_USER);
@@ -206,6 +213,11 @@ export class UsedKeys {
   private slot = NO_KEY_YET;
   private needsFirstSlot = false;
   private scriptPlacement: KeyPlacement | undefined = undefined;
+
+  /** Whether a script is running, or a command that uses undeclared keys as a script does. */
+  get isInScript(): boolean {
+    return this.phase === 'running';
+  }
 
   /** Forgets the last request. */
   clear(): void {
@@ -295,6 +307,7 @@ export class UsedKeys {
     this.phase = 'none';
     if (!succeeded || !this.hasUndeclared || this.found.length >= FOUND_LINKS_MAX) return;
     if (this.slot !== ANY_SLOT) return this.renew(this.scriptPlacement, known, nowMs);
+    if (this.user === UNKNOWN_USER) return;
     let count = 0;
     let ownCount = 0;
     for (let at = known.list.length - 1; at >= 0; at--) {

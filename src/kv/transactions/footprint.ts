@@ -94,8 +94,10 @@ export class Footprint implements LockSet {
     const reader = this.reader.reset(bytes, start, end);
     const op = readOp(reader);
     if (op === Op.call || op === Op.callRead) {
-      const keys = readCall(reader, op, args)?.keys;
-      if (keys === undefined) return;
+      const command = readCall(reader, op, args);
+      if (command === undefined) return;
+      const { keys } = command;
+      this.isUncertain ||= command.readsOtherKeys?.(args) === true;
       this.isWholeShard ||= keys.length === 0;
       for (const spec of keys) {
         for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)

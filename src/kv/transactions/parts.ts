@@ -428,6 +428,7 @@ export class PartRunner {
       if ((this.flags & PartFlag.locksOnly) !== 0) {
         if (command !== undefined && command.clusterVersion <= state.clusterVersion)
           yield* checkManyKeys(c, command, c.decodedArgs);
+        if (command?.readsOtherKeys?.(c.decodedArgs) === true) c.checkWholeShard();
         return putOk(c.out);
       }
       const rest = runCommand(c, command, c.decodedArgs);

@@ -84,7 +84,7 @@ class ScratchKeys extends ChangeFeed implements KeyGuard {
   }
 
   private reject(text: string): never {
-    if (this.c.script === null) rejectOverLimit(text);
+    if (!this.c.usedKeys.isInScript) rejectOverLimit(text);
     throw new KeysApartError(text, this.c.usedKeys.scriptLink());
   }
 

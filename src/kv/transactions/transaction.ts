@@ -9,7 +9,15 @@
 import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { PrefixPlan } from '../commands/growth.js';
-import { beginNested, checkKeys, readCall, runCommand, runNested } from '../commands/registry.js';
+import {
+  beginNested,
+  checkKeys,
+  commandWithId,
+  readCall,
+  runCommand,
+  runNested,
+} from '../commands/registry.js';
+import { EncodedArguments } from '../encoding/arguments.js';
 import {
   DATABASE_COUNT,
   databaseOf,
@@ -20,6 +28,7 @@ import {
   malformed,
   NESTED_LENGTH_BYTES,
   Op,
+  operandsAt,
   readKey,
   readOp,
   hasRequestFields,
@@ -153,7 +162,8 @@ export function* runTransaction(
  */
 function lockOtherKeys(c: CommandContext, op: number): undefined {
   const command = isScript(op) ? undefined : readCall(c.reader, op, c.decodedArgs);
-  if (command === undefined || command.keys.length === 0) c.checkWholeShard();
+  if (command === undefined || command.keys.length === 0 || command.readsOtherKeys?.(c.decodedArgs) === true)
+    c.checkWholeShard();
   putOk(c.out);
 }
 
@@ -172,14 +182,32 @@ export function countScripts(bytes: Uint8Array, start: number, end: number): num
 
 const headReader = new ByteReader(EMPTY_BYTES);
 
-/** Returns where the first script in the transaction `bytes[start, end)` starts, or -1 if there is none. */
+/** Whether `bytes[start, end)` is a script, or a call that may use undeclared keys too. */
+export function isLikeScript(bytes: Uint8Array, start: number, end: number): boolean {
+  const op = bytes[start] as number;
+  if (!isCall(op)) return isScript(op);
+  const at = operandsAt(bytes, start);
+  const readsOtherKeys = commandWithId(
+    ((bytes[at] as number) << 8) | (bytes[at + 1] as number),
+  )?.readsOtherKeys;
+  if (readsOtherKeys === undefined) return false;
+  try {
+    return readsOtherKeys(new EncodedArguments().read(bytes, at + 2, end));
+  } catch (error) {
+    if (error instanceof ShortBytesError) return false;
+    throw error;
+  }
+}
+
+/** Returns where the first command that `isLikeScript` starts in the transaction `bytes[start, end)`, or -1. */
 export function firstScriptAt(bytes: Uint8Array, start: number, end: number): number {
   const reader = headReader.reset(bytes, start, end);
   try {
     for (skipToCommands(reader); reader.remaining > 0;) {
       const length = reader.u32();
-      if (isScript(bytes[reader.position] as number)) return reader.position;
+      const at = reader.position;
       reader.skip(length);
+      if (isLikeScript(bytes, at, reader.position)) return at;
     }
   } catch (error) {
     if (!(error instanceof ShortBytesError)) throw error;

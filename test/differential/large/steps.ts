@@ -38,6 +38,8 @@ const REMOVE_EACH = lua(
 
 /** Elements have 8 bytes, and sort in the order of their numbers. */
 const element = (i: number): string => `e${String(i).padStart(7, '0')}`;
+const positionOf = (i: number): string[] =>
+  [(i * Math.SQRT2) % 10, (i * Math.PI) % 10].map((n) => n.toFixed(6));
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
 
 /** Besides one key of each type, there is `evens`, a set with every second element. */
@@ -50,6 +52,8 @@ export function* fillSteps(elements: number): Generator<Step> {
       ['RPUSH', 'list', ...names],
       ['HSET', 'hash', ...numbers.flatMap((i) => [element(i), `${i}`])],
       ['SADD', 'set', ...names],
+      ['PFADD', 'counter', ...names],
+      ['GEOADD', 'places', ...numbers.flatMap((i) => [...positionOf(i), element(i)])],
       ['SADD', 'evens', ...names.filter((_, i) => i % 2 === 0)],
       ['ZADD', 'zset', ...numbers.flatMap((i) => [`${i}`, element(i)])],
       ...numbers.map((i) => ['XADD', 'stream', `${i + 1}-0`, 'f', element(i)]),
@@ -87,6 +91,9 @@ export function stepsFor(elements: number): Step[] {
     scripts,
     keys,
     strings,
+    counters,
+    places,
+    sorting,
     lists,
     hashes,
     algebra,
@@ -148,6 +155,22 @@ const strings = ({ all, half, value }: Arguments): string => `
   MSET a ${value.slice(0, 800)} b ${value.slice(-800)}; LCS a b IDX
   MSETEX 2 a ${value} b ${value} EX 100000; DIGEST a; DELEX a IFEQ ${value}; SET b x IFNE y; MGET a b
   INCR n; INCRBY n 5; DECR n; DECRBY n 2; INCRBYFLOAT n 0.5; DEL a b c d n zeros`;
+
+const counters = ({ many, value }: Arguments): string => `
+  GET counter; PFCOUNT counter; PFADD a ${many}; PFADD b ${value}; GET b; PFCOUNT a b counter
+  PFMERGE b a counter; PFDEBUG GETREG b; DEL a b counter`;
+
+const places = ({ middle, last, many }: Arguments): string => `
+  GEOADD places CH 1 2 ${last}; GEOPOS places ${many}; GEOHASH places ${many}; GEODIST places ${middle} ${last}
+  GEOSEARCH places FROMLONLAT 4 3 BYRADIUS 2000 km
+  GEOSEARCHSTORE copy places FROMMEMBER ${last} BYBOX 900 900 km; ZRANGE copy 0 -1 WITHSCORES
+  GEORADIUS places 4 3 2000 km DESC COUNT 100 WITHDIST; GEORADIUS_RO places 4 3 100 km WITHCOORD
+  GEORADIUSBYMEMBER places ${last} 300 km STOREDIST copy; GEORADIUSBYMEMBER_RO places ${middle} 100 mi; DEL copy places`;
+
+const sorting = ({ half, tenth }: Arguments): string => `
+  SORT_RO set ALPHA DESC
+  SORT list BY weight:* GET # GET name:* LIMIT ${half} ${tenth}
+  SORT zset BY nosort DESC STORE copy; LRANGE copy 0 -1; DEL copy`;
 
 const lists = ({ all, half, tenth, middle, last, many }: Arguments): string => `
   LLEN list; LINDEX list ${half}; LPOS list ${last}; LPOS list ${middle} RANK -1 COUNT 0

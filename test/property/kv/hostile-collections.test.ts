@@ -192,6 +192,8 @@ test.each([
   'zinterstore t 1 z',
   'zdiffstore t 1 z',
   'zrangestore t z 0 -1',
+  'geosearchstore t z frommember m0 byradius 1 km',
+  'sort s alpha get # get # store t',
 ])('%s is rejected if its result does not fit', (text) => {
   const d = new TypesDriver({});
   d.fill('set', 's', 1000);

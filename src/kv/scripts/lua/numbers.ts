@@ -4,7 +4,7 @@
  * NaN is always written as "nan": its sign differs between CPUs.
  */
 import type { WorkBudget } from '../../work-budget.js';
-import { binaryExponent, pow, scale } from './portable-math.js';
+import { binaryExponent, pow, scale } from '../../portable-math.js';
 import { allocateString } from './strings.js';
 
 /** Lua writes numbers with "%.14g". */

@@ -49,8 +49,8 @@ describe('failures', () => {
 
 describe('unsupported Redis commands', () => {
   it.each([
-    ['GEOADD g 1 2 a', 'geoadd'],
-    ['pfadd h a', 'pfadd'],
+    ['VCARD v', 'vcard'],
+    ['vrem v a', 'vrem'],
     ['MODULE LOAD x', 'module|load'],
   ])('%s is reported as unsupported, not as unknown', (command, name) => {
     const harness = new RespHarness();

@@ -94,3 +94,10 @@ test.each(['sdiff set', 'sdiff long', 'zdiffstore d 151 zset', 'sunion set', 'si
   'E333 %s with many small sets',
   (text) => expectToFinish(command(text, SMALL_KEYS), 1200 * SMALL_KEYS.length),
 );
+
+test.each([
+  'sort list alpha store d',
+  'sort_ro set by w:* get h:*->f',
+  'geosearch zset frommember m0 bybox 9 9 km desc withcoord withdist',
+  'georadiusbymember zset m0 9 km storedist d',
+])('E332 %s', (text) => expectToFinish(command(text), 40 * COUNT));

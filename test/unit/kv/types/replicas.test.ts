@@ -30,6 +30,10 @@ const TEMPLATES = `
   sadd S * m; srem S m m; spop S; spop S n; smove S S m; sunionstore S S S; sinterstore S S S; sdiff S S; srandmember S n
   zadd Z * n m; zincrby Z n m; zrem Z * m; zpopmin Z; zpopmax Z n; zremrangebyscore Z n n; zunionstore Z 2 Z S; zinter 2 Z Z
   zrangestore Z Z 1 -2; zrange Z 0 -1 withscores; rpush L * m; sadd S * m; zadd Z * n m; hset H * m m
+  geoadd Z * n 5 m; geopos Z m; geohash Z m; geodist Z m m; georadius Z n 0 5000 km desc storedist Z; georadius_ro Z n 5 n mi
+  geosearch Z bypolygon 3 0 0 n 9 99 0 withdist; geosearchstore Z Z fromlonlat n 5 bybox 9000 n km count n
+  georadiusbymember Z m 900 km withcoord; georadiusbymember_ro Z m n km; sort K alpha store L; sort_ro K by k:H*->1 get k:S* get #
+  pfadd k:p * m; pfcount k:p k:q; pfmerge k:q k:p; pfdebug todense k:q
   xadd X 1-* m m; xadd X maxlen n 1-* m m; xgroup create X g 0 mkstream; xreadgroup group g m count n streams X X > >
   xadd X 1-* * m m; xack X g 1-2 1-5; xautoclaim X g m 5 0; xdel X 1-1 1-4; xgroup delconsumer X g m; xinfo stream X full
   copy L L replace; rename Z Z; move S 1; del K; pexpire K 300; persist K; set K m`

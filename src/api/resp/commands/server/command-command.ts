@@ -196,7 +196,7 @@ function writeKeySpec(w: ByteWriter, version: RespVersion, key: KeySpec): void {
     writeSearch(w, version, 'range', [
       ['lastkey', key.last],
       ['keystep', key.step],
-      ['limit', key.keyword === null ? 0 : 2],
+      ['limit', key.keyword === null || key.last === 0 ? 0 : 2],
     ]);
   }
 }

@@ -6,6 +6,7 @@ import {
   NOT_AN_INTEGER,
   Outcome,
   parseInteger,
+  passesHyperLogLogTest,
   REDIS_VERSION,
   SYNTAX_ERROR,
   writeArray,
@@ -235,5 +236,12 @@ export const SERVER_COMMANDS: readonly NodeCommand[] = [
     since: '5.0.0',
     summary: 'Get the version as text',
     run: runLolwut,
+  },
+  {
+    name: 'pfselftest',
+    group: 'hyperloglog',
+    since: '2.8.9',
+    summary: "Run a short test of this node's HyperLogLog code",
+    run: (c) => (passesHyperLogLogTest() ? c.replyOk() : c.replyError('TESTFAILED wrong registers or count')),
   },
 ];

@@ -1,4 +1,4 @@
-/** Lua's `math` library. Every result is the same on all CPUs and Node versions; see ../portable-math.ts. */
+/** Lua's `math` library. Every result is the same on all CPUs and Node versions; see kv/portable-math.ts. */
 import {
   acos,
   asin,
@@ -16,7 +16,7 @@ import {
   sinh,
   tan,
   tanh,
-} from '../portable-math.js';
+} from '../../../portable-math.js';
 import { power } from '../numbers.js';
 import { NO_RESULTS, type LuaValue, type NativeBody, type Results, type Runtime } from '../values.js';
 import { checkInteger, checkNumber, defineLibrary, withManyNumbers } from '../library.js';

@@ -1,7 +1,7 @@
 /** `string.format`, with the rules of C's `printf`. Numbers outside the range of 64-bit integers convert as on x86-64. */
 import type { WorkBudget } from '../../../work-budget.js';
 import { checkInteger, checkNumber, checkString } from '../library.js';
-import { powerOfTwo } from '../portable-math.js';
+import { powerOfTwo } from '../../../portable-math.js';
 import { formatFloat } from '../numbers.js';
 import { StringBuilder } from '../strings.js';
 import type { LuaValue, Runtime, Task } from '../values.js';

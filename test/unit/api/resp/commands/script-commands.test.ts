@@ -60,7 +60,7 @@ describe('a script that fails', () => {
     ["return cmsgpack.unpack(('\\145'):rep(100000))", 'stack overflow'],
     ["return cjson.decode(('['):rep(100000))", 'too many nested'],
     ['local t = {} t[1] = t return t', 'reached lua stack limit'],
-    ["redis.call('PFADD', KEYS[1], 1)", 'Quorate does not support'],
+    ["redis.call('VADD', KEYS[1], 1)", 'Quorate does not support'],
   ])('ends in time: %s', (script, reply) => {
     expect(evaluate(script, 'a')).toContain(reply);
   });

@@ -83,14 +83,14 @@ it.each([
 });
 
 it('E299 an unsupported command fails a transaction that writes, unless the script handles the error', () => {
-  const count = (call: string): string[] => ['EVAL', `redis.${call}('PFCOUNT', KEYS[1]) return 7`, '1', 'a'];
+  const count = (call: string): string[] => ['EVAL', `redis.${call}('VCARD', KEYS[1]) return 7`, '1', 'a'];
   expectRolledBack(transact(count('call'), ['DEL', 'a']), 'does not support');
   expect(transact(count('pcall'), ['DEL', 'a'])).toBe('*2\r\n:7\r\n:1\r\n');
 });
 
 it.each([
-  ["return redis.pcall('SORT', KEYS[1])", 'does not support'],
-  ["redis.pcall('SORT', KEYS[1]) error('my own')", 'my own'],
+  ["return redis.pcall('VCARD', KEYS[1])", 'does not support'],
+  ["redis.pcall('VCARD', KEYS[1]) error('my own')", 'my own'],
   ["redis.call('LASTSAVE')", 'not allowed'],
   ["redis.call('FLUSHDB')", 'not allowed'],
 ])(

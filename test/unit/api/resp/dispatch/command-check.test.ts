@@ -25,7 +25,7 @@ describe('E134 a rejected transaction applies nothing, and each command gets one
     );
   });
 
-  it.each([['NOSUCH'], ['GET'], ['PFADD', 'h', 'a']])('with the command %s', (...words) => {
+  it.each([['NOSUCH'], ['GET'], ['VREM', 'h', 'a']])('with the command %s', (...words) => {
     const { harness, client } = connected();
     const queued = multibulk('SET', 'a', '1') + multibulk(...words) + multibulk('FLUSHALL');
     const replies = harness.ask(client, multibulk('MULTI') + queued + multibulk('EXEC')).split('\r\n');

@@ -1,0 +1,76 @@
+/** SORT with keys in several shards, on real nodes in simulated time (docs/decisions/0145-hyperloglog-geo-sort.md). */
+import { expect, test } from 'vitest';
+
+import { describePlaced } from '../../../src/base/index.js';
+import { EMPTY_META, placementsOf } from '../../../src/meta/index.js';
+import { sendRedis } from '../clients/resp-call.js';
+import { BackupWorld } from '../worlds/backup-world.js';
+
+function start(transactions = 'atomic') {
+  const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
+  const machine = world.machineOf(1);
+  if (transactions === 'fast')
+    world.restart(machine, { resp: machine.settings.resp.map((each) => ({ ...each, transactions })) });
+  const send = (text: string) =>
+    sendRedis(
+      world,
+      machine,
+      text.split('; ').map((command) => command.split(' ')),
+    );
+  world.ask(['RPUSH', 'ids', '1', '2', '3', '4']);
+  send('MSET w1 4 w2 3 w3 2 w4 1 name:1 ann name:2 bob name:3 cy name:4 dee')();
+  const placed = () => placementsOf(world.checkers.truth.state ?? EMPTY_META).list.map(describePlaced);
+  return { world, send, placed, ask: (text: string) => send(text)().join() };
+}
+
+const SORT = 'ids BY w* GET name:*';
+const SORTED = /dee.*cy.*bob.*ann/;
+
+test.each([
+  [`SORT_RO ${SORT}`, 'atomic'],
+  [`SORT ${SORT} STORE {a}; SORT ${SORT} STORE {b}; LRANGE {b} 0 -1`, 'atomic'],
+  [`MULTI; INCR {a}; INCR {b}; SORT ${SORT}; EXEC`, 'atomic'],
+  [`MULTI; INCR {a}; INCR {b}; SORT ${SORT}; EXEC`, 'fast'],
+  [`EVAL return(redis.call(unpack(ARGV))) 1 ids SORT ${SORT}`, 'atomic'],
+])('%s waits for its keys, and stays in order (%s)', (text, transactions) => {
+  const { ask, placed } = start(transactions);
+  expect(ask(`${text}; SET w1 0; SET w2 0`)).toMatch(SORTED);
+  expect(placed()).toEqual(expect.arrayContaining(['prefix w', 'prefix name:']));
+});
+
+test('a pattern needs permission to read all keys, and places only keys that the user may write', () => {
+  const { ask, placed } = start();
+  const askAs = (rules: string): string =>
+    ask(`ACL SETUSER u reset on >a-long-password +@all ${rules}; AUTH u a-long-password; SORT_RO ${SORT}`);
+  expect(askAs('~ids ~w* ~name:*')).toContain('BY option of SORT denied');
+  expect(askAs('%R~*')).toMatch(/keys that SORT reads.*not done automatically/);
+  expect(placed()).toEqual([]);
+  expect(askAs('%R~* ~ids* ~w* ~name:*')).toMatch(SORTED);
+});
+
+test('STORE wakes a blocked client in any shard, without a placement', () => {
+  const { world, send, ask, placed } = start();
+  for (const key of ['{a}', '{b}', '{c}', '{d}']) {
+    const blocked = send(`BLPOP ${key} 2`);
+    world.run(100);
+    ask(`SORT ids DESC STORE ${key}`);
+    expect(blocked().join()).toContain('4');
+  }
+  expect(placed()).toEqual([]);
+});
+
+test('a pattern never sees half of a cross-shard transaction', () => {
+  const { send, ask } = start();
+  ask('RPUSH {b}ids 1; MSET {a}1 0 {b}1 0');
+  const repeated = (text: string) => send(Array<string>(20).fill(text).join('; '));
+  const writes = repeated('MULTI; INCR {a}1; INCR {b}1; EXEC');
+  const readers = ['SORT', 'SORT_RO'].map((name) =>
+    repeated(`GET {a}1; PING; DBSIZE; ${name} {b}ids GET {b}*`),
+  );
+  for (const replies of readers.map((reader) => reader())) {
+    const numberAt = (at: number): number => Number(/^\W*(\d+)\W*$/.exec(replies[at] ?? '')?.[1]);
+    for (let at = 0; at < 80; at += 4)
+      expect(numberAt(at + 3), replies[at + 3]).toBeGreaterThanOrEqual(numberAt(at));
+  }
+  expect(writes().at(-1)).toContain('20');
+});
