@@ -168,7 +168,7 @@ function runPfdebug(c: CommandContext): void {
     wordAt(args, 1, ['encoding', 'decode', 'todense', 'getreg']) ??
     reject(`ERR Unknown PFDEBUG subcommand '${textOf(args, 1)}'`);
   if (word === 'encoding') return putText(out, wasSparse ? 'sparse' : 'dense');
-  c.work.charge(4 * REGISTER_COUNT);
+  c.work.charge(2 * REGISTER_COUNT);
   if (word === 'decode') {
     if (!wasSparse) reject('ERR HLL encoding is not sparse');
     const runs: string[] = [];

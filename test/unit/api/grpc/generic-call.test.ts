@@ -165,7 +165,10 @@ describe('every command with keys', () => {
       reference.ask(client, multibulk('HELLO', '3'));
       let database = 0;
       for (const { line } of script) {
-        const expected = askAtOnce(reference, client, line);
+        let expected = askAtOnce(reference, client, line);
+        // A Reply holds a coordinate as a number, without the extra digits of its text.
+        if (/^geo/i.test(line[0] ?? ''))
+          expected = expected.replace(/(?<=\n,)[-.\d]+/g, (text) => formatDouble(Number(text)));
         if (/^select$/i.test(line[0] ?? '') && expected === '+OK\r\n') database = Number(line[1]);
         if (commandOf(line) === undefined) beside.ask(besideClient, multibulk(...line));
         else expectEqual([line, call(harness, line, { database, withReason: false })], [line, expected]);
