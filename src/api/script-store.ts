@@ -36,6 +36,7 @@ import {
 import type { Clock, CreateSha1 } from '../ports/index.js';
 import type { FunctionStore } from './function-store.js';
 import { describeScript, type StoredScript } from './stored-script.js';
+import { needsOf, type ScriptNeeds } from './script-needs.js';
 
 /** Beyond these limits, the least recently used scripts are evicted. */
 const SCRIPTS_MAX = 10_000;

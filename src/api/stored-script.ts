@@ -2,6 +2,7 @@
 import { decodeUtf8, fromHex } from '../base/index.js';
 import type { Script } from '../kv/index.js';
 import type { CreateSha1 } from '../ports/index.js';
+import { needsOf, type ScriptNeeds } from './script-needs.js';
 
 const TIME_STRING = /['"]time['"]/i;
 
@@ -14,6 +15,7 @@ export interface StoredScript extends Script {
   readonly mayWrite: boolean;
   /** True if the text has the string `TIME`, so the script probably calls that command. */
   readonly namesTime: boolean;
+  readonly needs: ScriptNeeds;
   /** For a function: the script that shards store, which all functions of the library share. */
   readonly library?: Script;
 }
@@ -26,6 +28,6 @@ export function describeScript(
 ): StoredScript {
   const name = createSha1().update(text).digest('hex');
   const digest = String.fromCharCode(...fromHex(name));
-  const namesTime = TIME_STRING.test(decodeUtf8(text, 0, text.length));
-  return { name, digest, text, writesNothing, mayWrite, namesTime };
+  const source = decodeUtf8(text, 0, text.length);
+  return { name, digest, text, writesNothing, mayWrite, namesTime: TIME_STRING.test(source), needs: needsOf(source) };
 }

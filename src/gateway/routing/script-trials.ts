@@ -2,11 +2,13 @@
  * A script that needs keys of another shard runs again after they have moved, but only if no later request of its client
  * has run in the meantime (docs/decisions/0136-automatic-placement.md). So a script's first runs on a node are *trials*:
  * the client's later requests wait for their results. After that, the script is pipelined like any other command.
+ * SORT with a key pattern counts as a script here.
  */
 import { hashBytes, readU32, type KeyPlacements, type Slot } from '../../base/index.js';
 import {
   COMMAND_HEADER_BYTES,
   firstScriptAt,
+  isLikeScript,
   isScript,
   isTransaction,
   endOfScriptAt,
@@ -23,8 +25,8 @@ const SCRIPTS_MAX = 1024;
 
 /** Returns where the request's script, or the first script of its transaction, starts. Returns -1 if it has none. */
 export function scriptAt(bytes: Uint8Array, start: number, end: number): number {
-  const op = bytes[start] as number;
-  return isScript(op) ? start : isTransaction(op) ? firstScriptAt(bytes, start, end) : -1;
+  if (isTransaction(bytes[start] as number)) return firstScriptAt(bytes, start, end);
+  return isLikeScript(bytes, start, end) ? start : -1;
 }
 
 export class ScriptTrials {
@@ -71,9 +73,10 @@ export class ScriptTrials {
   }
 }
 
-/** A small integer made from the script's digest, and from the function's name if it has one. */
+/** A small integer made from the script's digest and its function's name, or from a call's command ID. */
 function idOf(bytes: Uint8Array, at: number, isPlaced: boolean): number {
   const digestAt = at + COMMAND_HEADER_BYTES;
+  if (!isScript(bytes[at] as number)) return (readU32(bytes, digestAt) & 0x3ffffffe) | Number(isPlaced);
   const nameEnd = Math.min(keyCountOfScriptAt(bytes, digestAt, bytes.length), bytes.length);
   const nameHash = hashBytes(bytes, Math.min(endOfScriptAt(bytes, digestAt, bytes.length), nameEnd), nameEnd);
   return ((readU32(bytes, digestAt) ^ nameHash) & 0x3ffffffe) | Number(isPlaced);

@@ -172,6 +172,13 @@ const EVALSHA = {
     return findScripts(server, args, 1, 1, () => done(server.scripts.find(digest) !== undefined));
   },
 } as const;
+const FCALL = {
+  ...EVAL,
+  since: '7.0.0',
+  usesFunctions: true,
+  prepare: ({ scripts }: CommandServer, args: Arguments, done: () => void, c: CommandContext): boolean =>
+    prepareFacts(c, scripts.functions.findAt(args, 1)?.needs, done),
+} as const;
 
 export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
   {
@@ -205,19 +212,16 @@ export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
     run: runnerOf('evalsha_ro'),
   },
   {
-    ...EVAL,
+    ...FCALL,
     name: 'fcall',
-    since: '7.0.0',
     mayWrite: true,
-    usesFunctions: true,
+ writesNothing: ({ server, args, client }) => !client.transaction.isOpen && server.scripts.functions.findAt(args, 1)?.writesNothing === true,
     summary: 'Run a function of a loaded library atomically',
     run: runnerOf('fcall'),
   },
   {
-    ...EVAL,
+    ...FCALL,
     name: 'fcall_ro',
-    since: '7.0.0',
-    usesFunctions: true,
     summary: 'Run a read-only function of a loaded library',
     run: runnerOf('fcall_ro'),
   },

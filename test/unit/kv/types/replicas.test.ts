@@ -32,6 +32,10 @@ const TEMPLATES = `
   zrangestore Z Z 1 -2; zrange Z 0 -1 withscores; rpush L * m; sadd S * m; zadd Z * n m; hset H * m m
   xnack X g fail ids 2 1-3 1-0 force; xreadgroup group g m count n claim n streams X >; xackdel X g acked ids 2 1-0 1-2
   xdelex X delref ids 1 1-3; xtrim X maxlen 2 acked; xidmprecord X m m 1-0; xcfgset X idmp-maxsize n; increx K ubound n px 9
+  geoadd Z * n 5 m; geopos Z m; geohash Z m; geodist Z m m; georadius Z n 0 5000 km desc storedist Z; georadius_ro Z n 5 n mi
+  geosearch Z bypolygon 3 0 0 n 9 99 0 withdist; geosearchstore Z Z fromlonlat n 5 bybox 9000 n km count n
+  georadiusbymember Z m 900 km withcoord; georadiusbymember_ro Z m n km; sort K alpha store L; sort_ro K by k:H*->1 get k:S* get #
+  pfadd k:p * m; pfcount k:p k:q; pfmerge k:q k:p; pfdebug todense k:q
   xadd X 1-* m m; xadd X maxlen n 1-* m m; xgroup create X g 0 mkstream; xreadgroup group g m count n streams X X > >
   xadd X 1-* * m m; xack X g 1-2 1-5; xautoclaim X g m 5 0; xdel X 1-1 1-4; xgroup delconsumer X g m; xinfo stream X full
   hsetex H px n fields 2 m m m m; hsetex H ex 1 fields 1 1 m; hpexpire H n fields 3 m m m; hexpire H 1 lt fields 2 m m
