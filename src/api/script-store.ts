@@ -11,6 +11,7 @@ import {
   ByteReader,
   ByteWriter,
   copyBytes,
+  decodeUtf8,
   EMPTY_BYTES,
   hashBytes,
   RecentTexts,

@@ -29,5 +29,13 @@ export function describeScript(
   const name = createSha1().update(text).digest('hex');
   const digest = String.fromCharCode(...fromHex(name));
   const source = decodeUtf8(text, 0, text.length);
-  return { name, digest, text, writesNothing, mayWrite, namesTime: TIME_STRING.test(source), needs: needsOf(source) };
+  return {
+    name,
+    digest,
+    text,
+    writesNothing,
+    mayWrite,
+    namesTime: TIME_STRING.test(source),
+    needs: needsOf(source),
+  };
 }

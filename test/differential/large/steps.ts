@@ -79,6 +79,7 @@ function argumentsFor(all: number) {
     middle: element(half),
     last: element(all - 1),
     many: numbers.map(element).join(' '),
+    manyCount: numbers.length,
     manyPairs: numbers.map((i) => `${-i - 1} ${element(i)}`).join(' '),
     manyIds: numbers.map((i) => `${i + 1}-0`).join(' '),
     value: range(0, Math.min(all, VALUE_ELEMENTS_MAX)).map(element).join(''),

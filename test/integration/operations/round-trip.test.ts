@@ -163,7 +163,6 @@ describe('export --format rdb', () => {
       |XGROUP CREATECONSUMER jobs workers idle|XGROUP CREATE unused waiting $ MKSTREAM
       |SELECT 3|SET counter 3|SELECT 15|SADD last a|PEXPIREAT last ${LATER_MS}|SELECT 0|${more}`,
       );
-      await redis.config('RESETSTAT');
       expect(await run(`assess ${url}`)).toMatchObject({ code: 0, out: has('the workload fits') });
       expect(await onCluster(`import ${url}`)).toMatchObject({ code: 0 });
 

@@ -215,7 +215,8 @@ export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
     ...FCALL,
     name: 'fcall',
     mayWrite: true,
- writesNothing: ({ server, args, client }) => !client.transaction.isOpen && server.scripts.functions.findAt(args, 1)?.writesNothing === true,
+    writesNothing: ({ server, args, client }) =>
+      !client.transaction.isOpen && server.scripts.functions.findAt(args, 1)?.writesNothing === true,
     summary: 'Run a function of a loaded library atomically',
     run: runnerOf('fcall'),
   },
