@@ -224,7 +224,7 @@ class Sort implements RecordView {
     if (isLikeScript) this.declareKeys();
     try {
       yield* this.addPrefixes(patterns);
-      yield* this.putResult(this.keepsOrder ? null : yield* this.sort());
+      yield* this.putResult(this.keepsOrder ? null : yield* this.sortedOrder());
     } finally {
       if (isLikeScript) c.usedKeys.endScript(true, c.state.links, c.nowMs);
     }
@@ -276,7 +276,7 @@ class Sort implements RecordView {
     }
   }
 
-  private *sort(): Pausable<Int32Array> {
+  private *sortedOrder(): Pausable<Int32Array> {
     const { c, by } = this;
     const { size } = this.source;
     const weights = new Weights(c.work, size);

@@ -25,7 +25,7 @@ export const Fact = {
 export type Fact = (typeof Fact)[keyof typeof Fact];
 
 const FACTS_BYTES_MAX = 1024 * 1024;
-/** A match can't pause, so a longer channel is taken to match no pattern. */
+/** A match can't pause, so a longer channel is assumed to match no pattern. */
 const MATCHED_CHANNEL_BYTES_MAX = 1024;
 
 export function putFact(w: ByteWriter, kind: Fact, number: number, name: Uint8Array, version = 0): void {
