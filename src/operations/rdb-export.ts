@@ -2,6 +2,7 @@
  * Exports one consistent moment of the cluster as an RDB file for Redis or Valkey. It takes a temporary backup, and
  * converts it one shard at a time (docs/decisions/0151-assess-and-rdb-export.md).
  */
+import { randomUUID } from 'node:crypto';
 import { closeSync, createReadStream, openSync, writeSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import path from 'node:path';
@@ -18,6 +19,7 @@ import { Crc64, RdbWriter, UnrepresentableValue, type Dialect } from '../base/rd
 import { readPiece, STRING_TYPE, typeNameOf, type Item } from '../kv/index.js';
 import { BackupWriter } from './backups/backup-writer.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
+import { BackupKey } from './backups/encryption.js';
 import { backupIdAt, type Manifest } from './backups/manifest.js';
 import { readShard } from './backups/shard-content.js';
 import { readMeta, Target, type BackupAdapters } from './backups/target.js';
@@ -65,11 +67,15 @@ export async function exportRdb(
       next: 'run the command again',
     });
   let directory: string | undefined;
+  const cleanUp = async (): Promise<void> => {
+    if (directory !== undefined) await rm(directory, { recursive: true, force: true, maxRetries: 3 });
+  };
   try {
     directory = await mkdtemp(options.scratchPrefix);
     return await unlessInterrupted(
       admin.ports,
-      exportThrough(directory, admin, options, report, ended.signal),
+      // An interrupted backup runs on for a moment, and may create the directory again.
+      exportThrough(directory, admin, options, report, ended.signal).finally(cleanUp),
       interrupted,
     );
   } catch (error) {
@@ -80,7 +86,7 @@ export async function exportRdb(
   } finally {
     ended.abort();
     onProgress({ kind: 'idle' });
-    if (directory !== undefined) await rm(directory, { recursive: true, force: true, maxRetries: 3 });
+    await cleanUp();
   }
 }
 
@@ -94,8 +100,10 @@ async function exportThrough(
   const { adapters } = options;
   const [backupPath, bodyPath] = [path.join(directory, 'backup'), path.join(directory, 'body')];
   const target = new Target(await adapters.openStore(backupPath), adapters);
-  const manifest = await takeBackup(admin, target, options, onProgress);
-  const { libraries = [] } = await readMeta(target, manifest, null);
+  // The backup also has the users' password hashes and the keys that aren't selected, and a killed command leaves it behind.
+  const backupKey = new BackupKey(randomUUID());
+  const manifest = await takeBackup(admin, target, backupKey, options, onProgress);
+  const { libraries = [] } = await readMeta(target, manifest, backupKey);
   const body = openSync(bodyPath, 'w', 0o600);
   const writer = new RdbWriter(options.dialect, (bytes, position) => {
     for (let at = 0; at < bytes.length;) at += writeSync(body, bytes, at, bytes.length - at, position + at);
@@ -103,7 +111,7 @@ async function exportThrough(
   let format: ReturnType<RdbWriter['finish']>;
   try {
     writer.addLibraries(libraries);
-    await convert(target, manifest, writer, options, new Pace(admin.ports, onProgress));
+    await convert(target, backupKey, manifest, writer, options, new Pace(admin.ports, onProgress));
     format = writer.finish();
   } finally {
     closeSync(body);
@@ -134,6 +142,7 @@ async function exportThrough(
 async function takeBackup(
   admin: AdminClient,
   target: Target,
+  key: BackupKey,
   { rate, maxPause }: RdbExportOptions,
   onProgress: OnProgress,
 ): Promise<Manifest> {
@@ -145,7 +154,7 @@ async function takeBackup(
     calls,
     target,
     pace,
-    key: null,
+    key,
     id,
     beganMs,
     intervalMs: 0,
@@ -160,6 +169,7 @@ async function takeBackup(
 
 async function convert(
   target: Target,
+  backupKey: BackupKey,
   manifest: Manifest,
   writer: RdbWriter,
   options: RdbExportOptions,
@@ -168,7 +178,7 @@ async function convert(
   const prefix = Buffer.from(options.prefix ?? '');
   for (const [done, shard] of manifest.shards.entries()) {
     pace.step('converting', 'shard', done, manifest.shards.length);
-    await readShard(target, shard, null, {
+    await readShard(target, shard, backupKey, {
       onKey(database, expiresAtMs, item) {
         const key = item.keyBytes.subarray(item.keyStart, item.keyEnd);
         const isWanted =

@@ -7,6 +7,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished }
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
+import * as backupAdapters from '../../../src/adapters/disk/backup/index.js';
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
 import { ttyOfProcess } from '../../../src/cli/index.js';
 import type { Assessment } from '../../../src/operations/assess.js';
@@ -197,6 +198,37 @@ describe('export --format rdb', () => {
     expect(JSON.parse(out)).toMatchObject({ keys: 1, rdbVersion: 10, bytes: readFileSync(file).length });
     for (const flags of ['--format rdb', '--for redis', '--rate 1mb'])
       expect((await onCluster(`export ${flags}`)).code).toBe(2);
+  });
+
+  it('encrypts its temporary backup, and also removes what that writes after Ctrl-C', async () => {
+    await quorate.call('FUNCTION', 'LOAD', LIBRARY);
+    const directory = newDirectory();
+    let interrupt = (): void => undefined;
+    let meta = '';
+    const openStore: typeof backupAdapters.openStore = async (target) => {
+      const store = await backupAdapters.openStore(target);
+      const write = store.write.bind(store);
+      store.write = async (name, chunks) => {
+        if (!name.endsWith('meta')) return write(name, chunks);
+        interrupt();
+        await ran;
+        await write(name, chunks);
+        meta = readFileSync(`${target}/${name}`, 'latin1');
+      };
+      return store;
+    };
+    const ran = runCommand(
+      `export ${directory}/dump.rdb --format rdb --for redis --endpoint ${cluster.endpoints[0]} --timeout 60s`.split(
+        ' ',
+      ),
+      control,
+      { monoMs, sleep, onInterrupt: (listener) => ((interrupt = listener), () => undefined) },
+      { loadBackupAdapters: () => Promise.resolve({ ...backupAdapters, openStore }) },
+    );
+    expect((await ran).err).toContain('interrupted');
+    await expect.poll(() => meta).not.toBe('');
+    expect(meta).not.toContain('greetings');
+    await expect.poll(() => readdirSync(directory)).toEqual([]);
   });
 });
 

@@ -133,6 +133,19 @@ test.each(SIZES)('removing the last live field of %i deletes the key, even after
   expect(d.do('dbsize')).toBe(0n);
 });
 
+test.each(SIZES)('SORT sees only the live fields of a hash of %i, and waits for the log time', (size) => {
+  d.fill('hash', 'h1', size);
+  d.do('hsetex h1 px 10 fields 1 f one');
+  d.do('hsetex h2 px 20 fields 1 f two');
+  d.do('rpush ids 1 2');
+  const sort = 'sort_ro ids get h*->f';
+  expect([9, 10].map((ms) => d.read(command(sort), d.nowMs + ms))).toEqual([['$one', '$two'], 'needs_time']);
+  d.nowMs += 10;
+  expect(d.do(sort)).toEqual([null, '$two']);
+  d.nowMs += 10;
+  expect(d.do(sort)).toEqual([null, null]);
+});
+
 test('WATCH and reads across shards notice a field that has expired, before it is reaped', () => {
   d.fill('hash', 'h', 3);
   d.do('hpexpire h 10 fields 1 m0');
