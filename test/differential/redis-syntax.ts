@@ -45,7 +45,7 @@ const PATTERNS = ['*', 'a*', '?', '[a-c]', '\\*', '{t}*', '[^a]'];
 /** Only a few scripts, so that a script is often loaded before it is called by its hash. */
 const KNOWN_SCRIPTS = SCRIPTS.slice(0, 5);
 /** Each has one function, because Redis lists a library's functions in any order. */
-const LIBRARIES = [
+export const LIBRARIES = [
   "#!lua name=a\nredis.register_function('write', function(k, a) return k[1] ~= '' and redis.call('APPEND', k[1], #a) end)",
   "#!lua name=a\nredis.register_function('read', function(k, a) return {k, a} end)",
   "#!lua name=b\nredis.register_function{function_name = 'read', flags = {'no-writes'}, callback = function(k) return #k end}",

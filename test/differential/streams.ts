@@ -5,7 +5,7 @@ import { ByteWriter } from '../../src/base/index.js';
 import * as kv from '../../src/kv/index.js';
 import { FUTURE_KEY, LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
 import type { Command } from './raw-client.js';
-import { ANY_WORD, KEYS } from './redis-syntax.js';
+import { ANY_WORD, KEYS, LIBRARIES } from './redis-syntax.js';
 
 /** Commands that are sent at once. */
 export interface Batch {
@@ -22,7 +22,7 @@ export interface Stream {
 }
 
 /** Commands with an expiry in argument 2, and the options that precede an expiry. */
-const ENDS_KEY = /^(p?setex|p?expire(at)?|restore)$/i;
+const ENDS_KEY = /^(p?setex|h?p?expire(at)?|restore)$/i;
 const BEFORE_END = /^(ex|px)(at)?$/i;
 /**
  * Expiry times that are so short that a key may expire between compared commands, or so late that Quorate rejects them.
@@ -43,8 +43,24 @@ export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>):
   // Redis lists its commands in a different order on each start.
   const sorted = [...commands].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, command]) => command);
   const several = commandListsOf(fc.oneof(...sorted), commands.has('eval'), commands.has('multi'));
+  // By chance alone, a function would hardly ever be called after it was loaded.
+  const functionCall = fc
+    .tuple(
+      fc.constantFrom(...LIBRARIES),
+      fc.constantFrom('FCALL', 'FCALL_RO'),
+      fc.constantFrom('read', 'write'),
+      fc.constantFrom(...KEYS),
+    )
+    .map(([code, call, name, key]): Command[] => [
+      ['FUNCTION', 'LOAD', 'REPLACE', code],
+      [call, name, '1', key],
+    ]);
+  const list = fc.oneof(
+    { weight: 30, arbitrary: several },
+    { weight: commands.has('fcall') ? 1 : 0, arbitrary: functionCall },
+  );
   const batch = fc.record({
-    commands: fc.array(several, { minLength: 1, maxLength: 40 }).map((lists) => lists.flat()),
+    commands: fc.array(list, { minLength: 1, maxLength: 40 }).map((lists) => lists.flat()),
     ending: fc.oneof(
       { weight: 9, arbitrary: fc.constant([]) },
       { weight: 1, arbitrary: fc.constant(['a', '{t}1']) },

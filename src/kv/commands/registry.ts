@@ -129,6 +129,15 @@ export function commandWithId(id: number): Command | undefined {
   return byId[id];
 }
 
+const LOWEST_ID_WITH_OTHER_KEYS = Math.min(
+  ...DEFINITIONS.filter(({ readsOtherKeys }) => readsOtherKeys !== undefined).map(({ id }) => id),
+);
+
+/** The gateway calls this for every request, so common commands are ruled out by their IDs alone. */
+export function readsOtherKeysOf(id: number): Command['readsOtherKeys'] {
+  return id < LOWEST_ID_WITH_OTHER_KEYS ? undefined : byId[id]?.readsOtherKeys;
+}
+
 /**
  * Decodes a command that was encoded as `Op.call` or `Op.callRead`, and reads its arguments into `args`. Returns
  * undefined for a command that this build doesn't have.

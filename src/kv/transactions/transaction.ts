@@ -12,8 +12,8 @@ import { PrefixPlan } from '../commands/growth.js';
 import {
   beginNested,
   checkKeys,
-  commandWithId,
   readCall,
+  readsOtherKeysOf,
   runCommand,
   runNested,
 } from '../commands/registry.js';
@@ -190,9 +190,7 @@ export function isLikeScript(bytes: Uint8Array, start: number, end: number): boo
   const op = bytes[start] as number;
   if (!isCall(op)) return isScript(op);
   const at = operandsAt(bytes, start);
-  const readsOtherKeys = commandWithId(
-    ((bytes[at] as number) << 8) | (bytes[at + 1] as number),
-  )?.readsOtherKeys;
+  const readsOtherKeys = readsOtherKeysOf(((bytes[at] as number) << 8) | (bytes[at + 1] as number));
   if (readsOtherKeys === undefined) return false;
   try {
     return readsOtherKeys(new EncodedArguments().read(bytes, at + 2, end));

@@ -12,7 +12,7 @@ import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 const STREAMS_PER_SEED = 120;
 const SEEDS = seedsToPlay(4, 8);
-/** More seeds are played until every collection command has been answered. */
+/** More seeds are played until every required command has been answered. */
 const SEEDS_MAX = 8;
 
 it.for([
@@ -35,11 +35,11 @@ it.for([
     const property = fc.asyncProperty(streamsWithout(new Set()), async (stream) => {
       expect(await comparison.play(stream)).toBeNull();
     });
-    const onCollections = isNewer
-      ? NEWER_NAMES
-      : TYPE_NAMES.flatMap((type) => [...generatorsOf(type, false).keys()]);
+    const required = isNewer
+      ? [...NEWER_NAMES, 'increx', 'bitop']
+      : [...TYPE_NAMES.flatMap((type) => [...generatorsOf(type, false).keys()]), 'fcall', 'fcall_ro'];
     const missing = (): string[] =>
-      onCollections.filter((name) => !names.includes(name) || !comparison.replied.has(name));
+      required.filter((name) => !names.includes(name) || !comparison.replied.has(name));
     for (
       let seed = 1;
       seed <= (isNewer ? SEEDS / 2 : SEEDS) || (seed <= SEEDS_MAX && missing().length > 0);

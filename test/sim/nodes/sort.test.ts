@@ -74,3 +74,25 @@ test('a pattern never sees half of a cross-shard transaction', () => {
   }
   expect(writes().at(-1)).toContain('20');
 });
+
+test('a pattern skips expired fields', () => {
+  const { ask } = start();
+  ask('RPUSH {a}ids 1 2 3; HSET {a}1 f ann g x; HSET {a}2 f bob; HSETEX {a}3 EX 100 FIELDS 1 f cy');
+  ask('HPEXPIRE {a}1 1 FIELDS 1 f; HPEXPIRE {a}2 1 FIELDS 1 f');
+  expect(ask('SORT_RO {a}ids GET {a}*->f; SORT {a}ids GET {a}*->f GET {a}*->g')).toBe(
+    '[(nil) (nil) cy],[(nil) x (nil) (nil) cy (nil)]',
+  );
+});
+
+test.each([
+  ['~ids +sort|ids', 'SORT ids GET #', '[1 2 3 4]'],
+  ['~ids +sort|ids', 'SORT ids GET name:*', 'GET option of SORT denied'],
+  ['~ids +sort (~* +get)', 'SORT ids BY w*', 'BY option of SORT denied'],
+  ['~ids %W~* +sort', 'SORT ids BY w*', 'BY option of SORT denied'],
+  ['~ids %R~* +sort', 'SORT ids STORE ids STORE w1', 'NOPERM'],
+  ['~ids +sort +eval', 'EVAL return(redis.call(unpack(ARGV))) 1 ids SORT ids BY w*', "can't access"],
+])('with the rules %s, %s replies %s', (rules, text, reply) => {
+  expect(
+    start().ask(`ACL SETUSER u on >a-long-password ${rules}; AUTH u a-long-password; ${text}`),
+  ).toContain(reply);
+});
