@@ -45,15 +45,10 @@ export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>):
   const several = commandListsOf(fc.oneof(...sorted), commands.has('eval'), commands.has('multi'));
   // By chance alone, a function would hardly ever be called after it was loaded.
   const functionCall = fc
-    .tuple(
-      fc.constantFrom(...LIBRARIES),
-      fc.constantFrom('FCALL', 'FCALL_RO'),
-      fc.constantFrom('read', 'write'),
-      fc.constantFrom(...KEYS),
-    )
-    .map(([code, call, name, key]): Command[] => [
+    .tuple(fc.constantFrom(...LIBRARIES), fc.constantFrom(...KEYS))
+    .map(([code, key]): Command[] => [
       ['FUNCTION', 'LOAD', 'REPLACE', code],
-      [call, name, '1', key],
+      ...['FCALL', 'FCALL_RO'].flatMap((call) => ['read', 'write'].map((name) => [call, name, '1', key])),
     ]);
   const list = fc.oneof(
     { weight: 30, arbitrary: several },
