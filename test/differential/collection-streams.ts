@@ -113,6 +113,11 @@ export function collectionStreamsOf(
   );
 }
 
+/** Redis 7.0 creates a consumer only if it claims an entry. Newer versions and Quorate always do. */
+function withConsumer(claim: Command): Command[] {
+  return [['XGROUP', 'CREATECONSUMER', ...claim.slice(1, 4)], claim];
+}
+
 function streamsByType(
   names: ReadonlySet<string>,
   isNewer: boolean,
@@ -122,15 +127,16 @@ function streamsByType(
   return TYPE_NAMES.flatMap((type) => {
     const generators = [...generatorsOf(type, isNewer)].filter(([name]) => names.has(name));
     if (generators.length === 0) return [];
-    const one = drawn((prng) =>
-      prng.chance(0.06) ? drawKeyCommand(prng, type) : prng.pick(generators)[1](prng),
-    );
+    const claims = generators.filter(([name]) => !isNewer && name.endsWith('claim'));
+    const plain = generators.filter((each) => !claims.includes(each));
+    const one = drawn((prng) => (prng.chance(0.06) ? drawKeyCommand(prng, type) : prng.pick(plain)[1](prng)));
     const others = drawn((prng) => drawFill(prng, prng.pick(TYPE_NAMES.filter(isServed))));
     // Without refills, store and remove commands would soon leave the collections empty.
     const refill = drawn((prng) => (type === 'stream' ? [] : drawFill(prng, type)));
     const list = fc.oneof(
       { weight: 15, arbitrary: commandListsOf(one, nests, nests, (word) => word.startsWith(KEY_PREFIX)) },
       { weight: 1, arbitrary: refill },
+      ...claims.map(([, draw]) => ({ weight: 1, arbitrary: drawn(draw).map(withConsumer) })),
     );
     const lists = fc.noBias(fc.array(list, { maxLength: 4 * generators.length + 20, size: 'max' }));
     // Since Redis 7.2, an empty read creates its consumer and emits an event, and lag is estimated differently.

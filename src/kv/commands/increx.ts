@@ -12,6 +12,7 @@ import {
   wordAt,
 } from '../encoding/arguments.js';
 import { KvError, putArray, putBytes, putError, putInt, Tag } from '../encoding/result.js';
+import { EventName } from '../feed/feed-events.js';
 import { KEEP_EXPIRY, NO_EXPIRY, valueTooLongText, type CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 import {
@@ -141,13 +142,13 @@ function runIncrex(c: CommandContext): void {
   if (!isApplied) return;
   const text = print(after, isFloat);
   if (text.length > c.valueBytesMax) rejectOverLimit(valueTooLongText(c.valueBytesMax));
-  c.store(
-    exists,
-    keepsExpiry && exists && found.expiryMs !== 0 ? KEEP_EXPIRY : expiryMs,
-    text,
-    0,
-    text.length,
-  );
+  const hadExpiry = exists && found.expiryMs !== 0;
+  const isKept = expiryMs === KEEP_EXPIRY || (hadExpiry ? keepsExpiry : expiryMs === NO_EXPIRY);
+  const name = isFloat ? 'incrbyfloat' : 'incrby';
+  const event = isKept
+    ? EventName[name]
+    : EventName[`${name} ${expiryMs === NO_EXPIRY ? 'persist' : 'expire'}`];
+  c.store(exists, isKept ? KEEP_EXPIRY : expiryMs, text, 0, text.length, event);
 }
 
 export const INCREX_COMMAND: CommandDefinition = {

@@ -139,7 +139,8 @@ export function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable
 
 /**
  * Delivers one stream's entries to one consumer. As in Redis 7.0, the consumer is created or marked as seen only when
- * the command delivers or claims an entry, or reads the consumer's pending entries.
+ * the command delivers or claims an entry, or reads the consumer's pending entries. As in newer versions, an attempt to
+ * claim creates it too.
  */
 class Delivery {
   readonly stream: Stream;
@@ -169,6 +170,11 @@ class Delivery {
     if (known === null) this.event = EventName['xgroup-createconsumer'];
     else groups.putConsumer(group, { ...known, seenMs: nowMs });
     return (this.acting = known ?? groups.addConsumer(group, name, nowMs));
+  }
+
+  /** Leaves an existing consumer unchanged, so that polling for idle entries doesn't change the stream. */
+  ensureConsumer(): void {
+    if (this.stream.groups.findConsumer(this.group, this.name) === null) this.consumer();
   }
 
   assign(id: StreamId, deliveries: number, deliveredMs = this.nowMs): void {
@@ -479,6 +485,7 @@ function* runXclaim(c: CommandContext): Pausable<void> {
   const { stream, group, nowMs } = delivery;
   const { isForced, isJustId, deliveredMs, deliveries, lastId } = claimOptionsOf(args, endAt, nowMs);
   if (lastId.compare(group.lastId) > 0) stream.groups.putGroup({ ...group, lastId });
+  delivery.ensureConsumer();
   const begunAt = beginCounted(c);
   let claimed = 0;
   for (let at = 5; at < endAt; at++) {
@@ -536,7 +543,7 @@ function* runXautoclaim(c: CommandContext): Pausable<void> {
   putArray(out, 3);
   putId(c, rank < end ? groups.pendingAt(group, rank).id : new StreamId());
   // A new consumer shifts the ranks of the group's pending entries. Assigning an entry doesn't.
-  if (claimed > 0) delivery.consumer();
+  delivery.ensureConsumer();
   const [firstRank] = groups.pendingRanks(group, null, first);
   putArray(out, claimed);
   for (rank = firstRank; claimed > 0; rank++) {

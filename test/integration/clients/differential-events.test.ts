@@ -43,13 +43,14 @@ const TEMPLATES = linesOf(`
   xadd @x 5 a 1; xadd @x maxlen 2 5 a 1; xadd @x nomkstream 5 a 1; xtrim @x maxlen 1; xdel @x 2; xsetid @x 9; xack @x g 1
   xgroup create @x n 0 mkstream; xgroup setid @x g 0; xgroup setid @x g 1; xgroup destroy @x g; xgroup createconsumer @x g d
   xgroup createconsumer @x g c; xgroup delconsumer @x g c; xgroup delconsumer @x g d; xreadgroup group g c streams @x >
-  xreadgroup group g d streams @x 0; xclaim @x g d 0 1; xautoclaim @x g d 0 0
+  xreadgroup group g d streams @x 0; xclaim @x g d 0 1; xclaim @x g d 0 2; xautoclaim @x g d 0 0; xautoclaim @x g d 0 2
   pfadd @s a; pfmerge missing other; sort @l store @l; geoadd @z 1 1 a; georadius z 0 0 30000 km store @z
   georadiusbymember z a 1 km store @z; geosearchstore @z z frommember a byradius 1 km
   hexpire @h 100 fields 1 a; hpexpire @h 0 fields 1 a; hexpireat @h 1 fields 1 b; hpexpireat @h 9999999999999 fields 1 a
   hpersist @h fields 1 a; hgetdel @h fields 1 a; hgetex @h ex 100 fields 1 a; hsetex @h ex 100 fields 1 a 2
   xdelex @x ids 1 2; xackdel @x g ids 1 1; xnack @x g fail ids 1 1; xcfgset @x idmp-maxsize 5; xidmprecord @x p i 1-0
-  increx @s; increx @s ex 100; increx @s byfloat 1.5
+  increx @s; increx @s ex 100; increx @s byfloat 1.5; increx @s persist; increx @s ex 100 enx; increx @s pxat 1
+  increx @s ubound 0; increx @s byfloat 1 ex 100; increx @s byfloat 1 persist; increx @s ubound 1 saturate
   get @s; mget @s @s; exists @s; ttl @s; type @s; object encoding @s; lrange @l 0 1; hget @h a; sinter @t @t; zscore @z a`);
 
 /** One is only in Valkey, and the other is for debugging. */
@@ -106,9 +107,7 @@ it('commands cause the same notifications as in Redis, alone and in transactions
     .slice(0, -2);
 
   const differences: string[] = [];
-  for (const template of TEMPLATES.filter(([name]) => COMMANDS.some((each) => each.name === name)).flatMap(
-    expand,
-  )) {
+  for (const template of TEMPLATES.flatMap(expand)) {
     const command = template.map((word) => (word === 'PAYLOAD' ? payload : word));
     const setUp = SET_UP.filter(
       (words, i) => i === 0 || words.some((word) => /^[slhtzx]1?$/.test(word) && command.includes(word)),

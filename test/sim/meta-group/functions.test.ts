@@ -6,11 +6,15 @@ import { ExportWriter } from '../../../src/operations/copies/json-lines.js';
 import { whatIsMissing } from '../checks/converge.js';
 import { askRedis, sendRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
+import { SessionClient } from '../resumable/resumable-world.js';
 import type { Machine } from '../world/cluster.js';
 import { BackupWorld } from '../worlds/backup-world.js';
+import { CacheWorld } from '../worlds/cache-world.js';
 import { FollowingWorld } from '../worlds/following-world.js';
 import { HttpWorld } from '../worlds/http-world.js';
 import { PlainWorld } from '../worlds/plain-world.js';
+import { ProxyWorld } from '../worlds/proxy-world.js';
+import { NEXT_VERSION, Upgrade } from '../worlds/upgrade-cluster.js';
 
 const library = (name: string, body: string): string =>
   `#!lua name=${name}\nlocal calls = 0\nredis.register_function('${name}', function(keys) ${body} end)`;
@@ -61,6 +65,72 @@ test('a node that is cut off never uses a library that has been replaced', () =>
   world.network.heal();
   world.run(10_000);
   expect(sendRedis(world, cutOff, [CALL, ['GET', 'k']])()).toEqual(['2', '(nil)']);
+});
+
+test('a call that waits for facts needs a lease too', () => {
+  const world = new PlainWorld(1, 2);
+  const leader = world.leaderOf(META_GROUP);
+  const id = world.machineOf(1) === leader ? 2 : 1;
+  const idleTime = "redis.call('OBJECT', 'IDLETIME', keys[1])";
+  const call = ['FCALL', 'f', '1', 'k'];
+  world.ask(['SET', 'k', 'v'], load('f', `return ${idleTime}`));
+  world.run(3000);
+  expect(askRedis(world, leader, call)).toMatch(/^\d+$/);
+  world.network.isolate(id);
+  expect(askRedis(world, world.machineOf(id), call)).toContain('may be outdated');
+});
+
+test('a resumable connection leaves a node without a lease, and its calls run once', () => {
+  const world = new PlainWorld(1, 2);
+  const leader = world.leaderOf(META_GROUP);
+  const id = world.machineOf(1) === leader ? 2 : 1;
+  world.ask(load('f', "return redis.call('INCR', keys[1])"));
+  const connect = () => new SessionClient(world, world.machineOf(id)).begin();
+  const [client, loader] = [connect(), connect()];
+  const call = 'FCALL f 1 n';
+  const calls = [call, 'MULTI', call, 'EXEC'];
+  const replies = ['1', 'OK', 'QUEUED', '[2]'];
+  expect(client.exchange(...calls)).toEqual(replies);
+  world.network.isolate(id);
+  world.run(3000);
+  expect(client.exchange(call, 'PING')).toEqual([]);
+  expect(client.isClosed).toBe(true);
+  expect(loader.run('FUNCTION FLUSH').join()).toContain('may be outdated');
+  const resumed = new SessionClient(world, leader).resume(client.token, 2, 'SENT 6');
+  expect(resumed.run(...calls, call, 'FUNCTION FLUSH', call)).toEqual([
+    ...replies,
+    '3',
+    expect.stringMatching(/^OUTCOMEUNKNOWN/),
+    '4',
+  ]);
+});
+
+test('calls through the proxy run once when their node dies or is cut off', () => {
+  const world = new ProxyWorld();
+  world.ask(load('f', "return redis.call('INCR', keys[1])"));
+  const [client, call] = [world.connect(), 'FCALL f 1 n'];
+  expect(client.ask(call)).toEqual(['1']);
+  world.loseReplies(client, [call, 'MULTI', call, 'EXEC']);
+  world.failOver();
+  expect(client.take(4)).toEqual(['2', 'OK', 'QUEUED', '[3]']);
+  for (const id of [1, 2, 3]) if (world.machineOf(id) === world.usedMachine) world.network.isolate(id);
+  expect(client.ask(call)).toEqual(['4']);
+  expect(client.ask('FUNCTION FLUSH', call)).toEqual(['OK', 'ERR Function not found']);
+});
+
+test('libraries survive a rolling upgrade', () => {
+  const upgrade = new Upgrade();
+  const world = new CacheWorld({ shards: 1, createNode: upgrade.createNode });
+  const { cluster } = world;
+  askRedis(world, world.leaderOf(1), load('f', "return redis.call('INCR', 'n')"));
+  for (const [i, machine] of [...cluster.machines, ...cluster.machines].entries()) {
+    cluster.crash(machine, 'power');
+    cluster.start(machine);
+    world.until('ready', 30_000, () => (cluster.ready ? null : 'not ready'));
+    expect(askRedis(world, machine, CALL)).toBe(String(i + 1));
+  }
+  world.stepUntil('upgraded', 30_000, () => upgrade.kvs.at(-1)?.kv.clusterVersion === NEXT_VERSION);
+  expect(cluster.machines.map((via) => askRedis(world, via, CALL))).toEqual(['7', '8', '9']);
 });
 
 test('an HTTP call waits for a lease', async () => {

@@ -5,6 +5,7 @@ import { askRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 import { CacheWorld } from '../worlds/cache-world.js';
+import { SessionClient } from './resumable-world.js';
 
 /** Returns a function that sends commands, and waits for `count` replies or the end of the connection. */
 function connect(world: CacheWorld, via: Machine): (commands: string[], count?: number) => string[] {
@@ -51,6 +52,26 @@ describe('a resumable connection', () => {
     expect(send([`SESSION ACK ${commands.length}`, 'INCR a'], 1)).toEqual([]);
     expect(connect(world, second)([begin, 'INCR a'])).toEqual([expect.stringMatching(/^OUTCOMEUNKNOWN/)]);
     expect(askRedis(world, second, ['MGET', 'a', 'b'])).toBe('[3 2]');
+  });
+
+  it('keeps idle times with NO-TOUCH, among writes and across shards', () => {
+    const world = new CacheWorld({ shards: 4 });
+    const client = new SessionClient(world, world.leaderOf(1)).begin();
+    client.run('CLIENT NO-TOUCH on');
+    for (const commands of [
+      'GET a',
+      'MGET a b c',
+      'MULTI, GET a, GET b, EXEC',
+      'MULTI, GET a, INCR b, EXEC',
+      'MULTI, OBJECT IDLETIME a, EXEC',
+      'MULTI, OBJECT IDLETIME a, OBJECT IDLETIME b, EXEC',
+    ]) {
+      client.run('MSET a 1 b 1', 'OBJECT IDLETIME a', 'TOUCH a');
+      world.run(3000);
+      client.send('SESSION RELEASE');
+      const replies = client.run('INCR n', ...commands.split(', '), 'INCR n', 'OBJECT IDLETIME a');
+      expect(replies.join(), commands).toMatch(/^(?!.*ERR).*,[2-4]$/);
+    }
   });
 
   it.each(['RELEASE', 'CONTINUE'])('closes without an extra reply if %s finds a pending request', (name) => {

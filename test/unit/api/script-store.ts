@@ -3,15 +3,19 @@ import { FunctionStore, ScriptStore } from '../../../src/api/index.js';
 import type { MessageBus } from '../../../src/bus/index.js';
 import type { CompiledScripts } from '../../../src/kv/index.js';
 import { applyMetaCommand, encodeStoreFunctions } from '../../../src/meta/commands.js';
-import { EMPTY_META } from '../../../src/meta/state.js';
+import { EMPTY_META, type MetaState } from '../../../src/meta/state.js';
 import type { Clock, Timers } from '../../../src/ports/index.js';
+
+export function emptyView(): { state: MetaState; update: () => boolean } {
+  return { state: EMPTY_META, update: () => true };
+}
 
 export function createScriptStore(
   compiled: CompiledScripts,
   bus: MessageBus,
   time: Clock & Timers,
+  view = emptyView(),
 ): ScriptStore {
-  const view = { state: EMPTY_META, update: () => true };
   const functions = new FunctionStore({
     nodeId: 1,
     clockDriftRatio: 0.1,

@@ -172,6 +172,8 @@ export class CommandRunner
   private isRetry = false;
   /** True if that command has been prepared (`NodeCommand.prepare`). */
   private isPrepared = false;
+  /** True if that command has just waited for the `FunctionLease`. */
+  private hasAwaitedLease = false;
   /** The buffer that the command has waited for. An EXEC uses it while it runs. */
   private buffer: PreparedBuffer | null = null;
   /** The remaining work of an EXEC, while `waitingFor` is `nextTurn`. */
@@ -299,11 +301,11 @@ export class CommandRunner
   /** Runs the parser's current command. If the command has to wait, it is requeued and `isWaiting` becomes true. */
   run(): void {
     const { args, server, client, replies } = this;
-    const { isPrepared: wasPrepared, buffer } = this;
+    const { isPrepared: wasPrepared, hasAwaitedLease, buffer } = this;
     this.buffer = null;
     if (client.wantedReplies !== 'on' && !this.isRetry) client.endSkip();
     this.waitingFor = 'nothing';
-    this.isRetry = this.isPrepared = this.wasPassedOn = false;
+    this.isRetry = this.isPrepared = this.hasAwaitedLease = this.wasPassedOn = false;
     this.commandIndex = findCommandIndex(args);
     const spec = server.commands[this.commandIndex];
     const node = spec?.node;
@@ -330,8 +332,8 @@ export class CommandRunner
       const redirect = this.routing.redirectOf(command, args, client.database, anyReplica);
       if (redirect !== '') return this.reject(redirect);
     }
+    if (node !== undefined && !this.hasFunctions(node, command, hasAwaitedLease || wasPrepared)) return;
     if (node?.prepare !== undefined && !wasPrepared && !this.prepare(node)) return;
-    if (node !== undefined && !wasPrepared && !this.hasFunctions(node)) return;
     const isQueued = client.transaction.isOpen && !node?.runsInTransaction;
     if (node !== undefined && !this.keepsMessageOrder(node)) return;
     const mayBlock =
@@ -443,17 +445,26 @@ export class CommandRunner
     return false;
   }
 
-  /** Like `prepare`, for a command or transaction that may need current function libraries. */
-  private hasFunctions({ usesFunctions, runsCommands }: NodeCommand): boolean {
-    const { transaction } = this.client;
-    if (!(transaction.isOpen ? runsCommands && transaction.usesFunctions : usesFunctions)) return true;
+  /**
+   * Like `prepare`, for a command or transaction that may need current function libraries. It comes first, because a
+   * function's library determines which facts it needs.
+   */
+  private hasFunctions(node: NodeCommand, command: Command, hasWaited: boolean): boolean {
+    const { transaction, resumable } = this.client;
+    if (!(node.runsCommands ? transaction.usesFunctions : node.usesFunctions)) return true;
     const { lease } = this.server.scripts.functions;
-    if (!lease.mustWait()) return true;
-    lease.wait(() => {
-      this.isPrepared = true;
-      this.endWait();
-    });
-    this.retryAfter('otherNodes');
+    if (!hasWaited && lease.mustWait()) {
+      lease.wait(() => {
+        this.hasAwaitedLease = true;
+        this.endWait();
+      });
+      this.retryAfter('otherNodes');
+      return false;
+    }
+    // A change gets a definite error here. If it were resent, its outcome would be unknown.
+    if (!lease.isLost || resumable === null || command.isWrite || transaction.changesFunctions) return true;
+    if (this.replies.count > 0) this.retryAfter('allReplies');
+    else this.source.interrupt();
     return false;
   }
 

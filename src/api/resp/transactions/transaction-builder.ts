@@ -76,6 +76,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private isAtomic = false;
   private usesAllKeys = false;
   private hasScan = false;
+  /** Whether a command such as OBJECT IDLETIME reads what differs between replicas. It would fail with a receipt. */
+  private readsReplica = false;
   /** On a listener for Redis Cluster clients (`moved` mode), all keys must have the first key's slot. */
   private firstKeySlot = NO_SLOT;
   /** The client's database before EXEC. */
@@ -114,7 +116,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands, this.server.gateway.streams);
     this.rejection = '';
-    this.needsLog = this.isAborted = this.usesAllKeys = this.hasScan = false;
+    this.needsLog = this.isAborted = this.usesAllKeys = this.hasScan = this.readsReplica = false;
     this.slot = this.firstKeySlot = NO_SLOT;
     this.slots.length = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
@@ -153,7 +155,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     }
     if (this.rejection !== PERMISSIONS_CHANGED) this.checkWatchedKeys();
     if (this.rejection === SEVERAL_SHARDS || this.rejection === SEVERAL_SLOTS) this.rejectSeparateKeys();
-    this.shape = this.hasScan ? UNREPLAYABLE_SHAPE : shapeOfTransaction(this.slots.length);
+    const isUnreplayable = this.hasScan || (this.readsReplica && !this.reply.isWrite);
+    this.shape = isUnreplayable ? UNREPLAYABLE_SHAPE : shapeOfTransaction(this.slots.length);
     const isSubmitted = this.slot !== NO_SLOT && this.client.resumable?.receipt === undefined;
     if (this.late !== null && this.rejection === '' && isSubmitted) this.addMessages(this.late);
     this.finish();
@@ -281,6 +284,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const { args, client } = this;
     this.isAtomic ||= targetsOtherDatabase(this, this.spec.command);
     this.usesAllKeys ||= this.spec.name === 'swapdb';
+    this.readsReplica ||= this.spec.name === 'object';
     this.add(slot, keys);
     this.reply.addResult(this.commandIndex);
     if (client.transaction.hasLateCommands && isWriteOp(this.server.scratch.buffer[0] as number))

@@ -39,7 +39,7 @@ import { FakeDirectory } from './fake-directory.js';
 import { KvGateway } from './kv-gateway.js';
 import { changeTable, type AccessControl } from '../../../../src/access/index.js';
 import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
-import { createScriptStore } from '../script-store.js';
+import { createScriptStore, emptyView } from '../script-store.js';
 
 export class ManualTime implements Clock, Timers {
   mono = 5_000;
@@ -269,6 +269,7 @@ export class FakeNode implements NodeOperations {
 }
 
 export class RespHarness {
+  readonly functionView = emptyView();
   readonly time = new ManualTime();
   readonly metrics = new MetricsRegistry();
   readonly limitHits = new LimitHits(this.metrics, this.time);
@@ -355,7 +356,7 @@ export class RespHarness {
       scriptsEnabled: () => this.scriptsEnabled,
       limits: { ...LIMITS, ...limits },
       limitHits: this.limitHits,
-      scripts: createScriptStore(compiledScripts, bus, this.time),
+      scripts: createScriptStore(compiledScripts, bus, this.time, this.functionView),
       clusterVersion: () => this.clusterVersion,
       node: this.node,
       health: { whyNotReady: () => [], isAlive: () => true, isStopping: () => false },

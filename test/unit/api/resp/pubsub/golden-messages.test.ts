@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { BusTopic } from '../../../../../src/bus/cluster-bus.js';
+import { EMPTY_META, type MetaState } from '../../../../../src/meta/state.js';
 import { multibulk } from '../resp-harness.js';
 import { HarnessCluster, newsOf } from './harness-cluster.js';
 
@@ -33,6 +34,21 @@ it('the first message of each topic, and the reply to it, match the golden file'
   w.ask(2, third, 'PUBLISH c message\r\n');
   w.ask(1, first, 'SENTINEL MASTERS\r\n');
   w.advance(0);
+  for (const id of [1, 2]) w.node(id).keyspaceEvents = 'Em';
+  for (const id of [1, 2]) w.ask(id, w.connect(id), 'SUBSCRIBE c __keyevent@0__:keymiss\r\n');
+  const script = multibulk(
+    'EVAL',
+    "redis.call('GET', '{k}2') return redis.call('PUBLISH', 'c', '')",
+    '1',
+    'k',
+  );
+  for (const id of [1, 2]) w.ask(id, w.connect(id), `HELLO 3\r\nCLIENT TRACKING on\r\n${script}`);
+  w.node(1).functionView.state = { ...EMPTY_META, nodes: [{ id: 2 } as MetaState['nodes'][number]] };
+  w.ask(
+    1,
+    first,
+    multibulk('FUNCTION', 'LOAD', "#!lua name=l\nredis.register_function('f', function() end)"),
+  );
   const names = Object.entries(BusTopic);
   const nameOf = (topic: number): string =>
     names.find(([, number]) => number === topic)?.[0] ?? String(topic);
@@ -45,6 +61,8 @@ it('the first message of each topic, and the reply to it, match the golden file'
     redirectQuery,
     BusTopic.shardMessagesSync,
     BusTopic.primarySurvey,
+    BusTopic.subscriberFacts,
+    BusTopic.functionsChanged,
   ];
   // A request and its reply begin with the same number.
   const requests = new Map<string, string>();
