@@ -167,7 +167,7 @@ describe('consumer groups', () => {
     const d = withStreams(['s'], 2);
     const { lastVersion } = d.kv;
     const lines = `xreadgroup group g a count 1 streams s >; xreadgroup group g a streams s >; xreadgroup group g b streams s >
-      xack s g 1; xack s g 1; xautoclaim s g b 5 0; xtrim s maxlen 2; xdel s 9; xadd s maxlen 2 * f v; xgroup delconsumer s g b`;
+      xack s g 1; xack s g 1; xautoclaim s g a 5 0; xtrim s maxlen 2; xdel s 9; xadd s maxlen 2 * f v; xgroup delconsumer s g b`;
     for (const line of lines.split(/\s*[;\n]\s*/)) d.do(line);
     expect(d.eventsAfter(lastVersion)).toEqual([
       'xgroup-createconsumer s',
