@@ -19,9 +19,11 @@ import { BusTopic, Interest, type BusListener, type Interests, type MessageBus }
 const CHECK_MS = 1_000;
 /** Once nothing on this node needs changes anymore, the node withdraws its interest after this many checks. */
 const IDLE_CHECKS = 10;
+/** A flag in the byte that has a change's `Prior` and database. */
+const HAS_FIELDS = 0x80;
 
 export interface KeyChangeListener {
-  /** The key is `bytes[start, end)`, valid during the call. */
+  /** The key is `bytes[start, end)`. It and `fields` (kv/feed/changed-fields.ts) are valid during the call. */
   onKeyChange(
     kind: EventKind,
     database: number,
@@ -31,6 +33,7 @@ export interface KeyChangeListener {
     name: EventName,
     prior: Prior,
     version: number,
+    fields: Uint8Array,
   ): void;
   /** Marks the end of one shard's batch of changes. `isLedHere` is true if the shard's leader is on this node. */
   onKeyChangesEnd?(shard: GroupId, isLedHere: boolean): void;
@@ -53,6 +56,8 @@ export interface KeyChangesDeps {
  *
  *   keyChangesFrom   u32 shard | u64 from | u64 newest    starts a stream: the changes after version `from` follow
  *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 `Prior` and database | u16 length | key)…
+ *
+ * With `HAS_FIELDS`, the key is followed by a u16 length and a list of hash fields.
  *
  * A shard's changes have consecutive versions that are the same on every replica. A change that arrives from two
  * leaders is therefore reported only once, and a missing change is detected. In that case `onChangesLost` is called,
@@ -149,6 +154,7 @@ export class KeyChanges implements BusListener {
       const length = r.u16();
       const start = r.position;
       r.skip(length);
+      const fields = (packed & HAS_FIELDS) === 0 ? EMPTY_BYTES : r.view(r.u16());
       const isSlotMigration = kind === EventKind.slotMigration;
       version = isSlotMigration ? new ByteReader(r.buffer, start, start + length).u64() : version + 1;
       if (isSlotMigration || version <= last) continue;
@@ -160,8 +166,9 @@ export class KeyChanges implements BusListener {
           start,
           start + length,
           name,
-          (packed >>> 4) as Prior,
+          ((packed & ~HAS_FIELDS) >>> 4) as Prior,
           version,
+          fields,
         );
       }
     }
@@ -376,24 +383,25 @@ export class KeyChangeStreams {
     w.reset();
     w.u32(stream.group);
     w.u64(from);
-    this.appendEvents();
+    this.appendEvents(stream);
     // Both events of a RENAME go into one message, because its notifications have another order.
     if (isMoveTarget(this.events.name)) {
       read.reset();
       const reply = stream.reader.read(stream.position, 1, read);
       if (reply.kind === 'changes') stream.position = reply.next;
-      this.appendEvents();
+      this.appendEvents(stream);
     }
     this.send(BusTopic.keyChanges, this.receivers);
   }
 
-  private appendEvents(): void {
+  private appendEvents({ reader }: Stream): void {
     const { w, read } = this;
     const events = this.events.reset(read.buffer, 0, read.length);
     while (events.next()) {
+      const fields = reader.fieldsOf(events.version);
       w.u8(events.kind);
       w.u8(events.name);
-      w.u8((events.prior << 4) | events.database);
+      w.u8((fields.length > 0 ? HAS_FIELDS : 0) | (events.prior << 4) | events.database);
       if (events.kind === EventKind.slotMigration) {
         w.u16(VERSION_BYTES);
         w.u64(events.version);
@@ -401,6 +409,9 @@ export class KeyChangeStreams {
       }
       w.u16(events.keyEnd - events.keyStart);
       w.bytes(events.keyBytes, events.keyStart, events.keyEnd);
+      if (fields.length === 0) continue;
+      w.u16(fields.length);
+      w.bytes(fields);
     }
   }
 

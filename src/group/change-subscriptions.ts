@@ -6,7 +6,7 @@
  * during a turn (one round of work on the node's replicas, see host/turn-loop.ts), but never while an entry is being
  * applied. While a snapshot is being installed, no reader sees the old state.
  */
-import type { ByteWriter, Counter, LogIndex, Term } from '../base/index.js';
+import { EMPTY_BYTES, type ByteWriter, type Counter, type LogIndex, type Term } from '../base/index.js';
 import type { ChangeFeed, FeedResult, FeedPosition, Item } from '../kv/index.js';
 import type { SnapshotSource } from '../ports/index.js';
 import type { Machine } from './machine.js';
@@ -37,6 +37,8 @@ export interface FeedReader {
    * until the next call.
    */
   itemOf(hash: number, version: number, into: Item): boolean;
+  /** The hash fields that an event changed. See `ChangedFields.of`. */
+  fieldsOf(version: number): Uint8Array;
   /** The position of the newest event, for readers that only want future events. Null if the feed is unavailable. */
   readonly newest: FeedPosition | null;
   /** Returns the position before the last `count` retained events, or null if the feed is unavailable. */
@@ -74,6 +76,10 @@ class Reader implements FeedReader {
 
   itemOf(hash: number, version: number, into: Item): boolean {
     return this.subscriptions.itemOf(hash, version, into);
+  }
+
+  fieldsOf(version: number): Uint8Array {
+    return this.subscriptions.fieldsOf(version);
   }
 
   get newest(): FeedPosition | null {
@@ -195,6 +201,10 @@ export class ChangeSubscriptions {
 
   itemOf(hash: number, version: number, into: Item): boolean {
     return this.replica.machine.itemOf?.(hash, version, into) ?? false;
+  }
+
+  fieldsOf(version: number): Uint8Array {
+    return this.feed?.fields?.of(version) ?? EMPTY_BYTES;
   }
 
   get newest(): FeedPosition | null {

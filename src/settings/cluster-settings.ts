@@ -327,7 +327,7 @@ export const CLUSTER_SETTINGS = {
   'notify.keyspaceEvents': {
     help: 'which keyspace notifications Redis clients get, using the same letters as notify-keyspace-events',
     fallback: OFF,
-    accepts: `letters from Ag$lshzxeKEtmdnoc such as KEA, or ${OFF}`,
+    accepts: `letters from Ag$lshzxeKEtmdnocSTIV such as KEA, or ${OFF}`,
     read: (text) => (text === '' || text.toLowerCase() === OFF ? OFF : readKeyspaceEvents(text)),
   },
   'keys.sampling': {

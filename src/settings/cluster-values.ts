@@ -58,13 +58,13 @@ function allOrNull<T>(items: readonly (T | null)[]): T[] | null {
 
 // ---- keyspace events ------------------------------------------------------------------------------------------------
 //
-// The value of `notify-keyspace-events`, in Redis' syntax. `K` and `E` select the channels, each other letter selects a
+// The value of `notify-keyspace-events`, in Redis' syntax. `KESTIV` select the channels, each other letter selects a
 // class of events, and `A` selects all classes except `m`, `n`, `o` and `c`.
 
 const CLASSES = 'g$lshzxetd';
-/** Redis 8.8's class for arrays, and its channels for hash fields. They are accepted but dropped. */
-const NEWER = 'aSTIV';
-const KNOWN = new Set(`A${CLASSES}KEmnoc${NEWER}`);
+/** Redis 8.8's class for arrays. It is accepted but dropped. */
+const NEWER = 'a';
+const KNOWN = new Set(`A${CLASSES}KEmnocSTIV${NEWER}`);
 
 /** Returns the letters in the order that Redis uses, or null if any letter is unknown. */
 export function readKeyspaceEvents(text: string): string | null {
@@ -72,14 +72,14 @@ export function readKeyspaceEvents(text: string): string | null {
   for (const letter of letters) if (!KNOWN.has(letter)) return null;
   const hasAll = letters.has('A') || [...CLASSES].every((letter) => letters.has(letter));
   const keep = (some: string): string => [...some].filter((letter) => letters.has(letter)).join('');
-  return hasAll ? `A${keep('nocKEm')}` : keep(`${CLASSES}nocKEm`);
+  return hasAll ? `A${keep('nocKEmSTIV')}` : keep(`${CLASSES}nocKEmSTIV`);
 }
 
 /** Whether events of this class are enabled on at least one channel. */
 export function wantsKeyspaceEvents(events: string, eventClass: string): boolean {
   return (
     ((events.includes('A') && CLASSES.includes(eventClass)) || events.includes(eventClass)) &&
-    /[KE]/.test(events)
+    (eventClass === 'h' ? /[KESTIV]/ : /[KE]/).test(events)
   );
 }
 

@@ -612,6 +612,7 @@ export class CommandContext implements CollectionHost {
     this.lookedUp = null;
     if (collection.isEmpty) {
       if (exists) state.removeFound(EventKind.deleted, event);
+      else state.discardFields();
     } else {
       const { args } = this;
       draft.setKey(args.bytes, args.start(collection.keyAt), args.end(collection.keyAt));
@@ -623,6 +624,7 @@ export class CommandContext implements CollectionHost {
       state.putDraft(null, event);
       this.storedVersion = state.lastVersion;
     }
+    state.reportFields();
     collection.onSaved();
   }
 
@@ -681,6 +683,7 @@ export class CommandContext implements CollectionHost {
     const { opened } = this;
     if (opened.length === 0) return;
     while (opened.length > 0) (opened.pop() as Collection).close();
+    if (this.local === null) this.state.discardFields();
     this.lookedUp = null;
     this.isEditing = false;
     this.builtBytes = 0;

@@ -187,6 +187,7 @@ function changeExpiry(c: CommandContext, call: FieldCall, i: number): number {
   if (rank === ABSENT) return Outcome.absent;
   if (expiryMs === NO_EXPIRY && hash.fieldExpiryMs === 0) return Outcome.persistent;
   if (!meetsCondition(call)) return Outcome.unchanged;
+  c.state.noteField(args, at);
   if (deletes(c, call)) {
     hash.removeAt(rank);
     return Outcome.deleted;
@@ -287,7 +288,10 @@ function setPair(c: CommandContext, call: FieldCall, i: number): void {
   const { hash } = call;
   const at = call.firstAt + 2 * i;
   const rank = findArgument(c, hash, at);
-  if (deletes(c, call)) return rank === ABSENT ? hash.beforeEdit() : hash.removeAt(rank);
+  if (deletes(c, call)) {
+    c.state.noteField(args, at);
+    return rank === ABSENT ? hash.beforeEdit() : hash.removeAt(rank);
+  }
   const expiryMs = call.expiryMs === KEEP_EXPIRY ? hash.fieldExpiryMs : Math.max(0, call.expiryMs);
   setField(c, hash, rank, at, args.bytes, args.start(at + 1), args.end(at + 1), expiryMs);
 }

@@ -110,7 +110,7 @@ function runHstrlen(c: CommandContext): void {
 
 /** Sets the field named by argument `at`. `rank` is the result of the `findArgument` call that just looked it up. */
 export function setField(
-  { args }: CommandContext,
+  { args, state }: CommandContext,
   hash: Hash,
   rank: number,
   at: number,
@@ -119,6 +119,7 @@ export function setField(
   end: number,
   expiryMs = 0,
 ): void {
+  state.noteField(args, at);
   hash.set(rank, args.bytes, args.start(at), args.end(at), value, start, end, expiryMs);
 }
 
@@ -151,6 +152,7 @@ function runHsetnx(c: CommandContext): void {
 function deleteField(c: CommandContext, hash: Hash, at: number): void {
   const rank = findArgument(c, hash, at);
   if (rank === ABSENT) return;
+  c.state.noteField(c.args, at);
   hash.removeAt(rank);
   c.count++;
 }

@@ -19,6 +19,7 @@ import {
   type Term,
 } from '../../base/index.js';
 import { Item } from '../table/item.js';
+import { ChangedFields } from './changed-fields.js';
 import { EVENT_HEAD_BYTES, EventKind, EventName, Prior } from './feed-events.js';
 import { lockOf } from '../lock-table.js';
 
@@ -97,6 +98,8 @@ export class ChangeFeed {
   term: Term = 0;
   /** The number of the newest event. */
   version = 0;
+  /** Null until `recordFields` is called. */
+  fields: ChangedFields | null = null;
 
   private readonly window: FeedWindow;
   /**
@@ -107,7 +110,7 @@ export class ChangeFeed {
   /** The most recent slot migrations, oldest first. The events of the oldest ones may already have left the window. */
   private readonly recordedSlotMigrations: FeedSlotMigration[] = [];
 
-  constructor(limits: FeedLimits) {
+  constructor(private limits: FeedLimits) {
     this.window = new FeedWindow(limits);
   }
 
@@ -116,6 +119,7 @@ export class ChangeFeed {
     this.index = index;
     this.term = term;
     this.version = version;
+    this.fields = null;
     this.window.clear(index);
     this.termFrom.length = this.terms.length = 0;
     this.termFrom.push(index);
@@ -143,6 +147,11 @@ export class ChangeFeed {
     if (version !== this.version + 1) assert(false, `event ${version} after ${this.version}`);
     this.version = version;
     this.window.push((name << 8) | (database << KIND_BITS) | kind, this.index, item, prior);
+  }
+
+  /** Records the hash fields that the event with this version changes. The event itself may be recorded later. */
+  recordFields(version: number, list: ByteWriter): void {
+    (this.fields ??= new ChangedFields()).add(version, list, this.limits.bytesMax);
   }
 
   /** Records that the current entry changes which keys the shard owns. `version` may skip ahead. */
@@ -273,12 +282,14 @@ export class ChangeFeed {
 
   /** Changes the window's limits. If the window shrinks, it drops its oldest events. */
   resize(limits: FeedLimits): void {
+    this.limits = limits;
     this.window.resize(limits);
   }
 
   /** Called when the replica is removed. */
   close(): void {
     this.window.release();
+    this.fields = null;
   }
 
   /** Number of the last event before the window. */

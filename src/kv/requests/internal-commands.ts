@@ -59,6 +59,8 @@ const ITEM_REF_BYTES = 16;
  * so changing it needs a new cluster version.
  */
 const REAPED_FIELD_STEPS_MAX = 200_000;
+/** A reap can't pause, so notifications name only this many fields of the hashes that it removes entirely. */
+const NOTED_FIELDS_MAX = 65_536;
 /**
  * A recovery invalidates all sessions granted up to the log's current time plus this margin. The margin is needed
  * because a session's grant time comes from a node's clock, and clocks may differ by half of this margin. It may also
@@ -132,6 +134,7 @@ export function runRemoveItems(
     expiredFieldCount(found, timestampMs) > 0 && state.mayChange(database, found);
   let removed = 0;
   let fieldStepsLeft = REAPED_FIELD_STEPS_MAX;
+  let notedFieldsLeft = NOTED_FIELDS_MAX;
   for (let i = 0; i < count; i++) {
     const hash = reader.u64();
     const version = reader.u64();
@@ -139,7 +142,11 @@ export function runRemoveItems(
       // The version of a constantly written hash is always out of date.
       if (kind !== 'reap' || !state.findVersion(hash, ANY_VERSION, hasExpiredFields)) continue;
       if (!state.isLive(timestampMs)) {
+        const fieldCount = Math.min(notedFieldsLeft, expiredFieldCount(found, timestampMs));
+        notedFieldsLeft -= fieldCount;
+        state.noteExpiredFields(fieldCount);
         state.removeFound(EventKind.deleted, EventName.hexpired);
+        state.reportFields();
         removed++;
       } else if (fieldStepsLeft > 0) fieldStepsLeft -= reapFields(context, fieldStepsLeft);
       continue;
@@ -164,12 +171,15 @@ function reapFields(c: CommandContext, stepsMax: number): number {
   work.spend(stepsForLookup(key.length, found.isCold));
   state.find(key, 0, key.length, state.timestampMs);
   const hash = c.openFound(0, HASH);
+  const { expiredCount } = hash;
+  state.noteExpiredFields(expiredCount);
   do hash.removeExpired();
   while (hash.expiredCount > 0 && stepsLeft - work.stepsLeft < stepsMax);
   draft.setKey(key, 0, key.length);
   hash.show(draft);
   draft.expiryMs = hash.expiryMs;
   state.putDraft(null, EventName.hexpired);
+  state.reportFields(expiredCount - hash.expiredCount);
   c.closeCollections();
   return stepsLeft - work.stepsLeft;
 }

@@ -18,6 +18,8 @@ export type ScriptKeyUse =
 export class KeyObservers {
   /** The key in argument `keyAt` is missing. Only the replica that replies calls it. */
   onMiss: ((commandName: string, args: Arguments, keyAt: number, database: number) => void) | null = null;
+  /** Whether the change feeds should record which hash fields change. */
+  wantsFields = false;
   /** Every replica that runs the script calls it. */
   onScriptKey: ((client: number, use: ScriptKeyUse) => void) | null = null;
 }

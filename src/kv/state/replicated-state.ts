@@ -94,6 +94,10 @@ type Request =
   | 'touch'
   | 'setIdleSeconds'
   | 'reportMiss'
+  | 'noteField'
+  | 'noteExpiredFields'
+  | 'reportFields'
+  | 'discardFields'
   | 'reportScriptKey'
   | 'onLookup';
 

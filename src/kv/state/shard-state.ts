@@ -27,6 +27,7 @@ import {
   type Ownership,
   type Slot,
   type SlotRange,
+  ByteWriter,
 } from '../../base/index.js';
 import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
 import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
@@ -41,6 +42,7 @@ import {
 } from '../eviction/budget.js';
 import type { Evictor } from '../eviction/evictor.js';
 import { EventKind, EventName, isLoadLease, Prior } from '../feed/feed-events.js';
+import { appendField, truncateFields } from '../feed/changed-fields.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
@@ -52,7 +54,7 @@ import { RESULT_BYTES_MAX, SLICED_RESULT_BYTES_MAX } from '../encoding/result.js
 import { LONG_REPLY_BYTES_MAX, Sessions } from '../sessions.js';
 import type { Table } from '../table/table.js';
 import type { Forest } from '../table/tree.js';
-import { endMsOf, EXPIRING_HASH_TYPE, nextExpiryMsOf } from '../table/field-expiry.js';
+import { endMsOf, EXPIRING_HASH_TYPE, nextExpiryMsOf, visitExpiredFields } from '../table/field-expiry.js';
 import { KeptVersions } from '../types/kept-collections.js';
 import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
@@ -189,6 +191,8 @@ export class ShardState {
   sampler: KeySampler | null = null;
   /** Not replicated. */
   observers = NO_OBSERVERS;
+  /** The hash fields that the running write has changed, if `observers` wants them. Not replicated. */
+  private notedFields: ByteWriter | null = null;
   /** Not replicated. */
   readonly idleTimes = new IdleTimes();
   /** Keeps one version of each collection that is being copied from this replica. Not replicated. */
@@ -512,6 +516,33 @@ export class ShardState {
 
   reportMiss(commandName: string, args: Arguments, keyAt: number): void {
     if (this.hasCaller) this.observers.onMiss?.(commandName, args, keyAt, this.database);
+  }
+
+  /** Notes that the running command changes the hash field in argument `at`. */
+  noteField(args: Arguments, at: number): void {
+    if (this.observers.wantsFields)
+      appendField((this.notedFields ??= new ByteWriter(64)), args.bytes, args.start(at), args.end(at));
+  }
+
+  /** Notes the first `count` fields of `found`, which must have expired. */
+  noteExpiredFields(count: number): void {
+    if (!this.observers.wantsFields) return;
+    const list = (this.notedFields ??= new ByteWriter(64));
+    list.reset();
+    visitExpiredFields(this.found, count, (bytes, start, end) => appendField(list, bytes, start, end));
+  }
+
+  /** Attaches the noted fields, or the first `count` of them, to the last change. */
+  reportFields(count?: number): void {
+    const list = this.notedFields;
+    if (list === null || list.length === 0) return;
+    if (count !== undefined) truncateFields(list, count);
+    this.feed.recordFields(this.lastVersion, list);
+    list.reset();
+  }
+
+  discardFields(): void {
+    this.notedFields?.reset();
   }
 
   reportScriptKey(client: number, use: ScriptKeyUse): void {
@@ -856,6 +887,7 @@ export class ShardState {
     journal.savepointVersion = outerVersion;
     this.lastVersion = lastVersion;
     this.sender?.onRollBack(lastVersion);
+    this.feed.fields?.dropAfter(lastVersion);
   }
 
   /**

@@ -35,6 +35,12 @@ function expiryAt(tree: Tree | undefined, rank: number): number {
   return readExpiry(bytes, start);
 }
 
+/** The end of the packed record whose length is at `at`. */
+function packedEndOf(bytes: Uint8Array, at: number): number {
+  const first = bytes[at] as number;
+  return at + (first < 128 ? 1 + first : 2 + (((first & 127) << 8) | (bytes[at + 1] as number)));
+}
+
 /** Finds the first field that outlives `timeMs`. */
 function seek(
   { type, forest, valueBytes, valueStart, valueEnd }: StoredItem,
@@ -53,8 +59,7 @@ function seek(
     return position;
   }
   for (let at = valueStart; at < valueEnd; position.expiredCount++) {
-    const first = valueBytes[at] as number;
-    at += first < 128 ? 1 + first : 2 + (((first & 127) << 8) | (valueBytes[at + 1] as number));
+    at = packedEndOf(valueBytes, at);
     const expiryMs = readExpiry(valueBytes, at - EXPIRY_BYTES);
     if (expiryMs !== 0 && expiryMs <= timeMs) continue;
     position.nextMs = expiryMs;
@@ -71,6 +76,31 @@ function earlierOf(aMs: number, bMs: number): number {
 /** The number of fields that have expired at `timeMs`, but are still stored. */
 export function expiredFieldCount(item: StoredItem, timeMs: number): number {
   return seek(item, timeMs).expiredCount;
+}
+
+/** Visits the first `count` fields, until `visit` returns false. At least that many must have expired. */
+export function visitExpiredFields(
+  { forest, valueBytes, valueStart }: StoredItem,
+  count: number,
+  visit: (bytes: Uint8Array, start: number, end: number) => boolean,
+): void {
+  const visitAt = (bytes: Uint8Array, at: number): boolean => {
+    const length = bytes[at] as number;
+    return length < 255
+      ? visit(bytes, at + 1, at + 1 + length)
+      : visit(bytes, at + 5, at + 5 + readU32(bytes, at + 1));
+  };
+  if (forest === null) {
+    for (let i = 0, at = valueStart; i < count; i++, at = packedEndOf(valueBytes, at))
+      if (!visitAt(valueBytes, at + ((valueBytes[at] as number) < 128 ? 1 : 2))) break;
+    return;
+  }
+  reader.reset(forest.trees[FieldTree.byTime] as Tree);
+  for (let rank = 0; rank < count; rank++) {
+    reader.read(rank, record);
+    if (!visitAt(record.bytes, record.start + EXPIRY_BYTES + 4)) break;
+  }
+  record.bytes = EMPTY_BYTES;
 }
 
 /** The key's expiry, or the first field expiry after `timeMs` if that is earlier. 0 means never. */

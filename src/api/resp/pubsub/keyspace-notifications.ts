@@ -5,6 +5,13 @@
  *   __keyspace@0__:KEY     what happened, such as `set` or `expired`
  *   __keyevent@0__:EVENT   the key
  *
+ * Events of hashes also have channels that name the fields. FIELDS is a list such as `1:a,2:bc`.
+ *
+ *   __subkeyspace@0__:KEY              EVENT|FIELDS
+ *   __subkeyevent@0__:EVENT            LENGTH:KEY|FIELDS
+ *   __subkeyspaceitem@0__:KEY\nFIELD   EVENT
+ *   __subkeyspaceevent@0__:EVENT|KEY   FIELDS
+ *
  * All shard leaders send their changes to a node, which turns them into notifications for its own clients. A listener
  * with `routing=moved` serves Redis Cluster clients, which subscribe on every node. To avoid duplicates, those clients
  * get only the notifications of the shards that this node leads.
@@ -14,6 +21,7 @@
 import {
   ByteReader,
   ByteWriter,
+  EMPTY_BYTES,
   encodeUtf8,
   type GroupId,
   equalBytes,
@@ -51,10 +59,12 @@ import type { Subscriptions } from './subscriptions.js';
  * key.
  */
 const CHANGE_UNITS = 1024;
+const FIELD_BYTE_UNITS = 16;
 /** Further misses in one turn are dropped, so that they can't fill the links. */
 const MISSES_BYTES_MAX = 256 * 1024;
 /** Stands for an event kind in a batch. */
 const MISS = 0;
+const NEWLINE = 0x0a;
 
 interface Notification {
   readonly name: Uint8Array;
@@ -157,10 +167,19 @@ interface Change {
   readonly prior: number;
   readonly database: number;
   readonly key: Uint8Array;
+  /** See kv/feed/changed-fields.ts. */
+  readonly fields: Uint8Array;
 }
 
 function readChange(r: ByteReader): Change {
-  return { kind: r.u8(), name: r.u8(), prior: r.u8(), database: r.u8(), key: r.view(r.u16()) };
+  return {
+    kind: r.u8(),
+    name: r.u8(),
+    prior: r.u8(),
+    database: r.u8(),
+    key: r.view(r.u16()),
+    fields: r.view(r.u16()),
+  };
 }
 
 /** Reads the next change only if it removes the source of the RENAME or MOVE that wrote `target`. */
@@ -173,6 +192,37 @@ function readSource(r: ByteReader, target: Change): Change | null {
   if (isSource && (next.database !== target.database || !equalBytes(next.key, target.key))) return next;
   r.position = position;
   return null;
+}
+
+function joined(...parts: readonly (Uint8Array | string)[]): Uint8Array {
+  const w = new ByteWriter(64);
+  for (const part of parts) {
+    if (typeof part === 'string') w.utf8(part);
+    else w.bytes(part);
+  }
+  return w.view();
+}
+
+/** The type, the end of the channel's name, and the message, for each notification about an event's hash fields. */
+function* fieldMessagesOf(
+  { key, fields }: Change,
+  name: Uint8Array,
+  events: string,
+): Generator<readonly [string, Uint8Array, Uint8Array], void> {
+  const list = new ByteWriter(64);
+  for (const r = new ByteReader(fields); r.remaining > 0;) {
+    const field = r.view(r.u16());
+    list.utf8(`${list.length === 0 ? '' : ','}${field.length}:`);
+    list.bytes(field);
+  }
+  if (events.includes('S')) yield ['subkeyspace', key, joined(name, '|', list.view())];
+  if (events.includes('T')) yield ['subkeyevent', name, joined(`${key.length}:`, key, '|', list.view())];
+  // As in Redis, a key that would make the channel's name ambiguous is skipped.
+  if (events.includes('I') && !key.includes(NEWLINE)) {
+    for (const r = new ByteReader(fields); r.remaining > 0;)
+      yield ['subkeyspaceitem', joined(key, '\n', r.view(r.u16())), name];
+  }
+  if (events.includes('V')) yield ['subkeyspaceevent', joined(name, '|', key), list.view()];
 }
 
 export interface KeyspaceNotificationsDeps {
@@ -199,7 +249,7 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
     this.batches = new JobQueue(deps.timers);
     deps.changes.listen(this);
     deps.bus.listen([BusTopic.keyMisses], this);
-    deps.interests.onChange(() => this.observeMisses());
+    deps.interests.onChange(() => this.updateObservers());
   }
 
   /**
@@ -209,18 +259,20 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
    */
   update(done: () => void = () => undefined): boolean {
     const { changes, keyspaceEvents } = this.deps;
-    this.observeMisses();
-    if (this.subscriptions.keyspaceCount > 0 && /[KE]/.test(keyspaceEvents()))
+    this.updateObservers();
+    if (this.subscriptions.keyspaceCount > 0 && /[KESTIV]/.test(keyspaceEvents()))
       return changes.want(this, done);
     changes.release(this);
     return true;
   }
 
-  private observeMisses(): void {
+  private updateObservers(): void {
     const { observers, interests, keyspaceEvents } = this.deps;
     const isWanted =
       interests.has(Interest.keyChanges) || interests.nodesWanting(Interest.keyChanges).length > 0;
     observers.onMiss = isWanted && wantsKeyspaceEvents(keyspaceEvents(), 'm') ? this.onMiss : null;
+    observers.wantsFields =
+      isWanted && /[STIV]/.test(keyspaceEvents()) && wantsKeyspaceEvents(keyspaceEvents(), 'h');
   }
 
   private readonly onMiss = (name: string, args: Arguments, keyAt: number, database: number): void => {
@@ -250,7 +302,7 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
     while (r.remaining > 0) {
       const database = r.u8();
       const key = r.view(r.u16());
-      this.onKeyChange(MISS, database, key, 0, key.length, EventName.ofKind, Prior.nothing);
+      this.onKeyChange(MISS, database, key, 0, key.length, EventName.ofKind, Prior.nothing, 0, EMPTY_BYTES);
     }
     this.onKeyChangesEnd(0, areFromHere);
   }
@@ -263,6 +315,8 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
     end: number,
     name: EventName,
     prior: Prior,
+    _version: number,
+    fields: Uint8Array,
   ): void {
     if (this.subscriptions.keyspaceCount === 0) return;
     const events = this.deps.keyspaceEvents();
@@ -275,6 +329,8 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
     this.batch.u8(database);
     this.batch.u16(end - start);
     this.batch.bytes(bytes, start, end);
+    this.batch.u16(fields.length);
+    this.batch.bytes(fields);
   }
 
   onKeyChangesEnd(_shard: GroupId, isLedHere: boolean): void {
@@ -287,20 +343,28 @@ export class KeyspaceNotifications implements KeyChangeListener, BusListener {
   private *notify(changes: Uint8Array, events: string, isLedHere: boolean): Job {
     const deliver = (channel: Uint8Array, message: Uint8Array): void =>
       void this.subscriptions.deliver('channel', channel, message, null, !isLedHere);
-    const send = (change: Change, source: Change | null): void => {
-      const { database, key } = change;
-      for (const { name, eventClass } of notificationsOf(change.kind, change.name, change.prior)) {
-        if (!wantsKeyspaceEvents(events, eventClass)) continue;
-        // A shard stores the target first, because that may fail. Redis names the source first.
-        if (source !== null && eventClass === 'g') send(source, null);
-        if (events.includes('K')) deliver(this.channel('keyspace', database, key), name);
-        if (events.includes('E')) deliver(this.channel('keyevent', database, name), key);
-      }
+    const send = ({ database, key }: Change, name: Uint8Array): void => {
+      if (events.includes('K')) deliver(this.channel('keyspace', database, key), name);
+      if (events.includes('E')) deliver(this.channel('keyevent', database, name), key);
     };
+    const wantedOf = ({ kind, name, prior }: Change): Notification[] =>
+      notificationsOf(kind, name, prior).filter(({ eventClass }) => wantsKeyspaceEvents(events, eventClass));
+    const { budget } = this.batches;
     for (const r = new ByteReader(changes); r.remaining > 0;) {
       const change = readChange(r);
-      send(change, readSource(r, change));
-      if (this.batches.budget.charge(CHANGE_UNITS + change.key.length)) yield;
+      const source = readSource(r, change);
+      for (const { name, eventClass } of wantedOf(change)) {
+        // A shard stores the target first, because that may fail. Redis names the source first.
+        if (source !== null && eventClass === 'g')
+          for (const each of wantedOf(source)) send(source, each.name);
+        send(change, name);
+        if (eventClass !== 'h' || change.fields.length === 0) continue;
+        for (const [type, last, message] of fieldMessagesOf(change, name, events)) {
+          deliver(this.channel(type, change.database, last), message);
+          if (budget.charge(CHANGE_UNITS + last.length + message.length)) yield;
+        }
+      }
+      if (budget.charge(CHANGE_UNITS + change.key.length + FIELD_BYTE_UNITS * change.fields.length)) yield;
     }
   }
 

@@ -55,7 +55,7 @@ export class ClientSubscriptions {
 }
 
 /** The prefixes of the keyspace notification channels. */
-const KEYSPACE_CHANNELS = ['__keyspace@', '__keyevent@'];
+const KEYSPACE_CHANNELS = ['__keyspace@', '__keyevent@', '__subkeyspace', '__subkeyevent@'];
 
 /** A subscription's memory overhead for its entries in a set and two maps, if it is its channel's only one. */
 export const SUBSCRIPTION_BYTES = 400;

@@ -1,7 +1,8 @@
 /** Hash field expiry in one shard. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { appendCommand, ByteReader, PieceWriter, Prng } from '../../../../src/base/index.js';
+import { appendCommand, ByteReader, ByteWriter, PieceWriter, Prng } from '../../../../src/base/index.js';
 import { beginReadPart } from '../../../../src/kv/encoding/transaction-encoding.js';
+import { KeyObservers } from '../../../../src/kv/index.js';
 import { readStamp } from '../../../../src/kv/transactions/parts.js';
 import { SLICE_STEPS } from '../../../../src/kv/work-budget.js';
 import { chunksOf, cmd, loadedFrom, type Shown } from '../kv-driver.js';
@@ -177,6 +178,54 @@ test('fields that expire together are reaped in bounded steps, although the hash
     reaps++;
   }
   expect([reaps > 5, d.kv.bytes < 7000, d.kv.nextDueMs()]).toEqual([true, true, Infinity]);
+});
+
+function recordFields(): void {
+  stateOf(d.kv).observers = Object.assign(new KeyObservers(), { wantsFields: true });
+}
+
+function changedFields(version = d.kv.lastVersion): string[] {
+  const names: string[] = [];
+  for (const r = new ByteReader(d.kv.feed.fields?.of(version) ?? Buffer.of()); r.remaining > 0;)
+    names.push(Buffer.from(r.view(r.u16())).toString());
+  return names;
+}
+
+test.each([
+  [3, 0],
+  [3, 1],
+  [3000, 0],
+  [3000, 1],
+])('reaps name each expired field of %i once, if %i remain', (count, from) => {
+  const long = 'f'.repeat(300);
+  d.fill('hash', 'h', count);
+  d.do(`hsetex h px 5 fields 1 ${long} v`);
+  d.do('hpexpire h 10', fields(from, count));
+  expect(d.kv.feed.fields).toBeNull();
+  recordFields();
+  d.nowMs += 10;
+  const names: string[] = [];
+  for (let reap = nextReap(); reap.length > 0; reap = nextReap()) {
+    d.run(reap);
+    names.push(...changedFields());
+  }
+  expect(names.toSorted()).toEqual([long, ...fields(from, count).slice(2)].toSorted());
+});
+
+test('the names of changed fields are bounded, and are rolled back', () => {
+  recordFields();
+  const names = range(40, (i) => `${i}`.padEnd(40_000, 'f')) as string[];
+  for (const name of names) d.do(`hset h ${name} v ${name}2 v`);
+  const { lastVersion } = d.kv;
+  expect([changedFields(lastVersion - 39), changedFields(lastVersion - 20)]).toEqual([[], [names[19]]]);
+  const state = stateOf(d.kv);
+  const savepoint = state.savepoint();
+  const list = new ByteWriter();
+  list.u16(0);
+  state.feed.recordFields(lastVersion + 1, list);
+  Array.from(state.rollBack(savepoint));
+  state.commit();
+  expect([changedFields(), changedFields(lastVersion + 1)]).toEqual([[names[39]], []]);
 });
 
 test('fields expire and are reaped in the cold tier', () => {

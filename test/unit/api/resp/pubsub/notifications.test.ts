@@ -106,6 +106,35 @@ describe('keyspace notifications', () => {
     expect(news?.()).toBe(keyEvents('new k, expired k, new k'));
   });
 
+  it('name hash fields on four kinds of channels, on every node', () => {
+    const [w, news] = subscribed('hSTIV', '__sub*');
+    w.ask(2, w.connect(2), 'HSET k a 1 bb 2\r\n');
+    const expected = [
+      ['space@0__:k', 'hset|1:a,2:bb'],
+      ['event@0__:hset', '1:k|1:a,2:bb'],
+      ['spaceitem@0__:k\na', 'hset'],
+      ['spaceitem@0__:k\nbb', 'hset'],
+      ['spaceevent@0__:hset|k', '1:a,2:bb'],
+    ].map(([channel, text = '']) => multibulk('pmessage', '__sub*', `__subkey${channel}`, text));
+    for (const read of news) expect(read()).toBe(expected.join(''));
+  });
+
+  it('name only the hash fields that have changed', () => {
+    const [w, [news]] = subscribed('AS', '*');
+    const commands = `HSETEX none EXAT 1 FIELDS 1 q 1, HSET k a 1 b 1, HSETNX k a 1, HINCRBY k z 1, HDEL k z no z,
+      MULTI, HEXPIRE k 100 FIELDS 3 a no a, SET other 1, HPERSIST k FIELDS 3 a b a, EXEC,
+      HSETEX k EXAT 1 FIELDS 2 a 1 w 1, HGETDEL k FIELDS 2 a b`;
+    const client = w.connect(1);
+    for (const command of commands.split(/,\s*/)) w.ask(1, client, `${command}\r\n`);
+    expect(
+      news?.()
+        .match(/\w+\|.*/g)
+        ?.join(' '),
+    ).toBe(
+      'hset|1:a,1:b hincrby|1:z hdel|1:z hexpire|1:a,1:a hpersist|1:a hset|1:a,1:w hdel|1:a,1:w hdel|1:b',
+    );
+  });
+
   it('cost nothing while nobody is subscribed to them, or the setting is empty', () => {
     for (const [events, pattern] of [
       ['KEA', 'news*'],
@@ -134,7 +163,7 @@ it.each([
   ['AKEmn', 'AnKEm'],
   ['Ex$d', '$xdE'],
   ['', ''],
-  ['AocSKE', 'AocKE'],
+  ['AocSKE', 'AocKES'],
   ['foo', null],
 ])('the letters %s are stored as %s', (text, shown) => {
   expect(readKeyspaceEvents(text)).toBe(shown);
