@@ -15,7 +15,7 @@ import {
   type CommandDefinition,
   type Join,
 } from '../../kv/index.js';
-import { countKeys } from '../command-checks.js';
+import { countKeys, unknownCommandText } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
 import { ShardAccess, type CommandContext, type CommandSpec } from './command-context.js';
 import { AllShardsCommand } from './scans/all-shards-command.js';
@@ -49,6 +49,13 @@ const UNREPEATABLE: ReadonlySet<string> = new Set([
 /** Returns an error text if the client is a monitor and may not run the command. It precedes all other errors. */
 export function monitorErrorOf(spec: CommandSpec, client: ClientState): string {
   return client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands ? IS_MONITOR : '';
+}
+
+/** The error for a command that Quorate doesn't have. In a transaction, Redis rejects SHUTDOWN too. */
+export function unknownErrorOf(args: Arguments, client: ClientState): string {
+  return client.transaction.isOpen && isWord(args, 0, 'shutdown')
+    ? NOT_IN_TRANSACTION
+    : unknownCommandText(args);
 }
 
 /** Implements `CommandCaller.contextErrorOf`. `command` is `spec.command` or one of its subcommands. */

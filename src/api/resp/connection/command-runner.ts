@@ -51,13 +51,13 @@ import {
   markAsNoTouch,
 } from '../../../kv/index.js';
 import type { Timers, Tracer } from '../../../ports/index.js';
-import { countKeys, unknownCommandText } from '../../command-checks.js';
+import { countKeys } from '../../command-checks.js';
 import type { TurnTaker } from '../../stream-flow-control.js';
 import { ClientAccess } from './client-access.js';
 import { ANY_SHARD, ClientState } from '../client-state.js';
 import { DirectReplies, ShardAccess, type CommandSpec, type NodeCommand } from '../command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
-import { contextErrorOf, dispatch, isPausedAsWrite, monitorErrorOf } from '../dispatch.js';
+import { contextErrorOf, dispatch, isPausedAsWrite, monitorErrorOf, unknownErrorOf } from '../dispatch.js';
 import { ENCODING_SLACK_BYTES } from '../limits.js';
 import type { ListenerRouting } from '../listener-routing.js';
 import type { MonitoringClient } from '../stats/monitor-feed.js';
@@ -311,7 +311,7 @@ export class CommandRunner
     if (node?.managesSession) return this.runSessionCommand(spec as CommandSpec);
     if (resumable !== null && !this.beginNumbered(resumable, spec)) return;
     if (this.followsSwap && !this.hasSwapFinished()) return;
-    if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownCommandText(args));
+    if (spec === undefined) return isHttp(args) ? this.quit() : this.reject(unknownErrorOf(args, client));
     const command = spec.command.resolve(args);
     const monitorError = monitorErrorOf(spec, client);
     if (monitorError !== '') return this.reject(monitorError);

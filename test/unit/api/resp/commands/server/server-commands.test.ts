@@ -147,6 +147,9 @@ describe('checkpoints', () => {
     harness.node.checkpoints[3]?.('');
     harness.settle();
     expect(client.text.endsWith('\n+OK\r\n+PONG\r\n')).toBe(true);
+    expect(harness.ask(client, 'MULTI\r\nSHUTDOWN\r\nEXEC\r\n')).toMatch(
+      /not allowed inside a transaction\r\n-EXECABORT/,
+    );
     expect(harness.ask(client, 'MULTI\r\nSAVE\r\nEXEC\r\n')).toBe(
       '+OK\r\n-ERR Command not allowed inside a transaction\r\n' +
         '-EXECABORT Transaction discarded because of previous errors.\r\n',
