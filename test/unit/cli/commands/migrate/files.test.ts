@@ -298,11 +298,13 @@ describe('without asking a cluster', () => {
 
   it('a dry run reports the size, the time and what it would skip', async () => {
     const { code, out } = await run('import test/data/rdb/redis-7.0.rdb --dry-run');
-    expect(code).toBe(1);
+    expect(code).toBe(0);
     expect(out).toMatch(
       /^redis-7.0.rdb has 21 keys \(2.\d KiB\) to import.*\nmemory: 2.\d KiB.*\ntime: about 1 s/,
     );
-    expect((await run('import test/data/rdb/redis-8.8.rdb --dry-run')).out).toMatch(
+    const withArray = await run('import test/data/rdb/redis-8.8.rdb --dry-run');
+    expect(withArray.code).toBe(1);
+    expect(withArray.out).toMatch(
       /\n {2}1 key +type array +array\n/,
     );
     expect(
