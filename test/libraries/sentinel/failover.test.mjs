@@ -10,9 +10,8 @@ import { expect, it, onTestFinished } from 'vitest';
 
 import { OPEN_ACCESS } from '../../../chaos/cluster/access.js';
 import { ChaosCluster } from '../../../chaos/cluster/cluster.js';
-import { PROXY_HOST } from '../../../chaos/cluster/links.js';
 import { Sandbox, until } from '../../../chaos/processes/process-cluster.js';
-import { changeLinks } from '../queues/experiment/system.js';
+import { changeLinks } from '../../support/processes/failovers.js';
 import { QUEUE_LIBRARIES } from '../queues/libraries.js';
 
 const { celery, sidekiq } = QUEUE_LIBRARIES;
@@ -82,8 +81,6 @@ it('Sentinel clients survive the death, shutdown and partition of their node', a
   const cluster = await ChaosCluster.begin(sandbox, 3, () => undefined, servers, 1);
   onTestFinished(() => cluster.close());
   const ports = cluster.respAddresses.map((address) => address.split(':')[1]);
-  // The nodes advertise the proxy's address, so that is where clients are sent.
-  for (const [i, port] of ports.entries()) await cluster.links.add(Number(port), i + 1);
   async function findPrimary() {
     const sentinel = connect(ports[0]);
     let address = null;
@@ -109,7 +106,7 @@ it('Sentinel clients survive the death, shutdown and partition of their node', a
     new Promise((resolve) => subscriber.once('end', resolve)),
     cluster.stop(stopped, 'SIGTERM'),
   ]);
-  expect(messages).toContainEqual(expect.stringContaining(`mymaster ${PROXY_HOST} ${ports[stopped - 1]} `));
+  expect(messages).toContainEqual(expect.stringContaining(`mymaster 127.0.0.1 ${ports[stopped - 1]} `));
   await expectProgress('after a shutdown');
   await cluster.start(stopped);
 
