@@ -240,7 +240,8 @@ class Server implements RespServer, ConnectionDeps {
       health: this.health,
       publish: (channel, message) => this.messages.subscriptions.deliver('channel', channel, message),
       disconnectClients: () => {
-        for (const connection of connections.values()) connection.quit();
+        // Commands in flight would time out, and workers such as Celery's exit on that error instead of reconnecting.
+        for (const connection of connections.values()) connection.interrupt('partition');
       },
     });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>

@@ -81,6 +81,21 @@ test('E406 a primary that is cut off names no node, and disconnects its clients'
   expectPrimary(next);
 });
 
+test('E406 a command in flight on a primary that is cut off gets a closed connection, not an error', () => {
+  const { world, first } = begin(5);
+  const events: string[] = [];
+  world.network.isolate(first.nodeId);
+  const stream = world.network.connectStream(world.loop.owner(), addressOf(first), {
+    onData: () => events.push('reply'),
+    onDrain: () => undefined,
+    onClose: () => events.push('closed'),
+  });
+  world.run(1_000);
+  stream.write(encodeRequest(['SET', 'k', 'v']));
+  world.run(10_000);
+  expect(events).toEqual(['closed']);
+});
+
 test('E406 a paused primary is replaced, and does not name itself when it resumes', () => {
   const { world, first, others, expectPrimary } = begin(6);
   const events = subscribe(world, others[0]);

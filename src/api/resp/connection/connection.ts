@@ -272,10 +272,10 @@ export class Connection
     this.deps.turns.schedule(this);
   }
 
-  interrupt(): void {
+  interrupt(reason: 'resumable' | 'partition' = 'resumable'): void {
     if (this.phase === 'ended' || this.phase === 'closed') return;
     const { output } = this.runner.replies;
-    this.deps.metrics.cutOff('resumable');
+    this.deps.metrics.cutOff(reason);
     while (output.length > 0) if (!this.write(output.take())) return;
     this.runner.close();
     this.end();

@@ -69,7 +69,7 @@ export class RespMetrics extends FrontEndMetrics {
     this.registry.counter('connections_rejected_total', 'Client connections rejected', { reason }).inc();
   }
 
-  /** Counts a connection that the node closed because of the client's behavior, or so that the client resumes it. */
+  /** Counts a connection that the node closed because of the client's behavior, or so that the client reconnects. */
   cutOff(
     reason:
       | 'protocol'
@@ -78,7 +78,8 @@ export class RespMetrics extends FrontEndMetrics {
       | 'output_soft_limit'
       | 'half_reply'
       | 'client_memory'
-      | 'resumable',
+      | 'resumable'
+      | 'partition',
   ): void {
     if (reason === 'client_memory') this.evictedClients++;
     if (reason === 'output_limit' || reason === 'output_soft_limit') this.slowClients++;

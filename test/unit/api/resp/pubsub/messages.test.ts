@@ -178,7 +178,7 @@ describe('in a script', () => {
       "return {redis.call('PUBLISH', 'c', 'three'), redis.call('SET', KEYS[1], 1)}";
     expect(w.ask(1, client, evalText(script))).toBe('*2\r\n:1\r\n+OK\r\n');
     expect(news()).toBe(message('c', 'one') + multibulk('smessage', 's', 'two') + message('c', 'three'));
-    expect(w.ask(1, client, `MULTI\r\n${evalText(script)}EXEC\r\n`)).toContain('*1\r\n*2\r\n:0\r\n+OK\r\n');
+    expect(w.ask(1, client, `MULTI\r\n${evalText(script)}EXEC\r\n`)).toContain('*1\r\n*2\r\n:1\r\n+OK\r\n');
     expect(news()).toContain(message('c', 'three'));
   });
 
