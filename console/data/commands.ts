@@ -16,13 +16,22 @@ const DESTRUCTIVE = new Set(
    set setex psetex getset mset msetex bitop sunionstore sinterstore sdiffstore zunionstore zinterstore zdiffstore zrangestore
    lpop rpop lmpop lmove rpoplpush blpop brpop blmpop blmove brpoplpush lrem ltrim hdel srem spop smove
    zrem zremrangebyrank zremrangebyscore zremrangebylex zpopmin zpopmax zmpop bzpopmin bzpopmax bzmpop
+   hexpire hpexpire hexpireat hpexpireat hgetex hsetex hgetdel increx geosearchstore
    xdel xdelex xackdel xtrim xack xgroup flushall flushdb swapdb`.split(/\s+/),
 );
+
+/** Options that make an otherwise harmless command destructive. */
+const DESTRUCTIVE_OPTIONS = new Map([
+  ['xadd', ['maxlen', 'minid']],
+  ['sort', ['store']],
+  ['georadius', ['store', 'storedist']],
+  ['georadiusbymember', ['store', 'storedist']],
+]);
 
 /** `words` starts with the command's name. */
 export function isDestructive(words: readonly Uint8Array[]): boolean {
   const [name = '', ...args] = words.map((word) => printable(word).toLowerCase());
-  return DESTRUCTIVE.has(name) || (name === 'xadd' && (args.includes('maxlen') || args.includes('minid')));
+  return DESTRUCTIVE.has(name) || (DESTRUCTIVE_OPTIONS.get(name) ?? []).some((option) => args.includes(option));
 }
 
 /** One word: unquoted text, optionally followed by a double-quoted or single-quoted part. */

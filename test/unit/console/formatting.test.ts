@@ -73,9 +73,15 @@ it('asks for confirmation before every write, except those that only add or upda
   const unconfirmed = COMMANDS.filter(({ isWrite, name }) => isWrite && !isDestructive(parseCommand(name)));
   expect(unconfirmed.map(({ name }) => name).join(' ')).toBe(
     'setnx msetnx incr decr incrby decrby incrbyfloat append setrange setbit bitfield lpush rpush lpushx rpushx lset linsert ' +
-      'hset hmset hsetnx hincrby hincrbyfloat sadd zadd zincrby xadd xsetid xreadgroup xclaim xautoclaim persist',
+      'hset hmset hsetnx hincrby hincrbyfloat hpersist sadd zadd zincrby geoadd georadius georadiusbymember ' +
+      'pfadd pfmerge pfdebug sort xadd xsetid xcfgset xidmprecord xreadgroup xclaim xautoclaim xnack persist',
   );
-  for (const line of ['"D\\x45L" a', 'XADD s MAXLEN 0 * a b'])
+  for (const line of [
+    '"D\\x45L" a',
+    'XADD s MAXLEN 0 * a b',
+    'SORT a STORE b',
+    'GEORADIUS g 0 0 1 km STOREDIST b',
+  ])
     expect(isDestructive(parseCommand(line))).toBe(true);
 });
 
