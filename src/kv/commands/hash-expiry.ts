@@ -12,6 +12,7 @@ import {
 } from '../encoding/arguments.js';
 import { putArray, putInt, putNil } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
+import { PAGE_BYTES } from '../table/pages.js';
 import { chargeOfRecord } from '../table/tree.js';
 import { ABSENT, HASH, type Hash } from '../types/members.js';
 import type { RemainingWork } from '../work-budget.js';
@@ -145,7 +146,14 @@ function accessCallOf(c: CommandContext | null, args: Arguments, isSet: boolean)
   return call.count > 0 ? call : reject('ERR missing FIELDS argument');
 }
 
-/** `CommandContext.save` checks the memory for the trees that a large hash gets with its first expiry. */
+/**
+ * The most that a hash of `hashBytes` grows when it gets its first expiry. A large hash gets two empty trees. A packed
+ * one gets up to 9 bytes for each field, which takes at least 2, and stays within a page.
+ */
+function conversionBytesMax(hashBytes: number): number {
+  return Math.min(2 * PAGE_BYTES, 5 * hashBytes);
+}
+
 function declareFields(
   growth: Growth,
   args: Arguments,
@@ -153,7 +161,7 @@ function declareFields(
   width: 1 | 2,
 ): void {
   if (width === 1 && expiryMs < 0) return;
-  let bytes = 0;
+  let bytes = expiryMs < 0 ? 0 : conversionBytesMax(growth.valueLengthOf(1));
   for (let at = firstAt; at < firstAt + width * count; at += width) {
     const length = RECORD_HEAD_BYTES + lengthOf(args, at);
     bytes +=

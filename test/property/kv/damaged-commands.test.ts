@@ -24,7 +24,7 @@ import { setRules } from '../../unit/kv/rules/rule-driver.js';
 
 const OPTIONS = { valueBytesMax: 4096 };
 const PAUSING = { ...OPTIONS, sliceSteps: 1 };
-const ROUNDS = 100;
+const ROUNDS = 140;
 /** The most that a packed collection grows when it becomes a tree. This happens once, and no command declares it. */
 const UNPACKING_BYTES_MAX = 3 * PACKED_BYTES_MAX;
 const RULES = setRules(1, {
