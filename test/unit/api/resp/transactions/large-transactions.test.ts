@@ -93,8 +93,8 @@ describe('a large transaction', () => {
       'HELLO 3\r\nCLIENT TRACKING on\r\n',
     );
     const writer = harness.connect();
-    harness.send(writer, 'SET a 1\r\n');
     harness.send(client, 'EXEC\r\n');
+    harness.send(writer, 'SET a 1\r\n');
     harness.settle();
     expect(client.text.slice(0, 8)).toBe('*60001\r\n');
     expect(client.text.slice(-32)).toBe('>2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n');
