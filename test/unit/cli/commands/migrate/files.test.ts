@@ -304,9 +304,7 @@ describe('without asking a cluster', () => {
     );
     const withArray = await run('import test/data/rdb/redis-8.8.rdb --dry-run');
     expect(withArray.code).toBe(1);
-    expect(withArray.out).toMatch(
-      /\n {2}1 key +type array +array\n/,
-    );
+    expect(withArray.out).toMatch(/\n {2}1 key +type array +array\n/);
     expect(
       JSON.parse((await run('import test/data/rdb/redis-7.0.rdb --dry-run --database 3 --json')).out),
     ).toMatchObject({ keys: 1, skipped: [] });
