@@ -520,7 +520,7 @@ export class Upstream implements LinkListener, StateListener {
 
   private restore(link: Link): void {
     const { state, session, redirectTarget } = this;
-    // Without the target, the application can't be told to flush its cache.
+    // Without the target, the application can't receive a full invalidation.
     if (state.tracking?.redirect && redirectTarget?.isClosed !== false)
       return this.giveUp(
         "the connection that gets its invalidations isn't open on this proxy",

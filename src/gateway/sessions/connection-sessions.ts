@@ -307,7 +307,7 @@ export class ConnectionSession implements QueueSession {
     return stored;
   }
 
-  /** The client has the replies up to this number. The shards are told so even if the connection closes. */
+  /** The client has the replies up to this number. It is sent to the shards even if the connection closes. */
   acknowledge(sequence: number): void {
     if (sequence <= this.acknowledged) return;
     this.acknowledged = sequence;
