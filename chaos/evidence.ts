@@ -41,7 +41,7 @@ export interface ChaosOptions {
   readonly evicts: boolean;
   /** Most keys are in the cold tier. */
   readonly hasTier?: true;
-  /** The cluster uses TLS and authentication. */
+  /** The cluster uses TLS, authentication and encryption at rest. */
   readonly isSecure?: true;
   /** The planted bug in the nodes' build, if any. */
   readonly bug: BugName | null;

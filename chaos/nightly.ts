@@ -1,6 +1,6 @@
 /**
  * `npm run chaos:nightly -- --run NAME` performs one long run with every kind of fault. The run `tier` uses a cold tier,
- * `secure` uses TLS and users, and `feed` also reads the change feeds, which requires an edited build. The command passes
+ * `secure` uses TLS, users and encryption at rest, and `feed` also reads the change feeds, which requires an edited build. The command passes
  * only if the run passes and every kind of fault occurred often enough to be meaningful.
  */
 import { parseArgs } from 'node:util';

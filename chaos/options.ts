@@ -17,7 +17,7 @@ export const HELP = `npm run chaos -- [options]
   --workload LIST  ${WORKLOADS.join(',')} (default: all except feed, which needs a patched build)
   --evict          limit memory so that nodes evict keys (uses a patched build that records evictions)
   --tier           keep only a few keys in memory and the rest in the cold tier; can't be used with --evict
-  --secure         use TLS for all connections, and require clients to log in
+  --secure         use TLS, require clients to log in, and turn on encryption at rest and rotate its keys
   --break BUG      plant this bug in the nodes, to verify that the run detects it: ${BUGS.join(',')}
                    (--faults, --workload and --evict then default to values that expose the bug)
   --report DIR     directory for the summary, timeline, history and logs (default data/chaos)

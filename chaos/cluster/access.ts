@@ -24,6 +24,7 @@ const DAYS = 30;
 
 export interface ClusterAccess {
   readonly serverFlags: readonly string[];
+  readonly encryptsDisks: boolean;
   /** The flags for `quorate init`. */
   readonly commandFlags: readonly string[];
   /** The users to add before the clients start. */
@@ -40,6 +41,7 @@ export interface ClusterAccess {
 
 export const OPEN_ACCESS: ClusterAccess = {
   serverFlags: [],
+  encryptsDisks: false,
   commandFlags: [],
   users: [],
   httpHeaders: {},
@@ -67,6 +69,7 @@ export async function secureAccess(sandbox: Sandbox): Promise<ClusterAccess> {
       '--tls-cert cert --tls-key key --tls-ca ca --tls-http off --auth-admin-password-file password'.split(
         ' ',
       ),
+    encryptsDisks: true,
     commandFlags: '--tls-ca ca --user admin --password-file password'.split(' '),
     users: [{ action: 'setUser', name: WORKER.user, rules, tokenName: '', lifetimeMs: 0 }],
     httpHeaders: { authorization: `Basic ${btoa(`${ADMIN.user}:${ADMIN.password}`)}` },

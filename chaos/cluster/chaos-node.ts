@@ -3,11 +3,13 @@
  * (docs/decisions/0020-fault-injection.md). The harness identifies a node by its position (`place`), counting from 1.
  * The position is fixed, but the node's id changes if it has to start over with an empty directory.
  */
-import { rmSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { rmSync, writeFileSync } from 'node:fs';
 
 import { ServerNode, type Ports, type Sandbox } from '../processes/process-cluster.js';
 import { writeNodeFaults, NO_FAULTS, type NodeFaults } from './node-faults.js';
 import { callerAddress, PROXY_HOST } from './links.js';
+import type { ClusterAccess } from './access.js';
 
 export interface ChaosNodeOptions {
   readonly sandbox: Sandbox;
@@ -20,6 +22,7 @@ export interface ChaosNodeOptions {
   readonly program: string;
   /** Flags in addition to the common ones. */
   readonly settings: readonly string[];
+  readonly access: Pick<ClusterAccess, 'encryptsDisks'>;
   /**
    * The name of the node's data directory. It isn't derived from the position, because the node that this one replaces
    * may still be running.
@@ -27,13 +30,31 @@ export interface ChaosNodeOptions {
   readonly directory: string;
 }
 
+export function keyFileOf(dataDirectory: string): string {
+  return `${dataDirectory}.keys`;
+}
+
 export class ChaosNode extends ServerNode {
   private readonly preload: string;
+  /** Newest first, or null without encryption. */
+  private readonly masterKeys: string[] | null;
+  private starts = 0;
 
-  constructor({ sandbox, place, ports, join, preload, program, settings, directory }: ChaosNodeOptions) {
+  constructor({
+    sandbox,
+    place,
+    ports,
+    join,
+    preload,
+    program,
+    settings,
+    access,
+    directory,
+  }: ChaosNodeOptions) {
     super(sandbox, place, ports, join, ['--advertise-host', PROXY_HOST, ...settings], directory);
     this.program = program;
     this.preload = preload;
+    this.masterKeys = access.encryptsDisks ? [] : null;
     this.setFaults({});
   }
 
@@ -53,6 +74,12 @@ export class ChaosNode extends ServerNode {
       `CHAOS_DATA=${this.directory}`,
       `CHAOS_ADDRESS=${callerAddress(this.number)}`,
     ];
+    // Every other start has a new master key. Nodes at even positions begin without encryption.
+    if ((this.starts++ + this.number) % 2 === 1) this.masterKeys?.unshift(randomBytes(32).toString('hex'));
+    if (this.masterKeys?.length) {
+      writeFileSync(keyFileOf(this.directory), this.masterKeys.join('\n'));
+      variables.push(`QUORATE_ENCRYPTION_KEY_FILE=${keyFileOf(this.directory)}`);
+    }
     super.start(['env', ...variables]);
   }
 

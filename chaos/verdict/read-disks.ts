@@ -8,6 +8,7 @@ import path from 'node:path';
 import {
   crc32,
   createSystemEntropy,
+  encryptionOf,
   levelLog,
   nodeFiles,
   systemClock,
@@ -18,6 +19,7 @@ import type { Logger } from '../../src/ports/index.js';
 import { memoryPlan } from '../../src/settings/index.js';
 import { openLogStore, type LogStore } from '../../src/storage/index.js';
 import type { DiskContents } from './check-disks.js';
+import { keyFileOf } from '../cluster/chaos-node.js';
 
 const SILENT: Logger = {
   debug: () => undefined,
@@ -42,6 +44,7 @@ export async function readDisk(node: number, directory: string): Promise<DiskCon
 }
 
 function open(directory: string): Promise<LogStore> {
+  const keyFile = existsSync(keyFileOf(directory)) ? keyFileOf(directory) : '';
   return new Promise((resolve, reject) =>
     openLogStore(
       {
@@ -49,6 +52,7 @@ function open(directory: string): Promise<LogStore> {
         ...levelLog(memoryPlan(0).journalBytes),
         entropy: createSystemEntropy(),
         files: nodeFiles,
+        encryption: encryptionOf({ data: directory, encryption: { keyFile, keyCommand: '' } }),
         crc32,
         clock: systemClock,
         timers: systemTimers,

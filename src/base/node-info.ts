@@ -55,3 +55,14 @@ export function machineOf<T>(labels: readonly string[] | undefined, own: T): str
 export function countMachines(nodes: readonly { readonly labels?: readonly string[] | undefined }[]): number {
   return new Set(nodes.map(({ labels }, i) => machineOf(labels, i))).size;
 }
+
+/** A node's encryption at rest. While it is `encrypting` or `rotating`, some files are in plaintext or have an old key. */
+export type EncryptionStatus =
+  | { readonly state: 'off' }
+  | { readonly state: 'on'; readonly masterKeyId: string }
+  | {
+      readonly state: 'encrypting' | 'rotating';
+      readonly masterKeyId: string;
+      /** The files that have yet to be rewritten, or null until they have been counted. */
+      readonly left: { readonly logGenerations: number; readonly checkpoints: number } | null;
+    };

@@ -8,6 +8,7 @@ export { MalformedFrame } from './malformed.js';
 export * from './disk/checkpoint-file.js';
 export * from './disk/entry-pack.js';
 export * from './disk/journal.js';
+export * from './disk/record-cipher.js';
 export * from './disk/records.js';
 export * from './disk/watermark-slot.js';
 export * from './peer/bulk-frame.js';

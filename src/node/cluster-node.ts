@@ -56,6 +56,7 @@ import { pollServices } from './service-polls.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
+import { KeyChange } from './key-change.js';
 
 export interface ClusterNodeOptions extends ReplicaOptions {
   readonly ports: NodePorts;
@@ -101,6 +102,7 @@ export class ClusterNode {
   readonly served: ServedGroups;
   readonly catchUp: CatchUp;
   readonly readiness: Readiness;
+  readonly keyChange: KeyChange;
   readonly shutdown: GracefulShutdown;
   /** Serves gRPC clients. The gRPC listener is managed in create-node.ts. */
   readonly cache: CacheServer;
@@ -303,6 +305,7 @@ export class ClusterNode {
       timeoutMs: settings.shutdown.timeoutMs,
       waitForQuorum: settings.shutdown.waitForQuorum,
     }));
+    this.keyChange = new KeyChange({ keyring: store.keyring, clock, logger, rewriteFiles: (done) => done() });
     this.catchUp = new CatchUp(context);
     this.readiness = new Readiness(this, ports, metrics);
 
@@ -351,6 +354,7 @@ export class ClusterNode {
       ...messaging.services,
       ...membership.publishers,
       functions.lease,
+      this.keyChange,
       this.catchUp,
       this.readiness,
       resp.sentinel,

@@ -135,7 +135,7 @@ class QuorateNode implements Node {
       fatal: this.fatal,
       onLow,
     });
-    this.secret = new SecretKeeper(ports, settings.data, this.fatal);
+    this.secret = new SecretKeeper(ports, settings.data, this.fatal, () => this.store?.keyring?.master);
     ports.metrics.gaugeValue(
       'ready',
       '1 if the node is ready for clients (it is a cluster member and can serve most shards), otherwise 0',
@@ -155,6 +155,7 @@ class QuorateNode implements Node {
         logSizes: ports.logSizes,
         entropy: ports.entropy,
         files: ports.files,
+        encryption: ports.encryption,
         crc32: ports.crc32,
         clock: ports.clock,
         timers: ports.timers,
@@ -176,7 +177,7 @@ class QuorateNode implements Node {
           return this.startOver(store, done);
         this.checkpoints = openCheckpoints({
           directory: settings.data,
-          files: ports.files,
+          files: store.keyring?.checkpointFiles() ?? ports.files,
           crc32: ports.crc32,
           compressor: ports.compressor,
           clock: ports.clock,
@@ -537,7 +538,7 @@ class QuorateNode implements Node {
       access: this.access,
       store,
       checkpointStore: checkpoints,
-      cold: (this.cold = openColdTier(ports, settings.data, this.fatal)),
+      cold: (this.cold = openColdTier(ports, settings.data, store.keyring, this.fatal)),
       createRaft: this.options.createRaft ?? createRaft,
       createKv: this.options.createKv ?? createKv,
       scripts: new ScriptRunner(this.compiledScripts),

@@ -120,6 +120,7 @@ function statusJson(clusterNode: ClusterNode | null, status: NodeStatus): string
       ? {}
       : { settings: leaseSettings(clusterNode.options.settings), diskFailures: diskFailuresOf(clusterNode) }),
     storage: clusterNode?.options.settings.storage,
+    encryption: clusterNode?.keyChange.status(),
     access: clusterNode?.options.access.status(),
     rules: clusterNode?.replicas.rules.reports() ?? [],
     limitHits: clusterNode?.limitHits.recent() ?? [],

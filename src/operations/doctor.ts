@@ -7,7 +7,7 @@ import { findCoordinators, findInCluster, findUnequalSettings } from './findings
 import { findIdleCores } from './findings/cpu-findings.js';
 import { collectFacts, isExpectedNode, type Facts, type FactSources } from './findings/facts.js';
 import type { Finding } from './findings/finding.js';
-import { findInNodes } from './findings/node-findings.js';
+import { findInEncryption, findInNodes } from './findings/node-findings.js';
 import {
   findAdvice,
   findCrossShardTransactions,
@@ -72,6 +72,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findInBackups(facts),
     ...findInArchive(facts),
     ...findInAccess(facts),
+    ...findInEncryption(facts),
     ...findUnequalSettings(facts),
     ...findInNodes(facts),
     ...findIdleCores(facts),

@@ -56,3 +56,24 @@ export interface ValueFormats {
 
 /** Above this uncompressed size, a `Compressor` returns a newly allocated buffer that the caller may keep. */
 export const REUSED_RESULT_BYTES_MAX = 1024 * 1024;
+
+/** AES-256-GCM, with keys of 32 bytes, nonces of 12 and tags of 16. `context` is authenticated, but not encrypted. */
+export interface Cipher {
+  /** HKDF-SHA-256. */
+  deriveKey(secret: Uint8Array, salt: Uint8Array, purpose: string): Uint8Array;
+  /** Writes the ciphertext and then the tag to `into`, which may overlap `plain`. */
+  encrypt(key: Uint8Array, nonce: Uint8Array, context: Uint8Array, plain: Uint8Array, into: Uint8Array): void;
+  /** Returns null if the bytes aren't authentic. */
+  decrypt(key: Uint8Array, nonce: Uint8Array, context: Uint8Array, encrypted: Uint8Array): Uint8Array | null;
+}
+
+export const CIPHER_KEY_BYTES = 32;
+export const CIPHER_NONCE_BYTES = 12;
+export const CIPHER_TAG_BYTES = 16;
+
+/** What a node needs for encryption at rest. */
+export interface Encryption {
+  readonly cipher: Cipher;
+  /** Gets at least one key. The first is the current one. */
+  readMasterKeys(done: (error: Error | null, keys: readonly Uint8Array[]) => void): void;
+}

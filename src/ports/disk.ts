@@ -51,6 +51,8 @@ export interface OrderedStore {
   /** Applies the batch atomically. With `sync`, the batch survives a power loss once `done(null)` has been called. */
   write(batch: StoreBatch, sync: boolean, done: Done): void;
   scan(range: StoreRange, done: (error: Error | null, records: StoreRecord[]) => void): void;
+  /** Removes the replaced and deleted values from the store's files. */
+  compact(done: Done): void;
   close(done: Done): void;
 }
 

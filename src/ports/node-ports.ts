@@ -1,6 +1,6 @@
 /** All of the ports that a node is created from. */
 import type { ClientMemory, Fatal, InputBudget, MetricsRegistry } from '../base/index.js';
-import type { Compressor, Crc32, CreateSha1, PasswordHasher } from './bytes-tools.js';
+import type { Compressor, Crc32, CreateSha1, Encryption, PasswordHasher } from './bytes-tools.js';
 import type { Clock, Entropy, Timers } from './clock.js';
 import type { ControlClient, NodeCallServer, RpcServer } from './control-calls.js';
 import type { Diagnostics, ReadProcess } from './diagnostics.js';
@@ -35,6 +35,8 @@ export interface NodePorts {
   readonly openColdDisk: OpenColdDisk;
   /** The node's own storage, which is in memory with `--storage memory`. */
   readonly files: Files;
+  /** Absent unless the node's storage is encrypted. */
+  readonly encryption?: Encryption | undefined;
   /** Reads a file named in a setting. This always uses the machine's file system, whatever the storage mode. */
   readonly readMachineFile: Files['readAll'];
   readonly crc32: Crc32;

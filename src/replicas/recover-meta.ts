@@ -32,6 +32,7 @@ export type RecoveryPorts = Pick<
   | 'compressor'
   | 'controlClient'
   | 'crc32'
+  | 'encryption'
   | 'entropy'
   | 'files'
   | 'logger'
@@ -145,7 +146,7 @@ function recoverIn(
         succeed(ports, store, membership, group, (error) => done(error, error === null ? recovery : null));
       });
   };
-  readSecretFile(ports, directory, (error, secret) => {
+  readSecretFile(ports, directory, store.keyring?.master, (error, secret) => {
     if (error !== null) return done(error, null);
     ports.authenticator?.setCredentials({ address: '', nodeId, secret });
     surveyReplicas(ports.controlClient, META_GROUP, others, decide);
@@ -203,7 +204,11 @@ function dropBroken(
   { checkpoints }: RecoveredGroup,
   done: (error: Error | null) => void,
 ): void {
-  const files = openCheckpoints({ ...ports, directory });
+  const files = openCheckpoints({
+    ...ports,
+    directory,
+    files: store.keyring?.checkpointFiles() ?? ports.files,
+  });
   const check = (pointer: CheckpointPointer | undefined, left: readonly CheckpointPointer[]): void => {
     if (pointer === undefined) return done(null);
     const machine = new MetaMachine(() => undefined);

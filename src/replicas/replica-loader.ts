@@ -21,7 +21,13 @@ import {
 } from '../kv/index.js';
 import { isRetired, MetaMachine, type MetaState } from '../meta/index.js';
 import { feedBytesMax, memoryPlan, tailBytesMax, type NodeSettings } from '../settings/index.js';
-import { BufferedColdStore, type RecoveredGroup, type CheckpointStore } from '../storage/index.js';
+import {
+  BufferedColdStore,
+  encryptColdDisk,
+  type CheckpointStore,
+  type Keyring,
+  type RecoveredGroup,
+} from '../storage/index.js';
 import type { Entropy, Logger, NodePorts } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';
 import type { ClusterView } from '../membership/index.js';
@@ -200,9 +206,15 @@ export interface NodeColdTier extends ColdTierDeps {
 }
 
 /** Deletes files left by an earlier process, so the caller must hold the data directory's lock. */
-export function openColdTier(ports: NodePorts, dataDirectory: string, fatal: Fatal): NodeColdTier {
+export function openColdTier(
+  ports: NodePorts,
+  dataDirectory: string,
+  keyring: Keyring | null,
+  fatal: Fatal,
+): NodeColdTier {
   const { crc32, timers, metrics } = ports;
-  const disk = ports.openColdDisk(`${dataDirectory}/cold`);
+  const opened = ports.openColdDisk(`${dataDirectory}/cold`);
+  const disk = keyring === null ? opened : encryptColdDisk(opened, keyring.data, timers);
   return {
     store: new BufferedColdStore({ disk, crc32, timers, metrics, fatal }),
     counters: {

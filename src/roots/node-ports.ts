@@ -7,7 +7,6 @@ import type { Socket } from 'node:net';
 import {
   ClientSockets,
   crc32,
-  createSha1,
   createAuditFiles,
   createGrpcNodeServer,
   createGrpcServer,
@@ -16,11 +15,13 @@ import {
   createMemoryStorage,
   createNodeControlClient,
   createOtlpExporter,
+  createSha1,
   createSystemEntropy,
   createTcpPeers,
   createTcpStreams,
-  levelColdDisks,
   createTracer,
+  encryptionOf,
+  levelColdDisks,
   levelLog,
   loadFastCompressor,
   machineCores,
@@ -32,9 +33,9 @@ import {
   openTokenSource,
   passwordHasher,
   readProcessStats,
-  type RequestLog,
   SocketAllowLists,
   SocketAuthenticator,
+  type RequestLog,
 } from '../adapters/index.js';
 import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
 import { TOO_MANY_CLIENTS } from '../api/index.js';
@@ -155,6 +156,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
           ...levelLog(plan.journalBytes, openFiles.storeFilesMax),
           openColdDisk: levelColdDisks(openFiles.storeFilesMax / 2),
           files: nodeFiles,
+          encryption: encryptionOf(settings),
         }),
     readMachineFile: (path, done) => nodeFiles.readAll(path, done),
     crc32,

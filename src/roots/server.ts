@@ -12,6 +12,7 @@ import {
   createPromRenderer,
   createSystemEntropy,
   describeStartFailure,
+  encryptionOf,
   endOnUncaught,
   fatalReasonOf,
   limitDeadBuffers,
@@ -325,6 +326,7 @@ export async function recoverMetaIn(directory: string, isDry: boolean): Promise<
     metrics,
     ...levelLog(memoryPlan(0).journalBytes),
     files: nodeFiles,
+    encryption: encryptionOf(settings),
     crc32,
     compressor: lz4Compressor,
     authenticator,
@@ -336,7 +338,9 @@ export async function recoverMetaIn(directory: string, isDry: boolean): Promise<
       else if (QuorateError.is(error)) reject(error);
       else {
         const message = error === null ? 'no result' : describeStartFailure(error, directory);
-        reject(new QuorateError('REJECTED', message, { next: 'if the node is running, stop it first' }));
+        const next =
+          "if the node is running, stop it first; run this with the node's environment and settings file";
+        reject(new QuorateError('REJECTED', message, { next }));
       }
     });
   });

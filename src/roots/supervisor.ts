@@ -1,13 +1,17 @@
 /** The composition root of a multi-process server (docs/decisions/0053-processes.md). Each process runs server.ts. */
+import { promisify } from 'node:util';
+
 import {
+  crc32,
   createFatal,
   createPinoLogger,
   createSystemEntropy,
   describeStartFailure,
-  generateMachineId,
+  encryptionOf,
   endOnUncaught,
   fatalReasonOf,
   ForkedProcess,
+  generateMachineId,
   listenShared,
   nodeFiles,
   onStopRequest,
@@ -30,7 +34,7 @@ import {
   type LoadedSettings,
   type NodeSettings,
 } from '../settings/index.js';
-import { checkFormat } from '../storage/index.js';
+import { checkFormat, readKeyring } from '../storage/index.js';
 import { nodesHere, processCountHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
 
 /** After a stop request, a process normally exits within `stopMsMaxOf`. A hung process is killed this much later. */
@@ -84,7 +88,7 @@ export async function runSupervisor(
   let stopListening: () => void;
   let id: string;
   try {
-    if (directories !== null) await requireKnownFormat(settings.data);
+    if (directories !== null) await checkDataDirectory(settings);
     stopListening = await listenShared(clientAddresses(settings), (socket, listener) =>
       supervisor === null ? socket.destroy() : supervisor.onConnection(socket, listener),
     );
@@ -133,15 +137,13 @@ export async function runSupervisor(
 }
 
 /**
- * Checks the data directory's format. The supervisor must do this itself, because it writes to the directory before any
- * node has checked it.
+ * Checks the data directory's format and master key. The supervisor must do this itself, because it writes to the
+ * directory before any node has checked it.
  */
-function requireKnownFormat(directory: string): Promise<void> {
-  return new Promise((resolve, reject) =>
-    checkFormat(nodeFiles, directory, KNOWN_VERSIONS, (error) =>
-      error === null ? resolve() : reject(error),
-    ),
-  );
+async function checkDataDirectory(settings: NodeSettings): Promise<void> {
+  const deps = { directory: settings.data, files: nodeFiles, crc32, entropy: createSystemEntropy() };
+  const format = await promisify(checkFormat)(nodeFiles, settings.data, KNOWN_VERSIONS);
+  await promisify(readKeyring)({ ...deps, encryption: encryptionOf(settings) }, format, null);
 }
 
 /**

@@ -15,6 +15,7 @@ import {
   flagOf,
   isSettingName,
   JOIN_TOKEN_VARIABLE,
+  MASTER_KEY,
   SETTING_NAMES,
   type SettingName,
 } from './names.js';
@@ -79,6 +80,9 @@ export type LoadResult =
 const STORED_FORMAT = 1;
 
 const JOIN_TOKEN = /quorate-join-[0-9a-f]{48}/;
+const KEY_AS_WORD = new RegExp(`(^|[\\s'"])(${MASTER_KEY.source})($|[\\s'";])`);
+/** Recovery mode applies to only one start, and a data directory must not be able to make a node run a command. */
+const NEVER_STORED: readonly SettingName[] = ['data', 'storage', 'auth.recovery', 'encryption.keyCommand'];
 
 const PREFIX = 'QUORATE_';
 /** Environment variables that start with `QUORATE_` but aren't node settings. */
@@ -117,6 +121,10 @@ class Collector {
     if (JOIN_TOKEN.test(JSON.stringify(value))) {
       this.problems.push(
         `${name} (${source}): the value contains a join token; pass the token with --join-token-file or in ${JOIN_TOKEN_VARIABLE} instead`,
+      );
+    } else if (name.startsWith('encryption.') && KEY_AS_WORD.test(String(value))) {
+      this.problems.push(
+        `${name} (${source}): the value contains a key, and settings are logged; put the key in a file`,
       );
     } else this.given.set(name, { value: this.resolvePaths(name, value, origin), origin, source });
   }
@@ -289,7 +297,8 @@ function readStored(stored: SettingsText | null, collector: Collector): Map<Sett
     );
     return values;
   }
-  for (const [name, value] of Object.entries(tree.settings)) if (isSettingName(name)) values.set(name, value);
+  for (const [name, value] of Object.entries(tree.settings))
+    if (isSettingName(name) && !NEVER_STORED.includes(name)) values.set(name, value);
   return values;
 }
 
@@ -300,8 +309,7 @@ function encodeStored(
 ): string {
   const toStore: Record<string, unknown> = {};
   for (const name of SETTING_NAMES) {
-    // Recovery mode applies to only one start.
-    if (name === 'data' || name === 'storage' || name === 'auth.recovery') continue;
+    if (NEVER_STORED.includes(name)) continue;
     if (flags.has(name)) toStore[name] = settingOf(settings, name);
     else if (stored.has(name)) toStore[name] = stored.get(name);
   }
@@ -354,6 +362,11 @@ function checkCombinations(settings: NodeSettings): string[] {
     problems.push(
       `raft.heartbeatTicks: expected less than raft.electionTicks (${settings.raft.electionTicks}), ` +
         `got ${settings.raft.heartbeatTicks}`,
+    );
+  }
+  if (settings.encryption.keyFile !== '' && settings.encryption.keyCommand !== '') {
+    problems.push(
+      'encryption.keyCommand: encryption.keyFile is set too; use only one of them (--encryption-key-file "" clears a saved flag)',
     );
   }
   if (settings.single && settings.join.length > 0) {

@@ -39,6 +39,9 @@ function tuning(kind: SettingKind, argument: string, help: string): SettingDescr
 /** The variable that holds a join token. It is deliberately not a setting, so that it is never logged or stored. */
 export const JOIN_TOKEN_VARIABLE = 'QUORATE_JOIN_TOKEN';
 
+/** A master key for encryption at rest: 32 bytes in hexadecimal or base64. */
+export const MASTER_KEY = /[0-9a-fA-F]{64}|[0-9a-zA-Z+/]{43}=/;
+
 export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   data: isCommon('text', 'DIR', "data directory, which contains the node's identity, settings and data"),
   storage: isCommon(
@@ -130,6 +133,16 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'text',
     'MODE',
     'how keys appear in the log: hide, prefix (up to the first colon) or show',
+  ),
+  'encryption.keyFile': isCommon(
+    'text',
+    'FILE',
+    'turns on encryption at rest, with the master key in this file (32 bytes in hexadecimal or base64); further lines can hold earlier keys',
+  ),
+  'encryption.keyCommand': isCommon(
+    'text',
+    'COMMAND',
+    "like encryption.keyFile, but this shell command prints the keys; it isn't saved in the data directory, so pass it at every start",
   ),
   'tls.cert': isCommon(
     'text',

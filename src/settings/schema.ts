@@ -164,6 +164,10 @@ export const nodeSettingsSchema = z.strictObject({
       peer: tlsOverrideSchema,
     })
     .prefault({}),
+  /** Where the master keys for encryption at rest come from. Encryption is off if both are empty. */
+  encryption: z
+    .strictObject({ keyFile: z.string().default(''), keyCommand: z.string().default('') })
+    .prefault({}),
   auth: z
     .strictObject({
       /**

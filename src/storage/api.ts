@@ -6,6 +6,7 @@ import type { GroupId, LogIndex, ReplicaId, Term } from '../base/index.js';
 import type { Done, SnapshotLoader, SnapshotSource } from '../ports/index.js';
 import type { Configuration, Entry, HardState, RaftInitial, SnapshotMeta } from '../raft/index.js';
 import type { DiskFailures } from './disk-failures.js';
+import type { Keyring } from './encryption/keyring.js';
 
 /** Identifies one of a group's checkpoint files. */
 export interface CheckpointPointer {
@@ -51,6 +52,8 @@ export interface RecoveredNode {
  */
 export interface LogStore {
   readonly recovered: RecoveredNode;
+  /** The keys for the data directory's other files, or null if it isn't encrypted. */
+  readonly keyring: Keyring | null;
   /** Creates a replica's records: its id, its initial configuration and an empty log. */
   createGroup(group: GroupId, replica: ReplicaId, configuration: Configuration): void;
   /** Deletes a group's local replica. A tombstone prevents its id from ever being used again. */

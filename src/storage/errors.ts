@@ -7,6 +7,8 @@ export type StorageErrorCode =
   | 'OLD_FORMAT'
   /** The data directory's FORMAT file isn't a Quorate format file. */
   | 'UNKNOWN_FORMAT'
+  /** The data directory is encrypted, and its master key wasn't given. */
+  | 'WRONG_KEY'
   /**
    * The log is empty, but the watermark file, which records the last durable batch, shows that batches were written.
    * The log must have been removed or replaced.

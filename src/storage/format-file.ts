@@ -9,7 +9,7 @@
  * format that it doesn't support. The second line is the lowest cluster version that can read everything in the
  * directory (docs/decisions/0015-cluster-version.md). That line is updated after the cluster version is raised, so it
  * may be too low after a crash. In that case an older build still exits as soon as it finds the newer version in the
- * log.
+ * log. An encrypted directory has the third line `encrypted`, so that its data isn't taken for corrupt if KEYS is lost.
  */
 import {
   decodeUtf8,
@@ -24,26 +24,39 @@ import { writeAtomically } from './atomic-file.js';
 
 export const FORMAT_NUMBER = 16;
 const FIRST_LINE = /^quorate format (\d{1,9})(?:\n|$)/;
-const SECOND_LINE = /^.*\ncluster version (\d{1,9})\n$/;
+const SECOND_LINE = /^.*\ncluster version (\d{1,9})\n(?:encrypted\n)?$/;
+const ENCRYPTED_LINE = 'encrypted\n';
+
+export interface Format {
+  readonly clusterVersion: number;
+  readonly isEncrypted: boolean;
+}
+
+function formatOf(text: string): Format {
+  return {
+    clusterVersion: Number(SECOND_LINE.exec(text)?.[1] ?? 0),
+    isEncrypted: text.endsWith(ENCRYPTED_LINE),
+  };
+}
 
 export function formatPath(directory: string): string {
   return `${directory}/FORMAT`;
 }
 
 /**
- * `present` is false if there is no FORMAT file, because the directory is new or its initialization was interrupted.
+ * `found` is null if there is no FORMAT file, because the directory is new or its initialization was interrupted.
  */
 export function checkFormat(
   files: Files,
   directory: string,
   known: VersionRange,
-  done: (error: Error | null, present: boolean) => void,
+  done: (error: Error | null, found: Format | null) => void,
 ): void {
   files.readAll(formatPath(directory), (error, bytes) => {
-    if (error) return done(error, false);
-    if (bytes === null) return done(null, false);
-    const rejection = rejectionOf(decodeUtf8(bytes), directory, known);
-    done(rejection, rejection === null);
+    if (error) return done(error, null);
+    if (bytes === null) return done(null, null);
+    const text = decodeUtf8(bytes);
+    done(rejectionOf(text, directory, known), formatOf(text));
   });
 }
 
@@ -75,8 +88,8 @@ function unknownFormat(directory: string): Error {
   return new StorageError('UNKNOWN_FORMAT', what);
 }
 
-export function writeFormat(files: Files, directory: string, clusterVersion: number, done: Done): void {
-  const text = `quorate format ${FORMAT_NUMBER}\ncluster version ${clusterVersion}\n`;
+export function writeFormat(files: Files, directory: string, format: Format, done: Done): void {
+  const text = `quorate format ${FORMAT_NUMBER}\ncluster version ${format.clusterVersion}\n${format.isEncrypted ? ENCRYPTED_LINE : ''}`;
   writeAtomically(files, directory, 'FORMAT', encodeUtf8(text), done);
 }
 
@@ -84,8 +97,8 @@ export function writeFormat(files: Files, directory: string, clusterVersion: num
 export function raiseFormat(files: Files, directory: string, clusterVersion: number, done: Done): void {
   files.readAll(formatPath(directory), (error, bytes) => {
     if (error) return done(error);
-    const version = SECOND_LINE.exec(bytes === null ? '' : decodeUtf8(bytes));
-    if (version && Number(version[1]) >= clusterVersion) done(null);
-    else writeFormat(files, directory, clusterVersion, done);
+    const found = formatOf(bytes === null ? '' : decodeUtf8(bytes));
+    if (found.clusterVersion >= clusterVersion) done(null);
+    else writeFormat(files, directory, { ...found, clusterVersion }, done);
   });
 }

@@ -11,3 +11,5 @@ export { checkFormat, FORMAT_NUMBER } from './format-file.js';
 export { powerLossOf } from './log/power-loss.js';
 export { openLogStore } from './log/open-log-store.js';
 export { readSecretFile, writeSecretFile } from './secret-file.js';
+export { encryptColdDisk } from './encryption/encrypted-stores.js';
+export { readKeyring, type Keyring, type OldFiles } from './encryption/keyring.js';

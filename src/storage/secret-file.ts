@@ -1,12 +1,15 @@
 /**
  * The file that holds the cluster secret (docs/internals/formats.md). Only its owner can read it. It is separate from
- * the log, so that it survives log corruption and an operator can delete it.
+ * the log, so that it survives log corruption and an operator can delete it. With encryption at rest, it is encrypted
+ * with the master key, so that a server's processes can share it.
  */
 import { fromHex, decodeUtf8, toHex, encodeUtf8, equalBytes } from '../base/index.js';
 import { SECRET_STAGES, type ClusterSecret, type Crc32, type Done, type Files } from '../ports/index.js';
 import { writeAtomically } from './atomic-file.js';
+import { RecordCipher } from '../codec/index.js';
 
 const NAME = 'cluster-secret';
+const CONTEXT = encodeUtf8(NAME);
 const LINES =
   /^quorate cluster secret 1\ncluster (.*)\nstage (\w+)\ndrawn by (\d{1,10})\nkey ([0-9a-f]{64})\n/;
 
@@ -19,20 +22,32 @@ export interface SecretFileDeps {
 export function readSecretFile(
   { files, crc32 }: SecretFileDeps,
   directory: string,
+  master: RecordCipher | undefined,
   done: (error: Error | null, secret: ClusterSecret | null) => void,
 ): void {
   files.readAll(`${directory}/${NAME}`, (error, bytes) =>
-    done(error, bytes && decodeSecretFile(bytes, crc32)),
+    done(error, bytes && decodeSecretFile(master?.decrypt(CONTEXT, bytes) ?? bytes, crc32)),
   );
 }
 
 export function writeSecretFile(
   { files, crc32 }: SecretFileDeps,
   directory: string,
+  master: RecordCipher | undefined,
   secret: ClusterSecret,
   done: Done,
 ): void {
-  writeAtomically(files, directory, NAME, encodeSecretFile(secret, crc32), done, 'private');
+  const plain = encodeSecretFile(secret, crc32);
+  writeAtomically(files, directory, NAME, master?.encrypt(CONTEXT, plain) ?? plain, done, 'private');
+}
+
+/** Encrypts the file with the current master key, unless it already is or doesn't exist. */
+export function encryptSecretFile(files: Files, directory: string, master: RecordCipher, done: Done): void {
+  files.readAll(`${directory}/${NAME}`, (error, bytes) => {
+    if (bytes === null || RecordCipher.keyIdOf(bytes) === master.keyId) return done(error);
+    const plain = master.decrypt(CONTEXT, bytes) ?? bytes;
+    writeAtomically(files, directory, NAME, master.encrypt(CONTEXT, plain), done, 'private');
+  });
 }
 
 export function encodeSecretFile(

@@ -62,6 +62,11 @@ persistence:
   # Retain or Delete the volumes of scaled-down pods. With Delete, `kubectl scale --replicas 0` deletes all data.
   whenScaled: Retain
 
+encryption:
+  # Turns on encryption at rest. The Secret's key `keys` has one master key per line, and the first is the current one.
+  # The chart never generates it, because the volumes are unreadable without it.
+  existingSecret: ''
+
 # With `required`, a pod stays pending rather than share a host or unbalance the zones. `preferred` is best effort.
 spread:
   hosts: required

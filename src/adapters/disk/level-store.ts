@@ -184,6 +184,13 @@ class LevelStore implements OrderedStore {
     );
   }
 
+  compact(done: Done): void {
+    this.level.compactRange(new Uint8Array(1), new Uint8Array(64).fill(255)).then(
+      () => onNextTurn(() => done(null)),
+      (error: unknown) => onNextTurn(() => done(describeLevelError(error, 'compaction failed'))),
+    );
+  }
+
   close(done: Done): void {
     this.failure ??= new Error('the store is closed');
     this.level.close().then(

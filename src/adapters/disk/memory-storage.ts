@@ -119,6 +119,10 @@ class MemoryStore implements OrderedStore {
     setImmediate(done, null, found);
   }
 
+  compact(done: Done): void {
+    setImmediate(done, null);
+  }
+
   close(done: Done): void {
     this.isOpen = false;
     setImmediate(done, null);

@@ -12,6 +12,8 @@ const REJECTIONS: ReadonlySet<string> = new Set([
   'NEWER_FORMAT',
   'OLD_FORMAT',
   'UNKNOWN_FORMAT',
+  'WRONG_KEY',
+  'INVALID_KEY',
   'UNSUPPORTED_VERSION',
   'LOG_MISSING',
   'LOG_UNUSABLE',
@@ -35,6 +37,10 @@ const DISK_PROBLEMS: ReadonlyMap<string, string> = new Map([
   ['EDQUOT', FREE_SPACE],
   ['DISK_FULL', FREE_SPACE],
   [
+    'KEY_UNAVAILABLE',
+    'make the master key available, then restart the node; see docs/operations/encryption.md',
+  ],
+  [
     'EMFILE',
     'raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, or nofile for a container), then restart the node',
   ],
@@ -57,6 +63,14 @@ const NEXT_BY_CODE: ReadonlyMap<string, string> = new Map([
   ...DISK_PROBLEMS,
   ['EACCES', GRANT_ACCESS],
   ['EPERM', GRANT_ACCESS],
+  [
+    'WRONG_KEY',
+    'supply that key with encryption.keyFile or encryption.keyCommand; to rotate it, list the new key first and the old key second',
+  ],
+  [
+    'INVALID_KEY',
+    'keep one key per line, outside the data directory; `openssl rand -hex 32` generates a key',
+  ],
   ['LOCKED', 'stop the other process or wait for it to exit, or use a different directory (--data DIR)'],
   [
     'DIRECTORY_GONE',

@@ -22,6 +22,11 @@ import { alignColumns, indent } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
+import {
+  describeClusterEncryption,
+  encryptionOf,
+  type NodeEncryption,
+} from '../../operations/encryption-status.js';
 
 export function define(status: Command, { cluster }: CommandSetup): void {
   cluster
@@ -39,7 +44,7 @@ export function define(status: Command, { cluster }: CommandSetup): void {
 const SHARDS_SHOWN = 32;
 /** How long to wait when checking whether a node is up. */
 const PROBE_MS = 3_000;
-/** The first limit comes from all nodes. If one of them hangs, the status is shown without it after this time. */
+/** The first limit and the encryption come from all nodes. If one hangs, the status is shown without it after this time. */
 const LIMIT_MS = 1_000;
 
 /** The errors that a cluster returns when it has no coordinator. */
@@ -62,18 +67,32 @@ async function showStatus(run: CommandRun): Promise<number> {
   const outage = outageOfCluster(reply);
   const problems = problemsOf(reply);
   const storage = isInMemory(reply.clusterId) ? 'memory' : 'disk';
-  const advised = await orFailure(run.call('advice', {}, LIMIT_MS));
+  const [advised, encryption] = await Promise.all([
+    orFailure(run.call('advice', {}, LIMIT_MS)),
+    askEncryption(run, reply),
+  ]);
   const firstLimit = QuorateError.is(advised) ? null : (advised.firstLimit ?? null);
-  run.print({ ...reply, storage, plans: reply.plans.map(planData), problems, firstLimit }, [
+  run.print({ ...reply, storage, plans: reply.plans.map(planData), problems, firstLimit, encryption }, [
     ...(outage === null ? [] : describeOutage(outage)),
     summary(reply),
     ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
+    ...describeClusterEncryption(encryption),
     ...(firstLimit === null ? [] : [`first limit: ${describeLimit(firstLimit)}`]),
     ...describeReadOnly(reply, Date.now()),
     ...problems.map((problem) => `! ${problem}`),
     ...describeCluster(reply, run.deps.tty.width),
   ]);
   return EXIT.done;
+}
+
+function askEncryption(run: CommandRun, { nodes }: ClusterResponse): Promise<NodeEncryption[]> {
+  const members = nodes.filter(({ state }) => state !== 'removed');
+  return Promise.all(
+    members.map(async ({ id, isAlive, addresses }) => {
+      const status = isAlive ? await orFailure(run.at(addresses.grpc).call('status', {}, LIMIT_MS)) : null;
+      return encryptionOf(id, QuorateError.is(status) ? null : status);
+    }),
+  );
 }
 
 /**

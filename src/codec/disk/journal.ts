@@ -15,6 +15,7 @@
  *   3 clear       u32 group                                                          drops all entries
  *   4 put         u16 length | key | u32 length | value                              a state record (records.ts)
  *   5 delete      u16 length | key
+ *   6 encrypted   a record with all of the batch's changes (record-cipher.ts)
  */
 import {
   ByteReader,
@@ -26,6 +27,7 @@ import {
 } from '../../base/index.js';
 import type { Crc32 } from '../../ports/index.js';
 import type { Entry, EntryKind, HardState } from '../../raft/index.js';
+import { ENCRYPTION_OVERHEAD_BYTES, type RecordCipher } from './record-cipher.js';
 
 const VERSION = 1;
 export const JOURNAL_SALT_BYTES = 8;
@@ -35,7 +37,7 @@ const LENGTH_AT = 12;
 const BATCH_HEADER_BYTES = 32;
 const ENTRY_FIELDS_BYTES = 26;
 
-const Change = { entry: 1, hardState: 2, clear: 3, put: 4, delete: 5 } as const;
+const Change = { entry: 1, hardState: 2, clear: 3, put: 4, delete: 5, encrypted: 6 } as const;
 
 export interface JournalHeader {
   readonly salt: Uint8Array;
@@ -69,17 +71,22 @@ export class JournalBatchWriter {
   /** The size of the changes so far. */
   bytes = 0;
   private readonly w = new ByteWriter(64 * 1024);
+  private readonly overheadBytes: number;
 
   /**
    * Once a batch exceeds `bytesMax`, further changes add to `bytes` but aren't encoded, and `finish` must not be
    * called.
    */
-  constructor(private readonly bytesMax: number) {
+  constructor(
+    private readonly bytesMax: number,
+    private readonly cipher: RecordCipher | null = null,
+  ) {
+    this.overheadBytes = BATCH_HEADER_BYTES + (cipher === null ? 0 : 1 + ENCRYPTION_OVERHEAD_BYTES);
     this.reset();
   }
 
   get isTooLarge(): boolean {
-    return BATCH_HEADER_BYTES + this.bytes > this.bytesMax;
+    return this.overheadBytes + this.bytes > this.bytesMax;
   }
 
   reset(): void {
@@ -128,15 +135,24 @@ export class JournalBatchWriter {
 
   /** Returns the batch's size, including its header and padding. */
   paddedBytes(sectorBytes: number): number {
-    return Math.ceil((BATCH_HEADER_BYTES + this.bytes) / sectorBytes) * sectorBytes;
+    return Math.ceil((this.overheadBytes + this.bytes) / sectorBytes) * sectorBytes;
   }
 
   /** Returns the bytes to write, which are valid until the next change. */
   finish(header: JournalHeader, number: BatchNumber, durable: BatchNumber, crc32: Crc32): Uint8Array {
     const { w } = this;
-    const { length } = w;
+    const length = this.overheadBytes + this.bytes;
     const padded = this.paddedBytes(header.sectorBytes);
-    w.reserve(padded - length);
+    w.reserve(padded - w.length);
+    if (this.cipher !== null) {
+      const changes = w.buffer.subarray(BATCH_HEADER_BYTES, w.length);
+      this.cipher.encrypt(
+        contextOf(header, number, durable),
+        changes,
+        w.buffer.subarray(BATCH_HEADER_BYTES + 1),
+      );
+      w.buffer[BATCH_HEADER_BYTES] = Change.encrypted;
+    }
     w.buffer.fill(0, length, padded);
     w.reset();
     w.bytes(header.salt);
@@ -182,6 +198,28 @@ export function findJournalBatches(
     batches.push({ number, durable, changes: file.subarray(at + BATCH_HEADER_BYTES, end) });
   }
   return batches.sort((a, b) => a.number - b.number);
+}
+
+/** Returns null if the batch isn't authentic. Like a batch with a wrong CRC, it then counts as missing. */
+export function decryptJournalBatch(
+  batch: JournalBatch,
+  header: JournalHeader,
+  cipher: RecordCipher,
+): JournalBatch | null {
+  if (batch.changes[0] !== Change.encrypted) return cipher.acceptsPlaintext ? batch : null;
+  const changes = cipher.decrypt(contextOf(header, batch.number, batch.durable), batch.changes.subarray(1));
+  return changes && { ...batch, changes };
+}
+
+const context = new ByteWriter(JOURNAL_SALT_BYTES + 16);
+
+/** The result is valid until the next call. */
+function contextOf({ salt }: JournalHeader, number: BatchNumber, durable: BatchNumber): Uint8Array {
+  context.reset();
+  context.bytes(salt);
+  context.u64(number);
+  context.u64(durable);
+  return context.view();
 }
 
 /** Receives a batch's changes. Byte arrays are views into the file's contents. */

@@ -35,6 +35,8 @@ export const FINDING_KINDS = [
   'no_users',
   'login_optional',
   'tls_off',
+  'encryption_off',
+  'encryption_unfinished',
   'recovery_on',
   'audit_lost',
   'metrics_missing',

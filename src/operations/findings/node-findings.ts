@@ -12,6 +12,7 @@ import { bytesText, count } from '../text.js';
 import { addressTaken } from './cluster-findings.js';
 import type { Facts, NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
+import { describeEncryption, encryptionOf, hasMasterKey } from '../encryption-status.js';
 
 const LAG_SECONDS_MAX = 30;
 const LOOP_SECONDS_MAX = 0.2;
@@ -47,6 +48,28 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
       ...checkCertificates(id, metrics),
     ];
   });
+}
+
+/** A cluster in which no node has a master key has no findings, because its volumes may be encrypted. */
+export function* findInEncryption({ nodes }: Facts): Iterable<Finding> {
+  const all = nodes.map(({ id, status }) => encryptionOf(id, status));
+  for (const encryption of all.some(hasMasterKey) ? all : []) {
+    const { node, state } = encryption;
+    if (state === 'off') {
+      yield problem(
+        'encryption_off',
+        `node ${node} doesn't encrypt its data, but other nodes do`,
+        'restart it with encryption.keyFile or encryption.keyCommand',
+      );
+    } else if (state === 'encrypting' || state === 'rotating') {
+      yield notice(
+        'encryption_unfinished',
+        `node ${node} has ${describeEncryption(encryption)}`,
+        'it rewrites them in the background, which needs free disk space and healthy replicas',
+        `quorate node show ${node}`,
+      );
+    }
+  }
 }
 
 function checkSecret({ id, status }: NodeFacts): Finding[] {

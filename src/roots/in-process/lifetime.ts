@@ -152,10 +152,15 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
     closed();
   });
   const { compressInBackground } = ports.compressor;
+  const { encryption } = ports;
   return {
     ...ports,
     timers: life.timers,
     files: guardFiles(ports.files, life),
+    encryption: encryption && {
+      ...encryption,
+      readMasterKeys: (done) => encryption.readMasterKeys(life.guard(done)),
+    },
     readMachineFile: (path, done) => life.work(done, (then) => ports.readMachineFile(path, then)),
     openStore: (path, done) =>
       life.work(done, (opened) =>
@@ -246,6 +251,7 @@ function guardStore(store: OrderedStore, life: Lifetime): OrderedStore {
     batch: () => store.batch(),
     write: (batch, sync, done) => life.work(done, (then) => store.write(batch, sync, then)),
     scan: (range, done) => life.work(done, (then) => store.scan(range, then)),
+    compact: (done) => life.work(done, (then) => store.compact(then)),
     close: life.hold<[Error | null]>((done) => store.close(done)),
   };
 }

@@ -399,6 +399,7 @@ class PrefixScan {
       return;
     }
     this.file.read(this.position, new Uint8Array(length), (error, bytes) => {
+      if (error instanceof StorageError) return this.end();
       if (error) return this.done(error, { bytes: 0, crc: 0 });
       if (bytes.length !== length) return this.end();
       this.position += length;

@@ -12,12 +12,14 @@
 import { assert, must, type BatchNumber } from '../../base/index.js';
 import {
   decodeJournalHeader,
+  decryptJournalBatch,
   encodeJournalFile,
   findJournalBatches,
   JOURNAL_SALT_BYTES,
   type JournalBatch,
   type JournalBatchWriter,
   type JournalHeader,
+  type RecordCipher,
 } from '../../codec/index.js';
 import type { Crc32, Done, Entropy, Files, LogSizes, OpenFile } from '../../ports/index.js';
 import { writeAtomically } from '../atomic-file.js';
@@ -46,11 +48,16 @@ export interface JournalFound {
 export function readJournal(
   { files, logDirectory, crc32 }: JournalDeps,
   drained: BatchNumber,
+  cipher: RecordCipher | null,
   done: (error: Error | null, found: JournalFound) => void,
 ): void {
   files.readAll(`${logDirectory}/${FILE_NAME}`, (error, file) => {
     const header = file && decodeJournalHeader(file, crc32);
-    done(error, { header, batches: file && header ? findJournalBatches(file, header, drained, crc32) : [] });
+    if (file === null || header === null) return done(error, { header, batches: [] });
+    const batches = findJournalBatches(file, header, drained, crc32).flatMap((batch) =>
+      cipher === null ? batch : (decryptJournalBatch(batch, header, cipher) ?? []),
+    );
+    done(null, { header, batches });
   });
 }
 
@@ -72,6 +79,7 @@ export class Journal {
   constructor(
     private readonly deps: JournalDeps,
     private readonly found: JournalHeader | null,
+    readonly cipher: RecordCipher | null,
   ) {
     this.header = found ?? {
       salt: deps.entropy.bytes(JOURNAL_SALT_BYTES),

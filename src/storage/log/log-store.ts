@@ -31,10 +31,12 @@ import { LostReplicas, VALUE_LOST } from './lost-replicas.js';
 import { encodeUnsynced, powerLossOf, VALUE_UNSYNCED } from './power-loss.js';
 import type { Recovery } from './recovery.js';
 import type { Watermark } from './watermark.js';
+import type { Keyring } from '../encryption/keyring.js';
 
 export interface NodeLogStoreDeps extends LogWriterDeps {
   /** The machine's boot id, or '' if it is unknown or not needed. */
   readonly bootId: string;
+  readonly keyring: Keyring | null;
   /** Calls `stopWriting`, and closes the files and stores. */
   readonly close: (done: Done) => void;
 }
@@ -50,6 +52,7 @@ const DESCRIBING_KINDS = [
 
 export class NodeLogStore implements LogStore {
   readonly recovered: RecoveredNode;
+  readonly keyring: Keyring | null;
   readonly diskFailures: DiskFailures;
 
   private readonly logs: Map<GroupId, GroupLog>;
@@ -64,6 +67,7 @@ export class NodeLogStore implements LogStore {
     private readonly recovery: Recovery,
   ) {
     this.recovered = recovery.node;
+    this.keyring = deps.keyring;
     this.logs = recovery.logs;
     this.tombstones = new Map(recovery.node.tombstones);
     this.lost = recovery.hasNewLoss

@@ -109,8 +109,8 @@ export class LogWriter {
   ) {
     const { metrics, journal } = deps;
     this.records = new RecordWriter(deps.crc32);
-    this.open = new JournalBatchWriter(journal.segmentBytes);
-    this.spare = new JournalBatchWriter(journal.segmentBytes);
+    this.open = new JournalBatchWriter(journal.segmentBytes, journal.cipher);
+    this.spare = new JournalBatchWriter(journal.segmentBytes, journal.cipher);
     this.lastNumber = lastNumber;
     this.drains = new Drains(deps, () => this.drainIfDue());
     metrics.gaugeValue(

@@ -1,7 +1,7 @@
 /**
  * Opens a node's log. It is safe to crash after any of these steps:
  *
- *   1. Read FORMAT, and reject an unsupported format before touching anything.
+ *   1. Read FORMAT and KEYS, and reject an unsupported format or a wrong key before touching anything.
  *   2. Open and read the state store, a LevelDB database whose lock keeps other processes out. Repair it if it is
  *      corrupt.
  *   3. Write FORMAT if it doesn't exist.
@@ -12,24 +12,31 @@
  *      replica starts. After a crash in this step, the next startup finds the same suspect replicas, either from the
  *      marks or by detecting the same corruption again.
  *   6. Create the journal and watermark files if necessary. Creating them earlier would hide that they were missing.
+ *
+ * With a new encryption key, the key is stored before step 5, which then rewrites every record, and step 6 replaces the
+ * journal (docs/decisions/0152-encryption-at-rest.md).
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../base/index.js';
 import type {
   Clock,
   Crc32,
   Done,
+  Encryption,
   Entropy,
   Files,
   Logger,
   LogSizes,
   OpenOrderedStore,
+  OrderedStore,
   RepairOrderedStore,
   Timers,
 } from '../../ports/index.js';
 import type { LogStore } from '../api.js';
 import { runSteps, type Step } from '../atomic-file.js';
+import { encryptStore } from '../encryption/encrypted-stores.js';
+import { readKeyring, type Keyring } from '../encryption/keyring.js';
 import { isCorruption } from '../errors.js';
-import { checkFormat, writeFormat } from '../format-file.js';
+import { checkFormat, writeFormat, type Format } from '../format-file.js';
 import { Generations } from './generations.js';
 import { Journal, readJournal, type JournalFound } from './journal.js';
 import { NodeLogStore } from './log-store.js';
@@ -45,6 +52,7 @@ export interface LogStoreDeps {
   readonly repairStore?: RepairOrderedStore | undefined;
   readonly logSizes: LogSizes;
   readonly files: Files;
+  readonly encryption?: Encryption | undefined;
   readonly crc32: Crc32;
   readonly entropy: Entropy;
   readonly clock: Clock;
@@ -68,14 +76,15 @@ export function openLogStore(
 
 class Opening {
   private readonly deps: LogStoreDeps & { readonly logDirectory: string };
-  private readonly generations: Generations;
   /**
    * The steps that close what has been opened so far. They must not capture `this`, which would keep the journal's
    * contents in memory.
    */
   private readonly closers: Step[] = [];
   // These fields are set by the steps in `run`.
-  private hasFormat = false;
+  private format: Format | null = null;
+  private keyring: Keyring | null = null;
+  private generations!: Generations;
   private state!: StateStore;
   private stateFound!: StateFound;
   private journalFound!: JournalFound;
@@ -88,7 +97,6 @@ class Opening {
 
   constructor(deps: LogStoreDeps) {
     this.deps = { ...deps, logDirectory: `${deps.directory}/log` };
-    this.generations = new Generations(this.deps);
   }
 
   run(done: (error: Error | null, store: LogStore | null) => void): void {
@@ -103,17 +111,22 @@ class Opening {
       (next) => files.syncDirectory(directory, next),
       (next) => files.syncDirectory(parent, next),
     ];
+    const removeOldState: Step[] = [
+      (next) => this.state.compact(next),
+      (next) => files.removeDirectory(`${logDirectory}/state.damaged`, next),
+    ];
     const steps: Step[] = [
       (next) =>
         checkFormat(
           files,
           directory,
           versions,
-          keeping((present) => (this.hasFormat = present), next),
+          keeping((found) => (this.format = found), next),
         ),
-      (next) => runSteps(this.hasFormat ? [] : makeDirectories, next),
+      (next) => this.readKeys(next),
+      (next) => runSteps(this.format ? [] : makeDirectories, next),
       (next) => this.openState((error) => (error ? this.repairState(error, next) : next(null))),
-      (next) => (this.hasFormat ? next(null) : writeFormat(files, directory, versions.min, next)),
+      (next) => (this.format ? next(null) : this.writeFormat(false, next)),
       (next) =>
         readWatermark(
           deps,
@@ -123,32 +136,69 @@ class Opening {
         readJournal(
           deps,
           this.stateFound.drained,
+          this.keyring?.data ?? null,
           keeping((found) => (this.journalFound = found), next),
         ),
       (next) => this.generations.load(next),
       (next) => this.recover(next),
       (next) => this.generations.removeOrphans(next),
       // The subdirectories may have been removed even though FORMAT exists.
-      (next) => runSteps(this.hasFormat && this.stateFound.isEmpty ? makeDirectories : [], next),
+      (next) => runSteps(this.format && this.stateFound.isEmpty ? makeDirectories : [], next),
+      (next) => this.storeKeys(next),
       (next) => this.startLog(next),
       (next) => this.journal.open(next),
       (next) => this.openWatermark(next),
+      (next) => runSteps(this.keyring?.isChanging ? removeOldState : [], next),
     ];
     runSteps(steps, (error) =>
       error ? closeAll(this.closers, () => done(error, null)) : done(null, this.log),
     );
   }
 
+  private writeFormat(isEncrypted: boolean, done: Done): void {
+    const { files, directory, versions = KNOWN_VERSIONS } = this.deps;
+    writeFormat(files, directory, { clusterVersion: versions.min, ...this.format, isEncrypted }, done);
+  }
+
+  private readKeys(done: Done): void {
+    const keep = keeping((keyring: Keyring | null) => (this.keyring = keyring), done);
+    readKeyring(this.deps, this.format, this.keyring?.master ?? null, keep);
+  }
+
+  private storeKeys(done: Done): void {
+    const { keyring } = this;
+    if (keyring === null) return done(null);
+    this.closers.push(keyring.close.bind(keyring));
+    keyring.store((error) =>
+      error || this.format?.isEncrypted ? done(error) : this.writeFormat(true, done),
+    );
+  }
+
   private openState(done: Done): void {
-    this.deps.openStore(`${this.deps.logDirectory}/state`, (error, store) => {
-      if (store === null) return done(error);
-      this.state = new StateStore(store, this.deps.crc32);
-      this.state.load((loadError, found) => {
-        if (loadError) return store.close(() => done(loadError));
-        this.stateFound = found;
+    const path = `${this.deps.logDirectory}/state`;
+    this.deps.openStore(path, (openError, store) => {
+      if (store === null) return done(openError);
+      // The process that held the lock until now may have changed the keys.
+      runSteps([(next) => this.readKeys(next), (next) => this.loadState(store, path, next)], (error) => {
+        if (error) return store.close(() => done(error));
+        this.generations = new Generations({
+          ...this.deps,
+          openStore: encrypting(this.deps.openStore, this.keyring),
+        });
         this.closers.push(store.close.bind(store), this.generations.close.bind(this.generations));
         done(null);
       });
+    });
+  }
+
+  private loadState(store: OrderedStore, path: string, done: Done): void {
+    const { keyring } = this;
+    this.state = new StateStore(keyring ? encryptStore(store, path, keyring.data) : store, this.deps.crc32);
+    this.state.load((error, found) => {
+      this.stateFound = found;
+      if (keyring?.isChanging)
+        for (const { key, value } of found.records.values()) this.state.put(key, value);
+      done(error);
     });
   }
 
@@ -180,10 +230,14 @@ class Opening {
   }
 
   private startLog(done: Done): void {
-    const { deps, state, generations, runs, recovery, bootId, closers } = this;
-    const journal = (this.journal = new Journal(deps, this.journalFound.header));
+    const { deps, state, generations, runs, recovery, bootId, closers, keyring } = this;
+    const header = keyring?.isChanging ? null : this.journalFound.header;
+    const journal = (this.journal = new Journal(deps, header, keyring?.data ?? null));
     const close = closeAll.bind(null, closers);
-    this.log = new NodeLogStore({ ...deps, journal, state, generations, runs, bootId, close }, recovery);
+    this.log = new NodeLogStore(
+      { ...deps, journal, state, generations, runs, bootId, keyring, close },
+      recovery,
+    );
     closers.push(journal.close.bind(journal), this.log.stopWriting.bind(this.log));
     this.log.start(done);
   }
@@ -197,6 +251,12 @@ class Opening {
       done(null);
     });
   }
+}
+
+function encrypting(open: OpenOrderedStore, keyring: Keyring | null): OpenOrderedStore {
+  if (keyring === null) return open;
+  return (path, done) =>
+    open(path, (error, store) => done(error, store && encryptStore(store, path, keyring.data)));
 }
 
 /** Returns a callback that stores its value with `keep` and passes its error to `done`. */

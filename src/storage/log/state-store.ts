@@ -104,6 +104,10 @@ export class StateStore {
     this.store.write(batch, true, done);
   }
 
+  compact(done: Done): void {
+    this.store.compact(done);
+  }
+
   private count(id: string, key: Uint8Array, value: Uint8Array | null): void {
     const digest = value === null ? 0 : recordDigest(key, value, this.crc32);
     this.checksum = (this.checksum - (this.digests.get(id) ?? 0) + digest) >>> 0;

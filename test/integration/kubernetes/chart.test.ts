@@ -74,6 +74,7 @@ it.each([
   [{ insecure: true, auth: { existingSecret: 'a' } }, 'lets every client in'],
   [{ insecure: true, service: { type: 'LoadBalancer' } }, 'clients outside Kubernetes'],
   [{ auth: { users: [{ name: 'admin', passwordSecret: { name: 'a', key: 'b' } }] } }, "can't define admin"],
+  [{ encryption: { existingSecret: 'a' }, settings: { 'encryption.keyCommand': 'b' } }, 'choose one source'],
   [{ settings: { single: true } }, 'manages the setting single'],
   [{ settings: { 'shutdown.waitForQuorum': false } }, 'manages the setting shutdown.waitForQuorum'],
   [{ podLabels: { 'app.kubernetes.io/component': 'node' } }, 'remove it from podLabels'],
@@ -86,6 +87,17 @@ it.each([
     code: 1,
     err: expect.stringContaining(message) as string,
   });
+});
+
+it('gives the master keys to the nodes, and to no other pod', async () => {
+  const { out } = await helm(['template', 'quorate', CHART], {
+    encryption: { existingSecret: 'master-keys' },
+  });
+  const [nodes, ...others] = out.split('\n---\n').filter((text) => /master-keys|name: encryption/.test(text));
+  expect(others).toEqual([]);
+  expect(nodes).toMatch(
+    /StatefulSet.*KEY_FILE, value: (\S+)\/keys .*mountPath: \1,.*secretName: "master-keys"/s,
+  );
 });
 
 it('rejects a release name that is too long for the names of its resources', async () => {

@@ -1,7 +1,7 @@
 /** Compares the log store with its model (unit/storage/log-model.ts) under crashes and corruption. */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
-import { runDiskArena } from '../../sim/mutants/disk-arena.js';
+import { damage, runDiskArena } from '../../sim/mutants/disk-arena.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { generationsOf, STORE } from '../../unit/storage/harness.js';
 import { LogModel, playCrashes, tinyWorld } from '../../unit/storage/log-model.js';
@@ -23,6 +23,16 @@ describe('random changes and crashes', () => {
 
   it('E62 after corruption of any part of the log, a replica has all its data or is suspect', () => {
     forSeeds(runDiskArena);
+  });
+
+  it('with encryption and key changes, a torn write makes no replica suspect, and corruption is detected', () => {
+    forSeeds((seed) =>
+      playCrashes(seed, true, (model, prng) => {
+        const { masterKeys } = model.world;
+        if (masterKeys.length > 0 && prng.chance(0.2)) damage(model, prng);
+        if (masterKeys.length === 0 || prng.chance(0.3)) masterKeys.unshift(masterKeys.length + 1);
+      }),
+    );
   });
 });
 

@@ -75,7 +75,7 @@ export class DiskFaults {
     crash: (machine: Machine, downMs: number) => void,
   ): void {
     const { disk } = machine;
-    const log = new LogDamage(disk);
+    const log = new LogDamage(disk, machine.masterKeys);
     machine.isDamaged = true;
     const restart = (): void => crash(machine, prng.between(50, 500));
     switch (kind) {

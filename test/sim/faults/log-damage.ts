@@ -17,6 +17,9 @@ import {
   WATERMARK_SLOT_STRIDE,
 } from '../../../src/codec/index.js';
 import type { SimDisk } from '../world/disk.js';
+import type { StoreRecord } from '../../../src/ports/index.js';
+import { decryptRecord } from '../../../src/storage/encryption/encrypted-stores.js';
+import { dataCipherOn } from '../../support/encryption.js';
 
 const LOG = '/data/log';
 const JOURNAL = `${LOG}/journal`;
@@ -37,7 +40,10 @@ interface PlacedBatch {
 export class LogDamage {
   private readonly reader = new RecordReader(crc32);
 
-  constructor(private readonly disk: SimDisk) {}
+  constructor(
+    private readonly disk: SimDisk,
+    private readonly masterKeys: readonly number[] = [],
+  ) {}
 
   /** The paths of all generations, oldest first. */
   get generations(): string[] {
@@ -149,8 +155,15 @@ export class LogDamage {
     }));
   }
 
+  private stateRecords(): StoreRecord[] {
+    const cipher = dataCipherOn(this.disk, this.masterKeys);
+    return this.disk
+      .storeRecords(STATE)
+      .map((record) => (cipher ? decryptRecord(cipher, STATE, record) : record));
+  }
+
   private drained(): BatchNumber {
-    const mark = this.disk.storeRecords(STATE).find(({ key }) => isDrainMark(key));
+    const mark = this.stateRecords().find(({ key }) => isDrainMark(key));
     return (mark && this.reader.drainMark(mark.key, mark.value))?.batch ?? 0;
   }
 
@@ -160,7 +173,7 @@ export class LogDamage {
   }
 
   private runs(): { readonly path: string; readonly number: number }[] {
-    return this.disk.storeRecords(STATE).flatMap(({ key, value }) => {
+    return this.stateRecords().flatMap(({ key, value }) => {
       const run = key[4] === RecordKind.run ? this.reader.run(key, value) : null;
       if (run === null) return [];
       return [{ path: `${LOG}/entries-${String(run.generation).padStart(6, '0')}`, number: run.number }];

@@ -15,7 +15,7 @@ export function runDiskArena(seed: number): void {
   });
 }
 
-function damage(model: LogModel, prng: Prng): void {
+export function damage(model: LogModel, prng: Prng): void {
   const { disk } = model.world;
   model.isDamaged = true;
   model.eventsLeft = Infinity;

@@ -25,8 +25,8 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     rule: 'no write touches a sector with an acknowledged batch',
     arena: DISK,
     file: 'src/codec/disk/journal.ts',
-    find: 'Math.ceil((BATCH_HEADER_BYTES + this.bytes) / sectorBytes) * sectorBytes',
-    replace: 'BATCH_HEADER_BYTES + this.bytes',
+    find: 'Math.ceil((this.overheadBytes + this.bytes) / sectorBytes) * sectorBytes',
+    replace: 'this.overheadBytes + this.bytes',
     without: [{ file: 'src/codec/disk/journal.ts', find: 'at += sectorBytes', replace: 'at++' }],
   },
   {

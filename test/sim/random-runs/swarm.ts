@@ -56,6 +56,8 @@ export interface Swarm {
   readonly weakMachine: number | null;
   /** If false, client writes aren't fsynced, and only the weak machine may lose power. */
   readonly sync: boolean;
+  /** See `ClusterOptions`. Off by default. */
+  readonly encryption?: 'on' | 'changing';
   /** The weak machine isn't repaired at the end, so the cluster must recover without it. */
   readonly isWeakLeftOut: boolean;
   /** By default, each node gets random limits. */
@@ -252,6 +254,7 @@ export function describeSwarm(swarm: Swarm): string {
     ...(swarm.hasCrossShardClients ? ['transactions across shards'] : []),
     ...(swarm.kinds.some(isSlotMigration) ? [`slot migrations copy ${swarm.copySpeed}/s`] : []),
     ...(swarm.sync ? [] : ['without fsync']),
+    ...(swarm.encryption ? [`encryption ${swarm.encryption}`] : []),
     `weak disk ${weak}${swarm.isWeakLeftOut ? ' (left out at the end)' : ''}`,
     `${swarm.faultsPerSecond} faults/s of ${[...new Set(swarm.kinds)].join(' ')}`,
   ].join(', ');

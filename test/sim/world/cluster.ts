@@ -41,6 +41,7 @@ import { WORLD, type Owner, type SimLoop } from './loop.js';
 import type { SimNetwork } from './network.js';
 import { KeptLog, NodeClock, NodeTimers, plainCompressor, SeededEntropy } from './ports.js';
 import { FakeHasher, MemoryAuditFiles } from '../../support/access.js';
+import { encryptionWith } from '../../support/encryption.js';
 
 /** The per-node limit for partially received commands. */
 const INPUT_BYTES_MAX = 8 * 1024 * 1024;
@@ -86,6 +87,8 @@ export interface ClusterOptions {
   readonly reads?: 'lease' | 'quorum';
   /** If false, client writes aren't fsynced. */
   readonly sync?: boolean;
+  /** With `changing`, about every other start of a node turns encryption on or rotates the master key. */
+  readonly encryption?: 'on' | 'changing';
   /** The change feed window. Random for each node by default. */
   readonly feed?: NodeSettings['feed'] | undefined;
 }
@@ -124,6 +127,8 @@ export interface Machine {
   readonly clock: NodeClock;
   readonly log: KeptLog;
   settings: NodeSettings;
+  /** The numbers of the master keys for the next start. After a successful start, only the first one is kept. */
+  masterKeys: number[];
   /** The node's current life, or null while it is down. */
   life: {
     readonly owner: Owner;
@@ -228,6 +233,8 @@ export class SimCluster {
     const life = machine.lives++;
     if (machine.nodeId !== 0) this.onRestart?.(machine.nodeId);
     loop.note(`start ${machine.name} ${life}`);
+    if (this.options.encryption === 'changing' && this.prng.stream(`key ${machine.name} ${life}`).chance(0.5))
+      machine.masterKeys = [life + 1, ...machine.masterKeys];
     const rafts: Raft[] = [];
     const kvs: Kv[] = [];
     const metrics = new MetricsRegistry();
@@ -248,6 +255,7 @@ export class SimCluster {
         openColdDisk: () =>
           new SimColdDisk(timers, this.prng.stream(`cold ${machine.name} ${machine.lives}`)),
         files: machine.disk.files(owner),
+        encryption: encryptionWith(machine.masterKeys, timers),
         readMachineFile: (path, done) => machine.disk.files(owner).readAll(path, done),
         crc32,
         createSha1,
@@ -278,6 +286,7 @@ export class SimCluster {
     machine.life = { owner, node, metrics, kvs };
     node.start((error) => {
       if (error !== null) this.onFatal(machine, owner, 'internal', 'the node did not start', error);
+      else machine.masterKeys = machine.masterKeys.slice(0, 1);
     });
   }
 
@@ -290,8 +299,8 @@ export class SimCluster {
   }
 
   /** Moves a stopped machine's disk into a new machine with its own addresses. The caller starts it. */
-  moveDisk({ disk, clock, nodeId, lives }: Machine): Machine {
-    const machine = { ...this.machine(this.machines.length), disk, clock, nodeId, lives };
+  moveDisk({ disk, clock, nodeId, lives, masterKeys }: Machine): Machine {
+    const machine = { ...this.machine(this.machines.length), disk, clock, nodeId, lives, masterKeys };
     this.machines.push(machine);
     return machine;
   }
@@ -570,6 +579,7 @@ export class SimCluster {
             inflightBytesMax: options.inflightBytesMax,
           },
         }),
+      masterKeys: options.encryption === 'on' ? [1] : [],
       life: null,
       lives: 0,
       nodeId: 0,

@@ -89,6 +89,11 @@ export class StoreImage {
       this.rebuild();
     }
     this.forgetLost();
+    this.compact();
+  }
+
+  compact(): void {
+    this.dropAtOpen = null;
     this.tables = new Map(this.index);
     this.log = [];
   }

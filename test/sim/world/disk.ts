@@ -378,6 +378,16 @@ class SimStore implements OrderedStore {
     });
   }
 
+  compact(done: Done): void {
+    this.disk.submit(
+      this.owner,
+      `compact ${this.path}`,
+      'syncMs',
+      () => this.image.compact(),
+      () => done(this.failure),
+    );
+  }
+
   close(done: Done): void {
     this.disk.submit(this.owner, `close ${this.path}`, 'readMs', null, () => {
       this.failure ??= new Error('the store is closed');

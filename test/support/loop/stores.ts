@@ -62,6 +62,7 @@ export class MemoryLogStore implements LogStore {
   readonly replicas = new Map<number, number>();
   readonly tombstones = new Map<number, number>();
   lost = LostReplicas.from(undefined);
+  readonly keyring = null;
   readonly diskFailures = DiskFailures.from(undefined);
 
   removeGroup(group: number): void {

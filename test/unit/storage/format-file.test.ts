@@ -50,7 +50,9 @@ class Directory {
   }
 
   born(version: number): void {
-    this.world.do((done) => writeFormat(this.files, DIRECTORY, version, done));
+    this.world.do((done) =>
+      writeFormat(this.files, DIRECTORY, { clusterVersion: version, isEncrypted: false }, done),
+    );
   }
 
   raise(version: number): void {

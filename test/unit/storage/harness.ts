@@ -27,6 +27,7 @@ import {
 import { SIM_LOG_SIZES, SimDisk, type SimDiskOptions } from '../../sim/world/disk.js';
 import { SimLoop, type Owner } from '../../sim/world/loop.js';
 import { SeededEntropy } from '../../sim/world/ports.js';
+import { encryptionWith } from '../../support/encryption.js';
 
 export const DIRECTORY = '/data';
 export const STORE = '/data/log/state';
@@ -66,6 +67,7 @@ export class StorageWorld {
   owner: Owner;
   metrics = new MetricsRegistry();
   sync = true;
+  masterKeys: number[] = [];
   logSizes = SIM_LOG_SIZES;
   private readonly entropy = new SeededEntropy(new Prng(7));
 
@@ -105,6 +107,7 @@ export class StorageWorld {
     return {
       directory: DIRECTORY,
       files: this.disk.files(this.owner),
+      encryption: encryptionWith(this.masterKeys, this.timers),
       crc32,
       compressor: lz4Compressor,
       clock: this.clock,

@@ -158,6 +158,9 @@ env:
   {{- else }}
   - { name: QUORATE_AUTH_ADMIN_PASSWORD_FILE, value: /etc/quorate/auth/admin-password }
   {{- end }}
+  {{- if .Values.encryption.existingSecret }}
+  - { name: QUORATE_ENCRYPTION_KEY_FILE, value: /etc/quorate/encryption/keys }
+  {{- end }}
   {{- /* These make `kubectl exec POD -- quorate status` work. */}}
   {{- include "quorate.cliEnv" (dict "root" . "count" $seedCount "user" "admin") | nindent 2 }}
   {{- /* ZONE is empty unless Kubernetes copies the host's zone to the pod. `k8s:` avoids an empty label. */}}
@@ -170,4 +173,7 @@ resources: {{- toYaml .Values.resources | nindent 2 }}
 volumeMounts:
   - { name: data, mountPath: /data }
   {{- include "quorate.mounts" . | nindent 2 }}
+  {{- if .Values.encryption.existingSecret }}
+  - { name: encryption, mountPath: /etc/quorate/encryption, readOnly: true }
+  {{- end }}
 {{- end }}

@@ -79,6 +79,14 @@ spec:
             {{- /* A node that hangs can't shut down gracefully, so it doesn't get the pod's long grace period. */}}
             terminationGracePeriodSeconds: 30
       volumes: {{- include "quorate.volumes" (dict "root" . "user" "admin" "tlsFiles" (list "ca.crt" "tls.crt" "tls.key")) | nindent 8 }}
+        {{- with .Values.encryption.existingSecret }}
+        - name: encryption
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288 # 0440
+            items:
+              - { key: keys, path: keys }
+        {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim

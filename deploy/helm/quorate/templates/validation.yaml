@@ -15,6 +15,9 @@
 {{- if and .tls.certManager.issuerRef (not .tls.certManager.enabled) }}
 {{- fail "tls.certManager.issuerRef has no effect; also set tls.certManager.enabled=true" }}
 {{- end }}
+{{- if and .encryption.existingSecret (hasKey .settings "encryption.keyCommand") }}
+{{- fail "encryption.existingSecret and the setting encryption.keyCommand are both set; choose one source for the master key" }}
+{{- end }}
 {{- if and .insecure (or .auth.existingSecret .auth.users) }}
 {{- fail "insecure=true lets every client in without a password; remove it, or remove auth.existingSecret and auth.users" }}
 {{- end }}
@@ -37,7 +40,7 @@
 {{- end }}
 
 {{- range $setting, $_ := .settings }}
-{{- if regexMatch "^(data|storage|grpc|peer|resp|http|advertiseHost|join.*|rejoinIfRemoved|single|shards|replicas|insecure|process.*|(tls|auth|shutdown)\\..*)$" $setting }}
+{{- if regexMatch "^(data|storage|grpc|peer|resp|http|advertiseHost|join.*|rejoinIfRemoved|single|shards|replicas|insecure|process.*|encryption\\.keyFile|(tls|auth|shutdown)\\..*)$" $setting }}
 {{- fail (printf "the chart manages the setting %s; remove it from settings" $setting) }}
 {{- end }}
 {{- end }}
@@ -60,6 +63,9 @@
 {{- range (first .spec.template.spec.containers).env }}{{ $_ := set $env .name .value }}{{ end }}
 {{- if ne (hasKey $env "QUORATE_INSECURE") $.Values.insecure }}
 {{- fail "insecure can't be changed after the installation; install a new release, and restore a backup into it" }}
+{{- end }}
+{{- if and (hasKey $env "QUORATE_ENCRYPTION_KEY_FILE") (not (or $.Values.encryption.existingSecret (hasKey $.Values.settings "encryption.keyCommand"))) }}
+{{- fail "the nodes can't read their volumes without the master key; restore encryption.existingSecret" }}
 {{- end }}
 {{- if not (hasSuffix (include "quorate.podDomain" $) (get $env "QUORATE_ADVERTISE_HOST")) }}
 {{- fail "clusterDomain can't be changed after the installation, because it is part of the nodes' addresses; restore its previous value" }}

@@ -1,15 +1,22 @@
 /**
  * Holds a shard's cold keys (those moved from memory to disk) while a restore replays the shard's log. The store is a
  * single append-only file. The file is created on the first write and unlinked immediately, so that the OS frees it
- * even after a crash.
+ * even after a crash. Records are encrypted with a key that exists only in memory, and their offset is the nonce.
  */
-import { randomUUID } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { closeSync, openSync, readSync, unlinkSync, writeSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
 import { QuorateError, readU32, writeU32 } from '../../../base/index.js';
-import type { ColdSpace, ColdStore } from '../../../ports/index.js';
+import {
+  CIPHER_KEY_BYTES,
+  CIPHER_NONCE_BYTES,
+  CIPHER_TAG_BYTES,
+  type ColdSpace,
+  type ColdStore,
+} from '../../../ports/index.js';
+import { aesGcm } from '../aes-gcm.js';
 
 /** The records' offsets are spread over this many maps, because one `Map` holds at most 2^24 entries. */
 const MAP_COUNT = 64;
@@ -23,6 +30,7 @@ export class ScratchColdStore implements ColdStore {
   private file: number | null = null;
   private bytes = 0;
   private readonly length = new Uint8Array(LENGTH_BYTES);
+  readonly #key = randomBytes(CIPHER_KEY_BYTES);
 
   constructor(private readonly directory: string) {}
 
@@ -51,7 +59,9 @@ export class ScratchColdStore implements ColdStore {
   private append(record: Uint8Array): number {
     const offset = this.bytes;
     writeU32(this.length, 0, record.length);
-    const bytes = Buffer.concat([this.length, record]);
+    const bytes = Buffer.concat([this.length], LENGTH_BYTES + record.length + CIPHER_TAG_BYTES);
+    aesGcm.encrypt(this.#key, nonceOf(offset), this.length, record, bytes.subarray(LENGTH_BYTES));
+    this.bytes += bytes.length;
     try {
       this.file ??= this.create();
       for (let at = 0; at < bytes.length;)
@@ -59,7 +69,6 @@ export class ScratchColdStore implements ColdStore {
     } catch (error) {
       this.fail((error as Error).message);
     }
-    this.bytes += bytes.length;
     return offset;
   }
 
@@ -72,7 +81,10 @@ export class ScratchColdStore implements ColdStore {
 
   private read(offset: number): Uint8Array {
     const length = readU32(this.fill(this.length, offset), 0);
-    return this.fill(new Uint8Array(length), offset + LENGTH_BYTES);
+    const record = this.fill(new Uint8Array(length + CIPHER_TAG_BYTES), offset + LENGTH_BYTES);
+    return (
+      aesGcm.decrypt(this.#key, nonceOf(offset), this.length, record) ?? this.fail('a record is corrupt')
+    );
   }
 
   private fill(into: Uint8Array, offset: number): Uint8Array {
@@ -90,4 +102,10 @@ export class ScratchColdStore implements ColdStore {
       },
     );
   }
+}
+
+function nonceOf(offset: number): Uint8Array {
+  const nonce = Buffer.alloc(CIPHER_NONCE_BYTES);
+  nonce.writeDoubleBE(offset);
+  return nonce;
 }

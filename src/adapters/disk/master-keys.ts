@@ -1,0 +1,78 @@
+/** Reads the master keys for encryption at rest from a file or a command. No message ever includes their text. */
+import { exec } from 'node:child_process';
+import { createReadStream } from 'node:fs';
+import { realpath } from 'node:fs/promises';
+import path from 'node:path';
+import { text as textOf } from 'node:stream/consumers';
+
+import type { Encryption } from '../../ports/index.js';
+import { MASTER_KEY, type NodeSettings } from '../../settings/index.js';
+import { aesGcm } from './aes-gcm.js';
+
+const COMMAND_MS_MAX = 30_000;
+const TEXT_BYTES_MAX = 64 * 1024;
+const SHOWN_CHARACTERS_MAX = 500;
+
+/** Returns undefined if encryption is off. Reading the keys fails with the code `KEY_UNAVAILABLE` or `INVALID_KEY`. */
+export function encryptionOf({
+  encryption: { keyFile, keyCommand },
+  data,
+}: Pick<NodeSettings, 'encryption' | 'data'>): Encryption | undefined {
+  if (keyFile === '' && keyCommand === '') return undefined;
+  const read = async (): Promise<Uint8Array[]> =>
+    keyFile === ''
+      ? parseKeys(await outputOf(keyCommand), 'the output of encryption.keyCommand')
+      : parseKeys(await contentOf(keyFile, data), `encryption.keyFile (${keyFile})`);
+  return {
+    cipher: aesGcm,
+    readMasterKeys: (done) =>
+      void read().then(
+        (keys) => setImmediate(done, null, keys),
+        (error: Error) => setImmediate(done, error, []),
+      ),
+  };
+}
+
+async function contentOf(file: string, dataDirectory: string): Promise<string> {
+  const resolve = (name: string): Promise<string> => realpath(name).catch(() => path.resolve(name));
+  if ((await resolve(file)).startsWith((await resolve(dataDirectory)) + path.sep))
+    throw keyError(
+      'INVALID_KEY',
+      `encryption.keyFile (${file}) is in the data directory that it should protect`,
+    );
+  return textOf(createReadStream(file, { end: TEXT_BYTES_MAX })).catch((error: Error) => {
+    throw keyError('KEY_UNAVAILABLE', `can't read encryption.keyFile: ${error.message}`);
+  });
+}
+
+function outputOf(command: string): Promise<string> {
+  const limits = { timeout: COMMAND_MS_MAX, killSignal: 'SIGKILL', maxBuffer: TEXT_BYTES_MAX } as const;
+  return new Promise((resolve, reject) => {
+    const child = exec(command, { ...limits, windowsHide: true }, (error, output, errors) => {
+      if (error === null) return resolve(output);
+      const how = error.killed
+        ? `didn't finish in ${COMMAND_MS_MAX / 1000} seconds`
+        : `failed (${String(error.code ?? error.signal)})`;
+      const said = errors.replace(new RegExp(MASTER_KEY, 'g'), '[key]').trim().slice(-SHOWN_CHARACTERS_MAX);
+      reject(keyError('KEY_UNAVAILABLE', `encryption.keyCommand ${how}${said && `: ${said}`}`));
+    });
+    child.stdin?.end();
+  });
+}
+
+function parseKeys(text: string, source: string): Uint8Array[] {
+  const keys = text.split('\n').flatMap((whole, i) => {
+    const line = whole.trim();
+    if (line === '') return [];
+    if (MASTER_KEY.exec(line)?.[0] === line)
+      return [Buffer.from(line, line.endsWith('=') ? 'base64' : 'hex')];
+    throw keyError('INVALID_KEY', `line ${i + 1} of ${source} isn't 32 bytes in hexadecimal or base64`);
+  });
+  // A pipeline whose first command fails prints nothing, and still succeeds.
+  if (keys.length === 0) throw keyError('KEY_UNAVAILABLE', `${source} is empty`);
+  return keys;
+}
+
+function keyError(code: 'KEY_UNAVAILABLE' | 'INVALID_KEY', message: string): Error {
+  return Object.assign(new Error(message), { code });
+}

@@ -1,0 +1,39 @@
+/** Describes the nodes' encryption at rest, for `quorate status`, `quorate node show` and `quorate doctor`. */
+import { numbered, type EncryptionStatus, type NodeId } from '../base/index.js';
+import type { StatusResponse } from '../ports/index.js';
+import { parseStatus } from './node-status.js';
+import { count } from './text.js';
+
+export type NodeEncryption = { readonly node: NodeId } & (EncryptionStatus | { readonly state: 'unknown' });
+
+/** `status` is null if the node didn't reply. */
+export function encryptionOf(node: NodeId, status: StatusResponse | null): NodeEncryption {
+  const reported = status?.nodeId === node ? (parseStatus(status)['encryption'] as EncryptionStatus) : null;
+  return { node, ...(reported ?? { state: 'unknown' }) };
+}
+
+export function hasMasterKey(encryption: NodeEncryption): boolean {
+  return 'masterKeyId' in encryption;
+}
+
+export function describeEncryption(encryption: NodeEncryption): string {
+  if (encryption.state === 'unknown') return 'unknown (no reply)';
+  if (encryption.state === 'off') return 'off';
+  const key = `master key ${encryption.masterKeyId}`;
+  if (encryption.state === 'on') return `on, ${key}`;
+  const { state, left } = encryption;
+  const files = left
+    ? `${count(left.logGenerations, 'log generation')} and ${count(left.checkpoints, 'checkpoint')}`
+    : 'some files';
+  return `${key}, but ${files} ${state === 'encrypting' ? 'are not encrypted yet' : 'still have an old key'}`;
+}
+
+/** One line for each set of nodes in the same state. There are no lines if no node has a key. */
+export function describeClusterEncryption(nodes: readonly NodeEncryption[]): string[] {
+  if (!nodes.some(hasMasterKey)) return [];
+  const texts = [...new Set(nodes.map(describeEncryption))];
+  return texts.map((text) => {
+    const ids = nodes.filter((each) => describeEncryption(each) === text).map(({ node }) => node);
+    return `encryption at rest${texts.length > 1 ? `, ${numbered('node', ids)}` : ''}: ${text}`;
+  });
+}
