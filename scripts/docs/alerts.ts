@@ -296,6 +296,14 @@ export const ALERTS: readonly Alert[] = [
     todo: 'run `quorate doctor` to see the backup and its target, and check the output of `quorate backup create` for errors',
   },
   {
+    name: 'QuorateErasureOverdue',
+    expr: 'quorate_erasure_overdue_seconds > 0',
+    holds: '1m',
+    severity: 'ticket',
+    means: "deleted values may have been in the node's files for longer than `erase.withinMs`",
+    todo: 'run `quorate erase`, which shows what the node is waiting for',
+  },
+  {
     name: 'QuorateArchiveBehind',
     expr:
       'time() - quorate_archive_last_cut_timestamp_seconds > quorate_archive_lag_limit_seconds ' +

@@ -13,6 +13,7 @@ import { HoldService } from './backup/hold-service.js';
 import { RestoreService, type RestoreServiceDeps } from './backup/restore-service.js';
 import { handleConfig, handleUpgrade } from './cluster-config.js';
 import { Coordination } from './coordination.js';
+import { Eraser, type EraserDeps } from './erasure/eraser.js';
 import { PlacementChanges } from './placement-changes.js';
 import { RedisOperations, type RedisOperationsDeps } from './redis-operations.js';
 import { SelfDrain, SelfRemoval } from './self-removal.js';
@@ -29,6 +30,7 @@ type Statistics = ReturnType<RedisOperationsDeps['monitor']> & {
 export interface AdminDeps
   extends
     Pick<BackupServiceDeps, 'checkpointStore' | 'hasRoomFor'>,
+    Pick<EraserDeps, 'coldStore'>,
     Pick<RestoreServiceDeps, 'writeRejection'>,
     Pick<AdministrationDeps, 'unserved'> {
   readonly replicas: Pick<ReplicaParts, 'memory' | 'lifecycle'>;
@@ -86,6 +88,7 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
   const backups = new BackupService(all);
   const holds = new HoldService({ ...context, state: () => coordination.state() });
   const restores = new RestoreService(all);
+  const eraser = new Eraser(all);
   const isRestoring = (): boolean => restores.closesCluster;
   const redisOperations = new RedisOperations({
     ...all,
@@ -104,6 +107,7 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
     config: (request, reply) => handleConfig(context, request, reply),
     upgrade: (request, reply) => handleUpgrade(context, request, reply),
     place: (request, reply) => placements.handle(request, reply),
+    erase: (request, reply) => eraser.handle(request, reply),
     users: (request, reply) => users.handle(request, reply),
     storeUsers: (request, reply) => handleStoreUsers(meta, request, reply),
     backupBegin: (_request, reply) => backups.begin(reply),
@@ -124,11 +128,12 @@ export function createAdmin(context: MemberContext, deps: AdminDeps) {
     backups,
     restores,
     holds,
+    eraser,
     redisOperations,
     placements,
     placer,
     new SelfDrain({ ...context, administration }),
     new SelfRemoval({ ...all, administration }),
   ];
-  return { handlers, services, coordination, redisOperations, isRestoring, askUsage, placer };
+  return { handlers, services, coordination, redisOperations, isRestoring, askUsage, placer, eraser };
 }

@@ -50,6 +50,7 @@ export const COMMANDS: Readonly<Record<string, Row>> = {
   place: ['keep a job queue, a key prefix or a database in one shard', async () => (await import('./commands/place.js')).define],
   backup: ['create, list and verify backups in a directory or in S3', async () => (await import('./commands/backup.js')).defineBackup],
   restore: ['restore a backup into a new cluster, or one prefix into a running cluster', async () => (await import('./commands/backup.js')).defineRestore],
+  erase: ["erase deleted values from every node's files now", async () => (await import('./commands/erase.js')).define],
   chaos: ['inject faults into a cluster under load and check its guarantees', async () => (await import('./commands/chaos.js')).define],
   upgrade: ['show and raise the cluster version', async () => (await import('./commands/upgrade.js')).define],
   context: ["save a cluster's connection options under a name", async () => (await import('./commands/context.js')).define],

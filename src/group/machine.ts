@@ -14,6 +14,7 @@ import type {
   ItemRef,
   KeySampler,
   MessageListener,
+  RetentionCheck,
   Rule,
   SessionPops,
   ShardRules,
@@ -134,6 +135,9 @@ export interface Machine extends StateMachine {
   readonly unacknowledgedPops?: ReadonlyMap<number, SessionPops>;
   /** Whether the session belongs to a resumable connection. */
   isResumable?(session: number): boolean;
+  /** For the next two members, see `Kv`. They are absent for the meta group. */
+  readonly changeCount?: number;
+  watchRetainedValues?(nowMs: number): RetentionCheck;
   /** The shard's part of each cross-shard transaction. Absent for the meta group. */
   readonly transactions?: ShardTransactions;
   /** Hashes a key for transaction locks. Absent for the meta group. */

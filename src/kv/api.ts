@@ -10,6 +10,7 @@ import type { ChangeFeed, FeedLimits } from './feed/feed.js';
 import type { Item } from './table/item.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseStats } from './state/databases.js';
+import type { RetentionCheck } from './state/retained-values.js';
 import type { SessionPops } from './state/unacknowledged-pops.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import type { ShardWorkLimits } from './state/work-limits.js';
@@ -192,6 +193,10 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly unacknowledgedPops: ReadonlyMap<number, SessionPops>;
   /** Whether the session belongs to a resumable connection. */
   isResumable(session: number): boolean;
+  /** Counts the loaded snapshots, and the applied entries that have any command other than `mark`. Not replicated. */
+  readonly changeCount: number;
+  /** Starts to watch the deleted values that the state retains now, including keys that have expired by `nowMs`. */
+  watchRetainedValues(nowMs: number): RetentionCheck;
   /** Whether an unacknowledged pop's key now belongs to another shard. */
   readonly hasForeignPops: boolean;
   /**

@@ -122,6 +122,7 @@ export {
   SESSION_SHARE_BYTES,
   SESSION_WINDOW,
 } from './sessions.js';
+export type { Retention, RetentionCheck } from './state/retained-values.js';
 export type { SessionPops } from './state/unacknowledged-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { encodeSetWorkLimits, type ShardWorkLimits } from './state/work-limits.js';

@@ -60,6 +60,7 @@ import type { KeySampler } from './key-sampler.js';
 import { SLICE_STEPS, stepsForBytes, WorkDebt } from './work-budget.js';
 import { NO_LINKS } from './state/key-links.js';
 import { RequestClock } from './state/request-clock.js';
+import { watchRetainedValues, type RetentionCheck } from './state/retained-values.js';
 import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
 import { PIECE_BYTES } from './table/large-items.js';
@@ -128,6 +129,7 @@ class ShardKv implements Kv, LocalState {
   readonly feed: ChangeFeed;
   onPublished: MessageListener | null = null;
   isApplying = false;
+  changeCount = 0;
   /** Databases replaced by a loaded snapshot, kept while their frozen views are still being read. */
   private replaced: Databases[] = [];
 
@@ -213,6 +215,7 @@ class ShardKv implements Kv, LocalState {
       state.skipVersions(state.lastVersion);
     }
     const count = isReadable ? readU32(data, ENTRY_HEADER_BYTES - 4) : 0;
+    if (!hasOnlyMarks(data, count)) this.changeCount++;
     // The commands of a malformed entry don't run, but their callers still get results.
     if (!isReadable && results !== null) replyMalformed(data, results);
     this.entry = {
@@ -530,6 +533,10 @@ class ShardKv implements Kv, LocalState {
     return this.state.connections.has(session);
   }
 
+  watchRetainedValues(nowMs: number): RetentionCheck {
+    return watchRetainedValues(() => this.state, nowMs);
+  }
+
   get hasForeignPops(): boolean {
     return hasForeignPops(this.state);
   }
@@ -719,6 +726,7 @@ class ShardKv implements Kv, LocalState {
     this.replaced.push(this.state.databases);
     state.sessions.duplicates = this.state.sessions.duplicates;
     state.observers = this.state.observers;
+    this.changeCount++;
     this.state = state;
   }
 
@@ -795,6 +803,12 @@ class ShardKv implements Kv, LocalState {
       throw error;
     }
   }
+}
+
+function hasOnlyMarks(data: Uint8Array, count: number): boolean {
+  for (let at = ENTRY_HEADER_BYTES, left = count; left > 0; left--, at += LENGTH_BYTES + readU32(data, at))
+    if (data[at + LENGTH_BYTES] !== Op.mark) return false;
+  return true;
 }
 
 /**

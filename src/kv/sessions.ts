@@ -66,7 +66,7 @@ export const SESSION_AHEAD_MS_MAX = 60_000;
 /** The number of the special session that records which sessions are rejected after a recovery. */
 export const REJECTION = 0;
 /** Expired sessions are dropped when log time passes a multiple of this. */
-const SWEEP_MS = 5_000;
+export const SWEEP_MS = 5_000;
 /**
  * A session stores each reply in a slot of an array. This is the total number of unused slots that sessions may keep
  * until the next sweep. A pipelining client fills and empties its slots in every round trip, so its arrays would
@@ -199,6 +199,11 @@ export class Sessions {
   release(number: number, lowestPending: number): void {
     const session = this.byNumber.get(number);
     if (session !== undefined && number !== REJECTION) this.raiseLowest(session, lowestPending);
+  }
+
+  /** Whether the session's replies up to this sequence have been dropped. */
+  isReleased(number: number, sequence: number): boolean {
+    return (this.byNumber.get(number)?.lowest ?? Infinity) > sequence;
   }
 
   /** Marks a write as undone. A node that requests its reply gets `notApplied`. */

@@ -236,6 +236,7 @@ export class ClusterNode {
       dispatcher,
       bus,
       checkpointStore,
+      coldStore: options.cold.store,
       writeRejection,
       hasRoomFor: options.hasRoomFor,
       isLeaving: options.isLeaving,

@@ -167,6 +167,8 @@ export interface ColdStore {
    * can continue. If several calls pass the same `resume` function, it is called only once.
    */
   mustWait(resume: () => void): boolean;
+  /** Announces that deleted items may be kept for a point-in-time view, until the returned function is called. */
+  pin?(): () => void;
 }
 
 /** A null `value` deletes the key. */
@@ -186,6 +188,11 @@ export interface ColdDisk {
   write(writes: readonly ColdWrite[], done: Done): void;
   /** Deletes the keys in [gte, lt). Writes to other keys can continue in the meantime. */
   clear(gte: Uint8Array, lt: Uint8Array, done: Done): void;
+  /**
+   * Replaces the disk's files with new ones that have no trace of the records that were deleted or overwritten so far.
+   * Reads and writes can continue in the meantime, but `clear` must not be in flight. After an error, the disk still works.
+   */
+  rewrite(done: Done): void;
   close(done: Done): void;
 }
 

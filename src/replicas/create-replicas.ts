@@ -1,7 +1,7 @@
 /** Creates the components that load, check, repair and remove a cluster member's replicas. */
 import { JANITOR_HELP, type VersionRange } from '../base/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
-import type { ColdTierDeps, createKv, ScriptRunner, StreamOpener, KeyObservers } from '../kv/index.js';
+import type { createKv, ScriptRunner, StreamOpener, KeyObservers } from '../kv/index.js';
 import {
   logLostHistory,
   type CallHandlers,
@@ -18,7 +18,7 @@ import { Memory, memoryLimits, type MemoryDeps } from './memory.js';
 import { FirstElections, MetaBootstrap } from './new-cluster.js';
 import { PowerLoss } from './power-loss.js';
 import { ReplicaChecks } from './replica-checks.js';
-import { ReplicaLoader } from './replica-loader.js';
+import { ReplicaLoader, type NodeColdTier } from './replica-loader.js';
 import { ShardCheckpoints } from './shard-checkpoints.js';
 import { ShardOwnership } from './shard-ownership.js';
 import { PrefixRules, ShardSwitches, ShardVersions } from './shard-settings.js';
@@ -27,7 +27,7 @@ import { ShardVerifier } from './shard-verify.js';
 /** What replicas are built from. */
 export interface ReplicaOptions {
   readonly checkpointStore: CheckpointStore;
-  readonly cold: ColdTierDeps;
+  readonly cold: NodeColdTier;
   readonly createRaft: typeof createRaft;
   /** Tests can replace this. */
   readonly createKv: typeof createKv;

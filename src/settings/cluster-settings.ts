@@ -83,6 +83,8 @@ export interface ClusterSettings {
   /** How often a group's replicas are compared, and how often their tables are rehashed. Infinity means never. */
   readonly verifyCompareMs: number;
   readonly verifyRehashMs: number;
+  /** How long a deleted value may stay in a node's files. Infinity means that there is no limit. */
+  readonly eraseWithinMs: number;
   /** The age at which the last backup is overdue. 0 means never, and null derives it from the backup's schedule. */
   readonly backupAgeMsMax: number | null;
   /** The lag at which an archive is reported as behind. 0 means never. */
@@ -312,6 +314,11 @@ export const CLUSTER_SETTINGS = {
     fallback: '600000',
     ...TIME_OR_OFF,
   },
+  'erase.withinMs': {
+    help: "how long a deleted, overwritten, expired or evicted value may stay in the nodes' files; changed shards are rewritten twice in this time, so use 1h or more in production",
+    fallback: OFF,
+    ...TIME_OR_OFF,
+  },
   'backup.ageMsMax': {
     help: 'how old the last backup can be before quorate doctor reports it as overdue and an alert fires',
     fallback: AUTO,
@@ -482,6 +489,7 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
     repairAfterMs: Number(textOf('repair.afterMs').replace(OFF, 'Infinity')),
     verifyCompareMs: Number(textOf('verify.compareMs').replace(OFF, 'Infinity')),
     verifyRehashMs: Number(textOf('verify.rehashMs').replace(OFF, 'Infinity')),
+    eraseWithinMs: Number(textOf('erase.withinMs').replace(OFF, 'Infinity')),
     backupAgeMsMax:
       textOf('backup.ageMsMax') === AUTO ? null : Number(textOf('backup.ageMsMax').replace(OFF, '0')),
     archiveLagMsMax: Number(textOf('archive.lagMsMax').replace(OFF, '0')),

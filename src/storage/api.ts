@@ -104,6 +104,14 @@ export interface LogStore {
    * deleted (log/generations.ts).
    */
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void;
+  /** The groups that have a log on this node. */
+  readonly groups: readonly GroupId[];
+  /**
+   * Removes the entries that shards have dropped so far from the log's files (docs/decisions/0153-erasure.md). The first
+   * purge also replaces all generations from before the restart. The caller must keep flushing in the meantime. Only one
+   * call may be in flight.
+   */
+  purge(done: Done): void;
   /**
    * Stores a small node-level value, such as the node's identity, its leader hints, or the highest coordinator term
    * that it has seen.
@@ -255,4 +263,8 @@ export interface CheckpointStore {
   removeAll(group: GroupId, done: Done): void;
   /** Deletes old, partially received files. */
   dropOldPartials(): void;
+  /** Finds the lowest log index of a group's complete and partial files. It is 0 if there is an unknown file. */
+  findOldest(group: GroupId, done: (error: Error | null, index: LogIndex) => void): void;
+  /** Lists the groups that have a checkpoint directory. */
+  listGroups(done: (error: Error | null, groups: GroupId[]) => void): void;
 }

@@ -2,7 +2,7 @@
  * Writes a small file atomically: write a temporary file, fsync it, rename it, and fsync the directory. This file also
  * has `runSteps`, a helper for such callback chains.
  */
-import type { Done, Files, OpenFile } from '../ports/index.js';
+import type { Done, Files, OpenFile, Timers } from '../ports/index.js';
 
 export type Step = (next: Done) => void;
 
@@ -16,6 +16,15 @@ export function runSteps(steps: readonly Step[], done: Done): void {
     else done(null);
   };
   next(null);
+}
+
+const WAIT_POLL_MS = 5;
+
+/** Polls until `check` returns true or an error. For rare background work that shouldn't add hooks to a hot path. */
+export function waitUntil(timers: Timers, check: () => Error | boolean, done: Done): void {
+  const outcome = check();
+  if (outcome === false) timers.after(WAIT_POLL_MS, () => waitUntil(timers, check, done));
+  else done(outcome === true ? null : outcome);
 }
 
 /** Closes the file, then reports `error` or, if there is none, any error from closing. */

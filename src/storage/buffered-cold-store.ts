@@ -21,6 +21,7 @@ import type {
   Done,
   Timers,
 } from '../ports/index.js';
+import { runSteps, waitUntil, type Step } from './atomic-file.js';
 import { StorageError, toError } from './errors.js';
 
 /** Writers pause while more than this many bytes are waiting to be written. */
@@ -67,7 +68,12 @@ export class BufferedColdStore implements ColdStore {
   private waitingBytes = 0;
   private writingBytes = 0;
   private isWriting = false;
+  /** Whether the disk is clearing a space or rewriting its files. */
   private isClearing = false;
+  private batchCount = 0;
+  /** Whether the disk's files may hold deleted records. At first, those are an earlier process's. */
+  private hasGarbage = true;
+  private readonly pins = new Set<object>();
   private isStopped = false;
   private cancelTimer: CancelTimer | null = null;
   private readonly paused = new Set<() => void>();
@@ -112,6 +118,46 @@ export class BufferedColdStore implements ColdStore {
     this.paused.add(resume);
     this.flush();
     return true;
+  }
+
+  pin(): () => void {
+    const pin = {};
+    this.pins.add(pin);
+    return () => void this.pins.delete(pin);
+  }
+
+  /**
+   * Removes the items that were deleted or overwritten so far from the disk's files. That needs space for a copy of all
+   * records. Only one call may be in flight.
+   */
+  purge(hasRoom: () => boolean, done: Done): void {
+    const { timers, disk } = this.deps;
+    const until = (isDone: () => boolean, next: Done): void =>
+      waitUntil(
+        timers,
+        () => (this.isStopped ? new StorageError('CLOSED', 'the cold tier is closed') : isDone()),
+        next,
+      );
+    const pins = [...this.pins];
+    const flush: Step = (next) => {
+      const batchCount = this.batchCount + Number(this.isWriting) + Number(this.changed.length > 0);
+      const last = this.dropped.at(-1);
+      const isCleared = (): boolean => !this.isClearing && !this.dropped.some((space) => space === last);
+      until(() => this.batchCount >= batchCount && isCleared(), next);
+    };
+    const rewrite: Step = (next) => {
+      if (!this.hasGarbage) return next(null);
+      if (this.batchCount > 0 && !hasRoom()) return next(new Error('not enough disk space'));
+      this.hasGarbage = false;
+      this.isClearing = true;
+      disk.rewrite((error) => {
+        this.hasGarbage ||= error !== null;
+        this.isClearing = false;
+        if (this.dropped.length > 0) this.flushSoon();
+        next(error);
+      });
+    };
+    runSteps([(next) => until(() => !pins.some((pin) => this.pins.has(pin)), next), flush, rewrite], done);
   }
 
   /** Closes the store. Buffered records are discarded. */
@@ -212,6 +258,8 @@ export class BufferedColdStore implements ColdStore {
     if (error !== null) return this.fail('writing', error);
     for (const space of spaces) space.writing = null;
     this.writingBytes = 0;
+    this.batchCount++;
+    this.hasGarbage = true;
     this.isWriting = false;
     if (this.isBehind) return this.flush();
     if (this.changed.length + this.dropped.length > 0) this.flushSoon();
@@ -223,6 +271,7 @@ export class BufferedColdStore implements ColdStore {
   private clearNext(): void {
     const space = this.isClearing ? undefined : this.dropped.shift();
     if (space === undefined) return;
+    this.hasGarbage = true;
     this.isClearing = true;
     const first = this.keyOf(space.number, 0).slice();
     this.deps.disk.clear(first, this.keyOf(space.number + 1, 0).slice(), (error) => {

@@ -349,6 +349,7 @@ function createMemoryColdDisk(): ColdDisk {
       for (const key of records.keys()) if (key >= first && key < end) records.delete(key);
       setImmediate(done, null);
     },
+    rewrite: (done) => void setImmediate(done, null),
     close: (done) => void setImmediate(done, null),
   };
 }

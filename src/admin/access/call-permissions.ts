@@ -74,6 +74,7 @@ const PERMISSIONS: {
   transfer: () => toChange(ACTIONS.manage),
   verify: () => toChange(ACTIONS.manage),
   checkpoint: () => toChange(ACTIONS.manage),
+  erase: ({ action }) => (action === 'status' ? toRead(ACTIONS.manage) : toChange(ACTIONS.manage)),
   // A backup is audited once when it begins, and a restore whenever its state changes.
   backupBegin: () => toChange(ACTIONS.backup),
   backupCut: ({ withUsers }) => (withUsers === true ? toChange(ACTIONS.backup) : toRead(ACTIONS.backup)),

@@ -523,6 +523,11 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     this.router.poll();
   }
 
+  /** See `NodeSessions.releaseReplies`. */
+  releaseReplies(): void {
+    this.sessions.releaseReplies();
+  }
+
   forget({ queue }: GatewayClient): void {
     if (queue.newestIndex < 0) return;
     for (let pendingIndex = queue.newestIndex; pendingIndex >= 0; pendingIndex = queue.newestIndex)

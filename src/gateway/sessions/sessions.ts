@@ -99,6 +99,8 @@ export interface NodeSessionsDeps {
  */
 export class NodeSessions {
   private readonly current = new Map<GroupId, NodeSession>();
+  /** The session that each current one has replaced. It may not have expired yet. */
+  private readonly previous = new Map<GroupId, NodeSession>();
   /** Sessions that have, or soon may have, something to acknowledge. */
   private readonly unacknowledged = new Set<NodeSession>();
   private isTimerSet = false;
@@ -124,9 +126,15 @@ export class NodeSessions {
     if (this.current.get(session.shard) === session) this.renew(session.shard, shardMs);
   }
 
+  /** Makes the shards drop the replies that this node has received, without waiting for its next write. */
+  releaseReplies(): void {
+    for (const session of [...this.previous.values(), ...this.current.values()]) session.releaseReplies();
+  }
+
   /** Drops the sessions of retired shards. */
   dropWhere(isGone: (shard: GroupId) => boolean): void {
     for (const shard of this.current.keys()) if (isGone(shard)) this.current.delete(shard);
+    for (const shard of this.previous.keys()) if (isGone(shard)) this.previous.delete(shard);
     for (const session of this.unacknowledged) if (isGone(session.shard)) this.unacknowledged.delete(session);
   }
 
@@ -164,6 +172,7 @@ export class NodeSessions {
     const aheadMs = shardMs === null ? (this.current.get(shard)?.aheadMs ?? 0) : shardMs - grant.grantedMs;
     const dated = { ...grant, grantedMs: Math.max(0, grant.grantedMs + aheadMs) };
     const session = new NodeSession(this, shard, dated, aheadMs, this.ageMs + grant.lifetimeMs / 2);
+    this.previous.set(shard, this.current.get(shard) ?? session);
     this.current.set(shard, session);
     return session;
   }
@@ -180,6 +189,8 @@ export class NodeSession implements GatewayClient {
   private readonly fields = new SessionFieldsSlot();
   private readonly window = new SequenceWindow(NODE_SESSION_WINDOW);
   private lastSequence = 0;
+  /** `lastSequence` at the last call to `releaseReplies`. */
+  private releasedSequence = 0;
   private rejectedUntilMs: MonoMs = 0;
   /** An upper bound on the bytes that the shard stores for completed writes. */
   private keptBytes = 0;
@@ -257,6 +268,14 @@ export class NodeSession implements GatewayClient {
     if (this.keptBytes >= SESSION_SHARE_BYTES) return;
     this.keptBytes += REPLY_OVERHEAD_BYTES + bytes;
     if (this.keptBytes >= SESSION_SHARE_BYTES) this.watch();
+  }
+
+  /** Sends `acknowledge` as soon as the session is idle, unless another write makes that unnecessary. */
+  releaseReplies(): void {
+    if (this.releasedSequence === this.lastSequence) return;
+    this.releasedSequence = this.lastSequence;
+    this.keptBytes = SESSION_SHARE_BYTES;
+    this.watch();
   }
 
   /** The shard has recorded a pop as unacknowledged. */

@@ -208,7 +208,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
         return;
       }
       // A newer snapshot may have been installed in the meantime. In that case this file is pruned later.
-      if (!this.wouldBeNewest(pointer.index)) return;
+      if (!this.wouldBeNewest(pointer.index)) return this.requests.any ? this.start() : undefined;
       this.bytesBetween = this.due.end(bytes);
       this.written++;
       this.host.store.saveCheckpoint(replica.group, pointer);
@@ -292,6 +292,13 @@ export class ReplicaCheckpoints implements CheckpointSource {
     if (!isReleased || this.replica.isInstalling) return;
     this.truncate();
     this.replica.markDirty();
+  }
+
+  /** Drops the entries and files that snapshot streams or backups still needed at the last checkpoint. */
+  dropUnused(): void {
+    if (this.replica.isInstalling) return;
+    this.truncate();
+    this.prune();
   }
 
   /** Deletes all other checkpoint files once the new pointers are durable. Until then, recovery needs the old files. */

@@ -160,9 +160,11 @@ export class ColdItems {
   }
 
   freeze(): FrozenItems {
+    const unpin = this.store.pin?.();
     const view = new FrozenColdItems(this.records, this.store, (over) => {
       this.views.delete(over);
       if (this.isRetired && !this.isFrozen) this.records.drop();
+      unpin?.();
     });
     this.views.add(view);
     return view;

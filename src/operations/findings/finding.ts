@@ -47,6 +47,7 @@ export const FINDING_KINDS = [
   'log_not_synced',
   'storage_in_memory',
   'checkpoints_failed',
+  'erasure_overdue',
   'clock_skew',
   'open_file_limit_low',
   'replicas_suspect',

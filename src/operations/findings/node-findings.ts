@@ -8,7 +8,7 @@ import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
 import { findWeakShards } from '../health.js';
 import type { MetricsPage } from '../metrics-page.js';
 import { addressProblemsOf, diskFailuresOf, secretProblemsOf } from '../node-status.js';
-import { bytesText, count } from '../text.js';
+import { bytesText, count, durationText } from '../text.js';
 import { addressTaken } from './cluster-findings.js';
 import type { Facts, NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
@@ -40,6 +40,7 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
     return [
       ...found,
       ...checkDisk(id, metrics, cluster, failing !== null),
+      ...checkErasure(id, metrics),
       ...checkClients(id, metrics),
       ...checkClock(id, metrics),
       ...checkReplicas(id, metrics, dead.size > 0),
@@ -96,6 +97,19 @@ function checkStatus(
     found.push(notice('metrics_missing', `node ${id}'s metrics are not available from this machine`, next));
   }
   return found;
+}
+
+function checkErasure(id: number, metrics: MetricsPage): Finding[] {
+  const seconds = metrics.max('erasure_overdue_seconds');
+  if (seconds === 0) return [];
+  return [
+    problem(
+      'erasure_overdue',
+      `node ${id}: its files may still hold deleted values, ${durationText(1000 * seconds)} after erase.withinMs`,
+      'erase now, which shows what the node is waiting for; if it is merely too slow, raise erase.withinMs',
+      'quorate erase',
+    ),
+  ];
 }
 
 function checkClients(id: number, metrics: MetricsPage): Finding[] {

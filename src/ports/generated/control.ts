@@ -1609,6 +1609,86 @@ export const WRITE_CHECKPOINT_RESPONSE: pb.JsonMessageType<WriteCheckpointRespon
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { outcome: { type: 'string', enum: Object.keys(CHECKPOINT_OUTCOME_NAME) }, index: pb.SCALAR_SCHEMAS.uint64, bytes: pb.SCALAR_SCHEMAS.uint64, tookMs: pb.SCALAR_SCHEMAS.uint32, detail: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
+const ERASE_ACTION = { start: 1, status: 2 } as const;
+export type EraseAction = keyof typeof ERASE_ACTION;
+
+export interface EraseRequest {
+  readonly action: EraseAction;
+  /** Identifies the erasure. The caller chooses a new text of 1 to 64 characters for each one. */
+  readonly id: string;
+  /** Set by a node that forwards the request, to prevent further forwarding. Clients leave it unset. */
+  readonly forwarded?: boolean | undefined;
+}
+export const ERASE_REQUEST: pb.JsonMessageType<EraseRequest> = /* @__PURE__ */ pb.messageType({
+  required: ['action'],
+  create: (): EraseRequest => ({ action: undefined as never, id: '', forwarded: undefined }),
+  readField(m: pb.Draft<EraseRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.action = pb.readEnum(r, tag, ERASE_ACTION); return;
+      case 2: m.id = r.expect(tag, 2).text(); return;
+      case 3: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<EraseRequest>) {
+    pb.writeEnum(w, 1, ERASE_ACTION, m.action);
+    pb.writeString(w, 2, m.id);
+    pb.writeBool(w, 3, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(ERASE_ACTION) }, id: pb.SCALAR_SCHEMAS.string, forwarded: pb.SCALAR_SCHEMAS.bool }, ['action'], ['forwarded']),
+});
+
+const ERASURE_STATE = { erasing: 1, erased: 2, unreachable: 3, unknown: 4 } as const;
+export type ErasureState = keyof typeof ERASURE_STATE;
+
+export interface NodeErasure {
+  readonly node: number;
+  readonly state: ErasureState;
+  readonly replicas: number;
+  readonly erasedReplicas: number;
+  /** What the node is doing or waiting for, or why it is unreachable. */
+  readonly detail: string;
+}
+export const NODE_ERASURE: pb.JsonMessageType<NodeErasure> = /* @__PURE__ */ pb.messageType({
+  required: ['state'],
+  create: (): NodeErasure => ({ node: 0, state: undefined as never, replicas: 0, erasedReplicas: 0, detail: '' }),
+  readField(m: pb.Draft<NodeErasure>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.node = r.expect(tag, 0).uint32(); return;
+      case 2: m.state = pb.readEnum(r, tag, ERASURE_STATE); return;
+      case 3: m.replicas = r.expect(tag, 0).uint32(); return;
+      case 4: m.erasedReplicas = r.expect(tag, 0).uint32(); return;
+      case 5: m.detail = r.expect(tag, 2).text(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<NodeErasure>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.node));
+    pb.writeEnum(w, 2, ERASURE_STATE, m.state);
+    pb.writeUint32(w, 3, pb.clamp32(m.replicas));
+    pb.writeUint32(w, 4, pb.clamp32(m.erasedReplicas));
+    pb.writeString(w, 5, m.detail);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, state: { type: 'string', enum: Object.keys(ERASURE_STATE) }, replicas: pb.SCALAR_SCHEMAS.uint32, erasedReplicas: pb.SCALAR_SCHEMAS.uint32, detail: pb.SCALAR_SCHEMAS.string }, ['state'], []),
+});
+
+export interface EraseResponse {
+  readonly nodes: readonly NodeErasure[];
+}
+export const ERASE_RESPONSE: pb.JsonMessageType<EraseResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): EraseResponse => ({ nodes: [] }),
+  readField(m: pb.Draft<EraseResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.nodes = pb.append(m.nodes, pb.readMessage(r, tag, NODE_ERASURE)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<EraseResponse>) {
+    pb.writeMessages(w, 1, NODE_ERASURE, m.nodes);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { nodes: pb.listSchema(NODE_ERASURE.schema(use)) }, [], []),
+});
+
 const ORDER_ACTION = { observe: 1, add: 2, change: 3, transfer_leader: 4, gone: 5, succeed: 7 } as const;
 export type OrderAction = keyof typeof ORDER_ACTION;
 
@@ -5063,6 +5143,8 @@ export const CONTROL_SERVICE = {
   checkpoint: { path: '/quorate.v1.Control/Checkpoint', request: CHECKPOINT_REQUEST, response: CHECKPOINT_RESPONSE },
   /** Nodes only, used by Checkpoint. Sent to each replica's node. */
   writeCheckpoint: { path: '/quorate.v1.Control/WriteCheckpoint', request: WRITE_CHECKPOINT_REQUEST, response: WRITE_CHECKPOINT_RESPONSE },
+  /** Erases deleted values from the files of all nodes (see docs/operations/erasure.md). Returns their progress at once. */
+  erase: { path: '/quorate.v1.Control/Erase', request: ERASE_REQUEST, response: ERASE_RESPONSE },
   /** Nodes only. Sent by the coordinator to a group's leader. See docs/decisions/0016-coordinator.md. */
   order: { path: '/quorate.v1.Control/Order', request: ORDER_REQUEST, response: ORDER_RESPONSE },
   /** Nodes only, used by BackupCut. Sent to each node that leads a shard. */
@@ -5126,6 +5208,7 @@ export const ADMIN_SERVICE = {
   users: { path: '/quorate.v1.Admin/Users', request: USERS_REQUEST, response: USERS_RESPONSE },
   verify: { path: '/quorate.v1.Admin/Verify', request: VERIFY_REQUEST, response: VERIFY_RESPONSE },
   checkpoint: { path: '/quorate.v1.Admin/Checkpoint', request: CHECKPOINT_REQUEST, response: CHECKPOINT_RESPONSE },
+  erase: { path: '/quorate.v1.Admin/Erase', request: ERASE_REQUEST, response: ERASE_RESPONSE },
 } as const;
 
 export const MONITOR_SERVICE = {

@@ -255,6 +255,7 @@ function guardColdDisk(disk: ColdDisk, life: Lifetime): ColdDisk {
     get: (key) => disk.get(key),
     write: (writes, done) => life.work(done, (then) => disk.write(writes, then)),
     clear: (gte, lt, done) => life.work(done, (then) => disk.clear(gte, lt, then)),
+    rewrite: (done) => life.work(done, (then) => disk.rewrite(then)),
     close: life.hold<[Error | null]>((done) => disk.close(done)),
   };
 }

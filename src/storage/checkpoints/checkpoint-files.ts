@@ -97,6 +97,12 @@ export class CheckpointsInUse {
     });
   }
 
+  /** See `CheckpointStore.findOldest`. A file that is being written is newer than the recorded checkpoints. */
+  oldestIndex(group: GroupId, names: readonly string[]): LogIndex {
+    const others = names.filter((name) => !this.temporary.has(`${group}/${name}`));
+    return Math.min(...others.map((name) => indexOfName(name) ?? indexOfPartial(name) ?? 0));
+  }
+
   /** Stops protecting unrecorded files that aren't newer than the newest recorded checkpoint. */
   private forgetUpTo(group: GroupId, newest: LogIndex): void {
     for (const path of this.unrecorded) {

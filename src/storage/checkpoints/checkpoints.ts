@@ -82,6 +82,8 @@ class FileCheckpoints implements CheckpointStore {
   private readonly nextTransfers = new Map<GroupId, { transfer: TransferIdentity; done: Received }>();
   /** Removals that are waiting until none of the group's files is being written or received. */
   private readonly removals = new Map<GroupId, () => void>();
+  /** What each group's latest call to `prune` keeps. */
+  private readonly latestKeep = new Map<GroupId, readonly CheckpointPointer[]>();
 
   constructor(private readonly deps: CheckpointDeps) {
     const { metrics } = deps;
@@ -251,9 +253,25 @@ class FileCheckpoints implements CheckpointStore {
   prune(group: GroupId, keep: readonly CheckpointPointer[], done: Done): void {
     const { files } = this.deps;
     const directory = this.inUse.directory(group);
+    this.latestKeep.set(group, keep);
     files.list(directory, (error, names) => {
-      if (error) return done(error);
+      // If the listings finish out of order, the older `keep` would delete the newest checkpoint.
+      if (error || this.latestKeep.get(group) !== keep) return done(error);
       this.remove(directory, this.inUse.deletable(group, names, keep, this.deps.clock.monoMs()), done);
+    });
+  }
+
+  findOldest(group: GroupId, done: (error: Error | null, index: LogIndex) => void): void {
+    const { inUse } = this;
+    this.deps.files.list(inUse.directory(group), (error, names) =>
+      done(error, inUse.oldestIndex(group, names)),
+    );
+  }
+
+  listGroups(done: (error: Error | null, groups: GroupId[]) => void): void {
+    this.deps.files.list(`${this.deps.directory}/checkpoints`, (error, names) => {
+      const groups = names.filter((name) => /^g\d+$/.test(name)).map((name) => Number(name.slice(1)));
+      done(error, groups);
     });
   }
 
@@ -261,6 +279,7 @@ class FileCheckpoints implements CheckpointStore {
     assert(!this.removals.has(group), `the checkpoints of group ${group} are already being removed`);
     this.removals.set(group, () => {
       this.inUse.forget(group);
+      this.latestKeep.delete(group);
       const directory = this.inUse.directory(group);
       const { files } = this.deps;
       files.list(directory, (error, names) => {

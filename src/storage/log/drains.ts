@@ -38,6 +38,7 @@ export interface DrainsDeps {
 export class Drains {
   /** The first error. */
   failure: Error | null = null;
+  finishedCount = 0;
   /** The running drain, followed by the queued drains. */
   private readonly queue: (() => void)[] = [];
   private removalsInFlight = 0;
@@ -72,6 +73,10 @@ export class Drains {
     return this.queue.length > 0;
   }
 
+  get startedCount(): number {
+    return this.finishedCount + this.queue.length;
+  }
+
   /** Whether relocated runs are waiting for a drain. */
   get isWanted(): boolean {
     return this.relocation === 'read';
@@ -98,6 +103,7 @@ export class Drains {
         for (const generation of unused) this.remove(generation);
       }
       this.queue.shift();
+      this.finishedCount++;
       this.queue[0]?.();
       done(error);
       this.proceed();
@@ -117,7 +123,7 @@ export class Drains {
     this.removalsInFlight++;
     this.deps.generations.remove(generation, (error) => {
       this.removalsInFlight--;
-      // Removal is retried at the next startup.
+      // Removal is retried at the next startup or purge.
       if (error) this.deps.logger.warn('failed to delete an old log generation', { error: String(error) });
       if (this.isStopped) this.proceed();
     });
@@ -176,7 +182,8 @@ export class Drains {
   private relocate(run: Run, packs: EntryPack[], from: LogIndex, done: Done): void {
     const { generations, runs } = this.deps;
     if (run.count === 0 || this.isStopped) return done(null);
-    if (from < run.firstIndex) return this.relocate(run, [], run.firstIndex, done);
+    // Truncated entries must not be copied, because they may hold values that are being erased.
+    if ((packs[0]?.firstIndex ?? from) < run.firstIndex) return this.relocate(run, [], run.firstIndex, done);
     if (from >= run.endIndex) {
       this.relocatedBytes.inc(run.bytes);
       runs.relocate(run, packs);

@@ -92,6 +92,10 @@ export class Generations {
   private current: Generation | null = null;
   private lastClosed: { readonly generation: Generation; readonly atMs: MonoMs } | null = null;
   private lastNumber = 0;
+  /** The generations up to this number are to be deleted, however full they are. */
+  private lastRetired = 0;
+  /** The generations that are being deleted, with the error if that has failed. */
+  private readonly removals = new Map<Generation, Error | null>();
   private isClosed = false;
   private readonly openStores = new Set<LazyStore>();
 
@@ -213,18 +217,53 @@ export class Generations {
   remove(generation: Generation, done: Done): void {
     if (!this.all.delete(generation.number)) return done(null);
     const { store } = generation;
+    this.removals.set(generation, null);
     runSteps(
       [(next) => store.close(next), (next) => this.deps.files.removeDirectory(store.path, next)],
-      done,
+      (error) => {
+        if (error === null) this.removals.delete(generation);
+        else this.removals.set(generation, error);
+        done(error);
+      },
     );
+  }
+
+  /** Closes the current generation. The following drains relocate all runs, and delete all existing generations. */
+  retireAll(): void {
+    this.current?.store.keepOpen(false);
+    this.current = null;
+    this.lastRetired = this.lastNumber;
+    for (const [generation, error] of this.removals) {
+      if (error === null) continue;
+      this.removals.delete(generation);
+      this.all.set(generation.number, generation);
+    }
+  }
+
+  private get retired(): Generation[] {
+    return [...this.all.values(), ...this.removals.keys()].filter((each) => each.number <= this.lastRetired);
+  }
+
+  get hasRetired(): boolean {
+    return this.retired.length > 0;
+  }
+
+  /** Why a retired generation can't be deleted, or null. */
+  get retirementFailure(): Error | null {
+    const damaged = this.retired.find((each) => each.isDamaged && each.runs.size > 0);
+    if (damaged) return new StorageError('CORRUPT_ENTRY', `${damaged.store.path} has a corrupt entry`);
+    return [...this.removals.values()].find((error) => error !== null) ?? null;
   }
 
   /**
    * Returns the generation whose runs should be relocated: the emptiest closed generation, if the closed generations
    * are less than half full on average. A recently closed generation isn't counted (`RELOCATION_DELAY_MS`). If there is
-   * nothing to relocate, returns null, or `later` if a recently closed generation still has to be considered.
+   * nothing to relocate, returns null, or `later` if a recently closed generation still has to be considered. Retired
+   * generations come first.
    */
   findSparse(): Generation | 'later' | null {
+    const retired = this.retired.find((each) => each.runs.size > 0 && !each.isDamaged);
+    if (retired) return retired;
     const { lastClosed } = this;
     const isRecent = lastClosed !== null && this.deps.clock.monoMs() < lastClosed.atMs + RELOCATION_DELAY_MS;
     const recent = isRecent && lastClosed.generation.runs.size > 0 ? lastClosed.generation : null;

@@ -20,11 +20,12 @@ import {
   type JournalHeader,
 } from '../../codec/index.js';
 import type { Crc32, Done, Entropy, Files, LogSizes, OpenFile } from '../../ports/index.js';
-import { writeAtomically } from '../atomic-file.js';
+import { runSteps, writeAtomically, type Step } from '../atomic-file.js';
 
 const FILE_NAME = 'journal';
 const SEGMENTS = 4;
 const PAGE_BYTES = 4096;
+const WIPED_BYTES_PER_WRITE = 1024 * 1024;
 
 export interface JournalDeps {
   /** The log directory. */
@@ -64,6 +65,10 @@ export class Journal {
   position = 0;
   /** Data before this position may be overwritten. */
   private drainedPosition = 0;
+  /** The position at the last `wipe`. Before the first one, the whole ring may hold old batches. */
+  private wipedPosition = -Infinity;
+  /** While this is set, the journal has no room for any batch. */
+  isSuspended = false;
   private readonly ringBytes: number;
   private readonly header: JournalHeader;
   private file: OpenFile | null = null;
@@ -99,6 +104,7 @@ export class Journal {
   }
 
   hasRoomFor(batch: JournalBatchWriter): boolean {
+    if (this.isSuspended) return false;
     const bytes = batch.paddedBytes(this.header.sectorBytes);
     return !batch.isTooLarge && this.startOf(bytes) + bytes - this.drainedPosition <= this.ringBytes;
   }
@@ -128,6 +134,24 @@ export class Journal {
   /** The batches before `position` are durable in LevelDB. */
   onDrained(position: number): void {
     this.drainedPosition = position;
+  }
+
+  /** Overwrites all batches with zeros. The journal must be suspended and drained, with no write in flight. */
+  wipe(done: Done): void {
+    const { position, ringBytes, header } = this;
+    assert(this.isSuspended && this.drainedPosition === position, 'the journal is wiped while it is in use');
+    const file = must(this.file, 'file of an open journal');
+    const bytes = Math.min(position - this.wipedPosition, ringBytes);
+    const zeros = new Uint8Array(Math.min(bytes, WIPED_BYTES_PER_WRITE));
+    const steps: Step[] = [];
+    for (let at = position - bytes; at < position;) {
+      const offset = (at + ringBytes) % ringBytes;
+      const piece = zeros.subarray(0, Math.min(position - at, ringBytes - offset));
+      steps.push((next) => file.write(header.sectorBytes + offset, piece, next));
+      at += piece.length;
+    }
+    this.wipedPosition = position;
+    runSteps([...steps, (next) => file.sync(next)], done);
   }
 
   close(done: Done): void {

@@ -58,6 +58,8 @@ export class NodeLogStore implements LogStore {
   private readonly writer: LogWriter;
   private readonly records: RecordWriter;
   private readonly corruptRecords: Counter;
+  /** Whether the files may hold entries that a shard has dropped. */
+  private hasGarbage = true;
 
   constructor(
     private readonly deps: NodeLogStoreDeps,
@@ -293,6 +295,7 @@ export class NodeLogStore implements LogStore {
       index >= log.truncatedIndex,
       `group ${group}: snapshot ${index} is before the truncation point ${log.truncatedIndex}`,
     );
+    this.hasGarbage ||= group !== META_GROUP;
     this.writer.clear(log);
     log.truncate(index, term);
     this.records.truncation(group, index, term);
@@ -334,6 +337,7 @@ export class NodeLogStore implements LogStore {
       newest !== null && newest.index >= index,
       `group ${group}: truncation at ${index} is not covered by a checkpoint`,
     );
+    this.hasGarbage ||= group !== META_GROUP;
     log.truncate(index, term);
     this.records.truncation(group, index, term);
     this.writer.put();
@@ -380,6 +384,15 @@ export class NodeLogStore implements LogStore {
     this.writer.flush(done);
   }
 
+  purge(done: Done): void {
+    if (!this.hasGarbage) return this.deps.timers.soon(() => done(null));
+    this.hasGarbage = false;
+    this.writer.purge((error) => {
+      this.hasGarbage ||= error !== null;
+      done(error);
+    });
+  }
+
   syncWatermark(done: Done): void {
     must(this.writer.watermark, 'watermark of an open log').sync(done);
   }
@@ -408,6 +421,10 @@ export class NodeLogStore implements LogStore {
     });
   }
 
+  get groups(): GroupId[] {
+    return [...this.logs.keys()];
+  }
+
   logBytes(group: GroupId, after: LogIndex = 0): number {
     return this.logs.get(group)?.bytesAfter(after) ?? 0;
   }
@@ -429,6 +446,7 @@ export class NodeLogStore implements LogStore {
   /** Deletes all of a replica's data except its tombstone. */
   private erase(log: GroupLog): void {
     const { writer } = this;
+    this.hasGarbage ||= log.group !== META_GROUP;
     writer.clear(log);
     writer.forget(log);
     for (const kind of DESCRIBING_KINDS) writer.delete(log.group, kind);

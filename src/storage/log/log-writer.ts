@@ -23,6 +23,7 @@ import {
 import { JournalBatchWriter, RecordWriter, type RecordKind } from '../../codec/index.js';
 import type { CancelTimer, Clock, Crc32, Done } from '../../ports/index.js';
 import type { Entry, HardState } from '../../raft/index.js';
+import { runSteps, waitUntil, type Step } from '../atomic-file.js';
 import { StorageError } from '../errors.js';
 import { Drains, type DrainsDeps } from './drains.js';
 import type { GroupLog } from './group-log.js';
@@ -91,6 +92,7 @@ export class LogWriter {
   private undrainedBytes = 0;
   private cancelDrainTimer: CancelTimer | null = null;
   private isDrainOverdue = false;
+  private isPurging = false;
 
   private closed = false;
   private closing: Done | null = null;
@@ -123,7 +125,7 @@ export class LogWriter {
     this.batchBytes = metrics.histogram('log_batch_bytes', 'Bytes per log batch.', {}, BYTES_BUCKETS);
     this.bypasses = metrics.counter(
       'log_journal_bypasses_total',
-      'Log batches written directly to LevelDB because they were too large or the journal was full.',
+      'Log batches written directly to LevelDB because they were too large or the journal was full or being erased.',
     );
   }
 
@@ -177,13 +179,18 @@ export class LogWriter {
 
   // ---- batches ---------------------------------------------------------------------------------------------------
 
-  flush(done: Done): void {
-    assert(!this.writing, 'flush while a write is in flight');
-    const failure =
+  private get rejection(): Error | null {
+    return (
       this.failure ??
       this.drains.failure ??
       this.watermark?.failure ??
-      (this.closed ? new StorageError('CLOSED', 'the log is closed') : null);
+      (this.closed ? new StorageError('CLOSED', 'the log is closed') : null)
+    );
+  }
+
+  flush(done: Done): void {
+    assert(!this.writing, 'flush while a write is in flight');
+    const failure = this.rejection;
     if (failure === null && this.open.bytes > 0) return this.writeBatch(done);
     // A write counts as in flight until `done` is called, so that no other write can start before then.
     this.writing = true;
@@ -284,6 +291,46 @@ export class LogWriter {
     this.drains.start(this.lastNumber, done);
   }
 
+  // ---- erasure ---------------------------------------------------------------------------------------------------
+
+  /** See `LogStore.purge`. */
+  purge(done: Done): void {
+    const { drains } = this;
+    const { journal, generations, timers } = this.deps;
+    const until = (isDone: () => boolean, next: Done): void =>
+      waitUntil(timers, () => this.rejection ?? isDone(), next);
+    const drainAll: Step = (next) => {
+      const { startedCount } = drains;
+      this.onDrainTimer();
+      until(() => drains.finishedCount > startedCount, next);
+    };
+    // Each drain relocates some runs, and deletes the generations that have none left.
+    const deleteRetired: Step = (next) =>
+      drainAll((error) => {
+        const failure = error ?? generations.retirementFailure;
+        if (failure === null && generations.hasRetired) deleteRetired(next);
+        else next(failure);
+      });
+    const lastInJournal = this.lastNumber;
+    const steps: Step[] = [
+      drainAll,
+      (next) => until(() => !this.writing || this.lastNumber > lastInJournal, next),
+      // Without the journal, only the watermark can reveal that the state store has lost the drain.
+      (next) => must(this.watermark, 'watermark of an open log').sync(next),
+      (next) => journal.wipe((error) => next((this.failure ??= error))),
+      (next) => {
+        journal.isSuspended = false;
+        generations.retireAll();
+        deleteRetired(next);
+      },
+    ];
+    this.isPurging = journal.isSuspended = true;
+    runSteps(steps, (error) => {
+      this.isPurging = journal.isSuspended = false;
+      timers.soon(() => done(error));
+    });
+  }
+
   // ---- closing ---------------------------------------------------------------------------------------------------
 
   /** Calls back once nothing is in flight and the watermark is up to date. The caller closes the files and stores. */
@@ -296,6 +343,12 @@ export class LogWriter {
 
   private closeNow(done: Done): void {
     this.closing = null;
+    if (this.isPurging)
+      return waitUntil(
+        this.deps.timers,
+        () => !this.isPurging && !this.writing,
+        () => this.closeNow(done),
+      );
     const { watermark } = this;
     const isHealthy = watermark !== null && (this.failure ?? this.drains.failure) === null;
     if (!this.deps.sync && !this.isAllSafe && isHealthy) {

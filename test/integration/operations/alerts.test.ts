@@ -161,6 +161,10 @@ const CASES: Readonly<Record<string, Case>> = {
       quorate_backup_age_limit_seconds: flat(0),
     },
   },
+  QuorateErasureOverdue: {
+    ill: { quorate_erasure_overdue_seconds: flat(5) },
+    well: { quorate_erasure_overdue_seconds: flat(0) },
+  },
   QuorateArchiveBehind: {
     ill: {
       quorate_archive_last_cut_timestamp_seconds: flat(-301),

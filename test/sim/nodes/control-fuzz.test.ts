@@ -93,6 +93,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     fence: [{ group: 1, replica: 1, term: 77, configurationVersion: 77, isCorrupt: true }],
     checkpoint: [{ group: 1, timeoutMs: 1_000 }],
     writeCheckpoint: [{ group: 1, replica: 1, waitMs: 100 }],
+    erase: (['start', 'status'] as const).map((action) => ({ action, id: 'a' })),
     backupBegin: [{}],
     backupCut: [{ clusterId, pauseMsMax: 45 }],
     cutStep: (['check', 'pause', 'resume'] as const).map((step) => ({ step, shards: [1], pauseMsMax: 45 })),

@@ -355,6 +355,7 @@ class Run {
       this.set('shards.copyBytesPerSecondMax', this.swarm.copySpeed);
       this.set('shards.retireAfterMs', RETIRE_AFTER);
     }
+    if (this.swarm.hasErasure === true) this.set('erase.withinMs', '3s');
     if (!this.swarm.hasTier) return;
     // If the nodes have a memory limit, that limit already moves keys to disk.
     const rule = this.swarm.memory === null ? 'max-memory=1kb max-disk=1gb' : 'max-disk=1gb';
@@ -392,6 +393,8 @@ class Run {
     this.until(PLANS_MS_MAX, () => whatIsPlanned(this.cluster));
     this.faults.endAbsence();
     this.until(PLANS_MS_MAX, () => whatIsPlanned(this.cluster) ?? this.whoIsRemoved());
+    // Each round of erasure wakes the groups.
+    if (this.swarm.hasErasure === true) this.set('erase.withinMs', 'off');
     this.until(PLANS_MS_MAX, () => whatIsLeftOver(this.checkers));
     this.until(RECOVERY_MS_MAX, () => this.orphans.missing());
     this.until(RECOVERY_MS_MAX, () => whatIsUnfinished(this.checkers));

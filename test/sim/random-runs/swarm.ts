@@ -36,6 +36,8 @@ export interface Swarm {
   readonly hasCrossShardClients: boolean;
   /** Whether there are enough of those clients on one node to fill batches. */
   readonly hasCrossShardCrowd?: boolean;
+  /** Whether `erase.withinMs` is a few seconds until the faults end. */
+  readonly hasErasure?: boolean;
   /** A client's longest pause between two requests. */
   readonly thinkMsMax: number;
   readonly network: NetworkProfile;
@@ -96,6 +98,7 @@ const PAUSES_ON = 0.3;
 const HOSTILE_ON = 0.4;
 const COLLECTIONS_ON = 0.3;
 const CROSS_SHARD_ON = 0.3;
+const ERASURE_ON = 0.15;
 const UNSYNCED = 0.1;
 /** Runs in which all clocks step have weaker checks for early expiry. */
 const CLOCKS_STEP_ON = 0.2;
@@ -159,6 +162,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     hasHostileClients: only === null && prng.chance(HOSTILE_ON),
     hasCollections: only === null && prng.chance(COLLECTIONS_ON),
     hasCrossShardClients: only === null && prng.stream('cross-shard').chance(CROSS_SHARD_ON),
+    hasErasure: only === null && prng.stream('erasure').chance(ERASURE_ON),
     copySpeed: prng.stream('copy speed').pick(['40kb', '200kb', '32mb']),
     ...fixed,
   };
@@ -246,6 +250,7 @@ export function describeSwarm(swarm: Swarm): string {
     ...(swarm.inflightBytesMax < 1024 * 1024 ? [`in flight ${swarm.inflightBytesMax} bytes`] : []),
     ...(swarm.hasRules ? ['rules by prefix'] : []),
     ...(swarm.hasTier ? ['cold tier'] : []),
+    ...(swarm.hasErasure === true ? ['erasure'] : []),
     ...(swarm.hasPauses ? ['requests pause'] : []),
     ...(swarm.hasHostileClients ? ['hostile clients'] : []),
     ...(swarm.hasCollections ? ['collections'] : []),

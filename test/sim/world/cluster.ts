@@ -397,7 +397,8 @@ export class SimCluster {
 
   /** Changes a cluster setting, retrying until it succeeds. */
   set(name: string, value: string, done: () => void): void {
-    const address = must(this.machines[0], 'first machine').settings.grpc;
+    const machine = this.machines.find(({ isLeftOut }) => !isLeftOut);
+    const address = must(machine, 'first machine').settings.grpc;
     const request = { action: 'set', name, value } as const;
     this.control.call(address, 'config', request, ADMIN_MS, (failure) => {
       if (failure === null) done();

@@ -8,6 +8,8 @@ import type { ColdDisk, ColdWrite, Done, Timers } from '../../../src/ports/index
 export class SimColdDisk implements ColdDisk {
   /** Keyed by hex strings, which sort like the bytes. Tests corrupt these records. */
   readonly records = new Map<string, Uint8Array>();
+  /** Every value that the disk's files would still hold. Null unless a test sets it. */
+  traces: Uint8Array[] | null = null;
   /** While this is set, writes fail with this error. */
   failure: Error | null = null;
   /** The maximum duration of a write. */
@@ -36,6 +38,7 @@ export class SimColdDisk implements ColdDisk {
       for (const { key, value } of writes) {
         if (value === null) this.records.delete(toHex(key));
         else this.records.set(toHex(key), copyBytes(value));
+        if (value !== null) this.traces?.push(copyBytes(value));
       }
     });
   }
@@ -45,6 +48,12 @@ export class SimColdDisk implements ColdDisk {
     this.later(done, () => {
       for (const key of this.records.keys()) if (key >= first && key < end) this.records.delete(key);
     });
+  }
+
+  rewrite(done: Done): void {
+    const live = [...this.records.values()];
+    const count = this.traces?.length ?? 0;
+    this.later(done, () => this.traces?.splice(0, count, ...live));
   }
 
   close(done: Done): void {

@@ -178,6 +178,14 @@ export class MemoryLogStore implements LogStore {
     });
   }
 
+  get groups(): number[] {
+    return [...this.logs.keys()];
+  }
+
+  purge(done: Done): void {
+    this.later(() => done(this.failure));
+  }
+
   syncWatermark(done: Done): void {
     this.later(() => done(this.failure));
   }
@@ -327,6 +335,14 @@ export class MemoryCheckpointStore implements CheckpointStore {
         discard: () => this.partials.delete(name),
       }),
     );
+  }
+
+  findOldest(): void {
+    throw new Error('erasure is tested in the simulator');
+  }
+
+  listGroups(): void {
+    throw new Error('erasure is tested in the simulator');
   }
 
   dropOldPartials(): void {

@@ -7,6 +7,7 @@ import { crc32, createMemoryStorage, levelColdDisks, systemTimers } from '../../
 import { decodeUtf8, encodeUtf8, MetricsRegistry, must, Prng } from '../../../src/base/index.js';
 import type { ColdDisk, Done } from '../../../src/ports/index.js';
 import { BufferedColdStore } from '../../../src/storage/index.js';
+import { findMarkers, marker } from '../../support/markers.js';
 import { SimColdDisk } from '../../sim/world/cold-disk.js';
 import { SimLoop } from '../../sim/world/loop.js';
 import { NodeClock, NodeTimers } from '../../sim/world/ports.js';
@@ -109,6 +110,33 @@ describe('the disk', () => {
     expect(await finished((done) => disk.write(writes, done))).toBe(null);
     expect(await finished((done) => disk.clear(Uint8Array.of(3, 0), Uint8Array.of(4, 0), done))).toBe(null);
     expect(keys.map((key) => disk.get(key)?.[0] ?? null)).toEqual([null, 2, null, 4]);
+    expect(await finished((done) => disk.close(done))).toBe(null);
+  });
+
+  test('LevelDB rewrites its files without deleted records, and keeps the writes made in the meantime', async () => {
+    const directory = temporaryDirectory();
+    const disk = levelColdDisks(100)(directory);
+    const expected = new Map<number, string | null>();
+    const keyOf = (id: number): Uint8Array => Uint8Array.of(id >> 8, id);
+    const write = async (ids: number[], text: string | null): Promise<void> => {
+      for (const id of ids) expected.set(id, text);
+      const writes = ids.map((id) => ({ key: keyOf(id), value: text === null ? null : Buffer.from(text) }));
+      expect(await finished((done) => disk.write(writes, done))).toBe(null);
+    };
+    await write([...Array(3000).keys()], 'first');
+    await write([7], marker('dead', 'cold'));
+    await write([7], null);
+    expect(findMarkers([directory], 'dead')).toHaveLength(1);
+    const outcomes: (Error | null)[] = [];
+    disk.rewrite((error) => outcomes.push(error));
+    for (let round = 0; outcomes.length === 0; round++) {
+      const ids = [0, 600, 1200, 1800, 2400, 3000].map((id) => id + round);
+      await write(ids, round % 2 === 0 ? null : `round ${round}`);
+    }
+    expect([outcomes, findMarkers([directory], 'dead')]).toEqual([[null], []]);
+    const found = [...expected.keys()].map((id) => disk.get(keyOf(id)));
+    expect(found.map((bytes) => bytes && Buffer.from(bytes).toString())).toEqual([...expected.values()]);
+    disk.rewrite(() => undefined);
     expect(await finished((done) => disk.close(done))).toBe(null);
   });
 

@@ -11,6 +11,8 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   'config/list': "List the cluster's settings or its prefix rules",
   'config/set': 'Change a setting or a prefix rule',
   'config/reset': 'Reset a setting to its default, or remove a rule',
+  'erase/start': 'Start to erase deleted values from the files of all nodes',
+  'erase/status': "Read each node's progress in erasing deleted values",
   events: "List the cluster's events",
   init: 'Create a cluster from the servers that are waiting for one',
   'join-token': 'Create a token that lets servers join the cluster',
@@ -85,6 +87,7 @@ export const FIELD_DESCRIPTIONS: Readonly<Record<string, string>> = {
   'config.name':
     "The setting's name, or `rule:PREFIX*` for a rule. Omit it to list settings, or pass `rule:` to list rules.",
   'config.value': 'The new value.',
+  'erase.id': 'Identifies the erasure. Choose a new text of 1 to 64 characters for each one.',
   'users.name': 'The user or role.',
   'users.rules': 'Rules in ACL SETUSER syntax, such as `on`, `>password` and `role=reader`.',
   'users.lifetimeMs': 'How long the token is valid, in milliseconds.',

@@ -43,6 +43,7 @@ const CALLS = [
   ['Config', { action: 'CONFIG_ACTION_LIST' }, 'config', { action: 'list' }],
   ['Upgrade', { action: 'UPGRADE_ACTION_STATUS' }, 'upgrade', { action: 'status' }],
   ['Verify', { group: 2, timeoutMs: 9 }, 'verify', { group: 2, timeoutMs: 9 }],
+  ['Erase', { action: 'ERASE_ACTION_START', id: 'a' }, 'erase', { action: 'start', id: 'a' }],
   ['Checkpoint', { group: 2, timeoutMs: 9 }, 'checkpoint', { group: 2, timeoutMs: 9 }],
 ] as const;
 

@@ -460,6 +460,10 @@ const SAMPLES: {
       ],
     },
   },
+  erase: {
+    request: { action: 'start', id: 'a', forwarded: true },
+    response: { nodes: [{ node: 2, state: 'erasing', replicas: 4, erasedReplicas: 3, detail: 'why' }] },
+  },
   writeCheckpoint: {
     request: { group: 3, replica: 4, waitMs: 500 },
     response: { outcome: 'rejected', index: 0, bytes: 0, tookMs: 3, detail: 'suspect' },
