@@ -72,6 +72,8 @@ export function markerCommands(longBytes = 300_000): { writes: string[][]; remov
   const dead = (name: string, bytes = 0): string => marker('dead', name).padEnd(bytes, '.');
   for (const [size, bytes] of Object.entries({ small: 0, large: 3000, cold: 700 })) {
     for (const [type, commands] of Object.entries(TYPES)) {
+      // Streams never move to disk.
+      if (size === 'cold' && type === 'stream') continue;
       const [key, name] = [`${size}:${type}`, `${size}-${type}`];
       add(commands(key, marker('live', name).padEnd(bytes, '.'), 1)[0]);
       add(...commands(key, dead(`${name}-element`, bytes), 2));

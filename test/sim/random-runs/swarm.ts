@@ -162,7 +162,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     hasHostileClients: only === null && prng.chance(HOSTILE_ON),
     hasCollections: only === null && prng.chance(COLLECTIONS_ON),
     hasCrossShardClients: only === null && prng.stream('cross-shard').chance(CROSS_SHARD_ON),
-    hasErasure: only === null && prng.stream('erasure').chance(ERASURE_ON),
+    hasErasure: only === null && prng.stream('has erasure').chance(ERASURE_ON),
     copySpeed: prng.stream('copy speed').pick(['40kb', '200kb', '32mb']),
     ...fixed,
   };
