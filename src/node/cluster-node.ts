@@ -238,6 +238,7 @@ export class ClusterNode {
       dispatcher,
       bus,
       checkpointStore,
+      coldStore: options.cold.store,
       writeRejection,
       hasRoomFor: options.hasRoomFor,
       isLeaving: options.isLeaving,

@@ -179,6 +179,14 @@ export class MemoryLogStore implements LogStore {
     });
   }
 
+  get groups(): number[] {
+    return [...this.logs.keys()];
+  }
+
+  purge(done: Done): void {
+    this.later(() => done(this.failure));
+  }
+
   syncWatermark(done: Done): void {
     this.later(() => done(this.failure));
   }
@@ -328,6 +336,14 @@ export class MemoryCheckpointStore implements CheckpointStore {
         discard: () => this.partials.delete(name),
       }),
     );
+  }
+
+  findOldest(): void {
+    throw new Error('erasure is tested in the simulator');
+  }
+
+  listGroups(): void {
+    throw new Error('erasure is tested in the simulator');
   }
 
   dropOldPartials(): void {
