@@ -306,7 +306,7 @@ export class ClusterNode {
       timeoutMs: settings.shutdown.timeoutMs,
       waitForQuorum: settings.shutdown.waitForQuorum,
     }));
-    this.keyChange = new KeyChange({ keyring: store.keyring, clock, logger, rewriteFiles: (done) => done() });
+    this.keyChange = new KeyChange({ keyring: store.keyring, clock, logger, rewriteFiles: (done) => admin.eraser.rewriteFiles(done) });
     this.catchUp = new CatchUp(context);
     this.readiness = new Readiness(this, ports, metrics);
 

@@ -192,7 +192,7 @@ export function findMarkers(directories: readonly string[], fate?: Fate): FoundM
 }
 
 /** Skips LevelDB's empty lock files, which can't be read on Windows. */
-function filesBelow(directory: string): string[] {
+export function filesBelow(directory: string): string[] {
   const entries = unlessDeleted(() => readdirSync(directory, { withFileTypes: true })) ?? [];
   return entries.flatMap((entry) => {
     const name = path.join(directory, entry.name);

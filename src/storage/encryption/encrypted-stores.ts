@@ -90,6 +90,7 @@ export function encryptColdDisk(disk: ColdDisk, cipher: RecordCipher, timers: Ti
       encryptSome();
     },
     clear: (gte, lt, done) => disk.clear(gte, lt, done),
+    rewrite: (done) => disk.rewrite(done),
     close(done) {
       isClosed = true;
       disk.close(done);
