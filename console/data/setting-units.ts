@@ -15,12 +15,17 @@ function exact(value: number, units: readonly (readonly [string, number])[], bas
 const FORMATS: readonly (readonly [RegExp, (value: number) => string])[] = [
   [/Ms(Max)?$/, (ms) => exact(ms, TIME_UNITS, 'ms')],
   [/bytesPerSecond/i, (bytes) => `${exact(bytes, SIZE_UNITS, 'B')}/s`],
-  [/Bytes$|^memory\.max$|^work\.memoryMax$/, (bytes) => exact(bytes, SIZE_UNITS, 'B')],
+  [/[bB]ytes(Max)?$|^memory\.max$|^work\.memoryMax$/, (bytes) => exact(bytes, SIZE_UNITS, 'B')],
   [/\.loadMin$|\.splitLoad$/, (rate) => `${whole(rate)} operations/s`],
   [/\.maxItems$/, (keys) => `${keysText(keys)}`],
   [/^work\.steps/, (steps) => `${whole(steps)} steps`],
   [/^replicas$/, (replicas) => count(replicas, 'replica')],
   [/^moves\.perNodeMax$/, (moves) => count(moves, 'move')],
+  [/connectionsMax$/i, (connections) => count(connections, 'connection')],
+  [/StreamsMax$/, (calls) => count(calls, 'call')],
+  [/Entries$/, (entries) => `${whole(entries)} entries`],
+  [/\.eventsMax$/, (changes) => count(changes, 'change')],
+  [/\.requestsPerSecondMax$/, (rate) => `${whole(rate)} requests/s`],
   [/\.copiedUpTo$/, time],
 ];
 

@@ -6,8 +6,10 @@ import {
   CLUSTER_SETTINGS,
   environmentVariableOf,
   flagOf,
+  isOverrideName,
   loadSettings,
   nodeSettingsSchema,
+  RESTART_REASONS,
   SETTING_NAMES,
   SETTINGS,
   describeSettings,
@@ -23,8 +25,9 @@ This page lists every node setting and cluster setting, with its default and acc
 
 ## Node settings
 
-A node reads these settings at startup, so you have to restart the node to change one. If a setting is defined in more than
-one place, the order of precedence is:
+A node reads these settings at startup. You can override limits, timeouts and thresholds on a running cluster with the
+[cluster setting](#cluster-settings) of the same name. The others [need a restart](#settings-that-need-a-restart). If a node
+setting is defined in more than one place, the order of precedence is:
 
 1. A command-line flag
 2. An environment variable
@@ -61,7 +64,13 @@ const CLUSTER_HEAD = `## Cluster settings
 
 These settings apply to all nodes, and you can change them at runtime with \`quorate config set NAME VALUE\`. Each node uses
 the new value as soon as it receives it. \`quorate config reset NAME\` restores the default. Cluster settings have no flags
-or environment variables.
+or environment variables. See [Change limits and timeouts](../operations/maintenance.md#change-limits-and-timeouts) for the
+effect on open connections and existing data.
+`;
+
+const RESTART_HEAD = `## Settings that need a restart
+
+To change one of these node settings without downtime, use a [rolling restart](../operations/maintenance.md#rolling-restart).
 `;
 
 interface Node {
@@ -103,12 +112,21 @@ export function settingsPage(): string {
     const { help, fallback, accepts } = CLUSTER_SETTINGS[name];
     return [`\`${name}\``, help, name === 'replicas' ? 'set by `init`' : `\`${fallback}\``, accepts];
   });
+  const byReason = new Map<string, string[]>();
+  for (const name of SETTING_NAMES) {
+    if (isOverrideName(name)) continue;
+    const reason = RESTART_REASONS[name];
+    byReason.set(reason, [...(byReason.get(reason) ?? []), `\`${name}\``]);
+  }
+  const restarts = [...byReason].map(([reason, names]) => [names.join(', '), reason]);
   if (rows.length !== SETTING_NAMES.length) throw new Error('a setting is missing');
   return [
     HEAD,
     table(['Name', 'Description', 'Flag and environment variable', 'Unit', 'Default', 'Range'], rows),
     CLUSTER_HEAD,
     table(['Name', 'Description', 'Default', 'Accepted values'], cluster),
+    RESTART_HEAD,
+    table(['Settings', 'Why'], restarts),
   ].join('\n');
 }
 

@@ -15,6 +15,8 @@ import {
   CLUSTER_SETTINGS,
   describeRule,
   isClusterSettingName,
+  isOverrideName,
+  overrideConflict,
   patternProblem,
   readClusterSetting,
   readRule,
@@ -31,14 +33,16 @@ export interface ConfigDeps {
   readonly view: ClusterView;
   readonly meta: MetaClient;
   readonly settings: NodeSettings;
+  readonly ownSettings: NodeSettings;
 }
 
 /** Handles `config` calls, which read and change cluster settings. */
 export function handleConfig(deps: ConfigDeps, request: ConfigRequest, reply: Replied<'config'>): void {
   const { action, name, expected = '' } = request;
   if (name.startsWith(RULE_SETTING)) return handleRuleConfig(deps, request, reply);
-  const done = (failure: ControlFailure | null, state: MetaState | null): void => {
-    if (state === null) return reply(failure, null);
+  const done = (failure: ControlFailure | null, outcome: MetaResult | null): void => {
+    if (outcome === null) return reply(failure, null);
+    const { state } = outcome;
     deps.view.update(state);
     const wanted =
       action === 'list' ? CLUSTER_SETTING_NAMES : CLUSTER_SETTING_NAMES.filter((n) => n === name);
@@ -46,16 +50,19 @@ export function handleConfig(deps: ConfigDeps, request: ConfigRequest, reply: Re
   };
   if (action !== 'list' && !isClusterSettingName(name))
     return reply({ code: 'INVALID_ARGUMENT', message: unknownSetting(name) }, null);
-  if (action === 'set') {
-    const read = readClusterSetting(name, request.value);
-    if (!read.ok) reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
-    else
-      deps.meta.set(name, read.value, (failure, outcome) => done(failure, outcome?.state ?? null), expected);
-  } else if (action === 'reset') {
-    deps.meta.set(name, '', (failure, outcome) => done(failure, outcome?.state ?? null));
-  } else {
-    deps.meta.read((failure, outcome) => done(failure, outcome?.state ?? null));
-  }
+  if (action !== 'set' && action !== 'reset') return deps.meta.read(done);
+  const read =
+    action === 'set' ? readClusterSetting(name, request.value) : ({ ok: true, value: '' } as const);
+  if (!read.ok) return reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
+  const change = (): void => deps.meta.set(name, read.value, done, action === 'set' ? expected : '');
+  if (!isOverrideName(name)) return change();
+  // This node's view may lack a change that was just made through another node.
+  deps.meta.read((failure, now) => {
+    if (now === null) return reply(failure, null);
+    const conflict = overrideConflict(deps.ownSettings, now.state.settings, name, read.value);
+    if (conflict === null) change();
+    else reply({ code: 'INVALID_ARGUMENT', message: conflict }, null);
+  });
 }
 
 function rowOf(name: ClusterSettingName, state: MetaState): ConfigResponse['settings'][number] {

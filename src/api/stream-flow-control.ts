@@ -153,8 +153,12 @@ export class StreamFlowControl {
    * Call this after buffering or writing more replies. `readyBytes` is the size of the replies that could be written
    * now if the client were reading. Only those count toward the soft limit.
    */
-  checkOutput(keptBytes: number, readyBytes: number): OutputState {
-    const { outputBytesMax, outputSoftBytesMax } = this.limits;
+  checkOutput(
+    keptBytes: number,
+    readyBytes: number,
+    outputBytesMax = this.limits.outputBytesMax,
+  ): OutputState {
+    const { outputSoftBytesMax } = this.limits;
     if (this.unsentBytes(keptBytes) <= outputBytesMax && this.unsentBytes(readyBytes) <= outputSoftBytesMax)
       return 'fits';
     this.streamBytes = this.deps.stream.bufferedBytes();

@@ -60,6 +60,8 @@ export interface GatewayParts {
 
 export function createGateway(deps: CreateGatewayDeps): GatewayParts {
   const { nodeId, bootNumber, host, clock, timers, entropy, directory, settings } = deps;
+  const { limits } = settings;
+  const plan = memoryPlan(settings.memory.max);
   const metrics = createGatewayMetrics(deps.metrics);
   const clusterWallMs = (): WallMs => host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs());
   const sessions = new SessionGrants(nodeId, entropy, clusterWallMs);
@@ -68,7 +70,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     ...deps,
     now: () => clock.monoMs(),
     send: (node, frame) => void relays.send(node, relays.viaOf(node), 0, frame),
-    timeoutMs: settings.limits.requestTimeoutMs,
+    limits,
   });
   const dispatcher = new Dispatcher({
     ...deps,
@@ -79,10 +81,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     firstBatch: entropy.u32(),
     coordinatorId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
     slicedReplyBytesMax: slicedReplyBytesMaxOf(dataBytesMaxOf(settings)),
-    inflightBytesMax: Math.min(
-      settings.limits.inflightBytesMax,
-      memoryPlan(settings.memory.max).inflightBytesMax,
-    ),
+    inflightBytesMax: () => Math.min(limits.inflightBytesMax, plan.inflightBytesMax),
   });
   const forwardServer = new ForwardServer({ ...deps, relays, metrics, mapVersion: () => deps.map().version });
   const bus = new WaiterBus(deps.bus, nodeId, timers);
@@ -94,7 +93,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     clusterWallMs,
     clusterId: () => directory.clusterId(),
     waiters: new Waiters({ bus, directory, bootNumber, metrics }),
-    requestTimeoutMs: settings.limits.requestTimeoutMs,
+    limits,
     onMapChange: (listener) => directory.onChange(listener),
   });
   const announcer = new BusyAnnouncer({

@@ -141,13 +141,13 @@ export class Host implements ReplicaHost {
     this.snapshotTraffic = new SnapshotTraffic(options.snapshotBytesPerSecond);
     this.leaderTransfers = new LeaderTransfers(this, options);
     this.diskStall = new DiskStall({
-      limitTicks: Math.ceil(options.diskStallMs / tickMs),
       store,
       logger,
       metrics,
       nowMs: () => clock.monoMs(),
       transfers: this.leaderTransfers,
     });
+    this.setDiskStallMs(options.diskStallMs);
     this.clockWatch = new ClockWatch({ ...options, offsets: this.clockOffsets });
     this.diskStatus = new PeerDiskStatus(clock, () => options.hasRoomFor(0));
     this.droppedMessages = new DroppedMessages(hostMetrics, clock, logger);
@@ -423,6 +423,10 @@ export class Host implements ReplicaHost {
   /** How long the current log write has been in flight, or 0 if there is none. */
   get logWriteMs(): number {
     return this.diskStall.writeTicks * this.options.tickMs;
+  }
+
+  setDiskStallMs(stallMs: number): void {
+    this.diskStall.limitTicks = Math.ceil(stallMs / this.options.tickMs);
   }
 
   get isNodeRestarting(): boolean {

@@ -25,6 +25,7 @@ import {
 } from '../meta/index.js';
 import type { Clock } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
+import { clusterSettingsOf } from '../settings/index.js';
 import { Reachability, LeaderHints, ShardMap } from '../topology/index.js';
 
 const NONE_SKIPPED: readonly number[] = [];
@@ -173,12 +174,6 @@ export function toShardMap(state: MetaState): ShardMap {
   );
 }
 
-/**
- * A node that has sent nothing for this long is assumed to be down. A live node sends its peers a frame (a message of
- * the peer protocol) about once a second.
- */
-const SILENT_MS = 5_000;
-
 export interface MemberLivenessDeps {
   readonly nodeId: NodeId;
   readonly host: Pick<Host, 'isNodeDown'>;
@@ -201,11 +196,12 @@ export class MemberLiveness {
     this.heardAtMs.set(node, this.deps.clock.monoMs());
   }
 
-  isAlive(node: NodeId, silentMs = SILENT_MS): boolean {
-    const { nodeId, host, clock } = this.deps;
+  isAlive(node: NodeId, silentMs?: number): boolean {
+    const { nodeId, host, clock, view } = this.deps;
     if (node === nodeId || !host.isNodeDown(node)) return true;
     const heardAtMs = this.heardAtMs.get(node);
-    return heardAtMs !== undefined && clock.monoMs() - heardAtMs < silentMs;
+    const silentMsMax = silentMs ?? clusterSettingsOf(view.state).health.nodeSilentMs;
+    return heardAtMs !== undefined && clock.monoMs() - heardAtMs < silentMsMax;
   }
 
   /** The members that this node hasn't received anything from recently. */

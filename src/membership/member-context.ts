@@ -21,7 +21,10 @@ export interface MemberCore extends Pick<
   'clock' | 'timers' | 'entropy' | 'metrics' | 'peers' | 'controlClient'
 > {
   readonly ports: NodePorts;
+  /** The settings in effect. Those in settings/overrides.ts change in place. */
   readonly settings: NodeSettings;
+  /** The settings that the node was started with. */
+  readonly ownSettings: NodeSettings;
   readonly clusterId: string;
   readonly nodeId: NodeId;
   /** This process: its instance id, and the addresses that it advertises. */

@@ -13,10 +13,10 @@ import type { Host } from '../host/index.js';
 import { hasEnded, type MetaState } from '../meta/index.js';
 import type { Clock } from '../ports/index.js';
 import { isVoter } from '../raft/index.js';
-import type { NodeSettings } from '../settings/index.js';
+import { clusterSettingsOf, type NodeSettings } from '../settings/index.js';
 import type { ClusterView, MemberLiveness } from './cluster-view.js';
 
-/** A group counts as unserved after it has had no leader for this many election timeouts. */
+/** By default, a group counts as unserved after it has had no leader for this many election timeouts. */
 const LEADERLESS_TIMEOUTS_MAX = 10;
 /** A node counts as unreachable after this much silence. That is two missed frames, at about one frame per second. */
 const SILENT_MS = 2000;
@@ -104,7 +104,9 @@ export class ServedGroups {
     const groups = this.leaderless();
     if (groups.length === 0) return groups;
     const nowMs = this.deps.nowMs();
-    const isLong = (sinceMs: MonoMs): boolean => nowMs - sinceMs >= this.deps.leaderlessGraceMs;
+    const graceMs =
+      clusterSettingsOf(this.deps.view.state).health.leaderlessMs ?? this.deps.leaderlessGraceMs;
+    const isLong = (sinceMs: MonoMs): boolean => nowMs - sinceMs >= graceMs;
     return groups.filter((group) => isLong(this.leaderlessSince.get(group) ?? nowMs));
   }
 

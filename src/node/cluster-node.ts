@@ -34,7 +34,7 @@ import {
   type MetaState,
 } from '../meta/index.js';
 import type { ByteStream, Instance, NodePorts } from '../ports/index.js';
-import { clusterSettingsOf, type NodeSettings } from '../settings/index.js';
+import { applyOverrides, clusterSettingsOf, type NodeSettings } from '../settings/index.js';
 import type { LogStore, RecoveredGroup } from '../storage/index.js';
 import { createAdmin, type AdminParts, type NodeAccess } from '../admin/index.js';
 import {
@@ -60,6 +60,7 @@ import { Listeners } from './listeners/stream-listeners.js';
 export interface ClusterNodeOptions extends ReplicaOptions {
   readonly ports: NodePorts;
   readonly settings: NodeSettings;
+  readonly ownSettings: NodeSettings;
   readonly access: NodeAccess;
   readonly store: LogStore;
   /** The script runner's cache of compiled scripts. The front ends add to it when they validate a script. */
@@ -126,18 +127,20 @@ export class ClusterNode {
 
   constructor(readonly options: ClusterNodeOptions) {
     const { ports, settings, access, store, checkpointStore, writeRejection } = options;
-    const { clusterId, nodeId, bootNumber, self } = options;
+    const { clusterId, nodeId, bootNumber, self, ownSettings } = options;
     const { clock, timers, entropy, metrics, peers, controlClient, tracer } = ports;
     const logger = ports.logger.child({ component: 'cluster' });
     const view = (this.view = new ClusterView(options.state, (state) => this.onMap(state)));
     ports.observer?.onMap(nodeId, view.map);
     tracer?.describeNode({ 'service.instance.id': `${clusterId}-${nodeId}`, 'quorate.node': nodeId });
     const host = (this.host = this.createHost());
+    this.applySettings(options.state);
     const events = new EventQueue(nodeId, clock);
     const leaderOf = (group: GroupId): NodeId => this.leaderOf(group);
     const core: MemberCore = {
       ports,
       settings,
+      ownSettings,
       clusterId,
       nodeId,
       self,
@@ -176,7 +179,8 @@ export class ClusterNode {
       nodeId,
       bootNumber,
       memory: clientMemory,
-      outputBytesMax: settings.limits.outputBytesMax,
+      // Slices keep their size while the node runs. The largest slice fits within any override.
+      outputBytesMax: ownSettings.limits.outputBytesMax,
       now: () => clock.monoMs(),
       timers,
     });
@@ -300,8 +304,6 @@ export class ClusterNode {
       dispatcher,
       forwardServer,
       logger: ports.logger,
-      timeoutMs: settings.shutdown.timeoutMs,
-      waitForQuorum: settings.shutdown.waitForQuorum,
     }));
     this.catchUp = new CatchUp(context);
     this.readiness = new Readiness(this, ports, metrics);
@@ -480,10 +482,21 @@ export class ClusterNode {
       return;
     }
     ports.peers.setVersions(versions, state.clusterVersion);
-    this.host.snapshotTraffic.limit(clusterSettingsOf(state).movesBytesPerSecondMax);
+    this.applySettings(state);
     if (!this.isForgotten) storeState(state);
     const nowMs = ports.clock.monoMs();
     for (const service of this.services) service.onMap?.(state, nowMs);
+  }
+
+  private applySettings(state: MetaState): void {
+    const { settings, ownSettings } = this.options;
+    applyOverrides(settings, ownSettings, state.settings);
+    const { raft, snapshot } = settings;
+    this.host.setDiskStallMs(raft.diskStallMs);
+    this.host.snapshotTraffic.limit(
+      clusterSettingsOf(state).movesBytesPerSecondMax,
+      snapshot.bytesPerSecondMax,
+    );
   }
 
   /** Another node reported a leader, so commands that are waiting for one can continue. */

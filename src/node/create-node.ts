@@ -28,7 +28,7 @@ import { CompiledScripts, createKv, ScriptRunner } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { CloseListener, ControlHandler, Instance, NodePorts, RpcHandlers } from '../ports/index.js';
 import { createRaft } from '../raft/index.js';
-import { weightInHundredths, type NodeSettings } from '../settings/index.js';
+import { copySettings, weightInHundredths, type NodeSettings } from '../settings/index.js';
 import {
   DataDirectory,
   openCheckpoints,
@@ -80,6 +80,7 @@ import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from '
 /** Maximum number of calls that can wait while the data directory is being opened. People and tools make far fewer. */
 const EARLY_CALLS_MAX = 1000;
 
+/** The node writes the cluster's overrides into `settings`. To start another node with them later, pass a copy. */
 export function createNode(ports: NodePorts, settings: NodeSettings, options: CreateNodeOptions = {}): Node {
   return new QuorateNode(ports, settings, options);
 }
@@ -534,6 +535,7 @@ class QuorateNode implements Node {
     const clusterNode = new ClusterNode({
       ports: { ...ports, fatal: this.fatal },
       settings,
+      ownSettings: copySettings(settings),
       access: this.access,
       store,
       checkpointStore: checkpoints,

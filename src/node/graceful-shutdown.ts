@@ -62,8 +62,7 @@ export interface GracefulShutdownDeps {
   readonly controlClient: ControlClient;
   /** The members that this node hasn't received anything from recently. */
   readonly silentNodes: () => readonly NodeId[];
-  readonly timeoutMs: number;
-  readonly waitForQuorum: boolean;
+  readonly settings: { readonly shutdown: { readonly timeoutMs: number; readonly waitForQuorum: boolean } };
 }
 
 type Step = 'leaderships' | 'quorum' | 'clients' | 'peers' | 'checkpoints' | 'nothing';
@@ -84,7 +83,7 @@ export class GracefulShutdown {
   /** Callbacks to run once all clients are gone. Null until the node starts closing their connections. */
   private closing: (() => void)[] | null = null;
   private areClientsClosed = false;
-  private waitsForQuorum: boolean;
+  private waitsForQuorum = true;
   /** The result of the latest quorum check, or null before the first result. */
   private risks: StopRisks | null = null;
   /** When the next quorum check is due. Infinity while a check is in progress. */
@@ -93,7 +92,6 @@ export class GracefulShutdown {
 
   constructor(private readonly deps: GracefulShutdownDeps) {
     this.transfers = new ShutdownTransfers(deps.host);
-    this.waitsForQuorum = deps.waitForQuorum;
   }
 
   /** Called when an in-memory cluster has permanently lost a group's quorum. There is then nothing left to protect. */
@@ -154,7 +152,8 @@ export class GracefulShutdown {
   }
 
   private poll(done: () => void): void {
-    const { clock, timers, logger, timeoutMs } = this.deps;
+    const { clock, timers, logger, settings } = this.deps;
+    const { timeoutMs } = settings.shutdown;
     const nowMs = clock.monoMs();
     // Transfers continue in every step, because a node that missed the announcement may transfer leadership back to
     // this node.
@@ -212,9 +211,10 @@ export class GracefulShutdown {
    * ever spare one don't count, because waiting wouldn't help them.
    */
   private holdsLastQuorum(nowMs: MonoMs): boolean {
-    const { nodeId, timeoutMs, clock, logger, silentNodes, view } = this.deps;
+    const { nodeId, settings, clock, logger, silentNodes, view } = this.deps;
+    const { timeoutMs, waitForQuorum } = settings.shutdown;
     const leftMs = this.begunMs + timeoutMs - Math.min(LATER_STEPS_MS, timeoutMs / 2) - nowMs;
-    if (!this.waitsForQuorum || leftMs <= 0) return false;
+    if (!waitForQuorum || !this.waitsForQuorum || leftMs <= 0) return false;
     if (view.state.nodes.every(({ id, state }) => id === nodeId || state === 'removed')) return false;
     if (this.risks?.lastQuorum.length === 0) return false;
     if (this.risks !== null && !this.hasWarned) {

@@ -37,8 +37,6 @@ import {
  * After startup, peer links come up one by one. No shard is assumed to have lost its quorum until this time has passed.
  */
 const STARTUP_GRACE_MS = 10_000;
-/** A log write that takes this long fails the liveness check. This is far longer than on any working disk. */
-const LOG_WRITE_MS_MAX = 120_000;
 
 /** The reason that is reported when this process is ready but the server's other processes aren't. */
 export const OTHER_PROCESSES_START = 'other processes of this server are still starting';
@@ -88,7 +86,7 @@ export class Readiness {
   /** Why the node should be restarted. Empty while it is alive. */
   whyDead(): string {
     const { logWriteMs } = this.deps.host;
-    return logWriteMs < LOG_WRITE_MS_MAX
+    return logWriteMs < clusterSettingsOf(this.deps.view.state).health.logStallMs
       ? ''
       : `a log write has been stalled for ${Math.floor(logWriteMs / 1000)} s`;
   }

@@ -6,6 +6,7 @@ import { QuorateError, type ErrorReason } from '../base/errors/index.js';
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../base/index.js';
 import { chargeOf } from '../kv/index.js';
 import type { MetaBackup, RestoreState } from '../ports/index.js';
+import { isSettingName } from '../settings/flags/index.js';
 import { RULE_SETTING } from '../settings/rules/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import {
@@ -594,6 +595,8 @@ async function planSettings(calls: ClusterCalls, settings: Settings): Promise<Se
   const isRestored = ({ name, value }: Settings[number]): boolean => {
     const row = present.get(name);
     if (row === undefined) return name.startsWith(RULE_SETTING);
+    // Overrides were chosen and checked against the old nodes' own settings, which a backup doesn't have.
+    if (isSettingName(name)) return false;
     return !CLUSTER_SPECIFIC.test(name) && (row.isDefault || row.value === value);
   };
   return { restored: settings.filter(isRestored), leftOut: settings.filter((each) => !isRestored(each)) };

@@ -103,7 +103,12 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
   const verifier = new ShardVerifier(context);
   const checks = new ReplicaChecks({ ...context, verifier });
   const halted = new HaltedReplicas({ ...context, lifecycle, checks });
-  const checkpoints = new ShardCheckpoints({ ...context, intervalMs: settings.log.checkpointIntervalMs });
+  const checkpoints = new ShardCheckpoints({
+    ...context,
+    get intervalMs() {
+      return settings.log.checkpointIntervalMs;
+    },
+  });
 
   const handlers = {
     verify: (request, reply) => verifier.verify(request, reply),

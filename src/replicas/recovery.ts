@@ -207,7 +207,7 @@ function buildReplica(
   });
 }
 
-function checkpointLimits(settings: NodeSettings): CheckpointLimits {
+export function checkpointLimits(settings: NodeSettings): CheckpointLimits {
   return {
     bytes: settings.log.checkpointBytes,
     entries: settings.log.checkpointEntries,

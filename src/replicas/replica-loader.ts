@@ -26,7 +26,7 @@ import type { Entropy, Logger, NodePorts } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';
 import type { ClusterView } from '../membership/index.js';
 import type { Memory } from './memory.js';
-import { recoverEach, recoverGroup } from './recovery.js';
+import { checkpointLimits, recoverEach, recoverGroup } from './recovery.js';
 
 export interface ReplicaLoaderDeps {
   readonly settings: NodeSettings;
@@ -52,7 +52,10 @@ export class ReplicaLoader {
 
   constructor(private readonly deps: ReplicaLoaderDeps) {}
 
-  /** All shards share the memory for change feeds and recent log entries, so each gets less as shards are added. */
+  /**
+   * All shards share the memory for change feeds and recent log entries, so each gets less as shards are added. The
+   * settings may have changed too.
+   */
   onMap(): void {
     for (const replica of this.deps.host.all()) this.resize(replica);
   }
@@ -82,9 +85,10 @@ export class ReplicaLoader {
     });
   }
 
-  private resize({ raft, machine }: Replica): void {
+  private resize({ raft, machine, checkpoints }: Replica): void {
     const { settings, view } = this.deps;
     raft.limitTail(tailBytesMax(memoryPlan(settings.memory.max), view.state.shards.length + 1));
+    checkpoints.setLimits(checkpointLimits(settings));
     machine.feed?.resize(feedLimits(this.deps));
   }
 

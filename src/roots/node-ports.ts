@@ -179,7 +179,9 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     ),
     http: createHttpListeners({
       connectionsMax: openFiles.httpConnectionsMax,
-      unsentBytesMax: Math.max(HTTP_UNSENT_BYTES_MIN, 4 * settings.limits.outputBytesMax),
+      get unsentBytesMax() {
+        return Math.max(HTTP_UNSENT_BYTES_MIN, 4 * settings.limits.outputBytesMax);
+      },
       input,
       clientMemory,
       protect: tls.http,

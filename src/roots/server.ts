@@ -47,6 +47,7 @@ import { recoverMeta, type MetaRecovery } from '../replicas/index.js';
 import type { CancelTimer, Diagnostics } from '../ports/index.js';
 import {
   checkMemory,
+  copySettings,
   describeRespListener,
   JOIN_TOKEN_VARIABLE,
   memoryPlan,
@@ -171,7 +172,7 @@ function runNode(
   delete process.env[JOIN_TOKEN_VARIABLE];
   let isStopping = false;
   const start = (): StartedNode =>
-    startNode(loaded, settings, {
+    startNode(loaded, copySettings(settings), {
       certificates,
       supervised,
       logger,

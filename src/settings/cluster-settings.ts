@@ -9,7 +9,7 @@ import {
   LOWEST_WORK_LIMITS,
   type WorkLimits,
 } from '../base/index.js';
-import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
+import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from './units.js';
 import {
   METRICS_PREFIXES_MAX,
   parseAuditRules,
@@ -22,7 +22,11 @@ import {
   type AuditRule,
   type ReadOnlySetting,
 } from './cluster-values.js';
+import { isSettingName } from './names.js';
 import { nearestName } from './nearest.js';
+import { isOverrideName, NODE, OVERRIDE_ROWS } from './overrides.js';
+import { RESTART_REASONS } from './restart-reasons.js';
+import { MEMORY_BYTES_MIN } from './schema.js';
 import type { ListenerKind, Network } from '../ports/index.js';
 
 /** With `none`, nothing is evicted, and writes above the memory limit are rejected. */
@@ -33,10 +37,8 @@ type EvictionPolicyName = (typeof EVICTION_POLICIES)[number];
 const AUTOMATIONS = ['auto', 'manual'] as const;
 type Automation = (typeof AUTOMATIONS)[number];
 
-export const MEMORY_BYTES_MIN = 1024 * 1024;
 const MOVE_BYTES_PER_SECOND_MIN = 64 * 1024;
 const SPLIT_BYTES_MAX = 2 * 1024 ** 3;
-const NODE = 'node';
 const OFF = 'off';
 const ALL = 'all';
 const AUTO = 'auto';
@@ -96,6 +98,7 @@ export interface ClusterSettings {
   /** Whether clients may load and run scripts. Only the listeners check this, never the state machine. */
   readonly scriptsEnabled: boolean;
   readonly workLimits: WorkLimits;
+  readonly health: HealthThresholds;
   /** The networks that may connect to each listener. Null allows all networks. */
   readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
   readonly auditRules: readonly AuditRule[];
@@ -106,6 +109,19 @@ export interface ClusterSettings {
    * there is no such time.
    */
   readonly copiedUpToMs: number;
+}
+
+/** The `health.*` settings. */
+export interface HealthThresholds {
+  readonly nodeSilentMs: number;
+  /** Null derives it from the election timeout. */
+  readonly leaderlessMs: number | null;
+  readonly logStallMs: number;
+  readonly logWriteMs: number;
+  readonly replicationLagMs: number;
+  readonly eventLoopDelayMs: number;
+  readonly clockOffsetMs: number;
+  readonly certificateLeftMs: number;
 }
 
 interface Row {
@@ -156,6 +172,11 @@ function stepsLimit(name: keyof WorkLimits, help: string): Row {
   const [min, max] = [LOWEST_WORK_LIMITS[name], HIGHEST_WORK_LIMITS[name]];
   const fallback = String(DEFAULT_WORK_LIMITS[name]);
   return { help, fallback, accepts: `a number from ${min} to ${max}`, read: wholeNumber(min, max) };
+}
+
+function threshold(fallbackMs: number, [minMs, maxMs]: readonly [number, number], help: string): Row {
+  const accepts = `a duration from ${describeDurationMs(minMs)} to ${describeDurationMs(maxMs)}`;
+  return { help, fallback: String(fallbackMs), accepts, read: timeBetween(minMs, maxMs) };
 }
 
 const WORK_MEMORY_BYTES_MIN = LOWEST_WORK_LIMITS.requestMemoryBytesMax;
@@ -363,6 +384,49 @@ export const CLUSTER_SETTINGS = {
       return bytes < WORK_MEMORY_BYTES_MIN || bytes > WORK_MEMORY_BYTES_MAX ? null : describeByteSize(bytes);
     },
   },
+  ...OVERRIDE_ROWS,
+  // A live node sends each peer a frame about once a second.
+  'health.nodeSilentMs': threshold(
+    5000,
+    [3000, 60_000],
+    "how long a node must be silent to count as down in quorate status, events and the planning of moves; elections don't wait for this",
+  ),
+  'health.leaderlessMs': {
+    help: 'how long a shard can be without a leader before the readiness probe counts it as unavailable',
+    fallback: AUTO,
+    accepts: `a duration from 1s to 1h, or ${AUTO} (ten election timeouts)`,
+    read: (text) => (text.toLowerCase() === AUTO ? AUTO : timeBetween(1000, 3_600_000)(text)),
+  },
+  'health.logStallMs': threshold(
+    120_000,
+    [10_000, 86_400_000],
+    'how long a log write can be stuck before the liveness probe fails',
+  ),
+  'health.logWriteMs': threshold(
+    100,
+    [1, 60_000],
+    'quorate doctor reports a node if more than 1% of its log writes take longer than this',
+  ),
+  'health.replicationLagMs': threshold(
+    30_000,
+    [1000, 86_400_000],
+    'quorate doctor reports a replica that is further behind than this',
+  ),
+  'health.eventLoopDelayMs': threshold(
+    200,
+    [1, 60_000],
+    "quorate doctor reports a node if the 99th percentile of its event loop's delay is above this",
+  ),
+  'health.clockOffsetMs': threshold(
+    250,
+    [1, 500],
+    "quorate doctor reports a clock that differs from the other nodes' by more than this",
+  ),
+  'health.certificateLeftMs': threshold(
+    30 * 86_400_000,
+    [60_000, 365 * 86_400_000],
+    'quorate doctor reports a certificate that expires within this time; the notice becomes a problem at a quarter of it or at 7 days, whichever is less',
+  ),
   'chaos.allowed': {
     help: 'whether quorate chaos may generate load and inject faults in this cluster',
     fallback: OFF,
@@ -428,6 +492,8 @@ export function readClusterSetting(
 }
 
 export function unknownSetting(name: string): string {
+  if (isSettingName(name) && !isOverrideName(name))
+    return `${name} is a node setting that needs a restart: ${RESTART_REASONS[name]}`;
   const near = nearestName(name, CLUSTER_SETTING_NAMES);
   const hint =
     near === null ? `the settings are ${CLUSTER_SETTING_NAMES.join(', ')}` : `did you mean ${near}?`;
@@ -494,6 +560,16 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
       stepsPerElement: Number(textOf('work.stepsPerElement')),
       requestMemoryBytesMax:
         parseByteSize(textOf('work.memoryMax')) ?? DEFAULT_WORK_LIMITS.requestMemoryBytesMax,
+    },
+    health: {
+      nodeSilentMs: Number(textOf('health.nodeSilentMs')),
+      leaderlessMs: Number(textOf('health.leaderlessMs')) || null,
+      logStallMs: Number(textOf('health.logStallMs')),
+      logWriteMs: Number(textOf('health.logWriteMs')),
+      replicationLagMs: Number(textOf('health.replicationLagMs')),
+      eventLoopDelayMs: Number(textOf('health.eventLoopDelayMs')),
+      clockOffsetMs: Number(textOf('health.clockOffsetMs')),
+      certificateLeftMs: Number(textOf('health.certificateLeftMs')),
     },
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],

@@ -10,6 +10,8 @@ export {
 } from './listeners.js';
 export * from './names.js';
 export * from './cluster-settings.js';
+export { applyOverrides, copySettings, isOverrideName, overrideConflict } from './overrides.js';
+export { RESTART_REASONS } from './restart-reasons.js';
 export * from './rules/index.js';
 export {
   isMetricsPrefix,

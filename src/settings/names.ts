@@ -163,7 +163,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'auth.recovery': tuning(
     'boolean',
     'true|false',
-    'recover from a lost password: clients on this machine get full access, and allow lists are ignored',
+    "recover from a lost password: clients on this machine get full access, and allow lists and the cluster's overrides of node settings are ignored",
   ),
   'audit.directory': tuning(
     'text',

@@ -5,7 +5,6 @@
  */
 import * as z from 'zod';
 import { LABELS_MAX } from '../base/index.js';
-import { MEMORY_BYTES_MIN } from './cluster-settings.js';
 import {
   addressSchema,
   CLIENT_AUTHS,
@@ -45,6 +44,7 @@ export function weightInHundredths(weight: number): number {
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
+export const MEMORY_BYTES_MIN = MIB;
 /** A command must fit in one log entry, and an entry must fit in one frame between nodes, which is at most 80 MiB. */
 const COMMAND_BYTES_CEILING = 64 * MIB;
 

@@ -36,7 +36,7 @@ export class DataDirectory {
     const { logger, files, timers, metrics } = ports;
     const directory = settings.data;
     const disk = settings.storage === 'memory' ? NO_RESERVE : settings.disk;
-    this.space = new DiskGuard({ directory, files, timers, logger, metrics, ...disk }, (state) => {
+    this.space = new DiskGuard({ directory, files, timers, logger, metrics, disk }, (state) => {
       if (state === 'low') onLow();
     });
     metrics.gaugeValue(

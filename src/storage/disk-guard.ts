@@ -22,9 +22,11 @@ export interface DiskGuardDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
-  readonly reserveRatio: number;
-  readonly reserveBytes: number;
-  readonly ballastBytes: number;
+  readonly disk: {
+    readonly reserveRatio: number;
+    readonly reserveBytes: number;
+    readonly ballastBytes: number;
+  };
 }
 
 export class DiskGuard {
@@ -103,7 +105,7 @@ export class DiskGuard {
   }
 
   private reserve(): number {
-    return Math.max(this.deps.reserveRatio * this.totalBytes, this.deps.reserveBytes);
+    return Math.max(this.deps.disk.reserveRatio * this.totalBytes, this.deps.disk.reserveBytes);
   }
 
   private poll(): void {
@@ -131,7 +133,8 @@ export class DiskGuard {
   }
 
   private maybeCreateBallast(done: () => void): void {
-    const { files, ballastBytes, logger } = this.deps;
+    const { files, logger } = this.deps;
+    const { ballastBytes } = this.deps.disk;
     if (ballastBytes === 0 || this.gaveUp) return done();
     files.open(this.ballastPath(), 'update', (openError, file) => {
       if (openError || !file) return done();
@@ -151,9 +154,9 @@ export class DiskGuard {
 
   /** Writes zeros instead of just extending the file, because a sparse file reserves no space. */
   private fill(file: OpenFile, from: number, done: Done): void {
-    const zeros = new Uint8Array(Math.min(BALLAST_CHUNK_BYTES, this.deps.ballastBytes));
+    const zeros = new Uint8Array(Math.min(BALLAST_CHUNK_BYTES, this.deps.disk.ballastBytes));
     const next = (position: number): void => {
-      const left = this.deps.ballastBytes - position;
+      const left = this.deps.disk.ballastBytes - position;
       if (left <= 0 || this.gaveUp) return file.sync((error) => closeAfter(file, error, done));
       file.write(position, zeros.subarray(0, Math.min(left, zeros.length)), (error) => {
         if (error) closeAfter(file, error, done);

@@ -70,7 +70,7 @@ export function cacheMethods(logIn: LogIn): [string, Method][] {
 }
 
 function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMethod): void {
-  readRequest(call, call.connection.options.messageBytesMax, (request) => {
+  readRequest(call, call.connection.options.limits.grpcMessageBytesMax, (request) => {
     let hasReply = false;
     const cancel = cache.unary(
       method,

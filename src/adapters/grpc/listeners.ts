@@ -42,7 +42,7 @@ import {
 import { createHealthService } from './health.js';
 import { reflectionMethods } from './reflection.js';
 import { readRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
-import { GrpcServer } from './server.js';
+import { GrpcServer, type ConnectionLimits } from './server.js';
 
 const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 /** The number of connections that can wait to be accepted while the event loop is busy. */
@@ -60,14 +60,8 @@ const NODE_STREAMS_MAX = 256;
 /** How long in-flight calls from other nodes have to finish when the listener closes. */
 const NODE_GRACE_MS = 500;
 
-export interface GrpcServerLimits {
+export interface GrpcServerLimits extends ConnectionLimits {
   readonly grpcConnectionsMax: number;
-  /** Maximum concurrent calls per connection. */
-  readonly grpcStreamsMax: number;
-  /** Maximum size of a message in either direction, after decompression. */
-  readonly grpcMessageBytesMax: number;
-  /** Maximum bytes of unread responses per connection. */
-  readonly outputBytesMax: number;
   /** How long in-flight calls have to finish when the listener closes. */
   readonly requestTimeoutMs: number;
 }
@@ -111,9 +105,7 @@ export function createGrpcServer({
         ...reflectionMethods(),
       ];
       const server = new GrpcServer(new Map(methods), {
-        streamsMax: limits.grpcStreamsMax,
-        messageBytesMax: limits.grpcMessageBytesMax,
-        outputBytesMax: limits.outputBytesMax,
+        limits,
         input,
         clientMemory,
         onTooLarge: () => countLimitHit(metrics, 'grpc_request_bytes'),
@@ -122,7 +114,9 @@ export function createGrpcServer({
       const connections = acceptGrpcConnections(
         address,
         {
-          connectionsMax: limits.grpcConnectionsMax,
+          get connectionsMax() {
+            return limits.grpcConnectionsMax;
+          },
           prefaceMs: PREFACE_MS,
           loginMs: LOGIN_MS,
           needsLogin: handlers.needsLogin,
@@ -159,9 +153,11 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
         },
       ]);
       const server = new GrpcServer(new Map(methods), {
-        streamsMax: NODE_STREAMS_MAX,
-        messageBytesMax: CONTROL_MESSAGE_BYTES_MAX,
-        outputBytesMax: Infinity,
+        limits: {
+          grpcStreamsMax: NODE_STREAMS_MAX,
+          grpcMessageBytesMax: CONTROL_MESSAGE_BYTES_MAX,
+          outputBytesMax: Infinity,
+        },
         input: new InputBudget(Infinity, () => undefined),
         onCutOff: () => undefined,
       });
@@ -204,7 +200,7 @@ function controlMethods(logIn: LogIn, replyToHello?: ControlHandler): [string, M
       logIn(call, ({ rejection, control }) => {
         if (rejection !== null) failControlCall(call, rejection);
         else if (!call.isOver)
-          readRequest(call, call.connection.options.messageBytesMax, (request) =>
+          readRequest(call, call.connection.options.limits.grpcMessageBytesMax, (request) =>
             handleControlCall(call, rpc, control, request),
           );
       });

@@ -37,7 +37,7 @@ export interface CallConnection {
   readonly caller: Caller;
   readonly options: {
     readonly input: InputBudget;
-    readonly messageBytesMax: number;
+    readonly limits: { readonly grpcMessageBytesMax: number };
     readonly onTooLarge?: () => void;
   };
   readonly hasLogin: boolean;
@@ -59,8 +59,10 @@ export interface CallConnection {
 }
 
 export class ServerCall implements MessageReceiver {
-  /** The maximum size of a request message. */
-  messageBytesMax = 0;
+  /** Null if requests have the connection's limit, which can change during a stream. */
+  private requestBytesMax: number | null = 0;
+  /** It never decreases, because a response may have been built before the limit was lowered. */
+  private responseBytesMax: number;
   queuedBytes = 0;
   private readonly input: MessageInput;
   private handler: MessageStreamHandler | null = null;
@@ -80,6 +82,7 @@ export class ServerCall implements MessageReceiver {
     private readonly headers: IncomingHttpHeaders,
     headerBytes: number,
   ) {
+    this.responseBytesMax = connection.options.limits.grpcMessageBytesMax;
     const reader = new RequestReader(stream);
     this.input = new MessageInput(this, reader, connection.options.input);
     const unused = (): void => undefined;
@@ -129,10 +132,15 @@ export class ServerCall implements MessageReceiver {
     this.connection.options.onTooLarge?.();
   }
 
+  /** The maximum size of a request message. */
+  get messageBytesMax(): number {
+    return this.requestBytesMax ?? this.connection.options.limits.grpcMessageBytesMax;
+  }
+
   /** Starts reading the request, whose messages are limited to `messageBytesMax` bytes. */
-  listen(handler: MessageStreamHandler, messageBytesMax = this.connection.options.messageBytesMax): void {
+  listen(handler: MessageStreamHandler, messageBytesMax: number | null = null): void {
     this.handler = handler;
-    this.messageBytesMax = messageBytesMax;
+    this.requestBytesMax = messageBytesMax;
     this.wantsInput = true;
     this.input.resume();
   }
@@ -159,7 +167,11 @@ export class ServerCall implements MessageReceiver {
   /** Queues a message. Returns false if the caller should wait for `onDrain`. */
   write(message: Uint8Array, onWritten?: WriteListener): boolean {
     const { length } = message;
-    const { messageBytesMax } = this.connection.options;
+    const messageBytesMax = Math.max(
+      this.responseBytesMax,
+      this.connection.options.limits.grpcMessageBytesMax,
+    );
+    this.responseBytesMax = messageBytesMax;
     if (length - this.connection.keptBytes > messageBytesMax)
       this.finish(status.RESOURCE_EXHAUSTED, `the response is larger than ${messageBytesMax} bytes`);
     if (this.isOver) {

@@ -5,6 +5,7 @@
  */
 import {
   constants,
+  type Http2Server,
   type IncomingHttpHeaders,
   type ServerHttp2Session,
   type ServerHttp2Stream,
@@ -72,16 +73,21 @@ const PROGRESS_BYTES_MIN = 16 * KIB;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const MS_OF_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000 };
 
-export interface ServerOptions {
+/** These can change while connections are open. */
+export interface ConnectionLimits {
   /** Maximum concurrent calls per connection. */
-  readonly streamsMax: number;
+  readonly grpcStreamsMax: number;
   /** Maximum size of a message in either direction, after decompression. The results of writes are exempt. */
-  readonly messageBytesMax: number;
+  readonly grpcMessageBytesMax: number;
   /**
    * Maximum bytes of unread responses per connection. The results of writes may exceed it, as long as the client keeps
    * reading.
    */
   readonly outputBytesMax: number;
+}
+
+export interface ServerOptions {
+  readonly limits: ConnectionLimits;
   /** The budget for partially received messages. */
   readonly input: InputBudget;
   /** The budget for unread responses. Without it, only `outputBytesMax` limits them. */
@@ -94,6 +100,7 @@ export interface ServerOptions {
 
 export class GrpcServer {
   private readonly server: Server;
+  private readonly http2: Http2Server;
   private readonly injector: ConnectionInjector;
   private readonly connections = new Map<ServerHttp2Session, Connection>();
   private readonly anonymous = new AnonymousBudget();
@@ -115,7 +122,6 @@ export class GrpcServer {
       return new ServerInterceptingCall(call, { start: ignore });
     };
     this.server = new Server({
-      'grpc.max_concurrent_streams': options.streamsMax,
       'grpc.keepalive_time_ms': 30_000,
       'grpc.keepalive_timeout_ms': 20_000,
       'grpc.enable_channelz': 0,
@@ -125,6 +131,7 @@ export class GrpcServer {
     this.injector = this.server.createConnectionInjector(ServerCredentials.createInsecure());
 
     const { http2, handleStream } = detachStreamHandler(this.server);
+    this.http2 = http2;
     http2.updateSettings({ maxHeaderListSize: GRPC_METADATA_BYTES_MAX });
     http2.on('session', (session) => (this.newSession = session));
     http2.on('stream', (stream, headers) => {
@@ -150,6 +157,7 @@ export class GrpcServer {
   /** Serves a socket that starts with the HTTP/2 preface. A connection has small limits until its first login. */
   serve(socket: Socket, caller: Caller, hasLogin: boolean): void {
     if (this.isClosing) return void socket.destroy();
+    this.http2.updateSettings({ maxConcurrentStreams: this.options.limits.grpcStreamsMax });
     // Mark the socket as HTTP/2. Otherwise, Node.js would reject a TLS client that doesn't use ALPN.
     this.injector.injectConnection(Object.assign(socket, { alpnProtocol: 'h2' }));
     const session = must(this.newSession, 'the session of a connection');
@@ -181,6 +189,13 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
   keptBytes = 0;
   private queuedBytes = 0;
   private account: MemoryAccount | undefined;
+  /** The limit that the client was last sent. */
+  private streamsMax: number;
+  /**
+   * The highest `outputBytesMax` so far. Responses may have been admitted under it, so a lower limit closes the
+   * connection only if the client stops reading.
+   */
+  private cutOffBytes: number;
   private stalledChecks = 0;
   private writtenBytesAtCheck = 0;
   private anonymousBytes = 0;
@@ -196,9 +211,11 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
     private readonly anonymous: AnonymousBudget,
   ) {
     this.caller = Object.assign(caller, { output: this });
+    this.streamsMax = options.limits.grpcStreamsMax;
+    this.cutOffBytes = options.limits.outputBytesMax;
     this.account = options.clientMemory?.account(this);
     if (!hasLogin) {
-      const windowBytes = Math.floor(WINDOWS_BEFORE_LOGIN_BYTES / options.streamsMax);
+      const windowBytes = Math.floor(WINDOWS_BEFORE_LOGIN_BYTES / this.streamsMax);
       session.settings({ initialWindowSize: Math.min(STREAM_WINDOW_BYTES, windowBytes) });
     } else session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
     session.on('remoteSettings', () => this.spend());
@@ -207,10 +224,11 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
         options.onCutOff('protocol');
     });
     // Node.js keeps a destroyed session's socket open until the client has read everything, which it may never do.
-    const check = setInterval(
-      () => (session.destroyed ? socket.destroy() : this.checkProgress()),
-      DEAD_CHECK_MS,
-    ).unref();
+    const check = setInterval(() => {
+      if (session.destroyed) return void socket.destroy();
+      this.announceStreamsMax();
+      this.checkProgress();
+    }, DEAD_CHECK_MS).unref();
     socket.once('close', () => {
       clearInterval(check);
       anonymous.remove(this);
@@ -227,7 +245,7 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
   }
 
   get fillRatio(): number {
-    return this.queuedBytes / this.options.outputBytesMax;
+    return this.queuedBytes / this.options.limits.outputBytesMax;
   }
 
   keep(bytes: number): void {
@@ -236,8 +254,9 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
 
   countOutput(bytes: number): void {
     this.queuedBytes += bytes;
+    this.cutOffBytes = Math.max(this.cutOffBytes, this.options.limits.outputBytesMax);
     if (bytes < 0) this.keptBytes = Math.min(this.keptBytes, this.queuedBytes);
-    else if (this.queuedBytes - this.keptBytes > this.options.outputBytesMax) this.cutOff('output_limit');
+    else if (this.queuedBytes - this.keptBytes > this.cutOffBytes) this.cutOff('output_limit');
     this.account?.set(this.isCutOff ? 0 : this.queuedBytes);
   }
 
@@ -253,6 +272,14 @@ class Connection implements CallConnection, CallerOutput, MemoryConsumer {
   evict(): void {
     this.cutOff('client_memory');
     this.account?.set(0);
+  }
+
+  /** Before a login, the limit stays, because the streams' windows were computed from it. */
+  private announceStreamsMax(): void {
+    const { grpcStreamsMax } = this.options.limits;
+    if (!this.hasLogin || this.streamsMax === grpcStreamsMax) return;
+    this.streamsMax = grpcStreamsMax;
+    this.session.settings({ maxConcurrentStreams: grpcStreamsMax });
   }
 
   private checkProgress(): void {

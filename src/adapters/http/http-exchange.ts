@@ -189,7 +189,7 @@ export class HttpOutput implements CallerOutput {
   constructor(private readonly unsent: UnsentResponses) {}
 
   get sharedFillRatio(): number {
-    return this.unsent.keptBytes / this.unsent.bytesMax;
+    return this.unsent.keptBytes / this.unsent.bytesMax();
   }
 
   keep(): void {
@@ -221,7 +221,7 @@ export class UnsentResponses {
   private readonly keptAccount: MemoryAccount | undefined;
 
   constructor(
-    readonly bytesMax: number,
+    readonly bytesMax: () => number,
     private readonly memory?: ClientMemory,
   ) {
     this.keptAccount = memory?.account({ readProgress: 0, graceMs: Infinity, evict: () => undefined });
@@ -237,7 +237,7 @@ export class UnsentResponses {
     if (socket.destroyed) return;
     if (!this.watched.has(socket)) socket.once('close', () => this.forget(socket));
     this.watched.add(socket);
-    while (bytes > 0 && this.totalBytes + bytes > this.bytesMax && this.bySocket.size > 0) {
+    while (bytes > 0 && this.totalBytes + bytes > this.bytesMax() && this.bySocket.size > 0) {
       const [largest] = [...this.bySocket].reduce((most, each) =>
         each[1].bytes > most[1].bytes ? each : most,
       );

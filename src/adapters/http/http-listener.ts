@@ -62,23 +62,23 @@ export function createHttpListeners(options: HttpListenerOptions): HttpListeners
 }
 
 function listen(
-  {
+  options: HttpListenerOptions,
+  address: string,
+  handle: Handle,
+  done: (error: Error | null, bound: string, close: CloseListener) => void,
+): void {
+  const {
     connectionsMax,
-    unsentBytesMax,
     input,
     clientMemory,
     protect = null,
     admit = () => true,
     onLimit = () => undefined,
     bodyMsMax = BODY_MS_MAX,
-  }: HttpListenerOptions,
-  address: string,
-  handle: Handle,
-  done: (error: Error | null, bound: string, close: CloseListener) => void,
-): void {
+  } = options;
   const asked = parseAddress(address);
   const connections = new Connections(connectionsMax, () => onLimit('http_connections'));
-  const unsent = new UnsentResponses(unsentBytesMax, clientMemory);
+  const unsent = new UnsentResponses(() => options.unsentBytesMax, clientMemory);
   const clients = new WeakMap<
     Socket,
     { readonly caller: Caller & { readonly output: HttpOutput }; openCount: number }

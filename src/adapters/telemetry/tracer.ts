@@ -109,6 +109,8 @@ class SamplingTracer implements Tracer {
   private node: SpanAttributes = {};
   /** The number of requests to skip before the next one is sampled. */
   private skipCount: number;
+  /** The ratio that `skipCount` was drawn for. */
+  private drawnRatio = 0;
   private tokens: number;
   private tokensAtMs: MonoMs;
   private readonly waiting: EndedSpan[] = [];
@@ -179,6 +181,7 @@ class SamplingTracer implements Tracer {
   // Sampling.
 
   private isNextSampled(): boolean {
+    if (this.drawnRatio !== this.options.sampleRatio) this.skipCount = this.drawSkipCount();
     if (this.skipCount-- > 0) return false;
     this.skipCount = this.drawSkipCount();
     return true;
@@ -190,6 +193,7 @@ class SamplingTracer implements Tracer {
    */
   private drawSkipCount(): number {
     const { sampleRatio } = this.options;
+    this.drawnRatio = sampleRatio;
     if (sampleRatio === 0) return Infinity;
     return Math.floor(Math.log((this.deps.entropy.u32() + 1) / 2 ** 32) / Math.log1p(-sampleRatio));
   }

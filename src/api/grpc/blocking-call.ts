@@ -56,7 +56,7 @@ export class BlockingCalls {
     readonly gateway: CommandGateway,
     readonly clock: Clock,
     readonly timers: Timers,
-    readonly requestTimeoutMs: number,
+    readonly limits: { readonly requestTimeoutMs: number },
   ) {}
 
   /** Why the node accepts no more blocking calls, or null if it does. */
@@ -112,7 +112,7 @@ export class BlockingCall implements GatewayClient {
     const { request, all } = this;
     if (request === null) return;
     this.request = null;
-    request.deadline = all.clock.monoMs() + all.requestTimeoutMs;
+    request.deadline = all.clock.monoMs() + all.limits.requestTimeoutMs;
     request.mayBlock = true;
     all.gateway.submit(this, request);
   }
@@ -124,7 +124,7 @@ export class BlockingCall implements GatewayClient {
   readonly stop = (why: Rejection): void => {
     const { blocking } = this.queue;
     if (blocking?.isTaking !== true) return this.abort(why);
-    this.abortAfter(this.all.requestTimeoutMs, why);
+    this.abortAfter(this.all.limits.requestTimeoutMs, why);
     blocking.stop();
   };
 

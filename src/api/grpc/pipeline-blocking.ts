@@ -44,7 +44,7 @@ export class PipelineBlocking {
   private readonly unconfirmed = new Map<number, { readonly pop: Pop; readonly bytes: number }>();
   private unconfirmedBytes = 0;
 
-  constructor(private readonly unconfirmedBytesMax: number) {}
+  constructor(private readonly limits: { readonly outputBytesMax: number }) {}
 
   get hasUnconfirmedPops(): boolean {
     return this.unconfirmed.size > 0;
@@ -52,7 +52,7 @@ export class PipelineBlocking {
 
   /** The node keeps a copy of each unconfirmed pop's elements. */
   get hasRoomForPops(): boolean {
-    return this.unconfirmedBytes <= this.unconfirmedBytesMax;
+    return this.unconfirmedBytes <= this.limits.outputBytesMax;
   }
 
   // Order.

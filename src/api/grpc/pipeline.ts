@@ -225,7 +225,7 @@ export class Pipeline
   ) {
     guard.streams.add(this.onLoginEnded);
     this.requestSpan = stream.span;
-    this.blocking = new PipelineBlocking(deps.limits.outputBytesMax);
+    this.blocking = new PipelineBlocking(deps.limits);
     const { turns, gateway, clock } = deps;
     this.account = gateway.memory.account(this);
     // `admitResult` bounds the unread results, and the connection closes if its client stops reading.

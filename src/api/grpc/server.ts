@@ -129,7 +129,7 @@ class Server implements CacheServer, PipelineDeps {
       timers,
       afterTurn: () => this.shrinkScratch(),
     });
-    this.blockingCalls = new BlockingCalls(gateway, deps.clock, timers, deps.limits.requestTimeoutMs);
+    this.blockingCalls = new BlockingCalls(gateway, deps.clock, timers, deps.limits);
     this.largeCalls = new LargeCalls(this.turns, deps.clock);
     this.maps = new ShardMapCalls({ directory, timers, encoder: this.encoder });
     this.watches = new Watches(this, deps);

@@ -121,10 +121,12 @@ export function dispatch(c: CommandContext, spec: CommandSpec, command: Command)
 function sendToShards(c: CommandContext, command: Command): void {
   const { args, server, client } = c;
   const { clusterModeError, acrossShards } = command.definition as CommandDefinition;
-  const error =
-    (c.routing.mode === 'moved' && clusterModeError?.(args)) ||
-    validateData(command, args, server.valueBytesMax)?.text;
-  if (error !== undefined) return c.replyError(error);
+  const modeError = c.routing.mode === 'moved' && clusterModeError?.(args);
+  if (modeError) return c.replyError(modeError);
+  const error = validateData(command, args, server.valueBytesMax);
+  // If the limit was lowered after a transaction queued this command, the whole transaction must fail.
+  if (error !== null)
+    return error.check === 'size' ? c.replyLimitError(error.text) : c.replyError(error.text);
   encodeCall(server.scratch, command, args);
   if (acrossShards !== undefined && command.keys.length === 0)
     return sendToAllShards(c, command, acrossShards);

@@ -108,9 +108,19 @@ export class RuntimeSettings {
   longMs = 0;
   private slowMicros = 10_000;
   private latencyMs = 0;
+  private maxClients = Infinity;
 
-  constructor(public connectionsMax: number) {
+  constructor(private readonly limits: { readonly connectionsMax: number }) {
     this.updateLongMs();
+  }
+
+  get connectionsMax(): number {
+    return Math.min(this.maxClients, this.limits.connectionsMax);
+  }
+
+  /** Setting it to `limits.connectionsMax` makes it follow that limit again. */
+  set connectionsMax(count: number) {
+    this.maxClients = count < this.limits.connectionsMax ? count : Infinity;
   }
 
   /** Commands that take at least this long are added to the slow log. A negative value disables the slow log. */

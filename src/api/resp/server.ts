@@ -198,7 +198,7 @@ class Server implements RespServer, ConnectionDeps {
       'Redis clients and SDK, gRPC and HTTP calls waiting in a blocking command',
       () => gateway.blockedCount,
     );
-    this.settings = new RuntimeSettings(deps.limits.connectionsMax);
+    this.settings = new RuntimeSettings(deps.limits);
     this.statistics = new ServerStatistics(this.commands, this.metrics, this.settings, clock, {
       traffic: () => this.traffic(),
       all: () => this.totals(),

@@ -100,7 +100,7 @@ export interface BlockingDeps {
   readonly input: InputBudget;
   readonly memory: ClientMemory;
   readonly streams: ResultStreams;
-  readonly requestTimeoutMs: number;
+  readonly limits: { readonly requestTimeoutMs: number };
 }
 
 /** A command's keys in one shard. */
@@ -660,9 +660,9 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     bytes: Uint8Array,
     index: number,
   ): void {
-    const { dispatcher, requestTimeoutMs } = this.deps;
+    const { dispatcher, limits } = this.deps;
     const wantedMs = readsSeveral ? Infinity : Math.max(this.endMs, startMs + FIRST_REPLY_MS);
-    const deadline = Math.min(wantedMs, startMs + requestTimeoutMs);
+    const deadline = Math.min(wantedMs, startMs + limits.requestTimeoutMs);
     const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME : 0;
     const request = new Request().reset(bytes, 0, bytes.length, firstToken + index, deadline);
     request.toSlot(slot).with(flags, this.isBlocked ? null : this.span);

@@ -74,7 +74,7 @@ export interface ConnectionSessionsDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly entropy: Pick<Entropy, 'u32'>;
-  readonly requestTimeoutMs: number;
+  readonly limits: { readonly requestTimeoutMs: number };
   readonly clusterId: () => string;
   /** Returns hexadecimal digits. */
   readonly sha256: (bytes: Uint8Array) => string;
@@ -184,8 +184,8 @@ export class ConnectionSession implements QueueSession {
 
   /** A shard's ownership epoch shows whether it is moving keys to a shard that this node doesn't know yet. */
   private fenceAll(op: Op, received: number, done: (outcome: FenceOutcome) => void): void {
-    const { clock, timers, requestTimeoutMs } = this.deps;
-    const deadline = clock.monoMs() + requestTimeoutMs;
+    const { clock, timers, limits } = this.deps;
+    const deadline = clock.monoMs() + limits.requestTimeoutMs;
     const fenced = new Set<GroupId>();
     let versionNeeded: MapVersion = 1;
     const fenceShard = (shard: GroupId, reply: (outcome: FenceOutcome) => void): void =>
@@ -342,12 +342,12 @@ export class ConnectionSession implements QueueSession {
   }
 
   private submit(op: Op, shard: GroupId, sequence: number, client: GatewayClient): void {
-    const { dispatcher, clock, requestTimeoutMs } = this.deps;
+    const { dispatcher, clock, limits } = this.deps;
     const w = new ByteWriter(64);
     beginCommand(w, op);
     allowSlices(w.buffer, 0);
     this.tagOf(sequence, 0).write(w);
-    dispatcher.submit(client, Request.of(w.view(), clock.monoMs() + requestTimeoutMs).toShard(shard));
+    dispatcher.submit(client, Request.of(w.view(), clock.monoMs() + limits.requestTimeoutMs).toShard(shard));
   }
 }
 

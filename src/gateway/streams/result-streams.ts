@@ -65,7 +65,7 @@ export interface ResultStreamsDeps {
   /** Sends a frame to another node. It may be lost. */
   readonly send: (node: NodeId, frame: Uint8Array) => void;
   /** A stream fails if its node has sent no slice for this long. */
-  readonly timeoutMs: number;
+  readonly limits: { readonly requestTimeoutMs: number };
 }
 
 /** One long result. */
@@ -311,7 +311,7 @@ class Peer {
   }
 
   poll(nowMs: MonoMs): void {
-    if (this.reading.size > 0 && nowMs - this.heardMs > this.deps.timeoutMs)
+    if (this.reading.size > 0 && nowMs - this.heardMs > this.deps.limits.requestTimeoutMs)
       for (const stream of [...this.queued, ...this.reading]) this.fail(stream);
     for (const stream of this.reading) {
       const { requestedMs } = stream;

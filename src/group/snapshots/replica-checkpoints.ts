@@ -47,8 +47,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
   readonly streams: SnapshotStreams;
   /** The replica's checkpoints, newest first. There are at most two. */
   pointers: readonly CheckpointPointer[] = [];
-  private readonly limits: DueLimits;
-  private readonly logBytesMax: number;
+  private limits!: DueLimits;
   private readonly due = new CheckpointDue();
   private readonly requests = new CheckpointRequests();
   /** When the newest checkpoint was started, or when the replica started if it hasn't written one since. */
@@ -72,10 +71,14 @@ export class ReplicaCheckpoints implements CheckpointSource {
     private readonly logger: Logger,
     limits: CheckpointLimits,
   ) {
-    this.limits = { bytes: limits.bytes, entries: staggered(limits.entries, replica.group, replica.id) };
-    this.logBytesMax = limits.logBytesMax;
     this.streams = new SnapshotStreams(replica, host, logger, this, limits.logBytesMax);
+    this.setLimits(limits);
     this.newestAtMs = host.clock.monoMs();
+  }
+
+  setLimits({ bytes, entries, logBytesMax }: CheckpointLimits): void {
+    this.limits = { bytes, entries: staggered(entries, this.replica.group, this.replica.id) };
+    this.streams.logBytesMax = logBytesMax;
   }
 
   /**
@@ -260,7 +263,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     // Entries before the older checkpoint are kept only for streams and backups.
     const bytesForStreams = host.store.logBytes(replica.group) - this.bytesBetween - this.due.bytes;
     if (this.streams.holdsLog(older.index, bytesForStreams)) return;
-    const isKept = this.keptAfter < older.index && bytesForStreams <= this.logBytesMax;
+    const isKept = this.keptAfter < older.index && bytesForStreams <= this.streams.logBytesMax;
     const index = isKept ? this.keptAfter : older.index;
     if (index < replica.raft.status().firstIndex) return;
     host.store.truncatePrefix(replica.group, index, isKept ? replica.raft.termAt(index) : older.term);

@@ -114,7 +114,7 @@ export class SnapshotStreams {
     private readonly host: HostServices,
     private readonly logger: Logger,
     private readonly source: CheckpointSource,
-    private readonly logBytesMax: number,
+    public logBytesMax: number,
   ) {}
 
   // ---- events from the core, the checkpoints and the host ------------------------------------------------------

@@ -126,8 +126,8 @@ export class SnapshotTraffic {
   }
 
   /** Sets the cluster-wide limit, or removes it if 0. The lower of this and the node's own limit applies. */
-  limit(bytesPerSecond: number): void {
-    this.limitInForce = bytesPerSecond === 0 ? this.nodeLimit : Math.min(this.nodeLimit, bytesPerSecond);
+  limit(bytesPerSecond: number, nodeLimit = this.nodeLimit): void {
+    this.limitInForce = bytesPerSecond === 0 ? nodeLimit : Math.min(nodeLimit, bytesPerSecond);
     this.out.changeRate(this.limitInForce);
     this.in.changeRate(this.limitInForce);
   }

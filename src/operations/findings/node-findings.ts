@@ -1,10 +1,11 @@
 /**
  * The checks that `quorate doctor` runs on individual nodes: their replicas, clocks, disks, memory and certificates.
- * Each problem or notice that it reports is a finding. The thresholds match the alerts (docs/reference/metrics.md).
- * Counters reset to zero when a node restarts.
+ * Each problem or notice that it reports is a finding. The default thresholds match the alerts
+ * (docs/reference/metrics.md). Counters reset to zero when a node restarts.
  */
 import type { NodeId } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
+import { clusterSettingsOf, type HealthThresholds } from '../../settings/index.js';
 import { findWeakShards } from '../health.js';
 import type { MetricsPage } from '../metrics-page.js';
 import { addressProblemsOf, diskFailuresOf, secretProblemsOf } from '../node-status.js';
@@ -13,13 +14,11 @@ import { addressTaken } from './cluster-findings.js';
 import type { Facts, NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
 
-const LAG_SECONDS_MAX = 30;
-const LOOP_SECONDS_MAX = 0.2;
-const CLOCK_SECONDS_MAX = 0.25;
 const CORRECT_ADDRESS =
   'start the expected node at that address, or restart this node with the correct address';
 
 export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Finding[] {
+  const { health } = clusterSettingsOf({ settings: [...settings].map(([name, value]) => ({ name, value })) });
   const weak = cluster && findWeakShards(cluster);
   // A missing coordinator, quorum or leader already has a finding, and explains why nodes aren't ready.
   const isExplained = weak === null || weak.lost.length + weak.leaderless.length > 0;
@@ -39,12 +38,12 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
     if (metrics === null) return found;
     return [
       ...found,
-      ...checkDisk(id, metrics, cluster, failing !== null),
+      ...checkDisk(id, metrics, cluster, failing !== null, health),
       ...checkClients(id, metrics),
-      ...checkClock(id, metrics),
-      ...checkReplicas(id, metrics, dead.size > 0),
+      ...checkClock(id, metrics, health),
+      ...checkReplicas(id, metrics, dead.size > 0, health),
       ...checkMemory(id, metrics, settings),
-      ...checkCertificates(id, metrics),
+      ...checkCertificates(id, metrics, health),
     ];
   });
 }
@@ -114,10 +113,10 @@ function checkClients(id: number, metrics: MetricsPage): Finding[] {
  * Compares the node's clock with the median of all clocks, including its own. If one of three nodes has a wrong clock,
  * only that node is reported.
  */
-function checkClock(id: number, metrics: MetricsPage): Finding[] {
+function checkClock(id: number, metrics: MetricsPage, health: HealthThresholds): Finding[] {
   const offsets = [0, ...metrics.values('clock_offset_seconds')].sort((a, b) => a - b);
   const median = offsets[offsets.length >> 1] ?? 0;
-  if (Math.abs(median) <= CLOCK_SECONDS_MAX) return [];
+  if (Math.abs(median) <= health.clockOffsetMs / 1000) return [];
   const off = `${Math.round(Math.abs(median) * 1000)} ms ${median > 0 ? 'behind' : 'ahead of'} the other nodes`;
   return [
     problem(
@@ -163,7 +162,12 @@ function* checkConsistency(id: number, metrics: MetricsPage): Iterable<Finding> 
  * `isNodeDown` means that some node in the cluster is down. Replication lag then isn't reported, because that node's
  * replicas are bound to lag and it already has its own finding.
  */
-function* checkReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Iterable<Finding> {
+function* checkReplicas(
+  id: number,
+  metrics: MetricsPage,
+  isNodeDown: boolean,
+  health: HealthThresholds,
+): Iterable<Finding> {
   yield* checkConsistency(id, metrics);
   const suspect = metrics.sum('suspect_replicas');
   if (suspect > 0) {
@@ -175,25 +179,24 @@ function* checkReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): 
       'quorate shard list',
     );
   }
-  if (!isNodeDown && metrics.max('replication_lag_seconds') > LAG_SECONDS_MAX) {
+  if (!isNodeDown && metrics.max('replication_lag_seconds') > health.replicationLagMs / 1000) {
     const next = 'check the disk and the load on the nodes with the lagging replicas';
     yield problem(
       'replicas_behind',
-      `node ${id} leads shards with a replica that is more than ${LAG_SECONDS_MAX} s behind`,
+      `node ${id} leads shards with a replica that is more than ${health.replicationLagMs / 1000} s behind`,
       next,
       `quorate node show ${id}`,
     );
   }
-  if (metrics.max('event_loop_delay_seconds', 'quantile="0.99"') > LOOP_SECONDS_MAX) {
+  if (metrics.max('event_loop_delay_seconds', 'quantile="0.99"') > health.eventLoopDelayMs / 1000) {
     yield notice(
       'loop_slow',
-      `node ${id}: its event loop is delayed by more than 200 ms`,
+      `node ${id}: its event loop is delayed by more than ${health.eventLoopDelayMs} ms`,
       'give it more CPU, or add nodes to the cluster',
     );
   }
 }
 
-const LOG_WRITE_SECONDS_MAX = 0.1;
 /** A disk is reported after this many failures. The first failure is repaired in place, and may never recur. */
 const FAILURES_MIN = 2;
 
@@ -237,6 +240,7 @@ function* checkDisk(
   metrics: MetricsPage,
   cluster: ClusterResponse | null,
   isFailing: boolean,
+  health: HealthThresholds,
 ): Iterable<Finding> {
   const look = 'check what else is using the disk; if the disk is failing, drain the node';
   const drain = `quorate node drain ${id}`;
@@ -267,10 +271,10 @@ function* checkDisk(
   }
   if (metrics.sum('log_write_stalled') > 0)
     yield problem('log_stalled', `node ${id}: its disk is not responding`, look, drain);
-  else if (metrics.quantile('log_fsync_seconds', 0.99) > LOG_WRITE_SECONDS_MAX) {
+  else if (metrics.quantile('log_fsync_seconds', 0.99) > health.logWriteMs / 1000) {
     yield notice(
       'log_slow',
-      `node ${id}: more than 1% of its log writes since startup took longer than 100 ms`,
+      `node ${id}: more than 1% of its log writes since startup took longer than ${health.logWriteMs} ms`,
       'check what else is using its disk, and whether writes are still slow',
       'quorate top',
     );
@@ -328,25 +332,26 @@ function* checkMemory(id: NodeId, metrics: MetricsPage, settings: Facts['setting
 }
 
 const DAY_SECONDS = 86_400;
-const NOTICE_DAYS = 30;
 const PROBLEM_DAYS = 7;
 const RENEW =
   'renew its certificate (`quorate cert node`), or the CA if that expires first (`quorate cert show FILE`); the node reloads the files';
 
 /** Checks a node's certificates. A node without TLS doesn't have these metrics. */
-function checkCertificates(id: number, metrics: MetricsPage): Finding[] {
+function checkCertificates(id: number, metrics: MetricsPage, health: HealthThresholds): Finding[] {
   const found: Finding[] = [];
   if (metrics.sum('tls_files_unusable') > 0) {
     const next =
       'its log shows which files and why. It is still using the old certificates but would fail to start, so fix the files before you restart it';
     found.push(problem('certificates_unusable', `node ${id} can't use its new certificates`, next));
   }
-  const days = Math.floor(Math.min(...metrics.values('tls_certificate_seconds_left')) / DAY_SECONDS);
-  if (days >= NOTICE_DAYS) return found;
+  const seconds = Math.min(...metrics.values('tls_certificate_seconds_left'));
+  const noticeSeconds = health.certificateLeftMs / 1000;
+  if (seconds >= noticeSeconds) return found;
+  const days = Math.floor(seconds / DAY_SECONDS);
   const what =
     days < 0
       ? `node ${id}: its certificate or CA has expired, so new connections fail`
       : `node ${id}: its certificate or CA expires in ${count(days, 'day')}`;
-  const report = days < PROBLEM_DAYS ? problem : notice;
+  const report = days < PROBLEM_DAYS && seconds < noticeSeconds / 4 ? problem : notice;
   return [...found, report('certificate_expires', what, RENEW)];
 }

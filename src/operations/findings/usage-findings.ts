@@ -1,7 +1,7 @@
 /** Findings about how the cluster is used: access, backups, prefix rules, limits and transactions. */
 import { numbered, type LimitHit } from '../../base/index.js';
 import type { StuckTransaction } from '../../ports/index.js';
-import { SETTINGS } from '../../settings/index.js';
+import { RESTART_REASONS } from '../../settings/index.js';
 import { lineOf } from '../bytes-text.js';
 import { continueRestore, describeRestore } from '../health.js';
 import { parseStatus, ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
@@ -157,7 +157,7 @@ export function findLimitHits({ nodes }: Facts): Finding[] {
 
 function howToRaise(setting: string | null): string {
   if (setting === null) return 'no setting raises this limit, so change the client to stay below it';
-  const how = setting in SETTINGS ? 'and restart the nodes' : 'with `quorate config set`';
+  const how = setting in RESTART_REASONS ? 'and restart the nodes' : 'with `quorate config set`';
   return `change the client to stay below the limit, or raise ${setting} ${how}, unless it is at its maximum`;
 }
 

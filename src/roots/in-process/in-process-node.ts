@@ -26,7 +26,12 @@ import {
 import { createNode, type Node } from '../../node/index.js';
 import { type NodeStatus } from '../../membership/index.js';
 import type { Clock, LogFields, Logger, NodePorts } from '../../ports/index.js';
-import { JOIN_TOKEN_VARIABLE, type LoadedSettings, type NodeSettings } from '../../settings/index.js';
+import {
+  copySettings,
+  JOIN_TOKEN_VARIABLE,
+  type LoadedSettings,
+  type NodeSettings,
+} from '../../settings/index.js';
 import { createNodePorts, resolveMemory, stopMsMaxOf } from '../node-ports.js';
 import { guardPorts, Lifetime } from './lifetime.js';
 import type { LogEntry } from './options.js';
@@ -80,7 +85,7 @@ export class InProcessNode {
     { clock, log, joinToken, changePorts, onClusterLost }: InProcessNodeDeps,
   ) {
     const { life } = this;
-    const settings = (this.settings = resolveMemory(loaded.settings, 1));
+    const settings = (this.settings = copySettings(resolveMemory(loaded.settings, 1)));
     const logger = (this.logger = loggerOver(log, settings.logLevel, {}));
     const certificates = loadNodeCertificates(settings, clock.wallMs);
     for (const warning of loaded.warnings) logger.warn('settings', { warning });

@@ -2,8 +2,12 @@
  * Runs `quorate config` against three processes. Cluster settings change at run time on every node, and invalid values
  * are rejected with the accepted range. Also covers a budget smaller than one item.
  */
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { once } from 'node:events';
+import http2 from 'node:http2';
+import net from 'node:net';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
+import { connect } from '../../../src/sdk.js';
 import { CLUSTER_SETTING_NAMES } from '../../../src/settings/index.js';
 import {
   createNodes,
@@ -85,6 +89,9 @@ describe('quorate config', () => {
     ['memory.max', 'much', 'expected a size of at least 1mb'],
     ['memory.maxItems', '0', 'expected a number of at least 1'],
     ['replicas', '10', 'expected a number from 1 to 9'],
+    ['limits.requestTimeoutMs', '1', 'expected 100ms to 10m, or node'],
+    ['limits.valueBytesMax', '20mb', 'raise limits.grpcMessageBytesMax first'],
+    ['raft.tickMs', '10', 'needs a restart: leases'],
     ['memory.min', '1mb', 'there is no cluster setting "memory.min": did you mean memory.max?'],
   ])('rejects %s = %s, shows the accepted values, and changes nothing', async (name, value, words) => {
     const before = (await config(0, 'list', '--json')).out;
@@ -116,6 +123,76 @@ describe('quorate config', () => {
     ]);
     expect((await config(1, 'reset', 'eviction.policy')).code).toBe(0);
     expect(await rowOf(2, 'eviction.policy')).toMatchObject({ value: before.value });
+  });
+
+  it('changes the limits of open Redis, gRPC and HTTP listeners and connections', async () => {
+    const [node] = nodes as [ServerNode];
+    const [client] = clients as [RespClient];
+    const set = async (name: string, value: string): Promise<void> =>
+      expect(await config(0, 'set', `limits.${name}`, value)).toMatchObject({ code: 0 });
+    const session = http2.connect(`http://${node.grpc}`);
+    onTestFinished(() => session.destroy());
+    await once(session, 'remoteSettings');
+    expect(session.remoteSettings.maxConcurrentStreams).toBe(256);
+    await set('grpcStreamsMax', '16');
+    await set('valueBytesMax', '1kb');
+    await set('grpcMessageBytesMax', '4mb');
+    const cache = await connect({ endpoints: [node.grpc], deadline: 30_000 });
+    onTestFinished(() => cache.close());
+    const medium = 'v'.repeat(2000);
+    const put = async (): Promise<number> =>
+      (await fetch(`http://127.0.0.1:${node.ports.http}/v1/keys/big`, { method: 'PUT', body: medium }))
+        .status;
+    const untilValueLimit = async (bytes: number): Promise<void> => {
+      for (const each of clients)
+        await until(
+          async () => String(await each.call('CONFIG', 'GET', 'proto-max-bulk-len')).endsWith(`,${bytes}`),
+          'the node has the limit',
+        );
+    };
+    await untilValueLimit(1024);
+    expect(await client.call('SET', 'big', medium)).toBeInstanceOf(ReplyError);
+    await expect(cache.set('big', medium)).rejects.toMatchObject({ code: 'TOO_LARGE' });
+    expect(await put()).toBe(413);
+
+    await set('grpcMessageBytesMax', 'node');
+    await set('valueBytesMax', '5mb');
+    await untilValueLimit(5 * 2 ** 20);
+    expect(await put()).toBeLessThan(300);
+    expect(await client.call('SET', 'big', medium)).toBe('OK');
+    const large = 'v'.repeat(4_300_000);
+    await cache.set('big', large);
+
+    const lowest = {
+      valueBytesMax: '1kb',
+      commandBytesMax: '1mb',
+      grpcMessageBytesMax: '4mb',
+      outputBytesMax: '16mb',
+      inflightBytesMax: '1mb',
+      grpcConnectionsMax: '16',
+    };
+    for (const [name, value] of Object.entries(lowest)) await set(name, value);
+    expect((await cache.get('big')) === large).toBe(true);
+    expect(String(await client.call('GET', 'big')).includes(large)).toBe(true);
+    expect(
+      await sandbox.run('backup', 'create', `${sandbox.directory}/backup`, '--endpoint', node.grpc),
+    ).toMatchObject({ code: 0 });
+    expect(await client.call('DEL', 'big')).toBe(1);
+    await until(() => session.remoteSettings.maxConcurrentStreams === 16, 'the client has the stream limit');
+    const sockets = Array.from({ length: 16 }, () =>
+      net.connect(node.ports.grpc, '127.0.0.1').on('error', () => undefined),
+    );
+    await until(
+      async () =>
+        /connections_rejected_total.*"limit".* [1-9]/.test(
+          await (await fetch(`http://127.0.0.1:${node.ports.http}/metrics`)).text(),
+        ),
+      'a connection is rejected',
+    );
+    for (const socket of sockets) socket.destroy();
+    for (const name of Object.keys(lowest).reverse())
+      expect((await config(1, 'reset', `limits.${name}`)).code).toBe(0);
+    await untilValueLimit(12 * 2 ** 20);
   });
 
   it('a budget smaller than an item rejects that item, and accepts smaller ones', async () => {

@@ -41,6 +41,6 @@ test('finding limit_hit: it tells a node setting from a fixed limit', async () =
   const findings = (await world.examine())?.filter(({ kind }) => kind === 'limit_hit');
   expect(findings?.map(({ what, next }) => `${what}: ${next}`)).toEqual([
     expect.stringMatching(/^command keys .* 4 times .* pattern_bytes: no setting raises/),
-    expect.stringMatching(/^command set .* 3 times .* raise limits.valueBytesMax and restart the nodes/),
+    expect.stringMatching(/^command set .* 3 times .* raise limits.valueBytesMax with `quorate config set`/),
   ]);
 });

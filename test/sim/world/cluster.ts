@@ -33,7 +33,7 @@ import type {
   ReplicaObserver,
 } from '../../../src/ports/index.js';
 import type { Raft } from '../../../src/raft/index.js';
-import { nodeSettingsSchema, type NodeSettings } from '../../../src/settings/index.js';
+import { copySettings, nodeSettingsSchema, type NodeSettings } from '../../../src/settings/index.js';
 import type { ClusterTruth } from '../checks/cluster-truth.js';
 import { SimColdDisk } from './cold-disk.js';
 import { SIM_LOG_SIZES, SimDisk } from './disk.js';
@@ -267,7 +267,7 @@ export class SimCluster {
         fatal: (reason, message, cause) => this.onFatal(machine, owner, reason, message, cause),
         observer: this.observer,
       },
-      machine.settings,
+      copySettings(machine.settings),
       (raft) => {
         rafts.push(raft);
         this.marks?.onRaft(raft);

@@ -211,7 +211,14 @@ export class GatewayNode {
     });
     const send = (node: NodeId, frame: Uint8Array): void =>
       void relays.send(node, relays.viaOf(node), 0, frame);
-    const streams = new ResultStreams({ nodeId: id, sources, timers, now, send, timeoutMs: 5000 });
+    const streams = new ResultStreams({
+      nodeId: id,
+      sources,
+      timers,
+      now,
+      send,
+      limits: { requestTimeoutMs: 5000 },
+    });
     this.dispatcher = new Dispatcher({
       placer: { isOn: () => false, request: () => undefined },
       streams,
@@ -231,7 +238,7 @@ export class GatewayNode {
       metrics,
       firstBatch: 0,
       coordinatorId: id,
-      inflightBytesMax,
+      inflightBytesMax: () => inflightBytesMax,
       writeRejection: () => this.rejection,
       readOnlyReason: () => null,
       isRestoring: () => this.isRestoring,

@@ -167,7 +167,7 @@ describe('the HTTP listener', () => {
 
   it("E294 one client's unread response to a write delays other clients' writes, but doesn't fail their reads", () => {
     const limits = { outputBytesMax: 100_000, grpcMessageBytesMax: 100_000 } as GrpcLimits;
-    const unsent = new UnsentResponses(limits.outputBytesMax);
+    const unsent = new UnsentResponses(() => limits.outputBytesMax);
     unsent.keptBytes = 60_000;
     const other = new HttpOutput(unsent);
     const memory = new ClientMemory(Infinity, new InputBudget(1024, () => undefined), () => undefined);
@@ -177,7 +177,7 @@ describe('the HTTP listener', () => {
   });
 
   it('closes the connection with the most unread bytes, and not a stream that has waited longer', () => {
-    const unsent = new UnsentResponses(1000);
+    const unsent = new UnsentResponses(() => 1000);
     const sockets = [10, 900, 500].map((bytes) => {
       const socket = new Socket();
       unsent.add(socket, bytes);
@@ -205,8 +205,8 @@ describe('the HTTP listener', () => {
     const message = new IncomingMessage(new Socket());
     const deps = {
       input: new InputBudget(1024, () => undefined),
-      unsent: new UnsentResponses(1024),
-      output: new HttpOutput(new UnsentResponses(1024)),
+      unsent: new UnsentResponses(() => 1024),
+      output: new HttpOutput(new UnsentResponses(() => 1024)),
       bodyMsMax: 1,
     };
     const exchange = new HttpExchange(message, new ServerResponse(message), new FakeCaller('a:1'), deps);

@@ -36,17 +36,15 @@ function setUp(options: Partial<TracerOptions> = {}) {
     child: () => logger,
   };
   const exports: { spans: readonly EndedSpan[]; done: (problem: string | null) => void }[] = [];
-  const tracer = createTracer(
-    { sampleRatio: 0, requestsPerSecondMax: 100_000, ...options },
-    {
-      clock: time,
-      timers: time,
-      entropy: new SeededEntropy(new Prng(66)),
-      logger,
-      metrics,
-      exportSpans: (spans, _node, done) => exports.push({ spans, done }),
-    },
-  );
+  const settings = { sampleRatio: 0, requestsPerSecondMax: 100_000, ...options };
+  const tracer = createTracer(settings, {
+    clock: time,
+    timers: time,
+    entropy: new SeededEntropy(new Prng(66)),
+    logger,
+    metrics,
+    exportSpans: (spans, _node, done) => exports.push({ spans, done }),
+  });
   /** Sends `count` requests, and returns how many were traced. */
   const send = (count: number, traceParent = ''): number =>
     Array.from({ length: count }, () => tracer.beginRequest('grpc', 'Get', traceParent))
@@ -57,10 +55,16 @@ function setUp(options: Partial<TracerOptions> = {}) {
       .list()
       .find((family) => family.name === name)
       ?.cells.map(({ cell }) => (cell as Counter).value) ?? [];
-  return { time, tracer, exports, warnings, send, counted };
+  return { time, tracer, exports, warnings, send, counted, settings };
 }
 
 describe('sampling', () => {
+  it('uses a changed ratio from the next request on', () => {
+    const { send, settings } = setUp();
+    settings.sampleRatio = 1;
+    expect(send(10)).toBe(10);
+  });
+
   it('follows the ratio', () => {
     expect([0, 1].map((sampleRatio) => setUp({ sampleRatio }).send(1000))).toEqual([0, 1000]);
     expect(Math.abs(setUp({ sampleRatio: 0.01 }).send(100_000) - 1000)).toBeLessThan(120);

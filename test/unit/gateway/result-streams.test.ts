@@ -24,7 +24,14 @@ test('E315 a lost slice is requested again while another stream from the same no
       timers: {} as Timers,
     });
     const send = (_to: number, frame: Uint8Array): void => void frames.push({ from: nodeId, frame });
-    const streams = new ResultStreams({ nodeId, sources, timers: {} as Timers, now, timeoutMs: 5000, send });
+    const streams = new ResultStreams({
+      nodeId,
+      sources,
+      timers: {} as Timers,
+      now,
+      limits: { requestTimeoutMs: 5000 },
+      send,
+    });
     return { sources, streams };
   };
   const [leader, reader] = [nodeOf(1), nodeOf(2)];

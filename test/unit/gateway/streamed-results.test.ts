@@ -45,7 +45,7 @@ function node(options: Partial<KvOptions> = {}, clientBytesMax = Infinity) {
   );
   const shared = { nodeId: 1, now: () => 0, timers };
   const sources = new ResultSources({ ...shared, bootNumber: 1, memory, outputBytesMax: 64 * SLICE_BYTES });
-  const streams = new ResultStreams({ ...shared, sources, timeoutMs: 5000, send: never });
+  const streams = new ResultStreams({ ...shared, sources, limits: { requestTimeoutMs: 5000 }, send: never });
   const shard = new RuleDriver({}, { ...options, streams: sources });
   shard.run(call('rpush', 'list', ...members));
   const out = new ByteWriter();

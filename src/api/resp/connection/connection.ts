@@ -188,6 +188,7 @@ export class Connection
     this.deps.metrics.reads++;
     this.receivedBytes += bytes.length;
     const { replies, queue } = this.runner;
+    replies.followLimit(this.flow.heldBytes(0));
     const wasIdle = replies.count === 0 && replies.output.length === 0;
     this.parser.push(bytes);
     // One more chunk may arrive after reading was paused. It is queued after the unread input.
@@ -543,6 +544,7 @@ export class Connection
     const state = this.flow.checkOutput(
       this.isOverflowing ? 0 : replies.keptBytes - replies.exemptBytes,
       this.readyBytes,
+      replies.outputBytesMax,
     );
     if (state === 'slow') this.deps.onSlow(this);
     else if (state === 'tooMuch') this.onOverflow('output_limit');

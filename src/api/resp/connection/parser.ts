@@ -90,11 +90,12 @@ export class RespParser implements Arguments, WordSink {
   private skippedName: Uint8Array | null = null;
   /** The remaining bytes of the argument that is being skipped, including its CRLF. */
   private bytesToSkip = 0;
-  private readonly bulkBytesMax: number;
+  /** The limits as of the start of the current command. They also apply if it is requeued. */
+  private readonly limits = { valueBytesMax: 0, commandBytesMax: 0 };
+  private bulkBytesMax = 0;
+  private isRequeued = false;
 
-  constructor(private readonly limits: ParserLimits) {
-    this.bulkBytesMax = argumentBytesMaxOf(limits.valueBytesMax);
-  }
+  constructor(private readonly latestLimits: ParserLimits) {}
 
   /** The number of bytes after the last complete command. */
   get buffered(): number {
@@ -213,6 +214,7 @@ export class RespParser implements Arguments, WordSink {
 
   /** Makes `next` return the last command again. */
   requeue(): void {
+    this.isRequeued = true;
     this.position = this.searched = this.base;
     this.count = 0;
   }
@@ -231,6 +233,13 @@ export class RespParser implements Arguments, WordSink {
   }
 
   private beginCommand(): void {
+    const { valueBytesMax, commandBytesMax } = this.latestLimits;
+    if (this.isRequeued) this.isRequeued = false;
+    else {
+      this.limits.valueBytesMax = valueBytesMax;
+      this.limits.commandBytesMax = commandBytesMax;
+      this.bulkBytesMax = argumentBytesMaxOf(valueBytesMax);
+    }
     this.base = this.position;
     if (this.searched < this.base) this.searched = this.base;
     this.count = 0;

@@ -117,7 +117,7 @@ export class ReplyQueue {
   private onOutput: ((sequence: number) => void) | null = null;
   private readonly pending = new PendingReplies();
   private readonly parts = new PendingParts();
-  private readonly budget: ReplyBudget;
+  private budget: ReplyBudget;
   /** The sequence of the early reply that is being written between `begin` and `end`, or NOT_WRITING. */
   private writingSequence = NOT_WRITING;
   /** Where the reply that is being written begins. */
@@ -194,6 +194,23 @@ export class ReplyQueue {
   onSent(streamBytes: number): void {
     this.exemptBytesMax = Math.min(this.exemptBytesMax, this.keptBytes + streamBytes);
     this.sliceBytesMax = Math.min(this.sliceBytesMax, this.output.length + streamBytes);
+    this.followLimit(streamBytes);
+  }
+
+  /** The `limits.outputBytesMax` that currently applies to this connection. */
+  get outputBytesMax(): number {
+    return this.budget.outputBytesMax;
+  }
+
+  /** Adopts a changed limit. A lower one waits until the buffered replies fit, or it would close the connection. */
+  followLimit(streamBytes: number): void {
+    const { outputBytesMax } = this.deps.limits;
+    if (outputBytesMax === this.outputBytesMax) return;
+    if (
+      outputBytesMax > this.outputBytesMax ||
+      this.keptBytes + streamBytes <= outputBytesMax * KEPT_REPLIES_SHARE
+    )
+      this.budget = new ReplyBudget(outputBytesMax);
   }
 
   /** The size of the dropped replies, which are read again once the client has caught up. */
@@ -778,7 +795,7 @@ class ReplyBudget {
   readonly readyBytesEnough: number;
   private valueBytes = 0;
 
-  constructor(outputBytesMax: number) {
+  constructor(readonly outputBytesMax: number) {
     this.keptBytesMax = outputBytesMax * KEPT_REPLIES_SHARE;
     this.replyBytesMax = outputBytesMax * SINGLE_REPLY_SHARE;
     this.unrepeatableBytesMax = outputBytesMax * UNREPEATABLE_READS_SHARE;

@@ -58,9 +58,7 @@ class World {
   closedCount = 0;
   port = 0;
   readonly server = new GrpcServer(new Map([['/echo', (call) => this.echo(call)], ...reflectionMethods()]), {
-    streamsMax: 256,
-    messageBytesMax: 256 * KIB,
-    outputBytesMax: 32 * 1024 * KIB,
+    limits: { grpcStreamsMax: 256, grpcMessageBytesMax: 256 * KIB, outputBytesMax: 32 * 1024 * KIB },
     input: this.budget,
     onCutOff: (reason) => this.cutOffs.push(reason),
   });

@@ -152,7 +152,7 @@ export class KvGateway implements ShardDispatcher {
   createGateway(
     time: Clock & Timers,
     bus: FakeBus,
-    deps: Pick<GatewayDeps, 'input' | 'requestTimeoutMs'> & { readonly outputBytesMax: number },
+    deps: Pick<GatewayDeps, 'input'> & GatewayDeps['limits'] & { readonly outputBytesMax: number },
   ): { gateway: Gateway; waitQueues: WaitQueues } {
     const { node: nodeId } = bus;
     const now = (): number => time.monoMs();
@@ -169,14 +169,13 @@ export class KvGateway implements ShardDispatcher {
       now,
       timers: time,
     }));
-    const timeoutMs = deps.requestTimeoutMs;
     const streams = (this.streams = new ResultStreams({
       nodeId,
       sources,
       timers: time,
       now,
       send: () => undefined,
-      timeoutMs,
+      limits: deps,
     }));
     const shared = { clock: time, timers: time, bus: new WaiterBus(bus, nodeId, time) };
     const waitQueues = new WaitQueues({
@@ -195,6 +194,7 @@ export class KvGateway implements ShardDispatcher {
     const gateway = new Gateway({
       ...deps,
       ...shared,
+      limits: deps,
       waiters,
       memory,
       streams,

@@ -183,3 +183,17 @@ describe('E139 an MGET may have a reply of any size', () => {
     expect(harness.counter('connections_cut_off_total', { reason: 'half_reply' })).toBe(1);
   });
 });
+
+it('a lower output limit applies to an open connection once its buffered replies have been read', () => {
+  const { harness, client } = withValues(1);
+  const requests = multibulk('GET', 'k0').repeat(200);
+  harness.send(client, requests);
+  harness.settle();
+  harness.limits.outputBytesMax = LIMIT_BYTES / 16;
+  harness.send(client, multibulk('PING'));
+  readAll(harness, client);
+  expect(client.text === `${bulkOf(valueOf(0)).repeat(200)}+PONG\r\n`).toBe(true);
+  harness.send(client, requests);
+  expect(readAll(harness, client)).toBeLessThan(LIMIT_BYTES / 16);
+  expect(client.text.length).toBeGreaterThan(400 * VALUE_BYTES);
+});

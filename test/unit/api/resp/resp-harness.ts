@@ -287,6 +287,8 @@ export class RespHarness {
   /** The setting for keyspace notifications. */
   keyspaceEvents = '';
   scriptsEnabled = true;
+  /** A test can change these while clients are connected. */
+  readonly limits = { ...LIMITS };
   readonly changes: KeyChanges;
   /** Sends the changes of the gateway's shards. */
   readonly streams: KeyChangeStreams;
@@ -354,7 +356,7 @@ export class RespHarness {
       observers: gateway.observers.onScriptKey === null ? gateway.observers : new KeyObservers(),
       keyspaceEvents: () => this.keyspaceEvents,
       scriptsEnabled: () => this.scriptsEnabled,
-      limits: { ...LIMITS, ...limits },
+      limits: Object.assign(this.limits, limits),
       limitHits: this.limitHits,
       scripts: createScriptStore(compiledScripts, bus, this.time, this.functionView),
       clusterVersion: () => this.clusterVersion,

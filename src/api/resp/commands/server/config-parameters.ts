@@ -84,7 +84,7 @@ const MAX_CLIENTS: Parameter = {
     if (!/^\d{1,15}$/.test(text)) return NOT_AN_INTEGER;
     const value = Number(text);
     if (value < 1 || value > connectionsMax) {
-      return `argument must be between 1 and ${connectionsMax}, the limits.connectionsMax that this node was started with`;
+      return `argument must be between 1 and ${connectionsMax}, which is this node's limits.connectionsMax`;
     }
     return (done) => {
       server.settings.connectionsMax = value;
@@ -197,7 +197,7 @@ const QUERY_BUFFER_LIMIT: Parameter = {
   prepare: ({ limits }, text) =>
     parseSize(text) === limits.commandBytesMax
       ? (done) => done('')
-      : 'restart the node with another limits.commandBytesMax to change it',
+      : 'change it with quorate config set limits.commandBytesMax',
 };
 
 /** Redis' debugging parameters, which CONFIG GET finds only by their exact names. */

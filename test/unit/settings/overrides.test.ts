@@ -1,0 +1,57 @@
+/** The cluster settings that override node settings. */
+import { expect, it } from 'vitest';
+
+import {
+  applyOverrides,
+  copySettings,
+  nodeSettingsSchema,
+  overrideConflict,
+  readClusterSetting,
+} from '../../../src/settings/index.js';
+import { OVERRIDE_RANGES, type OverrideName } from '../../../src/settings/overrides.js';
+import { settingOf } from '../../../src/settings/values.js';
+
+it('accepts only values that the schema accepts, and returns to the own value after a reset', () => {
+  const parse = () => nodeSettingsSchema.parse({ shutdown: { timeoutMs: 3_600_000 } });
+  const own = parse();
+  const settings = copySettings(own);
+  for (const [name, range] of Object.entries(OVERRIDE_RANGES)) {
+    for (const value of range ?? [true, false]) {
+      const read = readClusterSetting(name, String(value));
+      applyOverrides(settings, own, read.ok ? [{ name, value: read.value }] : []);
+      expect(
+        settingOf(nodeSettingsSchema.parse({ ...settings, resp: undefined }), name as OverrideName),
+        name,
+      ).toBe(value);
+    }
+    for (const value of ['', 'much', '0.00000001', ...(range === null ? [] : [range[0] - 1, range[1] + 1])])
+      expect(readClusterSetting(name, String(value)).ok, `${name} ${value}`).toBe(false);
+  }
+  applyOverrides(settings, own, []);
+  expect([settings, own]).toEqual([parse(), parse()]);
+});
+
+it.each([
+  ['a value that only another version accepts', {}, 'limits.valueBytesMax', '1tb'],
+  ['a longer shutdown than the supervisor waits for', {}, 'shutdown.timeoutMs', '60000'],
+  ['any override in recovery mode', { auth: { recovery: true } }, 'limits.grpcConnectionsMax', '16'],
+])('ignores %s', (_, given, name, value) => {
+  const own = nodeSettingsSchema.parse(given);
+  const settings = copySettings(own);
+  applyOverrides(settings, own, [{ name, value }]);
+  expect(settings).toEqual(own);
+});
+
+it("rejects a change or reset that contradicts another limit, but not a return to the node's own limits", () => {
+  const own = nodeSettingsSchema.parse({ limits: { commandBytesMax: 2 ** 20 } });
+  const [soft, hard] = ['limits.outputSoftBytesMax', 'limits.outputBytesMax'] as const;
+  const raised = [{ name: hard, value: '64mb' }];
+  expect(overrideConflict(own, [], soft, '40mb')).toBe(
+    `${soft} (40mb) can't exceed ${hard} (32mb); raise ${hard} first`,
+  );
+  expect(overrideConflict(own, raised, soft, '40mb')).toBeNull();
+  expect(overrideConflict(own, [...raised, { name: soft, value: '40mb' }], hard, '')).toContain(
+    `lower ${soft}`,
+  );
+  expect(overrideConflict(own, [], 'limits.valueBytesMax', '')).toBeNull();
+});
