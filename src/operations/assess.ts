@@ -10,6 +10,7 @@ import { Concerns, DEFAULT_LIMITS, type Concern, type Support } from './assessme
 import { assessKeys, type KeyCensus } from './assessment/keys.js';
 import { assessTraffic } from './assessment/traffic.js';
 import { lineOf } from './bytes-text.js';
+import type { AdminPorts } from './cluster.js';
 import { listOf, RedisConnection, textOf, type ConnectionSettings } from './copies/redis/redis-connection.js';
 import { RedisServers } from './copies/redis/redis-servers.js';
 
@@ -21,6 +22,7 @@ const HEADROOM = 1.5;
 export interface AssessOptions extends ConnectionSettings {
   readonly address: string;
   readonly support: Support;
+  readonly clock: Pick<AdminPorts, 'monoMs' | 'sleep'>;
   /** How many keys to sample, on all servers together. */
   readonly sampleKeys: number;
   /** How long to run MONITOR. With 0, it isn't run. */
@@ -68,7 +70,8 @@ export async function assess(options: AssessOptions): Promise<Assessment> {
   setMaxListeners(0, ended.signal);
   try {
     return await assessServers(
-      await RedisServers.find(options.address, options, ended.signal, Date.now),
+      // No expiry times are copied, so any clock will do.
+      await RedisServers.find(options.address, options, ended.signal, () => options.clock.monoMs()),
       options,
       ended.signal,
     );
@@ -169,7 +172,6 @@ async function monitor(
 ): Promise<number> {
   const done = new AbortController();
   const stop = (): void => done.abort();
-  let timer: NodeJS.Timeout | undefined;
   ended.addEventListener('abort', stop);
   try {
     const connection = await RedisConnection.open(address, options, done.signal);
@@ -177,10 +179,9 @@ async function monitor(
       concerns.add('unchecked', 'the sizes of commands, because MONITOR is rejected', address);
       return 0;
     }
-    timer = setTimeout(stop, options.monitorMs);
+    void options.clock.sleep(options.monitorMs).then(stop);
     return await assessTraffic(connection, done.signal, concerns);
   } finally {
-    clearTimeout(timer);
     stop();
   }
 }

@@ -78,6 +78,7 @@ async function runAssess(deps: CliDeps, url: string, flags: AssessFlags): Promis
   const assessment = await assess({
     ...server,
     support: SUPPORT,
+    clock: deps.tty,
     timeoutMs: flags.timeout,
     sampleKeys: flags.sample,
     monitorMs: flags.monitor ?? 0,
