@@ -16,6 +16,7 @@ export const NODE_ONLY_CALLS: ReadonlySet<ControlMethod> = new Set([
   'recordEvents',
   'usage',
   'slotUsage',
+  'popularKeys',
   'order',
   'mark',
   'nodeLoad',

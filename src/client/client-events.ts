@@ -35,6 +35,8 @@ export interface ClientEventMap {
   notStored: KeyEvent & { readonly error: unknown };
   /** The namespace's codec or schema rejected a stored value. */
   unreadable: KeyEvent & { readonly error: unknown };
+  /** The key couldn't be prefetched, or the namespace's `prefetch` function failed for it. */
+  notPrefetched: KeyEvent & { readonly error: unknown };
   /** A near cache can't watch its keys, so it keeps each value for at most `maxStale`. */
   notWatched: { readonly namespace: string; readonly error: QuorateError };
 }
@@ -70,6 +72,7 @@ const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => L
   load: ({ namespace, error }) => (error === undefined ? null : warning(namespace, 'a loader failed', error)),
   notStored: ({ namespace, error }) => warning(namespace, 'a loaded value was not stored', error),
   unreadable: ({ namespace, error }) => warning(namespace, 'a stored value is unreadable', error),
+  notPrefetched: ({ namespace, error }) => warning(namespace, 'a prefetch failed', error),
   notWatched: ({ namespace, error }) => warning(namespace, 'the near cache cannot watch its keys', error),
 };
 

@@ -141,6 +141,7 @@ export {
   PREFIXES_MAX,
   prefixOfKey,
   SLOTS_PER_RANGE,
+  highestScores,
   sumByPrefix,
   usesOf,
   type PrefixCounts,

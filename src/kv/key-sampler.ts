@@ -9,6 +9,7 @@
  * A command that is in neither sample costs a decrement and a few comparisons.
  */
 import {
+  concatBytes,
   copyBytes,
   decodeLatin1,
   EMPTY_BYTES,
@@ -108,6 +109,8 @@ export class KeySampler {
   readonly prefixes = new PrefixUsage();
   /** Called for each sampled read. `key` is only valid during the call. */
   onSampledRead: ((use: SampledUse) => void) | null = null;
+  /** The keys that clients have served from their near caches. No command looks them up. */
+  private readonly nearHits = new HotKeys();
   /** The uses of each slot since the last `takeSlotUses`. */
   private slotUses = new Map<Slot, number>();
   /** Created when the first tracked key gets an expiry or is evicted, to save memory. */
@@ -125,6 +128,7 @@ export class KeySampler {
   /** Call this a few times per second, with the number of items on the node and their total size (`chargeOfItem`). */
   advance(nowMs: WallMs, items: number, charge: number): void {
     this.hotKeys.advance(nowMs);
+    this.nearHits.advance(nowMs);
     this.slotLoad.advance(nowMs);
     this.prefixes.advance(nowMs);
     this.charge = charge;
@@ -148,8 +152,24 @@ export class KeySampler {
 
   clear(): void {
     this.hotKeys.clear();
+    this.nearHits.clear();
     this.slotLoad.clear();
     this.restartPrefixes();
+  }
+
+  /** `keys` don't include the prefix. */
+  addNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void {
+    for (const rest of keys) {
+      if (prefix.length + rest.length > KEY_BYTES_SHOWN_MAX) continue;
+      const key = concatBytes([prefix, rest]);
+      this.nearHits.add({ key, database: 0, slot: 0, kind: 'hit', valueBytes: 0, weight: 1 });
+    }
+  }
+
+  /** The most read keys with this prefix, without the prefix (docs/decisions/0157-sdk-prefetching.md). */
+  popularKeys(prefix: Uint8Array, limit: number): ScoredKey[] {
+    const text = decodeLatin1(prefix);
+    return highestScores([...this.hotKeys.hitsUnder(text), ...this.nearHits.hitsUnder(text)], limit);
   }
 
   /** Called after a command has looked up a key, on the replica that sends the reply. */
@@ -329,6 +349,21 @@ class HotKeys {
     counts.valueBytes = valueBytes;
   }
 
+  /** Yields the sampled hits in database 0, for each step and key. It omits truncated keys. */
+  *hitsUnder(prefix: string): Generator<[rest: string, hits: number]> {
+    for (const step of this.windows.steps) {
+      for (const [name, counts] of step.counts.keys) {
+        const { database, keyBytes, samples, reads, misses } = counts;
+        if (database !== 0 || keyBytes > KEY_BYTES_SHOWN_MAX || reads === misses) continue;
+        if (keyBytes >= prefix.length && name.startsWith(prefix))
+          yield [
+            name.slice(prefix.length, keyBytes),
+            Math.ceil((samples * (reads - misses)) / usesOf(counts)),
+          ];
+      }
+    }
+  }
+
   /** Returns the totals for all keys, and the `limit` most accessed keys. */
   top(limit: number): { windowMs: number; reads: number; writes: number; keys: KeyCounts[] } {
     const sums = new Map<string, StepCounts>();
@@ -349,7 +384,7 @@ class HotKeys {
     const ranked = [...sums].filter(isCertain).sort((a, b) => usesOf(b[1]) - usesOf(a[1]));
     const keys = ranked.slice(0, limit).map(([name, sum]) => {
       const shown = name.slice(0, Math.min(sum.keyBytes, KEY_BYTES_SHOWN_MAX));
-      return { ...sum, key: Uint8Array.from(shown, (character) => character.charCodeAt(0)) };
+      return { ...sum, key: bytesOfLatin1(shown) };
     });
     return { windowMs: this.windows.spanMs, reads, writes, keys };
   }
@@ -357,6 +392,23 @@ class HotKeys {
   clear(): void {
     this.windows.clear();
   }
+}
+
+interface ScoredKey {
+  readonly key: Uint8Array;
+  readonly score: number;
+}
+
+/** Adds up the scores of each key, which is given as Latin-1 text. Returns the best keys first. */
+export function highestScores(scores: readonly (readonly [string, number])[], limit: number): ScoredKey[] {
+  const sums = new Map<string, number>();
+  for (const [key, score] of scores) sums.set(key, (sums.get(key) ?? 0) + score);
+  const ranked = [...sums].sort((a, b) => b[1] - a[1]);
+  return ranked.slice(0, limit).map(([key, score]) => ({ key: bytesOfLatin1(key), score }));
+}
+
+function bytesOfLatin1(text: string): Uint8Array {
+  return new Uint8Array(text.length).map((_, at) => text.charCodeAt(at));
 }
 
 const HOT_KEY_COUNTS = ['samples', 'reads', 'misses', 'writes'] as const;

@@ -22,6 +22,7 @@ export function createMonitoring(context: MemberContext, deps: MonitoringDeps) {
     events: (request, reply) => monitor.events(request, reply),
     recordEvents: ({ batch }, reply) => monitor.sender.commit(batch, reply),
     topKeys: (request, reply) => monitor.topKeys(request, reply),
+    popularKeys: ({ prefix }, reply) => reply(null, monitor.popularKeys(prefix)),
     slowCommands: (request, reply) => monitor.slowCommands(request, reply),
     clients: (request, reply) => monitor.clients(request, reply),
     slotLoad: (request, reply) => monitor.slotLoad(request, reply),

@@ -2,8 +2,9 @@
  * A node's monitoring service (docs/operations/monitoring.md). It records events, samples keys, and handles the calls
  * in monitor.proto by querying all nodes. Reads and writes never wait for any of this.
  */
-import { gather, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
+import { decodeLatin1, gather, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import type { Replica } from '../group/index.js';
+import { highestScores } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { ControlMethods, EventsRequest, TopKeysRequest } from '../ports/index.js';
 import type { RoleChange } from '../raft/index.js';
@@ -29,6 +30,7 @@ import { linksOf, neededSlotsOf, ShardMeter, type ShardUsageDeps } from './shard
 import { joinTransactions, TransactionWatch, type TransactionWatchDeps } from './transaction-watch.js';
 
 const CALL_MS = 3000;
+const POPULAR_KEYS_MAX = 1000;
 
 export type MonitorDeps = EventSenderDeps &
   EventReaderDeps &
@@ -42,7 +44,15 @@ export type MonitorDeps = EventSenderDeps &
   TransactionWatchDeps &
   Omit<NodeStatsDeps, 'sampling' | 'bigKeys' | 'limitMeter' | 'shards' | 'transactions'>;
 
-type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'prefixes' | 'transactions' | 'usage';
+type Surveyed =
+  | 'topKeys'
+  | 'popularKeys'
+  | 'slowCommands'
+  | 'clients'
+  | 'slotLoad'
+  | 'prefixes'
+  | 'transactions'
+  | 'usage';
 type Request<M extends Surveyed> = ControlMethods[M]['request'];
 type Response<M extends Surveyed> = ControlMethods[M]['response'];
 
@@ -112,6 +122,29 @@ export class Monitor implements NodeService {
     this.survey('topKeys', forwarded ? null : request, here, (all) =>
       reply(null, joinTopKeys(all, Math.min(limit || 20, TOP_KEYS_MAX))),
     );
+  }
+
+  /** The cluster's most read keys with this prefix. The caller must check that its user may read the prefix. */
+  hotKeys(prefix: Uint8Array, limit: number, done: (keys: Uint8Array[]) => void): void {
+    this.survey(
+      'popularKeys',
+      { prefix },
+      (reply) => reply(this.popularKeys(prefix)),
+      ({ replies }) => {
+        const scores = replies.flatMap(({ keys }) =>
+          keys.map(({ key, score }) => [decodeLatin1(key), score] as const),
+        );
+        done(highestScores(scores, Math.min(limit, POPULAR_KEYS_MAX)).map(({ key }) => key));
+      },
+    );
+  }
+
+  popularKeys(prefix: Uint8Array): Response<'popularKeys'> {
+    return { keys: this.sampling.sampler.popularKeys(prefix, POPULAR_KEYS_MAX) };
+  }
+
+  onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void {
+    if (this.sampling.isOn) this.sampling.sampler.addNearHits(prefix, keys);
   }
 
   slowCommands(asked: Request<'slowCommands'>, reply: Replied<'slowCommands'>): void {

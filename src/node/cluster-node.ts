@@ -286,7 +286,12 @@ export class ClusterNode {
       },
     });
     options.scripts.observer = resp.scriptObserver;
-    const cache = (this.cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics }));
+    const cache = (this.cache = createCacheServer({
+      ...frontEnd,
+      sessions,
+      slowLog: resp.statistics,
+      keyUsage: () => this.monitoring.monitor,
+    }));
     const respListeners = settings.resp.map(({ address, routing: mode, transactions }) => ({
       address,
       accept: (stream: ByteStream) => resp.accept(stream, mode, transactions === 'fast'),

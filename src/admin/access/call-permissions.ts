@@ -53,6 +53,7 @@ const PERMISSIONS: {
   recordEvents: nodeOnly,
   usage: nodeOnly,
   slotUsage: nodeOnly,
+  popularKeys: nodeOnly,
   traceKey: () => onKeys(ACTIONS.traceKey),
   init: () => toChange(ACTIONS.changeAccess),
   // Nodes have unrestricted access, so a join token is as powerful as an administrator's permissions.

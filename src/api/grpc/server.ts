@@ -55,6 +55,7 @@ export interface CacheServerDeps {
   readonly sessions: SessionGrants;
   readonly slowLog: SlowOperationLog;
   readonly changes: WatchesDeps['changes'];
+  readonly keyUsage: WatchesDeps['keyUsage'];
   readonly scripts: ScriptStore;
   /** The `scripts.enabled` setting. */
   readonly scriptsEnabled: () => boolean;

@@ -158,7 +158,7 @@ export class WatchedShards {
   }
 
   /** Returns the next response for the client, or null if there is nothing to send. */
-  takeResponse(): WatchResponse | null {
+  takeResponse(): Partial<WatchResponse> | null {
     // Report shards as ended only once the client has a position in another shard. A client without any position would
     // resume from the latest changes, and miss the changes in between.
     if (this.leaving.size > 0 && [...this.byId.values()].some(({ isAnnounced }) => isAnnounced))

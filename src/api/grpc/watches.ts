@@ -17,6 +17,7 @@ import {
   WATCH_REQUEST,
   WATCH_RESPONSE,
   type WatchRequest,
+  type WatchResponse,
 } from '../../codec/cache/index.js';
 import { ClientQueue, type GatewayClient } from '../../gateway/port.js';
 import { type KeyChangeListener, type KeyChanges } from '../../bus/index.js';
@@ -46,14 +47,28 @@ const CHANGES_UNREAD_MAX = 512;
 const READ_ALL_MS = 5000;
 /** Only this many bytes of a prefix are used to decide which watches to wake. */
 const HASHED_BYTES_MAX = 64;
+/** The maximum number of queries for hot keys in flight. Each one calls every node. */
+const HOT_KEY_QUERIES_MAX = 64;
+const HIT_KEYS_MAX = 256;
 
 const STOPPING: Rejection = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
 const TOO_MANY: Rejection = {
   reason: 'OVERLOADED',
   message: `the node has reached its limit of ${WATCHES_MAX} watches`,
 };
+const TOO_MANY_QUERIES: Rejection = {
+  reason: 'OVERLOADED',
+  message: 'the node is busy listing hot keys; retry shortly',
+};
+
+/** Tracks which keys are read most (docs/decisions/0157-sdk-prefetching.md). The keys don't include the prefix. */
+interface KeyUsage {
+  hotKeys(prefix: Uint8Array, limit: number, done: (keys: Uint8Array[]) => void): void;
+  onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void;
+}
 
 export interface WatchesDeps {
+  readonly keyUsage: () => KeyUsage;
   readonly changes: Pick<KeyChanges, 'listen' | 'want' | 'release'>;
   readonly timers: Timers;
   readonly metrics: MetricsRegistry;
@@ -76,6 +91,7 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
   private readonly unreadCounts = new Map<GroupId, number>();
   private readonly terms = new Map<GroupId, Term>();
   private cancelTimer: CancelTimer | null = null;
+  private hotKeyQueries = 0;
   private isStopped = false;
 
   constructor(
@@ -135,6 +151,19 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
     this.deps.changes.release(this);
     this.cancelTimer?.();
     this.cancelTimer = null;
+  }
+
+  listHotKeys(call: WatchCall, prefix: Uint8Array, limit: number): void {
+    if (this.hotKeyQueries === HOT_KEY_QUERIES_MAX) return call.end(TOO_MANY_QUERIES);
+    this.hotKeyQueries++;
+    this.deps.keyUsage().hotKeys(prefix, limit, (keys) => {
+      this.hotKeyQueries--;
+      call.sendHotKeys(keys);
+    });
+  }
+
+  onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void {
+    this.deps.keyUsage().onNearHits(prefix, keys.slice(0, HIT_KEYS_MAX));
   }
 
   onKeyChange(kind: EventKind, database: number, bytes: Uint8Array, start: number, end: number): void {
@@ -223,6 +252,8 @@ interface WatchCallOwner {
   /** Called once the call has received its prefixes and keys. */
   onStarted(call: WatchCall): void;
   onEnded(call: WatchCall): void;
+  listHotKeys(call: WatchCall, prefix: Uint8Array, limit: number): void;
+  onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void;
 }
 
 /**
@@ -288,6 +319,15 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
     this.stream.end(this.deps.encoder.callFailure(reason, message));
   };
 
+  sendHotKeys(hotKeys: readonly Uint8Array[]): void {
+    if (this.isOver || this.filter === null) return;
+    // The permission may have been revoked during the query.
+    const rejection = this.rejectionOf(this.filter);
+    if (rejection !== null) return this.end(rejection);
+    this.guard.chargeReply(hotKeys.reduce((sum, { length }) => sum + length, 0));
+    this.send({ hotKeys, listsHotKeys: true });
+  }
+
   // Stream events.
 
   onMessage(bytes: Uint8Array): void {
@@ -306,6 +346,10 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
         : null;
     if (rejection !== null) return this.end(rejection);
     if (request.probe !== 0) this.shards?.probe(request.probe, request.probeShards);
+    const prefix = this.filter?.prefixes[0];
+    if (prefix === undefined || request.hitKeys.length === 0) return;
+    if (this.guard.charge(bytes.length, this.deps.clock.monoMs()) === null)
+      this.owner.onNearHits(prefix, request.hitKeys);
   }
 
   onDrain(): void {
@@ -334,10 +378,12 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
     allDatabases,
     from,
     fromOldest,
+    hotKeysLimit,
   }: WatchRequest): Rejection | null {
     const { gateway, directory } = this.deps;
     const all = [...prefixes, ...keys];
     if (all.length === 0) return NO_FILTER;
+    if (hotKeysLimit > 0 && prefixes.length === 0) return invalid('hot keys can only be listed for a prefix');
     const filterBytes = all.reduce((sum, { length }) => sum + length, 0);
     if (all.length > CHANGES_FILTERS_MAX || filterBytes > WATCH_FILTER_BYTES_MAX) {
       this.deps.limitHits.onError(FILTER_TOO_LARGE.message, 'Watch');
@@ -363,7 +409,10 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
     this.filter = filter;
     this.owner.onStarted(this);
     this.wakeAll();
-    return null;
+    if (hotKeysLimit === 0) return null;
+    const excess = this.guard.charge(filterBytes, this.deps.clock.monoMs());
+    if (excess === null) this.owner.listHotKeys(this, filter.prefixes[0] as Uint8Array, hotKeysLimit);
+    return excess;
   }
 
   private rejectionOf({ prefixes, keys, allDatabases }: ChangesFilter): Rejection | null {
@@ -445,7 +494,10 @@ class WatchCall implements MessageStreamHandler, GatewayClient {
   private flush(): void {
     const response = this.shards?.takeResponse() ?? null;
     this.responseBytes = 0;
-    if (response === null) return;
+    if (response !== null) this.send(response);
+  }
+
+  private send(response: Partial<WatchResponse>): void {
     const bytes = WATCH_RESPONSE.encode(response);
     this.deps.metrics.bytesOut.inc(bytes.length);
     this.isFull = !this.stream.write(bytes);

@@ -32,6 +32,7 @@ import {
   readNamespaceOptions,
   readPolicy,
   SET_OPTIONS,
+  type MethodCounts,
   type NamespaceSettings,
   type Policy,
 } from './namespace-options.js';
@@ -46,11 +47,13 @@ import type {
   NamespaceStats,
   NamespaceWatchOptions,
   SetOptions,
+  WarmNearOptions,
   WarmOptions,
   WarmResult,
 } from './namespace.js';
 import type { Copy } from './near-cache.js';
 import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
+import { noPrefetches, Prefetching } from './prefetching.js';
 import { warm } from './warm.js';
 
 /**
@@ -64,10 +67,12 @@ const UPDATE_OPTIONS = [...CALL_OPTIONS, 'ttl'];
 type Outcome = ClientEventMap['read']['outcome'];
 
 /** Validates arguments, checks the near cache first, and counts hits and misses. */
-class CachedNamespace<T> implements Namespace<T> {
+export class CachedNamespace<T> implements Namespace<T> {
   private readonly store: EntryStore;
   private readonly loading: Loading;
-  private readonly counts: Record<Outcome, number> = { near: 0, hit: 0, stale: 0, miss: 0 };
+  private readonly prefetching: Prefetching | null;
+  private readonly methods = new Map<string, MethodCounts>();
+  private counts: Record<Outcome, number> = { near: 0, hit: 0, stale: 0, miss: 0 };
   private readonly updates = new KeyedQueue();
   private isClosed = false;
 
@@ -80,6 +85,7 @@ class CachedNamespace<T> implements Namespace<T> {
   ) {
     this.store = new EntryStore(deps, name, settings, (key) => this.onWrite(key));
     this.loading = new Loading(deps, this.store, settings);
+    this.prefetching = this.store.near && new Prefetching(deps, this.store, this.store.near, settings);
   }
 
   get(key: NamespaceKey, options?: GetOptions): Promise<T | undefined> {
@@ -95,6 +101,7 @@ class CachedNamespace<T> implements Namespace<T> {
     const entry = await (copy === undefined
       ? this.read(key, policy, callOptionsOf(options))
       : this.store.entryOf(copy));
+    if (entry?.source === 'cluster') this.prefetching?.onRead(key, entry.value);
     return entry?.value === undefined ? undefined : (entry as Entry<T>);
   }
 
@@ -117,6 +124,12 @@ class CachedNamespace<T> implements Namespace<T> {
     options?: WarmOptions,
   ): Promise<WarmResult> {
     return warm<T>(this, keys, loader, options);
+  }
+
+  async warmNear(options?: WarmNearOptions): Promise<number> {
+    this.checkOpen();
+    if (this.prefetching === null) throw invalidArgument('near', false, 'a near cache, which warmNear needs');
+    return this.prefetching.warm(options);
   }
 
   async has(key: NamespaceKey, options?: GetOptions): Promise<boolean> {
@@ -272,12 +285,30 @@ class CachedNamespace<T> implements Namespace<T> {
       loadErrors: loading.loadErrors,
       nearEntries: near?.size ?? 0,
       nearBytes: near?.bytes ?? 0,
+      prefetched: { ...(this.prefetching?.related ?? noPrefetches()) },
+      warmed: { ...(this.prefetching?.hot ?? noPrefetches()) },
+      methods: Object.fromEntries([...this.methods].map(([name, method]) => [name, { ...method }])),
     };
+  }
+
+  resetStats(): void {
+    this.counts = { near: 0, hit: 0, stale: 0, miss: 0 };
+    this.loading.loads = this.loading.loadErrors = 0;
+    this.prefetching?.resetStats();
+    for (const method of this.methods.values()) method.hits = method.misses = 0;
+  }
+
+  /** Returns the counters of a wrapped method, for the `METHOD_COUNTS` option. */
+  countsOf(method: string): MethodCounts {
+    const counts = this.methods.get(method) ?? { hits: 0, misses: 0 };
+    this.methods.set(method, counts);
+    return counts;
   }
 
   close(): void {
     if (this.isClosed) return;
     this.isClosed = true;
+    this.prefetching?.close();
     this.store.near?.close();
     this.onClosed();
   }
@@ -387,7 +418,8 @@ class CachedNamespace<T> implements Namespace<T> {
     if (whole !== null && policy.onUnavailable !== 'throw')
       policy = { ...policy, call: { deadline: Math.ceil(FALLBACK_RATIO * deps.runner.timeoutOf(call)) } };
     const obtained = this.loading.obtain(readKey(key), loader, policy).then(({ value, outcome }) => {
-      this.count(outcome);
+      this.count(outcome, policy.methodCounts);
+      this.prefetching?.onRead(String(key), value);
       return value;
     });
     // The deadline and the signal only end this caller's wait. The load continues for other callers.
@@ -395,9 +427,15 @@ class CachedNamespace<T> implements Namespace<T> {
     return signal === null ? obtained : deps.waits.race(obtained, signal);
   }
 
-  private findNear(key: NamespaceKey, { maxStaleMs }: Policy, freshMs: number): Copy | undefined {
+  private findNear(
+    key: NamespaceKey,
+    { maxStaleMs, methodCounts }: Policy,
+    freshMs: number,
+  ): Copy | undefined {
     const copy = this.store.near?.find(typeof key === 'number' ? String(key) : key, maxStaleMs, freshMs);
-    if (copy !== undefined) this.count('near');
+    if (copy === undefined) return undefined;
+    if (copy.prefetch !== null) this.prefetching?.onFirstUse(copy, copy.prefetch);
+    this.count('near', methodCounts);
     return copy;
   }
 
@@ -419,7 +457,8 @@ class CachedNamespace<T> implements Namespace<T> {
     }
   }
 
-  private count(outcome: Outcome): void {
+  private count(outcome: Outcome, method: MethodCounts | null = null): void {
+    if (method !== null) method[outcome === 'miss' ? 'misses' : 'hits']++;
     this.counts[outcome]++;
     if (this.deps.events.hasListeners('read'))
       this.deps.events.emit('read', { namespace: this.name, outcome });
@@ -465,12 +504,13 @@ export class Namespaces {
   }
 
   /** Throws INVALID_ARGUMENT. */
-  get<T>(name: string, options?: NamespaceOptions<T>): Namespace<T> {
+  get<T>(name: string, options?: NamespaceOptions<T>): CachedNamespace<T> {
     if (RESERVED.test(readName('name', name)))
       throw invalidArgument('name', name, "a name that doesn't start with 'quorate:'");
     const settings = readNamespaceOptions(options as NamespaceOptions<unknown> | undefined);
     const namespace = this.byName.get(name) ?? this.create(name, settings);
-    if (options === undefined || areSame(namespace.settings, settings)) return namespace as Namespace<T>;
+    if (options === undefined || areSame(namespace.settings, settings))
+      return namespace as CachedNamespace<T>;
     const message = `the namespace ${name} is already open with different options; omit the options to reuse it, or close it first`;
     throw new QuorateError('INVALID_ARGUMENT', message, { argument: 'options' });
   }
@@ -508,5 +548,5 @@ export class Namespaces {
 function areSame(a: NamespaceSettings, b: NamespaceSettings): boolean {
   const textOf = (settings: NamespaceSettings): string =>
     JSON.stringify({ ...settings, codec: null, schema: null });
-  return a.codec === b.codec && a.schema === b.schema && textOf(a) === textOf(b);
+  return a.codec === b.codec && a.schema === b.schema && a.prefetch === b.prefetch && textOf(a) === textOf(b);
 }

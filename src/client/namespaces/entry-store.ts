@@ -8,6 +8,7 @@ import { invalidArgument } from '../arguments.js';
 import type { Call } from '../calls/call.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, type SharedDeadline } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
+import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ExpiryOptions, ReadOptions } from '../client-options.js';
 import { encodeKey } from '../keys-and-values.js';
@@ -31,7 +32,7 @@ import type { Applied, Entry, Written } from '../keys/key-client.js';
 import { untilApplied } from '../coordination/transaction.js';
 import { entryStateOf, ttlOf } from '../keys/live-values.js';
 import { unreadable } from '../value-forms.js';
-import { NearCache, type Copy } from './near-cache.js';
+import { NearCache, type Copy, type Prefetch } from './near-cache.js';
 import {
   decodeEntry,
   encodeEntry,
@@ -112,6 +113,21 @@ export class EntryStore {
     // cache only if no other call is queued.
     const send = async (isLast: boolean) => ({ lookup: this.readNow(key, options, isLast) });
     return (await this.inTurn(key, options, send)).lookup;
+  }
+
+  /**
+   * Reads the key into the near cache. Returns null if it skips the key. The read is linearizable, but stays out of the
+   * queues that order the application's calls, so it must skip a key that is being written.
+   */
+  async prefetch(key: string, prefetch: Prefetch, signal: AbortSource): Promise<Copy | null> {
+    const { near } = this;
+    if (near === null || this.calls.has(key) || near.has(key, prefetch.isWarming)) return null;
+    const fullKey = this.fullKey(key);
+    const copy = near.beginRead(key, fullKey);
+    if (copy === null) return null;
+    copy.prefetch = prefetch;
+    await this.readInto(copy, key, fullKey, { consistency: 'follower', signal });
+    return copy;
   }
 
   /** For `onUnavailable: 'stale'`. Returns whatever a replica or the near cache still has. */
@@ -347,10 +363,19 @@ export class EntryStore {
     );
   }
 
-  private async readNow(key: string, options: CallOptions, mayKeep: boolean): Promise<Lookup> {
-    const { near } = this;
+  private readNow(key: string, options: CallOptions, mayKeep: boolean): Promise<Lookup> {
     const fullKey = this.fullKey(key);
-    const copy = mayKeep ? (near?.beginRead(key, fullKey) ?? null) : null;
+    const copy = mayKeep ? (this.near?.beginRead(key, fullKey) ?? null) : null;
+    return this.readInto(copy, key, fullKey, options);
+  }
+
+  private async readInto(
+    copy: Copy | null,
+    key: string,
+    fullKey: Uint8Array,
+    options: ReadOptions,
+  ): Promise<Lookup> {
+    const { near } = this;
     let lookup: Lookup | null = null;
     try {
       return (lookup = await this.lookUp(key, fullKey, options, copy));

@@ -6,13 +6,14 @@ import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js
 import type { AbortSource } from '../calls/waits.js';
 import {
   readName,
+  checkFunction,
   checkOptions,
   invalidArgument,
   parseDuration,
   readChoice,
   readInteger,
 } from '../arguments.js';
-import type { LoadOptions, NamespaceOptions } from './namespace.js';
+import type { LoadOptions, MethodStats, NamespaceOptions } from './namespace.js';
 import type { ValueCoderOptions } from './value-coder.js';
 
 const STALENESS = ['maxStale', 'onUnavailable'];
@@ -23,7 +24,7 @@ export const SET_OPTIONS = [...CALL_OPTIONS, ...LIFETIME];
 export const LOAD_OPTIONS = [...GET_OPTIONS, ...LIFETIME, ...LOADER];
 export const NAMESPACE_OPTIONS = [
   ...[...LIFETIME, ...STALENESS, ...LOADER],
-  ...['codec', 'schema', 'onUnreadable', 'compressOver', 'near', 'loaderBreaker'],
+  ...['codec', 'schema', 'onUnreadable', 'compressOver', 'near', 'prefetch', 'loaderBreaker'],
 ];
 
 /**
@@ -31,6 +32,10 @@ export const NAMESPACE_OPTIONS = [
  * returns.
  */
 export const WAITS_FOR_REFRESH = Symbol('waits for refresh');
+
+/** An internal option of `getOrLoad`, set by `wrap`: the counters of the method that was called. */
+export const METHOD_COUNTS = Symbol('method counts');
+export type MethodCounts = Record<keyof MethodStats, number>;
 
 const CODECS = ['structured', 'json', 'msgpack', 'bytes'] as const;
 /** The names that a custom codec can't have. The default codec stores strings and numbers as `string` and `number`. */
@@ -54,6 +59,7 @@ export interface Policy {
   readonly refreshAheadMs: number;
   readonly negativeTtlMs: number;
   readonly waitsForRefresh: boolean;
+  readonly methodCounts: MethodCounts | null;
   /** The options for requests to the cluster. */
   readonly call: CallOptions;
   readonly signal: AbortSource | null;
@@ -72,6 +78,7 @@ export const DEFAULT_POLICY: Policy = {
   refreshAheadMs: 0,
   negativeTtlMs: 0,
   waitsForRefresh: false,
+  methodCounts: null,
   call: {},
   signal: null,
 };
@@ -81,16 +88,21 @@ export interface NamespaceSettings extends ValueCoderOptions {
   readonly onUnreadable: 'throw' | 'miss';
   /** 0 if there is no near cache. */
   readonly nearBytesMax: number;
+  readonly prefetch: ((key: string, value: unknown) => unknown) | null;
   readonly loaderBreaker: { readonly failures: number; readonly pauseMs: number } | null;
 }
 
 export function readNamespaceOptions(options: NamespaceOptions<unknown> = {}): NamespaceSettings {
   checkOptions(options, NAMESPACE_OPTIONS);
-  const { codec, schema, compressOver, near = false, loaderBreaker = false } = options;
+  const { codec, schema, compressOver, prefetch, near = false, loaderBreaker = false } = options;
   if (schema !== undefined && typeof schema?.['~standard']?.validate !== 'function') {
     throw invalidArgument('schema', schema, 'a Standard Schema, such as a Zod, Valibot or ArkType schema');
   }
   const nearOptions = readSwitch('near', near, ['bytesMax']);
+  if (prefetch !== undefined) {
+    checkFunction('prefetch', prefetch);
+    if (nearOptions === null) throw invalidArgument('near', near, 'a near cache, which prefetch needs');
+  }
   const breaker = readSwitch('loaderBreaker', loaderBreaker, ['failures', 'pause']);
   return {
     policy: readPolicy(DEFAULT_POLICY, options),
@@ -100,6 +112,7 @@ export function readNamespaceOptions(options: NamespaceOptions<unknown> = {}): N
     compressOverBytes: compressOver === undefined ? Infinity : parseSize('compressOver', compressOver),
     nearBytesMax:
       nearOptions === null ? 0 : parseSize('near.bytesMax', nearOptions['bytesMax'] ?? NEAR_BYTES_DEFAULT),
+    prefetch: prefetch ?? null,
     loaderBreaker: breaker && {
       failures: readInteger('loaderBreaker.failures', breaker['failures'] ?? 5, 1),
       pauseMs: parseDuration('loaderBreaker.pause', breaker['pause'] ?? 10_000),
@@ -129,6 +142,7 @@ export function readPolicy(base: Policy, options: LoadOptions): Policy {
     refreshAheadMs: timeOrZero('refreshAhead', base.refreshAheadMs),
     negativeTtlMs: timeOrZero('negativeTtl', base.negativeTtlMs),
     waitsForRefresh: WAITS_FOR_REFRESH in options,
+    methodCounts: METHOD_COUNTS in options ? (options[METHOD_COUNTS] as MethodCounts | null) : null,
     call: deadline === undefined ? base.call : { deadline: time('deadline', 0, DAY_MS) },
     signal: readSignal(options.signal),
   };

@@ -116,6 +116,11 @@ export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, 
    */
   readonly near?: boolean | { readonly bytesMax: Size };
   /**
+   * Returns the keys that are likely to be read after this one. They are read from the cluster into the near cache in
+   * the background, without calling a loader. Requires `near`.
+   */
+  prefetch?(this: void, key: string, value: T): readonly NamespaceKey[];
+  /**
    * After `failures` (default 5) consecutive loader failures, no loader is called for `pause` (default 10 s). Off by
    * default.
    */
@@ -157,6 +162,12 @@ export interface WarmResult {
   readonly skipped: number;
 }
 
+/** `deadline` applies to the whole call. */
+export interface WarmNearOptions extends CallOptions {
+  /** The maximum number of keys, from 1 to 1,000 (default). */
+  readonly limit?: number;
+}
+
 export interface NamespaceWatchOptions {
   /**
    * Watches the keys that start with any of these prefixes. Without `prefix` and `key`, it watches the whole namespace.
@@ -182,7 +193,22 @@ export interface NamespaceScanOptions extends CallOptions {
   readonly order?: 'key' | 'none';
 }
 
-/** Counters for this process, since the namespace was opened. */
+export interface PrefetchStats {
+  /** The number of values that were added to the near cache. */
+  readonly fetched: number;
+  /** How many of those values the application has read at least once. */
+  readonly used: number;
+  /** The number of related keys that didn't fit in the queue, or of hot values that didn't fit in the near cache. */
+  readonly dropped: number;
+  readonly errors: number;
+}
+
+export interface MethodStats {
+  readonly hits: number;
+  readonly misses: number;
+}
+
+/** Counters for this process, since the namespace was opened or `resetStats` was called. */
 export interface NamespaceStats {
   /** Includes `nearHits` and `staleHits`. */
   readonly hits: number;
@@ -194,6 +220,12 @@ export interface NamespaceStats {
   readonly loadErrors: number;
   readonly nearEntries: number;
   readonly nearBytes: number;
+  /** For the `prefetch` option. */
+  readonly prefetched: PrefetchStats;
+  /** For `warmNear`. */
+  readonly warmed: PrefetchStats;
+  /** For each method that `wrap` caches in this namespace. Failed loads aren't counted. */
+  readonly methods: Readonly<Record<string, MethodStats>>;
 }
 
 /**
@@ -283,6 +315,12 @@ export interface Namespace<T> {
     options?: WarmOptions,
   ): Promise<WarmResult>;
   /**
+   * Fills the near cache with the namespace's keys that all clients have read most in the last minute, and returns how
+   * many values it cached. It evicts nothing. Requires `near`, and permission to read the whole namespace. If it rejects
+   * with DEADLINE_EXCEEDED, the values that it has read stay cached.
+   */
+  warmNear(options?: WarmNearOptions): Promise<number>;
+  /**
    * Streams changes with decoded values, and with keys that don't include the namespace's prefix. Throws
    * INVALID_ARGUMENT if an option is invalid.
    */
@@ -292,6 +330,8 @@ export interface Namespace<T> {
   /** Deletes all keys in the namespace except held locks, page by page. */
   clear(options?: CallOptions): Promise<void>;
   stats(): NamespaceStats;
+  /** Sets the counters of `stats` to zero. The near cache keeps its values. */
+  resetStats(): void;
   /**
    * Frees the near cache, and lets the name be opened with other options. Closing the client closes all its namespaces.
    */

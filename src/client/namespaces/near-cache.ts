@@ -25,6 +25,7 @@ import type { CancelTimer } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { lossyTextOf } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
+import type { PrefetchStats } from './namespace.js';
 import { NO_VALUE, type SharedValue } from './value-coder.js';
 import { MARKER_PREFIX, markerScopeOf } from '../keys/tags.js';
 
@@ -38,6 +39,20 @@ const IDLE_MS = 30_000;
 const REWATCH_MS = 10_000;
 /** The cache watches tag markers by key prefix. If that takes more prefixes than this, it watches all tag markers. */
 const MARKER_SCOPES_MAX = 32;
+/** How long prefetches wait for a new watch. */
+const WATCH_START_MS = 1000;
+/** The cluster doesn't see hits, so the cache reports the first keys that it serves in each period. */
+const REPORT_MS = 15_000;
+const REPORTED_KEYS_MAX = 256;
+const REPORTED_KEY_LENGTH_MAX = 256;
+
+export type PrefetchCounts = Record<keyof PrefetchStats, number>;
+
+export interface Prefetch {
+  readonly counts: PrefetchCounts;
+  /** Warming never evicts, because it reads the hottest keys first. */
+  readonly isWarming: boolean;
+}
 
 class WatchedShard {
   /**
@@ -62,6 +77,10 @@ export class Copy {
   freshUntil: MonoMs = 0;
   bytes = 0;
   isUsed = false;
+  /** Set from the start of a prefetch until the application first uses the value. */
+  prefetch: Prefetch | null = null;
+  /** The number of the last report of hits that includes this copy. */
+  report = 0;
   readonly markers: string[] = [];
   /** The shards that hold the key and its tag markers, each with the `run` that it had just before the read. */
   readonly sources: { readonly shard: WatchedShard; readonly run: number }[] = [];
@@ -99,6 +118,8 @@ export interface NearCacheOptions {
 
 export class NearCache implements WatchStreamOwner {
   bytes = 0;
+  /** How many watches were started. */
+  watchCount = 0;
   /** The cached values by key, oldest first. */
   private readonly copies = new Map<string, Copy>();
   private readonly reads = new Map<string, Copy>();
@@ -114,6 +135,10 @@ export class NearCache implements WatchStreamOwner {
   /** The prefixes of the markers that are watched. */
   private markerScopes: string[] = [];
   private mayWatchAt: MonoMs = -Infinity;
+  private watchedAt: MonoMs = -Infinity;
+  private hitKeys: string[] = [];
+  private report = 1;
+  private reportedAt: MonoMs = -Infinity;
   private isClosed = false;
   private usedAt: MonoMs = 0;
   private cancelProbe: CancelTimer | null = null;
@@ -137,15 +162,40 @@ export class NearCache implements WatchStreamOwner {
     const nowMs = (this.usedAt = this.deps.clock.monoMs());
     if (nowMs + freshMs >= copy.freshUntil || nowMs - copy.knownAt >= maxStaleMs) return undefined;
     copy.isUsed = true;
+    if (copy.report !== this.report && this.hitKeys.length < REPORTED_KEYS_MAX) {
+      copy.report = this.report;
+      if (key.length <= REPORTED_KEY_LENGTH_MAX) this.hitKeys.push(key);
+    }
     return copy;
+  }
+
+  /** Whether the key is being read, or has a usable copy. Unlike `find`, this doesn't count as a use. */
+  has(key: string, mustBeWatched: boolean): boolean {
+    if (this.reads.has(key)) return true;
+    const copy = this.copies.get(key);
+    const nowMs = this.deps.clock.monoMs();
+    if (copy === undefined || nowMs >= copy.freshUntil || nowMs - copy.knownAt >= this.options.maxStaleMs)
+      return false;
+    return !mustBeWatched || copy.sources.every(({ shard, run }) => run !== 0 && run === shard.run);
+  }
+
+  /** Starts the watch if there is none. Returns false while it is worth waiting for shards to confirm it. */
+  startWatch(): boolean {
+    const nowMs = this.deps.clock.monoMs();
+    if (this.stream === null && !this.isClosed && nowMs >= this.mayWatchAt) this.watch();
+    if (this.stream === null || nowMs - this.watchedAt >= WATCH_START_MS) return true;
+    return this.deps.dispatcher.routes.shards.every(({ id }) => (this.shards.get(id)?.run ?? 0) !== 0);
   }
 
   /** Call this before reading the key, and `endRead` afterward. Returns null if the result won't be cached. */
   beginRead(key: string, fullKey: Uint8Array): Copy | null {
     const { dispatcher, clock } = this.deps;
+    // A pending prefetch gives way. Otherwise it could cache an older value than this read returns.
+    const pending = this.reads.get(key);
+    if (pending?.prefetch) this.remove(pending);
     if (this.isClosed || this.reads.has(key) || !dispatcher.routes.isKnown) return null;
     this.usedAt = clock.monoMs();
-    if (this.stream === null && this.usedAt >= this.mayWatchAt) this.watch();
+    if (this.stream === null) this.startWatch();
     if (this.cancelProbe === null) this.probeLater();
     const copy = new Copy(key, this.shardOf(dispatcher.routes.shardOfKey(fullKey)), this.usedAt);
     this.reads.set(key, copy);
@@ -178,7 +228,16 @@ export class NearCache implements WatchStreamOwner {
     if (found === 'missing' || copy.changedVersion > found.version) return this.drop(key);
     copy.bytes = COPY_BYTES + found.bytes + 2 * (key + copy.markers.join()).length;
     if (copy.bytes > this.options.bytesMax) return this.drop(key);
-    this.remove(this.copies.get(key));
+    const old = this.copies.get(key);
+    this.remove(old);
+    if (copy.prefetch !== null) {
+      const { counts, isWarming } = copy.prefetch;
+      if (isWarming && this.bytes + copy.bytes > this.options.bytesMax) {
+        counts.dropped++;
+        return this.remove(copy);
+      }
+      if (old?.prefetch?.counts !== counts) counts.fetched++;
+    }
     this.reads.delete(key);
     copy.value = found.value;
     copy.value.freezeIfPossible();
@@ -238,12 +297,20 @@ export class NearCache implements WatchStreamOwner {
     if (ended) this.shards.delete(id);
     else if (shard.run === 0) shard.run = ++this.runs;
     if (completeAt !== null) shard.completeAt = Math.max(shard.completeAt, completeAt);
+    if (completeAt !== null && completeAt - this.reportedAt >= REPORT_MS) this.reportHits(completeAt);
   }
 
   onFailure(error: QuorateError): void {
     this.endWatch();
     this.mayWatchAt = this.deps.clock.monoMs() + REWATCH_MS;
     this.deps.events.emit('notWatched', { namespace: this.options.namespace, error });
+  }
+
+  private reportHits(nowMs: MonoMs): void {
+    if (this.hitKeys.length > 0) this.stream?.reportHits([...new Set(this.hitKeys)].map(encodeUtf8));
+    this.hitKeys = [];
+    this.report++;
+    this.reportedAt = nowMs;
   }
 
   private addSource(copy: Copy, shard: WatchedShard): void {
@@ -296,6 +363,8 @@ export class NearCache implements WatchStreamOwner {
 
   private watch(): void {
     this.endWatch();
+    this.watchCount++;
+    this.watchedAt = this.deps.clock.monoMs();
     const prefixes = [this.options.prefix, ...this.markerScopes].map(encodeUtf8);
     const watched = { prefixes, keys: [], withValues: false, fromOldest: false };
     this.stream = new WatchStream(this.deps, watched, new Map(), this);

@@ -6,9 +6,17 @@ import { QuorateError } from '../../base/index.js';
 import { messageOf } from '../client-events.js';
 import { checkFunction, checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import { isPlainObject } from '../keys-and-values.js';
-import { DEFAULT_POLICY, LOAD_OPTIONS, NAMESPACE_OPTIONS, readKey, readPolicy } from './namespace-options.js';
+import {
+  DEFAULT_POLICY,
+  LOAD_OPTIONS,
+  METHOD_COUNTS,
+  NAMESPACE_OPTIONS,
+  readKey,
+  readPolicy,
+  type MethodCounts,
+} from './namespace-options.js';
 import type { LoadOptions, Namespace, NamespaceOptions } from './namespace.js';
-import type { Namespaces } from './cached-namespace.js';
+import type { CachedNamespace, Namespaces } from './cached-namespace.js';
 
 type AsyncMethod = (...args: never[]) => Promise<unknown>;
 type MethodName<Store> = {
@@ -54,7 +62,7 @@ export type WrappedMethods<Store> = {
     | WritingMethod<Store, ArgumentsOf<Store[Name]>>;
 };
 
-export interface WrapOptions extends Omit<NamespaceOptions<unknown>, 'schema'> {
+export interface WrapOptions extends Omit<NamespaceOptions<unknown>, 'schema' | 'prefetch'> {
   /** The namespace for the results. Default `wrapped`. Objects that share a method name need different namespaces. */
   readonly name?: string;
 }
@@ -75,7 +83,10 @@ export class Wrappers {
     if (typeof store !== 'object' || store === null) throw invalidArgument('store', store, 'an object');
     if (!isPlainObject(methods))
       throw invalidArgument('methods', methods, 'an object with options for each method');
-    checkOptions(options, [...NAMESPACE_OPTIONS.filter((name) => name !== 'schema'), 'name']);
+    checkOptions(options, [
+      ...NAMESPACE_OPTIONS.filter((name) => name !== 'schema' && name !== 'prefetch'),
+      'name',
+    ]);
     const { name = 'wrapped', ...rest } = options ?? {};
     const namespace = this.namespaces.get(name, Object.keys(rest).length === 0 ? undefined : rest);
     const wrapper = new Wrapper(this.namespaces, namespace, store, methods);
@@ -97,10 +108,12 @@ export class Wrappers {
 class Wrapper {
   readonly cached = new Map<string, CachedMethod<unknown[]>>();
   private readonly methods = new Map<string | symbol, Method>();
+  /** The cached methods again, for `writeThrough`. These calls don't count as the method's hits or misses. */
+  private readonly reloads = new Map<string, (args: unknown[]) => Promise<unknown>>();
 
   constructor(
     private readonly namespaces: Namespaces,
-    private readonly namespace: Namespace<unknown>,
+    private readonly namespace: CachedNamespace<unknown>,
     private readonly store: object,
     methods: Readonly<Record<string, unknown>>,
   ) {
@@ -138,7 +151,7 @@ class Wrapper {
     if (key !== undefined) checkFunction(`${name}.key`, key);
     readPolicy(DEFAULT_POLICY, typeof tags === 'function' ? rest : { ...rest, tags });
     this.cached.set(name, options);
-    this.methods.set(name, async (...args) => {
+    const read = async (args: unknown[], counts: MethodCounts | null = null): Promise<unknown> => {
       const own = typeof tags === 'function' ? tags(...args) : tags;
       // Always add the method's tag, because a writer in another process may invalidate all of the method's results.
       const all = [...own, this.tagOf(name)];
@@ -146,8 +159,12 @@ class Wrapper {
       // Copy the arguments, because the wrapped method runs later. If the caller changed one in the meantime, the
       // result would be cached under the wrong key.
       const loadArgs = key === undefined ? args.map(copyOf) : args;
-      return this.namespace.getOrLoad(cacheKey, () => this.call(name, loadArgs), { ...rest, tags: all });
-    });
+      const loadOptions = { ...rest, tags: all, [METHOD_COUNTS]: counts };
+      return this.namespace.getOrLoad(cacheKey, () => this.call(name, loadArgs), loadOptions);
+    };
+    const counts = this.namespace.countsOf(name);
+    this.methods.set(name, (...args) => read(args, counts));
+    this.reloads.set(name, read);
   }
 
   private addWriter(name: string, options: WritingMethod<unknown, unknown[]>): void {
@@ -182,9 +199,7 @@ class Wrapper {
       // Reload instead of caching the written value. Two writers could otherwise update the object in one order, and
       // the cache in the opposite order.
       if (isThrough)
-        await Promise.allSettled(
-          calls.map(({ target, args }) => (this.methods.get(target) as Method)(...args)),
-        );
+        await Promise.allSettled(calls.map(({ target, args }) => this.reloads.get(target)?.(args)));
       return result;
     });
   }

@@ -33,6 +33,8 @@ export interface WatchedKeys {
   readonly allDatabases?: boolean;
   /** Whether shards without a position start at their oldest retained change, instead of now. */
   readonly fromOldest: boolean;
+  /** Requests the most read keys under the first prefix, for `onHotKeys`. */
+  readonly hotKeysLimit?: number;
 }
 
 export interface WatchStreamOwner {
@@ -44,6 +46,8 @@ export interface WatchStreamOwner {
   onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void;
   /** The owner now has the changes of all shards that were acknowledged before `completeAt`. */
   onComplete?(completeAt: MonoMs): void;
+  /** The keys don't include the prefix. */
+  onHotKeys?(keys: readonly Uint8Array[]): void;
   /** The stream has failed permanently. */
   onFailure(error: QuorateError): void;
 }
@@ -129,6 +133,11 @@ export class WatchStream {
     return probe - 1;
   }
 
+  /** Reports keys that were served from a near cache, without the first prefix. */
+  reportHits(hitKeys: readonly Uint8Array[]): void {
+    this.stream?.write(WATCH_REQUEST.encode({ hitKeys }));
+  }
+
   /**
    * Closes the stream. The owner gets no more calls, with one exception. A slot migration is reported with one message
    * per shard. If the owner calls `close` while handling one of those messages, it still gets the rest of them.
@@ -160,6 +169,7 @@ export class WatchStream {
       return this.onLost({ code: 'UNAVAILABLE', message: `malformed response: ${error.message}` });
     }
     this.failures = this.rejections = 0;
+    if (response.listsHotKeys) this.owner.onHotKeys?.(response.hotKeys);
     let isInSlotMigration = false;
     for (const changes of response.shards) {
       if (stream !== this.stream && !(isInSlotMigration && changes.migrated)) return;

@@ -3760,6 +3760,62 @@ export const HOT_KEY: pb.JsonMessageType<HotKey> = /* @__PURE__ */ pb.messageTyp
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { key: pb.SCALAR_SCHEMAS.bytes, keyBytes: pb.SCALAR_SCHEMAS.uint32, isHidden: pb.SCALAR_SCHEMAS.bool, database: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, reads: pb.SCALAR_SCHEMAS.uint64, misses: pb.SCALAR_SCHEMAS.uint64, writes: pb.SCALAR_SCHEMAS.uint64, valueBytes: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
+export interface PopularKeysRequest {
+  readonly prefix: Uint8Array;
+}
+export const POPULAR_KEYS_REQUEST: pb.JsonMessageType<PopularKeysRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): PopularKeysRequest => ({ prefix: pb.EMPTY_BYTES }),
+  readField(m: pb.Draft<PopularKeysRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.prefix = r.expect(tag, 2).view(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PopularKeysRequest>) {
+    pb.writeBytes(w, 1, m.prefix);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { prefix: pb.SCALAR_SCHEMAS.bytes }, [], []),
+});
+
+export interface PopularKeysResponse {
+  readonly keys: readonly PopularKey[];
+}
+export const POPULAR_KEYS_RESPONSE: pb.JsonMessageType<PopularKeysResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): PopularKeysResponse => ({ keys: [] }),
+  readField(m: pb.Draft<PopularKeysResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.keys = pb.append(m.keys, pb.readMessage(r, tag, POPULAR_KEY)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PopularKeysResponse>) {
+    pb.writeMessages(w, 1, POPULAR_KEY, m.keys);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { keys: pb.listSchema(POPULAR_KEY.schema(use)) }, [], []),
+});
+
+export interface PopularKey {
+  /** The key without the prefix. */
+  readonly key: Uint8Array;
+  /** The number of sampled hits, plus the number of reports from near caches. */
+  readonly score: number;
+}
+export const POPULAR_KEY: pb.JsonMessageType<PopularKey> = /* @__PURE__ */ pb.messageType({
+  create: (): PopularKey => ({ key: pb.EMPTY_BYTES, score: 0 }),
+  readField(m: pb.Draft<PopularKey>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.key = r.expect(tag, 2).view(); return;
+      case 2: m.score = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PopularKey>) {
+    pb.writeBytes(w, 1, m.key);
+    pb.writeUint32(w, 2, pb.clamp32(m.score));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { key: pb.SCALAR_SCHEMAS.bytes, score: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+});
+
 export interface BigKey {
   /** See HotKey. */
   readonly key: Uint8Array;
@@ -5157,4 +5213,6 @@ export const MONITOR_SERVICE = {
   usage: { path: '/quorate.v1.Monitor/Usage', request: USAGE_REQUEST, response: USAGE_RESPONSE },
   /** Sent to a shard's leader. Returns how the shard's keys are distributed over its slots. */
   slotUsage: { path: '/quorate.v1.Monitor/SlotUsage', request: SLOT_USAGE_REQUEST, response: SLOT_USAGE_RESPONSE },
+  /** Returns this node's part of `WatchResponse.hot_keys`. */
+  popularKeys: { path: '/quorate.v1.Monitor/PopularKeys', request: POPULAR_KEYS_REQUEST, response: POPULAR_KEYS_RESPONSE },
 } as const;

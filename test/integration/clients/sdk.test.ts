@@ -54,6 +54,27 @@ describe('every method', () => {
     expect(await cache.get('large')).toEqual(large);
   });
 
+  it('warms a near cache, and prefetches related keys', async () => {
+    await cache.setMany([
+      ['pages:1', 2],
+      ['pages:2', 3],
+    ]);
+    const pages = cache.namespace<number>('pages', {
+      near: true,
+      maxStale: '1m',
+      prefetch: (_, next) => [next],
+    });
+    await until(
+      async () => (await cache.get('pages:1')) === 2 && (await pages.warmNear()) === 1,
+      'the key is hot',
+    );
+    expect(await pages.get(1)).toBe(2);
+    await until(() => pages.stats().prefetched.fetched === 1, 'the next page is prefetched');
+    expect(await pages.get(2)).toBe(3);
+    expect(pages.stats()).toMatchObject({ nearHits: 2, warmed: { used: 1 }, prefetched: { used: 1 } });
+    pages.close();
+  });
+
   it('calls any command', async () => {
     expect(await cache.call('SETRANGE', '{any}a', 1, 'x')).toBe(2);
     expect(await cache.call('BITOP', 'NOT', '{any}b', '{any}a')).toBe(2);

@@ -245,10 +245,21 @@ const MESSAGES: readonly [
       clusterId: fc.string(),
       probe: uint64,
       probeShards: fc.array(uint32, FEW),
+      hotKeysLimit: uint32,
+      hitKeys: fc.array(bytes, FEW),
     }),
     {},
   ),
-  response_('Watch', WATCH_RESPONSE, fc.record({ shards: fc.array(shardChanges, FEW), probe: uint64 })),
+  response_(
+    'Watch',
+    WATCH_RESPONSE,
+    fc.record({
+      shards: fc.array(shardChanges, FEW),
+      probe: uint64,
+      hotKeys: fc.array(bytes, FEW),
+      listsHotKeys: flag,
+    }),
+  ),
 ];
 
 function request_<T extends object>(

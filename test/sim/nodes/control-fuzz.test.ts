@@ -63,6 +63,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     profile: [{ node: 2, isHeapProfile: false, durationMs: 1000 }],
     nodeReport: [{ node: 2 }],
     usage: [{ shardsOnly: false }],
+    popularKeys: [{ prefix: Uint8Array.of(107) }],
     slotUsage: [{ group: 1 }],
     joinToken: [{ validMs: 60_000 }],
     init: [{ shards: 4, replicas: 3, waitMs: 100, allowFewer: false }],

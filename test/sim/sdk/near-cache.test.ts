@@ -142,6 +142,7 @@ async function readUnderFaults(
         near: true,
         maxStale: MAX_STALE_MS,
         loadTimeout: '200ms',
+        ...(reader === readers[1] && { prefetch: () => [...database.keys()] }),
       });
       const load = (key: number): Promise<number> =>
         ((count) => world.sleep(prng.below(60)).then(() => count))(database[key] as number);

@@ -497,9 +497,13 @@ export interface WatchRequest {
   readonly allDatabases: boolean;
   /** First request only. See RequestHeader. Positions are valid only in the cluster that issued them. */
   readonly clusterId: string;
+  /** First request only. Requests up to this many of the most read keys under the first prefix, and at most 1,000. */
+  readonly hotKeysLimit: number;
+  /** Keys that the client has recently served from its own cache, without the first prefix. They count toward other watches' `hot_keys`. Only the first 256 are used. */
+  readonly hitKeys: readonly Uint8Array[];
 }
 export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): WatchRequest => ({ prefixes: [], keys: [], withValues: false, from: [], fromOldest: false, probe: 0, probeShards: [], allDatabases: false, clusterId: '' }),
+  create: (): WatchRequest => ({ prefixes: [], keys: [], withValues: false, from: [], fromOldest: false, probe: 0, probeShards: [], allDatabases: false, clusterId: '', hotKeysLimit: 0, hitKeys: [] }),
   readField(m: pb.Draft<WatchRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.prefixes = pb.append(m.prefixes, r.expect(tag, 2).view()); return;
@@ -511,6 +515,8 @@ export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.me
       case 7: m.probeShards = pb.readUint32List(r, tag, m.probeShards); return;
       case 8: m.allDatabases = r.expect(tag, 0).bool(); return;
       case 9: m.clusterId = r.expect(tag, 2).text(); return;
+      case 10: m.hotKeysLimit = r.expect(tag, 0).uint32(); return;
+      case 11: m.hitKeys = pb.append(m.hitKeys, r.expect(tag, 2).view()); return;
       default: r.skip(tag);
     }
   },
@@ -524,6 +530,8 @@ export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.me
     pb.writeUint32List(w, 7, m.probeShards);
     pb.writeBool(w, 8, m.allDatabases);
     pb.writeString(w, 9, m.clusterId);
+    pb.writeUint32(w, 10, m.hotKeysLimit);
+    pb.writeBytesList(w, 11, m.hitKeys);
   },
 });
 
@@ -577,19 +585,27 @@ export interface WatchResponse {
   readonly shards: readonly ShardChangesMessage[];
   /** If set, the number of a probe that all shards have returned. The client now has all changes that were acknowledged before it sent that probe. */
   readonly probe: number;
+  /** The most read keys of the last minute in database 0, hottest first, without the first prefix. */
+  readonly hotKeys: readonly Uint8Array[];
+  /** Set in the one response to `hot_keys_limit`, even if `hot_keys` is empty. */
+  readonly listsHotKeys: boolean;
 }
 export const WATCH_RESPONSE: pb.MessageType<WatchResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): WatchResponse => ({ shards: [], probe: 0 }),
+  create: (): WatchResponse => ({ shards: [], probe: 0, hotKeys: [], listsHotKeys: false }),
   readField(m: pb.Draft<WatchResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.shards = pb.append(m.shards, pb.readMessage(r, tag, SHARD_CHANGES_MESSAGE)); return;
       case 2: m.probe = r.expect(tag, 0).uint64(); return;
+      case 3: m.hotKeys = pb.append(m.hotKeys, r.expect(tag, 2).view()); return;
+      case 4: m.listsHotKeys = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<WatchResponse>) {
     pb.writeMessages(w, 1, SHARD_CHANGES_MESSAGE, m.shards);
     pb.writeUint64(w, 2, m.probe);
+    pb.writeBytesList(w, 3, m.hotKeys);
+    pb.writeBool(w, 4, m.listsHotKeys);
   },
 });
 

@@ -170,6 +170,10 @@ const SAMPLES: {
       ],
     },
   },
+  popularKeys: {
+    request: { prefix: Uint8Array.of(1) },
+    response: { keys: [{ key: Uint8Array.of(2), score: 3 }] },
+  },
   slotUsage: {
     request: { group: 3 },
     response: {

@@ -154,6 +154,8 @@ export class GrpcHarness {
   readonly log: unknown[] = [];
   /** Whether every operation counts as slow, and the operations that were logged as slow. */
   isSlow = false;
+  /** The callbacks of the queries for hot keys. */
+  readonly hotKeyQueries: ((keys: Uint8Array[]) => void)[] = [];
   readonly slowOperations: string[] = [];
   /** The longest duration of an operation so far. */
   longestMs = 0;
@@ -172,6 +174,10 @@ export class GrpcHarness {
     this.server = createCacheServer({
       scripts: createScriptStore(compiledScripts, bus, this.time),
       scriptsEnabled: () => this.scriptsEnabled,
+      keyUsage: () => ({
+        hotKeys: (_prefix, _limit, done) => void this.hotKeyQueries.push(done),
+        onNearHits: () => undefined,
+      }),
       slowLog: {
         isSlow: (durationMs) => {
           this.longestMs = Math.max(this.longestMs, durationMs);

@@ -105,3 +105,19 @@ it('rejects requests that it cannot serve, and ends when the node stops', () => 
   harness.server.closeWhenIdle();
   expect([stream.ended?.failure?.code, codeOf({ keys: [KEY] })]).toEqual(['UNAVAILABLE', 'UNAVAILABLE']);
 });
+
+it('limits the queries for hot keys, and lists none once the permission is revoked', () => {
+  const harness = new GrpcHarness();
+  const ask = (prefixes = [KEY]) => open(harness, { prefixes, keys: [KEY], hotKeysLimit: 1 }).stream;
+  expect(ask([]).ended?.failure?.code).toBe('INVALID_ARGUMENT');
+  const streams = Array.from({ length: 64 }, () => ask());
+  expect(ask().ended?.failure?.code).toBe('OVERLOADED');
+  harness.hotKeyQueries[0]?.([KEY]);
+  expect(ask().ended).toBeNull();
+  harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules: ['+get', '%W~*'] }], roles: [] });
+  harness.hotKeyQueries[1]?.([KEY]);
+  const listed = streams.map(
+    ({ writes }) => writes.flatMap((bytes) => WATCH_RESPONSE.decode(bytes).hotKeys).length,
+  );
+  expect(listed.slice(0, 2)).toEqual([1, 0]);
+});
