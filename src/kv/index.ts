@@ -142,6 +142,7 @@ export {
   PREFIXES_MAX,
   prefixOfKey,
   SLOTS_PER_RANGE,
+  highestScores,
   sumByPrefix,
   usesOf,
   type PrefixCounts,
