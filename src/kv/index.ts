@@ -4,6 +4,7 @@
 export type { Kv, KvOptions, ReadStatus } from './api.js';
 export { createKv, DEFAULT_FEED } from './kv.js';
 export { SHARED_ARENAS } from './table/arenas.js';
+export { reclaimFreedMemory } from './table/compact-table.js';
 export type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 export {
   encodeAddLinks,

@@ -62,6 +62,7 @@ import { NO_LINKS } from './state/key-links.js';
 import { RequestClock } from './state/request-clock.js';
 import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
+import { zeroFreedBuffers } from './table/freed-buffers.js';
 import { PIECE_BYTES } from './table/large-items.js';
 import { hasTag } from './encoding/connection-encoding.js';
 
@@ -237,8 +238,11 @@ class ShardKv implements Kv, LocalState {
   continueApply(): void {
     const { entry } = this;
     const { databases } = this.state;
-    if (entry === null) databases.tableWithBacklog?.finishPiece();
-    else {
+    if (entry === null) {
+      databases.tableWithBacklog?.finishPiece();
+      if (!this.reads.isPaused) databases.releaseHolds();
+      zeroFreedBuffers(2 * PIECE_BYTES);
+    } else {
       let isDone = this.runRequests(entry);
       while (!isDone && !this.mayPause) isDone = this.runRequests(entry);
       if (!isDone) return;

@@ -11,7 +11,7 @@ import { stepsForBytes, type Pausable, type WorkBudget } from './work-budget.js'
 
 /**
  * A value above this size is long. A long stored value has its own buffer. So a view of it stays valid during a pause,
- * and after its key is replaced or removed.
+ * and after its key is replaced or removed, until the request ends.
  */
 export const LONG_VALUE_BYTES = 1024 * 1024;
 /** A result up to this size is copied in one piece when its buffer is full. */

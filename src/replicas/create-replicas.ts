@@ -1,7 +1,14 @@
 /** Creates the components that load, check, repair and remove a cluster member's replicas. */
 import { JANITOR_HELP, type VersionRange } from '../base/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
-import type { ColdTierDeps, createKv, ScriptRunner, StreamOpener, KeyObservers } from '../kv/index.js';
+import {
+  reclaimFreedMemory,
+  type ColdTierDeps,
+  type createKv,
+  type ScriptRunner,
+  type StreamOpener,
+  type KeyObservers,
+} from '../kv/index.js';
 import {
   logLostHistory,
   type CallHandlers,
@@ -144,6 +151,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     checks,
     halted,
     loader,
+    { poll: reclaimFreedMemory },
   ];
   return {
     handlers,

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll } from 'vitest';
 
 import { FramePool, FrameSlot, SHARED_ARENAS, SHARED_FRAMES } from '../../src/kv/table/arenas.js';
-import { reclaimPages } from '../../src/kv/table/pages.js';
+import { reclaimFreedMemory } from '../../src/kv/table/compact-table.js';
 import { Segment } from '../../src/kv/table/segment-store.js';
 
 /**
@@ -16,7 +16,7 @@ export function ignoreReusedMemory(): void {
 
 /** Frees the memory of closed tables, as a node's periodic maintenance would. */
 export function freeClosedTables(): void {
-  while (reclaimPages(1000) || SHARED_FRAMES.reclaimRetired() || SHARED_ARENAS.reclaimRetired());
+  while (reclaimFreedMemory() || SHARED_FRAMES.reclaimRetired());
 }
 
 /**

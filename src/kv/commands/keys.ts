@@ -216,7 +216,7 @@ function copyFound(
   return true;
 }
 
-/** Whether the target borrows the value that was found. A removed source's buffer never changes again. */
+/** Whether the target borrows the value that was found. A removed source's buffer doesn't change meanwhile. */
 function isLongString(c: CommandContext): boolean {
   return c.foundLength > LONG_VALUE_BYTES && c.state.canEditFound;
 }

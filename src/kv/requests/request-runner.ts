@@ -47,6 +47,7 @@ import {
 import { ClientMemoryFullError, type ResultStreamer } from '../result-streamer.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
 import type { ShardState } from '../state/shard-state.js';
+import { zeroFreedBuffers } from '../table/freed-buffers.js';
 import { reclaimPages } from '../table/pages.js';
 import {
   BudgetExceededError,
@@ -103,6 +104,9 @@ import { runConnectionOp } from './connection-commands.js';
 const RECLAIMED_BLOCKS = 16;
 const STEPS_PER_RECLAIMED_BLOCK = 256;
 const RECLAIMED_BLOCKS_MAX = 8192;
+/** A slice also zeroes freed buffers, twice as fast as it could have filled new ones, so that they can't pile up. */
+const ZEROED_BYTES_PER_STEP = 16;
+const ZEROED_BYTES_MAX = 4 * 1024 * 1024;
 
 /** A shorter command doesn't need the steps that its arguments would earn. */
 const SHORT_COMMAND_BYTES_MAX = 4096;
@@ -611,6 +615,7 @@ export class RequestRunner {
     this.debt?.onRequest(work.usedSteps, this.allowedSteps, state.workLimits);
     state.isReading = false;
     this.context.closeCollections();
+    state.databases.releaseHolds();
     this.reclaim();
     this.sliceSteps = work.sliceStepsLeft;
   }
@@ -629,5 +634,6 @@ export class RequestRunner {
     reclaimPages(
       Math.min(RECLAIMED_BLOCKS_MAX, RECLAIMED_BLOCKS + usedSteps / STEPS_PER_RECLAIMED_BLOCK) | 0,
     );
+    zeroFreedBuffers(Math.min(ZEROED_BYTES_MAX, ZEROED_BYTES_PER_STEP * usedSteps) | 0);
   }
 }

@@ -12,6 +12,7 @@ import { TieredTable } from '../cold/tiered-table.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import type { SweepSource } from '../eviction/evictor.js';
 import { CompactTable } from '../table/compact-table.js';
+import type { BufferHold } from '../table/freed-buffers.js';
 import { Digest, type KeyHasher } from '../table/hashing.js';
 import type { Item } from '../table/item.js';
 import type { FrozenItems, ItemRef, Table } from '../table/table.js';
@@ -56,9 +57,12 @@ export class Databases {
   tier: ColdTier | null = null;
   /** The database of the items that `sweep` is visiting. */
   sweptDatabase = 0;
+  /** Holds on the large strings that the tables no longer use, but that the running request may still read. */
+  private readonly holds: BufferHold[] = [];
+  private readonly releaseLater = (hold: BufferHold): void => void this.holds.push(hold);
 
   constructor(private readonly hasher: KeyHasher) {
-    const first = new CompactTable(hasher);
+    const first = new CompactTable(hasher, this.releaseLater);
     this.tables[0] = first;
     this.existing = [first];
   }
@@ -75,7 +79,7 @@ export class Databases {
   }
 
   private createTable(database: number): Table {
-    const hot = new CompactTable(this.hasher);
+    const hot = new CompactTable(this.hasher, this.releaseLater);
     const created = this.tier === null ? hot : new TieredTable(hot, this.tier);
     this.replace(database, created);
     return created;
@@ -143,10 +147,16 @@ export class Databases {
     for (const table of this.existing) table.endLoad();
   }
 
-  /** Removes all items of all databases. Frozen views still show them. */
+  /** Allows the removed large strings to be zeroed. No request may be running or paused. */
+  releaseHolds(): void {
+    while (this.holds.length > 0) this.holds.pop()?.release();
+  }
+
+  /** Removes all items of all databases. Frozen views still show them. No request may be running or paused. */
   clear(): void {
     for (const table of this.existing) table.clear();
     this.releaseDetached();
+    this.releaseHolds();
   }
 
   /**
@@ -343,6 +353,7 @@ export class Databases {
   /** Frees all memory. Frozen views that are still being read end early (`isCutOff`). */
   close(): void {
     for (const table of [...this.existing, ...this.detached, ...this.retired]) table.close();
+    this.releaseHolds();
   }
 
   private dropIfEmpty(database: number): void {

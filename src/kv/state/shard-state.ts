@@ -726,7 +726,7 @@ export class ShardState {
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found, found.expiryMs === 0 ? EventName.persist : EventName.ofKind);
     // The table may keep a reference to a large value instead of copying it. The value has its own buffer, which is
-    // never written to after the item is replaced.
+    // not written to while the new item borrows it.
     found.isValueRetainable = this.table.canEdit(found);
     this.work.spend(stepsForWrite(found));
     this.table.putAtLookup(found);

@@ -72,6 +72,7 @@ import {
 } from '../sessions.js';
 import { Digest } from '../table/hashing.js';
 import { Item, STRING_TYPE } from '../table/item.js';
+import { zeroFreedBuffers } from '../table/freed-buffers.js';
 import { emptyRecordView, reclaimPages, type RecordView } from '../table/pages.js';
 import { Forest, ForestWalk, Tree } from '../table/tree.js';
 import { PACKED_BYTES_MAX } from '../types/records.js';
@@ -327,6 +328,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       this.readLongString(reader, this.state);
       while (reader.remaining > 0) this.readItem(reader, this.state);
       reclaimPages(0);
+      zeroFreedBuffers(2 * chunk.length);
     }
   }
 

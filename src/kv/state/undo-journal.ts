@@ -240,7 +240,7 @@ export class UndoJournal {
     const isIntermediate = item.version > this.versionBefore;
     if (length <= SMALL_BYTES_MAX || item.isCold)
       return this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
-    // No copy is needed, because a large item has its own buffer, which is never written to after the item is replaced.
+    // No copy is needed, because a large item has its own buffer, which stays unchanged until the request ends.
     page.u32(length);
     this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
     // An undo would have to copy the value, so charge for that now.

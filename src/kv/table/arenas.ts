@@ -1,7 +1,7 @@
 /**
  * The memory shared by all tables in a process. It consists of large buffers (arenas), which are divided into 64 KiB
  * slots, unrelated to the cluster's hash slots. A slot holds either a segment of items, or 4 KiB frames for the tables'
- * indexes.
+ * indexes. Bytes that no slot uses are zeros (docs/decisions/0154-zeroed-memory.md).
  */
 import { assert, EMPTY_BYTES, must } from '../../base/index.js';
 
@@ -10,8 +10,8 @@ export const SEGMENT_BITS = 16;
 export const SEGMENT_BYTES = 1 << SEGMENT_BITS;
 /** The number of slots in an arena, which makes it 33 MiB. See `SegmentArenas` for the reason. */
 const ARENA_SLOTS = 528;
-/** The number of dropped tables' slots that one `reclaimRetired` call frees. This takes microseconds. */
-const RECLAIMED_SLOTS = 64;
+/** The number of dropped tables' slots that one `reclaimRetired` call frees. Zeroing them takes about 0.1 ms. */
+const RECLAIMED_SLOTS = 16;
 /**
  * To evacuate an arena is to move its used slots to other arenas and then drop it. An arena's waste is the physical
  * memory that it holds but doesn't use. An arena is worth evacuating if its waste is more than this share of its
@@ -99,7 +99,7 @@ export class SegmentArenas {
     this.reserve = isOn ? [] : null;
   }
 
-  /** Gives the holder a slot. The slot's bytes aren't zeroed. */
+  /** Gives the holder a slot. */
   allocate(holder: SlotHolder): void {
     this.quietCalls = 0;
     this.allocateSlot(holder);
@@ -119,6 +119,7 @@ export class SegmentArenas {
     const slot = holder.start / SEGMENT_BYTES;
     assert(arena.holders[slot] === holder, `slot ${slot} is another's`);
     arena.dirtyBytes[slot] = dirtyBytesOf(arena, slot, holder);
+    arena.bytes.fill(0, holder.start, holder.start + holder.used);
     arena.holders[slot] = null;
     arena.free.push(slot);
     arena.heldCount--;
@@ -127,7 +128,7 @@ export class SegmentArenas {
     if (arena.heldCount === 0 && (arena === this.evacuating || this.hasOtherEmpty(arena))) this.drop(arena);
   }
 
-  /** A holder must call this when its `used` decreases. */
+  /** A holder must call this when its `used` decreases, and must zero the bytes that it gives up. */
   noteShrunkSlot(): void {
     this.mayHaveWaste = true;
   }
@@ -204,6 +205,7 @@ export class SegmentArenas {
     arena.heldCount--;
     this.allocateSlot(holder);
     holder.bytes.set(bytes.subarray(start, start + used), holder.start);
+    bytes.fill(0, start, start + used);
     if (arena.heldCount === 0) this.drop(arena);
   }
 

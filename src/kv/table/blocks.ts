@@ -8,6 +8,7 @@
  */
 import { EMPTY_BYTES, must } from '../../base/index.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from './arenas.js';
+import { allocateBuffer, freeBuffer } from './freed-buffers.js';
 
 /** A block starts with its own number, which is used to update the directory when the block moves. */
 export const BLOCK_HEAD_BYTES = 4;
@@ -32,7 +33,8 @@ class Slot implements SlotHolder {
   drop(): void {
     slots[this.number] = null;
     freeSlotNumbers.push(this.number);
-    if (this.size !== null) SHARED_ARENAS.free(this);
+    if (this.size === null) freeBuffer(this.bytes);
+    else SHARED_ARENAS.free(this);
   }
 }
 
@@ -91,10 +93,7 @@ export class Block {
     return this;
   }
 
-  /**
-   * Allocates a block with one reference, and points this view at it. `byteCount` includes `BLOCK_HEAD_BYTES`. The
-   * bytes aren't zeroed.
-   */
+  /** Allocates a block with one reference, and points this view at it. `byteCount` includes `BLOCK_HEAD_BYTES`. */
   allocate(byteCount: number): this {
     const size = SIZES[Math.ceil(byteCount / SIZE_STEP_BYTES)];
     const slot = size === undefined ? createBuffer(byteCount) : slotWithRoom(size);
@@ -136,11 +135,12 @@ export function freeBlock(number: number): void {
   const last = size.slots[size.slots.length - 1] as Slot;
   last.used -= size.bytes;
   SHARED_ARENAS.noteShrunkSlot();
+  const from = last.start + last.used;
   if (last !== slot || last.used !== offset) {
-    const from = last.start + last.used;
     place(last.view.getInt32(from, true), slot, offset);
     moveBytes(slot.bytes, slot.start + offset, last.bytes, from, from + size.bytes);
   }
+  last.bytes.fill(0, from, from + size.bytes);
   if (last.used === 0) must(size.slots.pop(), 'a slot').drop();
 }
 
@@ -184,7 +184,7 @@ function slotWithRoom(size: BlockSize): Slot {
 
 function createBuffer(byteCount: number): Slot {
   const slot = new Slot(null);
-  slot.bytes = new Uint8Array(byteCount);
+  slot.bytes = allocateBuffer(byteCount);
   slot.view = new DataView(slot.bytes.buffer);
   return slot;
 }

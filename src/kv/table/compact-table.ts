@@ -24,6 +24,7 @@ import {
 } from './large-items.js';
 import { compareRecord, forgetPages, type Forest } from './tree.js';
 import { dueMsOf } from './field-expiry.js';
+import { zeroFreedBuffers, type DeferredRelease } from './freed-buffers.js';
 import { reclaimPages } from './pages.js';
 import { DuePages, PageIndex } from './page-index.js';
 import {
@@ -46,6 +47,10 @@ const HASH_COUNT = 2 ** 32;
 const DUE_ITEMS_MAX = 256;
 /** Memory is released once per this many writes. Each such step copies at most one segment. */
 const RECLAIM_WRITES = 64;
+/** The work of one background step on large buffers, or on tree pages. Each takes about 0.1 ms. */
+const ZEROED_BYTES = 1024 * 1024;
+const RECLAIMED_BLOCKS = 256;
+const BACKGROUND_STEPS = 16;
 
 /**
  * Versions come from one counter for the whole shard. If the counter grew by n between an item's last two writes, it
@@ -99,9 +104,9 @@ export class CompactTable implements Table {
   private readonly scratch = new Item();
   /** A scratch view for computing the hashes that the index requests. */
   private readonly hashed = new Item();
-  private store = new SegmentStore(SHARED_ARENAS);
-  private index = this.createIndex();
-  private compaction = this.createCompaction();
+  private store: SegmentStore;
+  private index: PageIndex;
+  private compaction: Compaction;
   private duePages = new DuePages();
   private unindexed = new UnindexedItems();
   private writes = 0;
@@ -119,7 +124,14 @@ export class CompactTable implements Table {
    */
   private readonly oldDigest = new Digest();
 
-  constructor(private readonly hasher: KeyHash) {}
+  constructor(
+    private readonly hasher: KeyHash,
+    private readonly releaseLater?: DeferredRelease,
+  ) {
+    this.store = new SegmentStore(SHARED_ARENAS, undefined, releaseLater);
+    this.index = this.createIndex();
+    this.compaction = this.createCompaction();
+  }
 
   find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item): boolean {
     const slot = (this.lookupSlot = this.locate(hash | 0, bytes, start, end));
@@ -214,7 +226,7 @@ export class CompactTable implements Table {
       if (item.forest !== null && scratch.forest !== null) {
         store.large.replaceForest(old - LARGE_FROM, item, digest);
       } else if (!store.overwrite(old, item)) {
-        // `item` may point to the old bytes, which stay valid until compaction.
+        // `item` may point to the old bytes, so it must be copied before they are zeroed.
         const versionsAhead = AHEAD_RATIO * (item.version - version);
         index.setPosition(lookupSlot, store.add(item, digest, readCount, versionsAhead));
         store.delete(old);
@@ -267,6 +279,7 @@ export class CompactTable implements Table {
     const large = this.store.large.at(position - LARGE_FROM);
     const value = must(large.borrowed, 'a borrowed value');
     if (!value.copyPiece(large.bytes, large.keyLength)) return;
+    this.store.large.releaseBorrowed(large);
     large.borrowed = null;
     this.borrowing.delete(position);
     this.countDeferred(large, value.digest);
@@ -401,9 +414,11 @@ export class CompactTable implements Table {
   clear(): void {
     this.lookupSlot = NO_LOOKUP;
     if (this.views.size > 0) this.cleared.push(this.store);
+    const { large } = this.store;
+    for (const position of this.borrowing) large.releaseBorrowed(large.at(position - LARGE_FROM));
     this.store.retire();
     this.index.retire();
-    this.store = new SegmentStore(SHARED_ARENAS);
+    this.store = new SegmentStore(SHARED_ARENAS, undefined, this.releaseLater);
     this.index = this.createIndex();
     this.compaction = this.createCompaction();
     this.duePages = new DuePages();
@@ -453,6 +468,8 @@ export class CompactTable implements Table {
   }
 
   freeze(): FrozenItems {
+    // A view can hold only the table's own buffers. In practice, the caller has read the sums, which copies the values.
+    while (this.isBorrowing) this.finishPiece();
     this.compaction.onFreeze();
     const view = new FrozenTable(this.store.freeze(), this.store.large.freeze(), (over) => {
       this.views.delete(over);
@@ -491,7 +508,11 @@ export class CompactTable implements Table {
   maintain(itemsMax: number): boolean {
     forgetPages();
     return (
-      this.compact(itemsMax) || reclaimPages(itemsMax) || SHARED_FRAMES.reclaim() || SHARED_ARENAS.reclaim()
+      this.compact(itemsMax) ||
+      reclaimPages(itemsMax) ||
+      zeroFreedBuffers(ZEROED_BYTES) ||
+      SHARED_FRAMES.reclaim() ||
+      SHARED_ARENAS.reclaim()
     );
   }
 
@@ -751,6 +772,19 @@ export class CompactTable implements Table {
   }
 }
 
+/**
+ * Frees and zeroes some of the memory that the process's tables have dropped, for a few milliseconds at most. Returns
+ * false if none is left. A node calls it regularly, because its shards may all be quiesced or removed.
+ */
+export function reclaimFreedMemory(): boolean {
+  for (let left = BACKGROUND_STEPS; left > 0; left--) {
+    const hadWork =
+      zeroFreedBuffers(ZEROED_BYTES) || SHARED_ARENAS.reclaimRetired() || reclaimPages(RECLAIMED_BLOCKS);
+    if (!hadWork) return false;
+  }
+  return true;
+}
+
 function contentBytesOf(item: Item): number {
   return item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
 }
@@ -885,7 +919,7 @@ class Compaction {
     const hash = this.hash(bytes, start + layout.keyStart, start + layout.keyEnd);
     index.open(hash);
     index.setPosition(index.slotOf(hash, position), store.appendCompacted(victim, offset, layout));
-    store.deleteFromVictim(victim, offset, layout.valueEnd - offset);
+    store.deleteFromVictim(victim, offset, layout);
     this.movedItems++;
   }
 }

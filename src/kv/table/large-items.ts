@@ -16,6 +16,13 @@
  * other items, such an item and its trees are changed in place, unless a view may need them.
  */
 import { assert } from '../../base/index.js';
+import {
+  allocateBuffer,
+  freeBuffer,
+  holdBuffer,
+  type BufferHold,
+  type DeferredRelease,
+} from './freed-buffers.js';
 import { Digest, DIGEST_BLOCK_BYTES } from './hashing.js';
 import { STRING_TYPE, type Item } from './item.js';
 import { onFreeze, PAGE_BYTES, releaseInSteps } from './pages.js';
@@ -81,6 +88,14 @@ export class LargeItem {
   addUsers(change: 1 | -1): void {
     if ((this.users += change) === 0) this.forest?.release();
   }
+
+  /** Gives up the directory's reference to the trees or the buffer. */
+  free(): void {
+    const { bytes, borrowed, keyLength } = this;
+    if (this.forest !== null) this.addUsers(-1);
+    // Zeroing bytes that were never written would make them take physical memory.
+    else freeBuffer(borrowed === null ? bytes : bytes.subarray(0, keyLength + borrowed.hashedBytes));
+  }
 }
 
 interface Part {
@@ -109,11 +124,14 @@ export class LargeItems {
   private parts: Part[] = [];
   private free: number[] = [];
 
+  constructor(private readonly releaseLater: DeferredRelease = (hold) => hold.release()) {}
+
   /** Copies the item, or only its key if its value is `borrowed`. */
   add(item: Item, digest: Digest, readCount: number, borrowed: BorrowedValue | null = null): number {
     const keyLength = item.keyEnd - item.keyStart;
     const { forest } = item;
-    const bytes = new Uint8Array(keyLength + (forest === null ? item.valueEnd - item.valueStart : 0));
+    const length = keyLength + (forest === null ? item.valueEnd - item.valueStart : 0);
+    const bytes = borrowed === null ? allocateBuffer(length) : new Uint8Array(length);
     bytes.set(item.keyBytes.subarray(item.keyStart, item.keyEnd));
     if (borrowed === null && forest === null)
       bytes.set(item.valueBytes.subarray(item.valueStart, item.valueEnd), keyLength);
@@ -160,6 +178,11 @@ export class LargeItems {
     return number;
   }
 
+  /** Call when the item has its own copy of its borrowed value, or is dropped. */
+  releaseBorrowed({ borrowed }: LargeItem): void {
+    if (borrowed !== null) this.releaseLater(borrowed.hold);
+  }
+
   get memoryBytes(): number {
     return this.contentBytes + this.spareBytes + this.pinnedBytes;
   }
@@ -196,6 +219,7 @@ export class LargeItems {
     }
     if (at > oldLength) buffer.fill(0, oldLength, at);
     buffer.set(source.subarray(start, end), at);
+    if (length < oldLength) buffer.fill(0, length, oldLength);
     const { expiryMs, keyLength } = old;
     const item = new LargeItem(version, expiryMs, buffer.subarray(0, length), keyLength, 0, 0, epoch, buffer);
     item.isSummed = false;
@@ -228,6 +252,8 @@ export class LargeItems {
   }
 
   private replaceString(number: number, old: LargeItem, item: LargeItem): void {
+    // The request needs no hold. It can't rely on the old bytes, because most edits overwrite them.
+    if (item.buffer !== old.buffer) old.free();
     item.readCount = old.readCount;
     item.keyHash = old.keyHash;
     this.writablePart(number)[number & (PART_ITEMS - 1)] = item;
@@ -292,14 +318,14 @@ export class LargeItems {
     item.forestBytes = bytes;
   }
 
-  /** Releases all trees incrementally once the last view has finished. After this call, only views may be used. */
+  /** Frees all items incrementally once the last view has finished. After this call, only views may be used. */
   retire(): void {
     this.isRetired = true;
-    if (this.views.length > 0 || this.forestBytes === 0) return;
+    if (this.views.length > 0 || this.count === 0) return;
     const { parts } = this;
     this.forestBytes = 0;
     releaseInSteps(() => {
-      for (const item of parts.pop()?.items ?? []) item?.addUsers(-1);
+      for (const item of parts.pop()?.items ?? []) item?.free();
       return parts.length > 0;
     });
   }
@@ -311,7 +337,9 @@ export class LargeItems {
     this.huge.delete(number);
     this.spareBytes -= item.spareBytes;
     this.pin(number, item);
-    item.addUsers(-1);
+    if (item.forest === null) this.releaseLater(holdBuffer(item.bytes));
+    this.releaseBorrowed(item);
+    item.free();
     this.writablePart(number)[number & (PART_ITEMS - 1)] = null;
     this.count--;
     this.free.push(number);
@@ -358,6 +386,8 @@ export class FrozenLargeItems {
   private readonly keptBytes: number[] = [];
   /** For each part, the large collections among those items. */
   private readonly keptForests: LargeItem[][] = [];
+  /** For each part, the holds on the other items' buffers. */
+  private readonly holds: BufferHold[][] = [];
   /** The estimated bytes of pages that collections have replaced, but that this view still needs. */
   private keptPageBytes = 0;
   private isOver = false;
@@ -373,12 +403,14 @@ export class FrozenLargeItems {
   /** Called before the item is removed. Returns whether this view still needs it. */
   keep(number: number, item: LargeItem, bytes: number): boolean {
     const part = number >>> PART_BITS;
-    if (this.parts[part]?.[number & (PART_ITEMS - 1)] !== item) return false;
+    const shown = this.parts[part]?.[number & (PART_ITEMS - 1)];
+    // After an append, the view has an older version of the string in the same buffer.
+    if (item.forest === null ? shown?.buffer !== item.buffer : shown !== item) return false;
     this.keptBytes[part] = (this.keptBytes[part] ?? 0) + bytes;
     if (item.forest !== null) {
       item.addUsers(1);
       (this.keptForests[part] ??= []).push(item);
-    }
+    } else (this.holds[part] ??= []).push(holdBuffer(item.bytes));
     return true;
   }
 
@@ -405,6 +437,7 @@ export class FrozenLargeItems {
       this.onPassed(this.keptBytes[this.part] ?? 0, false);
       this.keptBytes[this.part] = 0;
       for (const item of this.keptForests[this.part]?.splice(0) ?? []) item.addUsers(-1);
+      for (const hold of this.holds[this.part]?.splice(0) ?? []) hold.release();
     }
     this.release();
     return false;
@@ -414,6 +447,7 @@ export class FrozenLargeItems {
     if (this.isOver) return;
     this.isOver = true;
     for (const item of this.keptForests.flat()) item.addUsers(-1);
+    for (const hold of this.holds.splice(0).flat()) hold.release();
     let bytes = this.keptPageBytes;
     for (const kept of this.keptBytes) bytes += kept ?? 0;
     this.parts.length = 0;
@@ -446,7 +480,7 @@ export class PiecewiseDigest {
   readonly bytes: Uint8Array;
   /** The item's digest, once all pieces are hashed. */
   readonly digest = new Digest();
-  protected hashedBytes = 0;
+  hashedBytes = 0;
 
   constructor(item: Item) {
     this.bytes = item.valueBytes.subarray(item.valueStart, item.valueEnd);
@@ -471,6 +505,9 @@ export class PiecewiseDigest {
  * The value is copied and hashed one piece at a time, so that no step takes long, regardless of the value's size.
  */
 export class BorrowedValue extends PiecewiseDigest {
+  /** The original buffer may belong to another item, even in another table. */
+  readonly hold = holdBuffer(this.bytes);
+
   /** Copies the next piece to the value that starts at `valueStart` in `target`. Returns true after the last piece. */
   copyPiece(target: Uint8Array, valueStart: number): boolean {
     const { bytes, hashedBytes: from } = this;

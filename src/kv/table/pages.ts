@@ -12,7 +12,7 @@
  */
 import { copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { addReferences, Block, BLOCK_HEAD_BYTES, blockCounts, freeBlock, moveBytes } from './blocks.js';
-import { copyWords } from './word-copy.js';
+import { copyWords, zeroWords } from './word-copy.js';
 
 export const PAGE_BYTES = 2048;
 export const INLINE_BYTES_MAX = 254;
@@ -153,20 +153,24 @@ export class Page extends Block {
     this.addToField(COUNT_AT, added);
   }
 
-  /** Removes the cells or children in `[from, to)`. References are not changed. */
+  /** Removes and zeroes the cells or children in `[from, to)`. References are not changed. */
   remove(from: number, to: number): void {
     const { bytes, at, count } = this;
     if (this.isLeaf) {
       for (let i = from; i < to; i++) {
         const cell = this.cellAt(i);
-        this.addToField(USED_AT, -OFFSET_BYTES - this.sizeOfCell(cell));
+        const size = this.sizeOfCell(cell);
+        this.addToField(USED_AT, -OFFSET_BYTES - size);
         if (bytes[cell] === BLOB_MARK) this.addToField(BLOBS_AT, -1);
+        zeroWords(this, cell, cell + size);
       }
       const offsets = at + OFFSETS_AT;
       if (to < count) bytes.copyWithin(offsets + 2 * from, offsets + 2 * to, offsets + 2 * count);
     } else {
-      for (let column = at + Column.child; column < at + PAGE_BYTES; column += COLUMN_BYTES)
+      for (let column = at + Column.child; column < at + PAGE_BYTES; column += COLUMN_BYTES) {
         bytes.copyWithin(column + 4 * from, column + 4 * to, column + 4 * count);
+        zeroWords(this, column + 4 * (count + from - to), column + 4 * count);
+      }
     }
     this.addToField(COUNT_AT, from - to);
   }
@@ -232,6 +236,8 @@ export class Page extends Block {
       view.setUint16(at + OFFSETS_AT + 2 * i, offset, true);
     }
     copyInto(bytes, at + offset, scratchBytes, offset, PAGE_BYTES);
+    zeroWords(this, at + this.field(CELLS_AT), at + offset);
+    zeroWords(scratch, offset, PAGE_BYTES);
     view.setUint16(at + CELLS_AT, offset, true);
   }
 
@@ -285,7 +291,7 @@ export function release(number: number): void {
   if (addReferences(number, -1) === 0) garbage.push(number);
 }
 
-/** Queues `step`, which releases a few trees per call. `reclaimPages` keeps calling it until it returns false. */
+/** Queues `step`, which frees or zeroes a little per call. `reclaimPages` keeps calling it until it returns false. */
 export function releaseInSteps(step: () => boolean): void {
   pendingReleases.push(step);
 }
@@ -303,10 +309,8 @@ export function onFreeze(): void {
 export function reclaimPages(extraBlocks: number): boolean {
   let left = extraBlocks + 2 * (blockCounts.allocated - allocatedBeforeReclaim);
   allocatedBeforeReclaim = blockCounts.allocated;
-  if (garbage.length === 0) {
-    if (pendingReleases.length === 0) return false;
-    if (pendingReleases.at(-1)?.() === false) pendingReleases.pop();
-  }
+  if (garbage.length === 0 && pendingReleases.length === 0) return false;
+  if (garbage.length <= left && pendingReleases.at(-1)?.() === false) pendingReleases.pop();
   for (; left > 0 && garbage.length > 0; left--) {
     freed.open(garbage.pop() as number);
     if (freed.view.getUint16(freed.at + KIND_AT, true) !== Kind.blob) freed.addReferences(0, freed.count, -1);

@@ -15,8 +15,10 @@ import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from
 import type { Digest } from './hashing.js';
 import { copyValue, STRING_TYPE, type Item } from './item.js';
 import { dueMsOf, EXPIRING_HASH_TYPE } from './field-expiry.js';
+import type { DeferredRelease } from './freed-buffers.js';
 import { LargeItems, viewLarge } from './large-items.js';
-import { copyWords } from './word-copy.js';
+import { releaseInSteps } from './pages.js';
+import { copyWords, zeroWords } from './word-copy.js';
 
 /** Positions at or above this value refer to large items. */
 export const LARGE_FROM = 0xf0000000;
@@ -35,11 +37,13 @@ const SEGMENTS_RESERVED = 64;
 export const SMALL_BYTES_MAX = SEGMENT_BYTES / 8;
 /** The number of parked segments that are rechecked each time compaction picks a victim. */
 const UNPARK_COUNT = 8;
+/** After a view is released early, each step visits this many of the segments that it hadn't read. */
+const UNREAD_SEGMENTS_PER_STEP = 4;
 const OFFSET_MASK = SEGMENT_BYTES - 1;
 const CACHE_LINE_BYTES = 64;
 
 export class SegmentStore {
-  readonly large = new LargeItems();
+  readonly large: LargeItems;
   /** Bytes of dead items in segments. */
   deadBytes = 0;
   /** Bytes written in segments, dead ones included. */
@@ -69,8 +73,10 @@ export class SegmentStore {
   constructor(
     private readonly arenas: SegmentArenas,
     private readonly segmentsMax = SEGMENTS_MAX,
+    releaseLater?: DeferredRelease,
   ) {
     assert(segmentsMax > SEGMENTS_RESERVED && segmentsMax <= SEGMENTS_MAX, `${segmentsMax} segments`);
+    this.large = new LargeItems(releaseLater);
     this.garbage = new GarbageLists(this.segments);
   }
 
@@ -202,8 +208,8 @@ export class SegmentStore {
   }
 
   /**
-   * Deletes an item that was removed from the index. A small item's bytes stay until its segment is freed. A large
-   * item's bytes stay as long as a frozen view needs them.
+   * Deletes an item that was removed from the index. A small item's key and value are zeroed at once, unless its
+   * segment is pinned.
    */
   delete(position: number): void {
     if (position >= LARGE_FROM) return this.large.remove(position - LARGE_FROM);
@@ -218,7 +224,7 @@ export class SegmentStore {
     if (this.views.length > 0 && this.isPinned(segment)) {
       (segment.deletions ??= []).push(offset, this.epoch);
       this.pin(segment, bytes);
-    } else segment.deletions = null;
+    } else segment.zeroItem(this.layout);
     if (segment.list >= 0) {
       if (segment.live > 0 || this.isPinned(segment)) this.garbage.update(segment);
       else {
@@ -229,8 +235,10 @@ export class SegmentStore {
   }
 
   /** Like `delete`, for an item in the compaction victim, which isn't pinned or in any list. */
-  deleteFromVictim(victim: Segment, offset: number, bytes: number): void {
+  deleteFromVictim(victim: Segment, offset: number, layout: ItemLayout): void {
+    const bytes = layout.valueEnd - offset;
     victim.markDead(offset);
+    victim.zeroItem(layout);
     victim.dead += bytes;
     this.deadBytes += bytes;
   }
@@ -255,8 +263,8 @@ export class SegmentStore {
     return view;
   }
 
-  /** Called by the view when it finishes. */
-  unfreeze(view: FrozenSegments): void {
+  /** Called by the view when it finishes. It hasn't read the segments from `unreadFrom` to its cursor. */
+  unfreeze(view: FrozenSegments, unreadFrom: number): void {
     const index = this.views.indexOf(view);
     if (index < 0) return;
     this.views.splice(index, 1);
@@ -265,13 +273,35 @@ export class SegmentStore {
       this.pinRound++;
     }
     if (this.isRetired && this.views.length === 0) this.retire();
+    else if (unreadFrom < view.cursor) this.zeroDeletedInSteps(unreadFrom, view.cursor);
+  }
+
+  private zeroDeletedInSteps(number: number, end: number): void {
+    releaseInSteps(() => {
+      for (let left = UNREAD_SEGMENTS_PER_STEP; left > 0; left--) {
+        const segment = this.segmentAt(number++);
+        if (segment !== null && !this.isPinned(segment)) this.zeroDeleted(segment);
+      }
+      return number < end;
+    });
+  }
+
+  /** Zeroes the items that were deleted while the segment was pinned. It must not be pinned anymore. */
+  private zeroDeleted(segment: Segment): void {
+    const { deletions } = segment;
+    if (deletions === null) return;
+    segment.deletions = null;
+    for (let i = 0; i < deletions.length; i += 2) {
+      this.layout.read(segment, deletions[i] as number);
+      segment.zeroItem(this.layout);
+    }
   }
 
   /** Called by the view when it has read the segment. */
   onPassed(number: number): void {
     const segment = this.segmentAt(number);
     if (segment === null || this.isPinned(segment)) return;
-    segment.deletions = null;
+    this.zeroDeleted(segment);
     this.unpin(segment);
     if (this.isRetired) {
       // Only views use a retired store: no index refers to it, and nothing is written to it.
@@ -421,7 +451,6 @@ export class SegmentStore {
       if (this.isPinned(segment)) continue;
       parked[this.parkedAt] = parked[parked.length - 1] as Segment;
       parked.pop();
-      segment.deletions = null;
       this.garbage.insert(segment);
     }
   }
@@ -545,11 +574,12 @@ export class FrozenSegments {
   }
 
   release(): void {
+    const unreadFrom = this.cursor;
     this.cursor = this.numberEnd;
     this.offsets = [];
     this.shown = 0;
     this.isOpen = false;
-    this.store.unfreeze(this);
+    this.store.unfreeze(this, unreadFrom);
   }
 
   private pass(): void {
@@ -612,7 +642,7 @@ const LONG_EXPIRY_BYTES = 8;
 const NO_VIEW = new DataView(new ArrayBuffer(0));
 
 /**
- * A 64 KiB segment, to which items are appended as in a log. A stored item can change in only two ways. Its first byte
+ * A 64 KiB segment, to which items are appended as in a log. A live item can change in only two ways. Its first byte
  * (read count and `dead`) can be updated, or the whole item can be overwritten by a new version with the same layout.
  *
  *   u8 head       bits 0-1 read count | 2 dead | 3 has expiry | 4 key length follows | 5 value length follows
@@ -771,6 +801,11 @@ export class Segment implements SlotHolder {
   markDead(offset: number): void {
     const at = this.start + offset;
     this.bytes[at] = (this.bytes[at] as number) | DEAD;
+  }
+
+  /** Zeroes a dead item's key and value. Its other fields are still needed to find the next item. */
+  zeroItem({ keyStart, valueEnd }: ItemLayout): void {
+    zeroWords(this, this.start + keyStart, this.start + valueEnd);
   }
 
   readCountAt(offset: number): number {

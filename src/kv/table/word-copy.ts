@@ -1,4 +1,4 @@
-/** Copies short ranges between buffers that already have views, without allocating. */
+/** Copies and zeroes short ranges in buffers that already have views, without allocating. */
 import { copyInto } from '../../base/index.js';
 
 /** A buffer with a view of all its bytes. */
@@ -9,6 +9,18 @@ export interface ViewedBytes {
 
 /** Up to this length, copying words is faster than `set(subarray)`, which has to allocate. */
 const WORD_COPY_MAX = 512;
+/** Up to this length, storing words is faster than calling `fill`. */
+const WORD_ZERO_MAX = 256;
+
+export function zeroWords({ bytes, view }: ViewedBytes, start: number, end: number): void {
+  if (end - start > WORD_ZERO_MAX) bytes.fill(0, start, end);
+  else if (end - start < 8) for (let at = start; at < end; at++) bytes[at] = 0;
+  else {
+    const last = end - 8;
+    for (let at = start; at < last; at = (at + 8) | 0) view.setFloat64(at, 0, true);
+    view.setFloat64(last, 0, true);
+  }
+}
 
 /** Copies `count` bytes at `from` in `bytes`, of which `view` is a view. */
 export function copyWords(
