@@ -220,6 +220,8 @@ export class CommandContext implements CollectionHost {
   streams: ResultStreamer | null = null;
   /** In the context of a scratch state (transactions/remote-keys.ts), the context of the shard's own state. */
   outer: CommandContext | null = null;
+  /** The reverse of `outer`, while a request runs on a scratch state. */
+  inner: CommandContext | null = null;
   /** Whether the running command must run even when memory is full (its definition has `growth: null`). */
   needsNoMemory = false;
 
@@ -689,9 +691,10 @@ export class CommandContext implements CollectionHost {
     this.builtBytes = 0;
   }
 
-  /** Call after a pause, during which other code may have used the shard's hash table. */
+  /** Call after a pause, during which other code may have used the shard's hash table or moved any table's memory. */
   forgetLookup(): void {
     this.lookedUp = null;
+    this.inner?.forgetLookup();
   }
 
   /**

@@ -143,12 +143,13 @@ export function* runWithRemoteKeys(
   inner.salt = c.salt;
   inner.guard = keys;
   inner.outer = c;
+  c.inner = inner;
   inner.isSliced = c.isSliced;
   c.onAbandoned = () => {
     inner.closeCollections();
     scratch.dropJournal();
     scratch.databases.clear();
-    c.onAbandoned = null;
+    c.onAbandoned = c.inner = null;
   };
   try {
     inner.reader.reset(reader.view(reader.u32()));

@@ -6,10 +6,11 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { ByteReader, ByteWriter, copyBytes, Prng } from '../../../src/base/index.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
-import { SEGMENT_BYTES, SHARED_ARENAS } from '../../../src/kv/table/arenas.js';
+import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from '../../../src/kv/table/arenas.js';
 import { Block } from '../../../src/kv/table/blocks.js';
 import { freeBuffer, holdBuffer, zeroFreedBuffers } from '../../../src/kv/table/freed-buffers.js';
 import { LargeItems } from '../../../src/kv/table/large-items.js';
+import { Segment } from '../../../src/kv/table/segment-store.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { freeClosedTables } from '../../support/table-memory.js';
 import {
@@ -203,6 +204,34 @@ test('a paused read can finish a value whose original buffer is no longer borrow
   expect(showResult(new ByteReader(out.view())) === `$${value}`).toBe(true);
   kv.close();
   expect(markersInMemory()).toEqual([]);
+});
+
+/** Moves every segment to another slot, as the evacuation of an arena does. The old slots aren't reused yet. */
+function moveSegments(oldSlots: SlotHolder[]): void {
+  const segments = SHARED_ARENAS['arenas']
+    .flatMap(({ holders }) => holders)
+    .filter((each) => each instanceof Segment);
+  for (const segment of segments) {
+    const { bytes, view, start, used } = segment;
+    const old = { bytes, view, start, used };
+    SHARED_ARENAS['arenaOf'](old).holders[start / SEGMENT_BYTES] = old;
+    SHARED_ARENAS.allocate(segment);
+    segment.bytes.set(bytes.subarray(start, start + used), segment.start);
+    bytes.fill(0, start, start + used);
+    oldSlots.push(old);
+  }
+}
+
+test('a request with remote keys looks up its key again after a pause', () => {
+  const kv = createKv({ ...DEFAULTS, sliceSteps: 1 });
+  applyEagerly(kv, command('rpush own 1 2 3'));
+  const oldSlots: SlotHolder[] = [];
+  const pop = step.decide(1, [step.withRemoteKeys({}, ['own'], command('lpop own 3'))]);
+  for (kv.apply(2, 1, encodeEntry(1_000_000, [pop]), null); kv.isApplying; kv.continueApply())
+    moveSegments(oldSlots);
+  for (const slot of oldSlots) SHARED_ARENAS.free(slot);
+  expect(applyEagerly(kv, command('llen own'))).toEqual([0n]);
+  kv.close();
 });
 
 test('a snapshot keeps a string that is extended in place and then deleted', () => {
