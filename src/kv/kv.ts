@@ -63,6 +63,7 @@ import { RequestClock } from './state/request-clock.js';
 import { watchRetainedValues, type RetentionCheck } from './state/retained-values.js';
 import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
+import { zeroFreedBuffers } from './table/freed-buffers.js';
 import { PIECE_BYTES } from './table/large-items.js';
 import { hasTag } from './encoding/connection-encoding.js';
 
@@ -240,8 +241,11 @@ class ShardKv implements Kv, LocalState {
   continueApply(): void {
     const { entry } = this;
     const { databases } = this.state;
-    if (entry === null) databases.tableWithBacklog?.finishPiece();
-    else {
+    if (entry === null) {
+      databases.tableWithBacklog?.finishPiece();
+      if (!this.reads.isPaused) databases.releaseHolds();
+      zeroFreedBuffers(2 * PIECE_BYTES);
+    } else {
       let isDone = this.runRequests(entry);
       while (!isDone && !this.mayPause) isDone = this.runRequests(entry);
       if (!isDone) return;

@@ -1,7 +1,13 @@
 /** Creates the components that load, check, repair and remove a cluster member's replicas. */
 import { JANITOR_HELP, type VersionRange } from '../base/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
-import type { createKv, ScriptRunner, StreamOpener, KeyObservers } from '../kv/index.js';
+import {
+  reclaimFreedMemory,
+  type createKv,
+  type ScriptRunner,
+  type StreamOpener,
+  type KeyObservers,
+} from '../kv/index.js';
 import {
   logLostHistory,
   type CallHandlers,
@@ -149,6 +155,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
     checks,
     halted,
     loader,
+    { poll: reclaimFreedMemory },
   ];
   return {
     handlers,
