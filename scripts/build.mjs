@@ -32,7 +32,10 @@ import { rolldown } from 'rolldown';
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './packages/entries.mjs';
 import { EXTERNAL_PACKAGES, licensesOf, root } from './packages/bundling.mjs';
 
-const stamp = path.join(root, 'dist', '.built');
+/** `npm run coverage` builds the program from instrumented modules. Other runs don't accept that build as up to date. */
+const isInstrumented = process.env.QUORATE_TEST_COVERAGE !== undefined;
+const stamps = ['.built', '.built-instrumented'].map((name) => path.join(root, 'dist', name));
+const stamp = stamps[isInstrumented ? 1 : 0];
 const inputs = [
   'src',
   'console',
@@ -238,12 +241,13 @@ async function build() {
   const args = [compiler, '-p', 'tsconfig.build.json', '--noCheck', '--outDir', staging];
   const result = spawnSync(process.execPath, args, { cwd: root, stdio: 'inherit' });
   if (result.status === 0) {
-    await buildProgram(path.join(staging, 'src'), path.join(staging, 'bin'));
+    const compiled = isInstrumented ? path.join(root, 'build', 'coverage') : staging;
+    await buildProgram(path.join(compiled, 'src'), path.join(staging, 'bin'));
     writeEntries(path.join(staging, 'entries'));
     buildConsole(path.join(staging, 'console'));
     buildChaos(path.join(staging, 'chaos'));
     buildReflection(path.join(staging, 'reflection'));
-    rmSync(stamp, { force: true });
+    for (const file of stamps) rmSync(file, { force: true });
     rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was generated from the previous build
     for (const directory of [
       modules,

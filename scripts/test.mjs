@@ -112,8 +112,11 @@ async function runForeground() {
 }
 
 async function runBackground() {
-  for (const [name, command] of isShort ? checks.slice(0, 1) : checks)
-    await runStep(name, command, LOW_PRIORITY);
+  // The static checks add nothing to `npm run coverage`.
+  if (process.env.QUORATE_TEST_COVERAGE === undefined) {
+    for (const [name, command] of isShort ? checks.slice(0, 1) : checks)
+      await runStep(name, command, LOW_PRIORITY);
+  }
   if (picked.length > 0) return;
   await runTests(projects('quick'), LOW_PRIORITY);
   if (!isShort) await runTests(projects('sim'), LOW_PRIORITY, process.env.QUORATE_TEST_SIM_NODE);

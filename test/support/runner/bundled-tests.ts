@@ -12,6 +12,8 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build, type Plugin as EsbuildPlugin } from 'esbuild';
 import type { Plugin } from 'vitest/config';
 
+import { sourcesWithProbes } from '../../../scripts/coverage/probes.js';
+
 /**
  * Bundles aren't in node_modules, because stack traces omit frames from there. The build deletes leftover directories with
  * this prefix.
@@ -21,13 +23,15 @@ const DIRECTORY_PREFIX = path.resolve('dist', '.building-tests-');
 /** A setup file imports this module, and must get the same instance as the tests. Vite's ids use forward slashes. */
 const TABLE_MEMORY = path.resolve('test/support/table-memory.ts').replaceAll(path.sep, '/');
 
-/** Gives each module the `import.meta` of its source file. */
-const ownImportMeta: EsbuildPlugin = {
-  name: 'own-import-meta',
+/** Gives each module the `import.meta` of its source file. In `npm run coverage`, loads src/ with probes. */
+const loadSources: EsbuildPlugin = {
+  name: 'load-sources',
   setup(bundler) {
+    const probed = process.env['QUORATE_TEST_COVERAGE'] === undefined ? null : sourcesWithProbes();
     bundler.onLoad({ filter: /\.(ts|mjs)$/ }, ({ path: filename }) => {
-      const source = readFileSync(filename, 'utf8');
-      if (!source.includes('import.meta')) return undefined;
+      const source = probed?.get(filename) ?? readFileSync(filename, 'utf8');
+      if (!source.includes('import.meta'))
+        return probed?.has(filename) ? { contents: source, loader: 'ts' } : undefined;
       const meta = { url: pathToFileURL(filename).href, dirname: path.dirname(filename), filename };
       return { contents: `const importMeta = ${JSON.stringify(meta)};${source}`, loader: 'ts' };
     });
@@ -52,7 +56,7 @@ async function bundle(files: readonly string[]): Promise<ReadonlyMap<string, str
     target: 'node20',
     packages: 'external',
     define: { 'import.meta': 'importMeta' },
-    plugins: [ownImportMeta],
+    plugins: [loadSources],
     sourcemap: 'linked',
     sourcesContent: false,
     logLevel: 'error',
