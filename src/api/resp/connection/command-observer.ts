@@ -259,11 +259,17 @@ function argumentsOf(action: string, args: Arguments): string[] {
   ) {
     const isRule = action === 'acl|setuser' && at > 2;
     const text = detailOf(args, at, isRule ? room : undefined);
-    const shown = isRule ? auditedRule(text) : isSecret(at) ? '(redacted)' : text;
+    const shown = isRule ? auditedRule(text) : isSecret(at) ? '(redacted)' : withoutCode(action, at, text);
     details.push(shown);
     room -= shown.length + 1;
   }
   return details;
+}
+
+/** The audit trail isn't encrypted, so it gets only a function library's first line, which has its name. */
+function withoutCode(action: string, at: number, text: string): string {
+  if (action === 'function|restore' && at === 2) return '(redacted)';
+  return action === 'function|load' ? text.replace(/\n.*/s, '') : text;
 }
 
 const ERROR = '-'.charCodeAt(0);
